@@ -11,6 +11,14 @@ export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new AssertionError(message);
 }
 
+/**
+ * As a failed `assert`, for hot paths whose message has values in it: `assert` would make that text
+ * at every call. @throws AssertionError always.
+ */
+export function panic(message: string): never {
+  throw new AssertionError(message);
+}
+
 /** Marks a place that no value can reach. @throws AssertionError always. */
 export function unreachable(value: never): never {
   throw new AssertionError(`unreachable: ${String(value)}`);

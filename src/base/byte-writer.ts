@@ -24,7 +24,10 @@ export class ByteWriter {
   /** Makes room for `count` more bytes. */
   reserve(count: number): void {
     const needed = this.length + count;
-    if (needed <= this.bytes.length) return;
+    if (needed > this.bytes.length) this.#grow(needed);
+  }
+
+  #grow(needed: number): void {
     const grown = new Uint8Array(Math.max(needed, this.bytes.length * 2));
     grown.set(this.bytes.subarray(0, this.length));
     this.bytes = grown;
@@ -38,6 +41,12 @@ export class ByteWriter {
 
   /** An unsigned varint; `value` is a safe integer and not negative. */
   varint(value: number): void {
+    // Most numbers are small, and V8 puts only short functions into their callers.
+    if (value <= 0x7f) this.byte(value);
+    else this.#longVarint(value);
+  }
+
+  #longVarint(value: number): void {
     this.reserve(VARINT_BYTES_MAX);
     const { bytes } = this;
     let at = this.length;

@@ -1,4 +1,4 @@
-import { assert } from "../../base/assert.ts";
+import { assert, panic } from "../../base/assert.ts";
 import type { RaftLog } from "../log/raft-log.ts";
 import { hex, type RaftLogger } from "../logger.ts";
 import { Message, MessageType, messageTypeName } from "../message.ts";
@@ -111,9 +111,9 @@ export class Raft {
     const { type } = message;
     if (message.from === NONE) message.from = this.id;
     if (isOfElection(type)) {
-      assert(message.term !== 0, `term should be set when sending ${messageTypeName(type)}`);
+      if (message.term === 0) panic(`term should be set when sending ${messageTypeName(type)}`);
     } else {
-      assert(message.term === 0, `term should not be set when sending ${messageTypeName(type)}`);
+      if (message.term !== 0) panic(`term should not be set when sending ${messageTypeName(type)}`);
       // Forwarded messages have no term, so that the leader handles them as its own.
       if (type !== MessageType.prop && type !== MessageType.readIndex) message.term = this.term;
     }
@@ -121,7 +121,7 @@ export class Raft {
       this.messagesAfterAppend.push(message);
       return;
     }
-    assert(message.to !== this.id, `message to oneself: ${messageTypeName(type)}`);
+    if (message.to === this.id) panic(`message to oneself: ${messageTypeName(type)}`);
     this.messages.push(message);
   }
 

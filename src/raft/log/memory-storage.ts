@@ -1,4 +1,4 @@
-import { assert } from "../../base/assert.ts";
+import { assert, panic } from "../../base/assert.ts";
 import {
   type ConfState,
   type Entry,
@@ -23,6 +23,8 @@ export class MemoryStorage implements Storage {
     metadata: { confState: NO_CONF_STATE, index: 0, term: 0 },
   };
   #entries: Entry[] = [marker(0, 0)];
+  /** Index of the placeholder. */
+  #offset = 0;
 
   initialState(): { hardState: HardState; confState: ConfState } {
     return { hardState: this.#hardState, confState: this.#snapshot.metadata.confState };
@@ -33,24 +35,24 @@ export class MemoryStorage implements Storage {
   }
 
   entries(low: number, high: number, maxBytes: number): readonly Entry[] | null {
-    const offset = this.#offset();
+    const offset = this.#offset;
     if (low <= offset) return null;
-    assert(high <= this.lastIndex() + 1, `entries' hi(${high}) is out of bound`);
+    if (high > this.lastIndex() + 1) panic(`entries' hi(${high}) is out of bound`);
     const start = low - offset;
     return this.#entries.slice(start, endWithin(this.#entries, start, high - offset, maxBytes));
   }
 
   term(index: number): number {
-    const at = index - this.#offset();
+    const at = index - this.#offset;
     return at >= 0 && at < this.#entries.length ? this.#entries[at]!.term : TERM_UNKNOWN;
   }
 
   firstIndex(): number {
-    return this.#offset() + 1;
+    return this.#offset + 1;
   }
 
   lastIndex(): number {
-    return this.#offset() + this.#entries.length - 1;
+    return this.#offset + this.#entries.length - 1;
   }
 
   snapshot(): Snapshot | null {
@@ -67,6 +69,7 @@ export class MemoryStorage implements Storage {
     if (held !== 0 && index <= held) return StorageError.snapshotOutOfDate;
     this.#snapshot = snapshot;
     this.#entries = [marker(index, term)];
+    this.#offset = index;
     return null;
   }
 
@@ -93,11 +96,12 @@ export class MemoryStorage implements Storage {
    * log.
    */
   compact(index: number): StorageError | null {
-    const offset = this.#offset();
+    const offset = this.#offset;
     if (index <= offset) return StorageError.compacted;
     assert(index <= this.lastIndex(), `compact ${index} is out of bound`);
     const last = this.#entries[index - offset]!;
     this.#entries = [marker(last.index, last.term), ...this.#entries.slice(index - offset + 1)];
+    this.#offset = index;
     return null;
   }
 
@@ -107,18 +111,14 @@ export class MemoryStorage implements Storage {
    */
   append(entries: readonly Entry[]): void {
     if (entries.length === 0) return;
-    const offset = this.#offset();
+    const offset = this.#offset;
     const first = entries[0]!.index;
     const start = Math.max(offset + 1 - first, 0);
     if (start >= entries.length) return;
     const at = first + start - offset;
     assert(at <= this.#entries.length, "missing log entry");
-    this.#entries.length = at;
+    if (at < this.#entries.length) this.#entries.length = at;
     for (let from = start; from < entries.length; from += 1) this.#entries.push(entries[from]!);
-  }
-
-  #offset(): number {
-    return this.#entries[0]!.index;
   }
 }
 

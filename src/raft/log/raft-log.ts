@@ -1,4 +1,4 @@
-import { assert } from "../../base/assert.ts";
+import { assert, panic } from "../../base/assert.ts";
 import type { RaftLogger } from "../logger.ts";
 import { type Entry, EntryType, NO_ENTRIES, type Snapshot } from "../types.ts";
 import { ApplyWindow } from "./apply-window.ts";
@@ -88,7 +88,7 @@ export class RaftLog {
    * @throws AssertionError when `high` is beyond the log.
    */
   slice(low: number, high: number, maxBytes: number): readonly Entry[] | null {
-    assert(low <= high, `raft log: invalid slice ${low} > ${high}`);
+    if (low > high) panic(`raft log: invalid slice ${low} > ${high}`);
     if (low < this.firstIndex()) return null;
     assert(high <= this.lastIndex() + 1, "raft log: slice out of bounds");
     const { offset } = this.unstable;
@@ -111,10 +111,9 @@ export class RaftLog {
   append(entries: readonly Entry[], start = 0): number {
     if (start < entries.length) {
       const after = entries[start]!.index - 1;
-      assert(
-        after >= this.committed,
-        `after(${after}) is out of range [committed(${this.committed})]`,
-      );
+      if (after < this.committed) {
+        panic(`after(${after}) is out of range [committed(${this.committed})]`);
+      }
       this.unstable.truncateAndAppend(entries, start);
     }
     return this.lastIndex();
@@ -130,10 +129,9 @@ export class RaftLog {
     const start = this.#firstDifferent(entries);
     if (start === entries.length) return true;
     const { index } = entries[start]!;
-    assert(
-      index > this.committed,
-      `entry ${index} conflict with committed entry [committed(${this.committed})]`,
-    );
+    if (index <= this.committed) {
+      panic(`entry ${index} conflict with committed entry [committed(${this.committed})]`);
+    }
     this.append(entries, start);
     return true;
   }
@@ -174,11 +172,12 @@ export class RaftLog {
    */
   commitTo(index: number): void {
     if (index <= this.committed) return;
-    assert(
-      index <= this.lastIndex(),
-      `tocommit(${index}) is out of range [lastIndex(${this.lastIndex()})]. ` +
-        "Was the raft log corrupted, truncated, or lost?",
-    );
+    if (index > this.lastIndex()) {
+      panic(
+        `tocommit(${index}) is out of range [lastIndex(${this.lastIndex()})]. ` +
+          "Was the raft log corrupted, truncated, or lost?",
+      );
+    }
     this.committed = index;
   }
 
@@ -240,11 +239,12 @@ export class RaftLog {
    * that were handed out.
    */
   appliedTo(index: number, bytes: number): void {
-    assert(
-      index <= this.committed && index >= this.applied,
-      `applied(${index}) is out of range [prevApplied(${this.applied}), ` +
-        `committed(${this.committed})]`,
-    );
+    if (index > this.committed || index < this.applied) {
+      panic(
+        `applied(${index}) is out of range [prevApplied(${this.applied}), ` +
+          `committed(${this.committed})]`,
+      );
+    }
     this.window.appliedTo(index, bytes);
   }
 

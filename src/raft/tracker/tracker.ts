@@ -66,7 +66,10 @@ export class ProgressTracker {
 
   /** The progress of member `id`; undefined when it is not a member. */
   progress(id: bigint): Progress | undefined {
-    return this.#progress.get(id);
+    // Groups are small, and a Map takes longer to hash a bigint than this to compare a few.
+    const peers = this.#peers;
+    for (let at = 0; at < peers.length; at += 1) if (peers[at]!.id === id) return peers[at];
+    return undefined;
   }
 
   /** Switches to a configuration; `progress` must have all its members. */
