@@ -15,6 +15,8 @@ export interface Operation {
 /** Most operations that can be pending at a time: a set of them is part of a number. */
 const OPEN_MAX = 36;
 const SETS = 2 ** OPEN_MAX;
+/** The set that has only this slot. */
+const BITS: readonly number[] = Array.from({ length: OPEN_MAX }, (_, slot) => 2 ** slot);
 /** Most values of one register: the rest of that number is the position of a value. */
 const VALUES_MAX = Number.MAX_SAFE_INTEGER / SETS;
 
@@ -77,13 +79,15 @@ class Search {
     assert(slot < OPEN_MAX, `more than ${OPEN_MAX} operations open on one register`);
     this.#slots[slot] = operation;
     if (operation.writes !== null) return;
-    this.#states = new Set(Array.from(this.#states, (state) => this.#withReads(state)));
+    const states = new Set<number>();
+    for (const state of this.#states) states.add(this.#withReads(state));
+    this.#states = states;
   }
 
   /** To be called when an operation returns; false when it cannot have taken effect by now. */
   close(operation: Operation): boolean {
     const slot = this.#slots.indexOf(operation);
-    const bit = 2 ** slot;
+    const bit = BITS[slot];
     const found = new Set<number>();
     const seen = new Set(this.#states);
     // The set grows during the loop.
@@ -100,10 +104,11 @@ class Search {
   /** The states after one more of the pending writes has taken effect. */
   *#after(state: number): Generator<number> {
     const value = this.#values[Math.floor(state / SETS)]!;
-    for (const [slot, operation] of this.#slots.entries()) {
+    for (let slot = 0; slot < this.#slots.length; slot++) {
+      const operation = this.#slots[slot];
       if (operation === null || operation.writes === null || has(state, slot)) continue;
       if (operation.reads !== null && operation.reads !== value) continue;
-      const happened = (state % SETS) + 2 ** slot;
+      const happened = (state % SETS) + BITS[slot];
       yield this.#withReads(this.#placeOf(operation.writes) * SETS + happened);
     }
   }
@@ -112,20 +117,22 @@ class Search {
   #withReads(state: number): number {
     const value = this.#values[Math.floor(state / SETS)]!;
     let next = state;
-    for (const [slot, operation] of this.#slots.entries()) {
+    for (let slot = 0; slot < this.#slots.length; slot++) {
+      const operation = this.#slots[slot];
       if (operation === null || operation.writes !== null || has(next, slot)) continue;
-      if (operation.reads === null || operation.reads === value) next += 2 ** slot;
+      if (operation.reads === null || operation.reads === value) next += BITS[slot];
     }
     return next;
   }
 
   /** An operation without an answer needs no slot any more once it took effect in every state. */
   #dropSettled(): void {
-    for (const [slot, operation] of this.#slots.entries()) {
+    for (let slot = 0; slot < this.#slots.length; slot++) {
+      const operation = this.#slots[slot];
       if (operation === null || operation.returnMs !== Number.POSITIVE_INFINITY) continue;
       const states = [...this.#states];
       if (!states.every((state) => has(state, slot))) continue;
-      this.#states = new Set(states.map((state) => state - 2 ** slot));
+      this.#states = new Set(states.map((state) => state - BITS[slot]));
       this.#slots[slot] = null;
     }
   }
@@ -140,5 +147,5 @@ class Search {
 }
 
 function has(state: number, slot: number): boolean {
-  return Math.floor((state % SETS) / 2 ** slot) % 2 === 1;
+  return Math.floor((state % SETS) / BITS[slot]) % 2 === 1;
 }

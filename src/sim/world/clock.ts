@@ -1,4 +1,4 @@
-import { assert, AssertionError } from "../../base/assert.ts";
+import { panic } from "../../base/assert.ts";
 import { Queue } from "../../base/queue.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import { Timers } from "./timers.ts";
@@ -47,8 +47,7 @@ export class VirtualClock implements Clock {
   }
 
   startTimer(delayMs: number, callback: () => void): TimerHandle {
-    // Not with `assert`, as making its text for every call would take longer than the rest.
-    if (!(delayMs >= 0 && delayMs < Number.POSITIVE_INFINITY)) throw wrongDelay(delayMs);
+    if (!(delayMs >= 0 && delayMs < Number.POSITIVE_INFINITY)) panic(`delay of ${delayMs} ms`);
     const handle = this.#nextHandle++;
     this.#timers.push(this.#nowMs + delayMs, handle, callback);
     if (handle >= this.#isPending.length) this.#grow();
@@ -94,7 +93,7 @@ export class VirtualClock implements Clock {
   /** Runs until nothing is left; returns the number of steps. */
   runUntilIdle(stepsMax = STEPS_MAX): number {
     let steps = 0;
-    while (this.step()) assert(++steps <= stepsMax, `no end after ${stepsMax} steps`);
+    while (this.step()) if (++steps > stepsMax) panic(`no end after ${stepsMax} steps`);
     return steps;
   }
 
@@ -102,7 +101,7 @@ export class VirtualClock implements Clock {
   runFor(durationMs: number): void {
     const untilMs = this.#nowMs + durationMs;
     let steps = 0;
-    while (this.step(untilMs)) assert(++steps <= STEPS_MAX, `no end after ${steps} steps`);
+    while (this.step(untilMs)) if (++steps > STEPS_MAX) panic(`no end after ${steps} steps`);
     this.#nowMs = untilMs;
   }
 
@@ -112,7 +111,7 @@ export class VirtualClock implements Clock {
     let steps = 0;
     while (!condition()) {
       if (!this.step(untilMs)) return false;
-      assert(++steps <= STEPS_MAX, `no end after ${steps} steps`);
+      if (++steps > STEPS_MAX) panic(`no end after ${steps} steps`);
     }
     return true;
   }
@@ -122,8 +121,4 @@ export class VirtualClock implements Clock {
     more.set(this.#isPending);
     this.#isPending = more;
   }
-}
-
-function wrongDelay(delayMs: number): AssertionError {
-  return new AssertionError(`delay of ${delayMs} ms`);
 }

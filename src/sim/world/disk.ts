@@ -369,7 +369,7 @@ export class VirtualDisk implements Disk {
     const handle = this.#handle(op.file);
     if (!handle.writable) throw new DiskError("EBADF", handle.path, "write");
     this.#charge(handle, op.offset + op.end - op.start);
-    handle.file.write(op.bytes.subarray(op.start, op.end), op.offset);
+    handle.file.write(op.bytes, op.start, op.end, op.offset);
     if (prng.chance(options.writeBackChance ?? 0.1)) handle.file.writeBack(prng, 0.5);
   }
 

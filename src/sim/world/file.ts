@@ -1,3 +1,4 @@
+import { copyBytes } from "../../base/byte-writer.ts";
 import type { Prng } from "../../base/prng.ts";
 
 /** The unit that a disk writes completely or not at all. */
@@ -14,15 +15,14 @@ class Sparse {
   /** Pieces that are not shared with a copy. */
   #own = new Set<number>();
 
-  write(source: Uint8Array, offset: number): void {
-    for (let at = 0; at < source.length;) {
-      const piece = Math.floor((offset + at) / PIECE_BYTES);
-      const inner = (offset + at) % PIECE_BYTES;
-      const bytes = Math.min(PIECE_BYTES - inner, source.length - at);
-      const part = source.subarray(at, at + bytes);
-      if (bytes === PIECE_BYTES && !this.#own.has(piece)) this.#put(piece, new Uint8Array(part));
-      else this.#writable(piece).set(part, inner);
+  /** Writes `source[start, end)` at `offset`. */
+  write(source: Uint8Array, start: number, end: number, offset: number): void {
+    for (let at = start, to = offset; at < end;) {
+      const inner = to % PIECE_BYTES;
+      const bytes = Math.min(PIECE_BYTES - inner, end - at);
+      copyBytes(source, at, at + bytes, this.#writable(Math.floor(to / PIECE_BYTES)), inner);
       at += bytes;
+      to += bytes;
     }
   }
 
@@ -53,7 +53,7 @@ class Sparse {
     if (source === this.#pieces[piece]) return;
     const target = this.#writable(piece);
     if (source === undefined) target.fill(0, start, start + SECTOR_BYTES);
-    else target.set(source.subarray(start, start + SECTOR_BYTES), start);
+    else copyBytes(source, start, start + SECTOR_BYTES, target, start);
   }
 
   /** Shares a piece with `from`, until one of the two changes it. */
@@ -137,11 +137,13 @@ export class VirtualFile {
     return length;
   }
 
-  write(bytes: Uint8Array, offset: number): void {
-    if (bytes.length === 0) return;
-    this.#cache.write(bytes, offset);
-    this.#markDirty(offset, offset + bytes.length);
-    this.#size = Math.max(this.#size, offset + bytes.length);
+  /** Writes `bytes[start, end)` at `offset`. */
+  write(bytes: Uint8Array, start: number, end: number, offset: number): void {
+    if (start === end) return;
+    const endOffset = offset + end - start;
+    this.#cache.write(bytes, start, end, offset);
+    this.#markDirty(offset, endOffset);
+    this.#size = Math.max(this.#size, endOffset);
   }
 
   /** Shortens the file, or extends it with zeros. */
@@ -204,7 +206,7 @@ export class VirtualFile {
     for (const side of [this.#cache, this.#medium]) {
       side.read(byte, offset);
       byte[0] ^= mask;
-      side.write(byte, offset);
+      side.write(byte, 0, 1, offset);
     }
   }
 

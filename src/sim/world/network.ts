@@ -56,6 +56,8 @@ export class VirtualSwitch implements Link {
   readonly #stalled = new Map<string, (() => void)[]>();
   /** By host: how many processes have ended there. */
   readonly #deaths = new Map<string, number>();
+  /** By message. Hosts that are down are tried all the time, and each new stack trace is slow. */
+  readonly #errors = new Map<string, Error>();
   readonly #messagePorts: ReadonlyMap<number, Weather>;
   readonly #connectTimeoutMs: number;
   #nextPort = FIRST_FREE_PORT;
@@ -206,7 +208,7 @@ export class VirtualSwitch implements Link {
     this.#note(`connect ${from} ${key}`);
     const deaths = this.#deaths.get(from);
     const fail = (reason: string): void => {
-      if (this.#deaths.get(from) === deaths) done.failed(new Error(`${reason} ${key}`));
+      if (this.#deaths.get(from) === deaths) done.failed(this.#errorOf(`${reason} ${key}`));
     };
     if (this.blocked(from, to) || this.blocked(to, from)) {
       this.clock.startTimer(this.#connectTimeoutMs, () => this.tell(from, () => fail("ETIMEDOUT")));
@@ -234,6 +236,12 @@ export class VirtualSwitch implements Link {
         });
       });
     });
+  }
+
+  #errorOf(message: string): Error {
+    const error = this.#errors.get(message) ?? new Error(message);
+    this.#errors.set(message, error);
+    return error;
   }
 
   #open(): VirtualSocket[] {

@@ -36,7 +36,9 @@ export class Timers {
     let place = this.#free.pop();
     if (place === undefined) place = this.#callbacks.push(callback) - 1;
     else this.#callbacks[place] = callback;
-    const [times, numbers, places] = [this.#times, this.#numbers, this.#places];
+    const times = this.#times;
+    const numbers = this.#numbers;
+    const places = this.#places;
     let at = this.#size;
     this.#size = at + 1;
     while (at > 0) {
@@ -66,7 +68,9 @@ export class Timers {
 
   /** Moves the last timer to the front, and then down to its place. */
   #sink(): void {
-    const [times, numbers, places] = [this.#times, this.#numbers, this.#places];
+    const times = this.#times;
+    const numbers = this.#numbers;
+    const places = this.#places;
     const size = this.#size;
     const atMs = times[size]!;
     const number = numbers[size]!;

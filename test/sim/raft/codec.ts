@@ -9,7 +9,8 @@ import {
   type Snapshot,
 } from "../../../src/raft/types.ts";
 
-const TWO_31 = 2 ** 31;
+/** A message begins with a byte each for type, receiver, sender and flags. */
+const FIXED_BYTES = 4;
 
 /** The ids of all possible members of a simulated group. */
 const IDS: readonly bigint[] = Array.from({ length: 256 }, (_, id) => BigInt(id));
@@ -19,19 +20,32 @@ export function idOf(n: number): bigint {
   return IDS[n]!;
 }
 
-/** Encodes numbers for a `Reader`. */
-export function pack(numbers: readonly number[]): Uint8Array {
-  let length = 0;
-  for (const number of numbers) length += varintSize(number);
+const ID_WORD = new BigUint64Array(1);
+const ID_BYTES = new Uint8Array(ID_WORD.buffer);
+
+/** The inverse of `idOf`, in either byte order. `Number(id)` would call into V8's runtime. */
+export function numberOf(id: bigint): number {
+  ID_WORD[0] = id;
+  return ID_BYTES[0]! | ID_BYTES[7]!;
+}
+
+/** Encodes numbers below 2^32 for a `Reader`, with `spareBytes` of room behind them. */
+export function pack(numbers: readonly number[], spareBytes = 0): Uint8Array {
+  let length = spareBytes;
+  for (let i = 0; i < numbers.length; i += 1) length += varintSize(numbers[i]!);
   const bytes = new Uint8Array(length);
   let at = 0;
-  for (const number of numbers) {
-    let rest = number;
-    for (; rest >= TWO_31; rest = Math.floor(rest / 128)) bytes[at++] = (rest % 128) | 0x80;
-    for (; rest >= 0x80; rest >>>= 7) bytes[at++] = (rest & 0x7f) | 0x80;
-    bytes[at++] = rest;
-  }
+  for (let i = 0; i < numbers.length; i += 1) at = putNumber(bytes, at, numbers[i]!);
   return bytes;
+}
+
+/** Writes a number at `at`, where there is room for it; returns its end. */
+function putNumber(bytes: Uint8Array, at: number, number: number): number {
+  let end = at;
+  let rest = number;
+  for (; rest >= 0x80; rest >>>= 7) bytes[end++] = rest | 0x80;
+  bytes[end] = rest;
+  return end + 1;
 }
 
 /** Reads numbers and bytes one after another. */
@@ -54,11 +68,15 @@ export class Reader {
       this.#at += 1;
       return first;
     }
+    return this.#longNumber();
+  }
+
+  #longNumber(): number {
     let value = 0;
-    for (let scale = 1; ; scale *= 128) {
+    for (let shift = 0; ; shift += 7) {
       const byte = this.#bytes[this.#at++]!;
-      if (byte < 0x80) return value + byte * scale;
-      value += (byte & 0x7f) * scale;
+      value |= (byte & 0x7f) << shift;
+      if (byte < 0x80) return value >>> 0;
     }
   }
 
@@ -85,21 +103,19 @@ export class Reader {
 
 /** Encodes numbers and then bytes, for `Reader.bytes`. */
 export function packBytes(numbers: readonly number[], bytes: Uint8Array): Uint8Array {
-  const head = pack([...numbers, bytes.length]);
-  const all = new Uint8Array(head.length + bytes.length);
-  copyBytes(head, 0, head.length, all, 0);
-  copyBytes(bytes, 0, bytes.length, all, head.length);
+  const all = pack([...numbers, bytes.length], bytes.length);
+  copyBytes(bytes, 0, bytes.length, all, all.length - bytes.length);
   return all;
 }
 
 export function writeBytes(out: ByteWriter, bytes: Uint8Array): void {
   out.varint(bytes.length);
-  out.raw(bytes, 0, bytes.length);
+  if (bytes.length > 0) out.raw(bytes, 0, bytes.length);
 }
 
 function writeIds(out: ByteWriter, ids: readonly bigint[]): void {
   out.varint(ids.length);
-  for (const id of ids) out.varint(Number(id));
+  for (const id of ids) out.varint(numberOf(id));
 }
 
 export function writeEntry(out: ByteWriter, { type, term, index, data }: Entry): void {
@@ -144,30 +160,32 @@ export function readSnapshot(from: Reader): Snapshot {
  */
 export function encodeMessage(out: ByteWriter, message: Message): void {
   out.reset();
-  out.varint(message.type);
-  out.varint(Number(message.to));
-  out.varint(Number(message.from));
-  out.varint(message.term);
-  out.varint(message.logTerm);
-  out.varint(message.index);
-  out.varint(message.commit);
-  out.varint((message.reject ? 1 : 0) + (message.snapshot === null ? 0 : 2));
-  out.varint(message.rejectHint);
+  // An empty writer has room for these numbers.
+  const { bytes } = out;
+  bytes[0] = message.type;
+  bytes[1] = numberOf(message.to);
+  bytes[2] = numberOf(message.from);
+  bytes[3] = (message.reject ? 1 : 0) + (message.snapshot === null ? 0 : 2);
+  let at = putNumber(bytes, FIXED_BYTES, message.term);
+  at = putNumber(bytes, at, message.logTerm);
+  at = putNumber(bytes, at, message.index);
+  at = putNumber(bytes, at, message.commit);
+  out.length = putNumber(bytes, at, message.rejectHint);
   writeBytes(out, message.context);
   out.varint(message.entries.length);
-  for (const entry of message.entries) writeEntry(out, entry);
+  for (let i = 0; i < message.entries.length; i += 1) writeEntry(out, message.entries[i]!);
   if (message.snapshot !== null) writeSnapshot(out, message.snapshot);
 }
 
 export function decodeMessage(bytes: Uint8Array): Message {
-  const from = new Reader(bytes);
-  const message = new Message(from.number() as MessageType, idOf(from.number()));
-  message.from = idOf(from.number());
+  const message = new Message(bytes[0] as MessageType, idOf(bytes[1]!));
+  message.from = idOf(bytes[2]!);
+  const flags = bytes[3]!;
+  const from = new Reader(bytes, FIXED_BYTES);
   message.term = from.number();
   message.logTerm = from.number();
   message.index = from.number();
   message.commit = from.number();
-  const flags = from.number();
   message.reject = (flags & 1) === 1;
   message.rejectHint = from.number();
   message.context = from.bytes();

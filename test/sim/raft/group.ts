@@ -1,4 +1,5 @@
 import type { Prng } from "../../../src/base/prng.ts";
+import { Queue } from "../../../src/base/queue.ts";
 import { type ConfState, StateType } from "../../../src/raft/types.ts";
 import type { Arena } from "../../../src/sim/cluster/arena.ts";
 import { Machine } from "../../../src/sim/cluster/machine.ts";
@@ -29,6 +30,8 @@ export class Group implements Arena<Member> {
   readonly hub: VirtualSwitch;
   readonly weather: Weather = calmWeather();
   machines: readonly Machine<Member>[] = [];
+  /** Machines whose member may have changed since the inspector took them from here. */
+  readonly changed = new Queue<Machine<Member>>();
   readonly #prng: Prng;
   readonly #tuning: Tuning;
   readonly #onCrash: (name: string) => void;
@@ -96,6 +99,9 @@ export class Group implements Arena<Member> {
 
   #build(voters: readonly bigint[]): void {
     const id = (this.#lastId += 1);
+    const onChange = (): void => {
+      if (this.changed.peek() !== machine) this.changed.push(machine);
+    };
     const machine = new Machine<Member>({
       name: hostOf(id),
       clock: this.clock,
@@ -104,7 +110,8 @@ export class Group implements Arena<Member> {
       diskMs: DISK_MS,
       program: (outside) => {
         this.#onCrash(hostOf(id));
-        return new Member(outside, { id, voters, tuning: this.#tuning });
+        onChange();
+        return new Member(outside, { id, voters, tuning: this.#tuning, onChange });
       },
     });
     this.machines = [...this.machines, machine];

@@ -73,7 +73,6 @@ export class Inspector {
       view = newView(member);
       this.#views.set(name, view);
     }
-    member.hasChanged = false;
     const { core } = member.node;
     const { log } = core;
     const lastIndex = log.lastIndex();
@@ -121,7 +120,7 @@ export class Inspector {
     const { log } = core;
     const { terms } = view;
     const first = log.firstIndex();
-    terms.length = Math.min(terms.length, view.lastIndex + 1);
+    if (terms.length > view.lastIndex + 1) terms.length = view.lastIndex + 1;
     let from = view.lastIndex + 1;
     while (from > first && terms[from - 1] !== log.term(from - 1)) from -= 1;
     if (from <= Math.min(view.commit, view.lastIndex)) {
@@ -168,13 +167,16 @@ export class Inspector {
    * is known about them.
    */
   #isQuorum({ incoming, outgoing }: JointConfig, saysYes: (member: Member) => boolean): boolean {
-    return [incoming.ids, outgoing.ids].every((half) => {
-      const yes = half.filter((id) => {
-        const view = this.#views.get(hostOf(id));
-        return view === undefined || saysYes(view.member);
-      });
-      return half.length === 0 || yes.length * 2 > half.length;
-    });
+    return this.#isMajority(incoming.ids, saysYes) && this.#isMajority(outgoing.ids, saysYes);
+  }
+
+  #isMajority(ids: readonly bigint[], saysYes: (member: Member) => boolean): boolean {
+    let yes = 0;
+    for (const id of ids) {
+      const view = this.#views.get(hostOf(id));
+      if (view === undefined || saysYes(view.member)) yes += 1;
+    }
+    return ids.length === 0 || yes * 2 > ids.length;
   }
 
   /**
@@ -257,7 +259,7 @@ export class Inspector {
       throw new Violation("answer", `${name} committed ${term}/${index} on too few disks`);
     }
     const now = core.tracker.config.voters;
-    for (const id of now.ids()) {
+    for (const id of core.tracker.voterIds) {
       const other = this.#views.get(hostOf(id))?.member;
       if (other === undefined || hasIt(other)) continue;
       const votes = (member: Member): boolean => member.wouldElect(other);

@@ -3,7 +3,15 @@ import { ByteWriter } from "../../../src/base/byte-writer.ts";
 import { crc32c } from "../../../src/base/crc32c.ts";
 import type { Disk, DiskOp, FileId } from "../../../src/platform/disk.ts";
 import type { Entry, HardState, Snapshot } from "../../../src/raft/types.ts";
-import { idOf, Reader, readEntry, readSnapshot, writeEntry, writeSnapshot } from "./codec.ts";
+import {
+  idOf,
+  numberOf,
+  Reader,
+  readEntry,
+  readSnapshot,
+  writeEntry,
+  writeSnapshot,
+} from "./codec.ts";
 
 const DIR = "/log";
 const CURRENT = `${DIR}/current`;
@@ -136,7 +144,7 @@ export class LogFile {
     const at = entry.index - this.kept.snapshot.metadata.index - 1;
     if (at < 0) return;
     assert(at <= entries.length, "a gap in the log");
-    entries.length = at;
+    if (at < entries.length) entries.length = at;
     entries.push(entry);
   }
 
@@ -180,7 +188,7 @@ export class LogFile {
     const out = this.#out;
     const start = this.#begin(Kind.hardState);
     out.varint(term);
-    out.varint(Number(vote));
+    out.varint(numberOf(vote));
     out.varint(commit);
     this.#end(start);
   }

@@ -15,7 +15,7 @@ import {
   type Snapshot,
 } from "../../../src/raft/types.ts";
 import { Snippets } from "../../../src/sim/world/snippets.ts";
-import { decodeMessage, encodeMessage, idOf } from "./codec.ts";
+import { decodeMessage, encodeMessage, idOf, numberOf } from "./codec.ts";
 import { LogFile } from "./log-file.ts";
 import { Post, receiveOn } from "./post.ts";
 import { ReadyLoop, type Writes } from "./ready-loop.ts";
@@ -29,6 +29,8 @@ export interface MemberOptions {
   /** Voters of a new group; empty for a member that joins an existing one. */
   readonly voters: readonly bigint[];
   readonly tuning: Tuning;
+  /** Called in each step in which anything may change in the member. */
+  readonly onChange: () => void;
 }
 
 /**
@@ -41,7 +43,7 @@ const HOSTS: readonly string[] = Array.from({ length: 256 }, (_, id) => `m${id}`
 
 /** Name of the host of member `id`. */
 export function hostOf(id: bigint | number): string {
-  return HOSTS[Number(id)]!;
+  return HOSTS[typeof id === "number" ? id : numberOf(id)]!;
 }
 
 /**
@@ -67,8 +69,7 @@ export class Member {
   readonly registers = new Registers();
   /** The membership after the last applied entry. */
   confState: ConfState;
-  /** Set to true when anything may have changed; the inspector sets it back. */
-  hasChanged = true;
+  readonly #onChange: () => void;
   readonly #outside: Outside;
   readonly #tuning: Tuning;
   readonly #storage = new NewestState(() => this.#state());
@@ -84,7 +85,8 @@ export class Member {
   /** Index of the last snapshot that was received from a leader. */
   restoredIndex = 0;
 
-  constructor(outside: Outside, { id, voters, tuning }: MemberOptions) {
+  constructor(outside: Outside, { id, voters, tuning, onChange }: MemberOptions) {
+    this.#onChange = onChange;
     this.#outside = outside;
     this.#tuning = tuning;
     this.#log = new LogFile(outside.disk, firstSnapshot(voters), tuning.gathersWrites);
@@ -146,7 +148,7 @@ export class Member {
 
   /** Processes all input. A busy member first collects what arrives within one turn. */
   #work(): void {
-    this.hasChanged = true;
+    this.#onChange();
     const { turnMs } = this.#tuning;
     if (turnMs === 0) {
       this.#requests.handOver();
@@ -156,7 +158,7 @@ export class Member {
     this.#isInTurn = true;
     this.#outside.clock.startTimer(turnMs, () => {
       this.#isInTurn = false;
-      this.hasChanged = true;
+      this.#onChange();
       this.#requests.handOver();
       this.#loop.work();
     });
@@ -205,7 +207,7 @@ export class Member {
       this.#log.restore(snapshot, hardState, () => this.#restore(snapshot));
     }
     this.#log.append(hardState, entries, mustSync, () => {
-      this.hasChanged = true;
+      this.#onChange();
       if (hardState !== null) this.#storage.setHardState(hardState);
       this.#storage.append(entries);
       done();
@@ -221,7 +223,7 @@ export class Member {
 
   readonly #apply = (entries: readonly Entry[], done: () => void): void => {
     const work = (): void => {
-      this.hasChanged = true;
+      this.#onChange();
       for (const entry of entries) this.#applyEntry(entry);
       done();
       this.#requests.applied();

@@ -72,14 +72,16 @@ export class ReadyLoop {
     const isCandidate = this.#node.core.state === StateType.candidate;
     const { readStates, messages } = this.#node.ready();
     this.#hands.read(readStates);
-    const others = messages.filter(({ to }) => to < LOCAL_APPLY_THREAD);
+    const others = messages.filter(
+      ({ to }) => to !== LOCAL_APPEND_THREAD && to !== LOCAL_APPLY_THREAD,
+    );
     // Requests for votes are sent only when the new term is on disk, so that an elected member
     // cannot forget it.
     const held = isCandidate ? others.filter(({ type }) => type === MessageType.vote) : [];
-    this.#hands.send(others.filter((message) => !held.includes(message)));
+    this.#hands.send(isCandidate ? others.filter((message) => !held.includes(message)) : others);
     for (const message of messages) {
       if (message.to === LOCAL_APPEND_THREAD) {
-        const responses = [...message.responses, ...held];
+        const responses = isCandidate ? [...message.responses, ...held] : message.responses;
         this.#hands.persist(writesOf(message), () => this.#deliver(responses));
       } else if (message.to === LOCAL_APPLY_THREAD) {
         this.#hands.apply(message.entries, () => this.#deliver(message.responses));

@@ -36,8 +36,11 @@ export function encodeCommand({ client, number, key, value, expected }: Command)
 
 export function decodeCommand(bytes: Uint8Array): Command {
   const from = new Reader(bytes);
-  const [client, number] = [from.number(), from.number()];
-  const [key, value, expected] = [from.number(), from.number(), from.number()];
+  const client = from.number();
+  const number = from.number();
+  const key = from.number();
+  const value = from.number();
+  const expected = from.number();
   return { client, number, key, value, expected: expected === 0 ? null : expected - 1 };
 }
 

@@ -1,4 +1,5 @@
 import { unreachable } from "../../../src/base/assert.ts";
+import { copyBytes } from "../../../src/base/byte-writer.ts";
 import type { ReadState } from "../../../src/raft/output/ready.ts";
 import type { RawNode } from "../../../src/raft/raw-node.ts";
 import { EntryType } from "../../../src/raft/types.ts";
@@ -58,7 +59,7 @@ export function join(requests: readonly Uint8Array[]): Uint8Array {
   const all = new Uint8Array(requests.reduce((sum, { length }) => sum + length, 0));
   let at = 0;
   for (const request of requests) {
-    all.set(request, at);
+    copyBytes(request, 0, request.length, all, at);
     at += request.length;
   }
   return all;
@@ -71,8 +72,10 @@ function encodeAnswer(token: number, answer: Answer): Uint8Array {
 
 export function decodeAnswer(bytes: Uint8Array): { token: number; answer: Answer } {
   const from = new Reader(bytes);
-  const [token, flags] = [from.number(), from.number()];
-  const [before, revision] = [from.number(), from.number()];
+  const token = from.number();
+  const flags = from.number();
+  const before = from.number();
+  const revision = from.number();
   return { token, answer: flags === 0 ? null : { before, revision, isWritten: flags === 2 } };
 }
 
@@ -136,7 +139,8 @@ export class Requests {
    * index.
    */
   handOver(): void {
-    const [proposed, asked] = [this.#proposed, this.#asked];
+    const proposed = this.#proposed;
+    const asked = this.#asked;
     if (proposed.length > 0) {
       this.#proposed = [];
       this.#propose(proposed);
@@ -165,6 +169,7 @@ export class Requests {
 
   /** To be called when the core has determined read indexes. */
   confirmed(states: readonly ReadState[]): void {
+    if (states.length === 0) return;
     for (const { index, context } of states) {
       const from = new Reader(context);
       if (from.number() !== this.#life) continue;
@@ -172,7 +177,7 @@ export class Requests {
       for (const read of this.#reads.get(number) ?? []) this.#confirmed.push({ index, read });
       this.#reads.delete(number);
     }
-    if (states.length > 0) this.applied();
+    this.applied();
   }
 
   /** To be called after entries were applied: answers the reads that waited for them. */
@@ -203,6 +208,7 @@ export class Requests {
   /** Forgets requests that no client waits for any more. */
   forgetOld(): void {
     const beforeMs = this.#outside.clock.monotonicMs() - FORGOTTEN_AFTER_MS;
+    if (this.#commands.size + this.#reads.size === 0) return;
     for (const [key, { sinceMs }] of this.#commands) {
       if (sinceMs >= beforeMs) break;
       this.#commands.delete(key);

@@ -290,12 +290,14 @@ class Run {
    */
   #runUntil(isDone: () => boolean, limitMs: number): boolean {
     const clock = this.#clock;
+    const { changed } = this.#group;
     while (!isDone()) {
       if (clock.monotonicMs() >= limitMs || !clock.step()) return false;
       const whenUs = Math.round(clock.monotonicMs() * 1000);
       this.#hash = (Math.imul(this.#hash, 31) + whenUs + clock.waiting) | 0;
-      for (const { name, running } of this.#group.machines) {
-        if (running?.hasChanged === true) this.#inspector.look(name, running);
+      while (changed.size > 0) {
+        const { name, running } = changed.shift()!;
+        if (running !== null) this.#inspector.look(name, running);
       }
     }
     return true;

@@ -11,6 +11,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     worker: path.join(import.meta.dirname, "worker.ts"),
     runPlan,
     seeds: { ci: 500, full: 100_000 },
+    twiceEvery: { ci: 1, full: 20 },
     troubleMsMax: TROUBLE_MS_MAX,
     faults: FAULT_KINDS,
     happenings: [

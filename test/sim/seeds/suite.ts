@@ -7,8 +7,6 @@ import { EXIT_CODES, type Wrong } from "./violation.ts";
 import { type Done, type Job, WORKER_FLAGS } from "./worker.ts";
 
 const WORKERS = 2;
-/** One seed in this many runs twice, to check that both runs are equal. */
-const TWICE_EVERY = 20;
 const SEED_MAX = 2 ** 32;
 /**
  * Number of seeds between two progress reports. A run that was interrupted can be continued with
@@ -27,6 +25,8 @@ export interface SeedSuite {
   readonly runPlan: RunPlan;
   /** Number of seeds for each size. */
   readonly seeds: Readonly<Record<LongSize, number>>;
+  /** One seed in this many runs twice, to check that both runs are equal. */
+  readonly twiceEvery: Readonly<Record<LongSize, number>>;
   readonly troubleMsMax: number;
   /** The kinds of faults. Each can be left out. */
   readonly faults: readonly string[];
@@ -37,6 +37,7 @@ export interface SeedSuite {
 interface Range {
   readonly from: number;
   readonly to: number;
+  readonly twiceEvery: number;
   readonly without: readonly string[];
   readonly troubleMsMax: number;
 }
@@ -56,7 +57,8 @@ function rangeOf(suite: SeedSuite, { seed, size, args }: LongOptions): Range {
   const from = number("--from", seed);
   const without = given.get("--without")?.split(",") ?? [];
   const to = number("--to", from + suite.seeds[size]);
-  return { from, to, without, troubleMsMax: number("--ms", suite.troubleMsMax) };
+  const twiceEvery = suite.twiceEvery[size];
+  return { from, to, twiceEvery, without, troubleMsMax: number("--ms", suite.troubleMsMax) };
 }
 
 /** Runs the seeds in several processes and prints all failures; see docs/simulator.md. */
@@ -101,11 +103,11 @@ async function workOff(
   range: Range,
   isDone: (done: Done) => boolean,
 ): Promise<void> {
-  const { from, to, without, troubleMsMax } = range;
+  const { from, to, twiceEvery, without, troubleMsMax } = range;
   let next = from;
   const jobOf = (seed: number): Job => {
     const plan: Plan = { seed: seed % SEED_MAX, without, troubleMsMax };
-    return { plan, isTwice: seed % TWICE_EVERY === 0 || to - from === 1 };
+    return { plan, isTwice: seed % twiceEvery === 0 || to - from === 1 };
   };
   const work = (worker: ChildProcess): Promise<void> =>
     new Promise((resolve, reject) => {

@@ -9,12 +9,13 @@ export interface Job {
 /**
  * Options of V8 for a worker. All cores are busy with workers, so helper threads for the garbage
  * collector would only compete with them. A larger space for young objects means that fewer of them
- * live long enough to be copied.
+ * live long enough to be copied. Workers run for long, so larger compiled functions pay off.
  */
 export const WORKER_FLAGS: readonly string[] = [
   "--single-threaded-gc",
   "--min-semi-space-size=32",
   "--max-semi-space-size=64",
+  "--max-inlined-bytecode-size-cumulative=3000",
 ];
 
 export interface Done {

@@ -11,6 +11,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     worker: path.join(import.meta.dirname, "worker.ts"),
     runPlan,
     seeds: { ci: 200, full: 5000 },
+    twiceEvery: { ci: 20, full: 20 },
     troubleMsMax: TROUBLE_MS,
     faults: SIEGE_FAULTS,
     happenings: [
