@@ -1,3 +1,4 @@
+import { copyBytes } from "../../../base/byte-writer.ts";
 import { type ByteSpan, newSpan } from "../../../base/span.ts";
 import { META_PAGES } from "./format.ts";
 import { type Meta, writeMeta } from "./meta.ts";
@@ -53,7 +54,7 @@ export class FileImage {
     while (at < into.length) {
       if (rest.start === rest.end && !this.#nextPage()) break;
       const bytes = Math.min(into.length - at, rest.end - rest.start);
-      into.set(rest.bytes.subarray(rest.start, rest.start + bytes), at);
+      copyBytes(rest.bytes, rest.start, rest.start + bytes, into, at);
       rest.start += bytes;
       at += bytes;
     }

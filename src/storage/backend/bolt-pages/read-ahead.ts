@@ -17,6 +17,8 @@ export class ReadAhead {
   readonly #read: ReadPages;
   readonly #pageBytes: number;
   #window: Uint8Array;
+  /** The pages of the window, so that a walk through a large file makes no garbage. */
+  #views: (Uint8Array | undefined)[] = [];
   /** The window holds the pages [#from, #to). */
   #from = 0;
   #to = 0;
@@ -34,8 +36,9 @@ export class ReadAhead {
   view(id: number, endPage: number): Uint8Array {
     if (id < this.#from || id >= this.#to) this.#load(id, endPage);
     this.#last = id;
-    const at = (id - this.#from) * this.#pageBytes;
-    return this.#window.subarray(at, at + this.#pageBytes);
+    const place = id - this.#from;
+    const at = place * this.#pageBytes;
+    return (this.#views[place] ??= this.#window.subarray(at, at + this.#pageBytes));
   }
 
   /** Page `id` is about to be written, so the bytes in the window are old. */
@@ -60,7 +63,10 @@ export class ReadAhead {
 
   #fill(id: number, count: number): void {
     const bytes = count * this.#pageBytes;
-    if (this.#window.length < bytes) this.#window = new Uint8Array(bytes);
+    if (this.#window.length < bytes) {
+      this.#window = new Uint8Array(bytes);
+      this.#views = [];
+    }
     this.#read(this.#window.subarray(0, bytes), id);
     this.#to = id + count;
   }

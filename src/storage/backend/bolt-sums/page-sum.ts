@@ -43,7 +43,7 @@ export function wordsSum(words: Int32Array, start: number, end: number): number 
   for (let at = start; at < end; at += SECTOR_WORDS, sector += 1) {
     sectors[sector] = sectorSum(words, at, Math.min(at + SECTOR_WORDS, end));
   }
-  sectors.fill(0, count, filled);
+  for (; sector < filled; sector += 1) sectors[sector] = 0;
   const sum = sectorSum(sectors, 0, filled) >>> 0;
   return sum === 0 ? 1 : sum;
 }
@@ -56,15 +56,12 @@ export function sectorSum(words: Int32Array, start: number, end: number): number
   let b = PRIME_2;
   let c = 0;
   let d = -PRIME_1 | 0;
-  for (let i = start; i < end; i += LANES) {
-    a = (a + Math.imul(words[i]!, PRIME_2)) | 0;
-    b = (b + Math.imul(words[i + 1]!, PRIME_2)) | 0;
-    c = (c + Math.imul(words[i + 2]!, PRIME_2)) | 0;
-    d = (d + Math.imul(words[i + 3]!, PRIME_2)) | 0;
-    a = Math.imul((a << 13) | (a >>> 19), PRIME_1);
-    b = Math.imul((b << 13) | (b >>> 19), PRIME_1);
-    c = Math.imul((c << 13) | (c >>> 19), PRIME_1);
-    d = Math.imul((d << 13) | (d >>> 19), PRIME_1);
+  // Without each `| 0` V8 checks the sum for overflow, which takes a third longer.
+  for (let i = start | 0; i < end; i = (i + 4) | 0) {
+    a = round(a, words[i]!);
+    b = round(b, words[(i + 1) | 0]!);
+    c = round(c, words[(i + 2) | 0]!);
+    d = round(d, words[(i + 3) | 0]!);
   }
   const lanes = turned(a, 1) + turned(b, 7) + turned(c, 12) + turned(d, 18);
   return mixed((lanes + (end - start) * 4) | 0);
@@ -73,6 +70,12 @@ export function sectorSum(words: Int32Array, start: number, end: number): number
 /** Copies the checksums of the first `count` sectors of the page that was summed last. */
 export function copySectorSums(into: Int32Array, at: number, count: number): void {
   for (let i = 0; i < count; i++) into[at + i] = last.sectors[i]!;
+}
+
+/** Takes a word into a lane. */
+function round(lane: number, word: number): number {
+  const sum = (lane + Math.imul(word, PRIME_2)) | 0;
+  return Math.imul((sum << 13) | (sum >>> 19), PRIME_1);
 }
 
 function turned(lane: number, bits: number): number {
