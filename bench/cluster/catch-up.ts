@@ -102,6 +102,9 @@ async function join(name: ServerName, baseDir: string): Promise<Joined> {
       const joining: number[] = [];
       do joining.push(await putP99(cluster, 100 + joining.length));
       while (!isOver);
+      const shown = (p99s: readonly number[]) => p99s.map((ms) => ms.toFixed(1)).join(" ");
+      const took = `${name}: ${(await seconds).toFixed(1)} s`;
+      console.log(`${took}; put p99 ms before ${shown(quiet)}; meanwhile ${shown(joining)}`);
       return {
         seconds: await seconds,
         quietP99Ms: median(quiet),

@@ -272,6 +272,7 @@ export class Replica {
         if (!isLeader) this.#ceasedToLead();
       },
       onReadable: (round) => this.service.reads.readable(round),
+      onIdle: () => this.#peers.transport.idle(),
       onTick: () => this.#tick(),
       onFatal: this.#stopFor,
     });

@@ -129,6 +129,7 @@ class Rig {
       onRole: () => {},
       onReadable: () => {},
       onTick: () => {},
+      onIdle: () => {},
       onFatal: (error) => {
         throw error;
       },

@@ -120,6 +120,7 @@ function newRig(learners: readonly bigint[] = []): Rig {
     onRole: () => {},
     onReadable: (round) => readable.push(round),
     onTick: () => {},
+    onIdle: () => {},
     onFatal: (error) => fatal.push(error),
   });
   const sync = (): void => {

@@ -151,6 +151,11 @@ export class Group {
     return this.#node.core.state === StateType.leader;
   }
 
+  /** True while input waits to be looked at, or entries to be committed and applied. */
+  get isBusy(): boolean {
+    return this.#scheduled || this.#applying.index < this.lastIndex;
+  }
+
   start(): void {
     this.#armTick();
     this.#schedule();
@@ -358,7 +363,9 @@ export class Group {
       this.#work();
       this.#applying.run();
       this.#afterApply();
-      if (!this.#stopped) this.#work();
+      if (this.#stopped) return;
+      this.#work();
+      if (!this.isBusy) this.#options.onIdle();
     } catch (error) {
       this.stop();
       this.#options.onFatal(error instanceof Error ? error : new Error(String(error)));

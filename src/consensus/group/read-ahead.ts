@@ -60,7 +60,8 @@ export class ReadAhead {
 
   constructor(options: ReadAheadOptions) {
     this.#options = options;
-    this.#pace = new TransferPace(options.clock);
+    // It does not give way to requests: it has to be faster than they add entries.
+    this.#pace = new TransferPace(options.clock, () => false);
   }
 
   /** Ids of the members that entries are read for. */

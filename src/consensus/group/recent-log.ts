@@ -1,4 +1,4 @@
-import { assert } from "../../base/assert.ts";
+import { assert, panic } from "../../base/assert.ts";
 import { endWithin } from "../../raft/log/sizes.ts";
 import { type Storage, TERM_UNKNOWN } from "../../raft/log/storage.ts";
 import {
@@ -90,7 +90,7 @@ export class RecentLog implements Storage {
     if (low < this.#offeredFrom) return null;
     const { index } = this.#previous;
     if (low <= index) return this.#older.entries(low, Math.min(high, index + 1), maxBytes);
-    assert(high <= this.lastIndex() + 1, `entries' hi(${high}) is out of bound`);
+    if (high > this.lastIndex() + 1) panic(`entries' hi(${high}) is out of bound`);
     const start = this.#placeOf(low);
     const end = endWithin(this.#entries, start, this.#placeOf(high), maxBytes);
     return this.#entries.slice(start, end);
@@ -123,7 +123,7 @@ export class RecentLog implements Storage {
     for (let i = at; i < this.#entries.length; i += 1) {
       this.#payloadBytes -= this.#entries[i]!.data.length;
     }
-    this.#entries.length = at;
+    if (at < this.#entries.length) this.#entries.length = at;
     for (const entry of entries) {
       this.#entries.push(entry);
       this.#payloadBytes += entry.data.length;

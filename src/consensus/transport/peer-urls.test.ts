@@ -30,6 +30,7 @@ test("a peer is reached by its second URL when the way to the first is cut", () 
     onUnreachable: () => {},
     onSnapshotDone: () => {},
     openImage: () => null,
+    isBusy: () => false,
     onRemoved: () => {},
   });
   transport.setMembers([{ id: 2n, peerUrls: ["http://a2:2380", "http://b:2380"] }]);

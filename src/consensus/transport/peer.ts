@@ -51,6 +51,8 @@ export interface PeerOptions {
   readonly events: PeerEvents;
   /** The state as it is now; null when it cannot be had in this moment. */
   readonly openImage: () => StateImage | null;
+  /** Whether requests of clients are under way, to which whole states give way until `idle`. */
+  readonly isBusy: () => boolean;
 }
 
 /** A stream that the peer dialled, with the frames that it gets in this turn. */
@@ -126,6 +128,11 @@ export class Peer {
     this.#snapshot?.stop();
   }
 
+  /** No request of a client is under way any more. */
+  idle(): void {
+    this.#snapshot?.idle();
+  }
+
   /** The peer dialled one of its streams; one that it had is replaced. */
   attach(kind: StreamKind, body: PeerStream): void {
     const isAppend = kind === StreamKind.append;
@@ -173,7 +180,7 @@ export class Peer {
    * arrived.
    */
   #sendSnapshot(message: Message): void {
-    const { clock, network, identity, events, openImage } = this.#options;
+    const { clock, events, openImage } = this.#options;
     const { id, urls } = this;
     const image = this.#snapshot === null ? openImage() : null;
     if (image === null) {
@@ -187,7 +194,7 @@ export class Peer {
       if (!isDelivered) urls.failed(url);
       events.onSnapshotDone(id, isDelivered);
     };
-    this.#snapshot = new SnapshotPost({ clock, network, identity, urls, message, image, onDone });
+    this.#snapshot = new SnapshotPost({ ...this.#options, urls, message, image, onDone });
   }
 
   /** Writes the frames of this turn, all of a stream at once. */

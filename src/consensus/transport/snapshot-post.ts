@@ -11,9 +11,8 @@ import { hostField, peerAddress } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
 import { TransferPace, TURN_BYTES } from "./transfer-pace.ts";
 
-const PIECE_BYTES = 64 * 1024;
-/** Buffers that are used again: about what a socket queues before it asks us to wait. */
-const PIECES_KEPT = 8;
+/** Buffers that are used again: more than a socket queues before it asks us to wait. */
+const PIECES_KEPT = 3;
 /** A peer that has taken nothing for this time is given up. */
 const IDLE_MS = 30_000;
 
@@ -35,6 +34,8 @@ export interface SnapshotPostOptions {
   /** The core's message; its snapshot is replaced by that of `image`. */
   readonly message: Message;
   readonly image: StateImage;
+  /** Whether requests of clients are under way, to which whole states give way until `idle`. */
+  readonly isBusy: () => boolean;
   /**
    * Called once. A peer that closes the connection after the last byte, without an answer, counts
    * as having the state: it may be restarting on it, and its next message will say what it has.
@@ -58,7 +59,7 @@ export class SnapshotPost {
     const { clock, network, urls } = options;
     this.#options = options;
     this.#movedMs = clock.monotonicMs();
-    this.#pace = new TransferPace(clock);
+    this.#pace = new TransferPace(clock, options.isBusy);
     const address = peerAddress(urls.current);
     if (address === null) {
       clock.defer(() => this.#finish(false));
@@ -69,6 +70,11 @@ export class SnapshotPost {
       (socket) => this.#begin(socket),
       () => this.#finish(false),
     );
+  }
+
+  /** No request of a client is under way any more. */
+  idle(): void {
+    this.#pace.idle();
   }
 
   stop(): void {
@@ -114,21 +120,18 @@ export class SnapshotPost {
     this.#watch();
   }
 
-  /** Writes as much as the socket takes; the rest follows when it has room. */
+  /** Writes one piece; the next follows when the socket has room, and the pace allows it. */
   #write(): void {
     const socket = this.#socket;
     if (socket === null || this.#isOver || this.#isSent) return;
     const { clock, image } = this.#options;
     this.#movedMs = clock.monotonicMs();
     this.#pace.began();
-    for (let sent = 0; sent < TURN_BYTES; sent += PIECE_BYTES) {
-      const piece = this.#room(socket);
-      const bytes = this.#read(image, piece);
-      if (bytes < piece.length) this.#isSent = true;
-      if (bytes <= 0) return;
-      if (!socket.write(piece.subarray(0, bytes)) || this.#isSent) return;
-    }
-    this.#pace.next(() => this.#write());
+    const piece = this.#room(socket);
+    const bytes = this.#read(image, piece);
+    this.#isSent = bytes < piece.length;
+    const hasRoom = bytes > 0 && socket.write(piece.subarray(0, bytes));
+    if (hasRoom && !this.#isSent) this.#pace.next(() => this.#write());
   }
 
   /**
@@ -137,8 +140,8 @@ export class SnapshotPost {
    */
   #room(socket: ByteSocket): Uint8Array {
     if (socket.copiesOnWrite === true && socket.queuedBytes() === 0) this.#lent = 0;
-    if (this.#lent === PIECES_KEPT) return new Uint8Array(PIECE_BYTES);
-    const piece = (this.#pieces[this.#lent] ??= new Uint8Array(PIECE_BYTES));
+    if (this.#lent === PIECES_KEPT) return new Uint8Array(TURN_BYTES);
+    const piece = (this.#pieces[this.#lent] ??= new Uint8Array(TURN_BYTES));
     this.#lent += 1;
     return piece;
   }

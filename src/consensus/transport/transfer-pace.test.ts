@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
+import { VirtualClock } from "../../sim/world/clock.ts";
 import { TransferPace, TURN_BYTES } from "./transfer-pace.ts";
 
 const MIB = 1024 * 1024;
@@ -8,7 +9,7 @@ const MIB = 1024 * 1024;
 /** MiB in a second when a turn takes `turnMs`, and others work for `othersMs` after each. */
 function rateOf(turnMs: number, othersMs: number): number {
   const clock = new BusyClock();
-  const pace = new TransferPace(clock);
+  const pace = new TransferPace(clock, () => false);
   let turns = 0;
   const turn = (): void => {
     pace.began();
@@ -33,4 +34,30 @@ test("others that have work, however little, find half of the time free", () => 
 
 test("where a turn takes long it is not put off further", () => {
   assert.equal(Math.round(rateOf(4, 1)), 50);
+});
+
+/** A transfer that has just had a turn while a request is under way; when its next turns begin. */
+function besideRequest() {
+  const clock = new VirtualClock();
+  const pace = new TransferPace(clock, () => true);
+  const turnsMs: number[] = [];
+  pace.began();
+  pace.next(() => turnsMs.push(clock.monotonicMs()));
+  return { clock, pace, turnsMs };
+}
+
+test("a turn waits for a request that is under way, and follows its reply at once", () => {
+  const { clock, pace, turnsMs } = besideRequest();
+  clock.runFor(1.5);
+  pace.idle();
+  pace.idle();
+  assert.equal(turnsMs.length, 0);
+  clock.runUntilIdle();
+  assert.deepEqual(turnsMs, [1.5]);
+});
+
+test("requests that never end, as without a quorum, do not stop a transfer", () => {
+  const { clock, turnsMs } = besideRequest();
+  clock.runUntilIdle();
+  assert.deepEqual(turnsMs, [3]);
 });

@@ -22,6 +22,7 @@ function open(options: Surroundings): Transport {
     onUnreachable: () => {},
     onSnapshotDone: () => {},
     openImage: () => null,
+    isBusy: () => false,
     onRemoved: () => {},
     ...options,
   });

@@ -30,6 +30,8 @@ export interface TransportOptions {
   readonly onSnapshotDone: (id: bigint, isDelivered: boolean) => void;
   /** The state as it is now; null when it cannot be had in this moment. */
   readonly openImage: () => StateImage | null;
+  /** Whether requests of clients are under way, to which whole states give way until `idle`. */
+  readonly isBusy: () => boolean;
   /** Others say that this member was removed from the cluster. */
   readonly onRemoved: () => void;
 }
@@ -88,6 +90,11 @@ export class Transport {
     for (const peer of this.#peers.values()) peer.stopSnapshot();
   }
 
+  /** No request of a client is under way any more: whole states go on. */
+  idle(): void {
+    for (const peer of this.#peers.values()) peer.idle();
+  }
+
   /** Takes in a message that another member posted or streamed. */
   receive(message: Message): void {
     if (this.#isStopped || !isSound(message)) return;
@@ -129,8 +136,7 @@ export class Transport {
       present.urls.replace(urls);
       return;
     }
-    const { clock, network, logger, openImage } = this.#options;
-    const { onUnreachable, onRemoved, onSnapshotDone } = this.#options;
+    const { logger, onUnreachable, onRemoved, onSnapshotDone } = this.#options;
     const events = {
       onMessage: (message: Message) => this.receive(message),
       onUnreachable,
@@ -142,8 +148,7 @@ export class Transport {
         else logger.log("warn", "peer became inactive", fields);
       },
     };
-    const { identity } = this;
-    this.#peers.set(id, new Peer({ clock, network, identity, id, urls, events, openImage }));
+    this.#peers.set(id, new Peer({ ...this.#options, id, urls, events }));
   }
 }
 
