@@ -9,6 +9,11 @@ export interface ByteSpan {
 }
 
 const EMPTY = new Uint8Array(0);
+/**
+ * V8 keeps arrays up to this size among its objects, where they cost little. A view of one moves it
+ * out of there, which takes ten times as long as a copy.
+ */
+const SMALL_ARRAY_BYTES = 64;
 
 /** A new reusable span, empty or over the whole of `bytes`. */
 export function newSpan(bytes: Uint8Array = EMPTY): ByteSpan {
@@ -17,7 +22,15 @@ export function newSpan(bytes: Uint8Array = EMPTY): ByteSpan {
 
 /** A copy of `bytes[start, end)` for whoever must keep them. (`slice` of a Buffer is none.) */
 export function copyOf(bytes: Uint8Array, start = 0, end = bytes.length): Uint8Array {
-  return new Uint8Array(bytes.subarray(start, end));
+  if (end - start > SMALL_ARRAY_BYTES) return new Uint8Array(bytes.subarray(start, end));
+  const copy = new Uint8Array(end - start);
+  for (let i = 0; i < copy.length; i++) copy[i] = bytes[start + i];
+  return copy;
+}
+
+/** `bytes[start, end)` to be read only: a view or a copy, whichever costs less. */
+export function partOf(bytes: Uint8Array, start: number, end: number): Uint8Array {
+  return bytes.length > SMALL_ARRAY_BYTES ? bytes.subarray(start, end) : copyOf(bytes, start, end);
 }
 
 /** A copy of the bytes that `span` names, for whoever must keep them. */

@@ -77,7 +77,7 @@ export class ReadRounds {
     this.#beganMs.set(this.#underWay, nowMs);
     this.#context.setUint32(4, this.#underWay % TWO_32);
     // A copy: the Raft core keeps it while it asks the others.
-    return new Uint8Array(this.#context.buffer.slice(0));
+    return new Uint8Array(this.#context.buffer).slice();
   }
 
   /**

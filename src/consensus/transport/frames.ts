@@ -1,4 +1,5 @@
-import { copyOf } from "../../base/span.ts";
+import { copyBytes } from "../../base/byte-writer.ts";
+import { copyOf, partOf } from "../../base/span.ts";
 
 /** Longest frame of a stream (etcd: 512 MiB). */
 export const FRAME_BYTES_MAX = 512 * 1024 * 1024;
@@ -40,7 +41,7 @@ export class PartReader {
     if (count > this.#bytes) return null;
     const first = this.#chunks[0];
     if (first !== undefined && first.length - this.#at >= count) {
-      const part = first.subarray(this.#at, this.#at + count);
+      const part = partOf(first, this.#at, this.#at + count);
       this.#skip(count);
       return part;
     }
@@ -49,7 +50,7 @@ export class PartReader {
     while (done < count) {
       const chunk = this.#chunks[0]!;
       const size = Math.min(chunk.length - this.#at, count - done);
-      part.set(chunk.subarray(this.#at, this.#at + size), done);
+      copyBytes(chunk, this.#at, this.#at + size, part, done);
       this.#skip(size);
       done += size;
     }

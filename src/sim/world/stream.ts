@@ -113,7 +113,7 @@ export class VirtualSocket implements ByteSocket {
       bytes.length > 1 && this.#link.prng.chance(SPLIT_CHANCE)
         ? this.#link.prng.between(1, bytes.length - 1)
         : bytes.length;
-    this.#send(bytes.subarray(0, cut));
+    this.#send(cut < bytes.length ? bytes.subarray(0, cut) : bytes);
     if (cut < bytes.length) this.#send(bytes.subarray(cut));
     this.#queuedBytes += bytes.length;
     if (this.#queuedBytes > HIGH_WATER_BYTES) this.#overFull = true;
