@@ -61,3 +61,26 @@ test("requests that never end, as without a quorum, do not stop a transfer", () 
   clock.runUntilIdle();
   assert.deepEqual(turnsMs, [3]);
 });
+
+test("quick writes do not lift the limit, and no long rest makes up for them afterwards", () => {
+  const clock = new BusyClock();
+  const isWriting = (): boolean => clock.monotonicMs() < 1000;
+  const pace = new TransferPace(clock, isWriting);
+  const turnsMs: number[] = [];
+  const turn = (): void => {
+    pace.began();
+    turnsMs.push(clock.monotonicMs());
+    clock.defer(() => (clock.spentMs += 0.1));
+    pace.next(turn);
+  };
+  const written = (): void => {
+    pace.idle();
+    if (isWriting()) clock.startTimer(0.4, written);
+  };
+  turn();
+  written();
+  clock.runUntil(() => clock.monotonicMs() >= 3000);
+  const rate = (turnsMs.filter((ms) => ms < 1000).length * TURN_BYTES) / MIB;
+  const restMs = Math.max(...turnsMs.slice(1).map((ms, at) => ms - turnsMs[at]!));
+  assert.ok(rate > 240 && rate < 257 && restMs < 4, `${rate} MiB/s, a rest of ${restMs} ms`);
+});

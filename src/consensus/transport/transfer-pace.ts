@@ -53,17 +53,24 @@ export class TransferPace {
       const isBusy = this.#isBusy();
       const restMs = (isBusy ? endMs + GIVE_WAY_MS : this.#dueMs) - nowMs;
       if (restMs < REST_MS_MIN) turn();
-      else if (isBusy) this.#waiting = { turn, timer: clock.startTimer(restMs, () => this.idle()) };
+      else if (isBusy) this.#waiting = { turn, timer: clock.startTimer(restMs, this.#goOn) };
       else clock.startTimer(restMs, turn);
     });
   }
 
-  /** No request is under way any more: a turn that gave way follows, behind their replies. */
+  /**
+   * No request is under way any more: a turn that gave way follows, behind their replies. If it is
+   * not due yet, it waits for the next such moment.
+   */
   idle(): void {
+    if (this.#dueMs - this.#clock.monotonicMs() < REST_MS_MIN) this.#goOn();
+  }
+
+  readonly #goOn = (): void => {
     if (this.#waiting === null) return;
     const { turn, timer } = this.#waiting;
     this.#waiting = null;
     this.#clock.cancelTimer(timer);
     this.#clock.defer(turn);
-  }
+  };
 }
