@@ -115,19 +115,23 @@ export class LeaderMoves {
 
   /**
    * Member `id` is about to be removed. If it leads, leadership is handed to another member first.
-   * `done` is always called.
+   * Where that one does not take over, the next is asked, each one once. `done` is always called.
    */
   relieve(id: bigint, done: () => void): void {
+    this.#relieve(id, [], done);
+  }
+
+  #relieve(id: bigint, tried: readonly bigint[], done: () => void): void {
     const { clock, consensus, electionTimeoutMs } = this.#options;
-    const next = consensus.status().leader === id ? this.#successorOf(id) : undefined;
-    if (next === undefined) {
+    const next = consensus.status().leader === id ? this.#successorOf(id, tried) : undefined;
+    if (next === undefined || tried.includes(next)) {
       done();
       return;
     }
     // The Raft core gives up a hand-over after that time.
     const endMs = clock.monotonicMs() + electionTimeoutMs;
     const isOver = (leader: bigint): boolean => leader !== 0n && leader !== id;
-    this.#transfer({ to: next, endMs, isOver }, done);
+    this.#transfer({ to: next, endMs, isOver }, () => this.#relieve(id, [...tried, next], done));
   }
 
   #leads(): boolean {
@@ -145,7 +149,7 @@ export class LeaderMoves {
    * time. Members that lack committed entries would have to get them first, so they come last, but
    * before those that were `tried`.
    */
-  #successorOf(id: bigint, tried: readonly bigint[] = []): bigint | undefined {
+  #successorOf(id: bigint, tried: readonly bigint[]): bigint | undefined {
     const { memberId, control, consensus } = this.#options;
     const { commitIndex } = consensus.status();
     const others = this.#votersBut(id);

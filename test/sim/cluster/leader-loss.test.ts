@@ -184,6 +184,21 @@ test("a leader stops while one of the others stands still: the one that does not
   }
 });
 
+test("the leader is removed while one of the others stands still: another one leads before", () => {
+  for (const at of [0, 1, 2, 3]) {
+    const world = new ClusterWorld(76, 5);
+    world.start();
+    for (const machine of world.machines) world.publish(machine);
+    const leader = world.newLeader();
+    world.clock.runFor(HEALTHY_MS);
+    const others = world.machines.filter((machine) => machine !== leader);
+    world.stall(others[at]!);
+    const request = encodeMemberRemoveRequestToBytes({ id: leader.member!.replica.start.memberId });
+    assert.ok(world.call(leader, "Cluster/MemberRemove", request).ok);
+    assert.ok(others.includes(world.leader!), `member ${at} stands still`);
+  }
+});
+
 test("a member that is cut off ends the streams of clients that want a leader, no others", () => {
   const { world, leader, others } = start(80);
   const { member } = others[0]!;
