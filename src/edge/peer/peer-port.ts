@@ -12,12 +12,12 @@ export interface PeerConnection {
   onClose: () => void;
 }
 
-/** A listening address for other members, which speak HTTP/1.1. */
+/** The listening addresses for other members, which speak HTTP/1.1. */
 export class PeerPort {
   readonly #network: Network;
   readonly #serve: (connection: PeerConnection) => Serve;
   readonly #sockets = new Set<ByteSocket>();
-  #listener: Listener | null = null;
+  readonly #listeners: Listener[] = [];
   #isClosed = false;
 
   /** `serve` makes the handler of one connection's requests. */
@@ -35,7 +35,7 @@ export class PeerPort {
           result.close();
           return;
         }
-        this.#listener = result;
+        this.#listeners.push(result);
       }
       ready(result instanceof Error ? result : result.address);
     });
@@ -44,7 +44,7 @@ export class PeerPort {
   /** Stops listening and cuts every connection. */
   close(): void {
     this.#isClosed = true;
-    this.#listener?.close();
+    for (const listener of this.#listeners) listener.close();
     for (const socket of this.#sockets) socket.destroy();
   }
 

@@ -27,6 +27,8 @@ class ThreeMembers {
   readonly prng = new Prng(SEED);
   /** Lines of each member's log. */
   readonly lines = new Map<string, string[]>();
+  /** Where members listen for each other, from their next start on. */
+  peerPorts = [2380];
   readonly #disks = new Map<string, VirtualDisk>();
 
   #diskOf(name: string): VirtualDisk {
@@ -62,7 +64,7 @@ class ThreeMembers {
       name,
       initialCluster: NAMES.map((each) => ({ name: each, peerUrls: [url(each, 2380).text] })),
       initialAdvertisePeerUrls: [url(name, 2380)],
-      listenPeerUrls: [url(name, 2380)],
+      listenPeerUrls: this.peerPorts.map((port) => url(name, port)),
       listenClientUrls: [url(name, 2379)],
       advertiseClientUrls: [url(name, 2379)],
       snapshotCatchupEntries: 2,
@@ -148,5 +150,16 @@ test("who closes such a member can start it again at once", async () => {
   await world.until(late.close());
   assert.equal(await late.closed, null);
   members.push(await world.until(world.start(name)));
+  await world.until(Promise.all(members.map((member) => member.close())));
+});
+
+test("a member that listens on two peer URLs is opened anew as well", async () => {
+  const world = new ThreeMembers();
+  world.peerPorts = [2380, 2381];
+  const { members, late, name } = await withLate(world);
+  const ends: (Error | null)[] = [];
+  void late.closed.then((reason) => ends.push(reason));
+  await world.untilTrue(() => ends.length > 0 || world.served(name) === 2);
+  assert.deepEqual(ends, []);
   await world.until(Promise.all(members.map((member) => member.close())));
 });
