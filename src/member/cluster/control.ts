@@ -6,6 +6,7 @@ import type { Transport } from "../../consensus/transport/transport.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
 import { readMemberList } from "../join/member-list.ts";
+import type { StartError } from "../start-error.ts";
 
 /** Pause between two attempts, ms (etcd's). */
 const RETRY_MS = 50;
@@ -18,6 +19,8 @@ export interface ControlOptions {
   readonly transport: Transport;
   /** Peer URLs of the leader; empty while there is none. */
   readonly leaderUrls: () => readonly string[];
+  /** Opens the peer port unless it is open. */
+  readonly openPort: (done: (error: StartError | null) => void) => void;
   readonly timeoutMs: number;
 }
 
@@ -35,6 +38,7 @@ export function newControl(options: ControlOptions): ClusterControl {
       const seconds = Math.floor(platform.clock.wallMs() / 1000);
       return memberId(platform.crypto, urls, String(seconds));
     },
+    openPeerPort: (done) => openPeerPort(options, done),
     proposeChange: (change) => group().proposeConfChange(change),
     afterCore: (index, done) => group().afterCore(index, done),
     matchOf: (id) => group().matchOf(id),
@@ -42,6 +46,17 @@ export function newControl(options: ControlOptions): ClusterControl {
     activeSinceMs: (id) => transport.activeSinceMs(id),
     promoteRemotely: (id, done) => promoteRemotely(options, id, done),
   };
+}
+
+/** Clients know etcd's errors only, so the reason of a failure goes to the log. */
+function openPeerPort(options: ControlOptions, done: (isOpen: boolean) => void): void {
+  options.openPort((error) => {
+    if (error !== null) {
+      const fields = { error: error.message, remedy: error.remedy };
+      options.platform.logger.log("error", "no member can be added without the peer port", fields);
+    }
+    done(error === null);
+  });
 }
 
 /** Asks the leader to promote a learner, until it decides or the time is over. */

@@ -10,9 +10,9 @@ import { EMULATED_STORAGE_VERSION, EMULATED_VERSION } from "../../cluster/emulat
 import { proposalTimeoutMs, RequestField } from "../../service/propose/proposer.ts";
 import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
 import type { Service } from "../../service/service.ts";
-import type { MemberConfig } from "../config.ts";
+import type { MemberConfig, MemberUrl } from "../config.ts";
 import { CorruptionMonitor } from "../corruption/monitor.ts";
-import { listenError, RemovedError } from "../start-error.ts";
+import { listenError, RemovedError, type StartError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 import { newControl } from "./control.ts";
 import { PeerRoutes } from "./peer-routes.ts";
@@ -42,7 +42,7 @@ export interface PeersOptions {
 
 /**
  * The other members of the cluster: who they are, how to reach them, and the port on which they
- * reach this one. The port is opened when there is another member.
+ * reach this one. The port is opened when there is another member, or one is to be added.
  */
 export class Peers {
   readonly transport: Transport;
@@ -54,6 +54,8 @@ export class Peers {
   readonly #corruption: CorruptionMonitor;
   readonly #options: PeersOptions;
   #port: PeerPort | null = null;
+  /** Who waits while the port is being opened. */
+  readonly #openers: ((error: StartError | null) => void)[] = [];
   #isStopped = false;
 
   constructor(options: PeersOptions) {
@@ -91,6 +93,7 @@ export class Peers {
       group,
       transport: this.transport,
       leaderUrls: () => membership.get(leader())?.peerUrls ?? [],
+      openPort: (done) => this.#openPort(done),
       timeoutMs,
     });
     this.#corruption = new CorruptionMonitor({
@@ -118,7 +121,7 @@ export class Peers {
 
   /** To be called at the start and whenever an entry changed who is a member. */
   changed(): void {
-    const { membership, platform } = this.#options;
+    const { membership, platform, onFatal } = this.#options;
     const { memberId, forsaken } = this.#options.start;
     if (this.#isStopped) return;
     const members = this.#members();
@@ -126,7 +129,11 @@ export class Peers {
     // for members that a forced start left behind: they may still run as the old cluster.
     const wasAlways = membership.removed.every((id) => forsaken?.has(id));
     const isAlone = wasAlways && members.length === 1 && members[0]!.id === memberId;
-    if (this.#port === null && members.length > 0 && !isAlone) this.#listen();
+    if (members.length > 0 && !isAlone) {
+      this.#openPort((error) => {
+        if (error !== null) onFatal(error);
+      });
+    }
     this.transport.setMembers(members);
     if (!membership.isRemoved(memberId)) return;
     platform.clock.startTimer(REMOVED_STOP_MS, () => this.#removed());
@@ -153,8 +160,40 @@ export class Peers {
     this.#port?.close();
   }
 
-  #listen(): void {
-    const { platform, config, start, membership, onState, onFatal } = this.#options;
+  /** Opens the port unless it is open. After an error it is closed, and may be tried again. */
+  #openPort(done: (error: StartError | null) => void): void {
+    const isOpen = this.#port !== null && this.#openers.length === 0;
+    if (isOpen || this.#isStopped) {
+      done(null);
+      return;
+    }
+    this.#openers.push(done);
+    if (this.#port !== null) return;
+    this.#port = this.#newPort();
+    this.#listen(this.#port, this.#options.config.listenPeerUrls);
+  }
+
+  #listen(port: PeerPort, [url, ...rest]: readonly MemberUrl[]): void {
+    if (url === undefined) {
+      this.#opened(null);
+      return;
+    }
+    port.listen(url.address, (result) => {
+      if (result instanceof Error) this.#opened(listenError(url.text, result, "peer"));
+      else this.#listen(port, rest);
+    });
+  }
+
+  #opened(error: StartError | null): void {
+    if (error !== null) {
+      this.#port?.close();
+      this.#port = null;
+    }
+    for (const done of this.#openers.splice(0)) done(error);
+  }
+
+  #newPort(): PeerPort {
+    const { platform, config, start, membership, onState } = this.#options;
     const routes = new PeerRoutes({
       transport: this.transport,
       leases: () => this.#options.service().leases.peers,
@@ -174,12 +213,7 @@ export class Peers {
         storage: EMULATED_STORAGE_VERSION,
       }),
     });
-    this.#port = new PeerPort(platform.network, (connection) => routes.serve(connection));
-    for (const url of config.listenPeerUrls) {
-      this.#port.listen(url.address, (result) => {
-        if (result instanceof Error) onFatal(listenError(url.text, result, "peer"));
-      });
-    }
+    return new PeerPort(platform.network, (connection) => routes.serve(connection));
   }
 
   #removed(): void {

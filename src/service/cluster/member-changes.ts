@@ -74,8 +74,13 @@ export class MemberChanges {
     const member = { id, name: "", peerUrls, clientUrls: [], isLearner };
     const type = isLearner ? ConfChangeType.addLearnerNode : ConfChangeType.addNode;
     const context = encodeMemberContext(member);
-    this.#propose({ type, nodeId: id, context }, refusalNow, (result) => {
+    const added: ChangeDone = (result) => {
       done(typeof result === "string" ? result : [member, result]);
+    };
+    // Once the change is in the log, this member cannot run without its peer port.
+    control.openPeerPort((isOpen) => {
+      if (isOpen) this.#propose({ type, nodeId: id, context }, refusalNow, added);
+      else done("unhealthyCluster");
     });
   }
 

@@ -7,8 +7,10 @@ import {
   encodeMemberRemoveRequestToBytes,
   encodeRangeRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
+import { encodeClusterVersionSetRequestToBytes } from "../../../src/proto/gen/membershippb.ts";
 import { ConfChangeType } from "../../../src/raft/conf-change.ts";
 import { NO_DATA } from "../../../src/raft/types.ts";
+import { RequestField } from "../../../src/service/propose/proposer.ts";
 import type { Outcome } from "../sim-member.ts";
 import { ClusterWorld, type Machine, peerUrl } from "./world.ts";
 
@@ -133,4 +135,34 @@ test("of two removals at once, the one that would cost the quorum is refused", (
     assert.equal(outcomes.filter(({ ok }) => ok).length, 1, `${size} members`);
     assert.ok(world.put(leader, "a", "1").ok);
   }
+});
+
+test("a single member whose peer port is taken refuses to add another, and goes on", () => {
+  const world = new ClusterWorld(35, 1);
+  const taken = world.network.listen("m0", { kind: "tcp", host: "m0", port: 2380 }, () => {});
+  assert.ok(!(taken instanceof Error));
+  world.start();
+  const single = world.newLeader();
+  world.publish(single);
+  // As a single member does at its start: nobody joins a cluster without a version.
+  const version = encodeClusterVersionSetRequestToBytes({ ver: "3.7.0" });
+  const { proposer } = single.member!.replica.service;
+  proposer.proposeInternal(RequestField.clusterVersionSet, version, () => {});
+  const fresh = world.newMachine();
+  const peerURLs = [peerUrl(fresh.name)];
+  const adding = encodeMemberAddRequestToBytes({ peerURLs, isLearner: false });
+  const outcomes: Outcome[] = [];
+  for (let count = 0; count < 2; count += 1) {
+    single.member!.call("Cluster/MemberAdd", adding, (outcome) => outcomes.push(outcome));
+  }
+  world.clock.runFor(1000);
+  assert.deepEqual(world.fatal, []);
+  const refusal = { ok: false, code: 14, text: "etcdserver: unhealthy cluster" };
+  assert.deepEqual(outcomes, [refusal, refusal]);
+  assert.ok(world.put(single, "a", "1").ok);
+  taken.close();
+  change(world, single, "MemberAdd", adding);
+  assert.equal(world.join(fresh), undefined);
+  world.publish(fresh);
+  assert.equal(world.get(fresh, "a"), "1");
 });
