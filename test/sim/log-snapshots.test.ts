@@ -8,6 +8,7 @@ import { openBolt } from "../../src/storage/backend/bolt/bolt-backend.ts";
 import { readConsistentIndex } from "../../src/storage/schema/consistent-index.ts";
 import { SnapDirectory } from "../../src/storage/snap/snap-directory.ts";
 import { validSnapshots, walExists } from "../../src/storage/wal/wal.ts";
+import { ClusterWorld } from "./cluster/world.ts";
 import { Clients } from "./crash/clients.ts";
 import { Ledger } from "./crash/ledger.ts";
 import { SimMember } from "./sim-member.ts";
@@ -115,4 +116,21 @@ test("the log reaches back to the snapshot before the newest, also past one that
   clock.runFor(2000);
   assert.equal(disk.faults.hits, 1);
   assert.ok(removed > 5);
+});
+
+test("each member makes one snapshot of its log when the leader has changed", () => {
+  const world = new ClusterWorld(SEED, 3);
+  world.start();
+  const old = world.newLeader();
+  world.kill(old, "kill");
+  const leader = world.newLeader(old);
+  for (const key of ["a", "b", "c"]) {
+    assert.ok(world.put(leader, key, "value").ok);
+    world.clock.runFor(1000);
+  }
+  const { term } = leader.member!.replica.group;
+  for (const { disk } of world.machines.filter((machine) => machine !== old)) {
+    const snapshots = validSnapshots({ disk, dir: "data/member/wal" });
+    assert.equal(snapshots.filter((snapshot) => snapshot.term === term).length, 1);
+  }
 });

@@ -16,7 +16,7 @@ import { DiskReserve } from "./disk-reserve.ts";
 import type { StartState } from "./open-log.ts";
 import type { OpenedStorage } from "./open-storage.ts";
 import { logQuota } from "./quota-log.ts";
-import { Snapshotter } from "./snapshotter.ts";
+import { SNAPSHOT_BYTES, Snapshotter } from "./snapshotter.ts";
 import { StorageVersionMark } from "./version-mark.ts";
 
 /** Steps of cleaning (backend and index) in one tick: 20 MB/s with ten ticks a second. */
@@ -96,6 +96,7 @@ export class MemberStorage {
       dir: this.snapDir,
       startIndex: start.snapshotIndex,
       entries: config.snapshotCount,
+      bytes: SNAPSHOT_BYTES,
       snapshotsMax: config.maxSnapshots,
       segmentsMax: config.maxWals,
     });

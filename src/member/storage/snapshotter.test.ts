@@ -12,14 +12,20 @@ import { Snapshotter } from "./snapshotter.ts";
 const SNAP_DIR = "/data/member/snap";
 const SILENT = { enabled: () => false, log: () => {}, with: () => SILENT };
 
-/** A log with `entries` entries, and snapshots of it as they are applied one by one. */
-function applyAll(rig: LogRig, entries: number): void {
+/** A snapshotter for every ten entries, or so many `bytes`. */
+function snapshotterOf(rig: LogRig, bytes: number) {
   const committer = new Committer(openMemoryBackend());
   const snapshotter = new Snapshotter({
     ...{ disk: rig.disk, logger: SILENT, dir: SNAP_DIR, wal: rig.wal, committer },
-    ...{ membership: new Membership(), startIndex: 0, entries: 10 },
+    ...{ membership: new Membership(), startIndex: 0, entries: 10, bytes },
     ...{ snapshotsMax: 1, segmentsMax: 1 },
   });
+  return { committer, snapshotter };
+}
+
+/** A log with `entries` entries, and snapshots of it as they are applied one by one. */
+function applyAll(rig: LogRig, entries: number): void {
+  const { committer, snapshotter } = snapshotterOf(rig, Number.POSITIVE_INFINITY);
   // A follower on a slow disk is told of commits before it has the entries, and then of none.
   const state = { term: 1, vote: 1n, commit: 1 };
   for (let i = 1; i <= entries; i++) rig.saveNow(state, [entryOf(i, 1, 99)]);
@@ -54,4 +60,21 @@ test("the file of the log's snapshot stays, whatever a state left that was not t
   const own = validSnapshots(rig).at(-1)!;
   assert.equal(own.index, 40);
   assert.ok(rig.disk.existsSync(`${SNAP_DIR}/${snapName(own.term, own.index)}`));
+});
+
+test("few large entries make a snapshot, too, and the terms of a single member do not", () => {
+  const rig = new LogRig();
+  rig.disk.mkdirSync(SNAP_DIR);
+  const { committer, snapshotter } = snapshotterOf(rig, 25_000);
+  for (let i = 1; i <= 8; i++) {
+    rig.saveNow({ term: i, vote: 1n, commit: i - 1 }, [entryOf(i, i, 10_000)]);
+    committer.advance(i, i);
+    committer.commit();
+    snapshotter.tick();
+    rig.clock.runFor(1);
+  }
+  assert.deepEqual(
+    validSnapshots(rig).map(({ index }) => index),
+    [0, 3, 6],
+  );
 });

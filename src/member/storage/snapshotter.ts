@@ -7,6 +7,12 @@ import type { SnapFile } from "../../storage/snap/snap-file.ts";
 import { encodeV2Tree } from "../../storage/snap/v2-tree.ts";
 import type { Wal, WalSnapshot } from "../../storage/wal/wal.ts";
 
+/**
+ * Bytes of log between two snapshots, however few entries that is: as many as a member holds in
+ * memory. Ten thousand of the largest entries would be 15 GB, kept and read at each start.
+ */
+export const SNAPSHOT_BYTES = 128 * 1024 * 1024;
+
 /** Options of `Snapshotter`. */
 export interface SnapshotterOptions {
   readonly disk: Disk;
@@ -20,6 +26,8 @@ export interface SnapshotterOptions {
   readonly startIndex: number;
   /** Entries between two snapshots (etcd: --snapshot-count). */
   readonly entries: number;
+  /** Bytes of log after which a snapshot is due, too. */
+  readonly bytes: number;
   /** Files kept of each kind; 0 is all (etcd: --max-snapshots, --max-wals). */
   readonly snapshotsMax: number;
   readonly segmentsMax: number;
@@ -34,8 +42,8 @@ export interface SnapshotterOptions {
 export class Snapshotter {
   readonly #options: SnapshotterOptions;
   readonly #files: SnapDirectory;
-  /** Index of the last snapshot that was tried. */
-  #index: number;
+  /** The last snapshot that was tried, and the log's `savedBytes` then. */
+  #tried: { readonly index: number; readonly term: number; readonly savedBytes: number };
   /** Index of the last snapshot that the log knows of. */
   #recordedIndex: number;
   /**
@@ -53,27 +61,42 @@ export class Snapshotter {
     this.#options = options;
     this.#files = new SnapDirectory(options.disk, options.dir);
     this.#files.removeTemporaries();
-    this.#index = options.startIndex;
+    this.#tried = {
+      index: options.startIndex,
+      term: options.committer.durable.term,
+      savedBytes: 0,
+    };
     this.#recordedIndex = options.startIndex;
     this.#previousIndex = options.startIndex;
   }
 
   /** To be called now and then. */
   tick(): void {
-    const { committer, entries, membership, wal } = this.#options;
+    const { committer, membership, wal } = this.#options;
     if (this.#ticket >= 0 && wal.durableTicket() >= this.#ticket) this.#recorded();
     if (this.#isBusy || this.#isStopped) return;
     const { index, term } = committer.durable;
-    if (index - this.#index < entries) return;
+    if (!this.#isDue(index, term)) return;
     // The membership is only known as it is now, not as it was at `index`.
     if (membership.changeIndex > index) return;
     this.#isBusy = true;
+    this.#tried = { index, term, savedBytes: wal.savedBytes() };
     this.#save(index, term);
   }
 
   /** Makes no further snapshots. */
   stop(): void {
     this.#isStopped = true;
+  }
+
+  /** After many entries, after many bytes, and once the database has an entry of a new leader. */
+  #isDue(index: number, term: number): boolean {
+    const { entries, bytes, membership, wal } = this.#options;
+    const tried = this.#tried;
+    if (index <= tried.index) return false;
+    if (index - tried.index >= entries || wal.savedBytes() - tried.savedBytes >= bytes) return true;
+    // A single member begins a term at each start, which changes no leadership.
+    return term > tried.term && membership.list().length > 1;
   }
 
   #save(index: number, term: number): void {
@@ -88,7 +111,6 @@ export class Snapshotter {
       }
       // Nothing is lost, the log only stays longer. The next try comes after as many entries again.
       logger.log("warn", "failed to write a snapshot of the log", { error: error.message });
-      this.#index = index;
       this.#isBusy = false;
     });
   }
@@ -105,7 +127,6 @@ export class Snapshotter {
     this.#previousIndex = this.#recordedIndex;
     this.#recordedIndex = index;
     this.#recordedTerm = term;
-    this.#index = index;
   }
 
   #recorded(): void {

@@ -107,6 +107,8 @@ export interface Wal {
   flush(): void;
   /** The highest ticket that is durable; 0 before the first. */
   durableTicket(): number;
+  /** Bytes of all records that were saved since the log was opened. */
+  savedBytes(): number;
   /** Bytes framed and not yet durable (commit-only records included until they are written). */
   pendingBytes(): number;
   /** True when `pendingBytes()` reached its limit: stop saving until an `onDurable` empties it. */

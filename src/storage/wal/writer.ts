@@ -66,6 +66,7 @@ export class WalWriter implements Wal {
   #keptFrom = Number.POSITIVE_INFINITY;
   #state: HardState = { term: 0, vote: 0n, commit: 0 };
   #lastIndex: number;
+  #savedBytes = 0;
   /** The first operations of the next list; frames that were not taken yet follow. */
   #ops: DiskOp[] = [];
   /** True when the last write, in `#ops` or in an earlier list, has no sync behind it yet. */
@@ -155,6 +156,10 @@ export class WalWriter implements Wal {
 
   durableTicket(): number {
     return this.#durable;
+  }
+
+  savedBytes(): number {
+    return this.#savedBytes;
   }
 
   pendingBytes(): number {
@@ -261,6 +266,7 @@ export class WalWriter implements Wal {
 
   #saved(before: number, mustSync: boolean): number {
     const bytes = this.#frames.offset - before;
+    this.#savedBytes += bytes;
     this.#pendingBytes += bytes;
     this.#gatheredBytes += bytes;
     if (mustSync) this.#ticket++;
