@@ -1,4 +1,6 @@
+import { assert } from "../../../base/assert.ts";
 import { MessageType } from "../../message.ts";
+import { Found, MEMBERS, type World } from "./found.ts";
 import { Ghosts } from "./ghost.ts";
 import { messageText } from "./fingerprint.ts";
 import { Input, Members, MESSAGE, type Outcome } from "./members.ts";
@@ -6,6 +8,11 @@ import { Input, Members, MESSAGE, type Outcome } from "./members.ts";
 /** Limits of the world to explore. */
 export interface Bounds {
   readonly terms: number;
+  /**
+   * Leaders take proposals and changes only while their log is shorter than this. What the core
+   * appends by itself (a leader's first entry, the end of a joint configuration) is not limited.
+   */
+  readonly entries: number;
   /** Entries that clients propose. */
   readonly proposals: number;
   /** Membership changes, each through a joint configuration. */
@@ -15,7 +22,10 @@ export interface Bounds {
   readonly beats: number;
   /** Messages on their way at a time. */
   readonly messages: number;
-  /** Writes that one disk has pending at a time; 0: each write is durable at once. */
+  /**
+   * Writes that one disk has pending while its member goes on. 0: a member waits for each write,
+   * and may crash before it is durable, when the messages that do not wait for it have left.
+   */
   readonly writes: number;
   /** True: member 1 already leads in term 1, and its first entry is committed everywhere. */
   readonly isElected: boolean;
@@ -25,34 +35,19 @@ export interface Bounds {
 
 /** The result of `explore`. */
 export interface Exploration {
+  /** Different states; those that an earlier one covers (see `Found`) are not counted. */
   readonly states: number;
   readonly steps: number;
   /** Different states of single members; the core itself computes each of them. */
   readonly memberStates: number;
-  /** True when every state was visited. */
+  /** True when every state was visited, or one that covers it. */
   readonly isComplete: boolean;
   /** What went wrong, and the states on the way there; null when nothing did. */
   readonly violation: { readonly text: string; readonly trace: readonly string[] } | null;
 }
 
-const MEMBERS = 3;
-/** A member's state takes two characters of 15 bits in the key of a world. */
-const UNIT = 0x8000;
-const KINDS = ["proposals", "changes", "crashes", "beats"] as const;
-const HEAD = 2 * MEMBERS + 2 + KINDS.length;
-
-/**
- * A state of the world, made of numbers for the members' states, their history, counts and
- * messages.
- */
-interface World {
-  readonly members: readonly number[];
-  readonly ghost: number;
-  /** For each of KINDS, how often it has happened. */
-  readonly counts: readonly number[];
-  /** Ascending; a message that is sent twice is there once. */
-  readonly network: readonly number[];
-}
+/** Each kind of limited event has this many bits in `World.spent`. */
+const EVENTS_MAX = 7;
 
 /**
  * Visits every state of a small world, breadth first. Messages arrive in any order or get lost,
@@ -67,26 +62,33 @@ class Explorer {
   readonly #bounds: Bounds;
   readonly #members = new Members(MEMBERS);
   readonly #ghosts = new Ghosts(this.#members);
-  /**
-   * The keys of all worlds in the order of discovery, and for each the world that it was found
-   * from.
-   */
-  readonly #keys: string[] = [];
-  readonly #parents: number[] = [];
-  readonly #seen = new Set<string>();
+  readonly #found: Found;
+  /** For each limited input, its bits in `World.spent`. */
+  readonly #allowances: number[] = [];
   #steps = 0;
   #at = 0;
 
   constructor(bounds: Bounds) {
     this.#bounds = bounds;
+    this.#found = new Found(bounds.messages, bounds.statesMax);
+    const limits = [
+      [Input.propose, bounds.proposals],
+      [Input.change, bounds.changes],
+      [Input.beat, bounds.beats],
+      [Input.crash, bounds.crashes],
+    ] as const;
+    for (const [at, [input, limit]] of limits.entries()) {
+      assert(limit <= EVENTS_MAX, "too many events of one kind");
+      this.#allowances[input] = ((1 << limit) - 1) << (at * EVENTS_MAX);
+    }
   }
 
   run(): Exploration {
     let violation = null;
     try {
       this.#add(this.#start());
-      while (this.#at < this.#keys.length && this.#keys.length < this.#bounds.statesMax) {
-        this.#expand(decode(this.#keys[this.#at]!));
+      while (this.#at < this.#found.size && this.#found.size < this.#bounds.statesMax) {
+        if (!this.#found.isCovered(this.#at)) this.#expand(this.#found.world(this.#at));
         this.#at += 1;
       }
     } catch (error) {
@@ -95,19 +97,18 @@ class Explorer {
       violation = { text: error.message, trace: this.#trace() };
     }
     return {
-      states: this.#keys.length,
+      states: this.#found.size,
       steps: this.#steps,
       memberStates: this.#members.stateCount,
-      isComplete: this.#at === this.#keys.length,
+      isComplete: this.#at === this.#found.size,
       violation,
     };
   }
 
   #start(): World {
-    const counts = KINDS.map(() => 0);
     const members = Array.from({ length: MEMBERS }, (_, at) => this.#members.start(at));
     let ghost = this.#ghosts.start();
-    if (!this.#bounds.isElected) return { members, ghost, counts, network: [] };
+    if (!this.#bounds.isElected) return { members, ghost, spent: 0, network: [] };
     const inputs: [member: number, input: number][] = [[0, Input.campaign]];
     for (let next = inputs.shift(); next !== undefined; next = inputs.shift()) {
       const [member, input] = next;
@@ -116,11 +117,11 @@ class Explorer {
       ghost = this.#ghosts.after(ghost, state);
       for (const message of sent) inputs.push([this.#receiver(message), MESSAGE + message]);
     }
-    return { members, ghost, counts, network: [] };
+    return { members, ghost, spent: 0, network: [] };
   }
 
   #receiver(message: number): number {
-    return Number(this.#members.messages.value(message).to) - 1;
+    return this.#members.messages.value(message).receiver;
   }
 
   /** The outcome after all writes have become durable. */
@@ -135,49 +136,49 @@ class Explorer {
   }
 
   #expand(world: World): void {
-    for (const [at, message] of world.network.entries()) {
-      const rest = world.network.toSpliced(at, 1);
-      this.#act(world, this.#receiver(message), MESSAGE + message, rest);
+    const { members, ghost, spent, network } = world;
+    for (let at = 0; at < network.length; at += 1) {
+      const rest = { members, ghost, spent, network: network.toSpliced(at, 1) };
+      this.#act(rest, this.#receiver(network[at]!), MESSAGE + network[at]!);
     }
     for (let member = 0; member < MEMBERS; member += 1) this.#expandMember(world, member);
   }
 
   #expandMember(world: World, member: number): void {
-    const { term, isLeader, writes } = this.#members.view(world.members[member]!);
-    if (writes > 0) this.#act(world, member, Input.sync, world.network);
-    if (!isLeader && term < this.#bounds.terms) {
-      this.#act(world, member, Input.campaign, world.network);
+    const { term, isLeader, writes, log } = this.#members.view(world.members[member]!);
+    if (writes > 0) this.#act(world, member, Input.sync);
+    if (!isLeader && term < this.#bounds.terms) this.#act(world, member, Input.campaign);
+    if (isLeader && log.length < this.#bounds.entries) {
+      this.#actCounted(world, member, Input.propose);
+      this.#actCounted(world, member, Input.change);
     }
-    if (isLeader) {
-      this.#actCounted(world, member, Input.propose, 0);
-      this.#actCounted(world, member, Input.change, 1);
-      this.#actCounted(world, member, Input.beat, 3);
-    }
-    this.#actCounted(world, member, Input.crash, 2);
+    if (isLeader) this.#actCounted(world, member, Input.beat);
+    this.#actCounted(world, member, Input.crash);
   }
 
-  #actCounted(world: World, member: number, input: number, kind: number): void {
-    const done = world.counts[kind]!;
-    if (done >= this.#bounds[KINDS[kind]!]) return;
-    const counts = world.counts.with(kind, done + 1);
-    this.#act({ ...world, counts }, member, input, world.network);
+  #actCounted({ members, ghost, spent, network }: World, member: number, input: number): void {
+    const left = this.#allowances[input]! & ~spent;
+    if (left === 0) return;
+    const lowest = left & -left;
+    this.#act({ members, ghost, spent: spent | lowest, network }, member, input);
   }
 
-  #act(world: World, member: number, input: number, network: readonly number[]): void {
-    const outcome = this.#members.after(world.members[member]!, input);
-    const { state, sent } = this.#bounds.writes === 0 ? this.#synced(outcome) : outcome;
-    if (this.#members.view(state).writes > this.#bounds.writes) return;
-    const members = world.members.with(member, state);
+  #act(world: World, member: number, input: number): void {
+    const { state, sent } = this.#members.after(world.members[member]!, input);
+    const members = world.members.slice();
+    members[member] = state;
     const ghost = this.#ghosts.after(world.ghost, state);
-    for (let other = 0; other < MEMBERS; other += 1) {
-      if (other !== member) this.#ghosts.checkMatching(state, members[other]!);
+    this.#ghosts.check(ghost, members);
+    const { spent } = world;
+    const network = merge(world.network, sent);
+    if (this.#members.view(state).writes <= this.#bounds.writes) {
+      const alive = network.filter((message) => this.#isAlive(message, members));
+      this.#addLosing({ members, ghost, spent, network: alive });
+    } else if (this.#bounds.writes === 0) {
+      const waiting = { members, ghost, spent, network };
+      this.#act(waiting, member, Input.sync);
+      this.#actCounted(waiting, member, Input.crash);
     }
-    if (this.#bounds.changes === 0) {
-      this.#ghosts.checkDurable(ghost, members);
-      this.#ghosts.checkElectable(ghost, members);
-    }
-    const alive = merge(network, sent).filter((message) => this.#isAlive(message, members));
-    this.#addLosing({ members, ghost, counts: world.counts, network: alive });
   }
 
   /**
@@ -186,10 +187,10 @@ class Explorer {
    * not be explored separately.
    */
   #addLosing(world: World, from = 0): void {
-    const { network } = world;
+    const { members, ghost, spent, network } = world;
     if (network.length <= this.#bounds.messages) return this.#add(world);
     for (let at = from; at < network.length; at += 1) {
-      this.#addLosing({ ...world, network: network.toSpliced(at, 1) }, at);
+      this.#addLosing({ members, ghost, spent, network: network.toSpliced(at, 1) }, at);
     }
   }
 
@@ -198,30 +199,27 @@ class Explorer {
    * one, or an answer to a candidate or leader that it no longer is.
    */
   #isAlive(message: number, members: readonly number[]): boolean {
-    const { term, type, from, index } = this.#members.messages.value(message);
+    const { sender, content } = this.#members.messages.value(message);
+    const { term, type, index } = content;
     const receiver = this.#members.view(members[this.#receiver(message)]!);
     if (term !== receiver.durableTerm) return term > receiver.durableTerm;
     if (type === MessageType.voteResp) return receiver.isCandidate;
     if (type === MessageType.heartbeatResp) return receiver.isLeader;
     // The leader already knows more about that log.
-    if (type === MessageType.appResp) return index >= (receiver.matched[Number(from) - 1] ?? 0);
+    if (type === MessageType.appResp) return index >= (receiver.matched[sender] ?? 0);
     return true;
   }
 
   #add(world: World): void {
     this.#steps += 1;
-    const key = encode(world);
-    if (this.#seen.has(key)) return;
-    this.#seen.add(key);
-    this.#keys.push(key);
-    this.#parents.push(this.#at);
+    this.#found.add(world, this.#at);
   }
 
   /** The states that lead to the one being expanded, as texts. */
   #trace(): readonly string[] {
     const trace: string[] = [];
-    for (let at = this.#at; ; at = this.#parents[at]!) {
-      trace.unshift(this.#describe(decode(this.#keys[at]!)));
+    for (let at = this.#at; ; at = this.#found.parent(at)) {
+      trace.unshift(this.#describe(this.#found.world(at)));
       if (at === 0) return trace;
     }
   }
@@ -232,30 +230,21 @@ class Explorer {
       const role = isLeader ? "leads" : "follows";
       return `${role} ${term}, log [${log}], disk [${durable}], commit ${commit}, ${writes} writes`;
     });
-    const messages = network.map((message) => messageText(this.#members.messages.value(message)));
+    const messages = network.map((message) =>
+      messageText(this.#members.messages.value(message).content),
+    );
     return [...views, ...messages].join("\n    ");
   }
 }
 
 function merge(network: readonly number[], sent: readonly number[]): readonly number[] {
   if (sent.length === 0) return network;
-  return [...new Set([...network, ...sent])].toSorted((a, b) => a - b);
-}
-
-function encode({ members, ghost, counts, network }: World): string {
-  const units: number[] = [];
-  for (const state of members) units.push(state % UNIT, Math.floor(state / UNIT));
-  units.push(ghost % UNIT, Math.floor(ghost / UNIT), ...counts, ...network);
-  return String.fromCharCode(...units);
-}
-
-function decode(key: string): World {
-  const unit = (at: number): number => key.charCodeAt(at);
-  const number = (at: number): number => unit(at) + unit(at + 1) * UNIT;
-  return {
-    members: Array.from({ length: MEMBERS }, (_, at) => number(2 * at)),
-    ghost: number(2 * MEMBERS),
-    counts: KINDS.map((_, at) => unit(2 * MEMBERS + 2 + at)),
-    network: Array.from({ length: key.length - HEAD }, (_, at) => unit(HEAD + at)),
-  };
+  const all = network.slice();
+  for (const message of sent) {
+    if (all.includes(message)) continue;
+    let at = all.length;
+    for (; at > 0 && all[at - 1]! > message; at -= 1) all[at] = all[at - 1]!;
+    all[at] = message;
+  }
+  return all;
 }

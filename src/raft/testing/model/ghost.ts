@@ -12,9 +12,6 @@ interface Ghost {
   readonly committedIn: readonly number[];
 }
 
-/** Above the number of any member state, so that a ghost and a state can be one number. */
-const STATES = 0x100_0000;
-
 /** Thrown when a safety property does not hold. */
 export class Violation extends Error {}
 
@@ -25,8 +22,10 @@ export class Violation extends Error {}
 export class Ghosts {
   readonly #members: Members;
   readonly #ghosts = new Interner<Ghost>();
-  readonly #next = new Map<number, number>();
-  readonly #matching = new Set<number>();
+  /** By state and ghost. */
+  readonly #next: number[][] = [];
+  /** By ghost and the looks of the three members. */
+  readonly #checked: boolean[][][][] = [];
 
   constructor(members: Members) {
     this.#members = members;
@@ -38,26 +37,44 @@ export class Ghosts {
 
   /** The history after a member has reached `state`. @throws Violation */
   after(ghost: number, state: number): number {
-    const key = ghost * STATES + state;
-    const known = this.#next.get(key);
-    if (known !== undefined) return known;
+    return ((this.#next[state] ??= [])[ghost] ??= this.#extend(ghost, state));
+  }
+
+  /** Checks the three members in `states` against each other and the history. @throws Violation */
+  check(ghost: number, states: readonly number[]): void {
+    const byFirst = (this.#checked[ghost] ??= []);
+    const bySecond = (byFirst[this.#members.view(states[0]!).look] ??= []);
+    const byThird = (bySecond[this.#members.view(states[1]!).look] ??= []);
+    const { look } = this.#members.view(states[2]!);
+    if (byThird[look]) return;
+    this.#checkAnew(ghost, states);
+    byThird[look] = true;
+  }
+
+  #checkAnew(ghost: number, states: readonly number[]): void {
+    const { committed, committedIn } = this.#ghosts.value(ghost);
+    for (const [at, state] of states.entries()) {
+      const view = this.#members.view(state);
+      if (view.isLeader) checkCompleteness(committed, committedIn, view);
+      for (const other of states.slice(0, at)) this.#checkMatching(state, other);
+    }
+    this.#checkDurable(ghost, states);
+    this.#checkElectable(ghost, states);
+  }
+
+  #extend(ghost: number, state: number): number {
     const before = this.#ghosts.value(ghost);
     const view = this.#members.view(state);
     const leaders = withLeader(before.leaders, view);
     const { committed, committedIn } = withCommitted(before, view);
-    if (view.isLeader) checkCompleteness(committed, committedIn, view);
-    const next = this.#intern({ leaders, committed, committedIn });
-    this.#next.set(key, next);
-    return next;
+    return this.#intern({ leaders, committed, committedIn });
   }
 
   /**
    * Log matching: where two logs have the same index and term, they are equal up to there. @throws
    * Violation
    */
-  checkMatching(a: number, b: number): void {
-    const key = a * STATES + b;
-    if (this.#matching.has(key)) return;
+  #checkMatching(a: number, b: number): void {
     const [one, other] = [this.#members.view(a), this.#members.view(b)];
     let at = Math.min(one.log.length, other.log.length) - 1;
     while (at >= 0 && one.logTerms[at] !== other.logTerms[at]) at -= 1;
@@ -66,11 +83,13 @@ export class Ghosts {
         throw new Violation(`log matching: [${one.log}] and [${other.log}]`);
       }
     }
-    this.#matching.add(key);
   }
 
-  /** While the membership does not change, committed entries must be on the disks of a majority. */
-  checkDurable(ghost: number, states: readonly number[]): void {
+  /**
+   * Committed entries must be on the disks of a majority. That holds through the model's change of
+   * membership, too: the only quorum of the two members that stay is a majority of the three.
+   */
+  #checkDurable(ghost: number, states: readonly number[]): void {
     const { committed } = this.#ghosts.value(ghost);
     if (committed.length === 0) return;
     const last = committed.length - 1;
@@ -85,10 +104,9 @@ export class Ghosts {
 
   /**
    * Leader completeness in advance: every member that could win an election now, with the disks of
-   * a majority, must have all committed entries (paper, 5.4.3). Only while the membership does not
-   * change.
+   * a majority, must have all committed entries (paper, 5.4.3).
    */
-  checkElectable(ghost: number, states: readonly number[]): void {
+  #checkElectable(ghost: number, states: readonly number[]): void {
     const { committed } = this.#ghosts.value(ghost);
     const last = committed.length - 1;
     if (last < 0) return;

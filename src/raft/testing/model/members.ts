@@ -1,3 +1,4 @@
+import { assert } from "../../../base/assert.ts";
 import { ConfChangeTransition, ConfChangeType } from "../../conf-change.ts";
 import { encodeConfChangeV2 } from "../../conf-change-codec.ts";
 import { Message, MessageType } from "../../message.ts";
@@ -32,6 +33,8 @@ export interface MemberView {
   readonly log: readonly string[];
   readonly logTerms: readonly number[];
   readonly durable: readonly string[];
+  /** The same number for all states with the same `log`, `durable`, and term that they lead. */
+  readonly look: number;
   readonly isJoint: boolean;
 }
 
@@ -45,10 +48,16 @@ export interface Outcome {
 interface MemberState extends MemberView {
   /** The inputs that lead to this state. */
   readonly path: readonly number[];
+  /** By input, as far as the core was asked. */
+  readonly outcomes: Outcome[];
 }
 
-/** Above the number of any input, so that a state and an input can be one number. */
-const INPUTS = 0x10_0000;
+/** A message, with the numbers (from 0 on) of the members at its ends. */
+interface Letter {
+  readonly content: Message;
+  readonly sender: number;
+  readonly receiver: number;
+}
 
 /**
  * Members as tables: a state is a number, and an input leads to another state and to messages. For
@@ -56,9 +65,9 @@ const INPUTS = 0x10_0000;
  * millions of states takes only some thousand runs of the core.
  */
 export class Members {
-  readonly messages = new Interner<Message>();
+  readonly messages = new Interner<Letter>();
   readonly #states = new Interner<MemberState>();
-  readonly #outcomes = new Map<number, Outcome>();
+  readonly #looks = new Interner<null>();
   readonly #voters: readonly bigint[];
 
   constructor(count: number) {
@@ -80,17 +89,20 @@ export class Members {
 
   /** What `input` does to a member in `state`. @throws everything that the core throws. */
   after(state: number, input: number): Outcome {
-    const key = state * INPUTS + input;
-    const known = this.#outcomes.get(key);
-    if (known !== undefined) return known;
-    const { member, path } = this.#states.value(state);
+    const from = this.#states.value(state);
+    return (from.outcomes[input] ??= this.#ask(from, input));
+  }
+
+  #ask({ member, path }: MemberState, input: number): Outcome {
     const seat = this.#seat(member);
     for (const earlier of path) this.#play(seat, earlier);
     const messages = this.#play(seat, input);
-    const sent = messages.map((message) => this.messages.intern(messageText(message), message));
-    const outcome = { state: this.#intern(seat, member, [...path, input]), sent };
-    this.#outcomes.set(key, outcome);
-    return outcome;
+    for (const message of messages) checkVote(seat, message);
+    const sent = messages.map((content) => {
+      const [sender, receiver] = [Number(content.from) - 1, Number(content.to) - 1];
+      return this.messages.intern(messageText(content), { content, sender, receiver });
+    });
+    return { state: this.#intern(seat, member, [...path, input]), sent };
   }
 
   #seat(member: number): AsyncSeat {
@@ -116,7 +128,7 @@ export class Members {
     } else if (input === Input.crash) {
       seat.crash();
     } else {
-      node.step(this.messages.value(input - MESSAGE));
+      node.step(this.messages.value(input - MESSAGE).content);
     }
     return seat.send();
   }
@@ -124,9 +136,14 @@ export class Members {
   #intern(seat: AsyncSeat, member: number, path: readonly number[]): number {
     const { core } = seat.node;
     const log = entriesOf(seat);
+    const texts = log.map(entryText);
+    const durable = durableEntriesOf(seat).map(entryText);
+    const ledTerm = core.state === StateType.leader ? core.term : 0;
     return this.#states.intern(`${member}|${memberText(seat)}`, {
       member,
       path,
+      outcomes: [],
+      look: this.#looks.intern(JSON.stringify([ledTerm, texts, durable]), null),
       term: core.term,
       durableTerm: seat.storage.initialState().hardState.term,
       isLeader: core.state === StateType.leader,
@@ -134,12 +151,20 @@ export class Members {
       commit: core.log.committed,
       matched: this.#voters.map((id) => matchedOf(core, id)),
       writes: seat.writes.length,
-      log: log.map(entryText),
+      log: texts,
       logTerms: log.map(({ term }) => term),
-      durable: durableEntriesOf(seat).map(entryText),
+      durable,
       isJoint: core.tracker.config.voters.isJoint,
     });
   }
+}
+
+/** A vote is on the disk before it is sent, unless a later term is (paper, figure 2). */
+function checkVote({ storage }: AsyncSeat, { type, reject, term, to }: Message): void {
+  if (type !== MessageType.voteResp || reject) return;
+  const { hardState } = storage.initialState();
+  const isKept = hardState.term > term || (hardState.term === term && hardState.vote === to);
+  assert(isKept, `durability: the vote for ${to} in term ${term} is not on the disk`);
 }
 
 function matchedOf({ state, tracker }: Raft, id: bigint): number {

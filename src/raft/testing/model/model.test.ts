@@ -6,16 +6,14 @@ import { CUT_WORLDS, WHOLE_WORLDS } from "./worlds.ts";
 const STATES_MIN = 1_000_000;
 
 test("no state of the small worlds breaks a safety property", () => {
-  let states = 0;
+  let largest = 0;
   for (const [name, bounds] of Object.entries(WHOLE_WORLDS)) {
     const found = exploreSafely(name, bounds);
     assert.ok(found.isComplete, `${name} has more than ${bounds.statesMax} states`);
-    states += found.states;
+    largest = Math.max(largest, found.states);
   }
-  for (const [name, bounds] of Object.entries(CUT_WORLDS)) {
-    states += exploreSafely(name, bounds).states;
-  }
-  assert.ok(states >= STATES_MIN, `${states} states`);
+  for (const [name, bounds] of Object.entries(CUT_WORLDS)) exploreSafely(name, bounds);
+  assert.ok(largest >= STATES_MIN, `the largest whole world has ${largest} states`);
 });
 
 function exploreSafely(name: string, bounds: Bounds): Exploration {

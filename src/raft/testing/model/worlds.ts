@@ -2,6 +2,7 @@ import type { Bounds } from "./explore.ts";
 
 const SMALL: Bounds = {
   terms: 2,
+  entries: Number.POSITIVE_INFINITY,
   proposals: 0,
   changes: 0,
   crashes: 0,
@@ -9,29 +10,29 @@ const SMALL: Bounds = {
   messages: 4,
   writes: 0,
   isElected: true,
-  statesMax: 400_000,
+  statesMax: 2_000_000,
 };
 
 /**
- * Small worlds that can be explored completely: three members, two terms, four messages at a time.
+ * From empty logs. Room for more messages allows all that four do, yet makes fewer states: there is
+ * no need to try every choice of four.
  */
+const FROM_NOTHING: Bounds = { ...SMALL, isElected: false, entries: 2, messages: 20 };
+
+/** Small worlds that can be explored completely: three members, two terms. */
 export const WHOLE_WORLDS: Readonly<Record<string, Bounds>> = {
   elections: { ...SMALL, isElected: false },
   "a new leader and a proposal": { ...SMALL, proposals: 1 },
   "a new leader, a proposal and a crash": { ...SMALL, proposals: 1, crashes: 1 },
   "a new leader and a disk that loses": { ...SMALL, writes: 1, crashes: 1 },
   "a new leader and a joint change": { ...SMALL, changes: 1 },
+  "elections and a crash": { ...FROM_NOTHING, crashes: 1 },
+  "elections, proposals and a joint change": { ...FROM_NOTHING, proposals: 2, changes: 1 },
+  "all at once": { ...SMALL, entries: 2, proposals: 1, changes: 1, crashes: 1 },
 };
 
 /** Larger worlds, which are explored up to a number of states. */
 export const CUT_WORLDS: Readonly<Record<string, Bounds>> = {
-  "elections and a crash": {
-    ...SMALL,
-    isElected: false,
-    messages: 3,
-    crashes: 1,
-    statesMax: 60_000,
-  },
   "elections, disks that lose": {
     ...SMALL,
     isElected: false,
