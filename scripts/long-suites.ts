@@ -30,6 +30,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "mistakes put into copies of the Raft core: which seed finds each; --only PATTERN",
     inCi: false,
   },
+  "planted-model": {
+    module: "test/raft/planted/model-suite.ts",
+    what: "mistakes put into copies of the Raft core, which the model check alone must find",
+    inCi: false,
+  },
   fuzz: {
     module: "test/compat/fuzz/suite.ts",
     what: "mutations of recorded connections against a running server: no crash, no growth",
