@@ -16,6 +16,7 @@ export {
   encodeConfChangeV2,
 } from "./conf-change-codec.ts";
 export { type RaftConfig, ReadOnlyOption } from "./config.ts";
+export { impliedCommit } from "./log/implied-commit.ts";
 export { MemoryStorage } from "./log/memory-storage.ts";
 export { type Storage, StorageError, TERM_UNKNOWN } from "./log/storage.ts";
 export { QUIET, type RaftLogger } from "./logger.ts";

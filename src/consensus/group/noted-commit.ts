@@ -9,7 +9,7 @@ import type { LogStart } from "./recent-log.ts";
  * A leader makes the next change once one is in force. A member that acknowledges the second, and
  * forgets in a power loss that the first is committed, would count votes as before both: by a
  * majority that need not have a member in common with the present one. (etcd saves the commit index
- * together with the entries.)
+ * together with the entries.) For a power loss before the acknowledgement see `impliedCommit`.
  */
 export class NotedCommit {
   #commit: number;

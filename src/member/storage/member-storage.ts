@@ -7,6 +7,7 @@ import type { LogStart } from "../../consensus/group/recent-log.ts";
 import { openStore } from "../../mvcc/store/kv-store.ts";
 import type { KvStore, KvStoreOptions } from "../../mvcc/store/store.ts";
 import type { Platform } from "../../platform/platform.ts";
+import { impliedCommit } from "../../raft/log/implied-commit.ts";
 import type { DatabaseImage } from "../../service/maintenance/snapshot-streams.ts";
 import type { BackendRoot } from "../../storage/backend/backend.ts";
 import type { BoltBackend } from "../../storage/backend/bolt/bolt-backend.ts";
@@ -112,9 +113,10 @@ export class MemberStorage {
   logStart(): LogStart {
     const { hardState, entries } = this.#start;
     const { applied } = this.committer;
+    // The commit index reaches the disk after the entries, and may be behind what they show.
+    const commit = Math.max(hardState.commit, applied.index, impliedCommit(entries));
     return {
-      // What was applied is committed; etcd need not have made that durable.
-      hardState: { ...hardState, commit: Math.max(hardState.commit, applied.index) },
+      hardState: { ...hardState, commit },
       confState: this.#membership.confState(),
       applied,
       entries,

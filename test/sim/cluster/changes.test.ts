@@ -26,7 +26,8 @@ function change(world: ClusterWorld, at: Machine, method: string, request: Uint8
   assert.ok(outcome.ok, `${method}: ${JSON.stringify(outcome)}`);
 }
 
-test("a member is replaced; who acknowledged that and lost power does not vote as before", () => {
+/** Three voters, and a learner, `fresh`, that is to replace `old`. */
+function beforeReplacement() {
   const world = new ClusterWorld(30, 3);
   world.start();
   const leader = world.newLeader();
@@ -42,6 +43,11 @@ test("a member is replaced; who acknowledged that and lost power does not vote a
   assert.equal(world.join(fresh), undefined);
   world.publish(fresh);
   world.clock.runFor(HEALTHY_MS);
+  return { world, leader, slow, old, fresh };
+}
+
+test("a member is replaced; who acknowledged that and lost power does not vote as before", () => {
+  const { world, leader, slow, old, fresh } = beforeReplacement();
   // A slow disk: the member learns that the promotion is committed before it is on its disk.
   Object.assign(slow!.diskMs, { min: 20, max: 20 });
   const promoting = encodeMemberPromoteRequestToBytes({ id: idOf(fresh) });
@@ -67,6 +73,36 @@ test("a member is replaced; who acknowledged that and lost power does not vote a
   assert.equal(world.get(slow!, "a"), "1");
   assert.equal(world.get(fresh, "a"), "1");
 });
+
+for (const afterMs of [30, 50, 70, 90, 130]) {
+  test(`who lost power ${afterMs} ms into catching up on two changes is not elected`, () => {
+    const { world, leader, slow, old, fresh } = beforeReplacement();
+    const { network, clock } = world;
+    network.partition([slow.name], [leader.name, old.name, fresh.name]);
+    change(world, leader, "MemberPromote", encodeMemberPromoteRequestToBytes({ id: idOf(fresh) }));
+    // `old` is cut off before it hears that its removal is committed.
+    let isRemoved = false;
+    const removing = encodeMemberRemoveRequestToBytes({ id: idOf(old) });
+    leader.member!.call("Cluster/MemberRemove", removing, ({ ok }) => (isRemoved = ok));
+    for (const { diskMs } of [old, slow]) Object.assign(diskMs, { min: 20, max: 20 });
+    clock.runFor(10);
+    network.block(leader.name, old.name);
+    assert.ok(clock.runUntil(() => isRemoved, 500));
+    network.heal();
+    network.partition([old.name], [leader.name, slow.name, fresh.name]);
+    clock.runFor(afterMs);
+    world.kill(slow, "power");
+    // One side has two of the three current voters, the other has two of the three previous ones.
+    network.heal();
+    network.partition([old.name, slow.name], [leader.name, fresh.name]);
+    assert.ok(world.put(leader, "a", "1").ok);
+    world.start([slow]);
+    assert.ok(!clock.runUntil(() => slow.member!.replica.group.isLeader, 5000), "a second leader");
+    network.heal();
+    clock.runFor(3000);
+    assert.equal(world.get(slow, "a"), "1");
+  });
+}
 
 test("a removed leader that stood still answers no read as if it decided alone", () => {
   const world = new ClusterWorld(31, 2);

@@ -70,6 +70,7 @@ export class Inspector {
   look(name: string, member: Member): void {
     let view = this.#views.get(name);
     if (view === undefined || view.member !== member) {
+      checkStart(name, member.node.core);
       view = newView(member);
       this.#views.set(name, view);
     }
@@ -327,6 +328,14 @@ function checkStable(name: string, { log }: Raft, { terms }: View): void {
   if (index < log.firstIndex() || log.term(index) === terms[index]) return;
   const what = `the disk of ${name} has ${log.term(index)}/${index}`;
   throw new Violation("answer", `${what}, where its log had ${terms[index]}/${index}`);
+}
+
+/** A member that starts two configurations behind its log could be elected beside the leader. */
+function checkStart(name: string, { log }: Raft): void {
+  const open = log.entriesFrom(log.committed + 1, UNLIMITED)!;
+  const changes = open.filter(({ type }) => type !== EntryType.normal).map(({ index }) => index);
+  if (changes.length < 2) return;
+  throw new Violation("answer", `${name} starts with the changes ${changes} not committed`);
 }
 
 function newView(member: Member): View {

@@ -12,6 +12,7 @@ import {
   writeEntry,
   writeSnapshot,
 } from "./codec.ts";
+import type { Tuning } from "./tuning.ts";
 
 const DIR = "/log";
 const CURRENT = `${DIR}/current`;
@@ -43,6 +44,7 @@ export class LogFile {
   #generation = 0;
   #isBusy = false;
   readonly #gathers: boolean;
+  readonly #commitLags: boolean;
   #mustSync = false;
   /** True when the next write puts everything into a new file. */
   #isAnew = false;
@@ -52,13 +54,11 @@ export class LogFile {
   /** The content that the file will have after all writes. */
   readonly kept: Kept;
 
-  /**
-   * Opens the log, or creates one that starts with `first`. `gathers`: collect records while the
-   * disk is busy.
-   */
-  constructor(disk: Disk, first: Snapshot, gathers: boolean) {
+  /** Opens the log, or creates one that starts with `first`. */
+  constructor(disk: Disk, first: Snapshot, { gathersWrites, commitLags }: Tuning) {
     this.#disk = disk;
-    this.#gathers = gathers;
+    this.#gathers = gathersWrites;
+    this.#commitLags = commitLags;
     disk.mkdirSync(DIR);
     disk.syncDirSync("/");
     const hardState = { term: first.metadata.term, vote: 0n, commit: first.metadata.index };
@@ -81,8 +81,9 @@ export class LogFile {
       this.#recordEntry(entry);
     }
     if (hardState !== null) {
+      const { commit } = this.#commitLags && entries.length > 0 ? this.kept.hardState : hardState;
       this.kept.hardState = hardState;
-      this.#recordHardState(hardState);
+      this.#recordHardState({ ...hardState, commit });
     }
     this.#mustSync ||= mustSync;
     this.#waiting.push(done);

@@ -3,6 +3,7 @@ import { ByteWriter } from "../../../src/base/byte-writer.ts";
 import type { Outside } from "../../../src/sim/cluster/machine.ts";
 import { Queue } from "../../../src/base/queue.ts";
 import { decodeConfChange } from "../../../src/raft/conf-change-codec.ts";
+import { impliedCommit } from "../../../src/raft/log/implied-commit.ts";
 import { MemoryStorage } from "../../../src/raft/log/memory-storage.ts";
 import { type Message, MessageType } from "../../../src/raft/message.ts";
 import type { ReadState } from "../../../src/raft/output/ready.ts";
@@ -89,13 +90,14 @@ export class Member {
     this.#onChange = onChange;
     this.#outside = outside;
     this.#tuning = tuning;
-    this.#log = new LogFile(outside.disk, firstSnapshot(voters), tuning.gathersWrites);
+    this.#log = new LogFile(outside.disk, firstSnapshot(voters), tuning);
     const { snapshot, hardState, entries } = this.#log.kept;
     this.confState = snapshot.metadata.confState;
     if (snapshot.metadata.index > 0) this.#storage.applySnapshot(snapshot);
     this.registers.load(snapshot.data);
     this.#storage.append(entries);
-    this.#storage.setHardState(hardState);
+    const commit = Math.max(hardState.commit, impliedCommit(entries));
+    this.#storage.setHardState({ ...hardState, commit });
     this.node = new RawNode({
       ...tuning,
       id: idOf(id),

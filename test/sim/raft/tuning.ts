@@ -32,6 +32,8 @@ export interface Tuning {
    * batch separately.
    */
   readonly gathersWrites: boolean;
+  /** True to write no new commit index together with entries, as Skein's members often do not. */
+  readonly commitLags: boolean;
 }
 
 function pick<T>(prng: Prng, choices: readonly T[]): T {
@@ -66,5 +68,6 @@ export function drawTuning(prng: Prng): Tuning {
     applyMs: pick(prng, asyncStorageWrites ? [0, 5, 20, 60] : [0, 0, 20]),
     turnMs: pick(prng, [0, 2, 5, 10]),
     gathersWrites: prng.chance(0.3),
+    commitLags: prng.chance(0.3),
   };
 }
