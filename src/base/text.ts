@@ -49,3 +49,22 @@ export function utcText(wallMs: number): string {
   const time = [ms / 3_600_000, (ms / 60_000) % 60, (ms / 1000) % 60].map(Math.floor).map(two);
   return `${date.join("-")}T${time.join(":")}.${String(ms % 1000).padStart(3, "0")}Z`;
 }
+
+const TIME = /^(\d{4})-(\d\d)-(\d\d)T(\d\d):(\d\d):(\d\d(?:\.\d+)?)(?:Z|([+-])(\d\d):(\d\d))$/u;
+
+/**
+ * A time of RFC 3339, in any zone, as milliseconds since the Unix epoch; null for a text of another
+ * form. The ranges of its numbers are not checked.
+ */
+export function wallMsOf(text: string): number | null {
+  const match = TIME.exec(text);
+  if (match === null) return null;
+  const part = (at: number): number => Number(match[at] ?? 0);
+  // Years that begin in March, as above.
+  const year = part(1) - (part(2) < 3 ? 1 : 0);
+  const dayOfYear = Math.floor((153 * ((part(2) + 9) % 12) + 2) / 5) + part(3) - 1;
+  const leaps = Math.floor(year / 4) - Math.floor(year / 100) + Math.floor(year / 400);
+  const days = 365 * year + leaps + dayOfYear - 719_468;
+  const zoneMinutes = (match[7] === "-" ? -1 : 1) * (part(8) * 60 + part(9));
+  return days * DAY_MS + (part(4) * 60 + part(5) - zoneMinutes) * 60_000 + part(6) * 1000;
+}

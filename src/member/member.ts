@@ -1,4 +1,8 @@
 import { assert } from "../base/assert.ts";
+import {
+  type PeerMetrics,
+  registerPeerMetrics,
+} from "../consensus/transport/health/peer-metrics.ts";
 import type { Platform } from "../platform/platform.ts";
 import type { MemberConfig } from "./config.ts";
 import { checkBeforeServing } from "./corruption/initial-check.ts";
@@ -91,6 +95,8 @@ class RunningMember implements Member {
   readonly #platform: Platform;
   readonly #tuning: ReplicaTuning;
   readonly #waits: StartWaits;
+  /** They outlast a replica: else nobody would ever see that a state was received. */
+  readonly #peerMetrics: PeerMetrics;
   /** Forgets the metrics that replica and doors have registered. */
   readonly #forgetMetrics: () => void;
   /** Null until log and state were read. */
@@ -111,6 +117,7 @@ class RunningMember implements Member {
     this.#platform = guardedPlatform(platform, (error) => this.#fail(error));
     this.#tuning = tuning;
     this.#waits = new StartWaits(this.#platform);
+    this.#peerMetrics = registerPeerMetrics(platform.metrics);
     this.#forgetMetrics = platform.metrics.mark();
     this.closed = new Promise((resolve) => {
       this.#resolveClosed = resolve;
@@ -179,7 +186,13 @@ class RunningMember implements Member {
   }
 
   async #openReplica(): Promise<void> {
-    const work = openingReplica(this.#platform, this.#config, this.#events, this.#tuning);
+    const work = openingReplica(
+      this.#platform,
+      this.#config,
+      this.#events,
+      this.#tuning,
+      this.#peerMetrics,
+    );
     const opened = inTurns(this.#platform.clock, work).then((replica) => {
       this.#opened = replica;
     });

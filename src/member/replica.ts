@@ -4,6 +4,10 @@ import type { Sliced } from "../base/sliced.ts";
 import { Alarms } from "../cluster/alarms.ts";
 import { Membership } from "../cluster/membership.ts";
 import { Group } from "../consensus/group/group.ts";
+import {
+  type PeerMetrics,
+  registerPeerMetrics,
+} from "../consensus/transport/health/peer-metrics.ts";
 import type { Lessor } from "../lease/lessor.ts";
 import type { KvStore } from "../mvcc/store/store.ts";
 import type { Platform } from "../platform/platform.ts";
@@ -13,6 +17,7 @@ import { Service } from "../service/service.ts";
 import type { SchemaState } from "../storage/schema/open-schema.ts";
 import { newAutoCompactor } from "./auto-compaction.ts";
 import { consensusOf } from "./cluster/consensus.ts";
+import { LateHeartbeats } from "./cluster/late-heartbeats.ts";
 import { Peers } from "./cluster/peers.ts";
 import { raftLogger } from "./cluster/raft-logger.ts";
 import { StateTransfer } from "./cluster/state-transfer.ts";
@@ -40,7 +45,7 @@ export interface ReplicaTuning {
 
 /**
  * Opens log and state in steps, and makes a replica of them. Once begun, all steps have to be
- * taken.
+ * taken. `peerMetrics` is given where they have to outlast the replica.
  * @throws StartError, SchemaError, BoltError, DamagedStoreError, WalError, DiskError.
  */
 export function* openingReplica(
@@ -48,6 +53,7 @@ export function* openingReplica(
   config: MemberConfig,
   events: ReplicaEvents,
   tuning: ReplicaTuning = {},
+  peerMetrics: PeerMetrics = registerPeerMetrics(platform.metrics),
 ): Sliced<Replica> {
   let replica: Replica | null = null;
   const { walSegmentBytes } = tuning;
@@ -64,7 +70,7 @@ export function* openingReplica(
   const onCommit = commitMetrics(platform.metrics);
   const opened = yield* openingStorage({ platform, config, wal, onCommit });
   const lessor = yield* openingLessor(platform, config, opened);
-  replica = new Replica({ platform, config, events, opened, lessor });
+  replica = new Replica({ platform, config, events, opened, lessor, peerMetrics });
   return replica;
 }
 
@@ -75,6 +81,7 @@ interface ReplicaParts {
   readonly events: ReplicaEvents;
   readonly opened: OpenedStorage;
   readonly lessor: Lessor;
+  readonly peerMetrics: PeerMetrics;
 }
 
 /**
@@ -91,6 +98,7 @@ export class Replica {
   readonly store: KvStore;
   readonly service: Service;
   readonly group: Group;
+  readonly lateHeartbeats: LateHeartbeats;
   readonly #platform: Platform;
   readonly #config: MemberConfig;
   readonly #events: ReplicaEvents;
@@ -103,12 +111,13 @@ export class Replica {
   #closers: ((error: Error | null) => void)[] | null = [];
 
   /** Takes what `openingReplica` has opened. Each part reaches later ones through callbacks. */
-  constructor({ platform, config, events, opened, lessor }: ReplicaParts) {
+  constructor({ platform, config, events, opened, lessor, peerMetrics }: ReplicaParts) {
     this.#platform = platform;
     this.#config = config;
     this.#events = events;
     this.start = opened.start;
     this.lessor = lessor;
+    this.lateHeartbeats = new LateHeartbeats(config.heartbeatIntervalMs);
     if (opened.schema !== null) this.#restoreCluster(opened.schema);
     this.storage = new MemberStorage({
       ...{ platform, config, opened, membership: this.membership },
@@ -118,7 +127,7 @@ export class Replica {
     });
     this.store = this.storage.store;
     this.#transfer = this.#newTransfer();
-    this.#peers = this.#newPeers();
+    this.#peers = this.#newPeers(peerMetrics);
     this.service = this.#newService();
     this.group = this.#newGroup();
   }
@@ -138,7 +147,17 @@ export class Replica {
     return isAlone ? this.group.readNow() : this.group.leader !== 0n;
   }
 
+  /** True once a leader's state is being taken over, which is the end of this replica. */
+  get isTakingState(): boolean {
+    return this.#transfer.isTaking;
+  }
+
   #tick(): void {
+    // Each tick of a leader sends heartbeats, but nothing leaves while its log is full.
+    if (this.group.isLeader && !this.storage.wal.isFull()) {
+      const followers = Math.max(0, this.membership.list().length - 1);
+      this.lateHeartbeats.sent(this.#platform.clock.monotonicMs(), followers);
+    }
     this.storage.measureRoom();
     this.#peers.tick();
     this.service.tick();
@@ -213,8 +232,9 @@ export class Replica {
     });
   }
 
-  #newPeers(): Peers {
+  #newPeers(peerMetrics: PeerMetrics): Peers {
     return new Peers({
+      peerMetrics,
       platform: this.#platform,
       config: this.#config,
       start: this.start,
@@ -329,6 +349,7 @@ export class Replica {
   #ceasedToLead(): void {
     this.lessor.demote();
     this.#peers.transport.stopSnapshots();
+    this.lateHeartbeats.ceasedToLead();
   }
 
   /** Starts when the log is applied: before, the newest revision is not known. */

@@ -9,6 +9,8 @@ import type { StateMachine } from "../state-machine.ts";
 const APPLY_TURN_MS = 1;
 /** How often a blocked state machine is asked again, ms. */
 const BLOCKED_RETRY_MS = 1;
+/** An entry that takes longer counts as slow (etcd's default). */
+const SLOW_MS = 100;
 
 const NO_RESPONSES: readonly Message[] = [];
 
@@ -34,6 +36,11 @@ export class ApplyQueue {
   /** The last applied entry. */
   index: number;
   term: number;
+  /** How often the next entry took long, waits for the database included. */
+  slowApplies = 0;
+  /** Since when the entry behind `#timedIndex` has its turn, monotonic ms; Infinity: none has. */
+  #sinceMs = Number.POSITIVE_INFINITY;
+  #timedIndex = -1;
 
   constructor(options: ApplyQueueOptions) {
     this.#options = options;
@@ -59,11 +66,15 @@ export class ApplyQueue {
     const queue = this.#queue;
     if (this.#isWaiting || queue.length === 0) return;
     const { clock, stateMachine } = this.#options;
-    const deadlineMs = clock.monotonicMs() + APPLY_TURN_MS;
+    const deadlineMs = this.#noteTime() + APPLY_TURN_MS;
     while (queue.length > 0 && this.#applySlice(queue[0]!)) {
-      if (clock.monotonicMs() >= deadlineMs) break;
+      if (this.#noteTime() >= deadlineMs) break;
     }
-    if (queue.length === 0) return;
+    if (queue.length === 0) {
+      this.#sinceMs = Number.POSITIVE_INFINITY;
+      this.#timedIndex = -1;
+      return;
+    }
     this.#isWaiting = true;
     if (stateMachine.isBlocked) clock.startTimer(BLOCKED_RETRY_MS, this.#goOn);
     else clock.defer(this.#goOn);
@@ -72,6 +83,17 @@ export class ApplyQueue {
   /** Nothing more is applied. */
   stop(): void {
     this.#isStopped = true;
+  }
+
+  /** Returns the time, and counts it if what was applied since the last look took long. */
+  #noteTime(): number {
+    const nowMs = this.#options.clock.monotonicMs();
+    if (this.index !== this.#timedIndex) {
+      if (nowMs - this.#sinceMs > SLOW_MS) this.slowApplies += 1;
+      this.#sinceMs = nowMs;
+      this.#timedIndex = this.index;
+    }
+    return nowMs;
   }
 
   readonly #goOn = (): void => {

@@ -156,6 +156,12 @@ export class Group {
     return this.#scheduled || this.#applying.index < this.lastIndex;
   }
 
+  /** What was slow or lost so far, for the metrics. */
+  get troubles(): Record<"slowRounds" | "lostRounds" | "slowApplies", number> {
+    const { slowRounds, lostRounds } = this.#reads;
+    return { slowRounds, lostRounds, slowApplies: this.#applying.slowApplies };
+  }
+
   start(): void {
     this.#armTick();
     this.#schedule();

@@ -50,6 +50,10 @@ export class ReadRounds {
   ledMs = Number.NEGATIVE_INFINITY;
   /** Rounds that were answered and wait for apply, by index ascending. */
   readonly #confirmed: Confirmed[] = [];
+  /** Rounds so far that had no answer in time. */
+  slowRounds = 0;
+  /** Rounds so far that were under way when the leader changed. */
+  lostRounds = 0;
 
   /** `salt`: 32 random bits that tell this member's rounds from those of others. */
   constructor(salt: number) {
@@ -70,6 +74,7 @@ export class ReadRounds {
   begin(nowMs: number): Uint8Array | null {
     const isUnderWay = this.#underWay !== NO_ROUND;
     if (isUnderWay ? nowMs - this.#startedMs < ROUND_MS : !this.#isWanted) return null;
+    if (isUnderWay) this.slowRounds += 1;
     this.#underWay = this.#next;
     this.#next += 1;
     this.#isWanted = false;
@@ -108,7 +113,10 @@ export class ReadRounds {
 
   /** The round under way is begun again at once with the new leader. */
   leaderChanged(): void {
-    if (this.#underWay !== NO_ROUND) this.#isWanted = true;
+    if (this.#underWay !== NO_ROUND) {
+      this.#isWanted = true;
+      this.lostRounds += 1;
+    }
     this.#underWay = NO_ROUND;
     this.#settled = this.#next - 1;
     this.#beganMs.clear();

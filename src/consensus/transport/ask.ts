@@ -5,7 +5,7 @@ import { encodeHead, type HeadField } from "../../wire/http1/head.ts";
 import { MessageReader } from "../../wire/http1/message-reader.ts";
 import { hostField, peerAddress } from "./peer-address.ts";
 
-/** Largest answer that is accepted. */
+/** Largest answer that is accepted, unless the question names another limit. */
 const ANSWER_BYTES_MAX = 128 * 1024 * 1024;
 
 /** A request to another member. */
@@ -16,6 +16,9 @@ export interface Question {
   readonly fields?: readonly HeadField[];
   readonly body?: Uint8Array;
   readonly timeoutMs: number;
+  readonly answerBytesMax?: number;
+  /** Called when the connection is there and the request leaves. */
+  readonly onSent?: () => void;
 }
 
 /** What came back. */
@@ -29,27 +32,31 @@ const NO_BODY = new Uint8Array(0);
 
 /**
  * Sends one request on a connection of its own; `done` is called once, with null when there was no
- * answer.
+ * answer. Returns what gives the request up; then `done` is not called.
  */
 export function ask(
   { clock, network }: { readonly clock: Clock; readonly network: Network },
   question: Question,
   done: (answer: Answer | null) => void,
-): void {
+): () => void {
   const address = peerAddress(question.url);
   let socket: ByteSocket | null = null;
   let isOver = false;
-  const finish = (answer: Answer | null): void => {
+  const cancel = (): void => {
     if (isOver) return;
     isOver = true;
     clock.cancelTimer(timer);
     socket?.destroy();
+  };
+  const finish = (answer: Answer | null): void => {
+    if (isOver) return;
+    cancel();
     done(answer);
   };
   const timer = clock.startTimer(question.timeoutMs, () => finish(null));
   if (address === null) {
     clock.defer(() => finish(null));
-    return;
+    return cancel;
   }
   const connected = (opened: ByteSocket): void => {
     if (isOver) {
@@ -57,14 +64,16 @@ export function ask(
       return;
     }
     socket = opened;
+    question.onSent?.();
     converse(opened, question, finish);
   };
   network.connect(address, connected, () => finish(null));
+  return cancel;
 }
 
 function converse(
   socket: ByteSocket,
-  { url, method, path, fields = [], body = NO_BODY }: Question,
+  { url, method, path, fields = [], body = NO_BODY, answerBytesMax = ANSWER_BYTES_MAX }: Question,
   finish: (answer: Answer | null) => void,
 ): void {
   const parts: Uint8Array[] = [];
@@ -77,7 +86,7 @@ function converse(
       },
       onBody: (chunk, start, end) => {
         bytes += end - start;
-        if (bytes > ANSWER_BYTES_MAX) finish(null);
+        if (bytes > answerBytesMax) finish(null);
         else parts.push(copyOf(chunk, start, end));
       },
       onEnd: () => finish(head === null ? null : { ...head, body: joinBytes(parts) }),

@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MetricsRegistry } from "../../base/metrics/registry.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualSwitch } from "../../sim/world/network.ts";
+import { registerPeerMetrics } from "./health/peer-metrics.ts";
 import { Transport } from "./transport.ts";
 
 const QUIET = { enabled: () => false, log: () => {}, with: () => assert.fail() };
@@ -10,13 +12,15 @@ test("a peer is reached by its second URL when the way to the first is cut", () 
   const clock = new VirtualClock();
   const net = new VirtualSwitch({ clock, seed: 1 });
   net.block("a", "a2");
-  /** Dials that found the member. */
+  /** Dials of streams that found the member; probes do not count. */
   let dials = 0;
-  const handler = { onData: () => {}, onDrain: () => {}, onEnd: () => {}, onClose: () => {} };
+  const onData = (chunk: Uint8Array): void => {
+    if (Buffer.from(chunk).includes("/raft/stream/")) dials += 1;
+  };
+  const handler = { onData, onDrain: () => {}, onEnd: () => {}, onClose: () => {} };
   net.host("b").listen(
     { kind: "tcp", host: "b", port: 2380 },
     (socket) => {
-      dials += 1;
       socket.attach(handler);
     },
     () => {},
@@ -25,6 +29,7 @@ test("a peer is reached by its second URL when the way to the first is cut", () 
     clock,
     network: net.host("a"),
     logger: QUIET,
+    peerMetrics: registerPeerMetrics(new MetricsRegistry()),
     identity: { memberId: 1n, clusterId: 9n, serverVersion: "3.7.0", peerUrls: [] },
     onMessage: () => {},
     onUnreachable: () => {},

@@ -1,13 +1,16 @@
 import { joinBytes } from "../../base/span.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
+import type { Logger } from "../../platform/logger.ts";
 import type { Network } from "../../platform/network.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import type { BodyStream } from "../../wire/http1/server.ts";
 import { AppendEncoder } from "./append-stream.ts";
 import type { Identity } from "./identity.ts";
 import { MessageEncoder, type StreamEncoder } from "./message-stream.ts";
+import type { PeerSeries } from "./health/peer-metrics.ts";
 import { PeerUrls } from "./peer-urls.ts";
 import { Pipeline } from "./pipeline.ts";
+import { Prober } from "./health/prober.ts";
 import { SnapshotPost, type StateImage } from "./snapshot-post.ts";
 import { StreamDialer, StreamKind } from "./stream-dialer.ts";
 
@@ -45,6 +48,7 @@ export interface PeerEvents {
 export interface PeerOptions {
   readonly clock: Clock;
   readonly network: Network;
+  readonly logger: Logger;
   readonly identity: Identity;
   readonly id: bigint;
   readonly urls: readonly string[];
@@ -75,6 +79,9 @@ export class Peer {
   #append: Attached | null = null;
   #message: Attached | null = null;
   #snapshot: SnapshotPost | null = null;
+  #prober: Prober | null = null;
+  /** Null while the peer is not known as a member. */
+  series: PeerSeries | null = null;
   #timer: TimerHandle;
   /** Since when the peer has been reachable, monotonic ms; null: it is not. */
   activeSinceMs: number | null = null;
@@ -92,18 +99,24 @@ export class Peer {
     const onMessage = (message: Message): void => events.onMessage(message);
     this.#dialers = [StreamKind.append, StreamKind.message].map(
       (kind) =>
-        new StreamDialer({ ...options, peerId: id, kind, urls, onMessage, onChange, onRemoved }),
+        new StreamDialer({
+          ...options,
+          ...{ peerId: id, kind, urls, onMessage, onChange, onRemoved },
+          onBytes: (count) => this.series?.received.bytes.add(count),
+          onUnreadable: () => this.series?.received.failures.add(1),
+        }),
     );
     this.#pipeline = new Pipeline({
       ...options,
       urls,
       onRemoved,
+      onBytes: (count) => this.series?.sent.bytes.add(count),
       onResult: (isTaken, reason) => {
         this.#takesPosts = isTaken;
         // A peer that has dialled since is reachable, whatever the post says.
         const hasStream = this.#message !== null || this.#append !== null;
         if (isTaken || !hasStream) this.#noteActive(isTaken, reason);
-        if (!isTaken) events.onUnreachable(id);
+        if (!isTaken) this.#lost();
       },
     });
     this.#timer = clock.startTimer(HEARTBEAT_MS, this.#beat);
@@ -114,7 +127,18 @@ export class Peer {
     return this.#message !== null || this.#takesPosts;
   }
 
+  /** The peer is a member: from now on it is counted and probed. May be called again. */
+  monitor(series: PeerSeries): void {
+    const { roundTrips, active } = series;
+    this.series = series;
+    active.set(this.activeSinceMs === null ? 0 : 1);
+    this.#prober ??= new Prober({ ...this.#options, urls: this.urls, roundTrips });
+  }
+
   stop(): void {
+    this.#prober?.stop();
+    this.series?.active.set(0);
+    this.series = null;
     this.#options.clock.cancelTimer(this.#timer);
     for (const dialer of this.#dialers) dialer.stop();
     this.#pipeline.stop();
@@ -172,6 +196,11 @@ export class Peer {
         return;
       }
     } else if (this.#pipeline.post(message)) return;
+    this.#lost();
+  }
+
+  #lost(): void {
+    this.series?.sent.failures.add(1);
     this.#options.events.onUnreachable(this.id);
   }
 
@@ -189,9 +218,14 @@ export class Peer {
       return;
     }
     const url = urls.current;
+    const sent = this.series?.sent;
+    const beganMs = clock.monotonicMs();
+    sent?.stateBegan();
     const onDone = (isDelivered: boolean): void => {
       this.#snapshot = null;
-      if (!isDelivered) urls.failed(url);
+      sent?.stateEnded(isDelivered, clock.monotonicMs() - beganMs);
+      if (isDelivered) sent?.bytes.add(image.totalBytes);
+      else urls.failed(url);
       events.onSnapshotDone(id, isDelivered);
     };
     this.#snapshot = new SnapshotPost({ ...this.#options, urls, message, image, onDone });
@@ -203,13 +237,18 @@ export class Peer {
       if (stream === null || stream.frames.length === 0) continue;
       const { frames } = stream;
       stream.frames = [];
-      stream.body.write(joinBytes(frames));
+      this.#write(stream, joinBytes(frames));
     }
+  }
+
+  #write({ body }: Attached, bytes: Uint8Array): void {
+    this.series?.sent.bytes.add(bytes.length);
+    body.write(bytes);
   }
 
   readonly #beat = (): void => {
     for (const stream of [this.#message, this.#append]) {
-      stream?.body.write(stream.encoder.heartbeat);
+      if (stream !== null) this.#write(stream, stream.encoder.heartbeat);
     }
     this.#timer = this.#options.clock.startTimer(HEARTBEAT_MS, this.#beat);
   };
@@ -217,6 +256,8 @@ export class Peer {
   #noteActive(isActive: boolean, reason: string): void {
     if (isActive === (this.activeSinceMs !== null)) return;
     this.activeSinceMs = isActive ? this.#options.clock.monotonicMs() : null;
+    this.series?.active.set(isActive ? 1 : 0);
+    if (!isActive) this.series?.disconnects.add(1);
     this.#options.events.onActive(this.id, isActive, reason);
   }
 }

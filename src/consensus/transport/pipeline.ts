@@ -28,6 +28,8 @@ export interface PipelineOptions {
   readonly network: Network;
   readonly identity: Identity;
   readonly urls: PeerUrls;
+  /** A message of so many bytes was written. */
+  readonly onBytes: (count: number) => void;
   /** The peer took a message, or could not be reached. */
   readonly onResult: (isTaken: boolean, reason: string) => void;
   /** The peer says that this member was removed from the cluster. */
@@ -148,6 +150,7 @@ export class Pipeline {
     ];
     socket.write(encodeHead("POST /raft HTTP/1.1", fields));
     socket.write(body);
+    this.#options.onBytes(body.length);
     const message = this.#queue[0];
     clock.startTimer(ANSWER_MS, () => {
       if (this.#isBusy && this.#queue[0] === message && this.#socket === socket) socket.destroy();

@@ -28,6 +28,10 @@ export interface StreamDialerOptions {
   readonly kind: StreamKind;
   readonly urls: PeerUrls;
   readonly onMessage: (message: Message) => void;
+  /** So many bytes of the stream have come. */
+  readonly onBytes: (count: number) => void;
+  /** What came is no message. */
+  readonly onUnreadable: () => void;
   /** The stream is up, or it ended with `reason`. */
   readonly onChange: (isUp: boolean, reason: string) => void;
   /** The peer says that this member was removed from the cluster. */
@@ -94,7 +98,7 @@ export class StreamDialer {
   }
 
   #handlerOf(socket: ByteSocket): SocketHandler {
-    const { kind, peerId, identity, onMessage } = this.#options;
+    const { kind, peerId, identity, onMessage, onBytes, onUnreadable } = this.#options;
     const decoder: StreamDecoder =
       kind === StreamKind.append
         ? new AppendDecoder(peerId, identity.memberId)
@@ -109,10 +113,12 @@ export class StreamDialer {
       {
         onHead: (head) => this.#answered(head, giveUp),
         onBody: (bytes, start, end) => {
+          onBytes(end - start);
           try {
             decoder.push(bytes, start, end, onMessage);
           } catch (error) {
             if (!(error instanceof StreamError)) throw error;
+            onUnreadable();
             giveUp(error.message);
           }
         },

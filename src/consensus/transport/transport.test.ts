@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MetricsRegistry } from "../../base/metrics/registry.ts";
 import type { ByteSocket } from "../../platform/network.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import { EntryType, NO_CONF_STATE, NO_DATA } from "../../raft/types.ts";
@@ -8,6 +9,7 @@ import { VirtualSwitch } from "../../sim/world/network.ts";
 import { AppendEncoder } from "./append-stream.ts";
 import { MessageEncoder } from "./message-stream.ts";
 import { StreamKind } from "./stream-dialer.ts";
+import { registerPeerMetrics } from "./health/peer-metrics.ts";
 import { Transport, type TransportOptions } from "./transport.ts";
 
 const QUIET = { enabled: () => false, log: () => {}, with: () => assert.fail() };
@@ -18,6 +20,7 @@ type Surroundings = Pick<TransportOptions, "clock" | "network" | "onMessage"> &
 function open(options: Surroundings): Transport {
   return new Transport({
     logger: QUIET,
+    peerMetrics: registerPeerMetrics(new MetricsRegistry()),
     identity: { memberId: 1n, clusterId: 9n, serverVersion: "3.7.0", peerUrls: [] },
     onUnreachable: () => {},
     onSnapshotDone: () => {},

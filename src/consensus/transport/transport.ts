@@ -4,6 +4,7 @@ import type { Network } from "../../platform/network.ts";
 import { isLocalMessage, type Message, MessageType } from "../../raft/message.ts";
 import type { Identity } from "./identity.ts";
 import { Peer, type PeerStream } from "./peer.ts";
+import type { PeerMetrics, Traffic } from "./health/peer-metrics.ts";
 import type { StateImage } from "./snapshot-post.ts";
 import type { StreamKind } from "./stream-dialer.ts";
 
@@ -21,6 +22,7 @@ export interface TransportOptions {
   readonly clock: Clock;
   readonly network: Network;
   readonly logger: Logger;
+  readonly peerMetrics: PeerMetrics;
   readonly identity: Identity;
   /** A message for this member. */
   readonly onMessage: (message: Message) => void;
@@ -62,6 +64,7 @@ export class Transport {
       if (id === this.identity.memberId || peerUrls.length === 0) continue;
       this.#remotes.delete(id);
       this.#setPeer(id, peerUrls);
+      this.#peers.get(id)!.monitor(this.#options.peerMetrics(this.identity.memberId, id));
     }
   }
 
@@ -99,6 +102,11 @@ export class Transport {
   receive(message: Message): void {
     if (this.#isStopped || !isSound(message)) return;
     if (message.to === this.identity.memberId) this.#options.onMessage(message);
+  }
+
+  /** Counts what `id` posts; undefined unless it is a member. */
+  trafficFrom(id: bigint): Traffic | undefined {
+    return this.#peers.get(id)?.series?.received;
   }
 
   /** Peer `id` dialled one of its streams. False when it is not known. */

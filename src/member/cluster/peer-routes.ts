@@ -16,7 +16,6 @@ import { plainError, RaftRoutes, type RaftRoutesOptions } from "./raft-routes.ts
 export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly clusterId: bigint;
   readonly membership: Membership;
-  readonly wallMs: () => number;
   readonly leases: () => PeerLeases;
   readonly changes: () => MemberChanges;
   readonly hashes: () => KvHashes;
@@ -68,7 +67,7 @@ export class PeerRoutes {
   }
 
   #probing({ reply }: Exchange): void {
-    const now = utcText(this.#options.wallMs());
+    const now = utcText(this.#options.clock.wallMs());
     reply(200, [["Content-Type", "application/json"]], `{"OK":true,"Now":"${now}"}\n`);
   }
 

@@ -1,4 +1,5 @@
 import type { ClusterMember, Membership } from "../../cluster/membership.ts";
+import type { PeerMetrics } from "../../consensus/transport/health/peer-metrics.ts";
 import type { StateImage } from "../../consensus/transport/snapshot-post.ts";
 import { Transport } from "../../consensus/transport/transport.ts";
 import { PeerPort } from "../../edge/peer/peer-port.ts";
@@ -26,6 +27,7 @@ const REMOVED_STOP_MS = 1000;
 /** Options of `Peers`. */
 export interface PeersOptions {
   readonly platform: Platform;
+  readonly peerMetrics: PeerMetrics;
   readonly config: MemberConfig;
   readonly start: StartState;
   readonly membership: Membership;
@@ -67,6 +69,7 @@ export class Peers {
       clock,
       network,
       logger,
+      peerMetrics: options.peerMetrics,
       identity: {
         memberId,
         clusterId,
@@ -206,7 +209,7 @@ export class Peers {
       snapDir: `${config.dataDir}/member/snap`,
       onState,
       isRemoved: (id) => membership.isRemoved(id),
-      wallMs: () => platform.clock.wallMs(),
+      clock: platform.clock,
       versions: () => ({
         server: EMULATED_VERSION,
         cluster: membership.clusterVersion ?? "not_decided",

@@ -1,9 +1,11 @@
 import { type Identity, isCompatible } from "../../consensus/transport/identity.ts";
 import { decodeMessage } from "../../consensus/transport/message-codec.ts";
 import type { PeerStream } from "../../consensus/transport/peer.ts";
+import type { Traffic } from "../../consensus/transport/health/peer-metrics.ts";
 import { StreamKind } from "../../consensus/transport/stream-dialer.ts";
 import type { Transport } from "../../consensus/transport/transport.ts";
 import type { PeerConnection } from "../../edge/peer/peer-port.ts";
+import type { Clock } from "../../platform/clock.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { ProtoError } from "../../proto/wire.ts";
@@ -23,6 +25,7 @@ export interface RaftRoutesOptions {
   readonly transport: Transport;
   /** Whether member `id` was removed from the cluster, for ever. */
   readonly isRemoved: (id: bigint) => boolean;
+  readonly clock: Clock;
   readonly disk: Disk;
   readonly logger: Logger;
   /** `<data>/member/snap`. */
@@ -101,29 +104,42 @@ export class RaftRoutes {
   }
 
   /** Accepts callers that this member does not know yet: the others may already have added them. */
-  #learnRemote({ fields }: Head): void {
-    const from = hexId(fields.get("x-server-from") ?? "");
-    const urls = fields.get("x-peerurls") ?? "";
+  #learnRemote(head: Head, from: bigint | null): void {
+    const urls = head.fields.get("x-peerurls") ?? "";
     if (from === null || urls === "" || this.#isRemoved(from)) return;
     this.#transport.addRemote(from, urls.split(","));
   }
 
+  /** Notes who posts; returns where that is counted, if it is a member. */
+  #beginPost(head: Head): Traffic | undefined {
+    const from = callerOf(head);
+    this.#learnRemote(head, from);
+    return from === null ? undefined : this.#transport.trafficFrom(from);
+  }
+
   #post(exchange: Exchange): Taker {
-    this.#learnRemote(exchange.head);
+    const traffic = this.#beginPost(exchange.head);
     return wholeBody(POST_BYTES_MAX, (body) => {
+      const message = body === null ? null : messageOf(body);
+      traffic?.bytes.add(body?.length ?? 0);
+      if (message === null) traffic?.failures.add(1);
       if (body === null) this.#refuse(exchange, 400, "error reading raft message");
-      else this.#take(exchange, body);
+      else this.#take(exchange, message);
     });
   }
 
   #snapshot(exchange: Exchange, connection: PeerConnection): Taker {
-    this.#learnRemote(exchange.head);
-    const { disk, snapDir: dir, onState } = this.#options;
+    const traffic = this.#beginPost(exchange.head);
+    const { clock, disk, snapDir: dir, onState } = this.#options;
+    const beganMs = clock.monotonicMs();
+    traffic?.stateBegan();
     const onDone = (result: ReceivedState | string): void => {
       this.#noteRefusal(typeof result === "string" ? result : "");
+      const isAccepted = typeof result !== "string" && this.#accepts(exchange, result.message);
+      traffic?.stateEnded(isAccepted, clock.monotonicMs() - beganMs);
       if (typeof result === "string") {
         this.#refuse(exchange, 400, `failed to decode raft message (${result})`);
-      } else if (this.#accepts(exchange, result.message)) {
+      } else if (isAccepted) {
         exchange.reply(204, [this.#clusterField()], "");
         onState(result);
       } else disk.unlinkSync(result.path);
@@ -134,7 +150,13 @@ export class RaftRoutes {
     const flow = { connection, bodyBytes, onDone };
     const receiver = new SnapshotReceiver({ disk, dir, serial, ...flow });
     connection.onClose = () => receiver.abort();
-    return receiver;
+    return {
+      onBody: (bytes, start, end) => {
+        traffic?.bytes.add(end - start);
+        receiver.onBody(bytes, start, end);
+      },
+      onEnd: () => receiver.onEnd(),
+    };
   }
 
   /**
@@ -149,8 +171,7 @@ export class RaftRoutes {
     this.#refusal = reason;
   }
 
-  #take(exchange: Exchange, body: Uint8Array): void {
-    const message = messageOf(body);
+  #take(exchange: Exchange, message: Message | null): void {
     if (message === null) {
       this.#refuse(exchange, 400, "error unmarshalling raft message");
     } else if (this.#accepts(exchange, message)) {
@@ -162,7 +183,7 @@ export class RaftRoutes {
 
   /** Refuses calls of removed members, who stop when they hear it, and messages for others. */
   #accepts(exchange: Exchange, message: Message): boolean {
-    const caller = hexId(exchange.head.fields.get("x-server-from") ?? "");
+    const caller = callerOf(exchange.head);
     if (this.#isRemoved(caller ?? message.from)) {
       const json = '{"message":"cannot process message from removed member"}';
       exchange.reply(403, [this.#clusterField(), ["Content-Type", "application/json"]], json);
@@ -187,7 +208,7 @@ export class RaftRoutes {
     } else if (exchange.head.fields.get("x-raft-to") !== this.#identity.memberId.toString(16)) {
       this.#refuse(exchange, 412, "to field mismatch");
     } else if (!this.#transport.attach(from, kind, () => this.#open(exchange, from, connection))) {
-      this.#learnRemote(exchange.head);
+      this.#learnRemote(exchange.head, callerOf(exchange.head));
       this.#refuse(exchange, 404, "error sender not found");
     }
   }
@@ -218,6 +239,10 @@ function messageOf(body: Uint8Array): ReturnType<typeof decodeMessage> {
     if (error instanceof ProtoError) return null;
     throw error;
   }
+}
+
+function callerOf({ fields }: Head): bigint | null {
+  return hexId(fields.get("x-server-from") ?? "");
 }
 
 function hexId(text: string): bigint | null {

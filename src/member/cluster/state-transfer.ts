@@ -41,6 +41,11 @@ export class StateTransfer {
     this.#options = options;
   }
 
+  /** True once a leader's state is being taken over. */
+  get isTaking(): boolean {
+    return this.#isTaking;
+  }
+
   /** Opens an image of the whole state; null when that is not possible at this moment. */
   openImage(): StateImage | null {
     const { membership, storage } = this.#options;

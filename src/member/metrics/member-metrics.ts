@@ -3,6 +3,7 @@ import type { MetricsRegistry } from "../../base/metrics/registry.ts";
 import { EMULATED_VERSION } from "../../cluster/emulated-version.ts";
 import type { MemberConfig } from "../config.ts";
 import type { Replica } from "../replica.ts";
+import { registerClusterMetrics } from "./cluster-metrics.ts";
 import { registerLeaseMetrics } from "./lease-metrics.ts";
 import { watchMetrics } from "./watch-metrics.ts";
 
@@ -21,6 +22,7 @@ export function registerMemberMetrics(
   const counter = (name: string, help: string, read: Read): void =>
     metrics.sampled({ name, help, type: "counter" }, read);
   registerServer(replica, config, gauge, counter);
+  registerClusterMetrics(metrics, replica);
   registerStore(replica, gauge);
   registerHashes(metrics, replica);
   registerLeaseMetrics(metrics, replica);

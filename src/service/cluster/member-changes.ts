@@ -46,6 +46,9 @@ export interface MemberChangesOptions {
 /** Checks and proposes changes of the membership. */
 export class MemberChanges {
   readonly #options: MemberChangesOptions;
+  /** Learners that this member has promoted as the leader, and how often it has not, by reason. */
+  promotions = 0;
+  readonly failedPromotions = new Map<RequestError, number>();
 
   constructor(options: MemberChangesOptions) {
     this.#options = options;
@@ -120,8 +123,14 @@ export class MemberChanges {
   /** Makes a learner a voter, wherever the leader is. */
   promote(id: bigint, done: ChangeDone): void {
     this.promoteHere(id, (result) => {
-      if (result === "notLeader") this.#options.control.promoteRemotely(id, done);
-      else done(result);
+      if (result === "notLeader") {
+        this.#options.control.promoteRemotely(id, done);
+        return;
+      }
+      const failed = this.failedPromotions;
+      if (typeof result === "string") failed.set(result, (failed.get(result) ?? 0) + 1);
+      else this.promotions += 1;
+      done(result);
     });
   }
 

@@ -1,0 +1,27 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Message, MessageType } from "../../raft/message.ts";
+import { EntryType, NO_DATA } from "../../raft/types.ts";
+import { VirtualClock } from "../../sim/world/clock.ts";
+import { ApplyQueue } from "./apply-queue.ts";
+
+test("a slow entry counts once, and time without entries not at all", () => {
+  const clock = new VirtualClock();
+  let doneMs = 0;
+  const queue: ApplyQueue = new ApplyQueue({
+    clock,
+    stateMachine: { isBlocked: true, apply: () => (clock.monotonicMs() < doneMs ? 0 : 1) },
+    applied: { index: 0, term: 1 },
+    onMore: () => queue.run(),
+  });
+  const counts = [0, 90, 350, 0, 110].map((takesMs, at) => {
+    const work = new Message(MessageType.storageApply, 1n);
+    work.entries = [{ type: EntryType.normal, term: 1, index: at + 1, data: NO_DATA }];
+    doneMs = clock.monotonicMs() + takesMs;
+    queue.add(work);
+    queue.run();
+    clock.runFor(1000);
+    return queue.slowApplies;
+  });
+  assert.deepEqual(counts, [0, 0, 1, 1, 2]);
+});

@@ -1,0 +1,57 @@
+import type { MetricsRegistry } from "../../base/metrics/registry.ts";
+import { WIRE_ERRORS } from "../../service/errors.ts";
+import type { Replica } from "../replica.ts";
+
+/** Registers the metrics of leading and following, under etcd's names. */
+export function registerClusterMetrics(metrics: MetricsRegistry, replica: Replica): void {
+  const counter = (name: string, help: string, read: () => number): void =>
+    metrics.sampled({ name, help, type: "counter" }, read);
+  const { group, lateHeartbeats } = replica;
+  const { changes } = replica.service.cluster;
+  counter(
+    "etcd_server_heartbeat_send_failures_total",
+    "Heartbeats that left over two intervals after the ones before.",
+    () => lateHeartbeats.count,
+  );
+  counter(
+    "etcd_server_slow_read_indexes_total",
+    "Read indexes that were asked for again after half a second without an answer.",
+    () => group.troubles.slowRounds,
+  );
+  counter(
+    "etcd_server_read_indexes_failed_total",
+    "Read indexes that were lost with a leader.",
+    () => group.troubles.lostRounds,
+  );
+  counter(
+    "etcd_server_slow_apply_total",
+    "How often the next committed entry took over 100 ms to be applied.",
+    () => group.troubles.slowApplies,
+  );
+  counter(
+    "etcd_server_learner_promote_successes",
+    "Learners that this member made voters while it led.",
+    () => changes.promotions,
+  );
+  metrics.collected(
+    {
+      name: "etcd_server_learner_promote_failures",
+      help: "Promotions that came to nothing while this member led.",
+      type: "counter",
+      labels: ["Reason"],
+    },
+    (emit) => {
+      for (const [error, count] of changes.failedPromotions) {
+        emit(count, [WIRE_ERRORS[error].message]);
+      }
+    },
+  );
+  metrics.sampled(
+    {
+      name: "etcd_server_snapshot_apply_in_progress_total",
+      help: "1 while a leader's state takes the place of this member's, else 0.",
+      type: "gauge",
+    },
+    () => (replica.isTakingState ? 1 : 0),
+  );
+}
