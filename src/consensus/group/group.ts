@@ -47,6 +47,8 @@ const ENTRY_BYTES = 128;
  */
 export class Group {
   readonly id: bigint;
+  /** How often this member has learnt of a new leader. */
+  leaderChanges = 0;
   readonly #options: GroupOptions;
   readonly #node: RawNode;
   readonly #recent: RecentLog;
@@ -438,6 +440,7 @@ export class Group {
 
   #changeRole({ lead, state }: SoftState): void {
     if (lead !== this.#lastLead) this.#reads.leaderChanged();
+    if (lead !== this.#lastLead && lead !== NONE) this.leaderChanges += 1;
     this.#lastLead = lead;
     const isLeader = state === StateType.leader;
     if (isLeader === this.#wasLeader) return;

@@ -54,4 +54,21 @@ export function registerClusterMetrics(metrics: MetricsRegistry, replica: Replic
     },
     () => (replica.isTakingState ? 1 : 0),
   );
+  registerKnownPeers(metrics, replica);
+}
+
+function registerKnownPeers(metrics: MetricsRegistry, { membership, start }: Replica): void {
+  const local = start.memberId.toString(16);
+  metrics.collected(
+    {
+      name: "etcd_network_known_peers",
+      help: "1 for each member, this one included; 0 for each that was removed.",
+      type: "gauge",
+      labels: ["Local", "Remote"],
+    },
+    (emit) => {
+      for (const { id } of membership.list()) emit(1, [local, id.toString(16)]);
+      for (const id of membership.removed) emit(0, [local, id.toString(16)]);
+    },
+  );
 }

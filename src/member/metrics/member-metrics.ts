@@ -56,7 +56,11 @@ function registerServer(
     "Whether or not this member is a learner. 1 if is, 0 otherwise.",
     () => (replica.service.cluster.isLearner ? 1 : 0),
   );
-  counter("etcd_server_leader_changes_seen_total", "The number of leader changes seen.", hasLeader);
+  counter(
+    "etcd_server_leader_changes_seen_total",
+    "How often this member has learnt of a new leader.",
+    () => group.leaderChanges,
+  );
   gauge(
     "etcd_server_proposals_committed_total",
     "The total number of consensus proposals committed.",

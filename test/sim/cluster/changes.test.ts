@@ -74,7 +74,7 @@ test("a member is replaced; who acknowledged that and lost power does not vote a
   assert.equal(world.get(fresh, "a"), "1");
 });
 
-for (const afterMs of [30, 50, 70, 90, 130]) {
+for (const afterMs of [30, 40, 50, 60, 70, 90]) {
   test(`who lost power ${afterMs} ms into catching up on two changes is not elected`, () => {
     const { world, leader, slow, old, fresh } = beforeReplacement();
     const { network, clock } = world;

@@ -11,6 +11,7 @@ import type { Platform } from "../../../src/platform/platform.ts";
 import {
   encodeMemberAddRequestToBytes,
   encodeMemberPromoteRequestToBytes,
+  encodeMemberRemoveRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
 import { ClusterWorld, type Machine, peerUrl } from "./world.ts";
 
@@ -157,4 +158,17 @@ test("a received state is still counted when the member has opened itself anew",
   assert.equal(read(metrics, "network_snapshot_receive_success"), 1);
   assert.equal(read(metrics, "network_snapshot_receive_total_duration_seconds_count"), 1);
   assert.equal(read(metrics, "network_snapshot_receive_inflights_total"), 0);
+});
+
+test("a leader that is removed shows as a change of the leader, and as a former member", () => {
+  const { world, leader, other } = started();
+  const remote = `Remote="${idOf(leader)}"`;
+  const seen = (): number[] => [
+    read(other, "server_leader_changes_seen_total"),
+    read(other, "network_known_peers", remote),
+  ];
+  assert.deepEqual(seen(), [1, 1]);
+  const request = encodeMemberRemoveRequestToBytes({ id: leader.member!.replica.start.memberId });
+  assert.ok(world.call(other, "Cluster/MemberRemove", request).ok);
+  assert.deepEqual(seen(), [2, 0]);
 });
