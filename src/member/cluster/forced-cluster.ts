@@ -9,7 +9,7 @@ import { decodeV1, encodeConfChange } from "../../raft/conf-change-codec.ts";
 import { type Entry, EntryType, NO_DATA } from "../../raft/types.ts";
 import type { SchemaState } from "../../storage/schema/open-schema.ts";
 import type { MemberConfig } from "../config.ts";
-import { RemovedError } from "../start-error.ts";
+import { RemovedError, StartError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 
 /** The term of a log that has no entries. */
@@ -69,11 +69,34 @@ export function forsakenBefore(
 ): ReadonlySet<bigint> {
   const forsaken = new Set(stored);
   for (const entry of entries) {
-    if (entry.type !== EntryType.confChange || entry.index > hardState.commit) continue;
-    const { id, type, nodeId } = decodeV1(entry.data);
-    if (id === 0n && type === ConfChangeType.removeNode) forsaken.add(nodeId);
+    if (entry.index > hardState.commit || !isForcedRemoval(entry)) continue;
+    forsaken.add(decodeV1(entry.data).nodeId);
   }
   return forsaken;
+}
+
+/**
+ * Refuses a log with removals that a forced start wrote and did not get to commit. No leader made
+ * them, yet all but the last would count as committed (`impliedCommit`): this member and one other
+ * would take themselves for the whole cluster.
+ * @throws StartError.
+ */
+export function refuseHalfForced(start: StartState, appliedIndex: number): void {
+  // A newcomer has such entries from its leader, where they are committed.
+  if (start.joining !== null) return;
+  const commit = Math.max(start.hardState.commit, appliedIndex);
+  if (!start.entries.some((entry) => entry.index > commit && isForcedRemoval(entry))) return;
+  throw new StartError(
+    "a start with --force-new-cluster was cut off",
+    "Start with that flag once more; or, if the old cluster goes on, replace this member in it.",
+  );
+}
+
+/** Removals that a client asked for have the id of its request. */
+function isForcedRemoval(entry: Entry): boolean {
+  if (entry.type !== EntryType.confChange) return false;
+  const { id, type } = decodeV1(entry.data);
+  return id === 0n && type === ConfChangeType.removeNode;
 }
 
 /** The entries up to an uncommitted removal of this member, if there is one. */

@@ -15,7 +15,7 @@ import { readForsakenMembers } from "../../storage/schema/members.ts";
 import { readSchema, requireServed, type SchemaState } from "../../storage/schema/open-schema.ts";
 import { type StartChoice, walExists, type WalOptions } from "../../storage/wal/wal.ts";
 import { adoptReceivedState } from "../cluster/adopt-state.ts";
-import { forcedAlone, forsakenBefore } from "../cluster/forced-cluster.ts";
+import { forcedAlone, forsakenBefore, refuseHalfForced } from "../cluster/forced-cluster.ts";
 import type { MemberConfig } from "../config.ts";
 import { forgetJoining } from "../join/joining.ts";
 import { RemovedError, StartError } from "../start-error.ts";
@@ -76,6 +76,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
       start = { ...start, forsaken: forsakenBefore(start, readForsakenMembers(file)) };
     }
     if (config.forceNewCluster) start = forcedAlone(start, schema, config, logger);
+    else refuseHalfForced(start, index);
     const { memberId } = start;
     if (schema?.members.some(({ id }) => id === memberId)) forgetJoining(disk, config.dataDir);
     // The log is opened first: without it nobody knows which member's database this is.

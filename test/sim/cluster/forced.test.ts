@@ -133,3 +133,23 @@ test("a removal that the others did not get to see does not count", () => {
   assert.ok(world.put(leader, "a", "1").ok);
   assert.deepEqual(world.fatal, []);
 });
+
+test("a forced start that was cut off is not left half done by one without the flag", () => {
+  const { world, left } = survivor(43);
+  const others = world.machines.filter((machine) => machine !== left);
+  Object.assign(left.diskMs, { min: 2, max: 2 });
+  force(world, left);
+  // The removals are on the disk, the commit index is not.
+  const { wal } = left.member!.replica.storage;
+  assert.ok(world.clock.runUntil(() => wal.durableTicket() > 0, LONG_MS));
+  world.kill(left, "power");
+  world.start(others);
+  assert.throws(() => world.start([left]), /--force-new-cluster was cut off/);
+  world.kill(left, "kill");
+  force(world, left);
+  assert.ok(isAlone(world, left));
+  assert.equal(world.get(left, "k9"), "1");
+  world.clock.runFor(SETTLED_MS);
+  assert.ok(world.put(others[0]!, "theirs", "1").ok);
+  assert.deepEqual(world.fatal, []);
+});
