@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { copyOfSpan } from "../../src/base/span.ts";
 import { createPutRequest, encodePutRequestToBytes } from "../../src/proto/gen/etcdserverpb.ts";
 import type { MemberConfig } from "../../src/member/config.ts";
+import { EntryType, NO_DATA } from "../../src/raft/types.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../src/sim/world/disk.ts";
 import { VirtualSwitch } from "../../src/sim/world/network.ts";
@@ -220,4 +221,15 @@ test("a member that was to join, and began a cluster instead, starts again", () 
   world.disk.closeSync(world.disk.openSync(path, { write: true, create: true }));
   world.stop(world.start());
   world.stop(world.start());
+});
+
+test("entries of a term whose hard state was torn off are not followed by an earlier term", () => {
+  const world = World.used();
+  const log = { disk: world.disk, dir: WAL };
+  const options = { ...log, clock: world.clock, onDurable: () => {}, onFailure: assert.ifError };
+  const { wal, lastEntryIndex } = openWal(options, validSnapshots(log).at(-1)!);
+  wal.save(null, [{ type: EntryType.normal, term: 9, index: lastEntryIndex + 1, data: NO_DATA }]);
+  wal.close(assert.ifError);
+  world.clock.runFor(1000);
+  assert.equal(world.start().replica.group.term, 10);
 });

@@ -90,7 +90,22 @@ function stateOf(platform: Platform, config: MemberConfig, opened: OpenedWal): S
   const isCutOff = joining === null && (lastIndex === 0 || opened.hardState === null);
   if (isCutOff) return bootstrap(wal, ids, firstMembers(platform, config, nodeId));
   const at = { snapshotIndex: opened.start.index, lastIndex };
-  return { wal, ...ids, hardState, entries, ...at, repaired, isNew: false, joining };
+  const log = { wal, hardState: inTermOfLog(opened, hardState), entries, repaired };
+  return { ...log, ...ids, ...at, isNew: false, joining };
+}
+
+/**
+ * A crash may have kept the first entries of a new leader, and torn off the hard state behind them.
+ * Then their term is saved now, or a deposed leader would be followed again. No vote was cast in
+ * it: that waits for the disk.
+ */
+function inTermOfLog({ wal, entries }: OpenedWal, hardState: HardState): HardState {
+  const term = entries.at(-1)?.term ?? 0;
+  if (term <= hardState.term) return hardState;
+  const raised = { term, vote: 0n, commit: hardState.commit };
+  wal.save(raised, []);
+  wal.flush();
+  return raised;
 }
 
 function create(platform: Platform, config: MemberConfig, options: WalOptions): StartState {
