@@ -116,8 +116,12 @@ test("a lease with a checkpoint is renewed whichever member is asked", () => {
     "no answer",
   );
   assert.deepEqual(ttls, [1000]);
+  // What the leader had applied when it answered; followers may hear of it after the client.
+  const { appliedIndex } = leader.member!.replica.group;
+  assert.equal(lessor.remainingOf(lessor.find(ID)), 0);
   for (const { member } of world.machines) {
-    const { lessor: each } = member!.replica;
+    const { lessor: each, group } = member!.replica;
+    assert.ok(world.clock.runUntil(() => group.appliedIndex >= appliedIndex, 100));
     assert.equal(each.remainingOf(each.find(ID)), 0);
   }
 });
