@@ -16,10 +16,13 @@ const PRIME_3 = 0xc2b2_ae3d | 0;
 const LANES = 4;
 
 /**
- * Checksums of the sectors of the page that was summed last, for `copySectorSums`. All files of a
- * process share this memory.
+ * Checksums of the sectors of the page that was summed last, for `copySectorSums`; and the words of
+ * its buffer, where the next page mostly is, too. All files of a process share this memory.
  */
-const last = { sectors: new Int32Array(8) };
+const last: Record<"sectors" | "words", Int32Array> = {
+  sectors: new Int32Array(8),
+  words: new Int32Array(0),
+};
 
 /**
  * The checksum of a page with its overflow pages: XXH32 (seed 0) over the XXH32 of each sector,
@@ -29,8 +32,10 @@ const last = { sectors: new Int32Array(8) };
  * `page` must be a multiple of 16 bytes.
  */
 export function pageSum(page: Uint8Array): number {
-  const words = wordsOf(page);
-  return wordsSum(words, 0, words.length);
+  const { buffer, byteOffset, length } = page;
+  if (byteOffset % 4 !== 0) return pageSum(new Uint8Array(page));
+  if (last.words.buffer !== buffer) last.words = new Int32Array(buffer, 0, buffer.byteLength >>> 2);
+  return wordsSum(last.words, byteOffset >>> 2, (byteOffset + length) >>> 2);
 }
 
 /** `pageSum` of the words [start, end). */
@@ -87,10 +92,4 @@ function mixed(sum: number): number {
   let mix = Math.imul(sum ^ (sum >>> 15), PRIME_2);
   mix = Math.imul(mix ^ (mix >>> 13), PRIME_3);
   return mix ^ (mix >>> 16);
-}
-
-function wordsOf(page: Uint8Array): Int32Array {
-  const { buffer, byteOffset, length } = page;
-  if (byteOffset % 4 !== 0) return wordsOf(new Uint8Array(page));
-  return new Int32Array(buffer, byteOffset, length >>> 2);
 }
