@@ -3,6 +3,7 @@
 // docs/decisions/0008-one-process-and-its-memory.md.
 "use strict";
 const { spawnSync } = require("node:child_process");
+const os = require("node:os");
 const path = require("node:path");
 
 const root = path.join(__dirname, "..");
@@ -20,6 +21,12 @@ const HEAP = [
   "--no-memory-reducer",
 ];
 
+/**
+ * Threads on which V8 compiles and marks. Node starts four however few cores there are; when all
+ * have work, as after a change of the cluster, requests get a fifth of a single core.
+ */
+const HELPERS = `--v8-pool-size=${Math.max(1, Math.min(4, os.availableParallelism() - 1))}`;
+
 /** What only the environment can say, and before a process begins; the user's own goes first. */
 const env = {
   // glibc gives blocks of this size and more back when they are freed. By default it keeps what is
@@ -33,7 +40,7 @@ const env = {
   NODE_COMPILE_CACHE: path.join(root, "node_modules", ".cache", "skein"),
   ...process.env,
 };
-const args = [...HEAP, ...process.execArgv, main, ...process.argv.slice(2)];
+const args = [...HEAP, HELPERS, ...process.execArgv, main, ...process.argv.slice(2)];
 
 if (process.platform === "win32" || process.execve === undefined) {
   process.exitCode = spawnSync(process.execPath, args, { env, stdio: "inherit" }).status ?? 1;
