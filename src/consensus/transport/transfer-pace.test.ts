@@ -39,16 +39,18 @@ test("where a turn takes long it is not put off further", () => {
 /** A transfer that has just had a turn while a request is under way; when its next turns begin. */
 function besideRequest() {
   const clock = new VirtualClock();
-  const pace = new TransferPace(clock, () => true);
+  const request = { isUnderWay: true };
+  const pace = new TransferPace(clock, () => request.isUnderWay);
   const turnsMs: number[] = [];
   pace.began();
   pace.next(() => turnsMs.push(clock.monotonicMs()));
-  return { clock, pace, turnsMs };
+  return { clock, pace, request, turnsMs };
 }
 
 test("a turn waits for a request that is under way, and follows its reply at once", () => {
-  const { clock, pace, turnsMs } = besideRequest();
+  const { clock, pace, request, turnsMs } = besideRequest();
   clock.runFor(1.5);
+  request.isUnderWay = false;
   pace.idle();
   pace.idle();
   assert.equal(turnsMs.length, 0);
@@ -65,7 +67,8 @@ test("requests that never end, as without a quorum, do not stop a transfer", () 
 test("quick writes do not lift the limit, and no long rest makes up for them afterwards", () => {
   const clock = new BusyClock();
   const isWriting = (): boolean => clock.monotonicMs() < 1000;
-  const pace = new TransferPace(clock, isWriting);
+  let isUnderWay = true;
+  const pace = new TransferPace(clock, () => isUnderWay);
   const turnsMs: number[] = [];
   const turn = (): void => {
     pace.began();
@@ -74,8 +77,11 @@ test("quick writes do not lift the limit, and no long rest makes up for them aft
     pace.next(turn);
   };
   const written = (): void => {
+    isUnderWay = false;
     pace.idle();
-    if (isWriting()) clock.startTimer(0.4, written);
+    if (!isWriting()) return;
+    clock.startTimer(0.1, () => (isUnderWay = true));
+    clock.startTimer(0.4, written);
   };
   turn();
   written();
@@ -83,4 +89,31 @@ test("quick writes do not lift the limit, and no long rest makes up for them aft
   const rate = (turnsMs.filter((ms) => ms < 1000).length * TURN_BYTES) / MIB;
   const restMs = Math.max(...turnsMs.slice(1).map((ms, at) => ms - turnsMs[at]!));
   assert.ok(rate > 240 && rate < 257 && restMs < 4, `${rate} MiB/s, a rest of ${restMs} ms`);
+});
+
+/** When turns of a quarter millisecond begin, up to 300 ms, while `isBusyAt` tells of requests. */
+function turnsBeside(isBusyAt: (ms: number) => boolean): readonly number[] {
+  const clock = new VirtualClock();
+  const pace = new TransferPace(clock, () => isBusyAt(clock.monotonicMs()));
+  const turnsMs: number[] = [];
+  const turn = (): void => {
+    pace.began();
+    turnsMs.push(clock.monotonicMs());
+    clock.startTimer(0.25, () => pace.next(turn));
+  };
+  for (let ms = 0; ms < 300; ms += 1) if (!isBusyAt(ms)) clock.startTimer(ms, () => pace.idle());
+  turn();
+  clock.runFor(300);
+  return turnsMs;
+}
+
+test("a transfer that was quick waits longer for requests that pile up, but only once", () => {
+  const turnsMs = turnsBeside((ms) => ms >= 100);
+  const at = turnsMs.findIndex((ms) => ms >= 100);
+  assert.deepEqual([turnsMs[at] - turnsMs[at - 1], turnsMs[at + 1] - turnsMs[at]], [50.25, 3.25]);
+});
+
+test("the gaps between requests are not filled to the brim", () => {
+  const { length } = turnsBeside((ms) => ms % 4 < 1);
+  assert.ok(length > 200 && length <= 302, `${length} turns`);
 });

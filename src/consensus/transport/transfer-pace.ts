@@ -12,10 +12,17 @@ const ALONE_MS = 0.05;
 /** Timers have whole milliseconds: a shorter rest is added to the next one. */
 const REST_MS_MIN = 1;
 /**
- * Longest time that a turn waits for a moment without requests: a few of them, one after the other,
- * on a fast disk. Where there is no such moment, some 70 MiB/s are left.
+ * How long turns wait, on average, for a moment without requests. Where there is no such moment,
+ * some 70 MiB/s are left.
  */
 const GIVE_WAY_MS = 3;
+/**
+ * Turns that did not wait so long leave the rest to later ones, up to this. So requests that have
+ * piled up behind a slow sync or a collection of garbage are not held up any further.
+ */
+const GIVE_WAY_MS_MAX = 50;
+/** A member counts as serving for this long after a request, so also in the gaps between them. */
+const SERVING_MS = 20;
 
 /**
  * Limits the rate of long transfers while a member serves clients: one turn after the other while
@@ -28,8 +35,12 @@ export class TransferPace {
   readonly #clock: Clock;
   /** When the next turn may begin if the member has other work. */
   #dueMs = 0;
+  /** Until when the next turn gives way. */
+  #patientUntilMs = Number.NEGATIVE_INFINITY;
+  /** When the last request ended. */
+  #servedMs = Number.NEGATIVE_INFINITY;
   readonly #isBusy: () => boolean;
-  /** The turn that waits for `idle`, and the timer that ends its wait. */
+  /** The turn that waits, and the timer that ends its wait. */
   #waiting: { readonly turn: () => void; readonly timer: TimerHandle } | null = null;
 
   /** `isBusy`: whether requests are under way; `idle` must be called when that has ended. */
@@ -47,30 +58,35 @@ export class TransferPace {
   next(turn: () => void): void {
     const clock = this.#clock;
     const endMs = clock.monotonicMs();
+    const savedMs = Math.max(this.#patientUntilMs - endMs, 0);
+    this.#patientUntilMs = endMs + Math.min(savedMs + GIVE_WAY_MS, GIVE_WAY_MS_MAX);
     clock.defer(() => {
       const nowMs = clock.monotonicMs();
-      if (nowMs - endMs < ALONE_MS) this.#dueMs = nowMs;
-      const isBusy = this.#isBusy();
-      const restMs = (isBusy ? endMs + GIVE_WAY_MS : this.#dueMs) - nowMs;
-      if (restMs < REST_MS_MIN) turn();
-      else if (isBusy) this.#waiting = { turn, timer: clock.startTimer(restMs, this.#goOn) };
-      else clock.startTimer(restMs, turn);
+      if (nowMs - endMs < ALONE_MS && nowMs - this.#servedMs > SERVING_MS) this.#dueMs = nowMs;
+      this.#try(turn);
     });
   }
 
-  /**
-   * No request is under way any more: a turn that gave way follows, behind their replies. If it is
-   * not due yet, it waits for the next such moment.
-   */
+  /** No request is under way any more: a turn that gave way may follow, behind their replies. */
   idle(): void {
-    if (this.#dueMs - this.#clock.monotonicMs() < REST_MS_MIN) this.#goOn();
+    this.#servedMs = this.#clock.monotonicMs();
+    this.#wake();
   }
 
-  readonly #goOn = (): void => {
+  #wake(): void {
     if (this.#waiting === null) return;
     const { turn, timer } = this.#waiting;
     this.#waiting = null;
     this.#clock.cancelTimer(timer);
-    this.#clock.defer(turn);
-  };
+    this.#clock.defer(() => this.#try(turn));
+  }
+
+  /** Calls `turn` if its time has come, and else waits for that. */
+  #try(turn: () => void): void {
+    const nowMs = this.#clock.monotonicMs();
+    const isBusy = this.#isBusy();
+    const restMs = (isBusy ? this.#patientUntilMs : this.#dueMs) - nowMs;
+    if (restMs < REST_MS_MIN) turn();
+    else this.#waiting = { turn, timer: this.#clock.startTimer(restMs, () => this.#wake()) };
+  }
 }
