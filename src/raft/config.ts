@@ -46,6 +46,12 @@ export interface RaftConfig {
   readonly inflightBytesMax?: number;
   readonly checkQuorum?: boolean;
   readonly preVote?: boolean;
+  /**
+   * Tells a leader of an earlier term about the present one. `checkQuorum` and `preVote` imply it.
+   * Without any of the three such a leader is ignored, as by etcd's library; then a member that is
+   * ahead in terms, and does not know the present voters, never catches up.
+   */
+  readonly answersOldLeaders?: boolean;
   /** `leaseBased` needs `checkQuorum`. */
   readonly readOnly?: ReadOnlyOption;
   readonly disableProposalForwarding?: boolean;

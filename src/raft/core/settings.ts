@@ -15,6 +15,7 @@ export interface Settings {
   readonly inflightLimits: InflightLimits;
   readonly checkQuorum: boolean;
   readonly preVote: boolean;
+  readonly answersOldLeaders: boolean;
   readonly isLeaseBased: boolean;
   readonly disableProposalForwarding: boolean;
   readonly disableConfChangeValidation: boolean;
@@ -55,6 +56,7 @@ export function checkedSettings(config: RaftConfig): Settings {
     inflightLimits: { inflightMax: config.inflightMessagesMax, inflightBytesMax },
     checkQuorum,
     preVote: config.preVote ?? false,
+    answersOldLeaders: config.answersOldLeaders ?? false,
     isLeaseBased,
     disableProposalForwarding: config.disableProposalForwarding ?? false,
     disableConfChangeValidation: config.disableConfChangeValidation ?? false,

@@ -91,9 +91,9 @@ function enterTermOf(raft: Raft, message: Message): void {
 
 function stepOlderTerm(raft: Raft, message: Message): void {
   const { type } = message;
-  const { checkQuorum, preVote } = raft.settings;
+  const { checkQuorum, preVote, answersOldLeaders } = raft.settings;
   const isReplication = type === MessageType.heartbeat || type === MessageType.app;
-  if (isReplication && (checkQuorum || preVote)) {
+  if (isReplication && (checkQuorum || preVote || answersOldLeaders)) {
     // The sender leads in a lower term. This member cannot win an election, as the others follow
     // that leader, and they would not enter its term. The answer tells the sender of the higher
     // term: it steps down, and the next election is in a term that all share.

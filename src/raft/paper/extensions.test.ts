@@ -235,3 +235,16 @@ test("proposals beyond the uncommitted quota are refused; empty ones and a first
   lab.tick(3);
   assert.equal(node.propose(new Uint8Array(1)), null);
 });
+
+test("3.3: a leader of an earlier term is told so and steps down, with `answersOldLeaders`", () => {
+  for (const answersOldLeaders of [false, true]) {
+    const lab = new Lab(3, { answersOldLeaders });
+    const { core } = lab.elect(1).node;
+    lab.isolate(3);
+    lab.seat(3).node.campaign();
+    lab.settle();
+    lab.heal();
+    lab.tick(1);
+    assert.equal(core.state, answersOldLeaders ? StateType.follower : StateType.leader);
+  }
+});

@@ -100,6 +100,7 @@ export class Member {
     this.#storage.setHardState({ ...hardState, commit });
     this.node = new RawNode({
       ...tuning,
+      answersOldLeaders: true,
       id: idOf(id),
       storage: this.#storage,
       applied: snapshot.metadata.index,
