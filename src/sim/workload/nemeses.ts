@@ -3,6 +3,9 @@ import { type Arena, calmWeather, type Victim, victimOf } from "../cluster/arena
 import type { Weather } from "../world/stream.ts";
 import type { Draw } from "./timeline.ts";
 
+/** The longest time by which a message comes late, also when its fault has ended meanwhile. */
+export const LATE_MS_MAX = 3000;
+
 /** A fault that lasts for some time. */
 export interface Fault<P> {
   readonly kind: string;
@@ -204,6 +207,6 @@ export function duplication<P>(): Draw<Fault<P>> {
 export function reorder<P>(): Draw<Fault<P>> {
   return badWeather("reorder", (prng) => ({
     lateChance: prng.float() * 0.5,
-    lateMs: prng.chance(0.5) ? 50 : 3000,
+    lateMs: prng.chance(0.5) ? 50 : LATE_MS_MAX,
   }));
 }

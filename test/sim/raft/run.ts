@@ -3,7 +3,7 @@ import { ReadOnlyOption } from "../../../src/raft/config.ts";
 import { stateName, StateType } from "../../../src/raft/types.ts";
 import { calm } from "../../../src/sim/cluster/arena.ts";
 import { allFaults } from "../../../src/sim/workload/all-faults.ts";
-import type { Fault } from "../../../src/sim/workload/nemeses.ts";
+import { type Fault, LATE_MS_MAX } from "../../../src/sim/workload/nemeses.ts";
 import { every, merge, type Timeline } from "../../../src/sim/workload/timeline.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { Crowd } from "./crowd.ts";
@@ -112,8 +112,9 @@ class Run {
     for (const end of this.#ends) end();
     this.#ends.clear();
     calm(this.#group);
+    const calmMs = this.#clock.monotonicMs();
     this.#converge(crowds);
-    this.#staySettled();
+    this.#staySettled(calmMs);
     this.#stepDownAlone();
     this.#tally.count("operations", this.#history.answered);
     this.#tally.count("without answer", this.#history.unanswered);
@@ -178,6 +179,14 @@ class Run {
     const { electionTicks, tickMs } = this.#tuning;
     const limitMs = CONVERGENCE_TIMEOUTS * electionTicks * tickMs + this.#backlogMs();
     const startMs = this.#clock.monotonicMs();
+    this.#settle(crowds, limitMs, "after the last fault");
+    this.#tally.count("ms to converge", Math.round(this.#clock.monotonicMs() - startMs));
+  }
+
+  /** Runs until `crowds` are answered and all logs are equal, which must be within `limitMs`. */
+  #settle(crowds: readonly Crowd[], limitMs: number, when: string): void {
+    const { electionTicks, tickMs } = this.#tuning;
+    const startMs = this.#clock.monotonicMs();
     let tidiedMs = startMs;
     const isDone = this.#runUntil(() => {
       const nowMs = this.#clock.monotonicMs();
@@ -187,9 +196,7 @@ class Run {
       }
       return crowds.every(({ isIdle }) => isIdle) && this.#isEqual();
     }, startMs + limitMs);
-    if (!isDone)
-      throw new Violation("liveness", `${limitMs} ms after the last fault: ${this.#describe()}`);
-    this.#tally.count("ms to converge", Math.round(this.#clock.monotonicMs() - startMs));
+    if (!isDone) throw new Violation("liveness", `${limitMs} ms ${when}: ${this.#describe()}`);
   }
 
   /** The longest time, in ms, that the slowest member needs to apply its remaining entries. */
@@ -208,17 +215,16 @@ class Run {
    * Checks that a healthy leader keeps its role. A member that stood still must not cause an
    * election; nor must one that cannot hear the leader, if pre-vote and check-quorum are on.
    */
-  #staySettled(): void {
+  #staySettled(calmMs: number): void {
     const { electionTicks, tickMs, preVote, checkQuorum } = this.#tuning;
     const timeoutMs = electionTicks * tickMs;
+    // A late message may still ask for a transfer of the leadership, or a change of the members.
+    this.#runUntil(() => false, calmMs + LATE_MS_MAX + timeoutMs);
+    this.#settle([], CONVERGENCE_TIMEOUTS * timeoutMs, "after the last late message");
     // A removed member may still campaign or lead until it is switched off.
     this.#operator.tidy();
-    // An earlier request to transfer the leadership may still be under way.
     this.#runFor(2 * timeoutMs);
-    const limitMs = CONVERGENCE_TIMEOUTS * timeoutMs;
-    if (!this.#runUntil(() => this.#isEqual(), this.#clock.monotonicMs() + limitMs)) {
-      throw new Violation("liveness", `${limitMs} ms without the removed: ${this.#describe()}`);
-    }
+    this.#settle([], CONVERGENCE_TIMEOUTS * timeoutMs, "without the removed");
     const leader = this.#group.leader()!;
     // With two voters, a leader without its follower has no majority and must step down.
     if (leader.running!.confState.voters.length < QUORUM_WITHOUT_ONE) return;

@@ -72,7 +72,11 @@ export async function runSeeds(suite: SeedSuite, options: LongOptions): Promise<
     tally.add(done.outcome.counts);
     if (done.outcome.wrong === null) passed += 1;
     else failures.push(done);
-    if (passed % TOLD_EVERY === 0) console.log(`${passed} seeds from ${range.from} on passed`);
+    const count = passed + failures.length;
+    if (count % TOLD_EVERY === 0) {
+      const failed = failures.map(({ plan }) => plan.seed).join(", ") || "none";
+      console.log(`${count} seeds from ${range.from} on; failed: ${failed}`);
+    }
     return failures.length >= FAILURES_MAX;
   };
   await workOff(suite.worker, range, isDone);
