@@ -107,7 +107,7 @@ export function readResults(): ResultsFile {
 
 /** Replaces the given parts of the recorded results and keeps the others. */
 export function writeResults(part: ResultsFile): void {
-  writeFileSync(FILE, `${JSON.stringify({ ...readResults(), ...part }, undefined, 1)}\n`);
+  writeFileSync(FILE, `${JSON.stringify({ ...readResults(), ...part }, undefined, 2)}\n`);
 }
 
 /** One row of the short form beside its recorded figure. */
