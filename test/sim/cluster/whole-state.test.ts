@@ -89,8 +89,9 @@ test("a leader that is none any more sends no state: the next one's is all that 
   }
   Object.assign(late.diskMs, { min: 100, max: 100 });
   world.start([late]);
-  const arriving = (): number =>
-    late.disk.listSync(SNAP_DIR).filter((name) => name.startsWith(TEMPORARY_PREFIX)).length;
+  // Snapshots of its own log have temporary names, too.
+  const isState = (name: string) => name.startsWith(TEMPORARY_PREFIX) && name.includes(".snap.db");
+  const arriving = (): number => late.disk.listSync(SNAP_DIR).filter(isState).length;
   assert.ok(world.clock.runUntil(() => arriving() > 0, 30_000));
   const next = world.machines.find((machine) => machine !== leader && machine !== late)!;
   const { group, start } = next.member!.replica;
