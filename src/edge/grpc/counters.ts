@@ -78,28 +78,20 @@ export class GrpcCounters {
           if (this.#shown(id)) emit(counts[id] as number, methodLabels(method));
         });
       });
-    perMethod(
-      "grpc_server_started_total",
-      "Total number of RPCs started on the server.",
-      this.started,
-    );
+    perMethod("grpc_server_started_total", "Calls that have begun.", this.started);
     perMethod(
       "grpc_server_msg_received_total",
-      "Total number of RPC stream messages received on the server.",
+      "Messages that came in on calls.",
       this.messagesReceived,
     );
-    perMethod(
-      "grpc_server_msg_sent_total",
-      "Total number of gRPC stream messages sent by the server.",
-      this.messagesSent,
-    );
+    perMethod("grpc_server_msg_sent_total", "Messages that went out on calls.", this.messagesSent);
     this.#registerHandled(registry, labels);
     this.#registerTransport(registry);
   }
 
   #registerHandled(registry: MetricsRegistry, labels: readonly string[]): void {
     const name = "grpc_server_handled_total";
-    const help = "Total number of RPCs completed on the server, regardless of success or failure.";
+    const help = "Calls that have ended, by their status.";
     const all = [...labels, "grpc_code"];
     registry.collected({ name, help, type: "counter", labels: all }, (emit) => {
       this.#methods.forEach((method, id) => {
@@ -118,17 +110,17 @@ export class GrpcCounters {
       registry.sampled({ name, help, type: "counter" }, read);
     counter(
       "etcd_network_client_grpc_received_bytes_total",
-      "The total number of bytes received from grpc clients.",
+      "Bytes of gRPC messages from clients.",
       () => this.receivedBytes,
     );
     counter(
       "etcd_network_client_grpc_sent_bytes_total",
-      "The total number of bytes sent to grpc clients.",
+      "Bytes of gRPC messages to clients.",
       () => this.sentBytes,
     );
     const requests = {
       name: "etcd_server_client_requests_total",
-      help: "The total number of client requests per client version.",
+      help: "Calls, by the version of the API that their client names.",
       type: "counter" as const,
       labels: ["type", "client_api_version"],
     };

@@ -42,20 +42,20 @@ export class Health {
     this.#source = source;
     this.#success = metrics.counter({
       name: "etcd_server_health_success",
-      help: "The total number of successful health checks",
+      help: "Answers of /health that said healthy.",
     });
     this.#failures = metrics.counter({
       name: "etcd_server_health_failures",
-      help: "The total number of failed health checks",
+      help: "Answers of /health that said unhealthy.",
     });
     this.#last = metrics.gauges({
       name: "etcd_server_healthcheck",
-      help: "The result of each kind of healthcheck.",
+      help: "1 if the check passed when it last ran, else 0.",
       labels: ["type", "name"],
     });
     this.#totals = metrics.counters({
       name: "etcd_server_healthchecks_total",
-      help: "The total number of each kind of healthcheck.",
+      help: "Runs of each check, by their outcome.",
       labels: ["type", "name", "status"],
     });
   }

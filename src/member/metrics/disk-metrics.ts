@@ -13,7 +13,7 @@ const BUCKETS = exponentialBuckets(0.001, 2, 14);
 export function walMetrics(metrics: Metrics, logger: Logger): WalObserver {
   const fsync = metrics.histogram({
     name: "etcd_disk_wal_fsync_duration_seconds",
-    help: "The latency distributions of fsync called by WAL.",
+    help: "Seconds that each sync of the log took.",
     buckets: BUCKETS,
   });
   const slow = metrics.counter({
@@ -24,7 +24,7 @@ export function walMetrics(metrics: Metrics, logger: Logger): WalObserver {
   metrics.sampled(
     {
       name: "etcd_disk_wal_write_bytes_total",
-      help: "Total number of bytes written in WAL.",
+      help: "Bytes appended to the log.",
       type: "gauge",
     },
     () => writtenBytes,
@@ -55,7 +55,7 @@ export function commitMetrics(metrics: Metrics): CommitObserver {
     metrics.histogram({ name, help, buckets: BUCKETS });
   const commit = histogram(
     "etcd_disk_backend_commit_duration_seconds",
-    "The latency distributions of commit called by backend.",
+    "Seconds that each commit of the database took.",
   );
   const phase = (name: string): Histogram =>
     histogram(

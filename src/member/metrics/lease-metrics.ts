@@ -8,7 +8,7 @@ const TTL_BUCKETS = Array.from({ length: 24 }, (_, at) => 2 ** at);
 export function leaseTtls(metrics: Metrics): Histogram {
   return metrics.histogram({
     name: "etcd_debugging_lease_ttl_total",
-    help: "Bucketed histogram of lease TTLs.",
+    help: "Seconds that each lease was granted for.",
     buckets: TTL_BUCKETS,
   });
 }
@@ -18,24 +18,16 @@ export function registerLeaseMetrics(metrics: Metrics, { lessor, service }: Repl
   const counter = (name: string, help: string, read: () => number): void =>
     metrics.sampled({ name, help, type: "counter" }, read);
   const { expiry } = service.leases;
-  counter(
-    "etcd_debugging_lease_granted_total",
-    "The total number of granted leases.",
-    () => lessor.granted,
-  );
-  counter(
-    "etcd_debugging_lease_revoked_total",
-    "The total number of revoked leases.",
-    () => lessor.revoked,
-  );
+  counter("etcd_debugging_lease_granted_total", "Leases that were granted.", () => lessor.granted);
+  counter("etcd_debugging_lease_revoked_total", "Leases that were revoked.", () => lessor.revoked);
   counter(
     "etcd_debugging_lease_renewed_total",
-    "The number of renewed leases seen by the leader.",
+    "Keep-alives that this member served while it led.",
     () => lessor.renewed,
   );
   counter(
     "etcd_debugging_server_lease_expired_total",
-    "The total number of expired leases.",
+    "Leases whose time ran out.",
     () => expiry.expired,
   );
 }

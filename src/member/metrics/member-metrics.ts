@@ -41,20 +41,10 @@ function registerServer(
   const { group } = replica;
   const hasLeader = (): number => (group.leader === 0n ? 0 : 1);
   const isLeader = (): number => (group.isLeader ? 1 : 0);
-  gauge(
-    "etcd_server_has_leader",
-    "Whether or not a leader exists. 1 is existence, 0 is not.",
-    hasLeader,
-  );
-  gauge(
-    "etcd_server_is_leader",
-    "Whether or not this member is a leader. 1 if is, 0 otherwise.",
-    isLeader,
-  );
-  gauge(
-    "etcd_server_is_learner",
-    "Whether or not this member is a learner. 1 if is, 0 otherwise.",
-    () => (replica.service.cluster.isLearner ? 1 : 0),
+  gauge("etcd_server_has_leader", "1 while this member knows of a leader, else 0.", hasLeader);
+  gauge("etcd_server_is_leader", "1 while this member leads, else 0.", isLeader);
+  gauge("etcd_server_is_learner", "1 while this member is a learner, else 0.", () =>
+    replica.service.cluster.isLearner ? 1 : 0,
   );
   counter(
     "etcd_server_leader_changes_seen_total",
@@ -63,27 +53,27 @@ function registerServer(
   );
   gauge(
     "etcd_server_proposals_committed_total",
-    "The total number of consensus proposals committed.",
+    "Index of the last entry that is known to be committed.",
     () => group.commitIndex,
   );
   gauge(
     "etcd_server_proposals_applied_total",
-    "The total number of consensus proposals applied.",
+    "Index of the last entry that was applied.",
     () => group.appliedIndex,
   );
   gauge(
     "etcd_server_proposals_pending",
-    "The current number of pending proposals to commit.",
+    "Proposals that wait for their result.",
     () => replica.service.proposer.pending,
   );
   counter(
     "etcd_server_proposals_failed_total",
-    "The total number of failed proposals seen.",
+    "Proposals that ended without a result.",
     () => replica.service.proposer.failures,
   );
   gauge(
     "etcd_server_quota_backend_bytes",
-    "Current backend storage quota size in bytes.",
+    "Bytes that the database may grow to.",
     () => config.quotaBackendBytes,
   );
 }
@@ -93,23 +83,23 @@ function registerStore(replica: Replica, gauge: Register): void {
   const { backend } = storage;
   gauge(
     "etcd_mvcc_db_total_size_in_bytes",
-    "Total size of the underlying database physically allocated in bytes.",
+    "Bytes of the database, free pages included.",
     () => backend.sizeBytes,
   );
   gauge(
     "etcd_mvcc_db_total_size_in_use_in_bytes",
-    "Total size of the underlying database logically in use in bytes.",
+    "Bytes of the database without its free pages.",
     () => backend.sizeInUseBytes,
   );
-  gauge("etcd_debugging_mvcc_keys_total", "Total number of keys.", () => store.keyCount);
+  gauge("etcd_debugging_mvcc_keys_total", "Keys that exist now.", () => store.keyCount);
   gauge(
     "etcd_debugging_mvcc_current_revision",
-    "The current revision of store.",
+    "Revision of the latest write.",
     () => store.currentRevision,
   );
   gauge(
     "etcd_debugging_mvcc_compact_revision",
-    "The revision of the last compaction in store.",
+    "Oldest revision that compaction has left readable.",
     () => store.compactRevision,
   );
 }
@@ -120,7 +110,7 @@ const HASH_BUCKETS = Array.from({ length: 15 }, (_, power) => 0.01 * 2 ** power)
 function registerHashes(metrics: MetricsRegistry, { service }: Replica): void {
   service.hashes.durations = metrics.histogram({
     name: "etcd_mvcc_hash_rev_duration_seconds",
-    help: "The latency distribution of storage hash by revision operation.",
+    help: "Seconds that each HashKV took.",
     buckets: HASH_BUCKETS,
   });
 }
@@ -133,28 +123,23 @@ function registerInfo(metrics: MetricsRegistry, replica: Replica): void {
     });
   info(
     "etcd_server_version",
-    "Which version is running. 1 for 'server_version' label with current version.",
+    "Always 1; the label names the version of etcd that this member stands in for.",
     "server_version",
     () => EMULATED_VERSION,
   );
-  info(
-    "etcd_server_id",
-    "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
-    "server_id",
-    () => replica.start.memberId.toString(16),
+  info("etcd_server_id", "Always 1; the label has this member's id in hex.", "server_id", () =>
+    replica.start.memberId.toString(16),
   );
   info(
     "etcd_cluster_version",
-    "Which version is running. 1 for 'cluster_version' label with current cluster version",
+    "The label names the version that the members have agreed on.",
     "cluster_version",
     () => replica.membership.clusterVersion?.split(".").slice(0, 2).join(".") ?? null,
   );
   metrics.collected(
     {
       name: "etcd_debugging_server_alarms",
-      help:
-        "Alarms for every member in cluster. 1 for 'server_id' label with current ID. " +
-        "2 for 'alarm_type' label with type of this alarm",
+      help: "1 while the alarm of that member is raised, 0 once it is disarmed.",
       type: "gauge",
       labels: ["server_id", "alarm_type"],
     },

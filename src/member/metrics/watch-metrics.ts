@@ -10,24 +10,19 @@ export function watchMetrics(metrics: Metrics, replica: Replica): void {
     help: string,
     read: () => number,
   ): void => metrics.sampled({ name: `etcd_debugging_mvcc_${name}`, help, type }, read);
-  register("gauge", "watch_stream_total", "Total number of watch streams.", () => watch.streams);
-  register("gauge", "watcher_total", "Total number of watchers.", () => watch.hub.watchers);
+  register("gauge", "watch_stream_total", "Open calls of Watch.", () => watch.streams);
+  register("gauge", "watcher_total", "Watchers on all streams.", () => watch.hub.watchers);
   register(
     "gauge",
     "slow_watcher_total",
-    "Total number of unsynced slow watchers.",
+    "Watchers that are behind the current revision.",
     () => watch.hub.slowWatchers,
   );
-  register(
-    "counter",
-    "events_total",
-    "Total number of events sent by this member.",
-    () => watch.eventsSent,
-  );
+  register("counter", "events_total", "Events that went out to watchers.", () => watch.eventsSent);
   register(
     "gauge",
     "pending_events_total",
-    "Total number of pending events to be sent.",
+    "Events that wait to go out to watchers.",
     () => replica.store.currentRevision - watch.hub.position,
   );
 }

@@ -16,7 +16,7 @@ export function registerProcessMetrics(metrics: Metrics): () => void {
   metrics.sampled(
     {
       name: "process_cpu_seconds_total",
-      help: "Total user and system CPU time spent in seconds.",
+      help: "Seconds of CPU that the process has used, in the kernel too.",
       type: "counter",
     },
     () => {
@@ -24,17 +24,17 @@ export function registerProcessMetrics(metrics: Metrics): () => void {
       return (user + system) / 1e6;
     },
   );
-  gauge("process_resident_memory_bytes", "Resident memory size in bytes.", () =>
+  gauge("process_resident_memory_bytes", "Bytes of RAM that the process holds.", () =>
     process.memoryUsage.rss(),
   );
   const startSeconds = performance.timeOrigin / 1000;
   gauge(
     "process_start_time_seconds",
-    "Start time of the process since unix epoch in seconds.",
+    "When the process began, in seconds since 1970.",
     () => startSeconds,
   );
-  gauge("process_open_fds", "Number of open file descriptors.", openDescriptors);
-  gauge("process_max_fds", "Maximum number of open file descriptors.", maxDescriptors);
+  gauge("process_open_fds", "Files and sockets that are open.", openDescriptors);
+  gauge("process_max_fds", "Files and sockets that may be open.", maxDescriptors);
   return registerLoopDelay(gauge);
 }
 
