@@ -1,3 +1,4 @@
+import { inspect } from "node:util";
 import { crc32cUpdate } from "../../../../src/base/crc32c.ts";
 import { newSpan } from "../../../../src/base/span.ts";
 import type { KvStore } from "../../../../src/mvcc/store/store.ts";
@@ -169,7 +170,7 @@ export class Chronicle {
     const write = value === null ? this.#deletionOf(revision, changes, keys) : this.#writeOf(value);
     if (write !== undefined) {
       if (!isSame(write.effect(keys), changes)) {
-        this.problems.push(`${revision} is not all of ${show(write)}: ${JSON.stringify(changes)}`);
+        this.problems.push(`${revision} is not all of ${show(write)}: ${inspect(changes)}`);
       }
       if (write.foundRevision !== 0) {
         this.problems.push(`${show(write)} is at ${write.foundRevision} and at ${revision}`);
