@@ -20,7 +20,10 @@ export function newSpan(bytes: Uint8Array = EMPTY): ByteSpan {
   return { bytes, start: 0, end: bytes.length };
 }
 
-/** A copy of `bytes[start, end)` for whoever must keep them. (`slice` of a Buffer is none.) */
+/**
+ * A copy of `bytes[start, end)`, which must lie within `bytes`, for whoever must keep them.
+ * (`slice` of a Buffer is none.)
+ */
 export function copyOf(bytes: Uint8Array, start = 0, end = bytes.length): Uint8Array {
   if (end - start > SMALL_ARRAY_BYTES) return new Uint8Array(bytes.subarray(start, end));
   const copy = new Uint8Array(end - start);

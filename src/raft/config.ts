@@ -19,7 +19,7 @@ export interface RaftConfig {
   readonly random: (bound: number) => number;
   /**
    * Last index that the application has applied; entries up to it are not delivered again. Default
-   * 0.
+   * 0. `storage.initialState()` must give the configuration at this index.
    */
   readonly applied?: number;
   /**
@@ -42,7 +42,10 @@ export interface RaftConfig {
   readonly uncommittedBytesMax?: number;
   /** Most messages with entries on their way to one peer; at least 1. */
   readonly inflightMessagesMax: number;
-  /** Largest payload on its way to one peer. 0, the default: unlimited. */
+  /**
+   * Largest payload on its way to one peer; `bytesPerMessageMax` must be set, and not above it. 0,
+   * the default: unlimited.
+   */
   readonly inflightBytesMax?: number;
   readonly checkQuorum?: boolean;
   readonly preVote?: boolean;
@@ -54,6 +57,11 @@ export interface RaftConfig {
   readonly answersOldLeaders?: boolean;
   /** `leaseBased` needs `checkQuorum`. */
   readonly readOnly?: ReadOnlyOption;
+  /**
+   * In a group with one voter the leader answers every read at once, as in etcd's library, even
+   * where its index may be stale. By default it drops those reads, and they are asked for again.
+   */
+  readonly hastySingleVoter?: boolean;
   readonly disableProposalForwarding?: boolean;
   readonly disableConfChangeValidation?: boolean;
   readonly stepDownOnRemoval?: boolean;

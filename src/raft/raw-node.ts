@@ -181,7 +181,8 @@ export class RawNode {
 
   /**
    * Asks for a read index. The answer is a ReadState with the same `context`. There is none without
-   * a leader, or when a message is lost; then ask again.
+   * a leader, when a message is lost, or from a single voter that was only just elected; then ask
+   * again.
    */
   readIndex(context: Uint8Array): void {
     const request = new Message(MessageType.readIndex, NONE);

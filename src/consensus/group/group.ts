@@ -20,7 +20,7 @@ import { DurableLog } from "./durable-log.ts";
 import type { GroupOptions } from "./options.ts";
 import { StuckDisk } from "./stuck-disk.ts";
 import { Proposals, type Refusal, UNAPPLIED_BYTES_MAX } from "./proposals.ts";
-import { isUnsure, ReadRounds } from "./read-rounds.ts";
+import { ReadRounds } from "./read-rounds.ts";
 import { RecentLog } from "./recent-log.ts";
 
 /** Bytes of entries in one message to a peer, and messages under way to it: etcd's limits. */
@@ -276,9 +276,7 @@ export class Group {
     if (type === MessageType.vote && isTransfer(message)) this.#proposals.handedOver(term);
     if (type === MessageType.app && entries.length > 0 && this.#isFarBehind()) return;
     if (type === MessageType.prop) this.#proposals.addForwarded(entries);
-    else if (type !== MessageType.readIndex || !isUnsure(this.#node.core)) {
-      this.#node.step(message);
-    }
+    else this.#node.step(message);
     this.#schedule();
   }
 
@@ -401,7 +399,7 @@ export class Group {
   #askForReads(): void {
     const { core } = this.#node;
     const isEarly = this.isLeader && !core.hasCommittedInTerm;
-    if (isEarly || core.lead === NONE || isUnsure(core)) return;
+    if (isEarly || core.lead === NONE) return;
     const context = this.#reads.begin(this.#options.clock.monotonicMs());
     if (context !== null) this.#node.readIndex(context);
   }

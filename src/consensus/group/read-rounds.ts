@@ -1,6 +1,3 @@
-import type { Raft } from "../../raft/core/raft.ts";
-import { StateType } from "../../raft/types.ts";
-
 /**
  * After this time without an answer a round counts as lost, and another one begins (etcd: 500 ms).
  */
@@ -8,18 +5,6 @@ const ROUND_MS = 500;
 const CONTEXT_BYTES = 8;
 const TWO_32 = 2 ** 32;
 const NO_ROUND = 0;
-
-/**
- * True when the Raft core's answer to a read may be too old (etcd's has the same gap): it would
- * answer with the commit index that it knows, which may be less than was acknowledged. That
- * concerns an only voter before the first commit of its term, and a leader that was removed while
- * another member decides alone.
- */
-export function isUnsure(core: Raft): boolean {
-  const { state, tracker, id, hasCommittedInTerm } = core;
-  if (state !== StateType.leader || !tracker.isSingleton) return false;
-  return !tracker.decidesAlone(id) || !hasCommittedInTerm;
-}
 
 /** A round that was answered. */
 interface Confirmed {

@@ -61,7 +61,7 @@ function refusalOf(raft: Raft, change: ConfChangeV2): string | null {
 
 /**
  * Switches to the configuration that `change` leads to. To be called when its entry is applied.
- * @throws AssertionError for a change that is not possible; `gateConfChanges` lets none through.
+ * @throws AssertionError for a change that is not possible, such as removing the last voter.
  */
 export function applyConfChange(raft: Raft, change: ConfChangeV2): ConfState {
   const { tracker, log } = raft;

@@ -16,6 +16,7 @@ export interface Settings {
   readonly checkQuorum: boolean;
   readonly preVote: boolean;
   readonly answersOldLeaders: boolean;
+  readonly hastySingleVoter: boolean;
   readonly isLeaseBased: boolean;
   readonly disableProposalForwarding: boolean;
   readonly disableConfChangeValidation: boolean;
@@ -57,6 +58,7 @@ export function checkedSettings(config: RaftConfig): Settings {
     checkQuorum,
     preVote: config.preVote ?? false,
     answersOldLeaders: config.answersOldLeaders ?? false,
+    hastySingleVoter: config.hastySingleVoter ?? false,
     isLeaseBased,
     disableProposalForwarding: config.disableProposalForwarding ?? false,
     disableConfChangeValidation: config.disableConfChangeValidation ?? false,

@@ -7,7 +7,10 @@ import { broadcastHeartbeat } from "./replication.ts";
 /** Handles a read request at the leader. */
 export function readAtLeader(raft: Raft, request: Message): void {
   if (raft.tracker.isSingleton) {
-    answer(raft, request, raft.log.committed);
+    // The commit index may be less than was acknowledged: after a restart, until the first commit
+    // of the term, and at a removed leader while another member decides alone.
+    const isSure = raft.hasCommittedInTerm && raft.tracker.decidesAlone(raft.id);
+    if (isSure || raft.settings.hastySingleVoter) answer(raft, request, raft.log.committed);
   } else if (raft.hasCommittedInTerm) {
     confirm(raft, request);
   } else {

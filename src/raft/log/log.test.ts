@@ -158,3 +158,18 @@ test("storage in memory: a snapshot with index 0 gives a new group its members",
   assert.equal(storage.applySnapshot(snapshotOf(4, 1)), null);
   assert.equal(storage.applySnapshot(snapshotOf(0, 0)), StorageError.snapshotOutOfDate);
 });
+
+test("an index that is no number is neither committed nor applied", () => {
+  const log = logOf(0, [1, 1], []);
+  assert.throws(() => log.commitTo(Number.NaN), /out of range/);
+  assert.throws(() => log.appliedTo(Number.NaN, 0), /out of range/);
+});
+
+test("storage that holds back entries to apply is refused, not asked for ever", () => {
+  const storage = new MemoryStorage();
+  storage.append([entry(1, 1)]);
+  storage.entries = () => [];
+  const log = new RaftLog({ storage, logger: QUIET, applyingBytesMax: UNLIMITED });
+  log.commitTo(1);
+  assert.throws(() => log.nextCommitted(true), /at once/);
+});

@@ -172,7 +172,8 @@ export class RaftLog {
    */
   commitTo(index: number): void {
     if (index <= this.committed) return;
-    if (index > this.lastIndex()) {
+    // Negated, so that NaN is refused too.
+    if (!(index <= this.lastIndex())) {
       panic(
         `tocommit(${index}) is out of range [lastIndex(${this.lastIndex()})]. ` +
           "Was the raft log corrupted, truncated, or lost?",
@@ -224,6 +225,7 @@ export class RaftLog {
     const high = this.#appliableTo(allowUnstable) + 1;
     const entries = this.slice(this.window.applying + 1, high, this.window.room);
     assert(entries !== null, "raft log: unapplied entries were compacted");
+    assert(entries.length > 0, "raft log: storage must give unapplied entries at once");
     return entries;
   }
 
@@ -239,7 +241,7 @@ export class RaftLog {
    * that were handed out.
    */
   appliedTo(index: number, bytes: number): void {
-    if (index > this.committed || index < this.applied) {
+    if (!(index >= this.applied && index <= this.committed)) {
       panic(
         `applied(${index}) is out of range [prevApplied(${this.applied}), ` +
           `committed(${this.committed})]`,

@@ -18,12 +18,16 @@ export const TERM_UNKNOWN = -1;
  * and last index 0.
  */
 export interface Storage {
-  /** The state that was persisted; read once, at the start. */
+  /**
+   * The state that was persisted; read once, at the start. The configuration is that after the
+   * entry `RaftConfig.applied`, or that of the snapshot when everything behind it is applied again.
+   */
   initialState(): { readonly hardState: HardState; readonly confState: ConfState };
   /**
    * Entries from `low` to before `high`: at most `maxBytes` of encoded size, but always at least
    * one. Null when `low` is compacted. Empty while the entries have to be fetched from somewhere
-   * slower; the member that needs them gets nothing until `RawNode.fetched` is called.
+   * slower; the member that needs them gets nothing until `RawNode.fetched` is called. Entries that
+   * are not applied yet must come at once.
    * @throws AssertionError when `high` is beyond the log.
    */
   entries(low: number, high: number, maxBytes: number): readonly Entry[] | null;

@@ -19,12 +19,12 @@ export interface Ready {
   readonly readStates: readonly ReadState[];
   /** To be persisted. All stored entries from the index of the first one on are replaced. */
   readonly entries: readonly Entry[];
-  /** To be persisted; it replaces the log up to its index. */
+  /** To be persisted and synced before `entries`. It replaces the whole log, and the state. */
   readonly snapshot: Snapshot | null;
   /** To be applied in order. */
   readonly committedEntries: readonly Entry[];
   /** To be sent. In synchronous mode the messages that need durability are the last ones. */
   readonly messages: readonly Message[];
-  /** True when the data must be synced to the disk, as there are entries, or a new term or vote. */
+  /** True when entries, or a new term or vote, must be synced. A snapshot always must. */
   readonly mustSync: boolean;
 }

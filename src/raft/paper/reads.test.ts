@@ -1,11 +1,13 @@
 // Raft paper (extended version), section 8, and thesis, 6.4: reads that do not go through the log.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ConfChangeTransition, ConfChangeType } from "../conf-change.ts";
+import { encodeConfChangeV2 } from "../conf-change-codec.ts";
 import { ReadOnlyOption } from "../config.ts";
 import { MessageType } from "../message.ts";
 import { Lab } from "../testing/lab.ts";
 import { Seat } from "../testing/seat.ts";
-import { StateType } from "../types.ts";
+import { NO_DATA, StateType } from "../types.ts";
 
 const DATA = new Uint8Array([7]);
 
@@ -173,13 +175,43 @@ test("thesis 6.4: confirmations of one leadership count for no other", () => {
   assert.deepEqual(readsOf(seat), []);
 });
 
-test("a single voter answers at once, also before the term's first commit", () => {
+test("a single voter answers at once", () => {
   const seat = new Seat({ id: 1n, voters: [1n] });
   seat.node.campaign();
   seat.work();
   seat.node.readIndex(contextOf(3));
   seat.work();
   assert.deepEqual(readsOf(seat), [[3, 1]]);
+});
+
+test("8: a single voter gives no read index before the first commit of its term", () => {
+  for (const hastySingleVoter of [false, true]) {
+    // Both entries were applied, but the commit index was not synced before the crash.
+    const config = { hastySingleVoter };
+    const seat = new Seat({ id: 1n, voters: [1n], term: 1, log: [1, 1], commit: 1, config });
+    seat.node.campaign();
+    seat.persist(seat.node.ready());
+    seat.node.advance();
+    assert.equal(seat.node.core.state, StateType.leader);
+    seat.node.readIndex(contextOf(3));
+    seat.work();
+    assert.deepEqual(readsOf(seat), hastySingleVoter ? [[3, 1]] : []);
+  }
+});
+
+test("8: a removed leader gives no read index while another member decides alone", () => {
+  const lab = new Lab(2);
+  const removed = lab.elect(1);
+  const changes = [{ type: ConfChangeType.removeNode, nodeId: 1n }];
+  const transition = ConfChangeTransition.auto;
+  removed.node.proposeConfChange(encodeConfChangeV2({ transition, changes, context: NO_DATA }));
+  lab.settle();
+  lab.elect(2).node.propose(DATA);
+  lab.settle();
+  assert.equal(lab.leaders.length, 2);
+  removed.node.readIndex(contextOf(1));
+  lab.settle();
+  assert.deepEqual(readsOf(removed), []);
 });
 
 test("thesis 6.4.1: with a lease the leader answers without asking anybody", () => {

@@ -55,6 +55,8 @@ export function addNodes(environment: Environment, directive: Directive): void {
       heartbeatTicks: 1,
       bytesPerMessageMax: UNLIMITED,
       inflightMessagesMax: INFLIGHT_MAX,
+      // The recordings are those of etcd's library.
+      hastySingleVoter: true,
       applied: index,
       logger: environment.output,
       // So that files do not depend on chance; those that wait for a timeout set it.
