@@ -7,6 +7,8 @@ export interface Consensus {
    * does not lead. It is never passed on to another leader, who may have decided otherwise.
    */
   proposeAsLeader(data: Uint8Array): boolean;
+  /** The entries of this member's log that are not wholly applied, committed or not. */
+  unapplied(): readonly { readonly data: Uint8Array }[];
   /**
    * Proposals made before this time (monotonic ms) and still not applied were lost with an old
    * leader.

@@ -139,3 +139,19 @@ export class DurableLog {
     for (const ack of this.#acks) ack.ticket = ticket;
   }
 }
+
+/**
+ * Makes a candidate's requests for votes wait for its disk, as its answers do: returns `responses`,
+ * then the first `count` of `messages`. Otherwise it could be elected, lose its term in a power
+ * loss, and be elected for the same term once more; then it would write other entries of that term
+ * than some members have already. Or late votes could elect it for a log that it has lost. (The
+ * Raft core lets go of these requests at once, as etcd's does, but etcd writes before it sends
+ * them.)
+ */
+export function behindAll(
+  responses: readonly Message[],
+  messages: readonly Message[],
+  count: number,
+): readonly Message[] {
+  return [...responses, ...messages.slice(0, count)];
+}

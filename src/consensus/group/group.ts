@@ -7,6 +7,7 @@ import { RawNode } from "../../raft/raw-node.ts";
 import { toConfState } from "../../raft/tracker/config.ts";
 import {
   type ConfState,
+  type Entry,
   type HardState,
   NO_DATA,
   NONE,
@@ -16,7 +17,7 @@ import {
 } from "../../raft/types.ts";
 import { ApplyQueue } from "./apply-queue.ts";
 import { CatchUps } from "./catch-ups.ts";
-import { DurableLog } from "./durable-log.ts";
+import { behindAll, DurableLog } from "./durable-log.ts";
 import type { GroupOptions } from "./options.ts";
 import { StuckDisk } from "./stuck-disk.ts";
 import { Proposals, type Refusal, UNAPPLIED_BYTES_MAX } from "./proposals.ts";
@@ -162,6 +163,12 @@ export class Group {
   get troubles(): Record<"slowRounds" | "lostRounds" | "slowApplies", number> {
     const { slowRounds, lostRounds } = this.#reads;
     return { slowRounds, lostRounds, slowApplies: this.#applying.slowApplies };
+  }
+
+  /** The entries of the log that are not wholly applied, committed or not. */
+  unapplied(): readonly Entry[] {
+    const { log } = this.#node.core;
+    return log.slice(this.appliedIndex + 1, this.lastIndex + 1, Number.POSITIVE_INFINITY)!;
   }
 
   start(): void {
@@ -477,20 +484,4 @@ export class Group {
     this.#followUps = waiting.filter(({ index }) => index > appliedIndex);
     for (const { index, run } of waiting) if (index <= appliedIndex) run();
   }
-}
-
-/**
- * Makes a candidate's requests for votes wait for its disk, as its answers do: returns `responses`,
- * then the first `count` of `messages`. Otherwise it could be elected, lose its term in a power
- * loss, and be elected for the same term once more; then it would write other entries of that term
- * than some members have already. Or late votes could elect it for a log that it has lost. (The
- * Raft core lets go of these requests at once, as etcd's does, but etcd writes before it sends
- * them.)
- */
-function behindAll(
-  responses: readonly Message[],
-  messages: readonly Message[],
-  count: number,
-): readonly Message[] {
-  return [...responses, ...messages.slice(0, count)];
 }

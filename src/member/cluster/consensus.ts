@@ -9,6 +9,7 @@ export function consensusOf(group: () => Group): Consensus {
   return {
     propose: (data) => group().propose(data),
     proposeAsLeader: (data) => group().proposeAsLeader(data),
+    unapplied: () => group().unapplied(),
     lostBeforeMs: () => group().lostBeforeMs(),
     readNow: () => group().readNow(),
     readIndex: () => group().readIndex(),

@@ -2,7 +2,9 @@ import type { RequestError } from "../../apply/errors.ts";
 import type { DueCheckpoint, Lessor } from "../../lease/lessor.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { encodeLeaseCheckpointRequestToBytes } from "../../proto/gen/etcdserverpb.ts";
+import type { Consensus } from "../consensus.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
+import { pendingRevocations } from "./pending-revocations.ts";
 
 /** Leases in one entry (etcd). */
 const ENTRY_LEASES_MAX = 1000;
@@ -13,6 +15,7 @@ const ENTRIES_MAX = 16;
 export interface CheckpointsOptions {
   readonly clock: Clock;
   readonly lessor: Lessor;
+  readonly consensus: Consensus;
   readonly proposer: Proposer;
 }
 
@@ -38,10 +41,14 @@ export class Checkpoints {
     }
   }
 
-  #propose(due: readonly DueCheckpoint[]): void {
+  #propose(taken: readonly DueCheckpoint[]): void {
+    const { proposer, lessor, consensus } = this.#options;
+    const ending = pendingRevocations(consensus);
+    lessor.dropCheckpoints(taken.filter(({ id }) => ending.has(id)));
+    const due = taken.filter(({ id }) => !ending.has(id));
+    if (due.length === 0) return;
     const checkpoints = due.map(({ id, remaining }) => ({ id, remainingTTL: remaining }));
     const request = encodeLeaseCheckpointRequestToBytes({ checkpoints });
-    const { proposer, lessor } = this.#options;
     const refusal = proposer.proposeAsLeader(RequestField.leaseCheckpoint, request, () => {});
     if (refusal !== null) lessor.dropCheckpoints(due);
   }

@@ -3,7 +3,9 @@ import { AlarmType, type Alarms } from "../../cluster/alarms.ts";
 import type { Lessor } from "../../lease/lessor.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { encodeLeaseRevokeRequestToBytes } from "../../proto/gen/etcdserverpb.ts";
+import type { Consensus } from "../consensus.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
+import { pendingRevocations } from "./pending-revocations.ts";
 
 /**
  * Revocations under way at a time: enough that the disk decides how many leases end in a second
@@ -25,6 +27,7 @@ export interface ExpiryOptions {
   readonly clock: Clock;
   readonly alarms: Alarms;
   readonly lessor: Lessor;
+  readonly consensus: Consensus;
   readonly proposer: Proposer;
 }
 
@@ -46,7 +49,7 @@ export class Expiry {
    * all leases their time, in steps.
    */
   tick(): void {
-    const { lessor, clock, alarms } = this.#options;
+    const { lessor, clock, alarms, consensus } = this.#options;
     const nowMs = clock.monotonicMs();
     if (this.#isStopped) return;
     if (lessor.startMore()) this.#defer();
@@ -55,7 +58,13 @@ export class Expiry {
     if (alarms.active(AlarmType.corrupt)) return;
     const ids: bigint[] = [];
     lessor.takeExpired(nowMs, REVOKING_MAX - this.#revoking, ids);
-    for (const id of ids) this.#revoke(id);
+    if (ids.length === 0) return;
+    const ending = pendingRevocations(consensus);
+    for (const id of ids) {
+      // It stays due, as the revocation in the log may be refused when it is applied.
+      if (ending.has(id)) this.#retry(id);
+      else this.#revoke(id);
+    }
   }
 
   stop(): void {

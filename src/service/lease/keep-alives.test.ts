@@ -50,6 +50,7 @@ class Rig {
         return null;
       },
       proposeAsLeader: () => true,
+      unapplied: () => [],
       lostBeforeMs: () => Number.NEGATIVE_INFINITY,
       readNow: () => this.isCaughtUp,
       readIndex: () => 1,

@@ -5,9 +5,11 @@ import {
   decodeLeaseTimeToLiveResponse,
   encodeLeaseGrantRequestToBytes,
   encodeLeaseKeepAliveRequestToBytes,
+  encodeLeaseRevokeRequestToBytes,
   encodeLeaseTimeToLiveRequestToBytes,
   encodeMemberUpdateRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
+import { CHECKPOINT_INTERVAL_MS } from "../../../src/lease/lessor.ts";
 import { DEFAULT_FEATURE_GATES } from "../../../src/member/config.ts";
 import type { Outcome } from "../sim-member.ts";
 import { ClusterWorld, type Machine, peerUrl } from "./world.ts";
@@ -206,4 +208,34 @@ test("a member without a leader says so to who asks it about a lease", () => {
   world.clock.runUntil(() => ended.length === 2, 10_000);
   const error = { ok: false, code: 14, text: "etcdserver: no leader" };
   assert.deepEqual(ended, [error, error]);
+});
+
+/**
+ * Revokes the lease and grants its id again for an hour. Slow disks keep both in the leader's log,
+ * not applied, from before `dueMs` from now until after it.
+ */
+function grantAgainAround(world: ClusterWorld, leader: Machine, dueMs: number): void {
+  world.clock.runFor(dueMs - 100);
+  for (const { diskMs } of world.machines) Object.assign(diskMs, { min: 300, max: 300 });
+  const follower = world.machines.find((machine) => machine !== leader)!;
+  follower.member!.call("Lease/LeaseRevoke", encodeLeaseRevokeRequestToBytes({ id: ID }), () => {});
+  const grant = encodeLeaseGrantRequestToBytes({ id: ID, ttl: 3600 });
+  assert.ok(world.call(follower, "Lease/LeaseGrant", grant).ok);
+  world.clock.runFor(3000);
+}
+
+test("the expiry of a lease does not end the next one of the same id", () => {
+  const { world, leader } = withLease(80, 5);
+  grantAgainAround(world, leader, 5000);
+  for (const { member } of world.machines) assert.ok(member!.replica.lessor.has(ID));
+});
+
+test("the checkpoint of a lease does not shorten the next one of the same id", () => {
+  const { world, leader } = withLease(81, 310, { ...DEFAULT_FEATURE_GATES, LeaseCheckpoint: true });
+  grantAgainAround(world, leader, CHECKPOINT_INTERVAL_MS);
+  for (const { member } of world.machines) {
+    const { lessor } = member!.replica;
+    assert.ok(lessor.has(ID));
+    assert.equal(lessor.remainingOf(lessor.find(ID)), 0);
+  }
 });

@@ -1,0 +1,26 @@
+import { decodeInternalRaftRequest } from "../../proto/gen/etcdserverpb.ts";
+import { ProtoError } from "../../proto/wire.ts";
+import type { Consensus } from "../consensus.ts";
+import { RequestField } from "../propose/proposer.ts";
+
+/** First byte of a revocation: etcd, too, writes the request before the header. */
+const REVOKE_TAG = RequestField.leaseRevoke * 8 + 2;
+
+/**
+ * Ids of leases whose revocation is in the log and not applied yet. The leader must add nothing
+ * about them: entries name a lease only by its id, and a grant in between may give that id to
+ * another lease.
+ */
+export function pendingRevocations(consensus: Consensus): ReadonlySet<bigint> {
+  const ids = new Set<bigint>();
+  for (const { data } of consensus.unapplied()) {
+    if (data[0] !== REVOKE_TAG) continue;
+    try {
+      const { request } = decodeInternalRaftRequest(data, 0, data.length);
+      if (request?.case === "leaseRevoke") ids.add(request.value.id);
+    } catch (error) {
+      if (!(error instanceof ProtoError)) throw error;
+    }
+  }
+  return ids;
+}
