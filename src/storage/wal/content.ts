@@ -58,6 +58,11 @@ export interface LogScan {
    * leader sent.
    */
   readonly sent: ReadonlySet<WalSnapshot>;
+  /**
+   * Those of `sent` whose index an entry was given later. Nothing is written at a committed index,
+   * so these states were never taken over.
+   */
+  readonly givenUp: ReadonlySet<WalSnapshot>;
   /** Entries that are missing before others; null when there are none. */
   readonly gap: EntryGap | null;
   /** The writer has certainly synced the last segment up to this offset. */
@@ -94,6 +99,7 @@ export function* scanLog(
   const entries = new Entries(reader, appliedIndex, tailEntries);
   const snapshots: WalSnapshot[] = [];
   const sent = new Set<WalSnapshot>();
+  const givenUp = new Set<WalSnapshot>();
   const synced = new SyncedPart(reader);
   let bytesUntilPause = PAUSE_BYTES;
   while (reader.next()) {
@@ -104,6 +110,7 @@ export function* scanLog(
       case RecordType.entry:
         entries.add();
         synced.entry(entries.last);
+        for (const state of sent) if (state.index === entries.last) givenUp.add(state);
         snapshotIndex = 0;
         break;
       case RecordType.state:
@@ -132,7 +139,7 @@ export function* scanLog(
   const { kept, last: lastEntry, gap } = entries;
   const lastIndex = Math.max(lastEntry, snapshotIndex);
   const syncedOffset = synced.offset;
-  const content = { metadata, hardState, entries: kept, snapshots, sent };
+  const content = { metadata, hardState, entries: kept, snapshots, sent, givenUp };
   return { ...content, lastEntry, lastIndex, gap, syncedOffset };
 }
 
@@ -201,14 +208,16 @@ export function validOf({ snapshots, hardState }: LogScan): WalSnapshot[] {
 /**
  * The newest snapshot from which a start is possible; `appliedIndex` is the last entry that is in
  * the database. Leaves out a state that a leader sent, and that never got into the database, once
- * the log has come to have its entries: they are applied instead.
+ * the log has come to have its entries, or others in their place (after a forced new cluster): they
+ * are applied instead.
  */
 export function newestOf(scan: LogScan, appliedIndex: number): WalSnapshot | undefined {
-  const { entries, sent } = scan;
+  const { entries, sent, givenUp } = scan;
   const first = entries[0]?.index ?? 0;
   const isForgone = (snapshot: WalSnapshot): boolean => {
     const { index, term } = snapshot;
-    return index > appliedIndex && sent.has(snapshot) && entries[index - first]?.term === term;
+    if (index <= appliedIndex || !sent.has(snapshot)) return false;
+    return givenUp.has(snapshot) || entries[index - first]?.term === term;
   };
   return validOf(scan).findLast((snapshot) => !isForgone(snapshot));
 }

@@ -96,8 +96,8 @@ test("where it is chosen: a state that was not taken over is none once the log c
     for (let i = 6; i <= 9; i++) rig.saveNow(null, [entryOf(i, term, 9)]);
     rig.saveNow({ term: 2, vote: 1n, commit: 9 }, []);
     rig.close();
-    // Entries of another term are not those that the state contains.
-    assert.equal(openApplied(rig, 4).index, term === 2 ? 3 : 7);
+    // Entries of another term are those of a forced new cluster.
+    assert.equal(openApplied(rig, 4).index, 3);
     assert.equal(openApplied(rig, 8).index, 7);
   }
 });
@@ -162,4 +162,13 @@ test("reading a log pauses now and then", () => {
   rig.close();
   const pauses = pausesOf(openingWal(rig.walOptions(), { index: 0, term: 0 }));
   assert.ok(pauses >= 12, `${pauses} pauses in 4 MB`);
+});
+
+test("entries that a state replaced are not applied in its place", () => {
+  const rig = new LogRig();
+  for (let i = 1; i <= 9; i++) rig.saveNow(null, [entryOf(i, 1, 9)]);
+  rig.wal.saveSnapshot({ index: 7, term: 2, confState: CONF });
+  rig.saveNow({ term: 2, vote: 0n, commit: 7 }, []);
+  rig.close();
+  assert.equal(openApplied(rig, 4).index, 7);
 });

@@ -166,6 +166,38 @@ test("what is written while a member takes a state over comes from the log on th
   assert.deepEqual(world.fatal, []);
 });
 
+test("a state that was given up does not stand in the way of a forced new cluster", () => {
+  const world = new ClusterWorld(76, 3, {
+    config: { snapshotCatchupEntries: 2 },
+    diskMs: { min: 0.1, max: 0.1 },
+  });
+  const { leader, late } = withLate(world);
+  const stateIndex = leader.member!.replica.group.appliedIndex;
+  world.start([late]);
+  assert.ok(world.clock.runUntil(() => hasReceived(late), 30_000));
+  // The record of the state is in the log, the commit index that makes it count is not.
+  const { wal } = late.member!.replica.storage;
+  const ticket = wal.durableTicket();
+  assert.ok(world.clock.runUntil(() => wal.durableTicket() > ticket, 1000));
+  for (const machine of world.machines) world.kill(machine, "power");
+  world.config = { forceNewCluster: true };
+  world.start([late]);
+  world.newLeader();
+  const { group, storage } = late.member!.replica;
+  assert.ok(group.lastIndex < stateIndex, "the state was given up");
+  while (group.lastIndex < stateIndex + 3) assert.ok(world.put(late, "own", "1").ok);
+  assert.ok(storage.committer.durable.index < stateIndex);
+  world.config = {};
+  // First only the log is beyond the index of that state, then the database too.
+  for (let starts = 0; starts < 2; starts += 1) {
+    world.kill(late, "power");
+    world.start([late]);
+    assert.equal(world.get(late, "own"), "1");
+    world.clock.runFor(1000);
+  }
+  assert.deepEqual(world.fatal, []);
+});
+
 /** Flips a bit in each page of the database that contains `text`. */
 function damage({ disk }: Machine, text: string): void {
   const path = `${SNAP_DIR}/db`;
