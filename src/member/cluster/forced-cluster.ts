@@ -9,6 +9,7 @@ import { decodeV1, encodeConfChange } from "../../raft/conf-change-codec.ts";
 import { type Entry, EntryType, NO_DATA } from "../../raft/types.ts";
 import type { SchemaState } from "../../storage/schema/open-schema.ts";
 import type { MemberConfig } from "../config.ts";
+import type { Joining } from "../join/joining.ts";
 import { RemovedError, StartError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 
@@ -81,11 +82,15 @@ export function forsakenBefore(
  * would take themselves for the whole cluster.
  * @throws StartError.
  */
-export function refuseHalfForced(start: StartState, appliedIndex: number): void {
-  // A newcomer has such entries from its leader, where they are committed.
-  if (start.joining !== null) return;
+export function refuseHalfForced(
+  start: Pick<StartState, "entries" | "hardState" | "joining">,
+  appliedIndex: number,
+): void {
+  const { joining } = start;
+  const isOwn = (entry: Entry): boolean =>
+    joining === null ? isForcedRemoval(entry) : isForcedByNewcomer(entry, joining);
   const commit = Math.max(start.hardState.commit, appliedIndex);
-  if (!start.entries.some((entry) => entry.index > commit && isForcedRemoval(entry))) return;
+  if (!start.entries.some((entry) => entry.index > commit && isOwn(entry))) return;
   throw new StartError(
     "a start with --force-new-cluster was cut off",
     "Start with that flag once more; or, if the old cluster goes on, replace this member in it.",
@@ -97,6 +102,19 @@ function isForcedRemoval(entry: Entry): boolean {
   if (entry.type !== EntryType.confChange) return false;
   const { id, type } = decodeV1(entry.data);
   return id === 0n && type === ConfChangeType.removeNode;
+}
+
+/**
+ * A newcomer may also have forced changes from its leader, where they are committed. Those are
+ * older than its joining: they neither add it, nor remove a member that it was told of.
+ */
+function isForcedByNewcomer(entry: Entry, { memberId, members }: Joining): boolean {
+  if (entry.type !== EntryType.confChange) return false;
+  const { id, type, nodeId } = decodeV1(entry.data);
+  if (id !== 0n) return false;
+  if (type === ConfChangeType.removeNode) return members.some((member) => member.id === nodeId);
+  // The entries that begin a cluster have no id either, and one of its first members may join late.
+  return type === ConfChangeType.addNode && nodeId === memberId && entry.term > FIRST_TERM;
 }
 
 /** The entries up to an uncommitted removal of this member, if there is one. */

@@ -153,3 +153,36 @@ test("a forced start that was cut off is not left half done by one without the f
   assert.ok(world.put(others[0]!, "theirs", "1").ok);
   assert.deepEqual(world.fatal, []);
 });
+
+/** Adds a member, which loses power when the leader's entries are in its log and nowhere else. */
+function newcomerWithLog(world: ClusterWorld): Machine {
+  const leader = world.newLeader();
+  world.clock.runFor(SETTLED_MS);
+  const added = { peerURLs: [peerUrl("m3")], isLearner: false };
+  assert.ok(world.call(leader, "Cluster/MemberAdd", encodeMemberAddRequestToBytes(added)).ok);
+  world.clock.runFor(100);
+  const fresh = world.newMachine();
+  assert.equal(world.join(fresh), undefined);
+  const { group, storage } = fresh.member!.replica;
+  assert.ok(world.clock.runUntil(() => group.lastIndex > 0, LONG_MS));
+  const ticket = storage.wal.durableTicket();
+  assert.ok(world.clock.runUntil(() => storage.wal.durableTicket() > ticket, LONG_MS));
+  world.kill(fresh, "power");
+  return fresh;
+}
+
+test("a forced start that was cut off is noticed on a newcomer, too", () => {
+  const world = new ClusterWorld(46, 3);
+  world.start();
+  const fresh = newcomerWithLog(world);
+  force(world, fresh);
+  const { wal } = fresh.member!.replica.storage;
+  assert.ok(world.clock.runUntil(() => wal.durableTicket() > 0, LONG_MS));
+  world.kill(fresh, "power");
+  assert.ok(fresh.disk.existsSync("data/member/joining"));
+  assert.throws(() => world.start([fresh]), /--force-new-cluster was cut off/);
+  world.kill(fresh, "kill");
+  force(world, fresh);
+  assert.ok(isAlone(world, fresh));
+  assert.deepEqual(world.fatal, []);
+});
