@@ -30,6 +30,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "mistakes put into copies of the Raft core: which seed finds each; --only PATTERN",
     inCi: false,
   },
+  model: {
+    module: "test/raft/model-suite.ts",
+    what: "every state of the Raft world that is too large for npm test",
+    inCi: false,
+  },
   "planted-model": {
     module: "test/raft/planted/model-suite.ts",
     what: "mistakes put into copies of the Raft core, which the model check alone must find",

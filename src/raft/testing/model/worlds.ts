@@ -31,6 +31,15 @@ export const WHOLE_WORLDS: Readonly<Record<string, Bounds>> = {
   "all at once": { ...SMALL, entries: 2, proposals: 1, changes: 1, crashes: 1 },
 };
 
+/** "All at once" from empty logs. It takes over a minute: `npm run long -- model`. */
+export const LARGEST_WORLD: Bounds = {
+  ...FROM_NOTHING,
+  proposals: 2,
+  changes: 1,
+  crashes: 1,
+  statesMax: 30_000_000,
+};
+
 /** Larger worlds, which are explored up to a number of states. */
 export const CUT_WORLDS: Readonly<Record<string, Bounds>> = {
   "elections, disks that lose": {
