@@ -168,7 +168,7 @@ export class Group {
   /** The entries of the log that are not wholly applied, committed or not. */
   unapplied(): readonly Entry[] {
     const { log } = this.#node.core;
-    return log.slice(this.appliedIndex + 1, this.lastIndex + 1, Number.POSITIVE_INFINITY)!;
+    return log.slice(this.appliedIndex + 1, this.lastIndex + 1, Number.POSITIVE_INFINITY) ?? [];
   }
 
   start(): void {
