@@ -2,7 +2,8 @@
 import { parseArgs } from "node:util";
 import { runCatchUp } from "./cluster/catch-up.ts";
 import { runCluster } from "./cluster/compare.ts";
-import { compare } from "./compare.ts";
+import { chooseDir, compare } from "./compare.ts";
+import { compareCommits } from "./recorded.ts";
 import { floorTable, terminalTable, writeReport } from "./report.ts";
 import { writeResults } from "./results.ts";
 import { SERVER_NAMES } from "./servers.ts";
@@ -13,6 +14,8 @@ import { STREAMS_ROWS } from "./streams/rows.ts";
 import { chooseRows, FULL, rowId, ROWS, SHORT_ROWS } from "./workloads.ts";
 
 const FULL_ROUNDS = 5;
+/** Workloads that build on each other, and cannot be repeated on one server. */
+const ONCE_ONLY: ReadonlySet<string> = new Set(["insert", "query", "delete"]);
 
 const USAGE = `npm run bench -- [options]
   --rounds N         interleaved rounds (${FULL_ROUNDS}; --short: ${SHORT_ROUNDS})
@@ -21,6 +24,7 @@ const USAGE = `npm run bench -- [options]
   --keys N           preloaded keys (${FULL.keys})
   --seconds S        measured time of a row (${FULL.seconds})
   --short            four rows against one etcd; fails when CPU per operation got a quarter worse
+  --against COMMIT   beside an earlier Skein, a pair of turns for each round; prints now ÷ then
   --record           write results.json (and RESULTS.md) also from a partial or short run
   --dir D            where data directories are made
   --seed N
@@ -46,6 +50,7 @@ function parse(argv: readonly string[]) {
       seconds: { type: "string", default: String(FULL.seconds) },
       short: { type: "boolean", default: false },
       record: { type: "boolean", default: false },
+      against: { type: "string" },
       dir: { type: "string" },
       seed: { type: "string", default: "1" },
       help: { type: "boolean", default: false },
@@ -63,7 +68,8 @@ function parse(argv: readonly string[]) {
     throw new Error(`--workloads ${values.workloads}: ${ROWS.map(rowId).join(", ")}`);
   }
   if (!(rounds >= 1)) throw new Error("--rounds: a number from 1 up");
-  return { ...values, servers, rows, rounds, isPartial: wanted.length > 0 };
+  const scale = { ...FULL, keys: Number(values.keys), seconds: Number(values.seconds) };
+  return { ...values, servers, rows, scale, rounds, isPartial: wanted.length > 0 };
 }
 
 async function runFull(options: ReturnType<typeof parse>, command: string): Promise<number> {
@@ -71,7 +77,7 @@ async function runFull(options: ReturnType<typeof parse>, command: string): Prom
   const { recorded, faults } = await compare({
     servers,
     rows: options.rows,
-    scale: { ...FULL, keys: Number(options.keys), seconds: Number(options.seconds) },
+    scale: options.scale,
     rounds: options.rounds,
     seed: Number(options.seed),
     command,
@@ -90,6 +96,21 @@ async function runFull(options: ReturnType<typeof parse>, command: string): Prom
   return faults.length === 0 ? 0 : 1;
 }
 
+async function runAgainst(commit: string, options: ReturnType<typeof parse>): Promise<number> {
+  const changes = await compareCommits(commit, {
+    rows: options.rows.filter(({ workload }) => !ONCE_ONLY.has(workload)),
+    scale: options.scale,
+    pairs: options.rounds,
+    seed: Number(options.seed),
+    baseDir: options.dir ?? chooseDir(),
+  });
+  if (changes === undefined) throw new Error(`--against ${commit}: no such commit in this clone`);
+  for (const { row, throughput, cpu } of changes) {
+    console.log(`${row.padEnd(16)} ops/s × ${throughput.toFixed(2)}  CPU/op × ${cpu.toFixed(2)}`);
+  }
+  return 0;
+}
+
 async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "streams") return runStreams(argv.slice(1));
   if (argv[0] === "cluster") return runCluster(argv.slice(1));
@@ -99,6 +120,7 @@ async function main(argv: readonly string[]): Promise<number> {
     console.log(USAGE);
     return 0;
   }
+  if (options.against !== undefined) return runAgainst(options.against, options);
   if (!options.short) {
     const given = argv.length === 0 ? "" : ` -- ${argv.join(" ")}`;
     return runFull(options, `npm run bench${given}`);

@@ -29,6 +29,16 @@ export interface ShortResult {
 }
 
 export const SHORT_ROUNDS = 5;
+/**
+ * Pairs of turns in `judgeAgain`. One measurement of 1.5 s can be off by a fifth on a busy
+ * machine; the median of this many pairs was off by a quarter less than once in a hundred tries.
+ */
+const PAIRS = 15;
+/**
+ * Warm-up of the first turn, in seconds. By then V8 has compiled everything, even when other
+ * programs take half the machine's time.
+ */
+const WARMUP_SECONDS = 6;
 
 /**
  * Measures the rows and prints the table. @throws Error when an answer was wrong or a server
@@ -69,8 +79,15 @@ async function judgeAgain(
 ) {
   console.log("\nonce more:");
   const beside = { rows, seed: options.seed, baseDir: options.baseDir ?? chooseDir() };
-  const found = await compareCommits(commit, beside);
-  if (found !== undefined) {
+  const scale = { ...SHORT, warmupSeconds: WARMUP_SECONDS };
+  const changes = await compareCommits(commit, { ...beside, scale, pairs: PAIRS });
+  if (changes !== undefined) {
+    const found = changes.map(({ row, cpu }) => ({
+      row,
+      recorded: 1,
+      now: cpu,
+      isWorse: cpu > WORSE_MAX,
+    }));
     print(found, `skein of ${commit}`);
     return found;
   }
