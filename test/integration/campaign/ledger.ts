@@ -21,12 +21,18 @@ export interface Asked {
 export class Ledger {
   readonly #history = new History();
   readonly #operations = new Map<string, Operation[]>();
+  readonly #acked: Write[] = [];
   #lastValue = NOTHING;
   reads = 0;
   inDoubt = 0;
 
   get acknowledged(): number {
     return this.#history.acknowledged;
+  }
+
+  /** Acknowledged writes that `verify` has found at their revisions. */
+  get verified(): number {
+    return this.#acked.filter((write) => write.foundRevision === write.ackRevision).length;
   }
 
   /** To be called before a write to `key`. Chooses its value, which is used only once. */
@@ -42,6 +48,7 @@ export class Ledger {
   /** To be called when the write was acknowledged. */
   wrote({ key, value, expected, callMs, write }: Asked, revision: number): void {
     this.#history.acked(write, revision, true);
+    this.#acked.push(write);
     this.#add(key, { callMs, returnMs: performance.now(), reads: expected, writes: value });
   }
 

@@ -115,10 +115,10 @@ class Campaign {
       );
       await this.#load.stop();
       await agree(this.#members, await this.#load.verify());
-      const { acknowledged, reads } = this.#load.ledger;
+      const { acknowledged, verified, reads } = this.#load.ledger;
       const seconds = (performance.now() - startMs) / 1000;
       console.log(`${count} members, ${seconds.toFixed(0)} s`);
-      console.log(`  ${acknowledged} acknowledged writes, ${acknowledged} verified`);
+      console.log(`  ${acknowledged} acknowledged writes, ${verified} verified`);
       console.log(`  ${reads} reads, linearizable with the writes`);
       console.log(`  killed leaders: ${show(killed)}`);
       console.log(`  restarted members: ${show(restarted)}`);
