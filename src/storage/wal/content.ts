@@ -59,8 +59,8 @@ export interface LogScan {
    */
   readonly sent: ReadonlySet<WalSnapshot>;
   /**
-   * Those of `sent` whose index an entry was given later. Nothing is written at a committed index,
-   * so these states were never taken over.
+   * Those of `sent` that were never taken over: an entry was given their index later, or the log
+   * that they would have replaced went on.
    */
   readonly givenUp: ReadonlySet<WalSnapshot>;
   /** Entries that are missing before others; null when there are none. */
@@ -98,8 +98,6 @@ export function* scanLog(
   let snapshotIndex = 0;
   const entries = new Entries(reader, appliedIndex, tailEntries);
   const snapshots: WalSnapshot[] = [];
-  const sent = new Set<WalSnapshot>();
-  const givenUp = new Set<WalSnapshot>();
   const synced = new SyncedPart(reader);
   let bytesUntilPause = PAUSE_BYTES;
   while (reader.next()) {
@@ -110,19 +108,18 @@ export function* scanLog(
       case RecordType.entry:
         entries.add();
         synced.entry(entries.last);
-        for (const state of sent) if (state.index === entries.last) givenUp.add(state);
         snapshotIndex = 0;
         break;
       case RecordType.state:
         hardState = decode(reader, decodeState);
         synced.committed(hardState.commit);
+        entries.settle(hardState.commit);
         break;
       case RecordType.crc:
         break;
       case RecordType.snapshot: {
         const snapshot = decode(reader, decodeSnapshot);
         snapshots.push(snapshot);
-        if (entries.lacks(snapshot)) sent.add(snapshot);
         snapshotIndex = Math.max(snapshotIndex, snapshot.index);
         entries.snapshot(snapshot);
         break;
@@ -136,7 +133,8 @@ export function* scanLog(
     yield;
   }
   if (metadata === null) throw reader.refuse("corrupt", "no metadata record");
-  const { kept, last: lastEntry, gap } = entries;
+  entries.settle();
+  const { kept, last: lastEntry, gap, sent, givenUp } = entries;
   const lastIndex = Math.max(lastEntry, snapshotIndex);
   const syncedOffset = synced.offset;
   const content = { metadata, hardState, entries: kept, snapshots, sent, givenUp };
@@ -226,8 +224,9 @@ export function newestOf(scan: LogScan, appliedIndex: number): WalSnapshot | und
 export function contentFrom(reader: RecordReader, scan: LogScan, start: WalStart): Collected {
   const { metadata, hardState, entries, lastIndex, gap, syncedOffset } = scan;
   const same = scan.snapshots.filter(({ index }) => index === start.index);
-  for (const { term } of same) {
-    if (term === start.term) continue;
+  for (const snapshot of same) {
+    const { term } = snapshot;
+    if (term === start.term || scan.givenUp.has(snapshot)) continue;
     throw reader.refuse(
       "snapshot-mismatch",
       `wal: snapshot mismatch: term ${term} at index ${start.index}, not ${start.term}`,
@@ -287,6 +286,10 @@ class Entries {
   readonly kept: Entry[] = [];
   last = 0;
   gap: EntryGap | null = null;
+  readonly sent = new Set<WalSnapshot>();
+  readonly givenUp = new Set<WalSnapshot>();
+  /** A sent state that the log reaches beyond: what follows tells which of the two counts. */
+  #doubted: WalSnapshot | null = null;
   readonly #reader: RecordReader;
   readonly #appliedIndex: number;
   /** Index of the entry before the first one in `kept`. */
@@ -306,13 +309,20 @@ class Entries {
   /** Takes the entry that the reader is at. */
   add(): void {
     const reader = this.#reader;
+    if (this.#doubted !== null && decode(reader, decodeEntry).index === this.last + 1) {
+      this.givenUp.add(this.#doubted);
+      this.#doubted = null;
+    }
+    this.settle();
     const index = plainEntryIndex(reader.window, reader.dataStart, reader.dataEnd);
     if (index === 0 || index >= this.#before) this.#keep(decode(reader, decodeEntry));
     else this.#replaced(index);
+    if (this.sent.size === 0) return;
+    for (const state of this.sent) if (state.index === this.last) this.givenUp.add(state);
   }
 
   /** True when the log ends before the entry of a snapshot, or has one of another term there. */
-  lacks({ index, term }: WalSnapshot): boolean {
+  #lacks({ index, term }: WalSnapshot): boolean {
     const isBefore = index === this.#before;
     const own = isBefore ? this.#termBefore : this.kept[index - this.#before - 1]?.term;
     return index > this.last || (own !== undefined && own !== term);
@@ -323,8 +333,22 @@ class Entries {
    * the member made itself changes nothing.
    */
   snapshot(snapshot: WalSnapshot): void {
-    const { index, term } = snapshot;
-    if (index > this.#appliedIndex || !this.lacks(snapshot)) return;
+    this.settle();
+    if (!this.#lacks(snapshot)) return;
+    this.sent.add(snapshot);
+    if (snapshot.index < this.last) this.#doubted = snapshot;
+    else this.#replaceBy(snapshot);
+  }
+
+  /** Lets a state that is in doubt count, unless it is beyond `commit`. */
+  settle(commit = Number.POSITIVE_INFINITY): void {
+    if (this.#doubted === null || this.#doubted.index > commit) return;
+    this.#replaceBy(this.#doubted);
+    this.#doubted = null;
+  }
+
+  #replaceBy({ index, term }: WalSnapshot): void {
+    if (index > this.#appliedIndex) return;
     this.kept.length = 0;
     this.last = index;
     if (index < this.#before) return;

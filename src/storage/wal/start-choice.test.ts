@@ -172,3 +172,24 @@ test("entries that a state replaced are not applied in its place", () => {
   rig.close();
   assert.equal(openApplied(rig, 4).index, 7);
 });
+
+test("a state was given up when the log that it would have replaced goes on", () => {
+  const rig = new LogRig();
+  for (let i = 1; i <= 9; i++) rig.saveNow(null, [entryOf(i, 1, 9)]);
+  rig.wal.saveSnapshot({ index: 7, term: 2, confState: CONF });
+  rig.saveNow({ term: 1, vote: 0n, commit: 11 }, [entryOf(10, 1, 9), entryOf(11, 1, 9)]);
+  rig.close();
+  assert.equal(openApplied(rig, 4).index, 0);
+  for (const applied of [7, 8, 11]) assert.doesNotThrow(() => openApplied(rig, applied));
+});
+
+test("an own snapshot may have the index of a state that was given up, and another term", () => {
+  const rig = new LogRig();
+  for (let i = 1; i <= 5; i++) rig.saveNow(null, [entryOf(i, 1, 9)]);
+  rig.wal.saveSnapshot({ index: 7, term: 2, confState: CONF });
+  rig.saveNow({ term: 1, vote: 0n, commit: 7 }, [entryOf(6, 1, 9), entryOf(7, 1, 9)]);
+  rig.wal.saveSnapshot({ index: 7, term: 1, confState: CONF });
+  rig.saveNow(null, [entryOf(8, 1, 9)]);
+  rig.close();
+  assert.equal(openApplied(rig, 7).index, 7);
+});
