@@ -55,6 +55,11 @@ export interface RaftConfig {
    * ahead in terms, and does not know the present voters, never catches up.
    */
   readonly answersOldLeaders?: boolean;
+  /**
+   * A request for a vote in a later term restarts the election timer even when it is refused, as in
+   * etcd's library. Without `preVote` that makes some elections much longer. Default false.
+   */
+  readonly refusalRestartsTimer?: boolean;
   /** `leaseBased` needs `checkQuorum`. */
   readonly readOnly?: ReadOnlyOption;
   /**

@@ -17,6 +17,7 @@ export interface Settings {
   readonly preVote: boolean;
   readonly answersOldLeaders: boolean;
   readonly hastySingleVoter: boolean;
+  readonly refusalRestartsTimer: boolean;
   readonly isLeaseBased: boolean;
   readonly disableProposalForwarding: boolean;
   readonly disableConfChangeValidation: boolean;
@@ -59,6 +60,7 @@ export function checkedSettings(config: RaftConfig): Settings {
     preVote: config.preVote ?? false,
     answersOldLeaders: config.answersOldLeaders ?? false,
     hastySingleVoter: config.hastySingleVoter ?? false,
+    refusalRestartsTimer: config.refusalRestartsTimer ?? false,
     isLeaseBased,
     disableProposalForwarding: config.disableProposalForwarding ?? false,
     disableConfChangeValidation: config.disableConfChangeValidation ?? false,

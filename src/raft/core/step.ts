@@ -86,7 +86,21 @@ function enterTermOf(raft: Raft, message: Message): void {
   );
   const isLeaders =
     type === MessageType.app || type === MessageType.heartbeat || type === MessageType.snap;
+  const { electionElapsed, randomizedElectionTicks } = raft;
+  const isTimerKept = keepsTimer(raft, message);
   becomeFollower(raft, term, isLeaders ? from : NONE);
+  if (!isTimerKept) return;
+  raft.electionElapsed = electionElapsed;
+  raft.randomizedElectionTicks = randomizedElectionTicks;
+}
+
+/**
+ * A vote that is refused does not restart the election timer (paper, figure 2). Otherwise members
+ * whose logs are behind put off, with each of their campaigns, those who could win.
+ */
+function keepsTimer(raft: Raft, { type, index, logTerm }: Message): boolean {
+  if (raft.state === StateType.leader || raft.settings.refusalRestartsTimer) return false;
+  return type === MessageType.vote && !raft.log.isUpToDate(index, logTerm);
 }
 
 function stepOlderTerm(raft: Raft, message: Message): void {

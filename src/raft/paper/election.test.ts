@@ -252,3 +252,14 @@ test("5.4.1: a candidate that lacks a committed entry cannot win", () => {
   lab.elect(2);
   assert.equal(lab.seat(2).node.core.state, leader);
 });
+
+test("figure 2: a candidate whose log is behind does not put off a better one", () => {
+  for (const refusalRestartsTimer of [false, true]) {
+    const config = { refusalRestartsTimer };
+    const seat = new Seat({ id: 1n, voters: VOTERS, term: 1, log: [1, 1], config });
+    seat.tick(9);
+    seat.receive(MessageType.vote, 2n, { term: 2, index: 1, logTerm: 1 });
+    seat.tick(1);
+    assert.equal(seat.node.core.state, refusalRestartsTimer ? follower : candidate);
+  }
+});

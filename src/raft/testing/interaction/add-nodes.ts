@@ -57,6 +57,7 @@ export function addNodes(environment: Environment, directive: Directive): void {
       inflightMessagesMax: INFLIGHT_MAX,
       // The recordings are those of etcd's library.
       hastySingleVoter: true,
+      refusalRestartsTimer: true,
       applied: index,
       logger: environment.output,
       // So that files do not depend on chance; those that wait for a timeout set it.
