@@ -1,5 +1,6 @@
 import { type ByteSpan, copyOfSpan, newSpan } from "../../../base/span.ts";
 import type { BackendReader, BucketCursor, ChangeBatch, PlainBucket } from "../backend.ts";
+import { PLAIN_BUCKETS } from "../backend.ts";
 import type { PageSource } from "../bolt-pages/page.ts";
 import { KEY_BUCKET, REVISION_BYTES, writeRevisionKey } from "../bolt-pages/revision-key.ts";
 import { RevisionCursor } from "./revision-cursor.ts";
@@ -8,6 +9,7 @@ import { RevisionLookup } from "./revision-lookup.ts";
 import { rootOfBucket, TreeCursor } from "./tree-cursor.ts";
 import type { TreeRoot } from "./tree-cursor.ts";
 
+const KNOWN_BUCKETS: readonly string[] = [...PLAIN_BUCKETS, KEY_BUCKET];
 /** An empty leaf (flags 2, no elements), for buckets that do not exist. */
 const EMPTY_LEAF = new Uint8Array([0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]);
 /**
@@ -20,7 +22,7 @@ export const NO_TREE: TreeRoot = { bytes: EMPTY_LEAF, start: 0 };
 
 /**
  * The buckets in the tree at page `root`, by name in order.
- * @throws BoltError when that tree holds anything but buckets.
+ * @throws BoltError when that tree holds anything but buckets, or a name is damaged.
  */
 export function readBuckets(source: PageSource, root: number): Map<string, TreeRoot> {
   const found = new Map<string, TreeRoot>();
@@ -31,7 +33,20 @@ export function readBuckets(source: PageSource, root: number): Map<string, TreeR
     const { bytes, start, end } = cursor.key;
     found.set(String.fromCharCode(...bytes.subarray(start, end)), rootOfBucket(cursor.value));
   }
+  // Buckets may be missing, and others may be there. But both at once, with nearly one name, is
+  // what damage looks like: the bucket would read as empty.
+  const missing = KNOWN_BUCKETS.filter((name) => !found.has(name));
+  for (const name of found.keys()) {
+    const meant = missing.find((each) => isOneByteOff(each, name));
+    if (meant === undefined) continue;
+    throw source.damaged(root, `the bucket "${meant}" has the name ${JSON.stringify(name)}`);
+  }
   return found;
+}
+
+function isOneByteOff(name: string, other: string): boolean {
+  if (name.length !== other.length) return false;
+  return name.split("").filter((letter, at) => letter !== other[at]).length === 1;
 }
 
 /** A stored change. */
