@@ -55,6 +55,11 @@ export class Doors {
     );
   }
 
+  /** Bytes that gRPC calls under way hold. */
+  get callBytes(): number {
+    return this.#grpc.core.memoryUsedBytes;
+  }
+
   /**
    * Listens on all configured URLs; resolves with those for clients, with the ports that the system
    * chose.

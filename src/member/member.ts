@@ -43,6 +43,8 @@ export interface Member {
   /** The log had a torn tail, which was cut off. */
   readonly repaired: boolean;
   status(): MemberStatus;
+  /** Bytes that gRPC calls under way hold of the memory budget; 0 while it does not serve. */
+  callBytes(): number;
   /** Ends calls under way, makes everything durable and closes. Idempotent. */
   close(): Promise<void>;
   /** Resolves when the member is closed; with the reason if it stopped by a fatal fault. */
@@ -136,6 +138,10 @@ class RunningMember implements Member {
 
   get repaired(): boolean {
     return this.#replica.start.repaired;
+  }
+
+  callBytes(): number {
+    return this.#doors?.callBytes ?? 0;
   }
 
   status(): MemberStatus {

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
+import { collectGarbage } from "../../base/testing/collect-garbage.ts";
 import { openStore } from "../../mvcc/store/kv-store.ts";
 import { newKeyState } from "../../mvcc/types.ts";
 import { createRangeRequest } from "../../proto/gen/etcdserverpb.ts";
@@ -12,6 +13,7 @@ import { StateTable } from "./state-table.ts";
 const KEYS = 50;
 const VALUE_BYTES = 200_000;
 const MOVES = 2000;
+const SORT_BY_VERSION = 1;
 const SORT_BY_VALUE = 4;
 
 test("large values that are alike are compared a few in a step", () => {
@@ -54,4 +56,24 @@ test("large values that are alike are compared a few in a step", () => {
     found,
     keys.toSorted((a, b) => last(a) - last(b) || a - b),
   );
+});
+
+test("many rows are sorted, and take no more memory than the table says", () => {
+  // Just beyond a power of two, where an array that doubles wastes most.
+  const rows = 2 ** 14 + 1;
+  const store = openStore({ backend: openMemoryBackend(), hashSeed: 7 });
+  const request = { ...createRangeRequest(), sortOrder: 1, sortTarget: SORT_BY_VERSION };
+  const table = new StateTable(request, planRange(request));
+  const state = newKeyState();
+  // Buffers that a collection finds are freed by the next one at the latest.
+  collectGarbage();
+  collectGarbage();
+  const before = process.memoryUsage().arrayBuffers;
+  for (let row = 0; row < rows; row += 1) table.add({ ...state, version: (row * 7) % rows });
+  assert.ok(process.memoryUsage().arrayBuffers - before <= table.memoryBytes);
+  table.sort(store);
+  for (let place = 0; place < rows; place += 1) {
+    table.read(place, state);
+    assert.equal(state.version, place);
+  }
 });

@@ -6,7 +6,9 @@ import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { valueOf } from "./key-value.ts";
 import { SlicedSort } from "./sliced-sort.ts";
 
-const CAPACITY_INITIAL = 64;
+/** Rows are kept in pages: an array that doubles takes up to twice what `memoryBytes` says. */
+const PAGE_SHIFT = 8;
+const PAGE_ROWS = 1 << PAGE_SHIFT;
 const COLUMNS = 5;
 /** Bytes of a row, including what sorting needs: two indexes and the beginning of its value. */
 const ROW_BYTES = COLUMNS * 8 + 4 + 4 + 8;
@@ -24,7 +26,7 @@ const PREFIX_BYTES = 6;
 export class StateTable {
   readonly #request: RangeRequest;
   readonly #plan: RangePlan;
-  #columns = new Float64Array(CAPACITY_INITIAL * COLUMNS);
+  readonly #pages: Float64Array[] = [];
   #count = 0;
   #order: Uint32Array | null = null;
   #sort: SlicedSort | null = null;
@@ -45,13 +47,9 @@ export class StateTable {
   /** Adds an entry, unless a filter drops it. */
   add(state: KeyState): void {
     if (!this.#passes(state)) return;
-    if ((this.#count + 1) * COLUMNS > this.#columns.length) {
-      const grown = new Float64Array(this.#columns.length * 2);
-      grown.set(this.#columns);
-      this.#columns = grown;
-    }
-    const at = this.#count * COLUMNS;
-    const columns = this.#columns;
+    const at = placeOf(this.#count);
+    if (at === 0) this.#pages.push(new Float64Array(PAGE_ROWS * COLUMNS));
+    const columns = this.#pages[this.#count >> PAGE_SHIFT]!;
     columns[at] = state.modRevision;
     columns[at + 1] = state.sub;
     columns[at + 2] = state.createRevision;
@@ -111,11 +109,9 @@ export class StateTable {
       });
     }
     const column = { 1: 3, 2: 2, 3: 0 }[sortTarget as 1 | 2 | 3];
-    const columns = this.#columns;
-    return new SlicedSort(
-      count,
-      (x, y) => sign * (columns[x * COLUMNS + column]! - columns[y * COLUMNS + column]!),
-    );
+    const pages = this.#pages;
+    const cell = (row: number): number => pages[row >> PAGE_SHIFT]![placeOf(row) + column]!;
+    return new SlicedSort(count, (x, y) => sign * (cell(x) - cell(y)));
   }
 
   /** The first bytes of a row's value, as a number with the same order. */
@@ -141,8 +137,8 @@ export class StateTable {
   }
 
   #fill(row: number, out: KeyState): void {
-    const at = row * COLUMNS;
-    const columns = this.#columns;
+    const at = placeOf(row);
+    const columns = this.#pages[row >> PAGE_SHIFT]!;
     const size = columns[at + 4]!;
     out.modRevision = columns[at]!;
     out.sub = columns[at + 1]!;
@@ -171,6 +167,11 @@ export class StateTable {
     this.#comparedBytes += a.end - a.start + b.end - b.start;
     return compare.call(a.bytes, b.bytes, b.start, b.end, a.start, a.end);
   }
+}
+
+/** Where a row begins in its page. */
+function placeOf(row: number): number {
+  return (row & (PAGE_ROWS - 1)) * COLUMNS;
 }
 
 /** As `compareSpans`, at the speed of memory: it works on any byte array. */

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { IdleCollection } from "./idle-collection.ts";
+import { FloodCollection, IdleCollection } from "./idle-collection.ts";
 
 const MIB = 1024 * 1024;
 
@@ -53,4 +53,14 @@ test("what is little, or lives, is no reason", () => {
   world.garbage = 30 * MIB;
   look(50);
   assert.equal(world.collections, 2);
+});
+
+test("garbage is collected once after each flood of calls, and not after a usual load", () => {
+  let collections = 0;
+  const flood = new FloodCollection(() => (collections += 1));
+  const counts = [127, 0, 128, 224, 16, 15, 0, 200, 0].map((mib) => {
+    flood.look(mib * MIB);
+    return collections;
+  });
+  assert.deepEqual(counts, [0, 0, 0, 0, 0, 1, 1, 1, 2]);
 });

@@ -10,6 +10,12 @@ const IDLE_PART = 0.01;
 const IDLE_LOOKS = 5;
 /** Garbage is collected only if there may be at least this many bytes of it. */
 const GARBAGE_MIN = 24 * 1024 * 1024;
+/** Calls that hold this many bytes, over half of their budget, are a flood; */
+const FLOOD_BYTES = 128 * 1024 * 1024;
+/** it is over when they hold less than this. */
+const EBB_BYTES = 16 * 1024 * 1024;
+/** How often that is checked, ms: the next flood takes several times as long to come in. */
+const FLOOD_LOOK_MS = 100;
 
 /** What an IdleCollection uses of the process. */
 export interface ProcessMemory {
@@ -48,10 +54,34 @@ export class IdleCollection {
   }
 }
 
-/** From now on, collects the garbage of this process whenever it is idle. */
-export function collectWhenIdle(): void {
-  const collection = new IdleCollection(memoryOfProcess());
-  setInterval(() => collection.look(), LOOK_MS).unref();
+/**
+ * Frees what a flood of calls has held, as soon as it is over. V8 has just seen all that alive and
+ * would let the next flood pile up on top of it, and the C library keeps the sum.
+ */
+export class FloodCollection {
+  readonly #collect: () => void;
+  #isFlooded = false;
+
+  constructor(collect: () => void) {
+    this.#collect = collect;
+  }
+
+  /** To be called again and again with the bytes that calls hold. */
+  look(callBytes: number): void {
+    if (callBytes >= FLOOD_BYTES) this.#isFlooded = true;
+    if (!this.#isFlooded || callBytes >= EBB_BYTES) return;
+    this.#isFlooded = false;
+    this.#collect();
+  }
+}
+
+/** From now on, collects the garbage of this process when it is idle, and after a flood. */
+export function startCollections(callBytes: () => number): void {
+  const memory = memoryOfProcess();
+  const idle = new IdleCollection(memory);
+  setInterval(() => idle.look(), LOOK_MS).unref();
+  const flood = new FloodCollection(() => memory.collect());
+  setInterval(() => flood.look(callBytes()), FLOOD_LOOK_MS).unref();
 }
 
 function memoryOfProcess(): ProcessMemory {

@@ -8,7 +8,7 @@ import { nodePlatform } from "../../platform/node/platform.ts";
 import { bannerText } from "./banner.ts";
 import type { LogSettings } from "./flags/interpret.ts";
 import type { Note } from "./flags/note.ts";
-import { collectWhenIdle } from "./idle-collection.ts";
+import { startCollections } from "./idle-collection.ts";
 import { dieBy, letSignalsEnd, nextStopSignal } from "./signals.ts";
 import { explainFault, explainStartFailure } from "./start-failure.ts";
 import { ownVersion } from "./versions.ts";
@@ -89,7 +89,7 @@ export async function runServer({ config, log, notes }: ServerSettings): Promise
     const { clientUrls } = member;
     process.stdout.write(bannerText({ version: ownVersion(), config, clientUrls, fromNpm }));
   }
-  collectWhenIdle();
+  startCollections(() => member.callBytes());
   const end = await Promise.race([signal, member.closed]);
   if (typeof end !== "string") {
     letSignalsEnd();
