@@ -68,7 +68,7 @@ export class StateTable {
     return this.#count > this.#plan.limit;
   }
 
-  /** Bytes that the rows take, those for sorting included. */
+  /** Bytes that the rows take, those for sorting included; not the rest of the last page. */
   get memoryBytes(): number {
     return this.#count * ROW_BYTES;
   }

@@ -309,11 +309,11 @@ class Entries {
   /** Takes the entry that the reader is at. */
   add(): void {
     const reader = this.#reader;
-    if (this.#doubted !== null && decode(reader, decodeEntry).index === this.last + 1) {
-      this.givenUp.add(this.#doubted);
-      this.#doubted = null;
+    if (this.#doubted !== null) {
+      // Behind a state that was taken over, the log goes on with the very next entry.
+      if (decode(reader, decodeEntry).index > this.#doubted.index + 1) this.#giveUp();
+      else this.settle();
     }
-    this.settle();
     const index = plainEntryIndex(reader.window, reader.dataStart, reader.dataEnd);
     if (index === 0 || index >= this.#before) this.#keep(decode(reader, decodeEntry));
     else this.#replaced(index);
@@ -333,8 +333,8 @@ class Entries {
    * the member made itself changes nothing.
    */
   snapshot(snapshot: WalSnapshot): void {
-    this.settle();
     if (!this.#lacks(snapshot)) return;
+    this.#giveUp();
     this.sent.add(snapshot);
     if (snapshot.index < this.last) this.#doubted = snapshot;
     else this.#replaceBy(snapshot);
@@ -344,6 +344,11 @@ class Entries {
   settle(commit = Number.POSITIVE_INFINITY): void {
     if (this.#doubted === null || this.#doubted.index > commit) return;
     this.#replaceBy(this.#doubted);
+    this.#doubted = null;
+  }
+
+  #giveUp(): void {
+    if (this.#doubted !== null) this.givenUp.add(this.#doubted);
     this.#doubted = null;
   }
 

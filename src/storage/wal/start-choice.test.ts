@@ -174,13 +174,21 @@ test("entries that a state replaced are not applied in its place", () => {
 });
 
 test("a state was given up when the log that it would have replaced goes on", () => {
-  const rig = new LogRig();
-  for (let i = 1; i <= 9; i++) rig.saveNow(null, [entryOf(i, 1, 9)]);
-  rig.wal.saveSnapshot({ index: 7, term: 2, confState: CONF });
-  rig.saveNow({ term: 1, vote: 0n, commit: 11 }, [entryOf(10, 1, 9), entryOf(11, 1, 9)]);
-  rig.close();
-  assert.equal(openApplied(rig, 4).index, 0);
-  for (const applied of [7, 8, 11]) assert.doesNotThrow(() => openApplied(rig, applied));
+  // It may have been sent twice, and a forced start may have cut the log's last entry off.
+  for (const { records, next } of [
+    { records: 1, next: 10 },
+    { records: 2, next: 10 },
+    { records: 1, next: 9 },
+  ]) {
+    const rig = new LogRig();
+    for (let i = 1; i <= 9; i++) rig.saveNow(null, [entryOf(i, 1, 9)]);
+    for (let i = 0; i < records; i++) rig.wal.saveSnapshot({ index: 7, term: 2, confState: CONF });
+    for (let i = next; i <= 11; i++) rig.saveNow(null, [entryOf(i, 1, 9)]);
+    rig.saveNow({ term: 1, vote: 0n, commit: 11 }, []);
+    rig.close();
+    assert.equal(openApplied(rig, 4).index, 0);
+    for (const applied of [7, 8, 11]) assert.doesNotThrow(() => openApplied(rig, applied));
+  }
 });
 
 test("an own snapshot may have the index of a state that was given up, and another term", () => {
