@@ -13,8 +13,13 @@ export interface Job {
  */
 export const WORKER_FLAGS: readonly string[] = [
   "--single-threaded-gc",
-  "--min-semi-space-size=32",
-  "--max-semi-space-size=64",
+  "--min-semi-space-size=128",
+  "--max-semi-space-size=128",
+  // Nothing outlives its seed, so little belongs into the old space, and it is rarely collected.
+  "--no-allocation-site-pretenuring",
+  "--initial-old-space-size=600",
+  "--external-memory-accounted-in-global-limit",
+  "--no-flush-bytecode",
   "--max-inlined-bytecode-size-cumulative=3000",
 ];
 
