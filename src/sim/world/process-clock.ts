@@ -15,7 +15,7 @@ export class ProcessClock implements Clock {
   #atWorldMs: number;
   /** Callbacks that became due while the process was stalled. */
   readonly #timers = new Map<TimerHandle, () => void>();
-  #completions: (() => void)[] = [];
+  readonly #completions: (() => void)[] = [];
   #deferred: (() => void)[] = [];
 
   constructor(world: Clock) {
@@ -51,18 +51,16 @@ export class ProcessClock implements Clock {
   resume(): void {
     this.#isStalled = false;
     for (const handle of this.#timers.keys()) this.#world.startTimer(0, () => this.#late(handle));
-    for (const callback of this.#completions)
-      this.#world.startTimer(0, () => this.complete(callback));
+    for (const _ of this.#completions) this.#world.startTimer(0, () => this.#completeOldest());
     for (const callback of this.#deferred) this.defer(callback);
-    this.#completions = [];
     this.#deferred = [];
   }
 
-  /** Calls `callback`, a completion of the disk, as soon as the process is not stalled. */
+  /** Calls `callback`, a completion of the disk, in its turn and not while stalled. */
   complete(callback: () => void): void {
     if (this.#isDead) return;
-    if (this.#isStalled) this.#completions.push(callback);
-    else callback();
+    this.#completions.push(callback);
+    this.#completeOldest();
   }
 
   monotonicMs(): number {
@@ -93,6 +91,10 @@ export class ProcessClock implements Clock {
       if (this.#isStalled) this.#deferred.push(callback);
       else callback();
     });
+  }
+
+  #completeOldest(): void {
+    if (!this.#isDead && !this.#isStalled) this.#completions.shift()?.();
   }
 
   #late(handle: TimerHandle): void {
