@@ -1,10 +1,11 @@
 /**
- * The project's performance goals relative to etcd 3.7.1 ("floors"), and their check against
+ * The project's performance goals relative to etcd ("floors"), and their check against
  * measured medians.
  */
 import { ratio } from "./results.ts";
 import type { Medians } from "./results.ts";
 import type { Sample } from "./round.ts";
+import type { ServerName } from "./servers.ts";
 
 /** A bound on Skein's figure relative to etcd's. */
 export interface Floor {
@@ -48,11 +49,15 @@ export interface FloorResult {
 }
 
 /** Checks every floor against the medians of one comparison. */
-export function checkFloors(medians: Medians, floors = FLOORS): readonly FloorResult[] {
+export function checkFloors(
+  medians: Medians,
+  floors = FLOORS,
+  rival: ServerName = "etcd-3.7.1",
+): readonly FloorResult[] {
   return floors.map(({ row, what, pick, atLeast, atMost }) => {
-    const found = ratio(medians[row], "etcd-3.7.1", pick);
+    const found = ratio(medians[row], rival, pick);
     const isMet = found !== undefined && found >= (atLeast ?? 0) && found <= (atMost ?? Infinity);
-    const bound = atLeast === undefined ? `≤ ${atMost!.toFixed(2)}` : `≥ ${atLeast}`;
+    const bound = atLeast === undefined ? `≤ ${atMost!.toFixed(3)}` : `≥ ${atLeast}`;
     return { row, what, bound, ratio: found, isMet };
   });
 }

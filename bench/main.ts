@@ -4,7 +4,7 @@ import { runCatchUp } from "./cluster/catch-up.ts";
 import { runCluster } from "./cluster/compare.ts";
 import { chooseDir, compare } from "./compare.ts";
 import { compareCommits } from "./recorded.ts";
-import { floorTable, terminalTable, writeReport } from "./report.ts";
+import { floorTable, missesFloor, terminalTable, writeReport } from "./report.ts";
 import { writeResults } from "./results.ts";
 import { SERVER_NAMES } from "./servers.ts";
 import type { ServerName } from "./servers.ts";
@@ -84,16 +84,14 @@ async function runFull(options: ReturnType<typeof parse>, command: string): Prom
     ...(options.dir === undefined ? {} : { baseDir: options.dir }),
   });
   console.log(`\n${recorded.machine}\n\n${terminalTable(recorded.medians)}\n`);
-  if (servers.includes("skein") && servers.includes("etcd-3.7.1")) {
-    console.log(floorTable(recorded.medians));
-  }
+  console.log(floorTable(recorded.medians));
   const isWhole = !options.isPartial && servers.length === SERVER_NAMES.length;
   if (faults.length === 0 && (isWhole || options.record)) {
     writeResults({ full: recorded });
     writeReport(recorded);
     console.log("\nwritten: bench/RESULTS.md, bench/results.json");
   }
-  return faults.length === 0 ? 0 : 1;
+  return faults.length === 0 && !missesFloor(recorded.medians) ? 0 : 1;
 }
 
 async function runAgainst(commit: string, options: ReturnType<typeof parse>): Promise<number> {

@@ -98,22 +98,30 @@ export function markdownTable(
 
 /** A line of cells for each floor: its text, the measured ratio, and whether it was met. */
 export function floorLines(medians: Medians, floors = FLOORS): readonly (readonly string[])[] {
-  return checkFloors(medians, floors).map((floor) => [
-    floor.row,
-    floor.what,
-    floor.bound,
-    floor.ratio === undefined ? "not measured" : floor.ratio.toFixed(2),
-    floor.isMet ? "met" : floor.ratio === undefined ? "–" : "NOT MET",
-  ]);
+  const older = checkFloors(medians, floors, "etcd-3.4");
+  return checkFloors(medians, floors).map((floor, at) => {
+    const both = [floor, older[at]!];
+    const measured = both.filter((each) => each.ratio !== undefined);
+    const verdict = measured.every(({ isMet }) => isMet) ? "met" : "NOT MET";
+    const ratios = both.map((each) => each.ratio?.toFixed(3) ?? "–");
+    return [floor.row, floor.what, floor.bound, ...ratios, measured.length > 0 ? verdict : "–"];
+  });
+}
+
+const FLOOR_HEADINGS = ["workload", "figure", "floor", "÷ 3.7.1", "÷ 3.4", ""];
+
+/** True when a floor was measured and missed. */
+export function missesFloor(medians: Medians, floors = FLOORS): boolean {
+  return floorLines(medians, floors).some((line) => line.at(-1) === "NOT MET");
 }
 
 /** The table and its floors as Markdown. `level` is the heading of the floors, such as `##`. */
 export function figureTables(medians: Medians, floors = FLOORS, level = "##"): string {
   return `${markdownTable(HEADINGS, cells(medians))}
 
-${level} Floors against etcd 3.7.1
+${level} Floors
 
-${markdownTable(["workload", "figure", "floor", "measured", ""], floorLines(medians, floors))}`;
+${markdownTable(FLOOR_HEADINGS, floorLines(medians, floors))}`;
 }
 
 /**
@@ -170,6 +178,5 @@ export function writeSection(title: string, body: string): void {
 
 /** The floors as text with aligned columns. */
 export function floorTable(medians: Medians, floors = FLOORS): string {
-  const headings = ["floor against 3.7.1", "figure", "bound", "ratio", ""];
-  return aligned([headings, ...floorLines(medians, floors)]);
+  return aligned([FLOOR_HEADINGS, ...floorLines(medians, floors)]);
 }

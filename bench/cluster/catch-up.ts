@@ -4,6 +4,7 @@
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync } from "node:fs";
+import net from "node:net";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
@@ -58,7 +59,17 @@ async function putP99({ address }: ClusterTarget, seed: number): Promise<number>
   return (await load({ addr, ...flags, ...PUTS })).p99_us / MS;
 }
 
+function isListening(address: string): Promise<boolean> {
+  const { hostname, port } = new URL(`http://${address}`);
+  return new Promise((resolve) => {
+    const socket = net.connect(Number(port), hostname, () => socket.destroy());
+    socket.on("error", () => {}).on("close", (hasFailed) => resolve(!hasFailed));
+  });
+}
+
 async function revisionOf(address: string): Promise<number> {
+  // A client would back off, and notice late when the port opens.
+  if (!(await isListening(address))) return 0;
   const client = new Client({ endpoints: [`http://${address}`], timeoutMs: 1000 });
   try {
     return Number((await client.maintenance.status()).header.revision);

@@ -3,7 +3,7 @@ import { parseArgs } from "node:util";
 import { compare } from "../compare.ts";
 import { cpu, p50, speed } from "../floors.ts";
 import type { Floor } from "../floors.ts";
-import { figureTables, floorTable, terminalTable, writeSection } from "../report.ts";
+import { figureTables, floorTable, missesFloor, terminalTable, writeSection } from "../report.ts";
 import { writeResults } from "../results.ts";
 import type { Recorded } from "../results.ts";
 import { chooseRows, FULL, rowId, ROWS } from "../workloads.ts";
@@ -90,5 +90,5 @@ export async function runCluster(argv: readonly string[]): Promise<number> {
     writeSection("Three members", section(recorded));
     console.log("\nwritten: bench/RESULTS.md, bench/results.json");
   }
-  return faults.length === 0 ? 0 : 1;
+  return faults.length === 0 && !missesFloor(recorded.medians, FLOORS) ? 0 : 1;
 }

@@ -13,11 +13,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { oraclePath } from "../../test/compat/oracles/oracles.ts";
 import { load } from "../loader.ts";
-import { cpuSeconds, memoryOf } from "../proc.ts";
+import { cpuSeconds, median, memoryOf } from "../proc.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 /** A server that is not healthy within this time counts as failed. */
 const HEALTHY_MS = 120_000;
+/** Skein's time may be this part of etcd's. */
+const RATIO_MAX = 1 / 4;
 const POLL_MS = 5;
 const VALUE_BYTES = 256;
 
@@ -47,7 +49,7 @@ type Name = keyof typeof PROGRAMS;
 function etcdCommand(): readonly string[] {
   const etcd = oraclePath("etcd", "3.7");
   if (etcd === undefined) throw new Error("etcd is missing: npm run oracles");
-  return [etcd, "--log-level", "error", "--quota-backend-bytes", String(8 * 1024 ** 3)];
+  return [etcd, "--log-level", "error"];
 }
 
 function skeinCommand(): readonly string[] {
@@ -62,6 +64,7 @@ function start(name: Name, dataDir: string): ChildProcess {
   const [program, ...args] = PROGRAMS[name];
   const flags = {
     "data-dir": dataDir,
+    "quota-backend-bytes": 8 * 1024 ** 3,
     "listen-client-urls": url,
     "advertise-client-urls": url,
     "listen-peer-urls": peer,
@@ -95,9 +98,9 @@ async function untilHealthy(child: ChildProcess, since: number): Promise<number>
   return performance.now() - since;
 }
 
-async function stop(child: ChildProcess): Promise<void> {
+async function stop(child: ChildProcess, signal: NodeJS.Signals = "SIGTERM"): Promise<void> {
   const gone = once(child, "exit");
-  child.kill("SIGTERM");
+  child.kill(signal);
   await gone;
 }
 
@@ -130,19 +133,30 @@ function copy(from: string, to: string): string {
   return to;
 }
 
-async function restart(name: Name, dataDir: string, label: string): Promise<void> {
+/** Starts a server, and ends it by `signal`; returns how long it took to become healthy, ms. */
+async function restart(
+  name: Name,
+  dataDir: string,
+  label: string,
+  signal?: NodeJS.Signals,
+): Promise<number> {
   const since = performance.now();
   const child = start(name, dataDir);
   const healthyMs = await untilHealthy(child, since);
   const cpu = cpuSeconds(child.pid!).toFixed(2).padStart(6);
   const { rssMib, anonMib, peakMib } = memoryOf(child.pid!);
   const memory = [rssMib, anonMib, peakMib].map((mib) => mib.toFixed(0).padStart(5)).join(" ");
-  console.log(
-    `${label.padEnd(20)} ${(healthyMs / 1000).toFixed(2).padStart(6)} s ${cpu} s  ${memory} MiB`,
-  );
   // Gives the server time to finish what it postponed at its start.
   await sleep(1000);
-  await stop(child);
+  const stoppedMs = performance.now();
+  await stop(child, signal);
+  const end = seconds(performance.now() - stoppedMs);
+  console.log(`${label.padEnd(20)} ${seconds(healthyMs)} ${cpu} s  ${memory} MiB ${end}`);
+  return healthyMs;
+}
+
+function seconds(ms: number): string {
+  return `${(ms / 1000).toFixed(2).padStart(6)} s`;
 }
 
 const base = options.dir ?? mkdtempSync(path.join(os.tmpdir(), "skein-restart-"));
@@ -151,13 +165,22 @@ const source = path.join(base, "source");
 if (!existsSync(source)) await fill(source);
 const dirs = { etcd: path.join(base, "etcd"), skein: path.join(base, "skein") };
 console.log(
-  `${options.keys} keys (${options.workload})   healthy      CPU    rss, of it anonymous, peak`,
+  `${options.keys} keys (${options.workload})   healthy      CPU    rss, of it anonymous, peak; its end`,
 );
 copy(source, dirs.etcd);
 copy(source, dirs.skein);
 await restart("skein", dirs.skein, "skein after etcd");
+const ratios = { "a stop": [] as number[], "kill -9": [] as number[] };
 for (let round = 0; round < Number(options.rounds); round++) {
-  await restart("etcd", dirs.etcd, "etcd");
-  await restart("skein", dirs.skein, "skein");
+  const etcdMs = await restart("etcd", dirs.etcd, "etcd");
+  ratios["a stop"].push((await restart("skein", dirs.skein, "skein", "SIGKILL")) / etcdMs);
+  ratios["kill -9"].push((await restart("skein", dirs.skein, "skein after kill -9")) / etcdMs);
+}
+for (const [after, each] of Object.entries(ratios)) {
+  const isMet = median(each) <= RATIO_MAX;
+  console.log(
+    `after ${after}: ${median(each).toFixed(2)} of etcd's time, ${isMet ? "met" : "NOT MET"}`,
+  );
+  if (!isMet) process.exitCode = 1;
 }
 if (options.dir === undefined) rmSync(base, { recursive: true, force: true });

@@ -146,6 +146,7 @@ async function main(): Promise<void> {
     const limit = Math.max(quiet * FACTOR_MAX, quiet + MORE_MAX_MS);
     for (const [name, each] of Object.entries(p99s)) {
       const p99 = median(each);
+      if (p99 > limit) process.exitCode = 1;
       const verdict = p99 <= limit ? "" : `  above ${limit.toFixed(2)}`;
       console.log(`${name.padEnd(12)} p99 ${p99.toFixed(2).padStart(7)} ms${verdict}`);
     }

@@ -1,4 +1,5 @@
 import { assert } from "./assert.ts";
+import type { MemoryImage } from "./memory-image.ts";
 
 /** 1 MiB: one allocation does not pause, and a thousand of them hold a gigabyte. */
 const SEGMENT_BYTES = 1 << 20;
@@ -63,6 +64,22 @@ export class Slab {
   /** Memory in blocks that are not free, headers and padding included. */
   get liveBytes(): number {
     return this.#liveBytes;
+  }
+
+  /** See `MemoryImage`. */
+  mirror(image: MemoryImage): void {
+    this.#current = image.number(this.#current);
+    this.#liveBytes = image.number(this.#liveBytes);
+    image.list(this.#freeIndexes);
+    const count = image.number(this.#segments.length);
+    for (let index = 0; index < count; index++) {
+      const size = image.number(this.#segments[index]?.bytes.length ?? 0);
+      const segment = (this.#segments[index] ??= size === 0 ? null : this.#newSegment(size));
+      if (segment === null) continue;
+      segment.usedBytes = image.number(segment.usedBytes);
+      segment.liveBytes = image.number(segment.liveBytes);
+      image.pieces.push(segment.words);
+    }
   }
 
   /** A block of `length` bytes, not zeroed. */

@@ -225,7 +225,7 @@ export class Replica {
       onBegin: () => {
         this.group.stop();
         this.#peers.stop();
-        this.storage.stopSnapshots();
+        this.storage.toBeReplaced();
       },
       onReplaced: () => this.#events.onStateReplaced(),
       onFatal: this.#stopFor,

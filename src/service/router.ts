@@ -213,6 +213,10 @@ export class Router implements RpcService {
     }
   }
 
+  beforeFlush(): void {
+    this.#options.kv.answerGets();
+  }
+
   open(methodId: number, token: Token): void {
     const { isLearner } = this.#options.cluster;
     if (isLearner && this.#refuseAsLearner(methodId, token, null)) return;

@@ -127,6 +127,8 @@ export interface RpcService {
    * reports before most other errors; null when they can be decoded.
    */
   unreadable?(methodId: number, bytes: Uint8Array, start: number, end: number): string | null;
+  /** The replies of this turn are about to leave: what is answered now goes with them. */
+  beforeFlush?(): void;
   /** A client- or bidi-streaming call began. */
   open(methodId: number, token: Token): void;
   /** One message of such a call; same lifetime rule as `request`. */

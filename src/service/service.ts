@@ -224,6 +224,7 @@ export class Service {
   /** Answers all waiting calls with `server stopped`. */
   stop(): void {
     this.endStreams();
+    this.#kv.stop();
     this.leases.stop();
     this.proposer.stop();
     this.#snapshots.stop();

@@ -8,7 +8,7 @@ import { nodePlatform } from "../../platform/node/platform.ts";
 import { bannerText } from "./banner.ts";
 import type { LogSettings } from "./flags/interpret.ts";
 import type { Note } from "./flags/note.ts";
-import { startCollections } from "./idle-collection.ts";
+import { startCollections } from "./garbage-collection.ts";
 import { dieBy, letSignalsEnd, nextStopSignal } from "./signals.ts";
 import { explainFault, explainStartFailure } from "./start-failure.ts";
 import { ownVersion } from "./versions.ts";

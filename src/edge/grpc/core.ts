@@ -87,7 +87,11 @@ export class DoorCore {
     this.deadlines = new Deadlines(options.clock, expired);
     const intake = new Intake(options.clock);
     this.intake = intake;
-    this.flusher = new Flusher(options.clock, () => intake.nextTurn());
+    this.flusher = new Flusher(options.clock, () => {
+      const isMoreInput = intake.nextTurn();
+      options.service.beforeFlush?.();
+      return isMoreInput;
+    });
     this.head = new RequestHead(this.methods, this.counters);
     this.headerBudget = { takenBytes: 0, maxBytes: headerAssemblyBytes };
   }

@@ -1,10 +1,12 @@
-import type { Clock } from "../../platform/clock.ts";
+import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Call } from "./call.ts";
 
 /** Width of a slot, ms: a deadline is noticed up to this late. */
 const slotMs = 8;
 /** The slots cover 8.2 s, so that calls with the usual 5 s are looked at only once. */
 const slotCount = 1024;
+/** The timer passes over up to this many empty slots: most calls end long before their deadline. */
+const skippedSlotsMax = 32;
 
 /**
  * Deadlines of calls, on a timer wheel: adding and removing one is cheap, and a single timer serves
@@ -17,7 +19,9 @@ export class Deadlines {
   readonly #expired: (call: Call) => void;
   readonly #heads: (Call | null)[] = new Array<Call | null>(slotCount).fill(null);
   #count = 0;
-  #ticking = false;
+  #timer: TimerHandle | null = null;
+  /** The slot that the timer is for. */
+  #awaited = 0;
   /** The next slot to check, counted from the clock's zero. */
   #position = 0;
 
@@ -32,7 +36,8 @@ export class Deadlines {
   /** Sets the deadline of a call that has none. `deadlineMs` is monotonic and in the future. */
   add(call: Call, deadlineMs: number): void {
     call.deadlineMs = deadlineMs;
-    if (this.#count++ === 0) this.#start();
+    const isFirst = this.#count++ === 0 && this.#timer === null;
+    if (isFirst) this.#position = Math.floor(this.#clock.monotonicMs() / slotMs);
     // Rounded up, so that the deadlines of a slot have passed when it is checked.
     const due = Math.max(Math.floor(deadlineMs / slotMs) + 1, this.#position);
     const slot = due % slotCount;
@@ -42,6 +47,7 @@ export class Deadlines {
     call.later = head;
     if (head !== null) head.earlier = call;
     this.#heads[slot] = call;
+    if (this.#timer === null || due < this.#awaited) this.#arm();
   }
 
   /** Forgets the deadline of a call, if it has one. */
@@ -58,24 +64,27 @@ export class Deadlines {
     this.#count--;
   }
 
-  #start(): void {
-    if (this.#ticking) return;
-    this.#ticking = true;
-    this.#position = Math.floor(this.#clock.monotonicMs() / slotMs);
-    this.#clock.startTimer(slotMs, this.#tick);
+  /** Sets the timer to the next slot that has calls. */
+  #arm(): void {
+    const clock = this.#clock;
+    const last = this.#position + skippedSlotsMax;
+    let slot = this.#position;
+    while (slot < last && this.#heads[slot % slotCount] === null) slot++;
+    if (this.#timer !== null) clock.cancelTimer(this.#timer);
+    this.#awaited = slot;
+    const delayMs = Math.ceil(slot * slotMs - clock.monotonicMs());
+    this.#timer = clock.startTimer(Math.max(1, delayMs), this.#tick);
   }
 
   readonly #tick = (): void => {
-    this.#ticking = false;
+    this.#timer = null;
     const nowMs = this.#clock.monotonicMs();
     const now = Math.floor(nowMs / slotMs);
     // After a long stall every slot is checked once.
     const from = Math.max(this.#position, now - slotCount + 1);
     this.#position = now + 1;
     for (let slot = from; slot <= now; slot++) this.#visit(slot % slotCount, nowMs);
-    if (this.#count === 0) return;
-    this.#ticking = true;
-    this.#clock.startTimer(slotMs, this.#tick);
+    if (this.#count > 0) this.#arm();
   };
 
   #visit(slot: number, nowMs: number): void {

@@ -114,3 +114,18 @@ test("a record whose tokens are used up is not used again", () => {
   const next = table.take();
   assert.ok(next !== null && next !== call && next.slot !== call.slot);
 });
+
+test("deadlines: a near one does not wait for the timer of a far one", () => {
+  const clock = new VirtualClock();
+  const fired: number[] = [];
+  const deadlines = new Deadlines(clock, (call) => fired.push(call.streamId));
+  for (const delayMs of [5000, 20]) {
+    const call = new Call(0, 0, plainHeaderBlock);
+    call.streamId = delayMs;
+    deadlines.add(call, clock.monotonicMs() + delayMs);
+    clock.runFor(36);
+  }
+  assert.deepEqual(fired, [20]);
+  clock.runFor(5000);
+  assert.deepEqual(fired, [20, 5000]);
+});

@@ -2,8 +2,10 @@ import { Committer, MAINTAIN_BYTES } from "../../apply/committer.ts";
 import { CompactionDriver } from "../../apply/compaction-driver.ts";
 import { DefragmentationDriver } from "../../apply/defragmentation-driver.ts";
 import { Quota } from "../../apply/quota.ts";
+import type { Sliced } from "../../base/sliced.ts";
 import type { Membership } from "../../cluster/membership.ts";
 import type { LogStart } from "../../consensus/group/recent-log.ts";
+import type { KeyIndex } from "../../mvcc/index/key-index.ts";
 import { openStore } from "../../mvcc/store/kv-store.ts";
 import type { KvStore, KvStoreOptions } from "../../mvcc/store/store.ts";
 import type { Platform } from "../../platform/platform.ts";
@@ -13,7 +15,9 @@ import type { BackendRoot } from "../../storage/backend/backend.ts";
 import type { BoltBackend } from "../../storage/backend/bolt/bolt-backend.ts";
 import type { Wal } from "../../storage/wal/wal.ts";
 import type { MemberConfig } from "../config.ts";
+import { runInTurns } from "../in-turns.ts";
 import { DiskReserve } from "./disk-reserve.ts";
+import { IndexFile } from "./index-file.ts";
 import type { StartState } from "./open-log.ts";
 import type { OpenedStorage } from "./open-storage.ts";
 import { logQuota } from "./quota-log.ts";
@@ -65,6 +69,9 @@ export class MemberStorage {
   readonly #defragmentation: DefragmentationDriver;
   /** The start defragments a database with this much free space; 0: never. */
   readonly #startDefragBytes: number;
+  readonly #index: KeyIndex;
+  readonly #indexFile: IndexFile;
+  #isReplaced = false;
   #isCleaningOver = false;
 
   /** Takes over what `openingStorage` has opened, and begins no work yet. */
@@ -79,6 +86,8 @@ export class MemberStorage {
     this.wal = start.wal;
     this.snapDir = `${config.dataDir}/member/snap`;
     this.backend = backend;
+    this.#index = restored.index;
+    this.#indexFile = new IndexFile(platform, config.dataDir);
     this.#reserve = new DiskReserve(disk, [config.dataDir, config.walDir]);
     this.quota = new Quota(backend, config.quotaBackendBytes, this.#reserve);
     logQuota(logger, config.quotaBackendBytes);
@@ -212,8 +221,9 @@ export class MemberStorage {
     this.#isCleaningOver = true;
   }
 
-  /** Makes no more snapshots of the log: only what else writes to it is left. */
-  stopSnapshots(): void {
+  /** A leader's state will take the place of this one: no more snapshots of it are made. */
+  toBeReplaced(): void {
+    this.#isReplaced = true;
     this.#snapshotter.stop();
   }
 
@@ -240,9 +250,22 @@ export class MemberStorage {
         this.#platform.clock.startTimer(CLOSE_POLL_MS, wait);
         return;
       }
-      backend.close();
-      done(error);
+      runInTurns(this.#platform.clock, this.#leaveIndex(isWhole), () => {
+        backend.close();
+        done(error);
+      });
     };
     wait();
+  }
+
+  /** Writes a checkpoint, if the index is just what a start would make of the database. */
+  *#leaveIndex(isWhole: boolean): Sliced<void> {
+    const { backend, committer, store } = this;
+    const { fingerprint } = backend;
+    const isCompacted = store.finishedCompactRevision === store.compactRevision;
+    if (!isWhole || !committer.isFree || !isCompacted || fingerprint === null) return;
+    if (this.#isReplaced) return;
+    const restored = { index: this.#index, lastMain: store.currentRevision };
+    yield* this.#indexFile.write(restored, fingerprint);
   }
 }

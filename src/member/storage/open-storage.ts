@@ -19,6 +19,7 @@ import { forcedAlone, forsakenBefore, refuseHalfForced } from "../cluster/forced
 import type { MemberConfig } from "../config.ts";
 import { forgetJoining } from "../join/joining.ts";
 import { RemovedError, StartError } from "../start-error.ts";
+import { IndexFile } from "./index-file.ts";
 import { openingLog, type StartState } from "./open-log.ts";
 
 /** Parts of a database that not every version serves, and whether this one does. */
@@ -57,9 +58,11 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
   refuseHalfRestored(disk, config.dataDir);
   adoptReceivedState({ disk, dataDir: config.dataDir, walDir: config.walDir });
   const sums = { path: `${config.dataDir}/member/db.sums`, logger };
-  // One walk proves that the database is whole, and builds the index of what is in it.
+  // One walk proves that the database is whole, and builds the index unless a checkpoint has it.
   const sink = new IndexBuilder(platform.random.uint32());
-  const bolt = { disk, clock, path, sums, sink, onCommit, onFailure: wal.onFailure };
+  const indexFile = new IndexFile(platform, config.dataDir);
+  const known = yield* indexFile.fingerprint();
+  const bolt = { disk, clock, path, sums, sink, known, onCommit, onFailure: wal.onFailure };
   let file = disk.existsSync(path) ? yield* openingBolt(bolt) : null;
   let start: StartState | null = null;
   try {
@@ -81,8 +84,15 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     if (schema?.members.some(({ id }) => id === memberId)) forgetJoining(disk, config.dataDir);
     // The log is opened first: without it nobody knows which member's database this is.
     file ??= yield* openingBolt(bolt);
+    // Before any write: a commit would change the fingerprint for which the sink was left empty.
+    let restored: RestoredIndex | null = null;
+    if (known !== null && known === file.fingerprint) {
+      restored = yield* indexFile.read(known);
+      if (restored === null) yield* sink.addAll(file);
+    }
+    restored ??= yield* sink.finish(readCompactionMarks(file).scheduled);
+    indexFile.remove();
     beginAuthRevision(file);
-    const restored = yield* sink.finish(readCompactionMarks(file).scheduled);
     return { start, backend: file, schema, restored };
   } catch (error) {
     start?.wal.close(() => {});

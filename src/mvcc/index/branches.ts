@@ -1,3 +1,4 @@
+import type { MemoryImage } from "../../base/memory-image.ts";
 import type { ByteSpan } from "../../base/span.ts";
 import { Slab } from "../../base/slab.ts";
 import { copyBytes } from "../../base/byte-writer.ts";
@@ -21,7 +22,7 @@ export interface Branch {
   readonly children: Uint32Array;
   readonly separators: Uint32Array;
   readonly heads: Uint32Array;
-  readonly isLowest: boolean;
+  isLowest: boolean;
 }
 
 /**
@@ -38,20 +39,30 @@ export class Branches {
     return (this.#nodes.length - this.#free.length) * each + this.separators.capacityBytes;
   }
 
+  /** See `MemoryImage`. */
+  mirror(image: MemoryImage): void {
+    this.separators.mirror(image);
+    image.list(this.#free);
+    const free = new Set(this.#free);
+    const top = image.number(this.#nodes.length);
+    for (let id = 1; id < top; id++) {
+      const node = free.has(id) ? null : (this.#nodes[id] ?? newBranch(false));
+      this.#nodes[id] = node;
+      if (node === null) continue;
+      node.count = image.number(node.count);
+      node.prefix = image.number(node.prefix);
+      node.isLowest = image.number(Number(node.isLowest)) === 1;
+      image.pieces.push(node.children, node.separators, node.heads);
+    }
+  }
+
   node(id: number): Branch {
     return this.#nodes[id]!;
   }
 
   create(isLowest: boolean, firstChild: number): number {
     const id = this.#free.pop() ?? this.#nodes.length;
-    this.#nodes[id] = {
-      count: 1,
-      prefix: 0,
-      children: new Uint32Array(BRANCH_CHILDREN_MAX),
-      separators: new Uint32Array(BRANCH_CHILDREN_MAX),
-      heads: new Uint32Array(BRANCH_CHILDREN_MAX),
-      isLowest,
-    };
+    this.#nodes[id] = newBranch(isLowest);
     this.node(id).children[0] = firstChild;
     return id;
   }
@@ -149,4 +160,15 @@ export class Branches {
       node.heads[i] = headAt(this.separators, node.separators[i], node.prefix);
     }
   }
+}
+
+function newBranch(isLowest: boolean): Branch {
+  return {
+    count: 1,
+    prefix: 0,
+    children: new Uint32Array(BRANCH_CHILDREN_MAX),
+    separators: new Uint32Array(BRANCH_CHILDREN_MAX),
+    heads: new Uint32Array(BRANCH_CHILDREN_MAX),
+    isLowest,
+  };
 }

@@ -1,3 +1,4 @@
+import type { MemoryImage } from "../../base/memory-image.ts";
 import { unpackVersion } from "./records.ts";
 import { FLAG_TOMBSTONE } from "./records.ts";
 
@@ -57,6 +58,14 @@ export class History {
 
   get inUseBytes(): number {
     return this.#changeCount * CHANGE_BYTES;
+  }
+
+  /** See `MemoryImage`. */
+  mirror(image: MemoryImage): void {
+    this.#changeCount = image.number(this.#changeCount);
+    image.list(this.#tops);
+    image.list(this.#free);
+    this.#u32.forEach((chunks, cls) => image.chunks(chunks, () => this.#addChunk(cls)));
   }
 
   /** Adds a change newer than all of the chain; returns the chain's head. */
@@ -260,14 +269,16 @@ export class History {
     }
     const index = this.#tops[cls]++;
     const shift = CHUNK_SHIFTS[cls];
-    if (index >>> shift === this.#u32[cls].length) {
-      const size = (HEADER_U32 + (CHANGE_U32 << cls)) * 4 * (1 << shift);
-      const buffer = new ArrayBuffer(size);
-      this.#f64[cls].push(new Float64Array(buffer));
-      this.#u32[cls].push(new Uint32Array(buffer));
-      this.#capacityBytes += size;
-    }
+    if (index >>> shift === this.#u32[cls].length) this.#addChunk(cls);
     return ((index << CLASS_BITS) | cls) >>> 0;
+  }
+
+  #addChunk(cls: number): void {
+    const size = (HEADER_U32 + (CHANGE_U32 << cls)) * 4 * (1 << CHUNK_SHIFTS[cls]);
+    const buffer = new ArrayBuffer(size);
+    this.#f64[cls].push(new Float64Array(buffer));
+    this.#u32[cls].push(new Uint32Array(buffer));
+    this.#capacityBytes += size;
   }
 
   #release(block: number): void {

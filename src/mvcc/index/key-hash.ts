@@ -1,4 +1,5 @@
 import { assert } from "../../base/assert.ts";
+import type { MemoryImage } from "../../base/memory-image.ts";
 import type { ByteSpan } from "../../base/span.ts";
 import type { Records } from "./records.ts";
 
@@ -53,6 +54,14 @@ export class KeyHash {
 
   get capacityBytes(): number {
     return this.#pages.length * PAGE_BUCKETS * 4;
+  }
+
+  /** See `MemoryImage`. */
+  mirror(image: MemoryImage): void {
+    this.#buckets = image.number(this.#buckets);
+    this.#low = image.number(this.#low);
+    this.#count = image.number(this.#count);
+    image.chunks(this.#pages, () => this.#pages.push(new Uint32Array(PAGE_BUCKETS)));
   }
 
   /** Makes room for `count` keys at once, while there are none. */

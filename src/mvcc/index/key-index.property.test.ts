@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MemoryImage } from "../../base/memory-image.ts";
 import { Prng } from "../../base/prng.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
 import { newKeyState } from "../types.ts";
@@ -42,7 +43,7 @@ for (const [name, shape] of Object.entries(SHAPES)) {
 /** Grows, shrinks by compaction, grows again; with `hashMask` 3 all keys share four hashes. */
 function work(seed: number, shape: (n: number) => string, hashMask: number, steps: number): void {
   const prng = new Prng(seed);
-  const index = new KeyIndex(seed, hashMask);
+  let index = new KeyIndex(seed, hashMask);
   const twin = new Map<string, Twin>();
   const universe = hashMask === 3 ? 900 : 5000;
   const life = { create: 0, version: 0 };
@@ -74,7 +75,19 @@ function work(seed: number, shape: (n: number) => string, hashMask: number, step
       check(index, twin, main, `seed ${seed}, step ${step}`);
       checkSeeks(index, twin, prng, shape);
     }
+    if (step % 1300 === 1299) index = mirrored(index);
   }
+}
+
+/** A copy, made as from a checkpoint. */
+function mirrored(index: KeyIndex): KeyIndex {
+  const saved = new MemoryImage();
+  index.mirror(saved);
+  const copy = new KeyIndex(0);
+  const image = new MemoryImage(saved.numbers);
+  copy.mirror(image);
+  image.pieces.forEach((piece, at) => piece.set(saved.pieces[at]));
+  return copy;
 }
 
 function check(index: KeyIndex, twin: Map<string, Twin>, main: number, message: string): void {

@@ -1,4 +1,5 @@
 import { assert } from "../../base/assert.ts";
+import type { MemoryImage } from "../../base/memory-image.ts";
 import { copyBytes } from "../../base/byte-writer.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import { Slab } from "../../base/slab.ts";
@@ -20,6 +21,9 @@ const KEY_UNIT_SHIFT = 2;
 
 /** Records that a bulk load links into the hash between two pauses: a fraction of a millisecond. */
 const LINKED_RECORDS = 4096;
+
+/** How far `prefetch` follows a chain of the hash: nearly all keys are that close to its head. */
+const PREFETCHED_LINKS = 3;
 
 /** A change as the index takes it. */
 export interface IndexChange {
@@ -63,8 +67,8 @@ export class KeyIndex {
   readonly tree: OrderedKeys;
   readonly #keys = new Slab(KEY_UNIT_SHIFT);
   readonly #hash: KeyHash;
-  readonly #seed: number;
-  readonly #hashMask: number;
+  #seed: number;
+  #hashMask: number;
   readonly #old: OldChange = {
     main: 0,
     create: 0,
@@ -107,15 +111,64 @@ export class KeyIndex {
     return records.inUseBytes + history.inUseBytes + this.#keys.liveBytes + ordered;
   }
 
+  /** See `MemoryImage`. */
+  mirror(image: MemoryImage): void {
+    this.#seed = image.number(this.#seed);
+    this.#hashMask = image.number(this.#hashMask);
+    this.#liveCount = image.number(this.#liveCount);
+    for (const part of [this.records, this.history, this.#keys, this.#hash, this.tree]) {
+      part.mirror(image);
+    }
+  }
+
   /** The record of a key, 0 when there is none. */
   find(key: ByteSpan): number {
-    return this.#findHashed(key, this.hashOf(key));
+    return this.findHashed(key, this.hashOf(key));
+  }
+
+  /** As `find`, given the key's `hashOf`. */
+  findHashed(key: ByteSpan, hash: number): number {
+    const { records } = this;
+    const keys = this.#keys;
+    let record = this.#hash.first(hash);
+    while (record !== 0) {
+      if (records.hash(record) === hash) {
+        if (compareToStored(key, keys, records.keyLocation(record), 0) === 0) return record;
+      }
+      record = records.hashNext(record);
+    }
+    return 0;
+  }
+
+  /**
+   * Fetches into the processor's cache what `findHashed` will need for the first `count` of
+   * `hashes`. No step of a loop depends on what another one reads, so they wait for memory at the
+   * same time. `scratch` is as long as `hashes`.
+   */
+  prefetch(hashes: Uint32Array, count: number, scratch: Uint32Array): void {
+    const { records } = this;
+    if (count < 2 || this.#hash.count === 0) return;
+    let touched = 0;
+    for (let at = 0; at < count; at++) scratch[at] = this.#hash.first(hashes[at]);
+    for (let at = 0; at < count; at++) touched |= records.touch(scratch[at]);
+    for (let link = 0; link < PREFETCHED_LINKS; link++) {
+      for (let at = 0; at < count; at++) {
+        const record = scratch[at];
+        if (record === 0) continue;
+        const isMatch = records.hash(record) === hashes[at];
+        const next = isMatch ? 0 : records.hashNext(record);
+        touched |= isMatch ? this.keyBytesOf(record) : records.touch(next);
+        scratch[at] = next;
+      }
+    }
+    // Or the compiler would leave the reads out.
+    scratch[0] = touched;
   }
 
   /** The record of a key, made if there is none; it must then get a change at once. */
   findOrAdd(key: ByteSpan): number {
     const hash = this.hashOf(key);
-    const found = this.#findHashed(key, hash);
+    const found = this.findHashed(key, hash);
     if (found !== 0) return found;
     const record = this.#add(key, hash);
     this.#hash.add(record);
@@ -123,7 +176,7 @@ export class KeyIndex {
     return record;
   }
 
-  /** The hash of a key, for `load`. */
+  /** The hash of a key. */
   hashOf(key: ByteSpan): number {
     return (hashKey(key, this.#seed) & this.#hashMask) >>> 0;
   }
@@ -342,19 +395,6 @@ export class KeyIndex {
     const isDead = isTombstone(change.flags);
     records.setLife(record, isDead ? 0 : life.create, isDead ? 0 : life.version);
     this.#liveCount += (isDead ? 0 : 1) - (wasLive ? 1 : 0);
-  }
-
-  #findHashed(key: ByteSpan, hash: number): number {
-    const { records } = this;
-    const keys = this.#keys;
-    let record = this.#hash.first(hash);
-    while (record !== 0) {
-      if (records.hash(record) === hash) {
-        if (compareToStored(key, keys, records.keyLocation(record), 0) === 0) return record;
-      }
-      record = records.hashNext(record);
-    }
-    return 0;
   }
 
   #olderStateAt(older: number, revision: number, out: KeyState): boolean {

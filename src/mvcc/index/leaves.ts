@@ -1,3 +1,5 @@
+import type { MemoryImage } from "../../base/memory-image.ts";
+
 /** Keys of one leaf. Larger leaves cost moves on insert, smaller ones steps on seek. */
 export const LEAF_KEYS_MAX = 128;
 
@@ -37,16 +39,20 @@ export class Leaves {
     return (this.#top - 1 - this.#freeCount) * STRIDE_U32 * 4;
   }
 
+  /** See `MemoryImage`. */
+  mirror(image: MemoryImage): void {
+    this.#top = image.number(this.#top);
+    this.#freeHead = image.number(this.#freeHead);
+    this.#freeCount = image.number(this.#freeCount);
+    image.chunks(this.#u32, () => this.#addChunk());
+  }
+
   /** An empty leaf with zeroed sums and links. */
   allocate(): number {
     let leaf = this.#freeHead;
     if (leaf === 0) {
       leaf = this.#top++;
-      if (leaf >>> CHUNK_SHIFT === this.#u32.length) {
-        const buffer = new ArrayBuffer((STRIDE_U32 * 4) << CHUNK_SHIFT);
-        this.#f64.push(new Float64Array(buffer));
-        this.#u32.push(new Uint32Array(buffer));
-      }
+      if (leaf >>> CHUNK_SHIFT === this.#u32.length) this.#addChunk();
     } else {
       this.#freeHead = this.next(leaf);
       this.#freeCount -= 1;
@@ -199,6 +205,12 @@ export class Leaves {
     const previous = this.#word(leaf, PREVIOUS);
     if (previous !== 0) this.#setWord(previous, NEXT, next);
     if (next !== 0) this.#setWord(next, PREVIOUS, previous);
+  }
+
+  #addChunk(): void {
+    const buffer = new ArrayBuffer((STRIDE_U32 * 4) << CHUNK_SHIFT);
+    this.#f64.push(new Float64Array(buffer));
+    this.#u32.push(new Uint32Array(buffer));
   }
 
   #word(leaf: number, field: number): number {

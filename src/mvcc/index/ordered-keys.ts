@@ -1,4 +1,5 @@
 import { assert } from "../../base/assert.ts";
+import type { MemoryImage } from "../../base/memory-image.ts";
 import type { Slab } from "../../base/slab.ts";
 import { newSpan } from "../../base/span.ts";
 import type { ByteSpan } from "../../base/span.ts";
@@ -70,6 +71,13 @@ export class OrderedKeys {
 
   get inUseBytes(): number {
     return this.leaves.inUseBytes + this.#branches.separators.liveBytes;
+  }
+
+  /** See `MemoryImage`. */
+  mirror(image: MemoryImage): void {
+    this.#root = image.number(this.#root);
+    this.leaves.mirror(image);
+    this.#branches.mirror(image);
   }
 
   /** Goes to the first key ≥ `key`. */

@@ -1,3 +1,5 @@
+import type { MemoryImage } from "../../base/memory-image.ts";
+
 /** Records in one typed array; a growing index allocates chunks, it never copies what it has. */
 const CHUNK_SHIFT = 14;
 const CHUNK_RECORDS = 1 << CHUNK_SHIFT;
@@ -64,6 +66,14 @@ export class Records {
     return (this.#top - 1 - this.#freeCount) * RECORD_BYTES;
   }
 
+  /** See `MemoryImage`. */
+  mirror(image: MemoryImage): void {
+    this.#top = image.number(this.#top);
+    this.#freeHead = image.number(this.#freeHead);
+    this.#freeCount = image.number(this.#freeCount);
+    image.chunks(this.u32, () => this.#addChunk());
+  }
+
   /** Takes a free record; its contents are arbitrary. */
   allocate(): number {
     const id = this.#freeHead;
@@ -74,11 +84,7 @@ export class Records {
     }
     const fresh = this.#top;
     this.#top = fresh + 1;
-    if (fresh >>> CHUNK_SHIFT === this.f64.length) {
-      const buffer = new ArrayBuffer(CHUNK_RECORDS * RECORD_BYTES);
-      this.f64.push(new Float64Array(buffer));
-      this.u32.push(new Uint32Array(buffer));
-    }
+    if (fresh >>> CHUNK_SHIFT === this.f64.length) this.#addChunk();
     return fresh;
   }
 
@@ -108,6 +114,11 @@ export class Records {
     words[at + VERSION_LOW] = version % TWO_32;
     const flags = words[at + VERSION_HIGH_AND_FLAGS] & FLAG_MASK;
     words[at + VERSION_HIGH_AND_FLAGS] = packVersionHigh(version, flags);
+  }
+
+  /** Reads both ends of a record, or of the unused place 0; the result means nothing. */
+  touch(id: number): number {
+    return this.#word(id, 0) | this.#word(id, HASH_NEXT);
   }
 
   mod(id: number): number {
@@ -174,6 +185,12 @@ export class Records {
 
   setLeaf(id: number, leaf: number): void {
     this.#setWord(id, LEAF, leaf);
+  }
+
+  #addChunk(): void {
+    const buffer = new ArrayBuffer(CHUNK_RECORDS * RECORD_BYTES);
+    this.f64.push(new Float64Array(buffer));
+    this.u32.push(new Uint32Array(buffer));
   }
 
   #word(id: number, field: number): number {

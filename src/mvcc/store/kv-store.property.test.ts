@@ -4,14 +4,17 @@ import { crc32cUpdate } from "../../base/crc32c.ts";
 import { Prng } from "../../base/prng.ts";
 import { inOneGo } from "../../base/sliced.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
+import { VirtualClock } from "../../sim/world/clock.ts";
+import { VirtualDisk } from "../../sim/world/disk.ts";
 import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
 import { readKeyValue } from "../key-value.ts";
 import { newKeyState } from "../types.ts";
 import type { KeyRange, LeaseChange } from "../types.ts";
+import { readCheckpoint, readTable, writeCheckpoint } from "./checkpoint.ts";
 import { readCompactionMarks } from "./compaction.ts";
 import type { KeySpace } from "./key-space.ts";
 import { openStore } from "./kv-store.ts";
-import { newKeyValueFields, rebuildIndex, reportLeases } from "./restore.ts";
+import { newKeyValueFields, rebuildIndex, reportLeases, type RestoredIndex } from "./restore.ts";
 import { encodeRevision } from "./revision-key.ts";
 import type { FramedCopy, KvStore, RangeCursor, ReadView } from "./store.ts";
 
@@ -116,7 +119,7 @@ class Run {
     this.store = this.open();
   }
 
-  open(): KvStore {
+  open(saved?: RestoredIndex): KvStore {
     this.leases.clear();
     const onLeaseChange = ({ key, lease }: LeaseChange): void => {
       const name = textOf(copyOfSpan(key));
@@ -125,7 +128,7 @@ class Run {
       else this.leases.set(name, lease);
     };
     const compacted = readCompactionMarks(this.backend).scheduled;
-    const restored = rebuildIndex(this.backend, this.seed, compacted);
+    const restored = saved ?? rebuildIndex(this.backend, this.seed, compacted);
     inOneGo(reportLeases(this.backend, restored.index, onLeaseChange));
     return openStore({
       restored,
@@ -332,12 +335,21 @@ class Run {
     }
   }
 
-  reopen(): void {
+  /** The index after its way through a checkpoint. */
+  saved(): RestoredIndex {
+    const disk = new VirtualDisk({ clock: new VirtualClock(), seed: this.seed });
+    const file = disk.openSync("index", { write: true, create: true });
+    const { index, currentRevision: lastMain } = this.store as KvStore & KeySpace;
+    inOneGo(writeCheckpoint(disk, file, { index, lastMain }, ""));
+    return inOneGo(readCheckpoint(disk, file, inOneGo(readTable(disk, file))!)) ?? assert.fail();
+  }
+
+  reopen(saved?: RestoredIndex): void {
     for (const read of this.reads) read.view.close();
     this.reads.length = 0;
     const before = this.store.currentRevision;
     const leases = new Map(this.leases);
-    this.store = this.open();
+    this.store = this.open(saved);
     assert.equal(this.store.currentRevision, before);
     assert.equal(this.store.compactRevision, this.twin.compacted);
     // deepEqual of maps does not mind the order.
@@ -425,8 +437,10 @@ function run(seed: number, steps: number): void {
     else if (dice < 94) r.compact();
     else if (dice < 96) r.store.maintain(1000);
     else if (dice < 97) r.hash();
-    else if (dice < 98 && r.prng.below(3) === 0) r.finishCompaction();
-    else if (dice < 99 && r.prng.below(3) === 0) r.reopen();
+    else if (dice < 98 && r.prng.below(3) === 0) {
+      r.finishCompaction();
+      if (r.store.currentRevision % 2 === 0) r.reopen(r.saved());
+    } else if (dice < 99 && r.prng.below(3) === 0) r.reopen();
     else r.backend.maintain(10_000);
   }
   r.finishCompaction();

@@ -1,6 +1,7 @@
 import { assert } from "../../base/assert.ts";
 import type { ByteSpan } from "../../base/span.ts";
 import { newSpan } from "../../base/span.ts";
+import { CHANGE_READS_MAX, newChangeBatch } from "../../storage/backend/backend.ts";
 import type { Backend, ChangeCursor } from "../../storage/backend/backend.ts";
 import type { KeyIndex } from "../index/key-index.ts";
 import { readKeyOf } from "../key-value.ts";
@@ -9,6 +10,7 @@ import type { KeyRange, KeyState, RevisionError } from "../types.ts";
 import { Compaction, readCompactionMarks } from "./compaction.ts";
 import type { CompactedHash } from "./compaction-hash.ts";
 import { RootHashJob } from "./hash-job.ts";
+import { KeyLookup } from "./key-lookup.ts";
 import type { KeySpace } from "./key-space.ts";
 import { KeyWriter } from "./key-writer.ts";
 import { IndexCursor } from "./range-cursor.ts";
@@ -35,6 +37,7 @@ function allKeys(): KeyRange {
 class IndexedStore implements KvStore, KeySpace {
   readonly backend: Backend;
   readonly index: KeyIndex;
+  readonly batch = newChangeBatch(CHANGE_READS_MAX);
   readonly #writer: KeyWriter;
   readonly #views = new Views();
   readonly #compaction: Compaction;
@@ -125,6 +128,10 @@ class IndexedStore implements KvStore, KeySpace {
 
   newCursor(): RangeCursor {
     return new IndexCursor(this);
+  }
+
+  newLookup(): KeyLookup {
+    return new KeyLookup(this);
   }
 
   newMeasure(): RangeMeasure {

@@ -199,3 +199,29 @@ test("CMP7: a step of HashKV that looks for a first key visits no more than it i
   }
   assert.ok(steps > 100, `${steps} steps`);
 });
+
+test("passing over entries is like stepping over them, while keys come and go", () => {
+  const store = openStore({ backend: openMemoryBackend(), hashSeed: 1 });
+  for (let i = 1000; i < 3000; i++) put(store, `k${i}`);
+  const [fast, slow] = [store.newCursor(), store.newCursor()];
+  let writes = 0;
+  for (const kvsMax of [5000, 300, 64, 7]) {
+    const range = { key: span("k1010"), end: span("k2900") };
+    for (const cursor of [fast, slow]) cursor.open(range, store.currentRevision);
+    const passed = { keys: 0, framedBytes: 0 };
+    const stepped = { ...passed };
+    for (let isGoingOn = true; isGoingOn; writes++) {
+      store.begin();
+      store.delete(span(`k${1000 + ((writes * 617) % 2000)}`));
+      store.put(span(`k${2500 - writes}+`), span("later"), 0n);
+      store.end();
+      for (let i = 0; i < kvsMax && (isGoingOn = slow.next()); i++) {
+        stepped.keys += 1;
+        stepped.framedBytes += 2 + slow.sizeBytes;
+      }
+      assert.equal(fast.pass(kvsMax, passed), isGoingOn);
+      assert.deepEqual(passed, stepped);
+      if (isGoingOn) assert.equal(fast.modRevision, slow.modRevision);
+    }
+  }
+});

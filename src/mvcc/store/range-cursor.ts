@@ -2,16 +2,12 @@ import { copyBytes } from "../../base/byte-writer.ts";
 import type { ByteSpan } from "../../base/span.ts";
 import { newSpan } from "../../base/span.ts";
 import { bareKeyValueBytes, framedBytes } from "../index/framed-size.ts";
-import { newChangeBatch } from "../../storage/backend/backend.ts";
 import type { TreePlace } from "../index/ordered-keys.ts";
 import { readKeyOf, writeNumbers, writeTombstone, writeVarint } from "../key-value.ts";
 import type { KeyRange } from "../types.ts";
 import type { KeySpace } from "./key-space.ts";
 import { RangeBounds } from "./range-bounds.ts";
-import type { FramedCopy, RangeCursor } from "./store.ts";
-
-/** Entries read together by a copy: enough that their waits for memory overlap. */
-const BATCH_KVS = 32;
+import type { FramedCopy, Passed, RangeCursor } from "./store.ts";
 
 /** RangeCursor over the packed index. */
 export class IndexCursor implements RangeCursor {
@@ -25,7 +21,6 @@ export class IndexCursor implements RangeCursor {
   readonly #space: KeySpace;
   readonly #bounds = new RangeBounds();
   readonly #place: TreePlace = { leaf: 0, at: 0 };
-  readonly #batch = newChangeBatch(BATCH_KVS);
   readonly #stored = newSpan();
   readonly #key = newSpan();
   #revision = 0;
@@ -72,6 +67,36 @@ export class IndexCursor implements RangeCursor {
     return true;
   }
 
+  pass(kvsMax: number, passed: Passed): boolean {
+    if (!this.#prepare()) return false;
+    const { leaves } = this.#space.index.tree;
+    for (const end = passed.keys + kvsMax; passed.keys < end;) {
+      if (!this.#advance()) return false;
+      const isWhole = this.#toEndOfLeaf(end - passed.keys);
+      passed.keys += isWhole ? leaves.live(this.#place.leaf) : 1;
+      passed.framedBytes += isWhole ? leaves.framed(this.#place.leaf) : framedBytes(this.sizeBytes);
+      this.#consume();
+    }
+    return true;
+  }
+
+  /**
+   * Goes from the first key of a leaf to its last one, if the leaf's sums stand for all of them and
+   * they are no more than `kvsMax`.
+   */
+  #toEndOfLeaf(kvsMax: number): boolean {
+    const { leaf, at } = this.#place;
+    if (at !== 1 || this.#bounds.isSingle || leaf === this.#bounds.endPlace.leaf) return false;
+    const { index } = this.#space;
+    const { leaves } = index.tree;
+    if (leaves.maxMod(leaf) > this.#revision || leaves.live(leaf) > kvsMax) return false;
+    const last = leaves.slot(leaf, leaves.count(leaf) - 1);
+    if (!index.stateAt(last, this.#revision, this)) return false;
+    this.#record = last;
+    this.#place.at = leaves.count(leaf);
+    return true;
+  }
+
   readKey(out: ByteSpan): void {
     this.#space.index.keyOf(this.#record, out);
   }
@@ -82,8 +107,8 @@ export class IndexCursor implements RangeCursor {
     let isFull = false;
     while (copy.kvs < copy.kvsMax && !copy.isAtEnd && !isFull && !this.#isPaused) {
       isFull = this.#gather(copy);
-      const { count } = this.#batch;
-      const found = count === 0 ? 0 : this.#space.backend.getChanges(this.#batch);
+      const { count } = this.#space.batch;
+      const found = count === 0 ? 0 : this.#space.backend.getChanges(this.#space.batch);
       this.#copyGathered(copy, found);
       if (found < count) {
         this.#isCompacted = true;
@@ -95,8 +120,8 @@ export class IndexCursor implements RangeCursor {
 
   /** Collects the next entries that fit; true when the one after them does not. */
   #gather(copy: FramedCopy): boolean {
-    const batch = this.#batch;
-    const countMax = Math.min(BATCH_KVS, copy.kvsMax - copy.kvs);
+    const batch = this.#space.batch;
+    const countMax = Math.min(batch.mains.length, copy.kvsMax - copy.kvs);
     let room = copy.limit - copy.offset;
     batch.count = 0;
     while (batch.count < countMax) {
@@ -115,7 +140,7 @@ export class IndexCursor implements RangeCursor {
   }
 
   #copyGathered(copy: FramedCopy, found: number): void {
-    const { bytes, starts, ends } = this.#batch;
+    const { bytes, starts, ends } = this.#space.batch;
     const { target, tag } = copy;
     let at = copy.offset;
     for (let i = 0; i < found; i++) {

@@ -97,6 +97,17 @@ export class IndexBuilder implements ChangeSink {
     }
   }
 
+  /** Adds everything that `backend` holds. */
+  *addAll(backend: Backend): Sliced<void> {
+    const changes = backend.changes();
+    for (let count = 1; changes.next(); count++) {
+      const { bytes, start, end } = changes.value;
+      this.add(changes, bytes, start, end);
+      this.flush();
+      if (count % BATCH_CHANGES === 0) yield;
+    }
+  }
+
   #add(change: StoredFields, bytes: Uint8Array): void {
     this.#setKey(change, bytes);
     this.#hashes[this.#count] = this.#index.hashOf(this.#key);
@@ -143,12 +154,7 @@ export class IndexBuilder implements ChangeSink {
 /** The index of what a backend holds; blocks. `compacted`: as in `finish`. Throws as that does. */
 export function rebuildIndex(backend: Backend, hashSeed: number, compacted: number): RestoredIndex {
   const builder = new IndexBuilder(hashSeed);
-  const changes = backend.changes();
-  while (changes.next()) {
-    const { bytes, start, end } = changes.value;
-    builder.add(changes, bytes, start, end);
-    builder.flush();
-  }
+  inOneGo(builder.addAll(backend));
   return inOneGo(builder.finish(compacted));
 }
 

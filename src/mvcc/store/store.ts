@@ -2,6 +2,7 @@ import type { ByteSpan } from "../../base/span.ts";
 import type { Backend, ChangeCursor } from "../../storage/backend/backend.ts";
 import type { RestoredIndex } from "./restore.ts";
 import type { CompactedHash } from "./compaction-hash.ts";
+import type { KeyLookup } from "./key-lookup.ts";
 import type { KeyRange, KeyState, LeaseChange, RevisionError } from "../types.ts";
 
 /** A view that nobody used for this long is cancelled, so that compaction cannot be held up. */
@@ -87,6 +88,8 @@ export interface KvStore {
   /** A reusable cursor; make few and keep them. */
   newCursor(): RangeCursor;
   newMeasure(): RangeMeasure;
+  /** A reusable reader of many single keys. */
+  newLookup(): KeyLookup;
 
   /** Pins a revision, so that reads at it go on whatever is compacted meanwhile. */
   openView(revision: number, nowMs: number): ReadView | RevisionError;
@@ -181,6 +184,11 @@ export interface RangeCursor extends KeyState {
    * `isCompacted` is true.
    */
   next(): boolean;
+  /**
+   * As up to `kvsMax` calls of `next`, but faster; adds the entries, and the bytes that
+   * `copyFramed` would make of them, to `passed`. Returns what the last call would.
+   */
+  pass(kvsMax: number, passed: Passed): boolean;
   readonly isCompacted: boolean;
   /**
    * How many keys that do not exist at the revision (or leaves) it may still pass over before it
@@ -200,6 +208,12 @@ export interface RangeCursor extends KeyState {
   copyFramed(copy: FramedCopy): void;
   /** As `copyFramed`, each KeyValue without value and lease, made from the index alone. */
   copyFramedKeys(copy: FramedCopy): void;
+}
+
+/** What a cursor has passed over. */
+export interface Passed {
+  keys: number;
+  framedBytes: number;
 }
 
 /** Input and output of a copy; reuse it. */

@@ -9,6 +9,7 @@ import {
   allocate,
   attempt,
   makeDirectories,
+  openFile,
   posixCode,
   syncDirectory,
   writeAll,
@@ -85,7 +86,7 @@ export class NodeDisk implements Disk {
       (options.write === true ? O_RDWR : O_RDONLY) |
       (options.create === true ? O_CREAT : 0) |
       (options.exclusive === true ? O_EXCL : 0);
-    const fd = attempt("open", path, () => fs.openSync(path, flags, 0o600));
+    const fd = attempt("open", path, () => openFile(path, flags));
     const file = this.#nextFile++;
     this.#files.set(file, { fd, path, closing: false });
     return file;
@@ -209,7 +210,8 @@ export class NodeDisk implements Disk {
 
   #open(file: FileId): OpenFile {
     const open = this.#files.get(file);
-    assert(open !== undefined && !open.closing, `file ${file} is not open`);
+    // The text is made only when it is needed: every read comes by here.
+    if (open === undefined || open.closing) assert(false, `file ${file} is not open`);
     return open;
   }
 

@@ -16,6 +16,7 @@ import {
 import { unreadableRequest, WIRE_ERRORS } from "../errors.ts";
 import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
+import { Gets, kindOfGet } from "../range/gets.ts";
 import type { RangeContext, RangeService } from "../range/range-service.ts";
 import { copyRequest } from "../range/reply-parts.ts";
 import type { PendingReads } from "../reads.ts";
@@ -45,16 +46,20 @@ export interface KvServiceOptions extends RangeContext {
 export class KvService {
   readonly #options: KvServiceOptions;
   readonly #longTxns: LongTxns;
+  readonly #gets: Gets;
   readonly #waitingRanges: WaitingRanges;
 
   constructor(options: KvServiceOptions) {
     this.#options = options;
     const { ranges } = options;
+    this.#gets = new Gets(options, ranges);
     this.#waitingRanges = new WaitingRanges({
       ...options,
       answer: (token, bytes, start, end) => {
-        ranges.range(token, decodeRangeRequest(bytes, start, end));
+        if (kindOfGet(bytes, start, end) !== null) this.#gets.add(token, bytes, start);
+        else ranges.range(token, decodeRangeRequest(bytes, start, end));
       },
+      afterAnswers: () => this.#gets.answer(),
       fail: (token) => this.#fail(token, "timeout"),
     });
     this.#longTxns = new LongTxns({
@@ -81,16 +86,29 @@ export class KvService {
     this.#waitingRanges.tick();
   }
 
+  /** Answers the gets that have gathered, without waiting for the end of the turn. */
+  answerGets(): void {
+    this.#gets.answer();
+  }
+
+  /** The store is about to be closed. */
+  stop(): void {
+    this.#gets.stop();
+  }
+
   /** Range: linearizable unless the request says otherwise. */
   range(token: Token, bytes: Uint8Array, start: number, end: number): void {
-    const request = decodeRangeRequest(bytes, start, end);
-    const error = checkRange(request);
+    const get = kindOfGet(bytes, start, end);
+    const request = get === null ? decodeRangeRequest(bytes, start, end) : null;
+    const error = request && checkRange(request);
     if (error !== null) {
       this.#fail(token, error);
       return;
     }
-    if (request.serializable || this.#options.consensus.readNow()) {
-      this.#options.ranges.range(token, request);
+    const mayBeStale = request === null ? get === "serializable" : request.serializable;
+    if (mayBeStale || this.#options.consensus.readNow()) {
+      if (request === null) this.#gets.add(token, bytes, start);
+      else this.#options.ranges.range(token, request);
       return;
     }
     if (!this.#waitingRanges.add(token, bytes, start, end)) this.#fail(token, "tooManyRequests");

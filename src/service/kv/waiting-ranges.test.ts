@@ -20,6 +20,7 @@ interface Surroundings extends Pick<WaitingRangesOptions, "answer" | "fail"> {
 
 function newRanges({ clock, readIndex, onRead, answer, fail }: Surroundings): WaitingRanges {
   return new WaitingRanges({
+    afterAnswers: () => {},
     ...{ clock, answer, fail },
     jobs: new JobRunner(clock),
     consensus: { readIndex } as unknown as Consensus,

@@ -40,6 +40,8 @@ export interface WaitingRangesOptions {
   readonly jobs: JobRunner;
   /** Answers the request `bytes[start, end)`; the bytes are lent. */
   readonly answer: (token: Token, bytes: Uint8Array, start: number, end: number) => void;
+  /** Follows each run of calls of `answer`, which may leave its work until then. */
+  readonly afterAnswers: () => void;
   /** The read was not confirmed in time. */
   readonly fail: (token: Token) => void;
 }
@@ -118,6 +120,7 @@ export class WaitingRanges {
       if (batch.dead !== null && batch.dead.has(token)) continue;
       answer(token, requests.bytes, at === 0 ? 0 : ends[at - 1]!, ends[at]!);
     }
+    this.#options.afterAnswers();
     if (end < tokens.length) return false;
     this.#waitingBytes -= RANGE_BYTES * tokens.length + requests.length;
     this.#batches.delete(batch);

@@ -154,29 +154,32 @@ export class RangeStream implements Job {
     }
     const keysMax = Math.min(this.#chunkKeysMax, this.#left);
     this.#scout.skipsLeft = STEP_KEYS;
-    let leftOutBytes = 0;
-    for (let i = 0; i < STEP_KEYS && leftOutBytes < LEFT_OUT_BYTES_MAX; i += 1) {
-      if (chunk.keys >= keysMax) {
-        chunk.isLast = chunk.keys === this.#left;
-        return true;
-      }
-      if (!this.#scout.next()) {
-        if (this.#scout.isPaused) return false;
-        chunk.isLast = true;
-        return true;
-      }
-      chunk.keys += 1;
-      const size = this.#entryBytes();
-      if (this.#keysOnly.on && this.#keysOnly.keepLease) leftOutBytes += this.#scout.sizeBytes;
-      chunk.framedBytes += 1 + varintSize(size) + size;
-    }
-    return false;
+    const stepKeys = Math.min(STEP_KEYS, keysMax - chunk.keys);
+    const isGoingOn = this.#keysOnly.on
+      ? this.#passKeys(stepKeys)
+      : this.#scout.pass(stepKeys, chunk);
+    if (isGoingOn ? chunk.keys < keysMax : this.#scout.isPaused) return false;
+    chunk.isLast = !isGoingOn || chunk.keys === this.#left;
+    return true;
   }
 
-  #entryBytes(): number {
-    const { on, keepLease } = this.#keysOnly;
-    if (!on) return this.#scout.sizeBytes;
-    if (keepLease) return this.#options.reader.entryBytes(this.#scout, this.#keysOnly);
+  /** As `RangeCursor.pass`, for entries without values; stops early where it has to read those. */
+  #passKeys(kvsMax: number): boolean {
+    const chunk = this.#chunk;
+    let leftOutBytes = 0;
+    for (let i = 0; i < kvsMax && leftOutBytes < LEFT_OUT_BYTES_MAX; i += 1) {
+      if (!this.#scout.next()) return false;
+      chunk.keys += 1;
+      const size = this.#bareBytes();
+      if (this.#keysOnly.keepLease) leftOutBytes += this.#scout.sizeBytes;
+      chunk.framedBytes += 1 + varintSize(size) + size;
+    }
+    return true;
+  }
+
+  #bareBytes(): number {
+    if (this.#keysOnly.keepLease)
+      return this.#options.reader.entryBytes(this.#scout, this.#keysOnly);
     const { createRevision, modRevision, version } = this.#scout;
     this.#scout.readKey(this.#key);
     const keyBytes = this.#key.end - this.#key.start;

@@ -115,6 +115,13 @@ export function newChangeBatch(countMax: number): ChangeBatch {
   };
 }
 
+/** Makes `found` value number `i` of `batch`. */
+export function putFound(batch: ChangeBatch, i: number, found: ByteSpan): void {
+  batch.bytes[i] = found.bytes;
+  batch.starts[i] = found.start;
+  batch.ends[i] = found.end;
+}
+
 /** The state at the moment when it was opened; writes go on beside it and do not change it. */
 export interface BackendRoot extends BackendReader {
   /** Releases the state; the root and its cursors must not be used again. May be called twice. */

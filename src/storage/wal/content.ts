@@ -393,7 +393,8 @@ class Entries {
   /** Entry `index` is not kept itself, but replaces all entries from there on. */
   #replaced(index: number): void {
     this.#passed(index);
-    this.kept.length = 0;
+    // To set a length is a call into the runtime, and a million entries come by here.
+    if (this.kept.length > 0) this.kept.length = 0;
   }
 
   #passed(index: number): void {

@@ -1,7 +1,9 @@
 import { assert } from "../../base/assert.ts";
+import { copyBytes } from "../../base/byte-writer.ts";
 import { crc32cUpdate } from "../../base/crc32c.ts";
 import type { Disk } from "../../platform/disk.ts";
-import type { Entry } from "../../raft/types.ts";
+import type { Entry, HardState } from "../../raft/types.ts";
+import { encodeState } from "./codec.ts";
 import { RecordType, WORD_BYTES } from "./format.ts";
 
 /** Records gather in buffers of this size; a record that is longer gets one of its own. */
@@ -43,6 +45,12 @@ export class FrameWriter {
   #runs: Run[] = [];
   #crc: number;
   #offset: number;
+  /** Term and vote of the last state record, and their encoding. */
+  #voted: { term: number; vote: bigint; bytes: Uint8Array } = {
+    term: 0,
+    vote: 0n,
+    bytes: new Uint8Array(0),
+  };
 
   /** Continues a segment at `offset`; `crc` is the running checksum there. */
   constructor(disk: Disk, position: { readonly crc: number; readonly offset: number }) {
@@ -85,9 +93,25 @@ export class FrameWriter {
     if (length !== 0) {
       bytes[at++] = 0x22;
       at = putVarint(bytes, at, length);
-      bytes.set(data, at);
+      copyBytes(data, 0, length, bytes, at);
     }
     this.#finish(RecordType.entry, body, head + length);
+  }
+
+  /** Appends a state record. Nearly every batch has one, in which only the commit index is new. */
+  state({ term, vote, commit }: HardState): void {
+    if (term !== this.#voted.term || vote !== this.#voted.vote) {
+      this.#voted = { term, vote, bytes: encodeState({ term, vote, commit: 0 }) };
+    }
+    const head = this.#voted.bytes;
+    if (commit === 0) return this.record(RecordType.state, head);
+    const length = head.length + 1 + varintBytes(commit);
+    this.#reserve(length + FRAME_OVERHEAD_BYTES);
+    const body = this.#bodyAt(length);
+    copyBytes(head, 0, head.length, this.#chunk, body);
+    this.#chunk[body + head.length] = 0x18;
+    putVarint(this.#chunk, body + head.length + 1, commit);
+    this.#finish(RecordType.state, body, length);
   }
 
   /** Appends a record of any type but Crc. */

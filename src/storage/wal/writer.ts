@@ -2,7 +2,7 @@ import { assert } from "../../base/assert.ts";
 import { DiskError } from "../../platform/disk.ts";
 import type { DiskOp, FileId } from "../../platform/disk.ts";
 import type { Entry, HardState } from "../../raft/types.ts";
-import { encodeSnapshot, encodeState } from "./codec.ts";
+import { encodeSnapshot } from "./codec.ts";
 import { EntryReader } from "./entry-reader.ts";
 import { RecordType, segmentName } from "./format.ts";
 import type { SegmentName } from "./format.ts";
@@ -126,7 +126,7 @@ export class WalWriter implements Wal {
     if (this.#failure !== null) return Number.MAX_SAFE_INTEGER;
     const before = this.#frames.offset;
     this.#state = hardState;
-    this.#frames.record(RecordType.state, encodeState(hardState));
+    this.#frames.state(hardState);
     return this.#saved(before, true);
   }
 
@@ -260,7 +260,7 @@ export class WalWriter implements Wal {
     if (!voted && next.commit === last.commit) return false;
     if (next.term === 0 && next.vote === 0n && next.commit === 0) return false;
     this.#state = next;
-    this.#frames.record(RecordType.state, encodeState(next));
+    this.#frames.state(next);
     return voted;
   }
 
@@ -292,7 +292,7 @@ export class WalWriter implements Wal {
     this.#current = next;
     this.#frames.crcRecord();
     this.#frames.record(RecordType.metadata, this.#metadata);
-    if (this.#state.term !== 0) this.#frames.record(RecordType.state, encodeState(this.#state));
+    if (this.#state.term !== 0) this.#frames.state(this.#state);
     this.#pendingBytes += this.#frames.offset;
     this.#gatheredBytes += this.#frames.offset;
     this.#takeFrames();

@@ -6,6 +6,7 @@ import { Code, CONTROL_WORDS, Control, RING_WORDS } from "./ring.ts";
 import type { BufferMessage, FailureMessage, WorkerInput } from "./ring.ts";
 
 const MASK = RING_WORDS - 1;
+const HOUR_MS = 3_600_000;
 
 /** The thread runs little code, so a small heap is enough and saves memory. */
 const HEAP_LIMITS = { maxOldGenerationSizeMb: 32, maxYoungGenerationSizeMb: 4 };
@@ -30,6 +31,10 @@ export class DiskChannel {
   readonly #lists = new Queue<ListDone>();
   /** Failures by the number of their list; see `FailureMessage.list`. */
   readonly #failures = new Map<number, FailureMessage>();
+  /**
+   * Holds the process while lists are not done; to do so by the thread takes four calls into C++.
+   */
+  readonly #keepAlive = setInterval(() => {}, HOUR_MS).unref();
   #tail = 0;
   #done = 0;
   #failed = 0;
@@ -87,7 +92,7 @@ export class DiskChannel {
       return;
     }
     this.push([Code.end]);
-    if (this.#lists.size === 0) this.#worker.ref();
+    if (this.#lists.size === 0) this.#keepAlive.ref();
     this.#lists.push(done);
     this.#publish();
     this.#watch();
@@ -162,7 +167,7 @@ export class DiskChannel {
       this.#done = (this.#done + 1) | 0;
       const list = this.#lists.shift();
       assert(list !== undefined, "the disk thread finished a list that nobody sent");
-      if (this.#lists.size === 0) this.#worker.unref();
+      if (this.#lists.size === 0) this.#keepAlive.unref();
       list(this.#takeFailure(this.#done));
     }
   }
@@ -189,6 +194,7 @@ export class DiskChannel {
   #die(): void {
     if (this.#dead) return;
     this.#dead = true;
+    clearInterval(this.#keepAlive);
     this.#errors.close();
     for (let list = this.#lists.shift(); list !== undefined; list = this.#lists.shift()) {
       list({ list: 0, step: 0, code: "EIO" });

@@ -45,6 +45,19 @@ function isDirectory(path: string): boolean {
   return fs.statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
 }
 
+/**
+ * Opens a file, or makes it accessible to its owner only. Reads do not update its time of access
+ * where the system allows that (Linux, for the owner): the check is a tenth of a small read.
+ */
+export function openFile(path: string, flags: number): number {
+  try {
+    return fs.openSync(path, flags | (fs.constants.O_NOATIME ?? 0), 0o600);
+  } catch (error) {
+    if (posixCode(error) !== "EPERM") throw error;
+    return fs.openSync(path, flags, 0o600);
+  }
+}
+
 /** Writes all of `bytes[start, end)`, even if the system takes it in parts. */
 export function writeAll(
   fd: number,

@@ -130,6 +130,14 @@ export class LeafPlaces {
     return false;
   }
 
+  /** Reads the memory of the note of page `id`; the result means nothing. */
+  prefetch(id: number): number {
+    const words = this.#chunks[Math.floor(id / NOTES_PER_CHUNK)]?.words;
+    if (words === undefined) return 0;
+    const at = (id % NOTES_PER_CHUNK) * NOTE_WORDS;
+    return words[at]! | words[at + BOUNDS_WORD]! | words[at + CLOCK_WORD]!;
+  }
+
   /** Checksum of a sector of page `id`, for which `find` returned true. */
   sectorSum(id: number, sector: number): number {
     const chunk = this.#chunks[Math.floor(id / NOTES_PER_CHUNK)]!;

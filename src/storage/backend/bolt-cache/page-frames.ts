@@ -3,7 +3,7 @@ import type { ByteSpan } from "../../../base/span.ts";
 /**
  * The bytes of a page stay the same for at least this many further loads. Code that reads pages
  * relies on it until it is done with them; the largest such piece of work, a batch of lookups,
- * loads 32.
+ * loads 256 or a few more.
  */
 export const FRAME_LOADS_MIN = 1024;
 /** Frames are allocated in pieces of 2^6, so that memory grows only with need. */
@@ -51,6 +51,11 @@ export class PageFrames {
   /** Whether page `id` is in the cache; asking does not count as use. */
   has(id: number): boolean {
     return id < this.#frames.length && this.#frames[id] !== 0;
+  }
+
+  /** Reads the memory that `find` will need; the result means nothing. */
+  prefetch(id: number): number {
+    return id < this.#frames.length ? this.#frames[id]! : 0;
   }
 
   /** Sets `out` to page `id`; false when it is not in the cache. */

@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
-import { newSpan } from "../../../base/span.ts";
+import { copyOfSpan, newSpan } from "../../../base/span.ts";
 import type { Disk, DiskError } from "../../../platform/disk.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
-import { CHANGE_READS_MAX, newChangeBatch } from "../backend.ts";
+import { type BackendReader, CHANGE_READS_MAX, newChangeBatch } from "../backend.ts";
 import { BoltError } from "../bolt-pages/error.ts";
+import { branchChild, elementAt, PageFlag, pageFlags, writeU64 } from "../bolt-pages/format.ts";
 import { openBolt } from "../bolt/bolt-backend.ts";
 
 const SEED = 20261122;
@@ -18,7 +19,7 @@ interface World {
   readonly disk: VirtualDisk;
   /** Number of reads of less than a page, and of whole pages. */
   readonly reads: { parts: number; pages: number };
-  open(): ReturnType<typeof openBolt>;
+  open(frames?: number): ReturnType<typeof openBolt>;
 }
 
 function newWorld(): World {
@@ -40,9 +41,9 @@ function newWorld(): World {
     },
   });
   const onFailure = (error: DiskError): never => assert.fail(String(error));
-  // There is memory for one page only, so nearly all reads go to the file.
-  const open = (): ReturnType<typeof openBolt> =>
-    openBolt({ disk: counted, path: PATH, onFailure, frameBytesMax: PAGE_BYTES });
+  // By default there is memory for one page only, so nearly all reads go to the file.
+  const open = (frames = 1): ReturnType<typeof openBolt> =>
+    openBolt({ disk: counted, path: PATH, onFailure, frameBytesMax: frames * PAGE_BYTES });
   return { clock, disk, reads, open };
 }
 
@@ -108,7 +109,7 @@ test(`values are right whatever is written and removed meanwhile (seed ${SEED})`
 });
 
 /** A database of some hundred pages, newly opened, whose values are read all over the file. */
-function filled(): World & { readonly backend: ReturnType<typeof openBolt> } {
+function filled(frames = 1): World & { readonly backend: ReturnType<typeof openBolt> } {
   const world = newWorld();
   const first = world.open();
   const out = newSpan();
@@ -119,7 +120,7 @@ function filled(): World & { readonly backend: ReturnType<typeof openBolt> } {
   first.commit();
   world.clock.runUntil(() => first.isIdle, 10_000);
   first.close();
-  const backend = world.open();
+  const backend = world.open(frames);
   // The first lookup below each branch reads a whole leaf, to know that it is one.
   for (let main = 2; main < 4000; main += 400) assert.ok(backend.getChange(main, 0, out));
   Object.assign(world.reads, { parts: 0, pages: 0 });
@@ -191,4 +192,92 @@ test("a part that is not as it was written is refused each time, with its page",
     );
   }
   assert.ok(backend.getChange(3200, 0, out), "others are served");
+});
+
+/** Asserts that a full batch gives what single reads do; returns how many were found. */
+function assertBatch(backend: BackendReader, first: number, step: number): number {
+  const batch = newChangeBatch(CHANGE_READS_MAX);
+  batch.count = CHANGE_READS_MAX;
+  for (let i = 0; i < batch.count; i += 1) batch.mains[i] = first + i * step;
+  const values = Array.from({ length: backend.getChanges(batch) }, (_, i) =>
+    copyOfSpan({ bytes: batch.bytes[i]!, start: batch.starts[i]!, end: batch.ends[i]! }),
+  );
+  const out = newSpan();
+  let found = 0;
+  for (const main of batch.mains) {
+    if (!backend.getChange(main, 0, out)) break;
+    assert.deepEqual(values[found++], copyOfSpan(out), `change ${main}`);
+  }
+  assert.equal(values.length, found);
+  return found;
+}
+
+for (const frames of [1, 1000]) {
+  test(`batches equal single reads in each stage of a commit, with ${frames} frames`, () => {
+    const { backend, clock } = filled(frames);
+    const out = newSpan();
+    for (let main = 4000; main < 4300; main += 1) {
+      const bytes = main % 50 === 0 ? 9000 : 300;
+      backend.appendChange({ main, sub: 0, isTombstone: false }, bytes, out);
+      out.bytes.set(valueOf(main, 0, bytes), out.start);
+    }
+    for (const main of [1000, 500, 1500]) assert.ok(backend.deleteChange(main, 0));
+    for (const stage of [() => {}, () => backend.commit(), () => clock.runFor(1000)]) {
+      stage();
+      for (const first of [490, 990, 1490, 4290]) assert.equal(assertBatch(backend, first, 1), 10);
+      for (const step of [1, 0, -1, -5, -29]) {
+        for (const first of [3873, 4100]) assertBatch(backend, first, step);
+      }
+    }
+  });
+}
+
+test("leaves side by side are read with one call", () => {
+  const { backend, reads } = filled(1000);
+  assert.equal(assertBatch(backend, 105, 1), CHANGE_READS_MAX);
+  assert.equal(reads.pages, 1);
+});
+
+function damage(disk: Disk, change: (all: Buffer) => void): void {
+  const file = disk.openSync(PATH, { write: true });
+  const all = Buffer.alloc(disk.sizeSync(file));
+  disk.readSync(file, all, 0);
+  change(all);
+  disk.writeSync(file, all, 0);
+  disk.closeSync(file);
+}
+
+test("a flipped bit among leaves that are read with one call is refused each time", () => {
+  const { backend, disk } = filled(1000);
+  damage(disk, (all) => void (all[all.indexOf(valueOf(160, 0, 300))] ^= 4));
+  for (let time = 0; time < 2; time += 1) {
+    assert.throws(() => assertBatch(backend, 105, 1), BoltError);
+  }
+});
+
+test("a file whose leaves are not equally deep is refused", () => {
+  const world = filled();
+  world.backend.close();
+  damage(world.disk, (all) => {
+    const isBranch = (id: number) => pageFlags(all, id * PAGE_BYTES) === PageFlag.branch;
+    const second = (id: number) => elementAt(id * PAGE_BYTES, 1);
+    const childOf = (id: number) => branchChild(all, second(id));
+    const ids = Array.from({ length: all.length / PAGE_BYTES }, (_, id) => id);
+    const root = ids.find((id) => isBranch(id) && isBranch(childOf(id)))!;
+    // A leaf takes the place of its parent.
+    writeU64(all, second(root) + 8, childOf(childOf(root)));
+  });
+  assert.throws(() => world.open(), /leaves at different depths/u);
+});
+
+test("a batch does not look in the file for leaves that are still to be written", () => {
+  const { backend, reads } = filled();
+  for (let main = 4000; main < 4300; main += 1) {
+    backend.appendChange({ main, sub: 0, isTombstone: false }, 300, newSpan());
+  }
+  backend.commit();
+  assert.ok(backend.getChange(4100, 0, newSpan()));
+  reads.pages = 0;
+  assert.equal(assertBatch(backend, 4100, 1), CHANGE_READS_MAX);
+  assert.deepEqual(reads, { parts: 0, pages: 0 });
 });

@@ -51,8 +51,14 @@ export class PartReads {
     return this.#readPlace(id, main, sub, out);
   }
 
+  /** As `read`, from `page`, which is in memory: this spares the search through it. */
+  pick(page: ByteSpan, id: number, main: number, sub: number, out: ByteSpan): boolean {
+    if (!this.#places.find(id, main, sub, this.#place)) return false;
+    return this.#show(page.bytes, page.start, main, sub, out);
+  }
+
   #readPlace(id: number, main: number, sub: number, out: ByteSpan): PartRead {
-    const { start, keyBytes, end } = this.#place;
+    const { start, end } = this.#place;
     const first = Math.floor(start / SECTOR_BYTES);
     const sectors = Math.ceil(end / SECTOR_BYTES) - first;
     if (sectors * SECTOR_BYTES > PART_BYTES_MAX) return "unknown";
@@ -67,13 +73,18 @@ export class PartReads {
       const sum = sectorSum(this.#words, word, word + SECTOR_BYTES / 4);
       if (sum !== this.#places.sectorSum(id, first + i)) return "damaged";
     }
-    const bytes = this.#bytes;
-    const key = at + start - first * SECTOR_BYTES;
-    if (mainAt(bytes, key) !== main || subAt(bytes, key) !== sub) return "unknown";
+    return this.#show(this.#bytes, at - first * SECTOR_BYTES, main, sub, out) ? "found" : "unknown";
+  }
+
+  /** Sets `out` to the value at `#place` of the page at `pageStart`, if it has that revision. */
+  #show(bytes: Uint8Array, pageStart: number, main: number, sub: number, out: ByteSpan): boolean {
+    const { start, keyBytes, end } = this.#place;
+    const key = pageStart + start;
+    if (mainAt(bytes, key) !== main || subAt(bytes, key) !== sub) return false;
     out.bytes = bytes;
     out.start = key + keyBytes;
-    out.end = key + end - start;
-    return "found";
+    out.end = pageStart + end;
+    return true;
   }
 
   #makeSlots(): void {

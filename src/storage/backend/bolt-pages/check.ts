@@ -71,7 +71,8 @@ const NO_BOUNDS: Bounds = { low: null, high: null };
 /**
  * Verifies what bbolt's own check does: every page of a tree is sound, is reached once, has its
  * keys between its parent's, and is not free; a stored list of free pages and the trees make up the
- * whole file. Reads each page once.
+ * whole file. Also that the leaves of a tree are equally deep, which lookups and writers rely on.
+ * Reads each page once.
  */
 export function checkDatabase(file: PageFile): CheckReport {
   return inOneGo(checkingDatabase(file, null));
@@ -182,12 +183,14 @@ class Check {
     if (bytes !== null) yield* this.#page(root, bytes, NO_BOUNDS);
   }
 
-  *#page(id: number, bytes: Uint8Array, bounds: Bounds): Sliced<void> {
-    if (pageFlags(bytes, 0) === PageFlag.branch) yield* this.#branch(id, bytes, bounds);
-    else yield* this.#leafOfAny(id, bytes, 0, bounds);
+  /** Returns the height of the page: 0 for a leaf. */
+  *#page(id: number, bytes: Uint8Array, bounds: Bounds): Sliced<number> {
+    if (pageFlags(bytes, 0) === PageFlag.branch) return yield* this.#branch(id, bytes, bounds);
+    yield* this.#leafOfAny(id, bytes, 0, bounds);
+    return 0;
   }
 
-  *#branch(id: number, bytes: Uint8Array, bounds: Bounds): Sliced<void> {
+  *#branch(id: number, bytes: Uint8Array, bounds: Bounds): Sliced<number> {
     const count = pageCount(bytes, 0);
     const keyAt = (place: number): ByteSpan => {
       const element = elementAt(0, place);
@@ -196,20 +199,28 @@ class Check {
     };
     this.#bounds(id, keyAt(0), keyAt(count - 1), bounds);
     let low = keyAt(0);
+    let firstHeight = 0;
     for (let i = 0; i < count; i++) {
       const next = i + 1 < count ? keyAt(i + 1) : null;
       const childId = branchChild(bytes, elementAt(0, i));
       const child = this.#enter(childId);
       const within = { low, high: next ?? bounds.high };
+      let height = 0;
       // Most leaves are plain; without a generator they are checked faster.
       if (child !== null && isPlainLeaf(child)) this.#leaf(childId, child, 0, within);
-      else if (child !== null) yield* this.#page(childId, child, within);
+      else if (child !== null) height = yield* this.#page(childId, child, within);
+      if (i === 0) firstHeight = height;
+      // After another problem heights mean nothing: pages were left out.
+      if (height !== firstHeight && this.#problems.length === 0) {
+        this.#report(id, "has leaves at different depths");
+      }
       if (next !== null) low = next;
       this.#pagesUntilPause -= 1;
       if (this.#pagesUntilPause > 0) continue;
       this.#pagesUntilPause = PAUSE_PAGES;
       yield;
     }
+    return firstHeight + 1;
   }
 
   /**

@@ -1,3 +1,4 @@
+import { copyBytes } from "../../../base/byte-writer.ts";
 import { type ByteSpan, copyOf, copyOfSpan, newSpan } from "../../../base/span.ts";
 import { DiskError } from "../../../platform/disk.ts";
 import type { Disk, FileId } from "../../../platform/disk.ts";
@@ -32,6 +33,15 @@ const CACHE_BYTES = 16 * 1024 * 1024;
  */
 const FRAME_BYTES = 64 * 1024 * 1024;
 
+/**
+ * Most bytes of neighbouring leaves that are read with one call; they stay in the processor's
+ * cache.
+ */
+const RUN_BYTES_MAX = 64 * 1024;
+
+type PageSet = Pick<ReadonlySet<number>, "has">;
+const NO_PAGES: PageSet = { has: () => false };
+
 /** The error for a page that is not as it was written. */
 const WRONG_SUM = "page does not match its checksum";
 
@@ -59,6 +69,9 @@ export class PageFile implements PageSource {
   readonly #framed = newSpan();
   readonly #ahead: ReadAhead;
   #sums: PageSums | null = null;
+  #runWords: Int32Array | null = null;
+  /** What was read only to have it in the processor's cache; kept, or it would not be read. */
+  touched = 0;
 
   /**
    * Looks for the meta pages of an open file.
@@ -133,10 +146,42 @@ export class PageFile implements PageSource {
   }
 
   glimpse(id: number, main: number, sub: number, out: ByteSpan): boolean {
-    if (this.#sums === null || this.#frames.has(id) || this.#cache.has(id)) return false;
+    if (this.#sums === null) return false;
+    if (this.#frames.find(id, this.#framed))
+      return this.#parts.pick(this.#framed, id, main, sub, out);
+    if (this.#cache.has(id)) return false;
     const found = this.#parts.read(id, main, sub, out);
     if (found === "damaged") throw this.damaged(id, WRONG_SUM);
     return found === "found";
+  }
+
+  /** As in `PageSource`. `unwritten`: pages that the file does not have yet. */
+  prefetch(leaves: readonly number[], count: number, unwritten: PageSet = NO_PAGES): void {
+    let touched = 0;
+    // A run of neighbours that will be read whole, as several values are wanted from each.
+    let first = 0;
+    let end = 0;
+    for (let i = 0; i < count; i++) {
+      const id = leaves[i]!;
+      if (id < 0 || (i > 0 && leaves[i - 1] === id)) continue;
+      if (i + 1 === count || leaves[i + 1] !== id) {
+        touched |= this.#places.prefetch(id) | this.#frames.prefetch(id);
+      } else if (this.#isOnDiskOnly(id, unwritten)) {
+        if (id !== end || (end + 1 - first) * this.pageBytes > RUN_BYTES_MAX) {
+          this.#loadRun(first, end);
+          first = id;
+        }
+        end = id + 1;
+      }
+    }
+    // Only where the file is read anyway: then the next batches need not.
+    for (let i = count; i < leaves.length && leaves[i] === end && end > first; i++) {
+      const isFull = (end + 1 - first) * this.pageBytes > RUN_BYTES_MAX;
+      if (isFull || !this.#isOnDiskOnly(end, unwritten)) break;
+      end += 1;
+    }
+    this.#loadRun(first, end);
+    this.touched = touched;
   }
 
   /**
@@ -246,6 +291,25 @@ export class PageFile implements PageSource {
       page: id,
       pageBytes: this.pageBytes,
     });
+  }
+
+  #isOnDiskOnly(id: number, unwritten: PageSet): boolean {
+    return !this.#frames.has(id) && !this.#cache.has(id) && !unwritten.has(id);
+  }
+
+  /** Reads the pages [first, end) with one call, and keeps those that have their checksums. */
+  #loadRun(first: number, end: number): void {
+    const { pageBytes } = this;
+    if (end - first < 2 || end > this.endPage || this.#sums === null) return;
+    const words = (this.#runWords ??= new Int32Array(RUN_BYTES_MAX / 4));
+    const run = new Uint8Array(words.buffer, 0, (end - first) * pageBytes);
+    this.#read(run, first);
+    for (let id = first, at = 0; id < end; id++, at += pageBytes) {
+      if (pageOverflow(run, at) !== 0) continue;
+      if (this.#sums.get(id) !== wordsSum(words, at >> 2, (at + pageBytes) >> 2)) continue;
+      this.#frames.load(id, this.#framed);
+      copyBytes(run, at, at + pageBytes, this.#framed.bytes, this.#framed.start);
+    }
   }
 
   #readSound(id: number): Uint8Array {

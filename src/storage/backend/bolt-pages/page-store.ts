@@ -173,6 +173,10 @@ export class PageStore implements TreePages, PageSource {
     return this.#file.glimpse(id, main, sub, out);
   }
 
+  prefetch(leaves: readonly number[], count: number): void {
+    this.#file.prefetch(leaves, count, this.#unwritten);
+  }
+
   /**
    * As `page`, but does not cache the page: for pages that are not needed again. A single page is
    * valid until the next call only; one with overflow pages stays as it is.

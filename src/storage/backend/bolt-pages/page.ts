@@ -42,6 +42,13 @@ export interface PageSource {
    * @throws BoltError when what was read is damaged.
    */
   glimpse(id: number, main: number, sub: number, out: ByteSpan): boolean;
+  /**
+   * A hint: a value will be read from each of the first `count` of `leaves`, in that order; those
+   * behind them may be wanted next. Numbers below 0 are passed over. It finds no damage; the reads
+   * will.
+   * @throws DiskError.
+   */
+  prefetch(leaves: readonly number[], count: number): void;
   /** Counts the pages that were read. */
   readonly loads: number;
   /** Makes the error for a damaged page `id`. */

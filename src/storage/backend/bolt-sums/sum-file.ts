@@ -86,6 +86,7 @@ export class SumFile {
   #next: Target | null = null;
   #nextPage = 0;
   #mark = 0;
+  #txid = 0;
   /** Number of lists of operations that are with the disk. */
   #pending = 0;
   #restCommits = 0;
@@ -111,7 +112,13 @@ export class SumFile {
     } else if (loaded !== null) {
       this.#current = { ...loaded, hasTail: true };
       this.#mark = last.mark;
+      this.#txid = last.txid;
     }
+  }
+
+  /** Names the last commit and all that it holds; null while the file does not vouch for that. */
+  get fingerprint(): string | null {
+    return this.#current === null ? null : `${this.#txid}.${this.#mark}`;
   }
 
   /** True when no operation is with the disk. */
@@ -124,6 +131,7 @@ export class SumFile {
    * after them. Returns the mark for its meta page, 0 for none.
    */
   commit(commit: SummedCommit): number {
+    this.#txid = commit.txid;
     if (this.#restCommits > 0) {
       this.#restCommits -= 1;
       return 0;

@@ -15,9 +15,10 @@ import type {
   ChangeSink,
   PlainBucket,
 } from "../backend.ts";
-import { BucketTrees, getEach, NO_TREE, readBuckets } from "./bucket-trees.ts";
+import { BucketTrees, getEach, KNOWN_BUCKETS, NO_TREE, readBuckets } from "./bucket-trees.ts";
 import { ChangeOverlay } from "./change-overlay.ts";
 import { Defragmentation, type MovableTrees } from "./defragmentation.ts";
+import { FileRoot } from "./file-root.ts";
 import { ChangeLeaves } from "./change-leaves.ts";
 import { type CheckReport, checkingDatabase } from "../bolt-pages/check.ts";
 import { BoltError } from "../bolt-pages/error.ts";
@@ -69,6 +70,8 @@ export interface BoltOptions {
   readonly sums?: Omit<SumFileOptions, "disk">;
   /** Gets all stored changes while the opening reads them. */
   readonly sink?: ChangeSink;
+  /** The sink gets nothing if the database has this `fingerprint`. */
+  readonly known?: string | null;
   /**
    * Lets commits pause between turns of the event loop, and measures them. Absent: each in one go.
    */
@@ -86,6 +89,11 @@ export interface BoltBackend extends Backend {
    * commit without checksums does not tell.
    */
   readonly wasOurs: boolean;
+  /**
+   * Names the contents at the last commit, by the checksums of its pages; null without those. Valid
+   * while `isIdle`.
+   */
+  readonly fingerprint: string | null;
   /** True when nothing waits to become durable. */
   readonly isIdle: boolean;
   /** Memory that is kept because of pages that are not on the disk, bytes. */
@@ -126,7 +134,8 @@ export function* openingBolt(options: BoltOptions): Sliced<BoltBackend> {
     const last = { ...pages.meta, mark: pages.mark };
     sumFile =
       options.sums === undefined ? null : new SumFile({ disk, ...options.sums }, last, sums);
-    const visitor = sink === undefined ? null : new ChangeLeaves(sink);
+    const isKnown = typeof options.known === "string" && options.known === sumFile?.fingerprint;
+    const visitor = sink === undefined || isKnown ? null : new ChangeLeaves(sink);
     const report = yield* checkingDatabase(pages, visitor);
     return new FileBackend(options, { file, pages, sums, sumFile, report });
   } catch (error) {
@@ -219,7 +228,7 @@ class FileBackend implements BoltBackend, BatchView {
     for (const name of PLAIN_BUCKETS) this.#overlays.set(name, new PlainOverlay());
     // The pages of a stored free list are used again, so the first commit has to say that there is
     // none.
-    const hasAll = [...PLAIN_BUCKETS, KEY_BUCKET].every((name) => this.#trees.has(name));
+    const hasAll = KNOWN_BUCKETS.every((name) => this.#trees.has(name));
     this.#isChanged = listPages > 0 || !hasAll;
     this.#readLastRevision();
   }
@@ -250,6 +259,10 @@ class FileBackend implements BoltBackend, BatchView {
     return this.#store.unwrittenBytes;
   }
 
+  get fingerprint(): string | null {
+    return this.#sumFile?.fingerprint ?? null;
+  }
+
   get isIdle(): boolean {
     return this.#store.isIdle && (this.#sumFile?.isIdle ?? true);
   }
@@ -273,7 +286,8 @@ class FileBackend implements BoltBackend, BatchView {
   }
 
   getChanges(batch: ChangeBatch): number {
-    return this.appended.isEmpty ? this.stored.getChanges(batch) : getEach(this, batch, newSpan());
+    if (this.appended.concerns(batch)) return getEach(this, batch, newSpan());
+    return this.stored.getChanges(batch);
   }
 
   changes(): ChangeCursor {
@@ -346,7 +360,7 @@ class FileBackend implements BoltBackend, BatchView {
 
   newDefragmentation(): Defragmentation {
     const trees: MovableTrees = {
-      names: [...PLAIN_BUCKETS, KEY_BUCKET, TOP_TREE],
+      names: [...KNOWN_BUCKETS, TOP_TREE],
       rootPage: (name) => this.#rootPage(name),
       isRising: (name) => name === KEY_BUCKET,
       rework: (name, rework, pages) => this.#rework(name, rework, pages),
@@ -429,7 +443,7 @@ class FileBackend implements BoltBackend, BatchView {
   /** The roots of all buckets' trees, also of buckets that did not exist before. */
   #bucketHeaders(): PlainOverlay {
     const headers = new PlainOverlay(true);
-    for (const name of [...PLAIN_BUCKETS, KEY_BUCKET]) {
+    for (const name of KNOWN_BUCKETS) {
       const root = this.#trees.get(name) ?? NO_TREE;
       // A bucket that is stored within its parent's page stays there until it is written to.
       if ("page" in root) headers.put(Buffer.from(name), header(root.page));
@@ -466,23 +480,6 @@ class FileBackend implements BoltBackend, BatchView {
     this.#pendingOps += 1;
     this.#workSinceFold += 1 + Math.floor(bytes / WORK_BYTES);
     this.#pendingBytes += bytes;
-  }
-}
-
-class FileRoot extends BucketTrees implements BackendRoot {
-  readonly #store: PageStore;
-  #pin: number | null;
-
-  constructor(store: PageStore, trees: ReadonlyMap<string, TreeRoot>, branches: RevisionBranches) {
-    super(store, trees, branches);
-    this.#store = store;
-    this.#pin = store.pin();
-  }
-
-  close(): void {
-    if (this.#pin === null) return;
-    this.#store.unpin(this.#pin);
-    this.#pin = null;
   }
 }
 

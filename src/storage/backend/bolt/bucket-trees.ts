@@ -1,6 +1,6 @@
 import { type ByteSpan, copyOfSpan, newSpan } from "../../../base/span.ts";
 import type { BackendReader, BucketCursor, ChangeBatch, PlainBucket } from "../backend.ts";
-import { PLAIN_BUCKETS } from "../backend.ts";
+import { PLAIN_BUCKETS, putFound } from "../backend.ts";
 import type { PageSource } from "../bolt-pages/page.ts";
 import { KEY_BUCKET, REVISION_BYTES, writeRevisionKey } from "../bolt-pages/revision-key.ts";
 import { RevisionCursor } from "./revision-cursor.ts";
@@ -9,14 +9,10 @@ import { RevisionLookup } from "./revision-lookup.ts";
 import { rootOfBucket, TreeCursor } from "./tree-cursor.ts";
 import type { TreeRoot } from "./tree-cursor.ts";
 
-const KNOWN_BUCKETS: readonly string[] = [...PLAIN_BUCKETS, KEY_BUCKET];
+/** The buckets that every file gets. */
+export const KNOWN_BUCKETS: readonly string[] = [...PLAIN_BUCKETS, KEY_BUCKET];
 /** An empty leaf (flags 2, no elements), for buckets that do not exist. */
 const EMPTY_LEAF = new Uint8Array([0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]);
-/**
- * Changes whose revisions are this close are probably on one page, if values have some hundred
- * bytes.
- */
-const NEIGHBOURS = 8;
 /** The tree of a bucket that is empty or does not exist. */
 export const NO_TREE: TreeRoot = { bytes: EMPTY_LEAF, start: 0 };
 
@@ -66,7 +62,6 @@ export class BucketTrees implements BackendReader {
   readonly #trees: ReadonlyMap<string, TreeRoot>;
   readonly #cursors = new Map<string, TreeCursor>();
   readonly #lookup: RevisionLookup;
-  readonly #found = newSpan();
 
   /** `branches` caches branch pages of `source`; code that rewrites a page removes it there. */
   constructor(
@@ -98,18 +93,11 @@ export class BucketTrees implements BackendReader {
   }
 
   getChange(main: number, sub: number, out: ByteSpan): boolean {
-    return this.#lookup.find(main, sub, out, false);
+    return this.#lookup.find(main, sub, out);
   }
 
   getChanges(batch: ChangeBatch): number {
-    const found = this.#found;
-    const { mains, subs, count } = batch;
-    for (let i = 0; i < count; i++) {
-      const hasCompany = areClose(mains, i, i + 1, count) || areClose(mains, i - 1, i, count);
-      if (!this.#lookup.find(mains[i]!, subs[i]!, found, hasCompany)) return i;
-      putFound(batch, i, found);
-    }
-    return count;
+    return this.#lookup.findMany(batch);
   }
 
   changes(): RevisionCursor {
@@ -169,17 +157,6 @@ export function getEach(reader: BackendReader, batch: ChangeBatch, found: ByteSp
     putFound(batch, i, found);
   }
   return batch.count;
-}
-
-function putFound(batch: ChangeBatch, i: number, found: ByteSpan): void {
-  batch.bytes[i] = found.bytes;
-  batch.starts[i] = found.start;
-  batch.ends[i] = found.end;
-}
-
-/** Whether the changes at `i` and `j` of a batch are probably on one page. */
-function areClose(mains: ChangeBatch["mains"], i: number, j: number, count: number): boolean {
-  return i >= 0 && j < count && Math.abs(mains[i]! - mains[j]!) <= NEIGHBOURS;
 }
 
 /** Makes `to` refer to the same bytes as `from`. */

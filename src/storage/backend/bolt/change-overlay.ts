@@ -1,5 +1,5 @@
 import type { ByteSpan } from "../../../base/span.ts";
-import type { ChangeId } from "../backend.ts";
+import type { ChangeBatch, ChangeId } from "../backend.ts";
 import { ElementFlag, ELEMENT_BYTES } from "../bolt-pages/format.ts";
 import { REVISION_BYTES, writeRevisionKey } from "../bolt-pages/revision-key.ts";
 import type { TreeChange, TreeChanges } from "./tree-writer.ts";
@@ -40,6 +40,9 @@ export class ChangeOverlay implements TreeChanges {
   #at = 0;
   #removed: Removed[] = [];
   readonly #removedIds = new Set<string>();
+  /** The lowest and the highest main among them. */
+  #removedFrom = 0;
+  #removedTo = 0;
   /** Positions of live appended changes in order; null after a change, until it is needed. */
   #order: number[] | null = null;
 
@@ -96,13 +99,27 @@ export class ChangeOverlay implements TreeChanges {
    * Notes that a change in the tree, stored under `key`, is deleted. It must not be noted twice.
    */
   removeStored(main: number, sub: number, key: Uint8Array): void {
+    const isFirst = this.#removed.length === 0;
+    if (isFirst || main < this.#removedFrom) this.#removedFrom = main;
+    if (isFirst || main > this.#removedTo) this.#removedTo = main;
     this.#removed.push({ main, sub, key });
     this.#order = null;
     this.#removedIds.add(`${main}.${sub}`);
   }
 
   isRemoved(main: number, sub: number): boolean {
+    if (main < this.#removedFrom || main > this.#removedTo) return false;
     return this.#removedIds.size > 0 && this.#removedIds.has(`${main}.${sub}`);
+  }
+
+  /** False when the tree alone knows about all revisions of `batch`. */
+  concerns({ mains, subs, count }: ChangeBatch): boolean {
+    if (this.isEmpty) return false;
+    const appendedFrom = this.#appended === 0 ? Number.POSITIVE_INFINITY : this.#mains[0]!;
+    for (let i = 0; i < count; i++) {
+      if (mains[i]! >= appendedFrom || this.isRemoved(mains[i]!, subs[i]!)) return true;
+    }
+    return false;
   }
 
   /** Sets `out` to the value of an appended change; false when there is none. */

@@ -11,6 +11,11 @@ const CHILDREN_MAX = 5_000_000;
 /** If the first guess is wrong, the right child is usually next to it. */
 const NEIGHBOUR_TRIES = 3;
 
+/** Numbers for each child: its main, then these. */
+const CHILD_WORDS = 3;
+const SUB = 1;
+const PAGE = 2;
+
 /** A branch page of the `key` bucket, decoded: the revisions at which its children begin. */
 export class RevisionBranch {
   readonly count: number;
@@ -20,49 +25,64 @@ export class RevisionBranch {
    * Its children, as far as lookups have visited them. It is safe to keep them here: the page of a
    * child is never used for anything else before this page is.
    */
-  readonly branches: (RevisionBranch | undefined)[] = [];
-  /**
-   * Main and page number of each child, side by side: a lookup needs both, and so waits for memory
-   * once.
-   */
+  readonly branches: (RevisionBranch | null)[] = [];
+  /** Main, sub and page number of each child, side by side: a lookup waits for memory once. */
   readonly #children: Float64Array;
-  readonly #subs: Float64Array;
+  /** For `#guess`: the part of a main that a sub counts as, the first child's position, */
+  readonly #subWeight: number;
+  readonly #first: number;
+  /** and the children for each main. */
+  readonly #density: number;
 
   /** Decodes a branch page that was checked; `start`: where it begins. */
   constructor({ bytes: page, start }: ByteSpan) {
     const count = pageCount(page, start);
-    this.count = count;
-    this.#children = new Float64Array(2 * count);
-    this.#subs = new Float64Array(count);
-    for (let i = 0; i < count; i++) this.branches.push(undefined);
+    const children = new Float64Array(CHILD_WORDS * count);
+    let subMax = 0;
     for (let i = 0; i < count; i++) {
       const element = elementAt(start, i);
       const key = branchKeyStart(page, element);
-      this.#children[2 * i] = mainAt(page, key);
-      this.#children[2 * i + 1] = branchChild(page, element);
-      this.#subs[i] = subAt(page, key);
+      children[CHILD_WORDS * i] = mainAt(page, key);
+      children[CHILD_WORDS * i + SUB] = subAt(page, key);
+      children[CHILD_WORDS * i + PAGE] = branchChild(page, element);
+      subMax = Math.max(subMax, subAt(page, key));
+      this.branches.push(null);
     }
-  }
-
-  /** Main of the revision at which the child at `place` begins. */
-  mainOf(place: number): number {
-    return this.#children[2 * place]!;
+    this.count = count;
+    this.#children = children;
+    this.#subWeight = 1 / (subMax + 1);
+    this.#first = this.#positionOf(0);
+    const width = this.#positionOf(count - 1) - this.#first;
+    this.#density = width > 0 ? (count - 1) / width : 0;
   }
 
   /** Page number of the child at `place`. */
   pageOf(place: number): number {
-    return this.#children[2 * place + 1]!;
+    return this.#children[CHILD_WORDS * place + PAGE]! >>> 0;
+  }
+
+  /** Reads the memory that `placeOf` will probably need; the result means nothing. */
+  touch(main: number, sub: number): number {
+    const at = CHILD_WORDS * this.#guess(main, sub);
+    const children = this.#children;
+    return children[at]! + children[Math.min(at + CHILD_WORDS + SUB, children.length - 1)]!;
+  }
+
+  /**
+   * Whether (main, sub) belongs to the child at `place`; never for the last, whose end is unknown.
+   */
+  isAt(place: number, main: number, sub: number): boolean {
+    if (place + 1 >= this.count) return false;
+    return this.#beginsBy(place, main, sub) && !this.#beginsBy(place + 1, main, sub);
   }
 
   /** Position of the last child that begins at or below (main, sub); 0 when all are above. */
   placeOf(main: number, sub: number): number {
-    const { count } = this;
     let low = 0;
-    let high = count;
-    let middle = guess(count, main, this.mainOf(0), this.mainOf(count - 1));
+    let high = this.count;
+    let middle = this.#guess(main, sub);
     for (let tries = 0; low < high; tries++) {
-      const there = this.mainOf(middle);
-      if (there < main || (there === main && this.#subs[middle]! <= sub)) {
+      if (this.#beginsBy(middle, main, sub)) {
         low = middle + 1;
         middle = tries < NEIGHBOUR_TRIES && low < high ? low : (low + high) >>> 1;
       } else {
@@ -71,6 +91,25 @@ export class RevisionBranch {
       }
     }
     return low > 0 ? low - 1 : 0;
+  }
+
+  #beginsBy(place: number, main: number, sub: number): boolean {
+    const there = this.#children[CHILD_WORDS * place]!;
+    return there < main || (there === main && this.#children[CHILD_WORDS * place + SUB]! <= sub);
+  }
+
+  #positionOf(place: number): number {
+    const at = CHILD_WORDS * place;
+    return this.#children[at]! + this.#children[at + SUB]! * this.#subWeight;
+  }
+
+  /**
+   * Where the child for (main, sub) probably is. Revisions have few gaps, so the first look is
+   * mostly right, and each look is a wait for memory.
+   */
+  #guess(main: number, sub: number): number {
+    const place = (main + sub * this.#subWeight - this.#first) * this.#density;
+    return place <= 0 ? 0 : place >= this.count ? this.count - 1 : place | 0;
   }
 }
 
@@ -104,13 +143,4 @@ export class RevisionBranches {
     this.#branches.delete(id);
     this.#children -= branch.count;
   }
-}
-
-/**
- * Where an element with revision `main` probably is among `count`, which go from `from` to `to`.
- * Revisions have few gaps, so the first look is mostly right, and each look is a wait for memory.
- */
-export function guess(count: number, main: number, from: number, to: number): number {
-  if (main >= to) return count - 1;
-  return main <= from ? 0 : Math.floor(((main - from) / (to - from)) * count);
 }

@@ -10,7 +10,7 @@ import {
 } from "../bolt-pages/format.ts";
 import { FRAME_LOADS_MIN } from "../bolt-cache/page-frames.ts";
 import type { PageSource } from "../bolt-pages/page.ts";
-import { guess } from "./revision-branches.ts";
+import { type ChangeBatch, putFound } from "../backend.ts";
 import type { RevisionBranch, RevisionBranches } from "./revision-branches.ts";
 import { mainAt, subAt } from "../bolt-pages/revision-key.ts";
 import { DEPTH_MAX, ENDLESS } from "./tree-cursor.ts";
@@ -21,7 +21,15 @@ import type { TreeRoot } from "./tree-cursor.ts";
  * for as long again.
  */
 const LEAF_LOADS_MAX = FRAME_LOADS_MIN / 2;
-const NO_LEAF = -1;
+/**
+ * Changes whose mains are this close are probably on one page, if values have some hundred bytes.
+ */
+const NEIGHBOURS = 8;
+/** A batch of this many neighbours counts as a part of a list; so many leaves are read ahead. */
+const LIST_CHANGES_MIN = 32;
+const AHEAD_LEAVES = 15;
+/** In place of a page number: the root is the only leaf. Also ends the leaves to read ahead. */
+const ROOT_LEAF = -1;
 
 /**
  * Finds changes in one tree of the `key` bucket that does not change; every read of a value does
@@ -38,14 +46,19 @@ export class RevisionLookup {
   #leafCount = 0;
   /** Position of the element found last. */
   #place = 0;
-  /** Range of mains in the leaf, from (inclusive) to (exclusive); 0 when not known. */
-  #from = 0;
-  #to = 0;
   /** `loads` of the source when the leaf was read. */
   #loads = 0;
   readonly #page = newSpan();
   /** The root, unless that is a leaf. */
   #top: RevisionBranch | null = null;
+  /** How far below the root the lowest branches (twigs) are; -1 while that is not known. */
+  #twigDepth = -1;
+  readonly #found = newSpan();
+  /** By revision of a batch: its twig, and its leaf. */
+  readonly #twigs: (RevisionBranch | null)[] = [];
+  readonly #leaves: number[] = [];
+  /** What was read only to have it in the processor's cache; kept, or it would not be read. */
+  touched = 0;
 
   constructor(source: PageSource, root: TreeRoot, branches: RevisionBranches) {
     this.#source = source;
@@ -55,19 +68,82 @@ export class RevisionLookup {
 
   /**
    * Sets `out` to the value of revision (main, sub); false and `out` unchanged when there is none.
-   * `hasCompany`: neighbours are read, too, so it is better to read the whole page.
    */
-  find(main: number, sub: number, out: ByteSpan, hasCompany: boolean): boolean {
-    if (!this.#findInLastLeaf(main, sub)) {
-      const leaf = this.#descend(main, sub);
-      if (leaf !== NO_LEAF) {
-        if (!hasCompany && this.#source.glimpse(leaf, main, sub, out)) return true;
-        this.#source.brief(leaf, this.#page);
-        this.#enter(this.#page.bytes, this.#page.start);
-      }
-      this.#place = this.#placeInLeaf(main, sub);
-      if (!this.#isAt(this.#place, main, sub)) return false;
+  find(main: number, sub: number, out: ByteSpan): boolean {
+    if (this.#findInLastLeaf(main, sub)) return this.#show(out);
+    const twig = this.#twigOf(main, sub);
+    const leaf = twig === null ? ROOT_LEAF : twig.pageOf(twig.placeOf(main, sub));
+    return this.#findAlone(leaf, main, sub, out);
+  }
+
+  /**
+   * As `BackendReader.getChanges`. Finds all leaves first. Those that several revisions share, as
+   * in a list, are read whole, and with one call where they lie side by side.
+   */
+  findMany(batch: ChangeBatch): number {
+    const { mains, subs, count } = batch;
+    const found = this.#found;
+    const leaves = this.#leaves;
+    this.#findLeaves(batch);
+    this.#source.prefetch(leaves, count);
+    for (let i = 0; i < count; i++) {
+      const leaf = leaves[i]!;
+      const isEntered = i > 0 && leaves[i - 1] === leaf;
+      if (isEntered || (i + 1 < count && leaves[i + 1] === leaf)) {
+        if (!isEntered) this.#enter(leaf);
+        if (!this.#findInLeaf(mains[i]!, subs[i]!, found)) return i;
+      } else if (!this.#findAlone(leaf, mains[i]!, subs[i]!, found)) return i;
+      putFound(batch, i, found);
     }
+    return count;
+  }
+
+  /** Fills `#leaves`. Each step is a loop of its own, so that its waits for memory overlap. */
+  #findLeaves({ mains, subs, count }: ChangeBatch): void {
+    const twigs = this.#twigs;
+    for (let i = 0; i < count; i++) {
+      const isNeighbour = i > 0 && Math.abs(mains[i]! - mains[i - 1]!) <= NEIGHBOURS;
+      twigs[i] = isNeighbour ? null : this.#twigOf(mains[i]!, subs[i]!);
+    }
+    let touched = 0;
+    for (let i = 0; i < count; i++) touched += twigs[i]?.touch(mains[i]!, subs[i]!) ?? 0;
+    this.touched = touched;
+    let twig: RevisionBranch | null = null;
+    let place = 0;
+    for (let i = 0; i < count; i++) {
+      const main = mains[i]!;
+      const sub = subs[i]!;
+      if (twigs[i] !== null || twig === null || !twig.isAt(place, main, sub)) {
+        twig = twigs[i] ?? this.#twigOf(main, sub);
+        place = twig === null ? 0 : twig.placeOf(main, sub);
+      }
+      this.#leaves[i] = twig === null ? ROOT_LEAF : twig.pageOf(place);
+    }
+    // A long list that goes through the leaves in order will probably go on so.
+    let end = count;
+    if (twig !== null && count >= LIST_CHANGES_MIN && twigs[count - 1] === null) {
+      const last = Math.min(twig.count - 1, place + AHEAD_LEAVES);
+      while (place < last) this.#leaves[end++] = twig.pageOf(++place);
+    }
+    this.#leaves[end] = ROOT_LEAF;
+  }
+
+  /** Reads no more of `leaf` than the one value needs, if that can be done. */
+  #findAlone(leaf: number, main: number, sub: number, out: ByteSpan): boolean {
+    if (leaf !== ROOT_LEAF && this.#source.glimpse(leaf, main, sub, out)) return true;
+    this.#enter(leaf);
+    return this.#findInLeaf(main, sub, out);
+  }
+
+  #findInLeaf(main: number, sub: number, out: ByteSpan): boolean {
+    this.#place += 1;
+    if (this.#isAt(this.#place, main, sub)) return this.#show(out);
+    this.#place = this.#placeInLeaf(main, sub);
+    return this.#isAt(this.#place, main, sub) && this.#show(out);
+  }
+
+  /** Sets `out` to the value that was found last. */
+  #show(out: ByteSpan): true {
     const bytes = this.#leaf!;
     const element = elementAt(this.#leafStart, this.#place);
     const start = leafKeyStart(bytes, element) + leafKeyBytes(bytes, element);
@@ -93,49 +169,49 @@ export class RevisionLookup {
     return compareRevision(leaf, key, main, sub) === 0;
   }
 
-  /** Returns the leaf to read; NO_LEAF when it was read on the way, and `#enter` called. */
-  #descend(main: number, sub: number): number {
+  /** The branch that has the leaf of (main, sub) as a child; null when the root is a leaf. */
+  #twigOf(main: number, sub: number): RevisionBranch | null {
     const root = this.#root;
-    this.#from = 0;
-    this.#to = 0;
-    if ("page" in root) return this.#descendFrom(root.page, main, sub);
-    this.#enter(root.bytes, root.start);
-    return NO_LEAF;
-  }
-
-  #descendFrom(root: number, main: number, sub: number): number {
-    let branch = (this.#top ??= this.#branchAt(root));
-    for (let depth = 0; branch !== null && depth <= DEPTH_MAX; depth++) {
+    if (!("page" in root)) return null;
+    let branch = (this.#top ??= this.#branchAt(root.page));
+    if (branch === null) return null;
+    for (let depth = 0; depth <= DEPTH_MAX; depth++) {
+      // All leaves are equally deep: to ask the branch would be a wait for memory.
+      if (depth === this.#twigDepth) return branch;
       const place = branch.placeOf(main, sub);
-      this.#from = branch.mainOf(place);
-      if (place + 1 < branch.count) this.#to = branch.mainOf(place + 1);
-      const id = branch.pageOf(place);
-      if (branch.hasLeaves) return id;
-      const next = branch.branches[place] ?? this.#branchAt(id);
-      if (next === null) branch.hasLeaves = true;
-      else branch.branches[place] = next;
+      const next: RevisionBranch | null = branch.hasLeaves
+        ? null
+        : (branch.branches[place] ??= this.#branchAt(branch.pageOf(place)));
+      if (next === null) {
+        branch.hasLeaves = true;
+        this.#twigDepth = depth;
+        return branch;
+      }
       branch = next;
     }
-    if (branch === null) return NO_LEAF;
-    throw this.#source.damaged(root, ENDLESS);
+    throw this.#source.damaged(root.page, ENDLESS);
   }
 
-  /** Decodes branch `id`; null when the page is a leaf, for which `#enter` is called. */
+  /** Decodes branch `id`; null when the page is a leaf. */
   #branchAt(id: number): RevisionBranch | null {
     const known = this.#branches.get(id);
     if (known !== undefined) return known;
     const page = this.#page;
     this.#source.brief(id, page);
-    if (pageFlags(page.bytes, page.start) === PageFlag.branch) return this.#branches.add(id, page);
-    this.#enter(page.bytes, page.start);
-    return null;
+    const isBranch = pageFlags(page.bytes, page.start) === PageFlag.branch;
+    return isBranch ? this.#branches.add(id, page) : null;
   }
 
-  #enter(leaf: Uint8Array, start: number): void {
+  /** Reads `leaf` whole, and goes before its first element. */
+  #enter(leaf: number): void {
+    const root = this.#root;
+    if ("page" in root) this.#source.brief(leaf === ROOT_LEAF ? root.page : leaf, this.#page);
+    const { bytes, start } = "page" in root ? this.#page : root;
     this.#loads = this.#source.loads;
-    this.#leaf = leaf;
+    this.#leaf = bytes;
     this.#leafStart = start;
-    this.#leafCount = pageCount(leaf, start);
+    this.#leafCount = pageCount(bytes, start);
+    this.#place = -1;
   }
 
   /** Position of the first element ≥ (main, sub). */
@@ -143,16 +219,13 @@ export class RevisionLookup {
     const leaf = this.#leaf!;
     let low = 0;
     let high = this.#leafCount;
-    // Guesses with the bounds from the branch; to read those of the leaf would be a wait for
-    // memory.
-    let middle = high === 0 ? 0 : guess(high, main, this.#from, this.#to);
     while (low < high) {
+      const middle = (low + high) >>> 1;
       const key = leafKeyStart(leaf, elementAt(this.#leafStart, middle));
       const order = compareRevision(leaf, key, main, sub);
       if (order === 0) return middle;
       if (order < 0) low = middle + 1;
       else high = middle;
-      middle = (low + high) >>> 1;
     }
     return low;
   }

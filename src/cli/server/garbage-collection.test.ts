@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FloodCollection, IdleCollection } from "./idle-collection.ts";
+import { FloodCollection, IdleCollection } from "./garbage-collection.ts";
 
 const MIB = 1024 * 1024;
 

@@ -1,0 +1,134 @@
+import { TAG_KVS, writeRangeEnd } from "../../apply/range/range-reader.ts";
+import { ByteWriter } from "../../base/byte-writer.ts";
+import { copyOfSpan, newSpan } from "../../base/span.ts";
+import { type KeyLookup, LOOKUP_KEYS_MAX } from "../../mvcc/store/key-lookup.ts";
+import { createRangeRequest } from "../../proto/gen/etcdserverpb.ts";
+import { WIRE_ERRORS } from "../errors.ts";
+import type { Token } from "../rpc.ts";
+import type { RangeContext, RangeService } from "./range-service.ts";
+
+/** RangeRequest.key, field 1, and .serializable, field 7. */
+const TAG_KEY = 0x0a;
+const TAG_SERIALIZABLE = 0x38;
+/** The longest key whose length takes one byte. */
+const KEY_BYTES_MAX = 0x7f;
+/** Larger entries gain nothing here, and `RangeService` knows what to do when memory is short. */
+const ENTRY_BYTES_MAX = 4096;
+
+/**
+ * Which kind of get the RangeRequest in `bytes[start, end)` is: one that names a key and nothing
+ * else, but perhaps `serializable`. Null for all others, and for unusual ways to encode a get.
+ */
+export function kindOfGet(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): "linearizable" | "serializable" | null {
+  if (end - start < 3 || bytes[start] !== TAG_KEY) return null;
+  const keyBytes = bytes[start + 1];
+  if (keyBytes === 0 || keyBytes > KEY_BYTES_MAX) return null;
+  const rest = start + 2 + keyBytes;
+  if (rest === end) return "linearizable";
+  const isMarked = rest + 2 === end && bytes[rest] === TAG_SERIALIZABLE && bytes[rest + 1] === 1;
+  return isMarked ? "serializable" : null;
+}
+
+/**
+ * Answers the gets of one turn of the event loop together, at its end; see `KeyLookup` for why. A
+ * get that could be answered when it came may be answered from any later state as well.
+ * The sink must not call `add` from within a reply.
+ */
+export class Gets {
+  readonly #context: RangeContext;
+  readonly #ranges: RangeService;
+  readonly #lookup: KeyLookup;
+  readonly #tokens = new Float64Array(LOOKUP_KEYS_MAX);
+  /** Reply `i` is from `#bounds[i]` to `#bounds[i + 1]`; empty for an entry that is too large. */
+  readonly #replies = new ByteWriter();
+  readonly #bounds = new Int32Array(LOOKUP_KEYS_MAX + 1);
+  readonly #span = newSpan();
+  #isScheduled = false;
+
+  constructor(context: RangeContext, ranges: RangeService) {
+    this.#context = context;
+    this.#ranges = ranges;
+    this.#lookup = context.store.newLookup();
+  }
+
+  /** Takes the request at `start` of `bytes`, for which `kindOfGet` was not null. */
+  add(token: Token, bytes: Uint8Array, start: number): void {
+    const lookup = this.#lookup;
+    const key = this.#span;
+    key.bytes = bytes;
+    key.start = start + 2;
+    key.end = key.start + bytes[start + 1];
+    this.#tokens[lookup.count] = token;
+    lookup.add(key);
+    if (lookup.count === LOOKUP_KEYS_MAX) this.answer();
+    else if (!this.#isScheduled) {
+      this.#isScheduled = true;
+      this.#context.clock.defer(this.#endOfTurn);
+    }
+  }
+
+  /** Answers all that wait, now. */
+  answer(): void {
+    const lookup = this.#lookup;
+    if (lookup.count === 0) return;
+    try {
+      // All are written before any is sent: what a sink sets off may use the store.
+      this.#writeReplies();
+      this.#sendReplies();
+    } finally {
+      lookup.clear();
+    }
+  }
+
+  /** Refuses all that wait: the store is about to be closed. */
+  stop(): void {
+    const { code, message } = WIRE_ERRORS.stopped;
+    for (const token of this.#tokens.subarray(0, this.#lookup.count)) {
+      this.#context.sink().finish(token, code, message);
+    }
+    this.#lookup.clear();
+  }
+
+  readonly #endOfTurn = (): void => {
+    this.#isScheduled = false;
+    this.answer();
+  };
+
+  #writeReplies(): void {
+    const { header, store } = this.#context;
+    const revision = store.currentRevision;
+    const lookup = this.#lookup;
+    const entry = this.#span;
+    const out = this.#replies;
+    lookup.read(revision, ENTRY_BYTES_MAX);
+    out.reset();
+    for (let at = 0; at < lookup.count; at++) {
+      const result = lookup.resultAt(at, entry);
+      if (result !== "tooLarge") header.write(out, revision);
+      if (result === "found") {
+        out.byte(TAG_KVS);
+        out.varint(entry.end - entry.start);
+        out.raw(entry.bytes, entry.start, entry.end);
+        writeRangeEnd(out, false, 1);
+      }
+      this.#bounds[at + 1] = out.length;
+    }
+  }
+
+  #sendReplies(): void {
+    const lookup = this.#lookup;
+    const sink = this.#context.sink();
+    for (let at = 0; at < lookup.count; at++) {
+      const token = this.#tokens[at];
+      const start = this.#bounds[at];
+      const end = this.#bounds[at + 1];
+      if (start < end) sink.reply(token, this.#replies.bytes, start, end);
+      else
+        this.#ranges.range(token, { ...createRangeRequest(), key: copyOfSpan(lookup.keyAt(at)) });
+    }
+  }
+}
