@@ -165,7 +165,7 @@ const source = path.join(base, "source");
 if (!existsSync(source)) await fill(source);
 const dirs = { etcd: path.join(base, "etcd"), skein: path.join(base, "skein") };
 console.log(
-  `${options.keys} keys (${options.workload})   healthy      CPU    rss, of it anonymous, peak; its end`,
+  `${options.keys} keys (${options.workload})   healthy      CPU    rss, anonymous, peak; stop`,
 );
 copy(source, dirs.etcd);
 copy(source, dirs.skein);
