@@ -9,12 +9,24 @@ import { PartReads } from "../bolt-cache/part-reads.ts";
 import { pageSum, wordsSum } from "../bolt-sums/page-sum.ts";
 import { type PageSums, UNKNOWN_SUM } from "../bolt-sums/page-sums.ts";
 import { BoltError } from "./error.ts";
-import { META_PAGES, PAGE_HEADER_BYTES, pageOverflow, readU32 } from "./format.ts";
+import {
+  elementAt,
+  leafKeyBytes,
+  leafKeyStart,
+  META_PAGES,
+  PAGE_HEADER_BYTES,
+  pageCount,
+  PageFlag,
+  pageFlags,
+  pageOverflow,
+  readU32,
+} from "./format.ts";
 import { META_PAGE_BYTES, readMark, readMeta } from "./meta.ts";
 import type { Meta, MetaProblem } from "./meta.ts";
 import { pageProblem } from "./page.ts";
 import type { PageSource } from "./page.ts";
 import { ReadAhead } from "./read-ahead.ts";
+import { isRevisionKey } from "./revision-key.ts";
 
 /**
  * The first meta page tells where the second begins. When it is damaged, the second is looked for
@@ -27,6 +39,11 @@ const SECOND_META_TRIES = 15;
  * cursors walk over.
  */
 const CACHE_BYTES = 16 * 1024 * 1024;
+/**
+ * The same for leaves of the `key` bucket, of which a compaction or a hash walks over all, once.
+ * So few die young. In the larger cache they would grow old, and only full collections free them.
+ */
+const WALKED_BYTES = 512 * 1024;
 /**
  * Memory for whole pages that single lookups read. With the index of a million keys (84 MiB) and
  * Node itself this stays below the 400 MiB that such a member may take.
@@ -63,6 +80,7 @@ export class PageFile implements PageSource {
   readonly #fileBytes: number;
   readonly #metaOffset: number;
   readonly #cache: PageCache;
+  readonly #walked: PageCache;
   readonly #frames: PageFrames;
   readonly #places = new LeafPlaces();
   readonly #parts: PartReads;
@@ -82,6 +100,7 @@ export class PageFile implements PageSource {
     this.#file = file;
     this.path = path;
     this.#cache = new PageCache(Math.min(CACHE_BYTES, frameBytesMax));
+    this.#walked = new PageCache(Math.min(WALKED_BYTES, frameBytesMax));
     this.#fileBytes = disk.sizeSync(file);
     const { meta, mark, offset } = this.#newestMeta();
     this.meta = meta;
@@ -114,10 +133,11 @@ export class PageFile implements PageSource {
   }
 
   page(id: number): Uint8Array {
-    const cached = this.#cache.get(id);
+    const cached = this.#cache.get(id) ?? this.#walked.get(id);
     if (cached !== null) return cached;
     const bytes = this.#copyOfFrame(id) ?? this.#readSound(id);
-    this.#cache.set(id, bytes);
+    const isWalked = bytes.length === this.pageBytes && isLeafOfChanges(bytes);
+    (isWalked ? this.#walked : this.#cache).set(id, bytes);
     return bytes;
   }
 
@@ -234,6 +254,7 @@ export class PageFile implements PageSource {
   /** Forgets page `id`, which is about to be written anew. */
   forget(id: number): void {
     this.#cache.delete(id);
+    this.#walked.delete(id);
     this.#frames.delete(id);
     this.#ahead.forget(id);
   }
@@ -384,6 +405,13 @@ export class PageFile implements PageSource {
     const meta = readMeta(bytes, 0);
     return typeof meta === "string" ? meta : { meta, mark: readMark(bytes, 0), offset };
   }
+}
+
+function isLeafOfChanges(page: Uint8Array): boolean {
+  if (pageFlags(page, 0) !== PageFlag.leaf || pageCount(page, 0) === 0) return false;
+  const first = elementAt(0, 0);
+  const key = leafKeyStart(page, first);
+  return isRevisionKey(page, key, key + leafKeyBytes(page, first));
 }
 
 function nameAll(bytes: Uint8Array, out: ByteSpan): void {
