@@ -2,9 +2,10 @@ import { execFileSync } from "node:child_process";
 import { copyFileSync, existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { crc32 } from "node:zlib";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
-import { Client } from "../../../src/client/index.ts";
+import { Client, ops } from "../../../src/client/index.ts";
 import { startServer } from "../ctl/servers.ts";
 import type { RunningServer, ServerProgram } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
@@ -12,10 +13,13 @@ import { type WriteMix, writeAtRandom } from "../random-writes.ts";
 import { HandedLeases } from "./leases.ts";
 
 const VERSIONS = ["3.7", "3.6", "3.5"] as const;
-/** Number of hand-overs with each version of etcd, and number of writes between two of them. */
+/**
+ * Number of hand-overs with each version of etcd, of writes between two of them, and of keys that
+ * the first server puts besides: enough for Skein to leave a checkpoint of its index.
+ */
 const SIZES = {
-  ci: { handOvers: 4, steps: 600 },
-  full: { handOvers: 10, steps: 20_000 },
+  ci: { handOvers: 4, steps: 600, keys: 40_000 },
+  full: { handOvers: 10, steps: 20_000, keys: 200_000 },
 } as const;
 /** One value in 100 is larger than a page. */
 const WRITES: WriteMix = { keys: 300, largeValueBytes: 20_000, largeOneIn: 100, atOnce: 64 };
@@ -29,6 +33,9 @@ const INTRUDER_MS = 3000;
 /** Chance of a compaction between two hand-overs, in percent. */
 const COMPACT_PERCENT = 60;
 
+/** Prefix of the keys that the first server puts, and how many go into one transaction. */
+const FILLED = "/registry/filled/".padEnd(80, "x");
+const FILL_OPS = 125;
 /** Prefix of the keys that are being put while a server is killed. */
 const BURST = "burst ";
 const BURST_AT_ONCE = 32;
@@ -83,7 +90,7 @@ async function story(
   dataDir: string,
   version: string,
   prng: Prng,
-  size: { readonly handOvers: number; readonly steps: number },
+  size: (typeof SIZES)[keyof typeof SIZES],
 ): Promise<number> {
   // An older etcd cannot read a directory that a newer one has created, and Skein creates it like
   // 3.7.
@@ -97,9 +104,8 @@ async function story(
     const server = await startServer(program, [`--snapshot-count=${SNAPSHOT_COUNT}`], dataDir);
     const client = new Client({ endpoints: [server.endpoint], timeoutMs: 60_000 });
     try {
-      const isHashed = left !== null && left.acknowledged.length === 0;
-      const found = await holding(client, isHashed ? left!.revision : undefined);
-      if (left !== null) expectSame(left, found, `life ${life}, ${program.label}`);
+      if (left === null) await fill(client, size.keys);
+      else expectSame(left, await holding(client, left.revision), `life ${life}, ${program.label}`);
       await Promise.all([
         work(client, prng, size.steps),
         intrude(both[(begins + life + 1) % 2]!, dataDir),
@@ -113,13 +119,18 @@ async function story(
     } finally {
       client.close();
     }
-    const isKill = prng.below(2) === 0;
+    // Half of the time, and each of the two programs in turn.
+    const isKill = (life + 1) % 4 >= 2;
     if (isKill) left = { ...left, acknowledged: await killUnderLoad(server, life, prng) };
     else await server.stop();
     // etcd ignores the file with page checksums, so it is out of date after etcd has written. Skein
     // must notice that.
     const hasSums = existsSync(path.join(dataDir, "member", "db.sums"));
     if (life > 0 && !hasSums) throw new Error(`life ${life}: the page checksums are gone`);
+    const isCheckpointDue = program.label === "skein" && !isKill;
+    if (isCheckpointDue && !existsSync(path.join(dataDir, "member", "db.index"))) {
+      throw new Error(`life ${life}: no checkpoint of the index is left to become stale`);
+    }
     const how = isKill ? `killed after ${left.acknowledged.length} more` : "stopped";
     console.log(
       `etcd ${version}, life ${life}: ${program.label}, revision ${left.revision}, ` +
@@ -192,7 +203,7 @@ async function holding(client: Client, revision?: number): Promise<Holding> {
 }
 
 function hashOf(value: Uint8Array): string {
-  return `${value.length}:${Buffer.from(value.subarray(0, 16)).toString("hex")}`;
+  return `${value.length}:${crc32(value)}`;
 }
 
 function expectSame(left: Left, found: Holding, who: string): void {
@@ -202,7 +213,7 @@ function expectSame(left: Left, found: Holding, who: string): void {
   const isExact = acknowledged.length === 0;
   const fields = isExact
     ? (["revision", "hash", "compactRevision", "kvs"] as const)
-    : (["kvs"] as const);
+    : (["hash", "compactRevision", "kvs"] as const);
   for (const field of fields) {
     if (left[field] === found[field]) continue;
     throw new Error(
@@ -214,6 +225,16 @@ function expectSame(left: Left, found: Holding, who: string): void {
   const most = left.revision + acknowledged.length + BURST_AT_ONCE;
   if (found.revision < left.revision + acknowledged.length || found.revision > most) {
     throw new Error(`${who} is at revision ${found.revision}, not from ${left.revision} on`);
+  }
+}
+
+async function fill(client: Client, keys: number): Promise<void> {
+  for (let from = 0; from < keys; from += FILL_OPS) {
+    const names = Array.from({ length: FILL_OPS }, (_, at) => `${FILLED}${from + at}`);
+    await client.kv
+      .txn()
+      .then(...names.map((name) => ops.put(name, name)))
+      .commit();
   }
 }
 
