@@ -25,6 +25,8 @@ export type RequestError =
   | "stopped"
   | "timeout"
   | "leaderFailed"
+  | "connectionLost"
+  | "neverProposed"
   | "appliedTimeout"
   | "corrupt"
   | "authNotEnabled"

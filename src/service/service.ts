@@ -35,6 +35,7 @@ import { MaintenanceService } from "./maintenance/maintenance-service.ts";
 import { NoSpaceAlarm } from "./maintenance/no-space-alarm.ts";
 import { OwnCalls } from "./own-calls.ts";
 import { Proposer } from "./propose/proposer.ts";
+import { timeoutReason } from "./propose/timeout-reason.ts";
 import { RangeService } from "./range/range-service.ts";
 import { ReplyMemory } from "./reply-memory.ts";
 import { PendingReads } from "./reads.ts";
@@ -140,10 +141,10 @@ export class Service {
     });
     this.reads = new PendingReads(consensus, clock);
     this.proposer = new Proposer({
-      ...{ clock, random: options.random, consensus, memberId, maxRequestBytes },
+      ...{ clock, random: options.random, consensus, memberId, maxRequestBytes, sink },
       electionTimeoutMs: options.electionTimeoutMs,
-      sink,
       proposeChange: (change) => options.control.proposeChange(change),
+      timeoutReason: (startedMs, ledMs) => timeoutReason(options, startedMs, ledMs),
       onGivenUp: (token) => this.#compactions.cancel(token),
       heirOf: (token) => this.#ownCalls.heirOf(token),
     });

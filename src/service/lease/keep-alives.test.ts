@@ -78,6 +78,7 @@ class Rig {
       maxRequestBytes: 1000,
       electionTimeoutMs: 1000,
       sink: () => sink,
+      timeoutReason: () => "timeout",
       onGivenUp: () => {},
       proposeChange: () => {},
     });

@@ -60,6 +60,8 @@ export interface ProposerOptions {
   readonly sink: () => ReplySink;
   /** Proposes a change of membership. */
   readonly proposeChange: (change: EncodedConfChange) => void;
+  /** See `timeoutReason`. */
+  readonly timeoutReason: (startedMs: number, ledMs: number) => RequestError;
   /** A proposal was refused or timed out: no result of it will be handed to `token`. */
   readonly onGivenUp: (token: Token) => void;
   /**
@@ -84,6 +86,8 @@ export class Proposer {
   readonly #internal = new Map<number, InternalProposal>();
   /** By request id, oldest first. */
   readonly #heirs = new Map<number, Heir>();
+  /** When `expire` last saw a leader, monotonic ms. */
+  #ledMs = Number.NEGATIVE_INFINITY;
   /** Proposals that failed, for metrics. */
   failures = 0;
 
@@ -176,11 +180,12 @@ export class Proposer {
    * those that were lost with a leader, where etcd also waits.
    */
   expire(): void {
-    const { clock, consensus } = this.#options;
+    const { clock, consensus, timeoutReason } = this.#options;
+    if (consensus.hasLeader()) this.#ledMs = clock.monotonicMs();
     const beforeMs = clock.monotonicMs() - this.#timeoutMs;
     const lostBeforeMs = consensus.lostBeforeMs();
-    this.#expire(beforeMs, WIRE_ERRORS.timeout);
-    this.#expire(lostBeforeMs, WIRE_ERRORS.leaderFailed);
+    this.#expire(beforeMs, () => timeoutReason(beforeMs, this.#ledMs));
+    this.#expire(lostBeforeMs, () => "leaderFailed");
     this.#expireInternal(Math.max(beforeMs, lostBeforeMs), "timeout");
     this.#expireHeirs(clock.monotonicMs());
   }
@@ -209,14 +214,14 @@ export class Proposer {
     return null;
   }
 
-  #expire(beforeMs: number, error: WireError): void {
+  #expire(beforeMs: number, reason: () => RequestError): void {
     const { clock, heirOf } = this.#options;
     this.#table.expire(beforeMs, (token, requestId) => {
       this.failures += 1;
       const heir = heirOf?.(token) ?? NOBODY;
       const untilMs = clock.monotonicMs() + HEIR_MS;
       if (heir !== NOBODY) this.#heirs.set(requestId, { token: heir, untilMs });
-      this.#giveUp(token, error);
+      this.#giveUp(token, WIRE_ERRORS[reason()]);
     });
   }
 

@@ -59,6 +59,29 @@ test("a leader dies: who had asked it hears so after the election, who asks then
   for (const { outcome } of late) assert.equal(outcome!.ok, true);
 });
 
+test("a write that times out says so, unless there never was a leader to give it to", () => {
+  const { world, leader, others } = start(32);
+  for (const machine of others) world.kill(machine, "kill");
+  const timedOut = { ok: false, code: 14, text: "etcdserver: request timed out" };
+  assert.deepEqual(world.put(leader, "led", "v"), timedOut);
+  const neverProposed = { ok: false, code: 4, text: "context deadline exceeded" };
+  assert.deepEqual(world.put(leader, "not led", "v"), neverProposed);
+});
+
+test("a write that times out names connections that were lost meanwhile", () => {
+  for (const isLost of [false, true]) {
+    const { world, leader, others } = start(33);
+    for (const { diskMs } of world.machines) Object.assign(diskMs, { min: 20_000, max: 20_000 });
+    const asked = [leader, ...others].map((machine) => ask(machine, "late"));
+    world.clock.runFor(500);
+    if (isLost) for (const { name } of others) world.network.reset(leader.name, name);
+    world.clock.runFor(7000);
+    const why = isLost ? ", possibly due to connection lost" : "";
+    const text = `etcdserver: request timed out${why}`;
+    for (const { outcome } of asked) assert.deepEqual(outcome, { ok: false, code: 14, text });
+  }
+});
+
 /**
  * Stops the leader while clients write through the others, which have a delay of `apartMs` between
  * them. No write may fail or take longer than `limitMs`.

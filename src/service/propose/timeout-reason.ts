@@ -1,0 +1,31 @@
+import type { RequestError } from "../../apply/errors.ts";
+import type { Membership } from "../../cluster/membership.ts";
+import type { ClusterControl } from "../cluster/cluster-control.ts";
+import type { Consensus } from "../consensus.ts";
+
+/** What a member knows about its cluster. */
+export interface Surroundings {
+  readonly memberId: bigint;
+  readonly membership: Membership;
+  readonly consensus: Consensus;
+  readonly control: Pick<ClusterControl, "activeSinceMs">;
+}
+
+/**
+ * What etcd tells of a proposal that has timed out. `startedMs`: when it was made; `ledMs`: when a
+ * leader was last known; both monotonic.
+ */
+export function timeoutReason(
+  { memberId, membership, consensus, control }: Surroundings,
+  startedMs: number,
+  ledMs: number,
+): RequestError {
+  const { leader } = consensus.status();
+  if (leader === 0n) return ledMs < startedMs ? "neverProposed" : "timeout";
+  const wasConnected = (id: bigint): boolean =>
+    id === memberId || (control.activeSinceMs(id) ?? Number.POSITIVE_INFINITY) <= startedMs;
+  if (leader !== memberId) return wasConnected(leader) ? "timeout" : "connectionLost";
+  const members = membership.list();
+  const connected = members.filter(({ id }) => wasConnected(id));
+  return connected.length > members.length / 2 ? "timeout" : "connectionLost";
+}
