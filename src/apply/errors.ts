@@ -26,7 +26,7 @@ export type RequestError =
   | "timeout"
   | "leaderFailed"
   | "connectionLost"
-  | "neverProposed"
+  | "leaderless"
   | "appliedTimeout"
   | "corrupt"
   | "authNotEnabled"

@@ -59,8 +59,8 @@ export const WIRE_ERRORS: Readonly<Record<RequestError, WireError>> = {
     Code.unavailable,
     "etcdserver: request timed out, possibly due to connection lost",
   ),
-  // There was no leader to give it to: etcd's own deadline ends the wait, in Go's words.
-  neverProposed: failure(Code.deadlineExceeded, "context deadline exceeded"),
+  // No leader was seen: etcd's own deadline ends the wait, in Go's words. The write is in doubt.
+  leaderless: failure(Code.deadlineExceeded, "context deadline exceeded"),
   appliedTimeout: failure(
     Code.unavailable,
     "etcdserver: request timed out, waiting for the applied index took too long",

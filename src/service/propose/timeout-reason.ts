@@ -21,7 +21,7 @@ export function timeoutReason(
   ledMs: number,
 ): RequestError {
   const { leader } = consensus.status();
-  if (leader === 0n) return ledMs < startedMs ? "neverProposed" : "timeout";
+  if (leader === 0n) return ledMs < startedMs ? "leaderless" : "timeout";
   const wasConnected = (id: bigint): boolean =>
     id === memberId || (control.activeSinceMs(id) ?? Number.POSITIVE_INFINITY) <= startedMs;
   if (leader !== memberId) return wasConnected(leader) ? "timeout" : "connectionLost";

@@ -119,8 +119,8 @@ async function story(
     } finally {
       client.close();
     }
-    // Half of the time, and each of the two programs in turn.
-    const isKill = (life + 1) % 4 >= 2;
+    // Half of the time. Skein is stopped first, so that its next life meets a stale checkpoint.
+    const isKill = (life >> 1) % 2 === (program.label === "skein" ? 1 : 0);
     if (isKill) left = { ...left, acknowledged: await killUnderLoad(server, life, prng) };
     else await server.stop();
     // etcd ignores the file with page checksums, so it is out of date after etcd has written. Skein

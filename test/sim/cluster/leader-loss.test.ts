@@ -64,8 +64,8 @@ test("a write that times out says so, unless there never was a leader to give it
   for (const machine of others) world.kill(machine, "kill");
   const timedOut = { ok: false, code: 14, text: "etcdserver: request timed out" };
   assert.deepEqual(world.put(leader, "led", "v"), timedOut);
-  const neverProposed = { ok: false, code: 4, text: "context deadline exceeded" };
-  assert.deepEqual(world.put(leader, "not led", "v"), neverProposed);
+  const leaderless = { ok: false, code: 4, text: "context deadline exceeded" };
+  assert.deepEqual(world.put(leader, "not led", "v"), leaderless);
 });
 
 test("a write that times out names connections that were lost meanwhile", () => {
