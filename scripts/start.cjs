@@ -13,6 +13,8 @@ const HEAP = [
   // A heap that need not grow step by step, each step a full collection, while load comes in.
   "--initial-old-space-size=64",
   "--min-semi-space-size=16",
+  // Under load V8 would double it, and there are two such spaces.
+  "--max-semi-space-size=16",
   // Buffers count against the heap's limit. Without this V8 has a second limit for them, 64 MiB
   // after the last collection: beyond it each new buffer starts a full collection, five a second.
   "--external-memory-accounted-in-global-limit",

@@ -4,9 +4,10 @@ const POLYNOMIAL = 0x82f63b78;
 /** Bytes per step of the main loop; one table of 256 words for each (slicing by 16: 16 KiB). */
 const SLICES = 16;
 
-const tables = buildTables();
+/** `tN` is for a byte that N more follow in its step. With a name for each, V8 adds no offsets. */
+const [t0, t1, t2, t3, t4, t5, t6, t7, t8, t9, t10, t11, t12, t13, t14, t15] = buildTables();
 
-function buildTables(): Int32Array {
+function buildTables(): Int32Array[] {
   const t = new Int32Array(SLICES * 256);
   for (let i = 0; i < 256; i++) {
     let c = i;
@@ -14,7 +15,7 @@ function buildTables(): Int32Array {
     t[i] = c;
   }
   for (let i = 256; i < t.length; i++) t[i] = (t[i - 256] >>> 8) ^ t[t[i - 256] & 0xff];
-  return t;
+  return Array.from({ length: SLICES }, (_, at) => t.subarray(at * 256, (at + 1) * 256));
 }
 
 /** The checksum of `bytes[start, end)`, an unsigned 32-bit number. Of "123456789": e3069283. */
@@ -27,30 +28,29 @@ export function crc32c(bytes: Uint8Array, start = 0, end = bytes.length): number
  * update(update(0, a), b) is the checksum of a followed by b. Returns an unsigned 32-bit number.
  */
 export function crc32cUpdate(crc: number, bytes: Uint8Array, start: number, end: number): number {
-  const t = tables;
   let c = ~crc;
   let i = start;
-  // The table of the last byte of a step is the first one: it has no bytes after it to shift past.
+  // What depends on the step before comes last, so that the processor need not wait for it.
   for (const stop = end - SLICES; i <= stop; i += SLICES) {
     c =
-      t[3840 + ((c ^ bytes[i]) & 0xff)] ^
-      t[3584 + (((c >>> 8) ^ bytes[i + 1]) & 0xff)] ^
-      t[3328 + (((c >>> 16) ^ bytes[i + 2]) & 0xff)] ^
-      t[3072 + ((c >>> 24) ^ bytes[i + 3])] ^
-      t[2816 + bytes[i + 4]] ^
-      t[2560 + bytes[i + 5]] ^
-      t[2304 + bytes[i + 6]] ^
-      t[2048 + bytes[i + 7]] ^
-      t[1792 + bytes[i + 8]] ^
-      t[1536 + bytes[i + 9]] ^
-      t[1280 + bytes[i + 10]] ^
-      t[1024 + bytes[i + 11]] ^
-      t[768 + bytes[i + 12]] ^
-      t[512 + bytes[i + 13]] ^
-      t[256 + bytes[i + 14]] ^
-      t[bytes[i + 15]];
+      t0[bytes[i + 15]] ^
+      t1[bytes[i + 14]] ^
+      t2[bytes[i + 13]] ^
+      t3[bytes[i + 12]] ^
+      t4[bytes[i + 11]] ^
+      t5[bytes[i + 10]] ^
+      t6[bytes[i + 9]] ^
+      t7[bytes[i + 8]] ^
+      t8[bytes[i + 7]] ^
+      t9[bytes[i + 6]] ^
+      t10[bytes[i + 5]] ^
+      t11[bytes[i + 4]] ^
+      t12[(c >>> 24) ^ bytes[i + 3]] ^
+      t13[((c >>> 16) ^ bytes[i + 2]) & 0xff] ^
+      t14[((c >>> 8) ^ bytes[i + 1]) & 0xff] ^
+      t15[(c ^ bytes[i]) & 0xff];
   }
-  for (; i < end; i++) c = t[(c ^ bytes[i]) & 0xff] ^ (c >>> 8);
+  for (; i < end; i++) c = t0[(c ^ bytes[i]) & 0xff] ^ (c >>> 8);
   return ~c >>> 0;
 }
 
@@ -59,7 +59,6 @@ export function crc32cUpdate(crc: number, bytes: Uint8Array, start: number, end:
  * `start` and `end` count from where the view begins.
  */
 export function crc32cOfView(crc: number, view: DataView, start: number, end: number): number {
-  const t = tables;
   let c = ~crc;
   let i = start;
   for (const stop = end - SLICES; i <= stop; i += SLICES) {
@@ -68,23 +67,27 @@ export function crc32cOfView(crc: number, view: DataView, start: number, end: nu
     const word2 = view.getInt32(i + 8, true);
     const word3 = view.getInt32(i + 12, true);
     c =
-      t[3840 + (word0 & 0xff)] ^
-      t[3584 + ((word0 >>> 8) & 0xff)] ^
-      t[3328 + ((word0 >>> 16) & 0xff)] ^
-      t[3072 + (word0 >>> 24)] ^
-      t[2816 + (word1 & 0xff)] ^
-      t[2560 + ((word1 >>> 8) & 0xff)] ^
-      t[2304 + ((word1 >>> 16) & 0xff)] ^
-      t[2048 + (word1 >>> 24)] ^
-      t[1792 + (word2 & 0xff)] ^
-      t[1536 + ((word2 >>> 8) & 0xff)] ^
-      t[1280 + ((word2 >>> 16) & 0xff)] ^
-      t[1024 + (word2 >>> 24)] ^
-      t[768 + (word3 & 0xff)] ^
-      t[512 + ((word3 >>> 8) & 0xff)] ^
-      t[256 + ((word3 >>> 16) & 0xff)] ^
-      t[word3 >>> 24];
+      t0[word3 >>> 24] ^
+      t1[(word3 >>> 16) & 0xff] ^
+      t2[(word3 >>> 8) & 0xff] ^
+      t3[word3 & 0xff] ^
+      t4[word2 >>> 24] ^
+      t5[(word2 >>> 16) & 0xff] ^
+      t6[(word2 >>> 8) & 0xff] ^
+      t7[word2 & 0xff] ^
+      t8[word1 >>> 24] ^
+      t9[(word1 >>> 16) & 0xff] ^
+      t10[(word1 >>> 8) & 0xff] ^
+      t11[word1 & 0xff] ^
+      t12[word0 >>> 24] ^
+      t13[(word0 >>> 16) & 0xff] ^
+      t14[(word0 >>> 8) & 0xff] ^
+      t15[word0 & 0xff];
   }
-  for (; i < end; i++) c = t[(c ^ view.getUint8(i)) & 0xff] ^ (c >>> 8);
+  for (; i + 4 <= end; i += 4) {
+    c ^= view.getInt32(i, true);
+    c = t0[c >>> 24] ^ t1[(c >>> 16) & 0xff] ^ t2[(c >>> 8) & 0xff] ^ t3[c & 0xff];
+  }
+  for (; i < end; i++) c = t0[(c ^ view.getUint8(i)) & 0xff] ^ (c >>> 8);
   return ~c >>> 0;
 }

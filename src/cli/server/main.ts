@@ -1,4 +1,5 @@
 import { existsSync, readFileSync } from "node:fs";
+import { flushCompileCache } from "node:module";
 import path from "node:path";
 import type { Interpretation, Surroundings } from "./flags/interpret.ts";
 import { interpret } from "./flags/interpret.ts";
@@ -75,6 +76,8 @@ async function act(outcome: Interpretation): Promise<void> {
       return complain("warn", { level: "warn", message, fields }, outcome.notes);
     }
     case "run":
+      // Node would do it at the exit, and the start after a crash would compile everything again.
+      flushCompileCache();
       return runServer(outcome);
   }
 }

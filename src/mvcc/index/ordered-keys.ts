@@ -117,12 +117,12 @@ export class OrderedKeys {
   append(records: Uint32Array, from: number): number {
     this.#version += 1;
     const to = Math.min(records.length, from + LOADED_KEYS);
+    this.#touch(records, from, to);
     spanOfStored(this.#keys, this.#records.keyLocation(records[from]), this.#scratch);
     const leaf = this.#leafBehind(this.#scratch);
     const last = this.#records.keyLocation(records[to - 1]);
     const prefix = to - from < 2 ? 0 : sharedWithStored(this.#scratch, this.#keys, last, Infinity);
     this.leaves.setPrefix(leaf, prefix);
-    this.#touch(records, from, to);
     for (let i = from; i < to; i++) {
       const record = records[i];
       const head = headAt(this.#keys, this.#records.keyLocation(record), prefix);
@@ -136,8 +136,9 @@ export class OrderedKeys {
   /** Reads the memory that `append` will need, so that the waits overlap. */
   #touch(records: Uint32Array, from: number, to: number): void {
     const locations = this.#locations;
-    for (let i = from; i < to; i++) locations[i - from] = this.#records.keyLocation(records[i]);
     let touched = 0;
+    for (let i = from; i < to; i++) touched ^= this.#records.touch(records[i]);
+    for (let i = from; i < to; i++) locations[i - from] = this.#records.keyLocation(records[i]);
     for (let i = 0; i < to - from; i++) touched ^= this.#keys.length(locations[i]);
     this.touched ^= touched;
   }

@@ -303,11 +303,12 @@ export class RecordHead {
   #varint32(bytes: Uint8Array, start: number, end: number): number {
     let value = 0;
     const stop = Math.min(end, start + 5);
-    for (let at = start, scale = 1; at < stop; at++, scale *= 0x80) {
-      value += (bytes[at] & 0x7f) * scale;
-      if (bytes[at] >= 0x80) continue;
+    for (let at = start, shift = 0; at < stop; at++, shift += 7) {
+      const byte = bytes[at];
+      value |= (byte & 0x7f) << shift;
+      if (byte >= 0x80) continue;
       this.#at = at + 1;
-      return value < 0x1_0000_0000 ? value : -1;
+      return shift === 28 && byte > 0x0f ? -1 : value >>> 0;
     }
     return -1;
   }

@@ -1,4 +1,5 @@
-import { parse } from "yaml";
+import { createRequire } from "node:module";
+import type * as Yaml from "yaml";
 import type { Parsed } from "../../go/go-number.ts";
 import type { FlagKind, FlagSpec } from "../flag-table/flag-spec.ts";
 import { FLAGS } from "../flag-table/flag-table.ts";
@@ -24,6 +25,8 @@ const URL_LABELS: Readonly<Record<string, string>> = {
  * durations as integer nanoseconds, URLs as comma separated strings.
  */
 export function readConfigFile(text: string): FileResult {
+  // Loaded only now: its seventy modules would delay every start.
+  const { parse } = createRequire(import.meta.url)("yaml") as typeof Yaml;
   let root: unknown;
   try {
     root = parse(text, { version: "1.1", intAsBigInt: false });

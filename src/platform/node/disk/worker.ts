@@ -3,6 +3,7 @@
  * blocking calls.
  */
 import * as fs from "node:fs";
+import { flushCompileCache } from "node:module";
 import { parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";
 import { allocate, posixCode, syncDirectory, writeAll } from "./posix.ts";
 import { Code, Control, RING_WORDS } from "./ring.ts";
@@ -122,4 +123,6 @@ class DiskThread {
   }
 }
 
+// Each thread keeps its own compiled modules, and would save them only if it ends in order.
+flushCompileCache();
 new DiskThread(workerData as WorkerInput).run();

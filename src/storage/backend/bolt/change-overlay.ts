@@ -38,11 +38,11 @@ export class ChangeOverlay implements TreeChanges {
   /** The last chunk of the batch before; its bytes stay unchanged until the next `clear`. */
   #chunkBefore = NO_BYTES;
   #at = 0;
+  /**
+   * In the order of revisions. Not a Set: V8 makes the tables of one that lives long in its old
+   * generation, and a compaction would fill that every few seconds.
+   */
   #removed: Removed[] = [];
-  readonly #removedIds = new Set<string>();
-  /** The lowest and the highest main among them. */
-  #removedFrom = 0;
-  #removedTo = 0;
   /** Positions of live appended changes in order; null after a change, until it is needed. */
   #order: number[] | null = null;
 
@@ -99,17 +99,14 @@ export class ChangeOverlay implements TreeChanges {
    * Notes that a change in the tree, stored under `key`, is deleted. It must not be noted twice.
    */
   removeStored(main: number, sub: number, key: Uint8Array): void {
-    const isFirst = this.#removed.length === 0;
-    if (isFirst || main < this.#removedFrom) this.#removedFrom = main;
-    if (isFirst || main > this.#removedTo) this.#removedTo = main;
-    this.#removed.push({ main, sub, key });
-    this.#order = null;
-    this.#removedIds.add(`${main}.${sub}`);
+    this.#removed.splice(this.#removedBelow(main, sub), 0, { main, sub, key });
   }
 
   isRemoved(main: number, sub: number): boolean {
-    if (main < this.#removedFrom || main > this.#removedTo) return false;
-    return this.#removedIds.size > 0 && this.#removedIds.has(`${main}.${sub}`);
+    const place = this.#removedBelow(main, sub);
+    if (place === this.#removed.length) return false;
+    const there = this.#removed[place]!;
+    return there.main === main && there.sub === sub;
   }
 
   /** False when the tree alone knows about all revisions of `batch`. */
@@ -164,7 +161,6 @@ export class ChangeOverlay implements TreeChanges {
     this.#chunks.length = 0;
     this.#at = 0;
     this.#removed = [];
-    this.#removedIds.clear();
     this.#order = null;
   }
 
@@ -174,7 +170,6 @@ export class ChangeOverlay implements TreeChanges {
    */
   get count(): number {
     if (this.#order === null) {
-      this.#removed.sort((a, b) => a.main - b.main || a.sub - b.sub);
       this.#order = [];
       for (let i = 0; i < this.#appended; i++) if (this.#keyBytes[i] !== 0) this.#order.push(i);
     }
@@ -218,6 +213,19 @@ export class ChangeOverlay implements TreeChanges {
       const middle = (low + high) >>> 1;
       const there = this.#mains[middle]!;
       if (there < main || (there === main && this.#subs[middle]! < sub)) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  /** How many of the removed changes are below (main, sub). */
+  #removedBelow(main: number, sub: number): number {
+    let low = 0;
+    let high = this.#removed.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const there = this.#removed[middle]!;
+      if (there.main < main || (there.main === main && there.sub < sub)) low = middle + 1;
       else high = middle;
     }
     return low;
