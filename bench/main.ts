@@ -3,6 +3,10 @@ import { parseArgs } from "node:util";
 import { runCatchUp } from "./cluster/catch-up.ts";
 import { runCluster } from "./cluster/compare.ts";
 import { chooseDir, compare } from "./compare.ts";
+import { runDisk } from "./disk/figures.ts";
+import { measureMemory } from "./disk/memory.ts";
+import { measureRestart } from "./disk/restart.ts";
+import { measureUpkeep } from "./disk/upkeep.ts";
 import { compareCommits } from "./recorded.ts";
 import { floorTable, missesFloor, terminalTable, writeReport } from "./report.ts";
 import { writeResults } from "./results.ts";
@@ -37,7 +41,12 @@ npm run bench -- cluster [options]: three members of each
   --rounds N --workloads A,B --keys N --seconds S --seed N --dir D --record as above
 
 npm run bench -- catch-up [options]: a third member for a state of 1 GiB
-  --rounds N --servers A,B --dir D --record as above`;
+  --rounds N --servers A,B --dir D --record as above
+
+npm run bench -- restart [options]: time until a server with many keys is healthy again
+npm run bench -- memory [options]: its resident memory
+npm run bench -- upkeep [options]: puts during a snapshot, a compaction and a defragmentation
+  --rounds N --keys N --dir D --record as above`;
 
 function parse(argv: readonly string[]) {
   const { values } = parseArgs({
@@ -113,6 +122,9 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "streams") return runStreams(argv.slice(1));
   if (argv[0] === "cluster") return runCluster(argv.slice(1));
   if (argv[0] === "catch-up") return runCatchUp(argv.slice(1));
+  if (argv[0] === "restart") return runDisk(measureRestart, argv);
+  if (argv[0] === "memory") return runDisk(measureMemory, argv);
+  if (argv[0] === "upkeep") return runDisk(measureUpkeep, argv);
   const options = parse(argv);
   if (options.help) {
     console.log(USAGE);

@@ -84,6 +84,13 @@ export function faultOf(result: LoadResult): string | undefined {
   return undefined;
 }
 
+/** Returns `result`. @throws Error when it has a fault; see `faultOf`. */
+export function requireSound(result: LoadResult): LoadResult {
+  const fault = faultOf(result);
+  if (fault !== undefined) throw new Error(`${result.workload}: ${fault}`);
+  return result;
+}
+
 /** One server with its results during a round. */
 class Lane {
   readonly name: ServerName;

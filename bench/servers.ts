@@ -10,6 +10,7 @@ import {
   readFileSync,
   rmSync,
 } from "node:fs";
+import net from "node:net";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { load } from "./loader.ts";
@@ -74,6 +75,8 @@ export interface StartOptions {
    * one.
    */
   readonly copyOf?: string;
+  /** Start on this data directory instead of a fresh one. It is never removed. */
+  readonly dataDir?: string;
   /** Additional arguments for Node, before the program; for Skein only. */
   readonly nodeArgs?: readonly string[];
   /** Additional environment variables. */
@@ -108,6 +111,15 @@ export function versionOf(name: ServerName): string {
     encoding: "utf8",
   });
   return stdout.trim().split("\n").slice(0, 4).join(", ");
+}
+
+/** True when something takes connections at `address`, which is `host:port`. */
+export function isListening(address: string): Promise<boolean> {
+  const { hostname, port } = new URL(`http://${address}`);
+  return new Promise((resolve) => {
+    const socket = net.connect(Number(port), hostname, () => socket.destroy());
+    socket.on("error", () => {}).on("close", (hasFailed) => resolve(!hasFailed));
+  });
 }
 
 /** True when the server answers a linearizable range. */
@@ -150,7 +162,7 @@ export function spawnMember(options: StartOptions, urls: MemberUrls): Omit<Serve
   const command = program(name, options.nodeArgs ?? []);
   if (command === undefined) throw new Error(`${name} is not installed here`);
   const dir = mkdtempSync(path.join(options.baseDir, `skein-bench-${name}-`));
-  const dataDir = path.join(dir, "data");
+  const dataDir = options.dataDir ?? path.join(dir, "data");
   if (options.copyOf !== undefined) cpSync(options.copyOf, dataDir, { recursive: true });
   const flags = ["--name", urls.member, "--data-dir", dataDir, "--log-level", "error"];
   flags.push("--listen-client-urls", urls.client, "--advertise-client-urls", urls.client);
@@ -198,11 +210,16 @@ export async function untilHealthy(
  * when it is not.
  */
 export async function startServer(options: StartOptions): Promise<Server> {
+  const server = await spawnAlone(options);
+  await untilHealthy(server.address, [server]);
+  return server;
+}
+
+/** Starts the process of a server without peers, and does not wait until it answers. */
+export async function spawnAlone(options: StartOptions): Promise<Server> {
   const [clientPort, peerPort] = await freePorts(2);
   const address = `127.0.0.1:${clientPort}`;
   const peer = `http://127.0.0.1:${peerPort}`;
   const urls = { client: `http://${address}`, peer, cluster: `default=${peer}` };
-  const server = spawnMember(options, { member: "default", ...urls });
-  await untilHealthy(address, [server]);
-  return { ...server, address };
+  return { ...spawnMember(options, { member: "default", ...urls }), address };
 }

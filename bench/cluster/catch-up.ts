@@ -4,7 +4,6 @@
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync } from "node:fs";
-import net from "node:net";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
@@ -13,7 +12,7 @@ import { chooseDir } from "../compare.ts";
 import { load } from "../loader.ts";
 import { commitLine, machineLine, median } from "../proc.ts";
 import { aligned, markdownTable, writeSection } from "../report.ts";
-import type { Server, ServerName } from "../servers.ts";
+import { isListening, type Server, type ServerName } from "../servers.ts";
 import { addMember, type ClusterTarget, startCluster } from "./members.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
@@ -57,14 +56,6 @@ async function putP99({ address }: ClusterTarget, seed: number): Promise<number>
   const addr = address.split(",")[0]!;
   const flags = { workload: "put", keys: KEYS, value: VALUE_BYTES, shared: 1, seed };
   return (await load({ addr, ...flags, ...PUTS })).p99_us / MS;
-}
-
-function isListening(address: string): Promise<boolean> {
-  const { hostname, port } = new URL(`http://${address}`);
-  return new Promise((resolve) => {
-    const socket = net.connect(Number(port), hostname, () => socket.destroy());
-    socket.on("error", () => {}).on("close", (hasFailed) => resolve(!hasFailed));
-  });
 }
 
 async function revisionOf(address: string): Promise<number> {

@@ -1,186 +1,118 @@
 /**
- * `node bench/disk/restart.ts`: how long a server takes from the start of its process until /health
- * says true, with its CPU time and memory at that moment. etcd 3.7.1 and Skein start on copies of
- * one data directory that etcd wrote.
+ * `npm run bench -- restart`: how long a server takes from the start of its process until /health
+ * says true. etcd 3.7.1 and Skein start on copies of one data directory.
  */
-import { type ChildProcess, execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
-import { closeSync, cpSync, existsSync, mkdirSync, mkdtempSync, openSync, rmSync } from "node:fs";
-import http from "node:http";
-import os from "node:os";
+import { execFileSync } from "node:child_process";
+import { cpSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseArgs } from "node:util";
-import { oraclePath } from "../../test/compat/oracles/oracles.ts";
 import { load } from "../loader.ts";
-import { cpuSeconds, median, memoryOf } from "../proc.ts";
+import { median, memoryOf } from "../proc.ts";
+import { requireSound } from "../round.ts";
+import { isListening, type Server, type ServerName, spawnAlone } from "../servers.ts";
+import type { DiskOptions, Figures } from "./figures.ts";
 
-const ROOT = path.join(import.meta.dirname, "..", "..");
-/** A server that is not healthy within this time counts as failed. */
-const HEALTHY_MS = 120_000;
+/** A server that is not healthy within this time has failed. */
+const HEALTHY_MS = 600_000;
 /** Skein's time may be this part of etcd's. */
 const RATIO_MAX = 1 / 4;
-const POLL_MS = 5;
-const VALUE_BYTES = 256;
+const POLL_MS = 20;
+/** Time for a server to finish what it postponed at its start, ms. */
+const SETTLE_MS = 1000;
 
-const { values: options } = parseArgs({
-  options: {
-    keys: { type: "string", default: "1000000" },
-    /**
-     * How the directory is filled. `insert`: one key per put, in random order; `preload`: many keys
-     * per transaction, in order.
-     */
-    workload: { type: "string", default: "insert" },
-    rounds: { type: "string", default: "5" },
-    port: { type: "string", default: "13310" },
-    /**
-     * Directory for the data; it is kept and used again by the next run. Default: a temporary one
-     * that is removed at the end.
-     */
-    dir: { type: "string" },
-    /** Additional arguments for Node when it starts Skein, separated by spaces. */
-    "node-args": { type: "string", default: "" },
-  },
-});
-
-const PROGRAMS = { etcd: etcdCommand(), skein: skeinCommand() } as const;
-type Name = keyof typeof PROGRAMS;
-
-function etcdCommand(): readonly string[] {
-  const etcd = oraclePath("etcd", "3.7");
-  if (etcd === undefined) throw new Error("etcd is missing: npm run oracles");
-  return [etcd, "--log-level", "error"];
+/** The figures of one start. */
+interface Start {
+  readonly seconds: number;
+  readonly rssMib: number;
 }
 
-function skeinCommand(): readonly string[] {
-  const node = path.join(ROOT, "node_modules", ".bin", "node");
-  const more = options["node-args"].split(" ").filter((arg) => arg !== "");
-  return [node, ...more, path.join(ROOT, "scripts", "start.cjs")];
+async function isHealthy(address: string): Promise<boolean> {
+  if (!(await isListening(address))) return false;
+  const response = await fetch(`http://${address}/health`);
+  return (await response.text()).includes(`"health":"true"`);
 }
 
-function start(name: Name, dataDir: string): ChildProcess {
-  const port = Number(options.port);
-  const [url, peer] = [`http://127.0.0.1:${port}`, `http://127.0.0.1:${port + 1}`];
-  const [program, ...args] = PROGRAMS[name];
-  const flags = {
-    "data-dir": dataDir,
-    "quota-backend-bytes": 8 * 1024 ** 3,
-    "listen-client-urls": url,
-    "advertise-client-urls": url,
-    "listen-peer-urls": peer,
-    "initial-advertise-peer-urls": peer,
-    "initial-cluster": `default=${peer}`,
-  };
-  const given = Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`);
-  const log = openSync(`${dataDir}.log`, "a");
-  const child = spawn(program!, [...args, ...given], { stdio: ["ignore", log, log] });
-  closeSync(log);
-  return child;
-}
-
-function isHealthy(): Promise<boolean> {
-  return new Promise((resolve) => {
-    const request = http.get(`http://127.0.0.1:${options.port}/health`, (response) => {
-      let text = "";
-      response.setEncoding("utf8").on("data", (part: string) => (text += part));
-      response.on("end", () => resolve(text.includes(`"health":"true"`)));
-    });
-    request.on("error", () => resolve(false));
-  });
-}
-
-async function untilHealthy(child: ChildProcess, since: number): Promise<number> {
-  while (!(await isHealthy())) {
-    const isOver = child.exitCode !== null || performance.now() - since > HEALTHY_MS;
-    if (isOver) throw new Error("a server did not become healthy: see its log");
-    await sleep(POLL_MS);
-  }
-  return performance.now() - since;
-}
-
-async function stop(child: ChildProcess, signal: NodeJS.Signals = "SIGTERM"): Promise<void> {
-  const gone = once(child, "exit");
-  child.kill(signal);
-  await gone;
-}
-
-async function fill(dataDir: string): Promise<void> {
-  const child = start("etcd", dataDir);
-  await untilHealthy(child, performance.now());
-  const keys = Number(options.keys);
-  const count = options.workload === "preload" ? {} : { count: keys };
-  const result = await load({
-    addr: `127.0.0.1:${options.port}`,
-    workload: options.workload,
-    keys,
-    ...count,
-    value: VALUE_BYTES,
-    conns: 16,
-    inflight: 8,
-    "timeout-ms": 60_000,
-    seconds: 1200,
-    verify: 0,
-  });
-  if (Object.keys(result.errors).length > 0) console.log(result.errors);
-  await stop(child);
-}
-
-function copy(from: string, to: string): string {
-  rmSync(to, { recursive: true, force: true });
-  cpSync(from, to, { recursive: true });
-  // Otherwise the first start would have to wait until the copy is on disk.
-  execFileSync("sync");
-  return to;
-}
-
-/** Starts a server, and ends it by `signal`; returns how long it took to become healthy, ms. */
-async function restart(
-  name: Name,
+/** Starts a server on `dataDir`, calls `use` once it is healthy, and stops it. */
+async function live(
+  name: ServerName,
   dataDir: string,
-  label: string,
-  signal?: NodeJS.Signals,
-): Promise<number> {
-  const since = performance.now();
-  const child = start(name, dataDir);
-  const healthyMs = await untilHealthy(child, since);
-  const cpu = cpuSeconds(child.pid!).toFixed(2).padStart(6);
-  const { rssMib, anonMib, peakMib } = memoryOf(child.pid!);
-  const memory = [rssMib, anonMib, peakMib].map((mib) => mib.toFixed(0).padStart(5)).join(" ");
-  // Gives the server time to finish what it postponed at its start.
-  await sleep(1000);
-  const stoppedMs = performance.now();
-  await stop(child, signal);
-  const end = seconds(performance.now() - stoppedMs);
-  console.log(`${label.padEnd(20)} ${seconds(healthyMs)} ${cpu} s  ${memory} MiB ${end}`);
-  return healthyMs;
+  use: (server: Server) => Promise<unknown>,
+): Promise<Start> {
+  const sinceMs = performance.now();
+  const server = await spawnAlone({ name, baseDir: path.dirname(dataDir), dataDir });
+  try {
+    while (!(await isHealthy(server.address))) {
+      const isOver = !server.alive() || performance.now() - sinceMs > HEALTHY_MS;
+      if (isOver) throw new Error(`${name} did not become healthy`);
+      await sleep(POLL_MS);
+    }
+    const seconds = (performance.now() - sinceMs) / 1000;
+    const { rssMib } = memoryOf(server.pid);
+    await use(server);
+    return { seconds, rssMib };
+  } finally {
+    await server.stop();
+  }
 }
 
-function seconds(ms: number): string {
-  return `${(ms / 1000).toFixed(2).padStart(6)} s`;
+/** Measures a start, checks that the keys are served, and ends the server by `signal`. */
+async function restart(
+  name: ServerName,
+  dataDir: string,
+  keys: number,
+  signal: "SIGTERM" | "SIGKILL",
+): Promise<Start> {
+  // Otherwise the figure would tell how much of the files the system happens to have in memory.
+  const files = readdirSync(dataDir, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map((entry) => path.join(entry.parentPath, entry.name));
+  execFileSync("cat", files, { stdio: "ignore" });
+  const start = await live(name, dataDir, async ({ address, pid }) => {
+    requireSound(await load({ addr: address, workload: "query", keys, count: 1000 }));
+    await sleep(SETTLE_MS);
+    if (signal === "SIGKILL") process.kill(pid, signal);
+  });
+  console.log(`${name}: ${start.seconds.toFixed(2)} s, ${start.rssMib.toFixed(0)} MiB; ${signal}`);
+  return start;
 }
 
-const base = options.dir ?? mkdtempSync(path.join(os.tmpdir(), "skein-restart-"));
-mkdirSync(base, { recursive: true });
-const source = path.join(base, "source");
-if (!existsSync(source)) await fill(source);
-const dirs = { etcd: path.join(base, "etcd"), skein: path.join(base, "skein") };
-console.log(
-  `${options.keys} keys (${options.workload})   healthy      CPU    rss, anonymous, peak; stop`,
-);
-copy(source, dirs.etcd);
-copy(source, dirs.skein);
-await restart("skein", dirs.skein, "skein after etcd");
-const ratios = { "a stop": [] as number[], "kill -9": [] as number[] };
-for (let round = 0; round < Number(options.rounds); round++) {
-  const etcdMs = await restart("etcd", dirs.etcd, "etcd");
-  ratios["a stop"].push((await restart("skein", dirs.skein, "skein", "SIGKILL")) / etcdMs);
-  ratios["kill -9"].push((await restart("skein", dirs.skein, "skein after kill -9")) / etcdMs);
+function rowOf(after: string, ours: readonly Start[], theirs: readonly Start[]) {
+  const cellsOf = (starts: readonly Start[]): string[] => [
+    median(starts.map(({ seconds }) => seconds)).toFixed(2),
+    median(starts.map(({ rssMib }) => rssMib)).toFixed(0),
+  ];
+  const ratio = median(ours.map(({ seconds }, round) => seconds / theirs[round]!.seconds));
+  const cells = [after, ...cellsOf(ours), ...cellsOf(theirs), ratio.toFixed(2)];
+  return { cells, isMet: ratio <= RATIO_MAX };
 }
-for (const [after, each] of Object.entries(ratios)) {
-  const isMet = median(each) <= RATIO_MAX;
-  console.log(
-    `after ${after}: ${median(each).toFixed(2)} of etcd's time, ${isMet ? "met" : "NOT MET"}`,
-  );
-  if (!isMet) process.exitCode = 1;
+
+/** Measures both servers in turn. @throws Error when one fails or answers wrongly. */
+export async function measureRestart({ keys, rounds, baseDir }: DiskOptions): Promise<Figures> {
+  const base = mkdtempSync(path.join(baseDir, "skein-restart-"));
+  const [ours, theirs] = [path.join(base, "skein"), path.join(base, "etcd")];
+  try {
+    const fill = { workload: "insert", keys, count: keys, inflight: 32, seconds: 1200 };
+    await live("skein", ours, async ({ address }) => {
+      requireSound(await load({ addr: address, "timeout-ms": 60_000, ...fill }));
+    });
+    cpSync(ours, theirs, { recursive: true });
+    // Otherwise the first start would have to wait until the copy is on the disk.
+    execFileSync("sync");
+    const starts: Record<"etcd" | "stop" | "kill", Start[]> = { etcd: [], stop: [], kill: [] };
+    for (let round = 0; round < rounds; round++) {
+      starts.etcd.push(await restart("etcd-3.7.1", theirs, keys, "SIGTERM"));
+      starts.stop.push(await restart("skein", ours, keys, "SIGKILL"));
+      starts.kill.push(await restart("skein", ours, keys, "SIGTERM"));
+    }
+    return {
+      title: "Restart",
+      about: `From the start of the process until it is healthy, on copies of a directory into which
+Skein has put UUID keys one by one; the files are in the system's cache. etcd was always stopped
+in order. Limit: a quarter of its time.`,
+      headings: ["Skein after", "seconds", "RSS MiB", "etcd 3.7.1, s", "its RSS", "time ÷ etcd"],
+      rows: [rowOf("a stop", starts.stop, starts.etcd), rowOf("kill -9", starts.kill, starts.etcd)],
+    };
+  } finally {
+    rmSync(base, { recursive: true, force: true });
+  }
 }
-if (options.dir === undefined) rmSync(base, { recursive: true, force: true });

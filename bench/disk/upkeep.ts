@@ -1,99 +1,79 @@
 /**
- * `node bench/disk/upkeep.ts [--keys N] [--runs N] [--rate N]`: how much longer puts take while the
- * server sends a snapshot, compacts or defragments, and how large the database file is after all
- * keys were overwritten several times.
+ * `npm run bench -- upkeep`: how much longer puts take while the server sends a snapshot, compacts
+ * or defragments, and how large the database file is after its keys were overwritten many times.
  */
-import { rmSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { parseArgs } from "node:util";
 import { Client } from "../../src/client/index.ts";
-import { chooseDir } from "../compare.ts";
-import { load } from "../loader.ts";
-import { memoryOf } from "../proc.ts";
-import { preload } from "../round.ts";
+import { type LoadFlags, type RunningLoad, startLoad } from "../loader.ts";
+import { median } from "../proc.ts";
+import { preload, requireSound } from "../round.ts";
 import { type Server, startServer } from "../servers.ts";
+import type { DiskOptions, Figures } from "./figures.ts";
 
 const MIB = 1024 * 1024;
-/**
- * The limit for the p99 during maintenance: this many times the quiet p99, or this many ms more.
- */
+/** The limit for the p99 during maintenance: this many times the quiet one, or so many ms more. */
 const FACTOR_MAX = 3;
 const MORE_MAX_MS = 1;
-/**
- * Pause after each measurement, in ms, so that maintenance still under way does not disturb the
- * next one.
- */
-const SETTLE_MS = 1500;
+/** Puts per second. The latency of each counts from the moment it was due. */
+const RATE = 8000;
+const WARM_UP_MS = 500;
+const QUIET_MS = 5000;
+/** Work that takes longer has failed. */
+const WORK_MS_MAX = 600_000;
 
-const { values: options } = parseArgs({
-  options: {
-    keys: { type: "string", default: "1000000" },
-    runs: { type: "string", default: "5" },
-    seconds: { type: "string", default: "3" },
-    /** Puts per second. The latency of each put counts from the moment it was due. */
-    rate: { type: "string", default: "8000" },
-    dir: { type: "string" },
+/** Each kind of work, in the order of a round. */
+const WORKS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
+  nothing: () => sleep(QUIET_MS),
+  async snapshot(client) {
+    let bytes = 0;
+    for await (const piece of client.maintenance.snapshot()) bytes += piece.blob.length;
+    if (bytes < MIB) throw new Error(`a snapshot of ${bytes} bytes`);
   },
-});
-const keys = Number(options.keys);
-const seconds = Number(options.seconds);
+  async compaction(client) {
+    const { header } = await client.kv.range("x");
+    await client.kv.compact(header.revision, { physical: true });
+  },
+  defragmentation: (client) => client.maintenance.defragment(),
+};
+
+/** The figures of one piece of work. */
+interface Done {
+  readonly name: string;
+  readonly p99Ms: number;
+  readonly seconds: number;
+  readonly fileMib: number;
+}
 
 class Upkeep {
   readonly #server: Server;
+  readonly #keys: number;
   readonly #client: Client;
   #seed = 1;
 
-  constructor(server: Server) {
+  constructor(server: Server, keys: number) {
     this.#server = server;
-    this.#client = new Client({ endpoints: [server.address], timeoutMs: 300_000 });
+    this.#keys = keys;
+    this.#client = new Client({ endpoints: [server.address], timeoutMs: WORK_MS_MAX });
   }
 
-  /**
-   * Repeats `work` while puts are sent. Returns the p99 latency of the puts in ms, and how often
-   * `work` was done.
-   */
-  async run(work: () => Promise<void>): Promise<{ readonly p99Ms: number; readonly done: number }> {
-    let isOver = false;
-    let done = 0;
-    const beside = (async () => {
-      do {
-        await work();
-        done += 1;
-      } while (!isOver);
-    })();
-    const puts = await this.#load({ workload: "put", rate: Number(options.rate), seconds });
-    isOver = true;
-    await beside;
-    await sleep(SETTLE_MS);
-    return { p99Ms: puts.p99_us / 1000, done };
+  /** Measures puts from the beginning of the work to its end. */
+  async beside(name: string): Promise<Done> {
+    const puts = this.#put({ rate: RATE, warmup: WARM_UP_MS / 1000 });
+    await sleep(WARM_UP_MS);
+    const startMs = performance.now();
+    await WORKS[name]!(this.#client).finally(() => puts.child.kill("SIGUSR1"));
+    const seconds = (performance.now() - startMs) / 1000;
+    const p99Ms = requireSound(await puts.result).p99_us / 1000;
+    const { fileMib } = this;
+    console.log(`${name}: ${seconds.toFixed(1)} s, p99 ${p99Ms.toFixed(2)} ms, ${fileMib} MiB`);
+    return { name, p99Ms, seconds, fileMib };
   }
 
-  async snapshot(): Promise<void> {
-    let bytes = 0;
-    for await (const piece of this.#client.maintenance.snapshot()) bytes += piece.blob.length;
-    if (bytes < MIB) throw new Error(`a snapshot of ${bytes} bytes`);
-  }
-
-  /**
-   * Compacts to the current revision and waits until the old revisions are removed from the
-   * database.
-   */
-  async compact(): Promise<void> {
-    const { header } = await this.#client.kv.range("x");
-    await this.#client.kv.compact(header.revision, { physical: true });
-  }
-
-  defragment(): Promise<void> {
-    return this.#client.maintenance.defragment();
-  }
-
-  /**
-   * Sends as many puts as there are keys, to random keys, so that the next compaction has as many
-   * revisions to remove.
-   */
+  /** Sends as many puts as there are keys, to random ones. */
   async churn(): Promise<void> {
-    await this.#load({ workload: "put", count: keys, seconds: 600, inflight: 8 });
+    requireSound(await this.#put({ count: this.#keys }).result);
   }
 
   get fileMib(): number {
@@ -105,58 +85,50 @@ class Upkeep {
     this.#client.close();
   }
 
-  #load(flags: Readonly<Record<string, string | number>>): ReturnType<typeof load> {
+  #put(flags: LoadFlags): RunningLoad {
     this.#seed += 1;
-    const base = { addr: this.#server.address, keys, conns: 16, inflight: 8, seed: this.#seed };
-    return load({ ...base, "timeout-ms": 60_000, shared: 1, verify: 0, ...flags });
+    const target = { addr: this.#server.address, keys: this.#keys, seed: this.#seed };
+    return startLoad({ ...target, workload: "put", seconds: WORK_MS_MAX / 1000, ...flags });
   }
 }
 
-function median(values: readonly number[]): number {
-  return values.toSorted((a, b) => a - b)[values.length >> 1]!;
+function rowsOf(done: readonly Done[]): Figures["rows"] {
+  const of = (name: string, figure: Exclude<keyof Done, "name">): number =>
+    median(done.filter((each) => each.name === name).map((each) => each[figure]));
+  const quietMs = of("nothing", "p99Ms");
+  const limitMs = Math.max(quietMs * FACTOR_MAX, quietMs + MORE_MAX_MS);
+  return Object.keys(WORKS).map((name) => {
+    const p99Ms = of(name, "p99Ms");
+    const work = [name, of(name, "seconds").toFixed(1), of(name, "fileMib").toFixed(0)];
+    const cells = [...work, p99Ms.toFixed(2), (p99Ms / quietMs).toFixed(2)];
+    return name === "nothing" ? { cells } : { cells, isMet: p99Ms <= limitMs };
+  });
 }
 
-async function main(): Promise<void> {
-  const baseDir = options.dir ?? chooseDir();
+/** Runs all rounds on one server. @throws Error when a put or a piece of work fails. */
+export async function measureUpkeep({ keys, rounds, baseDir }: DiskOptions): Promise<Figures> {
   const server = await startServer({ name: "skein", baseDir });
-  const upkeep = new Upkeep(server);
+  const upkeep = new Upkeep(server, keys);
   try {
-    const scale = { keys, seconds, warmupSeconds: 0.5 };
-    await preload(server, scale, 1);
+    await preload(server, { keys, seconds: 0, warmupSeconds: 0 }, 1);
     const sizes = [upkeep.fileMib];
-    const p99s: Record<string, number[]> = { quiet: [], snapshot: [], compaction: [], defrag: [] };
-    for (let run = 0; run < Number(options.runs); run += 1) {
+    const done: Done[] = [];
+    for (let round = 0; round < rounds; round++) {
       await upkeep.churn();
-      const works: readonly [string, () => Promise<void>][] = [
-        ["quiet", () => sleep(100)],
-        ["snapshot", () => upkeep.snapshot()],
-        ["compaction", () => upkeep.compact()],
-        ["defrag", () => upkeep.defragment()],
-      ];
-      const line: string[] = [];
-      for (const [name, work] of works) {
-        const { p99Ms, done } = await upkeep.run(work);
-        p99s[name]!.push(p99Ms);
-        line.push(`${name} ${p99Ms.toFixed(2)} ms (${done})`);
-      }
+      for (const name of Object.keys(WORKS)) done.push(await upkeep.beside(name));
       sizes.push(upkeep.fileMib);
-      console.log(`run ${run + 1}: ${line.join(", ")}; file ${upkeep.fileMib} MiB`);
     }
-    const quiet = median(p99s["quiet"]!);
-    const limit = Math.max(quiet * FACTOR_MAX, quiet + MORE_MAX_MS);
-    for (const [name, each] of Object.entries(p99s)) {
-      const p99 = median(each);
-      if (p99 > limit) process.exitCode = 1;
-      const verdict = p99 <= limit ? "" : `  above ${limit.toFixed(2)}`;
-      console.log(`${name.padEnd(12)} p99 ${p99.toFixed(2).padStart(7)} ms${verdict}`);
-    }
-    const { rssMib, peakMib } = memoryOf(server.pid);
-    console.log(`file ${sizes.join(" → ")} MiB; RSS ${rssMib.toFixed(0)}, at most ${peakMib} MiB`);
+    return {
+      title: "Puts during maintenance",
+      about: `Each round sends as many puts as there are keys. Then ${RATE} puts a second go on
+beside each kind of work, from its beginning to its end. Limit: ${FACTOR_MAX} times the quiet p99.
+The file at first, and after each round with the puts since its compaction began:
+${sizes.join(", ")} MiB.`,
+      headings: ["work", "seconds", "file after it, MiB", "put p99 ms", "÷ quiet"],
+      rows: rowsOf(done),
+    };
   } finally {
     upkeep.close();
     await server.stop();
-    rmSync(server.dataDir, { recursive: true, force: true });
   }
 }
-
-await main();

@@ -3,6 +3,7 @@
 #include <arpa/inet.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
@@ -167,6 +168,10 @@ static void mark(const struct run *r, struct window *w, int sign) {
   w->seconds += sign * (double)clock_ns() / 1e9;
 }
 
+/* Set by SIGUSR1: a run that ends by time is over now. */
+static volatile sig_atomic_t cut_short;
+static void on_signal(int number) { cut_short = number; }
+
 static void loop(struct run *r, struct window *w) {
   struct epoll_event events[EVENTS];
   int64_t begin = clock_ns(), open_at = begin + (int64_t)(r->o->warmup_s * 1e9);
@@ -184,6 +189,7 @@ static void loop(struct run *r, struct window *w) {
       mark(r, w, -1);
       r->measuring = true;
     }
+    if (cut_short && close_at != INT64_MAX) close_at = r->now;
     if (!r->stopping && (r->now >= close_at || (r->exhausted && idle(r)))) {
       if (r->measuring) mark(r, w, 1);
       r->measuring = false;
@@ -310,7 +316,7 @@ static void usage(void) {
   fputs("skein-load --addr 127.0.0.1:2379[,...] --workload W [options]\n"
         "  W: put range srange list stream txn mixed insert query delete preload compact\n"
         "  --conns N --inflight N   shape (16, 8)\n"
-        "  --seconds S --warmup S   measured and unmeasured time (5, 0.5)\n"
+        "  --seconds S --warmup S   measured and unmeasured time (5, 0.5); SIGUSR1 ends it\n"
         "  --count N                stop after N calls instead\n"
         "  --rate R                 open loop: R calls a second, timed from when each was due\n"
         "  --first I --keys N       key indexes in play (0, 1000000)\n"
@@ -416,6 +422,7 @@ int main(int argc, char **argv) {
                       .verify = 1000, .timeout_us = 5000000, .stream_window = 1 << 20,
                       .conn_window = 1 << 24};
   struct work w = {.keys = 1000000, .value_bytes = 256, .limit = 1000, .range_percent = 80};
+  signal(SIGUSR1, on_signal);
   parse(argc, argv, &o, &w);
   w.track = w.kind != RANGE && w.kind != SRANGE && w.kind != LIST && w.kind != STREAM &&
             w.kind != QUERY && w.kind != COMPACT && o.verify > 0;

@@ -1,0 +1,70 @@
+/** What the benchmarks of the disk have in common: their options, and how they report. */
+import { mkdirSync } from "node:fs";
+import path from "node:path";
+import { parseArgs } from "node:util";
+import { chooseDir } from "../compare.ts";
+import { commitLine, machineLine } from "../proc.ts";
+import { aligned, markdownTable, writeSection } from "../report.ts";
+
+const ROOT = path.join(import.meta.dirname, "..", "..");
+
+/** Options of a benchmark. */
+export interface DiskOptions {
+  /** Number of keys, with values of 256 bytes. */
+  readonly keys: number;
+  readonly rounds: number;
+  /** Where data directories are made. */
+  readonly baseDir: string;
+}
+
+/** What a benchmark has measured. */
+export interface Figures {
+  readonly title: string;
+  /** What was done, in a few sentences. */
+  readonly about: string;
+  readonly headings: readonly string[];
+  readonly rows: readonly { readonly cells: readonly string[]; readonly isMet?: boolean }[];
+}
+
+/**
+ * Runs `measure` with the options that follow its name in `argv`, and prints the figures. Returns
+ * the exit code: 1 when a floor was missed.
+ */
+export async function runDisk(
+  measure: (options: DiskOptions) => Promise<Figures>,
+  argv: readonly string[],
+): Promise<number> {
+  const { values } = parseArgs({
+    args: argv.slice(1),
+    options: {
+      keys: { type: "string", default: "1000000" },
+      rounds: { type: "string", default: "5" },
+      dir: { type: "string", default: chooseDir() },
+      record: { type: "boolean", default: false },
+    },
+  });
+  const [keys, rounds] = [Number(values.keys), Number(values.rounds)];
+  if (!(keys >= 1 && rounds >= 1)) throw new Error("--keys, --rounds: numbers from 1 up");
+  mkdirSync(values.dir, { recursive: true });
+  const figures = await measure({ keys, rounds, baseDir: values.dir });
+  const headings = [...figures.headings, ""];
+  const rows = figures.rows.map(({ cells, isMet }) => [...cells, verdict(isMet)]);
+  const machine = machineLine(values.dir);
+  console.log(`\n${machine}\n\n${aligned([headings, ...rows])}`);
+  if (values.record) {
+    const day = new Date().toISOString().slice(0, 10);
+    const parts = [
+      `\`npm run bench -- ${argv.join(" ")}\`, ${day}, commit ${commitLine(ROOT)}.`,
+      `${figures.about} Medians of ${rounds} rounds.`,
+      `- Machine: ${machine}`,
+      markdownTable(headings, rows),
+    ];
+    writeSection(`${figures.title}, ${keys.toLocaleString("en-US")} keys`, parts.join("\n\n"));
+  }
+  return figures.rows.some(({ isMet }) => isMet === false) ? 1 : 0;
+}
+
+function verdict(isMet: boolean | undefined): string {
+  if (isMet === undefined) return "";
+  return isMet ? "met" : "NOT MET";
+}

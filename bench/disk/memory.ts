@@ -1,0 +1,59 @@
+/** `npm run bench -- memory`: the resident memory of Skein and of etcd with the same keys. */
+import { load, type LoadFlags } from "../loader.ts";
+import { median, memoryOf } from "../proc.ts";
+import { preload, requireSound } from "../round.ts";
+import { type ServerName, startServer } from "../servers.ts";
+import type { DiskOptions, Figures } from "./figures.ts";
+
+/** With a million keys Skein may take this part of what etcd takes, and this many MiB. */
+const RATIO_MAX = 1 / 2;
+const RSS_MIB_MAX = 400;
+/** Loads after the filling. Together they fill all caches. */
+const LOADS: Readonly<Record<string, LoadFlags>> = {
+  gets: { workload: "range", seconds: 3 },
+  lists: { workload: "list", limit: 1000, conns: 8, inflight: 1, seconds: 3 },
+  "50,000 puts": { workload: "put", count: 50_000, seconds: 60 },
+};
+
+/** Returns the RSS in MiB after the filling, after each load, and at its highest. */
+async function measure(name: ServerName, { keys, baseDir }: DiskOptions): Promise<number[]> {
+  const server = await startServer({ name, baseDir });
+  try {
+    await preload(server, { keys, seconds: 0, warmupSeconds: 0 }, 1);
+    const found = [memoryOf(server.pid).rssMib];
+    for (const flags of Object.values(LOADS)) {
+      requireSound(await load({ addr: server.address, keys, ...flags }));
+      found.push(memoryOf(server.pid).rssMib);
+    }
+    found.push(memoryOf(server.pid).peakMib);
+    console.log(`${name}: ${found.map((mib) => mib.toFixed(0)).join(", ")} MiB`);
+    return found;
+  } finally {
+    await server.stop();
+  }
+}
+
+/** Measures both servers in turn. @throws Error when one fails or answers wrongly. */
+export async function measureMemory(options: DiskOptions): Promise<Figures> {
+  const ours: number[][] = [];
+  const theirs: number[][] = [];
+  for (let round = 0; round < options.rounds; round++) {
+    ours.push(await measure("skein", options));
+    theirs.push(await measure("etcd-3.7.1", options));
+  }
+  const moments = ["filled", ...Object.keys(LOADS).map((name) => `after ${name}`), "at most"];
+  return {
+    title: "Memory",
+    about: `RSS of a new server that is filled and then used, without a rest in between. Limits:
+half of etcd's, and ${RSS_MIB_MAX} MiB.`,
+    headings: ["when", "Skein, MiB", "etcd 3.7.1, MiB", "ratio"],
+    rows: moments.map((moment, at) => {
+      const skein = median(ours.map((each) => each[at]!));
+      const etcd = median(theirs.map((each) => each[at]!));
+      return {
+        cells: [moment, skein.toFixed(0), etcd.toFixed(0), (skein / etcd).toFixed(2)],
+        isMet: skein <= Math.min(RSS_MIB_MAX, etcd * RATIO_MAX),
+      };
+    }),
+  };
+}
