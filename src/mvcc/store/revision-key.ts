@@ -10,13 +10,17 @@ const TWO_32 = 4294967296;
 /** A revision as etcd writes it, in keys of the `key` bucket and in the compaction marks. */
 export function encodeRevision(main: number, sub: number, isTombstone: boolean): Uint8Array {
   const bytes = new Uint8Array(REVISION_KEY_BYTES + (isTombstone ? 1 : 0));
-  const view = new DataView(bytes.buffer);
-  view.setUint32(0, Math.floor(main / TWO_32));
-  view.setUint32(4, main % TWO_32);
+  writeBigEndian32(bytes, 0, Math.floor(main / TWO_32));
+  writeBigEndian32(bytes, 4, main % TWO_32);
   bytes[8] = SEPARATOR;
-  view.setUint32(13, sub);
+  writeBigEndian32(bytes, 13, sub);
   if (isTombstone) bytes[REVISION_KEY_BYTES] = TOMBSTONE_MARK;
   return bytes;
+}
+
+/** Without a DataView, which would make V8 move the small array out of its heap, at a high cost. */
+function writeBigEndian32(bytes: Uint8Array, at: number, value: number): void {
+  for (let i = 0; i < 4; i++) bytes[at + i] = value >>> (24 - 8 * i);
 }
 
 /** The main of a revision in etcd's form; −1 when the bytes are none, or it is ≥ 2^53. */

@@ -153,12 +153,11 @@ function compare(store: KvStore, model: Model): string[] {
   const problems: string[] = [];
   const { currentRevision: last, compactRevision: compacted } = store;
   for (let revision = Math.max(2, compacted + 1); revision <= last; revision += 1) {
-    const stored = readChanges(store, revision);
     const wanted = model.changes[revision]!;
-    if (stored.length === wanted.length && stored.every((each, at) => isSame(each, wanted[at]!))) {
-      continue;
-    }
-    const keys = stored.map(({ key }) => key).join();
+    if (hasExactly(store, revision, wanted)) continue;
+    const keys = readChanges(store, revision)
+      .map(({ key }) => key)
+      .join();
     problems.push(
       `revision ${revision} has ${keys}, wanted ${wanted.map(({ key }) => key).join()}`,
     );
@@ -177,9 +176,15 @@ function compare(store: KvStore, model: Model): string[] {
   return problems;
 }
 
-function isSame(a: StoredChange, b: StoredChange): boolean {
-  const isEqual = Buffer.compare(a.bytes, b.bytes) === 0;
-  return isEqual && (a.value === null) === (b.value === null);
+/** True when the revision `main` consists of these changes, byte for byte. */
+function hasExactly(store: KvStore, main: number, wanted: readonly StoredChange[]): boolean {
+  const span = newSpan();
+  for (const { sub, value, bytes } of wanted) {
+    const kind = store.readChange(main, sub, span);
+    if (kind === null || (kind === "put") !== (value !== null)) return false;
+    if (Buffer.compare(span.bytes.subarray(span.start, span.end), bytes) !== 0) return false;
+  }
+  return store.readChange(main, wanted.length, span) === null;
 }
 
 function hashOf(store: KvStore, revision: number): number {

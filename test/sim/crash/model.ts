@@ -1,5 +1,10 @@
 import { crc32cUpdate } from "../../../src/base/crc32c.ts";
-import { createKeyValue, encodeKeyValueToBytes } from "../../../src/proto/gen/mvccpb.ts";
+import {
+  createKeyValue,
+  encodeKeyValue,
+  type KeyValue,
+  sizeKeyValue,
+} from "../../../src/proto/gen/mvccpb.ts";
 
 /** The effect of one request: puts in order, or the deletion of a range of keys. */
 export interface Request {
@@ -23,8 +28,6 @@ interface LiveKey {
   readonly modRevision: number;
   readonly version: number;
 }
-
-const encoder = new TextEncoder();
 
 /**
  * A simple model of the store, which keeps all changes and never compacts. As in etcd, revision 1
@@ -68,7 +71,7 @@ export class Model {
    */
   hash(revision: number, compacted: number): number {
     const kept = this.#keepSet(revision);
-    const name = encoder.encode("key");
+    const name = Buffer.from("key");
     let crc = crc32cUpdate(0, name, 0, name.length);
     for (const changes of this.changes.slice(0, revision + 1)) {
       for (const change of changes) {
@@ -84,10 +87,10 @@ export class Model {
   }
 
   #change(main: number, sub: number, key: string, value: string | null): StoredChange {
-    const kv = { ...createKeyValue(), key: encoder.encode(key) };
+    const kv = { ...createKeyValue(), key: Buffer.from(key) };
     if (value === null) {
       this.live.delete(key);
-      return { main, sub, key, value, bytes: encodeKeyValueToBytes(kv) };
+      return { main, sub, key, value, bytes: encoded(kv) };
     }
     const before = this.live.get(key);
     const now = {
@@ -96,7 +99,7 @@ export class Model {
       version: (before?.version ?? 0) + 1,
     };
     this.live.set(key, now);
-    const bytes = encodeKeyValueToBytes({ ...kv, ...now, value: encoder.encode(value) });
+    const bytes = encoded({ ...kv, ...now, value: Buffer.from(value) });
     return { main, sub, key, value, bytes };
   }
 
@@ -111,12 +114,18 @@ export class Model {
   }
 }
 
+/** Encodes into Node's pool of small buffers: memory of its own would cost more than the work. */
+function encoded(kv: KeyValue): Uint8Array {
+  const bytes = Buffer.allocUnsafe(sizeKeyValue(kv));
+  encodeKeyValue(kv, bytes, 0);
+  return bytes;
+}
+
 function revisionKey({ main, sub, value }: StoredChange): Uint8Array {
-  const bytes = new Uint8Array(value === null ? 18 : 17);
-  const view = new DataView(bytes.buffer);
-  view.setBigUint64(0, BigInt(main));
+  const bytes = Buffer.allocUnsafe(value === null ? 18 : 17);
+  bytes.writeBigUInt64BE(BigInt(main), 0);
   bytes[8] = "_".charCodeAt(0);
-  view.setBigUint64(9, BigInt(sub));
+  bytes.writeBigUInt64BE(BigInt(sub), 9);
   if (value === null) bytes[17] = "t".charCodeAt(0);
   return bytes;
 }
