@@ -37,6 +37,7 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
     `kill with a small log: ${passed} of ${rounds} rounds, ${acknowledged} acknowledged writes ` +
       `verified, ${checks} bbolt checks\n`,
   );
+  if (checks !== rounds) throw new Error(`${checks} bbolt checks for ${rounds} kills under load`);
   return { passed, failed: rounds - passed };
 }
 

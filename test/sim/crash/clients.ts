@@ -21,6 +21,12 @@ const KEYS = 40;
 /** Size of the few large values, in bytes: more than a page of the database. */
 const LARGE_VALUE_BYTES = 4200;
 const VALUE_BYTES_MAX = 400;
+/** What a member says of a proposal that has timed out, depending on the reason it suspects. */
+const TIMEOUT_TEXTS: ReadonlySet<string> = new Set([
+  WIRE_ERRORS.timeout.message,
+  WIRE_ERRORS.connectionLost.message,
+  WIRE_ERRORS.leaderless.message,
+]);
 
 /** Options of `Clients`. */
 export interface ClientsOptions {
@@ -126,7 +132,7 @@ export class Clients {
     ledger.asked(request);
     member.call(method, bytes, (outcome) => {
       if (!outcome.ok) {
-        if (patient && outcome.text === WIRE_ERRORS.timeout.message) this.#next();
+        if (patient && TIMEOUT_TEXTS.has(outcome.text)) this.#next();
         return;
       }
       ledger.answered(request, revisionOf(outcome.message));

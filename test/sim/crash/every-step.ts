@@ -3,10 +3,20 @@ import type { CrashMode } from "../../../src/sim/world/disk.ts";
 import { defragment } from "../../../src/storage/restore/defragment.ts";
 import { DB_PATH } from "./bbolt.ts";
 import { Ledger } from "./ledger.ts";
-import { type Crashed, crashNow, Life, type LifeOptions, newWorld, type World } from "./life.ts";
+import {
+  type Crashed,
+  crashNow,
+  Life,
+  type LifeOptions,
+  newWorld,
+  STUCK_MS,
+  type World,
+} from "./life.ts";
 
 /** How copies crash, in turn. A loss of power is the harder case, so it comes twice as often. */
 const MODES: readonly CrashMode[] = ["power", "kill", "power"];
+/** Number of requests that are answered once a running member has begun to defragment. */
+const DEFRAGMENTATION_ANSWERS = 10;
 
 /** Options of `crashAtEveryStep`. */
 export interface ScenarioOptions extends LifeOptions {
@@ -21,7 +31,8 @@ export interface ScenarioOptions extends LifeOptions {
  * Plays one scenario and crashes a copy of the machine before each step of its disk. The scenario:
  * a start on an empty disk; requests, with commits, new log segments, snapshots, compactions and
  * the removal of old files; an orderly end and a defragmentation; and all of that once more on the
- * same disk. Returns the problems that occurred without any crash.
+ * same disk, then with a defragmentation under load before the end. Returns the problems that
+ * occurred without any crash.
  */
 export async function crashAtEveryStep(options: ScenarioOptions): Promise<readonly string[]> {
   const prng = new Prng(options.seed);
@@ -47,6 +58,7 @@ export async function crashAtEveryStep(options: ScenarioOptions): Promise<readon
       life.loadBurst(prng);
       await lookAtAll();
     }
+    if (at > 0) defragmentOnline(life, prng);
     life.close();
     await lookAtAll();
     if (life.isOver) return life.problems;
@@ -57,8 +69,17 @@ export async function crashAtEveryStep(options: ScenarioOptions): Promise<readon
   return [];
 }
 
+/** Lets the member defragment its database, beginning while clients write. */
+function defragmentOnline(life: Life, prng: Prng): void {
+  let isDone = false;
+  life.member.call("Maintenance/Defragment", new Uint8Array(0), ({ ok }) => (isDone = ok));
+  life.load(prng, DEFRAGMENTATION_ANSWERS);
+  const hasEnded = life.world.clock.runUntil(() => isDone || life.isOver, STUCK_MS);
+  if (!hasEnded) life.problems.push("the defragmentation does not end");
+}
+
 /** Defragments the database as `skeinutl defrag` does, while no member runs. */
-function defragmentOffline({ disk }: World): void {
+export function defragmentOffline({ disk }: World): void {
   const file = disk.openSync(DB_PATH, {});
   defragment({ disk, file, path: DB_PATH, onProgress: () => {} });
   disk.closeSync(file);

@@ -9,7 +9,7 @@ import type { Ledger } from "./ledger.ts";
 /**
  * Virtual time in ms after which a member that is not ready, or does not answer, counts as stuck.
  */
-const STUCK_MS = 600_000;
+export const STUCK_MS = 600_000;
 
 /**
  * Longest time of a disk operation, in ms, which differs between worlds. On a slow disk, a commit
@@ -109,6 +109,8 @@ export class Life {
   readonly world: World;
   readonly ledger: Ledger;
   readonly problems: string[] = [];
+  /** The error with which the member has stopped, if it has. */
+  fatal: Error | null = null;
   readonly #options: LifeOptions;
 
   /** Starts the member. @throws Error when it does not start. */
@@ -125,7 +127,10 @@ export class Life {
       snapshotCount,
       walSegmentBytes,
       config: { maxWals: filesMax, maxSnapshots: filesMax },
-      onFatal: (error) => this.problems.push(`the member stopped: ${error.message}`),
+      onFatal: (error) => {
+        this.fatal ??= error;
+        this.problems.push(`the member stopped: ${error.message}`);
+      },
     });
   }
 

@@ -15,10 +15,10 @@ import { Ledger } from "./ledger.ts";
 import { crashRestoring } from "./restore-steps.ts";
 import { runRandomWorld } from "./random-world.ts";
 
-/** The sizes of a run. The project's goal is 500 crashes in CI and 20,000 in the full run. */
+/** The sizes of a run. It fails with fewer than `crashesMin` crashes. */
 const SIZES = {
-  ci: { scenarios: 1, answers: 90, worlds: 12 },
-  full: { scenarios: 20, answers: 200, worlds: 500 },
+  ci: { scenarios: 1, answers: 90, worlds: 12, crashesMin: 500 },
+  full: { scenarios: 20, answers: 200, worlds: 500, crashesMin: 20_000 },
 } as const;
 /**
  * After this many crashes, a new directory is used, so that restarts do not take longer and longer.
@@ -47,17 +47,20 @@ const SMALL: Shape = { snapshotCount: 20, walSegmentBytes: 8192, filesMax: 2, cl
  */
 export async function run({ seed, size }: LongOptions): Promise<LongResult> {
   const campaign = new Campaign();
-  const { scenarios, answers, worlds } = SIZES[size];
+  const { scenarios, answers, worlds: worldsMin, crashesMin } = SIZES[size];
   for (let at = 0; at < scenarios; at += 1) {
     await campaign.everyStep(seed + at, answers);
     await campaign.restoring(seed + at, answers);
     campaign.report(`scenario ${at + 1} of ${scenarios}`);
   }
+  // The number of steps in a scenario depends on the seed. More worlds make up for short ones.
+  const missing = crashesMin - campaign.crashes;
+  const worlds = Math.max(worldsMin, Math.ceil(missing / CRASHES_PER_WORLD));
   for (let at = 1; at <= worlds; at += 1) {
     await campaign.randomWorld(seed + at - 1);
     if (at % REPORT_WORLDS === 0) campaign.report(`world ${at} of ${worlds}`);
   }
-  return campaign.finish();
+  return campaign.finish(crashesMin);
 }
 
 class Campaign {
@@ -69,6 +72,10 @@ class Campaign {
   readonly #failures: string[] = [];
   /** Number of crashes before the database existed. */
   #made = 0;
+
+  get crashes(): number {
+    return this.#crashes;
+  }
 
   async everyStep(seed: number, answers: number): Promise<void> {
     const shape = shapeOf(new Prng(seed));
@@ -116,10 +123,11 @@ class Campaign {
     );
   }
 
-  async finish(): Promise<LongResult> {
+  async finish(crashesMin: number): Promise<LongResult> {
     await this.#bbolt.finish();
     const { count, sound, problems } = this.#bbolt;
     for (const problem of problems) this.#fail(problem);
+    if (this.#crashes < crashesMin) this.#fail(`only ${this.#crashes} of ${crashesMin} crashes`);
     if (count !== this.#crashes) this.#fail(`${count} bbolt checks of ${this.#crashes} crashes`);
     process.stdout.write(
       `crash: ${this.#crashes} crashes, ${this.#steps} of them at every step in turn; ` +
