@@ -13,7 +13,8 @@ import { type Crashed, crashNow, Life, type LifeOptions, newWorld, type World } 
 
 const DATA = "data";
 const WAL = "data/member/wal";
-const SNAPSHOT = "/snapshot";
+/** Path of the snapshot that is restored. */
+export const SNAPSHOT = "/snapshot";
 const MEMBER_ID = 5n;
 const MEMBER = {
   id: MEMBER_ID,
@@ -55,7 +56,7 @@ export async function crashRestoring(options: RestoreScenario): Promise<void> {
   });
   for (const crash of crashes) {
     const isDone = crash.step === "restored";
-    await options.look(crash, judge(crash, isDone, options));
+    await options.look(crash, judgeRestore(crash, isDone, options));
   }
 }
 
@@ -79,7 +80,8 @@ function makeSnapshot(prng: Prng, options: RestoreScenario) {
   return { snapshot, ledger: life.ledger };
 }
 
-function restoring({ disk, clock }: World): Restore {
+/** How `SNAPSHOT` is restored to the data directory of a single member. */
+export function restoring({ disk, clock }: World): Restore {
   return {
     ...{ disk, clock, newDigest, source: SNAPSHOT, dataDir: DATA, walDir: WAL },
     cluster: { clusterId: 7n, memberId: MEMBER_ID, members: [MEMBER] },
@@ -87,7 +89,15 @@ function restoring({ disk, clock }: World): Restore {
   };
 }
 
-function judge(crash: Crashed, isDone: boolean, options: LifeOptions): readonly string[] {
+/**
+ * Returns the problems of what a restore has left. Unless it `isDone`, a start may be refused, and
+ * the snapshot is restored once more on the same disk.
+ */
+export function judgeRestore(
+  crash: Omit<Crashed, "step">,
+  isDone: boolean,
+  options: LifeOptions,
+): readonly string[] {
   const problems: string[] = [];
   const { disk } = crash;
   if (isDone || isBegun(disk)) {

@@ -116,7 +116,7 @@ class Round {
     if (fatal === null) this.#survived += isWhole ? 0 : 1;
     else {
       this.#ended += 1;
-      const problem = isWhole ? "a whole disk failed" : this.#misnamed(fatal);
+      const problem = isWhole ? "a whole disk failed" : misnamed(fatal, this.#round.fault);
       if (problem !== null) this.#problems.push(`${problem}: ${String(fatal)}`);
     }
   }
@@ -157,15 +157,14 @@ class Round {
       this.#problems.push("close does not end");
     }
   }
+}
 
-  /** Checks how a fault was reported. Returns the problem, or null. */
-  #misnamed(error: Error): string | null {
-    const cause = error instanceof StartError ? error.cause : error;
-    const { code } = this.#round.fault;
-    if (!(cause instanceof DiskError)) return "ended by another error";
-    if (cause.code !== code) return `told as ${cause.code}`;
-    const { kind, remedy } = diskFault(cause);
-    if (kind !== KINDS[code] || remedy === "") return `told as ${kind}`;
-    return error.message.includes(code) ? null : "the message does not name the fault";
-  }
+/** Checks how a fault was reported. Returns the problem, or null. */
+export function misnamed(error: Error, { code }: Fault): string | null {
+  const cause = error instanceof StartError ? error.cause : error;
+  if (!(cause instanceof DiskError)) return "ended by another error";
+  if (cause.code !== code) return `told as ${cause.code}`;
+  const { kind, remedy } = diskFault(cause);
+  if (kind !== KINDS[code] || remedy === "") return `told as ${kind}`;
+  return error.message.includes(code) ? null : "the message does not name the fault";
 }

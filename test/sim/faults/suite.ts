@@ -1,6 +1,7 @@
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import type { Fault, FaultPoint } from "../../../src/sim/world/faults.ts";
-import { type FaultRound, runFaultRound } from "./round.ts";
+import { maintenanceRounds } from "./maintenance.ts";
+import { type FaultResult, type FaultRound, runFaultRound } from "./round.ts";
 import { slowSyncProblems } from "./slow-sync.ts";
 
 /**
@@ -20,19 +21,36 @@ const LIVES = 2;
  * Lets each disk operation of a member fail in turn: once, a few times, or until an operator helps.
  * The member must report missing space, a read-only disk and I/O errors as such. Nothing that was
  * acknowledged may be lost, and once the disk works again, the member must serve everything and
- * accept writes.
+ * accept writes. The same goes for each operation of a snapshot, a restore, and a defragmentation
+ * of a running and of a stopped member.
+ *
+ * The argument `life` or `maintenance` runs only that part.
  */
-export async function run({ seed, size }: LongOptions): Promise<LongResult> {
+export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const { seeds, stride } = SIZES[size];
+  const isWanted = (part: string): boolean => args.length === 0 || args.includes(part);
   const campaign = new Campaign();
   for (let at = 0; at < seeds; at += 1) {
     const first = size === "ci" ? seed % stride : 0;
-    for (const op of [undefined, ...OTHER_POINTS]) {
-      campaign.inTurn(seed + at, op, { first, stride, all: size === "full" });
+    const plays = {
+      ...(isWanted("life") ? { life: runFaultRound } : {}),
+      ...(isWanted("maintenance") ? maintenanceRounds(seed + at) : {}),
+    };
+    for (const [name, play] of Object.entries(plays)) {
+      // A snapshot makes so few calls that a sample could pass by all its reads.
+      const sample = name === "snapshot" ? { first: 0, stride: 1 } : { first, stride };
+      campaign.everyOperation({ name, play, seed: seed + at }, { ...sample, all: size === "full" });
     }
   }
   campaign.slowSyncs(seed);
   return campaign.finish();
+}
+
+/** The work during which operations fail. */
+interface Work {
+  readonly name: string;
+  readonly seed: number;
+  readonly play: (round: FaultRound) => FaultResult;
 }
 
 /** Which operations of a kind fail. */
@@ -51,13 +69,22 @@ class Campaign {
   #survived = 0;
   #acknowledged = 0;
 
-  /** Lets one operation after another fail, until a life has no more of them. */
-  inTurn(seed: number, op: FaultPoint | undefined, { first, stride, all }: Turns): void {
+  /** Goes through all kinds of operations. It is a failure when no fault has hit the work. */
+  everyOperation(work: Work, turns: Turns): void {
+    const before = this.#hits;
+    for (const op of [undefined, ...OTHER_POINTS]) this.#inTurn(work, op, turns);
+    const hits = this.#hits - before;
+    process.stdout.write(`  ${work.name}, seed ${work.seed}: ${hits} calls failed\n`);
+    if (hits === 0) this.#failures.push(`${work.name}: no call failed`);
+  }
+
+  /** Lets one operation after another fail, until the work has no more of them. */
+  #inTurn(work: Work, op: FaultPoint | undefined, { first, stride, all }: Turns): void {
     for (let after = first, turn = 0; ; after += stride, turn += 1) {
       const ways = CODES.flatMap((code) => TIMES.map((times) => ({ code, times })));
       const chosen = all ? ways : [ways[turn % ways.length]!];
       let hits = 0;
-      for (const way of chosen) hits += this.#fail(seed, { ...(op ? { op } : {}), after, ...way });
+      for (const way of chosen) hits += this.#fail(work, { ...(op ? { op } : {}), after, ...way });
       if (hits === 0) return;
     }
   }
@@ -77,24 +104,26 @@ class Campaign {
     return { passed: this.#rounds - failed, failed };
   }
 
-  #fail(seed: number, fault: Fault): number {
+  #fail({ name, seed, play }: Work, fault: Fault): number {
     const mode = ((fault.after ?? 0) + seed) % 2 === 0 ? "power" : "kill";
     const round: FaultRound = { seed, fault, lives: LIVES, mode };
-    const result = attempt(round);
+    const result = attempt(play, round);
     this.#rounds += 1;
     this.#hits += result.hits;
     this.#ended += result.ended;
     this.#survived += result.survived;
     this.#acknowledged += result.acknowledged;
     const [problem] = result.problems;
-    if (problem !== undefined) this.#failures.push(`${JSON.stringify(round)}: ${problem}`);
+    if (problem !== undefined) {
+      this.#failures.push(`${name} ${JSON.stringify(round)}: ${problem}`);
+    }
     return result.hits;
   }
 }
 
-function attempt(round: FaultRound): ReturnType<typeof runFaultRound> {
+function attempt(play: Work["play"], round: FaultRound): FaultResult {
   try {
-    return runFaultRound(round);
+    return play(round);
   } catch (error) {
     const problems = [error instanceof Error ? (error.stack ?? error.message) : String(error)];
     return { problems, hits: 1, ended: 0, survived: 0, acknowledged: 0 };
