@@ -8,9 +8,13 @@ import { Prng } from "../../../src/base/prng.ts";
 import { Client } from "../../../src/client/index.ts";
 import { type RunningServer, startServer } from "../ctl/servers.ts";
 import { expectEqual, startedOn } from "../utl/started.ts";
-import { bboltCheck, etcdutl, saveSnapshot, skeinutl } from "../utl/tools.ts";
+import { bboltCheck, etcdutl, saveSnapshot, SKEIN, skeinutl } from "../utl/tools.ts";
+import { compareHashes } from "./hashes.ts";
 
-const SIZES = { ci: { rounds: 1, puts: 4000 }, full: { rounds: 8, puts: 60_000 } } as const;
+const SIZES = {
+  ci: { rounds: 1, puts: 4000, writes: 100 },
+  full: { rounds: 8, puts: 60_000, writes: 500 },
+} as const;
 const AT_ONCE = 32;
 const KEYS = 600;
 const LARGE_VALUE_BYTES = 50_000;
@@ -20,15 +24,16 @@ const DIGEST_BYTES = 32;
  * Saves snapshots of a running member with etcdctl and skeinctl, while others write and defragment.
  * bbolt's check must accept them, and etcdutl and skeinutl must report the same status. etcd,
  * started on a snapshot that etcdutl has restored, must have the same hash as the member at that
- * revision.
+ * revision. Given the same requests, both servers must have the same hash at every revision.
  */
 export async function run({ seed, size }: LongOptions): Promise<LongResult> {
-  const { rounds, puts } = SIZES[size];
+  const { rounds, puts, writes } = SIZES[size];
   let [passed, failed] = [0, 0];
   for (let round = 0; round < rounds; round += 1) {
     const dir = mkdtempSync(path.join(tmpdir(), "snapshot-"));
     try {
       const checked = await scenario(dir, puts, new Prng(seed + round));
+      checked.push(await compareHashes(dir, writes, seed + round));
       console.log(`round ${round}: ${checked.join("; ")}`);
       passed += checked.length;
     } catch (error) {
@@ -42,9 +47,7 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
 }
 
 async function scenario(dir: string, puts: number, prng: Prng): Promise<string[]> {
-  const main = path.join(import.meta.dirname, "../../../scripts/start.cjs");
-  const skein = { label: "skein", command: process.execPath, prefix: [main] };
-  const server = await startServer(skein, [], path.join(dir, "data"));
+  const server = await startServer(SKEIN, [], path.join(dir, "data"));
   const client = new Client({ endpoints: [server.endpoint], timeoutMs: 60_000 });
   try {
     await write(client, puts, prng);
@@ -105,6 +108,7 @@ async function inspect(file: string, client: Client): Promise<string> {
     const restored = `${file}.${tool}`;
     const outcome = await utl(["snapshot", "restore", file, "--data-dir", restored]);
     expectEqual(`${name}: ${tool} restores`, [outcome.exitCode, outcome.error], [0, ""]);
+    bboltCheck(path.join(restored, "member/snap/db"));
   }
   // Restored again with the name and URLs that `startedOn` uses for etcd.
   const restored = `${file}.started`;

@@ -1,8 +1,16 @@
 import { execFile, spawnSync } from "node:child_process";
+import path from "node:path";
 import { promisify } from "node:util";
 import { realWorld } from "../../../src/cli/utl/program.ts";
 import { runUtl } from "../../../src/cli/utl/run.ts";
 import { oraclePath } from "../oracles/oracles.ts";
+
+/** The server of this repository, for `startServer`. */
+export const SKEIN = {
+  label: "skein",
+  command: process.execPath,
+  prefix: [path.join(import.meta.dirname, "../../../scripts/start.cjs")],
+};
 
 /** The result of running a tool. */
 export interface Outcome {
