@@ -15,13 +15,22 @@ import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { startServer } from "../ctl/servers.ts";
 import type { RunningServer } from "../ctl/servers.ts";
 import { defragmentAndCheck, killAndCheck } from "./defragment.ts";
+import { requestAndCheck } from "./requests.ts";
 import { DEBIAN_VERSION, oraclePath } from "../oracles/oracles.ts";
 import { type WriteMix, writeAtRandom } from "../random-writes.ts";
 
 const VERSIONS = [DEBIAN_VERSION, "3.5", "3.6", "3.7"] as const;
 const SIZES = {
-  ci: { rounds: 1, steps: 1500, files: 4, batches: 60, kills: 12 },
-  full: { rounds: 5, steps: 60_000, files: 40, batches: 500, kills: 300 },
+  ci: { rounds: 1, steps: 1500, files: 4, batches: 60, kills: 12, requests: 10_000, stages: 2 },
+  full: {
+    rounds: 5,
+    steps: 60_000,
+    files: 40,
+    batches: 500,
+    kills: 300,
+    requests: 1_000_000,
+    stages: 10,
+  },
 } as const;
 /** Number of commits between two checks of a file that Skein writes. */
 const CHECK_EVERY = 10;
@@ -38,10 +47,14 @@ const WRITES: WriteMix = { keys: 400, largeValueBytes: 70_000, largeOneIn: 200, 
  * bbolt's must both find no problem.
  *
  * bbolt's check must also accept the files that Skein writes: after every few commits, while a file
- * is being defragmented, and after a `kill -9` during that.
+ * is being defragmented, and after a `kill -9` during that; and the file of a server after random
+ * puts, deletes and compactions, a million in the full run.
+ *
+ * The arguments `requests`, `files`, `kills` and `etcd` run only those parts.
  */
-export async function run({ seed, size }: LongOptions): Promise<LongResult> {
-  const { rounds, steps, files, batches, kills } = SIZES[size];
+export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
+  const { rounds, steps, files, batches, kills, requests, stages } = SIZES[size];
+  const isWanted = (part: string): boolean => args.length === 0 || args.includes(part);
   let passed = 0;
   let failed = 0;
   const attempt = async (name: string, work: () => Promise<string>): Promise<void> => {
@@ -53,12 +66,17 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
       failed += 1;
     }
   };
-  for (let file = 0; file < files; file += 1) {
+  if (isWanted("requests")) {
+    await attempt("random requests", () => requestAndCheck(seed, requests, stages));
+  }
+  for (let file = 0; isWanted("files") && file < files; file += 1) {
     await attempt(`our file ${file}`, () => writeAndCheck(seed + file, batches));
     await attempt(`defragmented file ${file}`, () => defragmentAndCheck(seed + file));
   }
-  await attempt("killed in defragmentation", () => killAndCheck(seed, kills));
-  for (let round = 0; round < rounds; round += 1) {
+  if (isWanted("kills")) {
+    await attempt("killed in defragmentation", () => killAndCheck(seed, kills));
+  }
+  for (let round = 0; isWanted("etcd") && round < rounds; round += 1) {
     for (const version of VERSIONS) {
       for (const end of ["stop", "kill"] as const) {
         const name = `etcd ${version}, ${end}, round ${round}`;
@@ -178,11 +196,10 @@ async function writeAndCheck(seed: number, batches: number): Promise<string> {
     const writer = new RandomWriter(seed);
     let backend = openBolt({ disk, path: file, onFailure: fail });
     let checks = 0;
-    let state = "";
     for (let batch = 1; batch <= batches; batch += 1) {
-      state = writer.states.get(writer.batch(backend, OPS_MAX))!;
-      writer.states.clear();
+      writer.unrecordedBatch(backend, OPS_MAX);
       if (batch % CHECK_EVERY !== 0) continue;
+      const state = contentOf(backend);
       while (!backend.isIdle) await new Promise((next) => setImmediate(next));
       backend.close();
       const bbolt = execFileSync(oraclePath("bbolt")!, ["check", file], { encoding: "utf8" });

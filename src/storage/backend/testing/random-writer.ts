@@ -35,11 +35,16 @@ export class RandomWriter {
 
   /** Up to `opsMax` writes and a commit; returns its number. */
   batch(backend: BoltBackend, opsMax = 200): number {
-    const prng = this.#prng;
-    for (let i = prng.below(opsMax); i > 0; i -= 1) this.#write(backend, prng);
-    const number = backend.commit();
+    const number = this.unrecordedBatch(backend, opsMax);
     this.states.set(number, contentOf(backend));
     return number;
+  }
+
+  /** Like `batch`, but adds nothing to `states`, for which the whole backend has to be read. */
+  unrecordedBatch(backend: BoltBackend, opsMax: number): number {
+    const prng = this.#prng;
+    for (let i = prng.below(opsMax); i > 0; i -= 1) this.#write(backend, prng);
+    return backend.commit();
   }
 
   #write(backend: BoltBackend, prng: Prng): void {
