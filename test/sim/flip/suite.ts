@@ -18,23 +18,38 @@ const STRIDES = {
  * pages, which are missing after etcd has written, changed keys and values may be served, as
  * nothing in the format reveals them.
  *
- * The argument `log` or `database` runs only that part.
+ * The argument `log` or `database` runs only that part. An argument such as `2/8` runs the second
+ * of eight equal shares, which together try every case if they have the same seed.
  */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const target = makeTarget(seed);
   const tally = new Tally(isContent);
   const strides = STRIDES[size];
-  const isWanted = (part: string): boolean => args.length === 0 || args.includes(part);
-  if (isWanted("log")) damageLog(target, tally, turns(seed, strides.log));
+  const parts = args.filter((arg) => !arg.includes("/"));
+  const share = shareOf(args.find((arg) => arg.includes("/")) ?? "1/1");
+  const isWanted = (part: string): boolean => parts.length === 0 || parts.includes(part);
+  if (isWanted("log")) damageLog(target, tally, turns(seed, strides.log, share));
   if (isWanted("database")) {
     for (const hasSums of [true, false]) {
-      damageDatabase(target, tally, { turns: turns(seed, strides.database), hasSums });
+      damageDatabase(target, tally, { turns: turns(seed, strides.database, share), hasSums });
     }
-    damageSums(target, tally, turns(seed, strides.sums));
+    damageSums(target, tally, turns(seed, strides.sums, share));
   }
   return tally.finish();
 }
 
-function* turns(seed: number, stride: number): Generator<number> {
-  for (let at = seed % stride; ; at += stride) yield at;
+/** One of `count` shares of the cases; `place` counts from 0. */
+interface Share {
+  readonly place: number;
+  readonly count: number;
+}
+
+function shareOf(text: string): Share {
+  const [, number = 0, count = 0] = /^(\d+)\/(\d+)$/.exec(text)?.map(Number) ?? [];
+  if (number < 1 || number > count) throw new Error(`${text} is no share such as 2/8`);
+  return { place: number - 1, count };
+}
+
+function* turns(seed: number, stride: number, { place, count }: Share): Generator<number> {
+  for (let at = (seed % stride) + place * stride; ; at += stride * count) yield at;
 }
