@@ -6,16 +6,17 @@ import { StartError } from "../start-error.ts";
 /**
  * Checks that the directories can be written, as etcd does, and creates them. @throws StartError.
  */
-export function prepareDirectories(disk: Disk, config: MemberConfig): void {
+export function prepareDirectories(
+  disk: Disk,
+  config: Pick<MemberConfig, "dataDir" | "walDir">,
+): void {
   const memberDir = `${config.dataDir}/member`;
   const snapDir = `${memberDir}/snap`;
   const walParent = config.walDir.slice(0, Math.max(1, config.walDir.lastIndexOf("/")));
   for (const dir of [config.dataDir, memberDir, snapDir, walParent]) {
     try {
       makeDurableDirectory(disk, dir);
-      const touch = `${dir}/.touch`;
-      disk.closeSync(disk.openSync(touch, { write: true, create: true }));
-      disk.unlinkSync(touch);
+      tryWriting(disk, dir);
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       const { kind, remedy } = diskFault(error);
@@ -26,6 +27,20 @@ export function prepareDirectories(disk: Disk, config: MemberConfig): void {
         error,
       );
     }
+  }
+}
+
+/**
+ * Creates and removes a file. No lock is held yet, so another server may be doing the same. The
+ * name is not etcd's `.touch`, because etcd does not start when somebody else has removed that.
+ */
+function tryWriting(disk: Disk, dir: string): void {
+  const touch = `${dir}/.touch-skein`;
+  disk.closeSync(disk.openSync(touch, { write: true, create: true }));
+  try {
+    disk.unlinkSync(touch);
+  } catch (error) {
+    if (!(error instanceof DiskError) || error.code !== "ENOENT") throw error;
   }
 }
 
