@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { BusyClock } from "../sim/world/busy-clock.ts";
 import { test } from "node:test";
+import { Accounts } from "../auth/accounts.ts";
 import { newSpan } from "../base/span.ts";
 import { Alarms } from "../cluster/alarms.ts";
 import { Membership } from "../cluster/membership.ts";
@@ -76,6 +77,7 @@ function newMachine(quotaBytes = NO_QUOTA, clock: Clock = new VirtualClock()): M
     committer: new Committer(backend),
     membership: new Membership(),
     alarms: new Alarms(),
+    accounts: new Accounts(backend),
     lessor,
     results,
     events,
@@ -195,8 +197,32 @@ test("while NOSPACE is raised puts and grants are refused, while CORRUPT all tha
 
 test("an entry that this version cannot apply stops it instead of being skipped", () => {
   const machine = newMachine();
-  const users = entry(1, { case: "authEnable", value: {} });
-  assert.throws(() => applyAll(machine, [users]), /entry 1 .* authEnable/u);
+  const root = { name: "root", password: "", hashedPassword: "", options: undefined };
+  const enable = { case: "authEnable", value: {} } as const;
+  applyAll(machine, [
+    entry(1, enable),
+    entry(2, { case: "authUserAdd", value: root }),
+    entry(3, enable),
+    entry(4, { case: "authUserGrantRole", value: { user: "root", role: "root" } }),
+  ]);
+  const rest = [entry(5, enable), put(6, "secret")];
+  assert.throws(() => applyAll(machine, rest), /entry 5 .* authEnable.* auth disable/u);
+  assert.deepEqual(machine.said, [
+    "failed 1: rootUserMissing",
+    "done 2",
+    "failed 3: rootRoleMissing",
+    "done 4",
+  ]);
+});
+
+test("neither alarms nor the quota hold back a change of roles", () => {
+  const machine = newMachine(1);
+  applyAll(machine, [
+    entry(1, { case: "alarm", value: { action: 1, memberID: 1n, alarm: 1 } }),
+    entry(2, { case: "alarm", value: { action: 1, memberID: 1n, alarm: 2 } }),
+    entry(3, { case: "authRoleAdd", value: { name: "r" } }),
+  ]);
+  assert.deepEqual(machine.said, ["alarms 1", "alarms 2", "done 3"]);
 });
 
 test("a long transaction is applied in slices, and seen as a whole", () => {

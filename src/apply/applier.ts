@@ -1,3 +1,4 @@
+import type { Accounts } from "../auth/accounts.ts";
 import { ChunkWriter } from "../base/chunk-writer.ts";
 import { AlarmType, type Alarms } from "../cluster/alarms.ts";
 import type { Membership } from "../cluster/membership.ts";
@@ -21,6 +22,7 @@ import type { Backend } from "../storage/backend/backend.ts";
 import { removeAlarm, writeAlarm } from "../storage/schema/alarms.ts";
 import { writeClusterVersion } from "../storage/schema/cluster-info.ts";
 import { writeMember } from "../storage/schema/members.ts";
+import { applyAuth, type AuthRequest, isAuthRequest } from "./auth-entries.ts";
 import type { Committer } from "./committer.ts";
 import { putCost, refusedByAlarm, requestCost } from "./gate.ts";
 import { LeaseEntries } from "./lease-entries.ts";
@@ -64,6 +66,7 @@ export interface ApplierOptions {
   readonly membership: Membership;
   readonly alarms: Alarms;
   readonly lessor: Lessor;
+  readonly accounts: Accounts;
   readonly results: ApplyResults;
   readonly events: ApplyEvents;
   readonly quota: Quota;
@@ -186,7 +189,8 @@ export class Applier implements StateMachine {
         this.#results.done(requestId);
         return;
       default:
-        this.#applyCluster(entry, requestId, inner);
+        if (isAuthRequest(inner)) this.#applyAuth(entry, requestId, inner);
+        else this.#applyCluster(entry, requestId, inner);
     }
   }
 
@@ -298,6 +302,12 @@ export class Applier implements StateMachine {
     } else {
       this.#results.alarms(requestId, revision, []);
     }
+  }
+
+  #applyAuth(entry: Entry, requestId: number, request: AuthRequest): void {
+    const error = applyAuth(this.#options.accounts, entry.index, request);
+    if (error === null) this.#results.done(requestId);
+    else this.#results.failed(requestId, error);
   }
 
   /**

@@ -1,8 +1,11 @@
+import type { AuthError } from "../auth/errors.ts";
+
 /**
  * Expected failures of a request, as values. Each is the name under which service/errors.ts holds
  * the gRPC code and etcd's exact text.
  */
 export type RequestError =
+  | AuthError
   | "emptyKey"
   | "keyNotFound"
   | "valueProvided"

@@ -1,5 +1,6 @@
 import { Applier } from "../apply/applier.ts";
 import type { ApplyEvents } from "../apply/results.ts";
+import { Accounts } from "../auth/accounts.ts";
 import type { Sliced } from "../base/sliced.ts";
 import { Alarms } from "../cluster/alarms.ts";
 import { Membership } from "../cluster/membership.ts";
@@ -95,6 +96,7 @@ export class Replica {
   readonly alarms = new Alarms();
   readonly lessor: Lessor;
   readonly storage: MemberStorage;
+  readonly accounts: Accounts;
   readonly store: KvStore;
   readonly service: Service;
   readonly group: Group;
@@ -126,6 +128,7 @@ export class Replica {
       onCompacted: () => this.service.compactionFinished(),
     });
     this.store = this.storage.store;
+    this.accounts = new Accounts(this.storage.backend);
     this.#transfer = this.#newTransfer();
     this.#peers = this.#newPeers(peerMetrics);
     this.service = this.#newService();
@@ -261,6 +264,7 @@ export class Replica {
       ...{ clock, random, logger, newSha256: () => platform.crypto.newSha256() },
       ...{ memberId, clusterId, membership, alarms, lessor, store, backend, quota },
       ...{ maxTxnOps, maxRequestBytes, electionTimeoutMs },
+      accounts: this.accounts,
       watchProgressIntervalMs: this.#config.watchProgressNotifyIntervalMs,
       consensus: consensusOf(() => this.group),
       leaseKeeper: this.#peers.leases,
@@ -305,6 +309,7 @@ export class Replica {
       ...{ store, backend, committer, quota, membership, alarms, lessor },
       memberId: this.start.memberId,
       clock: this.#platform.clock,
+      accounts: this.accounts,
       results: service.results,
       events: this.#applyEvents(),
       learnersMax: this.#config.maxLearners,

@@ -2,6 +2,11 @@ import { surveyTxn } from "../apply/txn/long/survey.ts";
 import { assert } from "../base/assert.ts";
 import {
   decodeAlarmRequest,
+  decodeAuthRoleGetRequest,
+  decodeAuthRoleListRequest,
+  decodeAuthStatusRequest,
+  decodeAuthUserGetRequest,
+  decodeAuthUserListRequest,
   decodeCompactionRequest,
   decodeDefragmentRequest,
   decodeDeleteRangeRequest,
@@ -31,6 +36,7 @@ import {
 } from "../proto/gen/v3electionpb.ts";
 import { decodeLockRequest, decodeUnlockRequest } from "../proto/gen/v3lockpb.ts";
 import { ProtoError } from "../proto/wire.ts";
+import type { AuthService } from "./auth/auth-service.ts";
 import type { ClusterCalls } from "./cluster/cluster-calls.ts";
 import type { Consensus } from "./consensus.ts";
 import { UNREADABLE_MESSAGE, unreadableRequest, WIRE_ERRORS } from "./errors.ts";
@@ -81,6 +87,11 @@ const DECODERS: ReadonlyMap<string, (bytes: Uint8Array, start: number, end: numb
     ["etcdserverpb.Cluster/MemberPromote", decodeMemberPromoteRequest],
     ["etcdserverpb.Cluster/MemberRemove", decodeMemberRemoveRequest],
     ["etcdserverpb.Cluster/MemberUpdate", decodeMemberUpdateRequest],
+    ["etcdserverpb.Auth/AuthStatus", decodeAuthStatusRequest],
+    ["etcdserverpb.Auth/UserGet", decodeAuthUserGetRequest],
+    ["etcdserverpb.Auth/UserList", decodeAuthUserListRequest],
+    ["etcdserverpb.Auth/RoleGet", decodeAuthRoleGetRequest],
+    ["etcdserverpb.Auth/RoleList", decodeAuthRoleListRequest],
   ]);
 
 const RANGE = "etcdserverpb.KV/Range";
@@ -138,6 +149,7 @@ export interface RouterOptions {
   readonly snapshots: SnapshotStreams;
   readonly hashes: BackendHashes;
   readonly cluster: ClusterCalls;
+  readonly auth: AuthService;
   readonly leases: LeaseCalls;
   readonly locks: LockCalls;
   readonly health: HealthService;
@@ -307,7 +319,7 @@ export class Router implements RpcService {
 }
 
 function servedMethods(options: RouterOptions): Map<string, Handler> {
-  const { kv, maintenance, defragmentation, snapshots, hashes, health } = options;
+  const { kv, maintenance, defragmentation, snapshots, hashes, health, auth } = options;
   const { unary: cluster, leader } = options.cluster;
   const lease = options.leases.unary;
   const { locks, elections } = options.locks;
@@ -344,6 +356,11 @@ function servedMethods(options: RouterOptions): Map<string, Handler> {
     ["etcdserverpb.Cluster/MemberPromote", cluster.memberPromote.bind(cluster)],
     ["etcdserverpb.Cluster/MemberRemove", cluster.memberRemove.bind(cluster)],
     ["etcdserverpb.Cluster/MemberUpdate", cluster.memberUpdate.bind(cluster)],
+    ["etcdserverpb.Auth/AuthStatus", auth.status.bind(auth)],
+    ["etcdserverpb.Auth/UserGet", auth.userGet.bind(auth)],
+    ["etcdserverpb.Auth/UserList", auth.userList.bind(auth)],
+    ["etcdserverpb.Auth/RoleGet", auth.roleGet.bind(auth)],
+    ["etcdserverpb.Auth/RoleList", auth.roleList.bind(auth)],
   ]);
 }
 

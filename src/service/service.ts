@@ -1,5 +1,6 @@
 import type { ApplyResults } from "../apply/results.ts";
 import type { Quota, SizedBackend } from "../apply/quota.ts";
+import type { Accounts } from "../auth/accounts.ts";
 import { assert } from "../base/assert.ts";
 import type { Alarms } from "../cluster/alarms.ts";
 import type { Membership } from "../cluster/membership.ts";
@@ -11,6 +12,7 @@ import type { Logger } from "../platform/logger.ts";
 import type { Random } from "../platform/random.ts";
 import type { ResponseHeader } from "../proto/gen/etcdserverpb.ts";
 import type { BackendRoot } from "../storage/backend/backend.ts";
+import { AuthService } from "./auth/auth-service.ts";
 import type { ClusterControl } from "./cluster/cluster-control.ts";
 import { ClusterCalls } from "./cluster/cluster-calls.ts";
 import type { Consensus } from "./consensus.ts";
@@ -56,6 +58,7 @@ export interface ServiceOptions {
   readonly membership: Membership;
   readonly alarms: Alarms;
   readonly lessor: Lessor;
+  readonly accounts: Accounts;
   readonly backend: SizedBackend;
   readonly clusterId: bigint;
   readonly memberId: bigint;
@@ -239,10 +242,17 @@ export class Service {
     parts: { kv: KvService; ranges: RangeService; readTxns: ReadTxns },
     sink: () => ReplySink,
   ): Router {
-    const { store, consensus, alarms, backend, quota } = this.#options;
+    const { store, consensus, alarms, accounts, backend, quota } = this.#options;
     const header = (revision: number): ResponseHeader => this.#header(revision);
     return new Router({
       ...parts,
+      auth: new AuthService({
+        accounts,
+        consensus,
+        sink,
+        reads: this.reads,
+        header: () => header(store.currentRevision),
+      }),
       leases: this.leases,
       locks: this.locks,
       health: this.#health,

@@ -9,10 +9,10 @@ import type { Random } from "../../platform/random.ts";
 import { type BoltBackend, openingBolt } from "../../storage/backend/bolt/bolt-backend.ts";
 import type { CommitObserver } from "../../storage/backend/bolt-pages/page-store.ts";
 import { isHalfRestored } from "../../storage/restore/half-restored.ts";
-import { beginAuthRevision } from "../../storage/schema/auth-revision.ts";
+import { beginAuthRevision, requireAuthOff } from "../../storage/schema/auth.ts";
 import { readLeases } from "../../storage/schema/leases.ts";
 import { readForsakenMembers } from "../../storage/schema/members.ts";
-import { readSchema, requireServed, type SchemaState } from "../../storage/schema/open-schema.ts";
+import { readSchema, type SchemaState } from "../../storage/schema/open-schema.ts";
 import { type StartChoice, walExists, type WalOptions } from "../../storage/wal/wal.ts";
 import { adoptReceivedState } from "../cluster/adopt-state.ts";
 import { forcedAlone, forsakenBefore, refuseHalfForced } from "../cluster/forced-cluster.ts";
@@ -21,9 +21,6 @@ import { forgetJoining } from "../join/joining.ts";
 import { RemovedError, StartError } from "../start-error.ts";
 import { IndexFile } from "./index-file.ts";
 import { openingLog, type StartState } from "./open-log.ts";
-
-/** Parts of a database that not every version serves, and whether this one does. */
-const SERVED = { auth: false, leases: true };
 
 /** Log and state of a member that is about to start. */
 export interface OpenedStorage {
@@ -67,7 +64,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
   let start: StartState | null = null;
   try {
     const schema = file === null ? null : readSchema(file);
-    if (schema !== null) requireServed(schema, SERVED);
+    if (file !== null) requireAuthOff(file);
     const index = schema?.consistentIndex ?? 0;
     if (!walExists(wal)) refuseWithoutLog(path, wal.dir, index);
     // An etcd that catches up writes a commit index together with the entries that it commits.

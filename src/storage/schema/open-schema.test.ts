@@ -4,12 +4,13 @@ import { bytesOf, textBytes } from "../../proto/testing/hex.ts";
 import type { Backend, PlainBucket } from "../backend/backend.ts";
 import { openMemoryBackend } from "../backend/memory/memory-backend.ts";
 import { writeAlarm } from "./alarms.ts";
+import { requireAuthOff } from "./auth.ts";
 import { writeClusterVersion, writeDowngrade } from "./cluster-info.ts";
 import { writeConfState } from "./conf-state.ts";
 import { writeConsistentIndex } from "./consistent-index.ts";
 import { SchemaError } from "./error.ts";
 import { removeMember, writeMember } from "./members.ts";
-import { readSchema, requireServed } from "./open-schema.ts";
+import { readSchema } from "./open-schema.ts";
 
 function put(backend: Backend, bucket: PlainBucket, key: string, hex: string): void {
   backend.put(bucket, textBytes(key), bytesOf(hex));
@@ -25,14 +26,12 @@ const EMPTY = {
   downgrade: null,
   alarms: [],
   storageVersion: { version: null, isWritten: false },
-  hasAuth: false,
-  leaseCount: 0,
 };
 
 test("a new database says nothing, and may be opened", () => {
   const state = readSchema(openMemoryBackend());
   assert.deepEqual(state, EMPTY);
-  requireServed(state, { auth: false, leases: false });
+  requireAuthOff(openMemoryBackend());
 });
 
 test("everything that was written is read, of a root as well", () => {
@@ -57,8 +56,6 @@ test("everything that was written is read, of a root as well", () => {
   writeDowngrade(backend, downgrade);
   writeAlarm(backend, alarm);
   put(backend, "meta", "storageVersion", Buffer.from("3.6.0").toString("hex"));
-  put(backend, "lease", "12345678", "08b424103c");
-  put(backend, "lease", "12345679", "08b524103c");
   const expected = {
     consistentIndex: 23,
     term: 2,
@@ -69,8 +66,6 @@ test("everything that was written is read, of a root as well", () => {
     downgrade,
     alarms: [alarm],
     storageVersion: { version: { major: 3, minor: 6 }, isWritten: true },
-    hasAuth: false,
-    leaseCount: 2,
   };
   assert.deepEqual(readSchema(backend), expected);
   const root = backend.openRoot();
@@ -103,7 +98,7 @@ test("a version that Skein does not know is refused before anything else is look
   }
 });
 
-test("authentication is there when it is on, or has users or roles", () => {
+test("authentication that is on is refused; users and roles are not", () => {
   const cases: [PlainBucket, string, string, boolean][] = [
     ["auth", "authEnabled", "01", true],
     ["auth", "authEnabled", "00", false],
@@ -113,17 +108,15 @@ test("authentication is there when it is on, or has users or roles", () => {
       "authUsers",
       "alice",
       "0a05616c696365 120a24326124313024787878 1a027231 2200".replaceAll(" ", ""),
-      true,
+      false,
     ],
-    ["authRoles", "r1", "0a027231120412022f61", true],
+    ["authRoles", "r1", "0a027231120412022f61", false],
   ];
   for (const [bucket, key, hex, expected] of cases) {
     const backend = openMemoryBackend();
     put(backend, bucket, key, hex);
-    const state = readSchema(backend);
-    assert.equal(state.hasAuth, expected, `${bucket} ${key} ${hex}`);
-    requireServed(state, { auth: true, leases: false });
-    const unserved = (): void => requireServed(state, { auth: false, leases: true });
+    readSchema(backend);
+    const unserved = (): void => requireAuthOff(backend);
     if (expected) assert.throws(unserved, { name: "SchemaError", bucket: "auth" });
     else unserved();
   }
@@ -132,17 +125,6 @@ test("authentication is there when it is on, or has users or roles", () => {
     put(backend, "auth", "authEnabled", hex);
     assert.throws(() => readSchema(backend), { name: "SchemaError", key: "authEnabled" });
   }
-});
-
-test("leases that are not served are refused with their number", () => {
-  const backend = openMemoryBackend();
-  const served = { auth: false, leases: false };
-  put(backend, "lease", "12345678", "08b424103c");
-  const one = readSchema(backend);
-  assert.throws(() => requireServed(one, served), /there is one lease, .*\(bucket lease\)/u);
-  put(backend, "lease", "22345678", "08b424103c");
-  assert.throws(() => requireServed(readSchema(backend), served), /there are 2 leases, /u);
-  requireServed(one, { auth: false, leases: true });
 });
 
 test("what is damaged anywhere is refused by its place", () => {
@@ -155,6 +137,9 @@ test("what is damaged anywhere is refused by its place", () => {
     ["cluster", "downgrade"],
     ["alarm", "zz"],
     ["auth", "authEnabled"],
+    ["auth", "authRevision"],
+    ["authUsers", "alice"],
+    ["authRoles", "r1"],
   ];
   for (const [bucket, key] of cases) {
     const backend = openMemoryBackend();

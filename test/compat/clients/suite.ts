@@ -44,7 +44,9 @@ const JUDGES: readonly Judge[] = [
     title: "Go: go.etcd.io/etcd/client/v3",
     isListed: true,
     unserved: {
-      "Auth.": AUTH,
+      "Auth.AuthEnable": AUTH,
+      "Auth.Role": AUTH,
+      "Auth.User": AUTH,
       "Maintenance.Downgrade": DOWNGRADE,
     },
     prepare: () => alone([goClient()]),

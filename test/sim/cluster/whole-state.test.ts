@@ -52,6 +52,18 @@ test("a member may be stopped at any moment in which it takes over a state", () 
   }
 });
 
+test("a leader's state in which authentication is on is never served", () => {
+  const world = new ClusterWorld(70, 3, { config: { snapshotCatchupEntries: 2 } });
+  const { leader, late } = withLate(world);
+  leader.member!.replica.storage.backend.put("auth", Buffer.from("authEnabled"), Uint8Array.of(1));
+  assert.ok(world.put(leader, "secret", "1").ok);
+  world.clock.runFor(1000);
+  world.restart = () => {};
+  world.start([late]);
+  assert.ok(world.clock.runUntil(() => world.replaced > 0 && late.member === null, 30_000));
+  assert.throws(() => world.start([late]), /authentication is on.*auth disable/u);
+});
+
 test("a leader whose state has a damaged page lets another one send it", () => {
   const world = new ClusterWorld(72, 3, { config: { snapshotCatchupEntries: 2 } });
   const { late } = withLate(world);

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { newSpan, copyOfSpan } from "../../base/span.ts";
 import { bytesOf, textBytes } from "../../proto/testing/hex.ts";
 import { openMemoryBackend } from "../backend/memory/memory-backend.ts";
-import { beginAuthRevision } from "./auth-revision.ts";
+import { beginAuthRevision } from "./auth.ts";
 
 test("a database without users begins at revision 1, and one that has another keeps it", () => {
   for (const stored of [null, "0000000000000007"]) {

@@ -1,0 +1,137 @@
+import { compareBytes } from "../../base/text.ts";
+import {
+  decodeRole,
+  decodeUser,
+  encodeRoleToBytes,
+  encodeUserToBytes,
+  type Role,
+  type User,
+} from "../../proto/gen/authpb.ts";
+import { ProtoError } from "../../proto/wire.ts";
+import type { Backend, BackendReader } from "../backend/backend.ts";
+import {
+  deleteEntry,
+  keysOf,
+  numberBytes,
+  numberOf,
+  readEntry,
+  textOf,
+  writeEntry,
+} from "./entry.ts";
+import { type Place, SchemaError } from "./error.ts";
+
+type AccountBucket = "authUsers" | "authRoles";
+
+/** What the operator can do about a directory in which authentication is on. */
+export const AUTH_ON_REMEDY =
+  "Start the directory with etcd. To come back, run `etcdctl auth disable` and stop etcd in " +
+  "order; users and roles may stay.";
+
+const AUTH_ENABLED: Place = { bucket: "auth", key: "authEnabled" };
+const AUTH_REVISION: Place = { bucket: "auth", key: "authRevision" };
+const FIRST = 1;
+
+/**
+ * Puts the first revision of users and roles into the open batch where there is none, as etcd does
+ * at every start; without it the hash of the database (Maintenance.Hash) is not etcd's.
+ */
+export function beginAuthRevision(backend: Backend): void {
+  if (readEntry(backend, AUTH_REVISION) !== null) return;
+  writeEntry(backend, AUTH_REVISION, numberBytes(FIRST));
+}
+
+/** The revision of users and roles. @throws SchemaError when it is no number. */
+export function readAuthRevision(reader: BackendReader): number {
+  const value = readEntry(reader, AUTH_REVISION);
+  return value === null ? FIRST : numberOf(AUTH_REVISION, value);
+}
+
+/** Puts the next revision of users and roles into the open batch. */
+export function raiseAuthRevision(backend: Backend): void {
+  writeEntry(backend, AUTH_REVISION, numberBytes(readAuthRevision(backend) + 1));
+}
+
+/**
+ * Whether authentication is on.
+ * @throws SchemaError for anything but one byte, 1 or 0, as it must not be taken for "off".
+ */
+function isAuthEnabled(reader: BackendReader): boolean {
+  const value = readEntry(reader, AUTH_ENABLED);
+  if (value === null) return false;
+  if (value.length === 1 && value[0]! <= 1) return value[0] === 1;
+  throw new SchemaError(AUTH_ENABLED, "the value is neither 00 nor 01");
+}
+
+/**
+ * Refuses a database in which authentication is on: to serve it would let in those whom etcd keeps
+ * out. @throws SchemaError.
+ */
+export function requireAuthOff(reader: BackendReader): void {
+  if (!isAuthEnabled(reader)) return;
+  const problem = "authentication is on, and this server cannot enforce it";
+  throw new SchemaError(AUTH_ENABLED, problem, AUTH_ON_REMEDY);
+}
+
+/**
+ * Reads all three buckets, so that damage shows at the start and not in a client's call.
+ * @throws SchemaError.
+ */
+export function checkAuthBuckets(reader: BackendReader): void {
+  isAuthEnabled(reader);
+  readAuthRevision(reader);
+  for (const name of readNames(reader, "authUsers")) readUser(reader, name);
+  for (const name of readNames(reader, "authRoles")) readRole(reader, name);
+}
+
+/** Names of all users or roles, in bytewise order. @throws SchemaError when one is not UTF-8. */
+export function readNames(reader: BackendReader, bucket: AccountBucket): string[] {
+  return keysOf(reader, bucket).map((key) => textOf({ bucket, key }, key));
+}
+
+/** A copy of the user; null when there is none. @throws SchemaError when it is damaged. */
+export function readUser(reader: BackendReader, name: string): User | null {
+  return readRecord(reader, "authUsers", name, decodeUser);
+}
+
+/** Puts the user into the open batch, in place of the one with that name. */
+export function writeUser(backend: Backend, user: User): void {
+  backend.put("authUsers", user.name, encodeUserToBytes(user));
+}
+
+/** Deletes the user in the open batch; false when there was none. */
+export function removeUser(backend: Backend, name: string): boolean {
+  return deleteEntry(backend, { bucket: "authUsers", key: name });
+}
+
+/** A copy of the role; null when there is none. @throws SchemaError when it is damaged. */
+export function readRole(reader: BackendReader, name: string): Role | null {
+  return readRecord(reader, "authRoles", name, decodeRole);
+}
+
+/** Puts the role into the open batch, in place of the one with that name. */
+export function writeRole(backend: Backend, role: Role): void {
+  backend.put("authRoles", role.name, encodeRoleToBytes(role));
+}
+
+/** Deletes the role in the open batch; false when there was none. */
+export function removeRole(backend: Backend, name: string): boolean {
+  return deleteEntry(backend, { bucket: "authRoles", key: name });
+}
+
+function readRecord<T extends User | Role>(
+  reader: BackendReader,
+  bucket: AccountBucket,
+  name: string,
+  decode: (bytes: Uint8Array, start: number, end: number) => T,
+): T | null {
+  const place = { bucket, key: new TextEncoder().encode(name) };
+  const value = readEntry(reader, place);
+  if (value === null) return null;
+  try {
+    const record = decode(value, 0, value.length);
+    if (compareBytes(record.name, place.key) === 0) return record;
+  } catch (error) {
+    if (!(error instanceof ProtoError)) throw error;
+  }
+  throw new SchemaError(place, "the entry is not a user or role under its own name");
+}
