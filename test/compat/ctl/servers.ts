@@ -14,11 +14,21 @@ export interface RunningServer {
   readonly label: string;
   /** Address of its client port, `127.0.0.1:port`. */
   readonly endpoint: string;
+  /** Id of its process; undefined when that could not be made. */
+  readonly pid: number | undefined;
   /** Returns the last part of its output. */
   readonly log: () => string;
   stop(): Promise<void>;
   /** Ends the process with SIGKILL. */
   kill(): Promise<void>;
+}
+
+/** A server that may still be starting. */
+export interface LaunchedServer extends RunningServer {
+  /** Resolves when it answers; rejects with its output when it ends first, or takes too long. */
+  readonly ready: Promise<void>;
+  /** Pauses the process or lets it go on; does nothing once it has ended. */
+  signal(name: "SIGSTOP" | "SIGCONT"): void;
 }
 
 /** The command that starts a server. */
@@ -66,7 +76,7 @@ function accepts(port: number): Promise<boolean> {
   });
 }
 
-/** True when the server answers a linearizable read within `timeoutMs`. */
+/** True when the server answers a linearizable read, or asks for a login, within `timeoutMs`. */
 async function healthy(endpoint: string, port: number, timeoutMs: number): Promise<boolean> {
   if (!(await accepts(port))) return false;
   const client = new RawClient(endpoint);
@@ -79,7 +89,7 @@ async function healthy(endpoint: string, port: number, timeoutMs: number): Promi
   const answer = await Promise.race([answered, late]);
   clearTimeout(timer);
   client.close();
-  return answer?.code === 0;
+  return answer?.code === 0 || answer?.message === "etcdserver: user name is empty";
 }
 
 function hasExited({ exitCode, signalCode }: ChildProcess): boolean {
@@ -102,6 +112,18 @@ export async function startServer(
   dataDir?: string,
   timeoutMs = START_TIMEOUT_MS,
 ): Promise<RunningServer> {
+  const server = await launchServer(program, flags, dataDir, timeoutMs);
+  await server.ready;
+  return server;
+}
+
+/** As `startServer`, but returns as soon as the process exists. */
+export async function launchServer(
+  program: ServerProgram,
+  flags: readonly string[],
+  dataDir?: string,
+  timeoutMs = START_TIMEOUT_MS,
+): Promise<LaunchedServer> {
   const dir = mkdtempSync(path.join(tmpdir(), "compat-"));
   const [clientPort, peerPort] = (await freePorts(2)) as [number, number];
   const endpoint = `127.0.0.1:${clientPort}`;
@@ -136,14 +158,29 @@ export async function startServer(
   const stop = (): Promise<void> => end("SIGTERM");
   const deadlineMs = performance.now() + timeoutMs;
   const probeMs = Math.min(timeoutMs, PROBE_TIMEOUT_MS);
-  while (!(await healthy(endpoint, clientPort, probeMs))) {
-    if (hasExited(child) || performance.now() > deadlineMs) {
-      const state = child.signalCode ?? child.exitCode ?? "still runs";
-      // An etcd that waits for the lock of its directory ignores SIGTERM.
-      await end("SIGKILL");
-      throw new Error(`${program.label} did not start (${args.join(" ")}): ${state}\n${log}`);
+  const untilHealthy = async (): Promise<void> => {
+    while (!(await healthy(endpoint, clientPort, probeMs))) {
+      if (hasExited(child) || performance.now() > deadlineMs) {
+        const state = child.signalCode ?? child.exitCode ?? "still runs";
+        // An etcd that waits for the lock of its directory ignores SIGTERM.
+        await end("SIGKILL");
+        throw new Error(`${program.label} did not start (${args.join(" ")}): ${state}\n${log}`);
+      }
+      await new Promise((resolve) => setTimeout(resolve, PROBE_INTERVAL_MS));
     }
-    await new Promise((resolve) => setTimeout(resolve, PROBE_INTERVAL_MS));
-  }
-  return { label: program.label, endpoint, log: () => log, stop, kill: () => end("SIGKILL") };
+  };
+  const ready = untilHealthy();
+  // The caller may end the server without ever waiting for it.
+  ready.catch(() => {});
+  const kill = (): Promise<void> => end("SIGKILL");
+  return {
+    label: program.label,
+    endpoint,
+    pid: child.pid,
+    log: () => log,
+    ready,
+    stop,
+    kill,
+    signal: (name) => void child.kill(name),
+  };
 }

@@ -7,29 +7,31 @@ import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client, ops } from "../../../src/client/index.ts";
 import { startServer } from "../ctl/servers.ts";
-import type { RunningServer, ServerProgram } from "../ctl/servers.ts";
+import type { RunningServer } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { type WriteMix, writeAtRandom } from "../random-writes.ts";
+import { endWithAuth, lastSegment, replayUsers, storedAuthRevision } from "./auth.ts";
 import { HandedLeases } from "./leases.ts";
+import { databaseOf, programs } from "./programs.ts";
+import { intrude, Races } from "./races.ts";
+import { HandedUsers } from "./users.ts";
 
 const VERSIONS = ["3.7", "3.6", "3.5"] as const;
 /**
  * Number of hand-overs with each version of etcd, of writes between two of them, and of keys that
- * the first server puts besides: enough for Skein to leave a checkpoint of its index.
+ * the first server puts besides: enough for Skein to leave a checkpoint of its index. Then the
+ * requests about users in the log that Skein replays, and the races with each version.
  */
 const SIZES = {
-  ci: { handOvers: 4, steps: 600, keys: 40_000 },
-  full: { handOvers: 10, steps: 20_000, keys: 200_000 },
+  ci: { handOvers: 4, steps: 600, keys: 40_000, replayed: 400, races: [2, 1, 1] },
+  full: { handOvers: 10, steps: 20_000, keys: 200_000, replayed: 3000, races: [20, 15, 15] },
 } as const;
 /** One value in 100 is larger than a page. */
 const WRITES: WriteMix = { keys: 300, largeValueBytes: 20_000, largeOneIn: 100, atOnce: 64 };
 /** Low enough for several snapshots of the log between two hand-overs. */
 const SNAPSHOT_COUNT = 100;
-/**
- * Time for a second server to start on a directory that is in use, in ms. If it does not answer by
- * then, it is waiting for the lock.
- */
-const INTRUDER_MS = 3000;
+/** Requests about users and roles in each life of etcd, before any burst. */
+const USER_REQUESTS = 80;
 /** Chance of a compaction between two hand-overs, in percent. */
 const COMPACT_PERCENT = 60;
 
@@ -57,16 +59,26 @@ interface Left extends Holding {
 
 /**
  * Lets etcd and Skein use one data directory in turn, ended in order or by `kill -9`. Each must
- * find all keys, values, revisions and leases of the other, and the same hash. `bbolt check` must
- * accept the file, and neither may start while the other is running.
+ * find all keys, values, revisions, leases, users and roles of the other, and the same hash.
+ * `bbolt check` must accept the file, and neither may start while the other is running, not even
+ * when both are started at once.
  */
 export async function run({ seed, size }: LongOptions): Promise<LongResult> {
   let passed = 0;
   let failed = 0;
+  let raced = 0;
+  const { replayed, races } = SIZES[size];
   for (const [at, version] of VERSIONS.entries()) {
     const dir = mkdtempSync(path.join(tmpdir(), "handover-"));
     const prng = new Prng(seed + at);
+    const both = programs(version);
     try {
+      await replayUsers(both, path.join(dir, "replayed"), prng.fork(), replayed);
+      passed += 1;
+      const racedDir = path.join(dir, "raced");
+      await new Races(both, racedDir).run(prng.fork(), races[at]!);
+      check(racedDir);
+      raced += races[at]!;
       passed += await story(path.join(dir, "data"), version, prng, SIZES[size]);
     } catch (error) {
       failed += 1;
@@ -75,15 +87,8 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
       rmSync(dir, { recursive: true, force: true });
     }
   }
-  return { passed, failed };
-}
-
-function programs(version: string): readonly [ServerProgram, ServerProgram] {
-  const command = oraclePath("etcd", version);
-  if (command === undefined) throw new Error(`etcd ${version} is missing: npm run oracles`);
-  const etcd = { label: `etcd ${version}`, command, prefix: ["--log-level=error"] };
-  const script = path.join(import.meta.dirname, "../../../scripts/start.cjs");
-  return [etcd, { label: "skein", command: process.execPath, prefix: [script] }];
+  console.log(`${raced} races for the lock passed`);
+  return { passed: passed + raced, failed };
 }
 
 async function story(
@@ -97,18 +102,22 @@ async function story(
   const begins = version === "3.7" ? prng.below(2) : 0;
   const both = programs(version);
   const leases = new HandedLeases();
+  const users = new HandedUsers(prng.fork());
   let left: Left | null = null;
   for (let life = 0; life <= size.handOvers; life += 1) {
     const program = both[(begins + life) % 2]!;
+    const isEtcd = program === both[0];
     const sinceMs = performance.now();
     const server = await startServer(program, [`--snapshot-count=${SNAPSHOT_COUNT}`], dataDir);
     const client = new Client({ endpoints: [server.endpoint], timeoutMs: 60_000 });
     try {
       if (left === null) await fill(client, size.keys);
       else expectSame(left, await holding(client, left.revision), `life ${life}, ${program.label}`);
+      await users.meet(server.endpoint);
       await Promise.all([
+        isEtcd ? users.change((done) => done < USER_REQUESTS) : Promise.resolve(),
         work(client, prng, size.steps),
-        intrude(both[(begins + life + 1) % 2]!, dataDir),
+        intrude(both[(begins + life + 1) % 2]!, server, dataDir),
         leases.live(server.endpoint, sinceMs),
       ]);
       await leases.leaveShort(server.endpoint);
@@ -120,40 +129,44 @@ async function story(
       client.close();
     }
     // Half of the time. Skein is stopped first, so that its next life meets a stale checkpoint.
-    const isKill = (life >> 1) % 2 === (program.label === "skein" ? 1 : 0);
-    if (isKill) left = { ...left, acknowledged: await killUnderLoad(server, life, prng) };
-    else await server.stop();
+    const isKill = (life >> 1) % 2 === (isEtcd ? 0 : 1);
+    if (isKill) {
+      const acknowledged = await killUnderLoad(server, life, prng, isEtcd ? users : null);
+      left = { ...left, acknowledged };
+      if (isEtcd) users.expectLogged(lastSegment(dataDir));
+    }
+    users.close();
+    if (!isKill) await server.stop();
+    const unstored = Math.max(0, users.revision - storedAuthRevision(dataDir));
     // etcd ignores the file with page checksums, so it is out of date after etcd has written. Skein
     // must notice that.
     const hasSums = existsSync(path.join(dataDir, "member", "db.sums"));
     if (life > 0 && !hasSums) throw new Error(`life ${life}: the page checksums are gone`);
-    const isCheckpointDue = program.label === "skein" && !isKill;
+    const isCheckpointDue = !isEtcd && !isKill;
     if (isCheckpointDue && !existsSync(path.join(dataDir, "member", "db.index"))) {
       throw new Error(`life ${life}: no checkpoint of the index is left to become stale`);
     }
     const how = isKill ? `killed after ${left.acknowledged.length} more` : "stopped";
     console.log(
       `etcd ${version}, life ${life}: ${program.label}, revision ${left.revision}, ` +
-        `compacted ${left.compactRevision}, ${how}, ${check(dataDir)}`,
+        `compacted ${left.compactRevision}, ${how}, ${check(dataDir)}, ` +
+        `auth revision ${users.revision} (${unstored} only in the log)`,
     );
   }
+  await endWithAuth(both, dataDir, users);
   return size.handOvers;
 }
 
-/** Starts a second server on a directory that is in use. @throws Error when it comes to serve. */
-async function intrude(program: ServerProgram, dataDir: string): Promise<void> {
-  let server: RunningServer;
-  try {
-    server = await startServer(program, [], dataDir, INTRUDER_MS);
-  } catch {
-    return;
-  }
-  await server.kill();
-  throw new Error(`${program.label} serves a directory that another server has open`);
-}
-
-/** Kills the server while it handles puts. Returns the keys whose puts were acknowledged. */
-async function killUnderLoad(server: RunningServer, life: number, prng: Prng): Promise<string[]> {
+/**
+ * Kills the server while it handles puts, and changes of `users` if they are given.
+ * Returns the keys whose puts were acknowledged.
+ */
+async function killUnderLoad(
+  server: RunningServer,
+  life: number,
+  prng: Prng,
+  users: HandedUsers | null,
+): Promise<string[]> {
   const client = new Client({ endpoints: [server.endpoint], timeoutMs: 5000 });
   const acknowledged: string[] = [];
   let next = 0;
@@ -170,18 +183,25 @@ async function killUnderLoad(server: RunningServer, life: number, prng: Prng): P
     }
   };
   const load = Promise.all(Array.from({ length: BURST_AT_ONCE }, worker));
-  await new Promise((resolve) => setTimeout(resolve, BURST_MS + prng.below(BURST_MS)));
-  await server.kill();
-  isOver = true;
-  client.close();
-  await load;
+  const burstMs = BURST_MS + prng.below(BURST_MS);
+  const endMs = performance.now() + burstMs;
+  try {
+    if (users === null) await new Promise((resolve) => setTimeout(resolve, burstMs));
+    else await users.change(() => performance.now() < endMs);
+    await users?.rush();
+  } finally {
+    await server.kill();
+    isOver = true;
+    client.close();
+    await load;
+  }
   return acknowledged;
 }
 
 /** Runs `bbolt check` on a copy of the database, so that the original stays as it is. */
 function check(dataDir: string): string {
   const copy = path.join(dataDir, "..", "copy.db");
-  copyFileSync(path.join(dataDir, "member", "snap", "db"), copy);
+  copyFileSync(databaseOf(dataDir), copy);
   const said = execFileSync(oraclePath("bbolt")!, ["check", copy], { encoding: "utf8" }).trim();
   rmSync(copy);
   if (said !== "OK") throw new Error(`bbolt check: ${said}`);
