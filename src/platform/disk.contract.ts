@@ -87,7 +87,9 @@ function blocking(check: Check): void {
       disk.closeSync(disk.openSync(`${dir}/x/${name}`, { write: true, create: true }));
     }
     assert.deepEqual(disk.listSync(`${dir}/x`), ["Z", "a", "b", "y"]);
-    disk.renameSync(`${dir}/x/a`, `${dir}/x/b`);
+    assert.throws(() => disk.renameExclusiveSync(`${dir}/x/a`, `${dir}/x/b`), code("EEXIST"));
+    disk.renameExclusiveSync(`${dir}/x/a`, `${dir}/x/c`);
+    disk.renameSync(`${dir}/x/c`, `${dir}/x/b`);
     disk.unlinkSync(`${dir}/x/Z`);
     disk.renameSync(`${dir}/x`, `${dir}/w`);
     disk.syncDirSync(dir);

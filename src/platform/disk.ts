@@ -98,6 +98,11 @@ export interface Disk {
   /** Creates the directory and its parents with mode 0700; does nothing if it exists. */
   mkdirSync(path: string): void;
   renameSync(from: string, to: string): void;
+  /**
+   * Renames a file unless `to` exists (EEXIST), even if another process makes it at this moment. A
+   * crash may leave both names.
+   */
+  renameExclusiveSync(from: string, to: string): void;
   unlinkSync(path: string): void;
   /** Removes a directory and everything below it; does nothing if it does not exist. */
   removeTreeSync(path: string): void;

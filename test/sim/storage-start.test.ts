@@ -233,3 +233,24 @@ test("entries of a term whose hard state was torn off are not followed by an ear
   world.clock.runFor(1000);
   assert.equal(world.start().replica.group.term, 10);
 });
+
+test("a first start leaves the directory to a rival that locks a database meanwhile", (t) => {
+  const world = new World();
+  const { disk } = world;
+  let rival = -1;
+  // The first file that is synced is not in its place yet.
+  t.mock.method(
+    disk,
+    "syncSync",
+    () => {
+      rival = disk.openSync(DB, { write: true, create: true, exclusive: true });
+      assert.ok(disk.tryLockSync(rival));
+    },
+    { times: 1 },
+  );
+  assert.throws(() => world.start(), /locked by another process/);
+  assert.equal(disk.existsSync(WAL), false);
+  assert.deepEqual(disk.listSync("data/member/snap"), ["db"]);
+  disk.closeSync(rival);
+  world.stop(world.start());
+});

@@ -27,7 +27,7 @@ export interface OpenedStorage {
   readonly start: StartState;
   /** The caller closes it. */
   readonly backend: BoltBackend;
-  /** Cluster, members and alarms as the database has them; null when it is new. */
+  /** Cluster, members and alarms as the database has them; null when there was only a log. */
   readonly schema: SchemaState | null;
   /** The index of the keys in the database. */
   readonly restored: RestoredIndex;
@@ -60,7 +60,8 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
   const indexFile = new IndexFile(platform, config.dataDir);
   const known = yield* indexFile.fingerprint();
   const bolt = { disk, clock, path, sums, sink, known, onCommit, onFailure: wal.onFailure };
-  let file = disk.existsSync(path) ? yield* openingBolt(bolt) : null;
+  // No log is made without the lock on the database: etcd would replace it with its own.
+  let file = disk.existsSync(path) || !walExists(wal) ? yield* openingBolt(bolt) : null;
   let start: StartState | null = null;
   try {
     const schema = file === null ? null : readSchema(file);
@@ -79,7 +80,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     else refuseHalfForced(start, index);
     const { memberId } = start;
     if (schema?.members.some(({ id }) => id === memberId)) forgetJoining(disk, config.dataDir);
-    // The log is opened first: without it nobody knows which member's database this is.
+    // A log without a database gets one only now, so that a refused start leaves none.
     file ??= yield* openingBolt(bolt);
     // Before any write: a commit would change the fingerprint for which the sink was left empty.
     let restored: RestoredIndex | null = null;

@@ -11,6 +11,7 @@ import {
   makeDirectories,
   openFile,
   posixCode,
+  renameExclusive,
   syncDirectory,
   writeAll,
 } from "./disk/posix.ts";
@@ -177,6 +178,10 @@ export class NodeDisk implements Disk {
 
   renameSync(from: string, to: string): void {
     attempt("rename", from, () => fs.renameSync(from, to));
+  }
+
+  renameExclusiveSync(from: string, to: string): void {
+    attempt("rename", from, () => renameExclusive(from, to));
   }
 
   unlinkSync(path: string): void {

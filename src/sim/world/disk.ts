@@ -229,6 +229,11 @@ export class VirtualDisk implements Disk {
     this.#run({ op: "rename", from, to });
   }
 
+  renameExclusiveSync(from: string, to: string): void {
+    if (this.existsSync(to)) throw new DiskError("EEXIST", from, "rename");
+    this.renameSync(from, to);
+  }
+
   unlinkSync(path: string): void {
     this.#run({ op: "unlink", path });
   }

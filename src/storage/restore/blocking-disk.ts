@@ -95,6 +95,10 @@ export class BlockingDisk implements Disk {
     this.#disk.renameSync(from, to);
   }
 
+  renameExclusiveSync(from: string, to: string): void {
+    this.#disk.renameExclusiveSync(from, to);
+  }
+
   unlinkSync(path: string): void {
     this.#disk.unlinkSync(path);
   }

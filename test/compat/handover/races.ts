@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync, readlinkSync, realpathSync, watch } from "node:fs";
+import { readdirSync, readFileSync, readlinkSync, realpathSync, rmSync, watch } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Prng } from "../../../src/base/prng.ts";
 import { Client } from "../../../src/client/index.ts";
@@ -52,16 +52,27 @@ export class Races {
     this.#dataDir = dataDir;
   }
 
-  /** Creates the directory, then runs and prints `count` races. @throws Error when one fails. */
-  async run(prng: Prng, count: number): Promise<void> {
+  /**
+   * Creates the directory, then runs and prints `count` races. With `canBeEmpty`, for an etcd that
+   * can read what Skein creates, half of them begin without data. @throws Error when one fails.
+   */
+  async run(prng: Prng, count: number, canBeEmpty: boolean): Promise<void> {
     const [etcd, skein] = this.#programs;
     await withServer(etcd, this.#dataDir, (server) => this.#checkAndWrite(server));
     for (let race = 1; race <= count; race += 1) {
       const delayMs = Math.round(this.#tieMs) - SPREAD_MS + prng.below(2 * SPREAD_MS + 1);
+      const isEmpty = canBeEmpty && race > count / 2;
+      if (isEmpty) this.#empty();
       const outcome = await this.#race(delayMs);
-      console.log(`${etcd.label}, race ${race}: let go ${delayMs} ms after skein, ${outcome}`);
+      const name = `race ${race}${isEmpty ? " for an empty directory" : ""}`;
+      console.log(`${etcd.label}, ${name}: let go ${delayMs} ms after skein, ${outcome}`);
     }
     await withServer(skein, this.#dataDir, (server) => this.#checkAndWrite(server));
+  }
+
+  #empty(): void {
+    rmSync(`${this.#dataDir}/member`, { recursive: true });
+    this.#written.length = 0;
   }
 
   /** Pauses a new server when it makes `probe`, the file by which it tries the directory. */

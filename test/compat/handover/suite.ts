@@ -76,7 +76,7 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
       await replayUsers(both, path.join(dir, "replayed"), prng.fork(), replayed);
       passed += 1;
       const racedDir = path.join(dir, "raced");
-      await new Races(both, racedDir).run(prng.fork(), races[at]!);
+      await new Races(both, racedDir).run(prng.fork(), races[at]!, version === "3.7");
       check(racedDir);
       raced += races[at]!;
       passed += await story(path.join(dir, "data"), version, prng, SIZES[size]);

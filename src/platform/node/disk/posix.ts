@@ -97,3 +97,18 @@ export function syncDirectory(path: string): void {
     fs.closeSync(fd);
   }
 }
+
+/** What link(2) says on a file system without hard links. */
+const NO_LINKS: ReadonlySet<string> = new Set(["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS"]);
+
+/** See `Disk.renameExclusiveSync`. Without hard links all it can do is to look first. */
+export function renameExclusive(from: string, to: string): void {
+  try {
+    fs.linkSync(from, to);
+  } catch (error) {
+    if (!NO_LINKS.has(posixCode(error)) || fs.existsSync(to)) throw error;
+    fs.renameSync(from, to);
+    return;
+  }
+  fs.rmSync(from, { force: true });
+}

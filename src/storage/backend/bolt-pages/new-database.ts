@@ -1,4 +1,4 @@
-import type { Disk, FileId } from "../../../platform/disk.ts";
+import { type Disk, DiskError, type FileId } from "../../../platform/disk.ts";
 import { PageFlag, writeU64 } from "./format.ts";
 import { writeMeta } from "./meta.ts";
 
@@ -11,16 +11,35 @@ const PAGES = 4;
 /**
  * Makes an empty database as bbolt does: two meta pages, an empty list of free pages, an empty root
  * leaf. The file is written under another name and then renamed, so that a crash never leaves an
- * incomplete one.
+ * incomplete one. If another process is quicker, its file stays, and with it its lock.
  */
 export function newDatabase(disk: Disk, path: string): void {
-  const temporary = `${path}.new`;
-  if (disk.existsSync(temporary)) disk.unlinkSync(temporary);
-  const file = disk.openSync(temporary, { write: true, create: true, exclusive: true });
-  fillDatabase(disk, file);
-  disk.closeSync(file);
-  disk.renameSync(temporary, path);
+  const { temporary, file } = newTemporary(disk, path);
+  try {
+    fillDatabase(disk, file);
+  } finally {
+    disk.closeSync(file);
+  }
+  try {
+    disk.renameExclusiveSync(temporary, path);
+  } catch (error) {
+    if (!disk.existsSync(path)) throw error;
+    disk.removeTreeSync(temporary);
+  }
   disk.syncDirSync(path.slice(0, path.lastIndexOf("/")) || "/");
+}
+
+/** A file that nobody else writes. Members remove such names when a crash has left them. */
+function newTemporary(disk: Disk, path: string): { temporary: string; file: FileId } {
+  for (let number = 0; ; number++) {
+    const temporary = `${path}.tmp.${number}`;
+    try {
+      const file = disk.openSync(temporary, { write: true, create: true, exclusive: true });
+      return { temporary, file };
+    } catch (error) {
+      if (!(error instanceof DiskError) || error.code !== "EEXIST") throw error;
+    }
+  }
 }
 
 /**
