@@ -9,7 +9,7 @@ import { VirtualDisk } from "../../src/sim/world/disk.ts";
 import { VirtualSwitch } from "../../src/sim/world/network.ts";
 import { openBolt } from "../../src/storage/backend/bolt/bolt-backend.ts";
 import { openWal, validSnapshots } from "../../src/storage/wal/wal.ts";
-import { SimMember } from "./sim-member.ts";
+import { SILENT, SimMember, type SimMemberOptions } from "./sim-member.ts";
 
 const LIMIT_MS = 60_000;
 const DB = "data/member/snap/db";
@@ -20,13 +20,14 @@ class World {
   readonly clock = new VirtualClock();
   readonly disk = new VirtualDisk({ clock: this.clock, seed: 5 });
 
-  start(): SimMember {
+  start(more: Partial<SimMemberOptions> = {}): SimMember {
     const member = new SimMember({
       clock: this.clock,
       disk: this.disk,
       seed: 5,
       snapshotCount: 50,
       walSegmentBytes: 8192,
+      ...more,
     });
     assert.ok(this.clock.runUntil(() => member.replica.isReady, LIMIT_MS));
     return member;
@@ -253,4 +254,52 @@ test("a first start leaves the directory to a rival that locks a database meanwh
   assert.deepEqual(disk.listSync("data/member/snap"), ["db"]);
   disk.closeSync(rival);
   world.stop(world.start());
+});
+
+test("a start removes the copy that an interrupted defragmentation has left", () => {
+  const world = World.used();
+  const copy = `${DB}.tmp.offline`;
+  world.disk.closeSync(world.disk.openSync(copy, { write: true, create: true }));
+  world.start();
+  assert.equal(world.disk.existsSync(copy), false);
+});
+
+/**
+ * Starts a member that keeps a short tail of the log, and returns the files that it complains of.
+ */
+function damagedSegments(world: World, snapshotCount = 50): unknown[] {
+  const paths: unknown[] = [];
+  const member = world.start({
+    snapshotCount,
+    config: { snapshotCatchupEntries: 1 },
+    logger: {
+      ...SILENT,
+      log: (level, _, fields) => void (level === "error" && paths.push(fields?.["path"])),
+    },
+  });
+  assert.equal(member.replica.store.keyCount, 400);
+  world.clock.runFor(1000);
+  return paths;
+}
+
+test("damage in a segment that no start needs is reported, and all keys are served", () => {
+  assert.deepEqual(damagedSegments(World.used()), []);
+  for (const isCut of [false, true]) {
+    const world = World.used();
+    const { disk } = world;
+    const oldest = `${WAL}/${disk.listSync(WAL)[0]}`;
+    if (isCut) disk.truncateSync(disk.openSync(oldest, { write: true }), 4001);
+    else disk.flip(oldest, 4001, 1);
+    assert.deepEqual(damagedSegments(world), [oldest]);
+  }
+});
+
+test("a start finds a snapshot that is much older than it expects", () => {
+  for (const snapshotCount of [250, 100_000]) {
+    const world = new World();
+    const member = world.start({ snapshotCount });
+    world.fill(member);
+    world.stop(member);
+    assert.deepEqual(damagedSegments(world, 1), []);
+  }
 });

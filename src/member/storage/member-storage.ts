@@ -18,13 +18,16 @@ import type { MemberConfig } from "../config.ts";
 import { runInTurns } from "../in-turns.ts";
 import { DiskReserve } from "./disk-reserve.ts";
 import { IndexFile } from "./index-file.ts";
+import { checkingOldSegments } from "./old-segments.ts";
 import type { StartState } from "./open-log.ts";
 import type { OpenedStorage } from "./open-storage.ts";
 import { logQuota } from "./quota-log.ts";
 import { SNAPSHOT_BYTES, Snapshotter } from "./snapshotter.ts";
 import { StorageVersionMark } from "./version-mark.ts";
 
-/** Steps of cleaning (backend and index) in one tick: 20 MB/s with ten ticks a second. */
+/**
+ * Steps of cleaning (backend, index, old segments) in one tick: 20 MB/s with ten ticks a second.
+ */
 const MAINTAIN_STEPS_PER_TICK = 8;
 
 /** How often `close` checks whether the last batch is on the disk. */
@@ -71,6 +74,7 @@ export class MemberStorage {
   readonly #startDefragBytes: number;
   readonly #index: KeyIndex;
   readonly #indexFile: IndexFile;
+  readonly #oldSegments: Sliced<void>;
   #isReplaced = false;
   #isCleaningOver = false;
 
@@ -88,6 +92,7 @@ export class MemberStorage {
     this.backend = backend;
     this.#index = restored.index;
     this.#indexFile = new IndexFile(platform, config.dataDir);
+    this.#oldSegments = checkingOldSegments(platform, start.unread ?? []);
     this.#reserve = new DiskReserve(disk, [config.dataDir, config.walDir]);
     this.quota = new Quota(backend, config.quotaBackendBytes, this.#reserve);
     logQuota(logger, config.quotaBackendBytes);
@@ -169,7 +174,8 @@ export class MemberStorage {
     if (steps === 0 || this.#isCleaningOver || this.store.pendingChanges > 0) return;
     const isBackendClean = !this.committer.maintain();
     const isIndexClean = !this.store.maintain(MAINTAIN_BYTES);
-    if (isBackendClean && isIndexClean) return;
+    const isLogChecked = this.#oldSegments.next().done === true;
+    if (isBackendClean && isIndexClean && isLogChecked) return;
     this.#platform.clock.defer(() => this.#clean(steps - 1));
   }
 
@@ -229,6 +235,7 @@ export class MemberStorage {
 
   /** Ends all work in the background. */
   stop(): void {
+    this.#oldSegments.return();
     this.#compaction.stop();
     this.#defragmentation.stop();
     this.#snapshotter.stop();

@@ -37,6 +37,8 @@ export interface StartState {
   readonly lastIndex: number;
   /** A torn tail was cut off. */
   readonly repaired: boolean;
+  /** As `OpenedWal.unread`. */
+  readonly unread?: readonly string[];
   readonly isNew: boolean;
   /** What the cluster told this member when it joined; null once its own state has that. */
   readonly joining: Joining | null;
@@ -65,7 +67,7 @@ export function* openingLog(
 }
 
 function stateOf(platform: Platform, config: MemberConfig, opened: OpenedWal): StartState {
-  const { wal, repaired, entries, lastEntryIndex: lastIndex } = opened;
+  const { wal, repaired, unread, entries, lastEntryIndex: lastIndex } = opened;
   if (!opened.snapshotFound) {
     throw new StartError(
       `the log in ${config.walDir} does not reach back to its beginning`,
@@ -90,7 +92,7 @@ function stateOf(platform: Platform, config: MemberConfig, opened: OpenedWal): S
   const isCutOff = joining === null && (lastIndex === 0 || opened.hardState === null);
   if (isCutOff) return bootstrap(wal, ids, firstMembers(platform, config, nodeId));
   const at = { snapshotIndex: opened.start.index, lastIndex };
-  const log = { wal, hardState: inTermOfLog(opened, hardState), entries, repaired };
+  const log = { wal, hardState: inTermOfLog(opened, hardState), entries, repaired, unread };
   return { ...log, ...ids, ...at, isNew: false, joining };
 }
 

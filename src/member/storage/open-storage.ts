@@ -139,12 +139,13 @@ function refuseWithoutLog(path: string, walDir: string, consistentIndex: number)
 /** The last snapshot that the log knows of: the one that etcd 3.7 starts from, too. */
 function newestSnapshot(
   path: string,
-  { walDir, snapshotCatchupEntries: tailEntries }: MemberConfig,
+  { walDir, snapshotCatchupEntries: tailEntries, snapshotCount }: MemberConfig,
   consistentIndex: number,
 ): StartChoice {
   return {
     appliedIndex: consistentIndex,
     tailEntries,
+    snapshotEntries: snapshotCount,
     choose: (newest) => {
       if (newest === undefined) {
         throw new StartError(

@@ -179,11 +179,13 @@ export class SnapDirectory {
   }
 
   /**
-   * Deletes `tmp*`: snapshots and databases that a crash caught half-written. For the start, before
-   * anything is written or received.
+   * Deletes `tmp*` and `db.tmp*`: snapshots and databases that a crash caught half-written. For the
+   * start, before anything is written or received.
    */
   removeTemporaries(): void {
-    this.#removeAll((name) => name.startsWith(TEMPORARY_PREFIX));
+    this.#removeAll(
+      (name) => name.startsWith(TEMPORARY_PREFIX) || name.startsWith(DEFRAGMENTATION_PREFIX),
+    );
   }
 
   #path(name: string): string {

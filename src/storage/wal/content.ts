@@ -34,6 +34,11 @@ export interface StartChoice {
    */
   readonly tailEntries?: number;
   /**
+   * How many entries there usually are between two snapshots. If given, segments that end before
+   * the newest snapshot and the tail may be passed over; see `OpenedWal.unread`.
+   */
+  readonly snapshotEntries?: number;
+  /**
    * Returns where to start; gets the newest snapshot from which that is possible, if any. May
    * throw.
    */

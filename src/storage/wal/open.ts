@@ -106,10 +106,10 @@ export function* openingWal(options: WalOptions, start: WalStart | StartChoice):
   const names = listSegments(disk, dir);
   const segments: HeldSegment[] = names.map((name) => ({ ...name, file: null }));
   try {
-    const first = firstToRead(dir, names, start);
-    hold(options, segments, first);
+    hold(options, segments.slice(firstToRead(dir, names, start)));
     removeLeftovers(disk, dir);
-    return yield* openLocked(options, start, segments);
+    const found = yield* read(options, start, segments);
+    return yield* openLocked(options, found, segments);
   } catch (error) {
     for (const { file } of segments) if (file !== null) disk.closeSync(file);
     throw error;
@@ -117,8 +117,8 @@ export function* openingWal(options: WalOptions, start: WalStart | StartChoice):
 }
 
 /**
- * Position of the segment to begin with. If the start is still to be chosen this is the oldest one,
- * so that damage is noticed anywhere in the log.
+ * Position of the first segment that may be needed. If the start is still to be chosen this is the
+ * oldest one.
  */
 function firstToRead(
   dir: string,
@@ -128,9 +128,9 @@ function firstToRead(
   return chooseSegment(dir, names, "choose" in start ? (names[0]?.index ?? 0) : start.index);
 }
 
-/** Opens and locks the segments from `first` on. */
-function hold({ disk, dir }: WalOptions, segments: HeldSegment[], first: number): void {
-  for (const segment of segments.slice(first)) {
+/** Opens and locks `segments`. */
+function hold({ disk, dir }: WalOptions, segments: readonly HeldSegment[]): void {
+  for (const segment of segments) {
     const path = `${dir}/${segment.name}`;
     segment.file = disk.openSync(path, { write: true });
     lockSegment(disk, segment.file, path);
@@ -139,11 +139,11 @@ function hold({ disk, dir }: WalOptions, segments: HeldSegment[], first: number)
 
 function* openLocked(
   options: WalOptions,
-  wanted: WalStart | StartChoice,
+  found: Reading,
   segments: HeldSegment[],
 ): Sliced<OpenedWal> {
   const { disk } = options;
-  let { reader, content, ending } = yield* read(options, wanted, segments);
+  let { reader, content, ending } = found;
   const { start } = content;
   releaseBefore(disk, chooseSegment(options.dir, segments, start.index), segments);
   const last = segments.at(-1)!;
@@ -166,7 +166,7 @@ function* openLocked(
     sizeBytes: disk.sizeSync(file),
     crc: reader.crc,
   });
-  return { ...content, wal, repaired };
+  return { ...content, wal, repaired, unread: found.unread };
 }
 
 /** Unlocks the segments before the one that the start needs. */
@@ -199,22 +199,43 @@ function refuseLoss(
   });
 }
 
+/** What reading has found; the reader is at the end of the log. */
+interface Reading {
+  readonly reader: RecordReader;
+  readonly content: Collected;
+  readonly ending: Ending;
+  readonly unread: readonly string[];
+}
+
 function* read(
   options: WalOptions,
   wanted: WalStart | StartChoice,
   segments: readonly HeldSegment[],
-): Sliced<{ reader: RecordReader; content: Collected; ending: Ending }> {
-  const readable = segments
-    .filter((segment) => segment.file !== null)
-    .map((segment) => ({ path: `${options.dir}/${segment.name}`, file: segment.file! }));
-  const reader = new RecordReader(options.disk, readable);
+): Sliced<Reading> {
+  const held = segments
+    .filter(({ file }) => file !== null)
+    .map(({ name, index, file }) => ({ path: `${options.dir}/${name}`, index, file: file! }));
   if (!("choose" in wanted)) {
+    const reader = new RecordReader(options.disk, held);
     const content = contentFrom(reader, yield* scanLog(reader, wanted.index), wanted);
-    return { reader, content, ending: reader.ending };
+    return { reader, content, ending: reader.ending, unread: [] };
   }
-  const scan = yield* scanLog(reader, wanted.appliedIndex, wanted.tailEntries);
-  const content = contentFrom(reader, scan, wanted.choose(newestOf(scan, wanted.appliedIndex)));
-  return { reader, content, ending: reader.ending };
+  const { appliedIndex, tailEntries = 0, snapshotEntries = Number.POSITIVE_INFINITY } = wanted;
+  const needed = appliedIndex - tailEntries - snapshotEntries;
+  const guess = Math.max(
+    0,
+    held.findLastIndex(({ index }) => index <= needed),
+  );
+  // If the guess does not reach back to the newest snapshot, all is read.
+  for (let first = guess; ; first = 0) {
+    const reader = new RecordReader(options.disk, held.slice(first));
+    const scan = yield* scanLog(reader, appliedIndex, tailEntries);
+    const newest = newestOf(scan, appliedIndex);
+    if (first > 0 && (newest === undefined || newest.index < held[first]!.index)) continue;
+    const content = contentFrom(reader, scan, wanted.choose(newest));
+    const unread = held.slice(0, first).map(({ path }) => path);
+    return { reader, content, ending: reader.ending, unread };
+  }
 }
 
 /**

@@ -1,6 +1,7 @@
 /** The write-ahead log in etcd's format: what the rest of the member sees of it. */
 import { PayloadError, decodeMetadataFields } from "./codec.ts";
-import { inOneGo } from "../../base/sliced.ts";
+import { inOneGo, type Sliced } from "../../base/sliced.ts";
+import type { Disk } from "../../platform/disk.ts";
 import { contentFrom, scanLog, validOf } from "./content.ts";
 import type { SegmentName } from "./format.ts";
 import { RecordReader } from "./record-reader.ts";
@@ -79,6 +80,22 @@ function readSnapshots(
     then(segments.at(-1)!, reader.endOffset);
     return valid;
   });
+}
+
+/**
+ * Reads a segment that is not the last one, without a lock. May be ended early by `return`.
+ * @throws WalError for damage; DiskError.
+ */
+export function* checkingSegment(disk: Disk, path: string): Sliced<void> {
+  const file = disk.openSync(path, {});
+  try {
+    const reader = new RecordReader(disk, [{ path, file }]);
+    yield* scanLog(reader, Number.MAX_SAFE_INTEGER);
+    if (reader.ending === "torn") throw reader.refuse("corrupt", "segment ends inside a record");
+  } finally {
+    // If it was purged meanwhile, this frees its blocks, which takes too long for the event loop.
+    disk.submit([{ op: "close", file }], () => {});
+  }
 }
 
 /** Decodes a metadata record. @throws WalError on bytes that are not walpb.Metadata. */

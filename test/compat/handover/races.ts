@@ -63,7 +63,7 @@ export class Races {
       const delayMs = Math.round(this.#tieMs) - SPREAD_MS + prng.below(2 * SPREAD_MS + 1);
       const isEmpty = canBeEmpty && race > count / 2;
       if (isEmpty) this.#empty();
-      const outcome = await this.#race(delayMs);
+      const outcome = await this.#race(delayMs, isEmpty);
       const name = `race ${race}${isEmpty ? " for an empty directory" : ""}`;
       console.log(`${etcd.label}, ${name}: let go ${delayMs} ms after skein, ${outcome}`);
     }
@@ -92,7 +92,7 @@ export class Races {
     }
   }
 
-  async #race(delayMs: number): Promise<string> {
+  async #race(delayMs: number, isEmpty: boolean): Promise<string> {
     const skein = await this.#launchPaused(this.#programs[1], ".touch-skein");
     const etcd = await this.#launchPaused(this.#programs[0], ".touch");
     try {
@@ -105,8 +105,10 @@ export class Races {
       this.#tieMs += winner === etcd ? STEP_MS : -STEP_MS;
       const fate = await keptOut(loser, winner, this.#dataDir);
       await this.#checkAndWrite(winner);
+      // etcd has looked for a log before it waits, and cannot go on if one has come meanwhile.
+      if (isEmpty) await loser.kill();
       await winner.stop();
-      const later = fate === "waits" ? `, then ${await this.#takeOver(loser)}` : "";
+      const later = fate === "waits" && !isEmpty ? `, then ${await this.#takeOver(loser)}` : "";
       return `${winner.label} serves, ${loser.label} ${fate}${later}`;
     } finally {
       await Promise.all([etcd.kill(), skein.kill()]);
