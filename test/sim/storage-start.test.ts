@@ -284,11 +284,12 @@ function damagedSegments(world: World, snapshotCount = 50): unknown[] {
 
 test("damage in a segment that no start needs is reported, and all keys are served", () => {
   assert.deepEqual(damagedSegments(World.used()), []);
-  for (const isCut of [false, true]) {
+  // Frames are multiples of eight bytes, so one of these cuts is between two records.
+  for (const cut of [0, ...Array.from({ length: 25 }, (_, at) => 4000 + 8 * at)]) {
     const world = World.used();
     const { disk } = world;
     const oldest = `${WAL}/${disk.listSync(WAL)[0]}`;
-    if (isCut) disk.truncateSync(disk.openSync(oldest, { write: true }), 4001);
+    if (cut > 0) disk.truncateSync(disk.openSync(oldest, { write: true }), cut);
     else disk.flip(oldest, 4001, 1);
     assert.deepEqual(damagedSegments(world), [oldest]);
   }

@@ -92,7 +92,7 @@ export class MemberStorage {
     this.backend = backend;
     this.#index = restored.index;
     this.#indexFile = new IndexFile(platform, config.dataDir);
-    this.#oldSegments = checkingOldSegments(platform, start.unread ?? []);
+    this.#oldSegments = checkingOldSegments(platform, config.walDir, start.unread ?? []);
     this.#reserve = new DiskReserve(disk, [config.dataDir, config.walDir]);
     this.quota = new Quota(backend, config.quotaBackendBytes, this.#reserve);
     logQuota(logger, config.quotaBackendBytes);

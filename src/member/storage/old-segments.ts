@@ -4,8 +4,8 @@ import type { Platform } from "../../platform/platform.ts";
 import { checkingSegment, WalError } from "../../storage/wal/wal.ts";
 
 const REMEDY =
-  "Nothing is lost, and the segment will be purged in its turn. Check the disk. Before etcd is " +
-  "started on this directory, remove this segment and all older ones.";
+  "Nothing is lost, but etcd would refuse this log, and so would Skein if a leader sent it a " +
+  "whole state. Check the disk; stop the member, and remove this segment and all older ones.";
 
 /**
  * Checks the segments that the start has passed over (ADR 0015), and logs what is wrong with them.
@@ -13,18 +13,23 @@ const REMEDY =
  */
 export function* checkingOldSegments(
   { disk, logger }: Pick<Platform, "disk" | "logger">,
-  paths: readonly string[],
+  dir: string,
+  names: readonly string[],
 ): Sliced<void> {
-  for (const path of paths) {
+  for (const name of names) {
+    const path = `${dir}/${name}`;
     try {
-      yield* checkingSegment(disk, path);
+      yield* checkingSegment({ disk, dir }, name);
     } catch (error) {
-      if (!(error instanceof WalError || error instanceof DiskError)) throw error;
+      if (error instanceof WalError) {
+        const fields = { path: error.file, offset: error.offset, remedy: REMEDY };
+        logger.log("error", "an old segment of the log is damaged", fields);
+        continue;
+      }
+      if (!(error instanceof DiskError)) throw error;
       // It was purged meanwhile.
       if (error.code === "ENOENT") continue;
-      const where = error instanceof WalError ? { offset: error.offset } : {};
-      const fields = { path, ...where, fault: error.code, remedy: REMEDY };
-      logger.log("error", "an old segment of the log is damaged", fields);
+      logger.log("warn", "cannot check an old segment of the log", { path, error: error.message });
     }
   }
 }

@@ -214,7 +214,7 @@ function* read(
 ): Sliced<Reading> {
   const held = segments
     .filter(({ file }) => file !== null)
-    .map(({ name, index, file }) => ({ path: `${options.dir}/${name}`, index, file: file! }));
+    .map(({ name, index, file }) => ({ path: `${options.dir}/${name}`, name, index, file: file! }));
   if (!("choose" in wanted)) {
     const reader = new RecordReader(options.disk, held);
     const content = contentFrom(reader, yield* scanLog(reader, wanted.index), wanted);
@@ -233,7 +233,7 @@ function* read(
     const newest = newestOf(scan, appliedIndex);
     if (first > 0 && (newest === undefined || newest.index < held[first]!.index)) continue;
     const content = contentFrom(reader, scan, wanted.choose(newest));
-    const unread = held.slice(0, first).map(({ path }) => path);
+    const unread = held.slice(0, first).map(({ name }) => name);
     return { reader, content, ending: reader.ending, unread };
   }
 }

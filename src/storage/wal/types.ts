@@ -166,7 +166,7 @@ export interface OpenedWal extends WalContent {
   readonly wal: Wal;
   /** True when a torn tail was cut off (a copy is in `<segment>.broken`). */
   readonly repaired: boolean;
-  /** Paths of the old segments that were not needed, and so not checked. */
+  /** Names of the old segments that were not needed, and so not checked. */
   readonly unread: readonly string[];
 }
 

@@ -1,7 +1,6 @@
 /** The write-ahead log in etcd's format: what the rest of the member sees of it. */
 import { PayloadError, decodeMetadataFields } from "./codec.ts";
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
-import type { Disk } from "../../platform/disk.ts";
 import { contentFrom, scanLog, validOf } from "./content.ts";
 import type { SegmentName } from "./format.ts";
 import { RecordReader } from "./record-reader.ts";
@@ -83,15 +82,22 @@ function readSnapshots(
 }
 
 /**
- * Reads a segment that is not the last one, without a lock. May be ended early by `return`.
+ * Reads a segment that is not the last one, without a lock, and the checksum with which the next
+ * one begins. May be ended early by `return`.
  * @throws WalError for damage; DiskError.
  */
-export function* checkingSegment(disk: Disk, path: string): Sliced<void> {
+export function* checkingSegment(place: WalPlace, name: string): Sliced<void> {
+  const { disk, dir } = place;
+  const path = `${dir}/${name}`;
   const file = disk.openSync(path, {});
   try {
     const reader = new RecordReader(disk, [{ path, file }]);
     yield* scanLog(reader, Number.MAX_SAFE_INTEGER);
-    if (reader.ending === "torn") throw reader.refuse("corrupt", "segment ends inside a record");
+    const segments = listSegments(disk, dir);
+    const at = segments.findIndex((segment) => segment.name === name);
+    if (at < 0 || at === segments.length - 1) return;
+    const crc = withReader(place, [segments[at + 1]], (head) => (head.next() ? head.crc : -1));
+    if (crc !== reader.crc) throw reader.refuse("corrupt", "the next segment does not go on here");
   } finally {
     // If it was purged meanwhile, this frees its blocks, which takes too long for the event loop.
     disk.submit([{ op: "close", file }], () => {});

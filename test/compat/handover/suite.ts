@@ -55,6 +55,7 @@ interface Holding {
 /** What a server held before it was ended, and the keys that it acknowledged after that. */
 interface Left extends Holding {
   readonly acknowledged: readonly string[];
+  readonly wasKilled: boolean;
 }
 
 /**
@@ -121,7 +122,7 @@ async function story(
         leases.live(server.endpoint, sinceMs),
       ]);
       await leases.leaveShort(server.endpoint);
-      left = { ...(await holding(client)), acknowledged: [] };
+      left = { ...(await holding(client)), acknowledged: [], wasKilled: false };
     } catch (error) {
       await server.kill();
       throw error;
@@ -132,7 +133,7 @@ async function story(
     const isKill = (life >> 1) % 2 === (isEtcd ? 0 : 1);
     if (isKill) {
       const acknowledged = await killUnderLoad(server, life, prng, isEtcd ? users : null);
-      left = { ...left, acknowledged };
+      left = { ...left, acknowledged, wasKilled: true };
       if (isEtcd) users.expectLogged(lastSegment(dataDir));
     }
     users.close();
@@ -230,7 +231,7 @@ function expectSame(left: Left, found: Holding, who: string): void {
   const { acknowledged } = left;
   const lost = acknowledged.find((key) => !found.burst.has(key));
   if (lost !== undefined) throw new Error(`${who} lost ${lost}, which was acknowledged`);
-  const isExact = acknowledged.length === 0;
+  const isExact = !left.wasKilled;
   const fields = isExact
     ? (["revision", "hash", "compactRevision", "kvs"] as const)
     : (["hash", "compactRevision", "kvs"] as const);

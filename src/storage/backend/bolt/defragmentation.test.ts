@@ -433,3 +433,23 @@ test("a file that has nothing free stays as it is", () => {
   runToEnd(world, backend);
   assert.ok(Math.abs(fileBytes(world) - bytes) < 32 * PAGE_BYTES, `${bytes}`);
 });
+
+test("the file shrinks although other writes fill the room at its front meanwhile", () => {
+  const world = newWorld(SEED);
+  const backend = openIn(world);
+  const out = newSpan();
+  let main = 0;
+  const append = (count: number): void => {
+    for (let i = 0; i < count; i += 1) {
+      backend.appendChange({ main: (main += 1), sub: 0, isTombstone: false }, 1000, out);
+    }
+  };
+  append(30_000);
+  commitAll(world, backend);
+  for (let old = 1; old <= 21_000; old += 1) backend.deleteChange(old, 0);
+  commitAll(world, backend);
+  runToEnd(world, backend, () => append(30));
+  const { sizeBytes, sizeInUseBytes } = backend;
+  assert.ok(sizeBytes < 1.15 * sizeInUseBytes, `${sizeBytes} for ${sizeInUseBytes}`);
+  assertSound(world.disk, "after");
+});

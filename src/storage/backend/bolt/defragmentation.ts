@@ -79,6 +79,9 @@ export class Defragmentation {
   #tree = 0;
   #from: Uint8Array | null = null;
   #boundary = 0;
+  /** Most pages that were in use during this pass, and where the file ended at its beginning. */
+  #usedMax = 0;
+  #endBefore = 0;
   #slicePages = 0;
   /** Free pages in front of the boundary that a slice needs. */
   #roomPages = 0;
@@ -109,6 +112,7 @@ export class Defragmentation {
   step(isOver: () => boolean): DefragmentationState {
     if (this.#isEnded) return "done";
     if (this.#pass < 0 && !this.#nextPass()) return this.#settle();
+    this.#followGrowth();
     if (this.#pass >= PASSES.length) return this.#settle();
     return this.#slice(isOver);
   }
@@ -118,6 +122,18 @@ export class Defragmentation {
     this.#isEnded = true;
     this.#store.isFrontFirst = false;
     this.#store.isTight = false;
+  }
+
+  /**
+   * Moves the boundary back by what other writes have added. They take the free pages at the front,
+   * and none would be left for the last pages, which keep the file long. Never beyond the file's
+   * former end, so that a pass ends however fast they come.
+   */
+  #followGrowth(): void {
+    const grown = this.#store.usedPages - this.#usedMax;
+    if (grown <= 0 || this.#boundary >= this.#endBefore) return;
+    this.#usedMax += grown;
+    this.#boundary = Math.min(this.#boundary + grown, this.#endBefore);
   }
 
   #slice(isOver: () => boolean): DefragmentationState {
@@ -206,6 +222,8 @@ export class Defragmentation {
     this.#from = null;
     while (++this.#pass < PASSES.length) {
       const used = store.usedPages;
+      this.#usedMax = used;
+      this.#endBefore = store.endPage;
       this.#slicePages = partOf(used, SLICE_PAGES);
       this.#roomPages = this.#slicePages + partOf(used, RESERVE_PAGES);
       this.#boundary = used + Math.ceil(used / SPARE_PART) + this.#roomPages;
