@@ -1,4 +1,3 @@
-import { META_PAGES } from "../../../src/storage/backend/bolt-pages/format.ts";
 import { PageFile } from "../../../src/storage/backend/bolt-pages/page-file.ts";
 import { DB_PATH } from "../crash/bbolt.ts";
 import { masksOf } from "./log.ts";
@@ -9,12 +8,12 @@ import { bytesOf, copyOf, type Target, truncate, tryStart } from "./target.ts";
 const SUMS_PATH = "data/member/db.sums";
 
 /** The used pages of the database, without the free space at the end of the file. */
-function pagesOf(target: Target): { bytes: Uint8Array; pageBytes: number } {
+function pagesOf(target: Target): Uint8Array {
   const { disk } = target;
   const file = disk.openSync(DB_PATH, {});
   const { endPage, pageBytes } = new PageFile(disk, file, DB_PATH);
   disk.closeSync(file);
-  return { bytes: bytesOf(disk, DB_PATH).subarray(0, endPage * pageBytes), pageBytes };
+  return bytesOf(disk, DB_PATH).subarray(0, endPage * pageBytes);
 }
 
 /**
@@ -27,7 +26,7 @@ export function damageDatabase(
   { turns, hasSums }: { readonly turns: Iterable<number>; readonly hasSums: boolean },
 ): void {
   const target = hasSums ? whole : withoutSums(whole);
-  const { bytes, pageBytes } = pagesOf(target);
+  const bytes = pagesOf(target);
   const regions = regionsOf(bytes);
   for (const at of turns) {
     if (at >= bytes.length) break;
@@ -40,9 +39,7 @@ export function damageDatabase(
     const cut = copyOf(target);
     truncate(cut.disk, DB_PATH, at);
     const outcome = tryStart(cut, target);
-    // Only the last pages may be missing without an error: free ones, and those that bbolt's meta
-    // page also counts.
-    if (outcome.kind !== "refused" && at < bytes.length - pageBytes * META_PAGES) {
+    if (outcome.kind !== "refused") {
       tally.fail(`a database cut at ${at} of ${bytes.length} is ${JSON.stringify(outcome)}`);
     }
   }
