@@ -70,9 +70,16 @@ export function* openingReplica(
   };
   const onCommit = commitMetrics(platform.metrics);
   const opened = yield* openingStorage({ platform, config, wal, onCommit });
-  const lessor = yield* openingLessor(platform, config, opened);
-  replica = new Replica({ platform, config, events, opened, lessor, peerMetrics });
-  return replica;
+  try {
+    const lessor = yield* openingLessor(platform, config, opened);
+    replica = new Replica({ platform, config, events, opened, lessor, peerMetrics });
+    return replica;
+  } catch (error) {
+    // Nobody else has them yet, and their locks would refuse the next start in this process.
+    opened.start.wal.close(() => {});
+    opened.backend.close();
+    throw error;
+  }
 }
 
 /** What a replica is made of. */

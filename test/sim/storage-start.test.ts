@@ -1,7 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { copyOfSpan } from "../../src/base/span.ts";
-import { createPutRequest, encodePutRequestToBytes } from "../../src/proto/gen/etcdserverpb.ts";
+import {
+  createLeaseGrantRequest,
+  createPutRequest,
+  encodeLeaseGrantRequestToBytes,
+  encodePutRequestToBytes,
+} from "../../src/proto/gen/etcdserverpb.ts";
 import type { MemberConfig } from "../../src/member/config.ts";
 import { EntryType, NO_DATA } from "../../src/raft/types.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";
@@ -122,6 +127,35 @@ test("a lease under another's id is refused", () => {
   const world = World.used();
   world.edit((db) => db.put("lease", new Uint8Array(8).fill(1), new Uint8Array([8, 1, 16, 60])));
   assert.throws(() => world.start(), /not a lease under its own id/);
+});
+
+test("a start that fails at any read or removal leaves nothing locked", () => {
+  for (const op of ["read", "unlink"] as const) {
+    const world = World.used();
+    const { disk } = world;
+    const member = world.start();
+    const grant = { ...createLeaseGrantRequest(), id: 1n, ttl: 3600 };
+    member.call("Lease/LeaseGrant", encodeLeaseGrantRequestToBytes(grant), () => {});
+    world.clock.runFor(1000);
+    world.stop(member);
+    const beforeRun: SimMemberOptions["beforeRun"] = (_replica, _surroundings, run) => {
+      disk.faults.clear();
+      run();
+    };
+    for (let after = 0, hits = -1; disk.faults.hits > hits; after += 1) {
+      disk.closeSync(disk.openSync(`${DB}.tmp.offline`, { write: true, create: true }));
+      hits = disk.faults.hits;
+      disk.faults.add({ op, after, code: "EIO" });
+      try {
+        world.stop(world.start({ beforeRun }));
+      } catch (error) {
+        assert.match(String(error), /EIO/, `${op} ${after}`);
+      }
+      disk.faults.clear();
+      // The log is closed by the disk's thread.
+      world.clock.runFor(1000);
+    }
+  }
 });
 
 test("what this version does not serve is refused by name", () => {
