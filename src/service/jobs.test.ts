@@ -56,3 +56,20 @@ test("an owner of a thousand jobs delays others no more than one job does", () =
     ends.join(),
   );
 });
+
+test("a job that is dropped takes no more steps, and the others keep their order", () => {
+  const clock = new VirtualClock();
+  const jobs = new JobRunner(clock);
+  let steps = "";
+  const all = Array.from("abcdefg", (name) => ({
+    step: (): boolean => {
+      steps += name;
+      if (name === "b") jobs.drop(all[1]!);
+      return steps.length > 3;
+    },
+  }));
+  for (const job of all) jobs.add(job, job === all[6] ? "other" : "one");
+  for (const at of [0, 2, 2, 3, 6]) jobs.drop(all[at]!);
+  clock.runUntilIdle();
+  assert.equal(steps, "befef");
+});

@@ -90,7 +90,10 @@ export class ReadTxns {
 
   /** The call is dead. */
   cancel(token: Token): void {
-    this.#waiting.get(token)?.cancel();
+    const txn = this.#waiting.get(token);
+    if (txn === undefined) return;
+    txn.cancel();
+    this.#options.jobs.drop(txn);
     this.#waiting.delete(token);
   }
 

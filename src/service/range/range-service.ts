@@ -14,7 +14,7 @@ import type { Clock } from "../../platform/clock.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { type WireError, WIRE_ERRORS } from "../errors.ts";
 import type { HeaderWriter } from "../header.ts";
-import type { JobRunner } from "../jobs.ts";
+import type { Job, JobRunner } from "../jobs.ts";
 import { Code, type ReplySink, type Token } from "../rpc.ts";
 import { TurnBudget } from "../turn-budget.ts";
 import { LargeRange } from "./large-range.ts";
@@ -86,7 +86,7 @@ export class RangeService {
   /** Large ranges whose reply is not made yet, by token. */
   readonly #large = new Map<Token, LargeRange>();
   /** Sorted streams that wait for a later turn. */
-  readonly #late = new Set<Token>();
+  readonly #late = new Map<Token, Job>();
   readonly #memory: ReplyMemory;
   readonly #keptEntries = new ReplyMemory(KEPT_ENTRIES_BYTES_MAX);
   /** For ranges that are answered at once. */
@@ -190,6 +190,9 @@ export class RangeService {
   }
 
   cancel(token: Token): void {
+    const job = this.#streams.get(token) ?? this.#large.get(token) ?? this.#late.get(token);
+    if (job === undefined) return;
+    this.#context.jobs.drop(job);
     this.#streams.get(token)?.cancel();
     this.#large.get(token)?.cancel();
     this.#large.delete(token);
@@ -284,12 +287,14 @@ export class RangeService {
   #streamLater(token: Token, borrowed: RangeRequest, maxRequestBytes: number): void {
     const request = copyRequest(borrowed);
     const step = (): boolean => {
-      if (this.#late.delete(token)) this.rangeStream(token, request, maxRequestBytes);
+      this.#late.delete(token);
+      this.rangeStream(token, request, maxRequestBytes);
       return true;
     };
-    this.#late.add(token);
+    const job = { step };
+    this.#late.set(token, job);
     const { jobs, sink } = this.#context;
-    jobs.add({ step }, sink().remoteAddress(token));
+    jobs.add(job, sink().remoteAddress(token));
   }
 
   /** Whether a stream that is to be sorted is a single chunk. */

@@ -1,0 +1,75 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { newSpan } from "../base/span.ts";
+import { collectGarbage } from "../base/testing/collect-garbage.ts";
+import { openStore } from "../mvcc/store/kv-store.ts";
+import { createRangeRequest, createTxnRequest } from "../proto/gen/etcdserverpb.ts";
+import type { RangeRequest } from "../proto/gen/etcdserverpb.ts";
+import { BusyClock } from "../sim/world/busy-clock.ts";
+import { openMemoryBackend } from "../storage/backend/memory/memory-backend.ts";
+import { HeaderWriter } from "./header.ts";
+import { JobRunner } from "./jobs.ts";
+import { LargeReplies } from "./kv/large-replies.ts";
+import { ReadTxns } from "./kv/read-txns.ts";
+import { RangeService } from "./range/range-service.ts";
+import { ReplyMemory } from "./reply-memory.ts";
+import type { ReplySink, Token } from "./rpc.ts";
+
+const MIB = 1024 * 1024;
+const CALLS = 60;
+
+function newRig() {
+  const store = openStore({ backend: openMemoryBackend(), hashSeed: 7 });
+  store.begin();
+  store.put(newSpan(Buffer.from("k")), newSpan(Buffer.from("v")), 0n);
+  store.end();
+  // Each look at the clock uses up the time of a turn, so that calls have to wait.
+  const clock = new BusyClock(5);
+  const quiet: Partial<ReplySink> = { reply() {}, send: () => true, finish() {} };
+  const sink = () => ({ ...quiet, remoteAddress: () => "" }) as ReplySink;
+  const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
+  const context = { clock, store, header, jobs: new JobRunner(clock), sink };
+  const memory = new ReplyMemory();
+  const replies = new LargeReplies({ ...context, memory });
+  const txns = new ReadTxns({ ...context, memory, replies, leases: { has: () => false } });
+  return { clock, ranges: new RangeService(context), txns };
+}
+
+function large(fields: Partial<RangeRequest> = {}): RangeRequest {
+  const rangeEnd = Buffer.alloc(MIB, "l");
+  return { ...createRangeRequest(), key: Buffer.from("k"), rangeEnd, ...fields };
+}
+
+const kinds: Record<string, (rig: ReturnType<typeof newRig>, token: Token) => void> = {
+  ranges: ({ ranges }, token) => ranges.range(token, large()),
+  streams: ({ ranges }, token) => ranges.rangeStream(token, large(), MIB),
+  "sorted streams": ({ ranges }, token) => ranges.rangeStream(token, large({ sortTarget: 1 }), MIB),
+  transactions: ({ txns }, token) => {
+    const op = { request: { case: "requestRange" as const, value: large() } };
+    const request = { ...createTxnRequest(), success: [op, op] };
+    txns.start(token, request, MIB, () => request);
+  },
+};
+
+function bufferBytes(): number {
+  // Buffers are freed after the collection that finds them dead.
+  collectGarbage();
+  collectGarbage();
+  return process.memoryUsage().arrayBuffers;
+}
+
+for (const [name, ask] of Object.entries(kinds)) {
+  test(`${name} that are cancelled while they wait for a turn hold no memory`, () => {
+    const rig = newRig();
+    const before = bufferBytes();
+    for (let token = 1; token <= CALLS; token += 1) ask(rig, token);
+    assert.ok(rig.ranges.underWay + rig.txns.underWay >= CALLS - 1, "they wait");
+    for (let token = 1; token <= CALLS; token += 1) {
+      rig.ranges.cancel(token);
+      rig.txns.cancel(token);
+    }
+    const heldMib = (bufferBytes() - before) / MIB;
+    assert.ok(heldMib < CALLS / 4, `${heldMib.toFixed(0)} MiB for ${CALLS} dead calls`);
+    while (rig.clock.turn());
+  });
+}
