@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
-import { test } from "node:test";
+import { mock, test } from "node:test";
 import { newSpan } from "../../base/span.ts";
 import { openStore } from "../../mvcc/store/kv-store.ts";
 import {
@@ -12,6 +12,7 @@ import {
   type TxnRequest,
   type TxnResponse,
 } from "../../proto/gen/etcdserverpb.ts";
+import type { Backend } from "../../storage/backend/backend.ts";
 import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
 import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
@@ -25,6 +26,7 @@ const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 interface Rig {
   readonly clock: BusyClock;
+  readonly backend: Backend;
   readonly txns: ReadTxns;
   readonly replies: Map<number, TxnResponse>;
   readonly failures: Map<number, string>;
@@ -34,7 +36,8 @@ interface Rig {
 }
 
 function newRig(): Rig {
-  const store = openStore({ backend: openMemoryBackend(), hashSeed: 7 });
+  const backend = openMemoryBackend();
+  const store = openStore({ backend, hashSeed: 7 });
   const clock = new BusyClock(0.5);
   const replies = new Map<number, TxnResponse>();
   const failures = new Map<number, string>();
@@ -77,7 +80,7 @@ function newRig(): Rig {
     store.compact(revision);
     while (store.compactStep(1000) === "working");
   };
-  return { clock, txns, replies, failures, put, compact };
+  return { clock, backend, txns, replies, failures, put, compact };
 }
 
 const ALL = { key: utf8("k"), rangeEnd: utf8("l") };
@@ -186,6 +189,30 @@ test("so do many compares", () => {
   assert.equal(txns.underWay, 1, "100 MB are not read at once");
   while (clock.turn());
   assert.equal(replies.get(1)?.succeeded, true);
+});
+
+test("transactions that each read one large value share the turns, too", () => {
+  const key = utf8("large");
+  const targetUnion = { case: "value" as const, value: utf8("y") };
+  const compare = [{ ...createCompare(), key, result: 2, target: 3, targetUnion }];
+  const kinds = [
+    rangesOf({ key }),
+    { ...rangesOf(), compare },
+    rangesOf({ key: utf8("was large"), revision: KEYS + 3 }),
+    rangesOf({ key, rangeEnd: utf8("m") }),
+  ];
+  for (const request of kinds) {
+    const { clock, txns, replies, put, backend } = newRig();
+    put("large", "x".repeat(300_000));
+    put("was large", "x".repeat(300_000));
+    put("was large", "x");
+    const reads = [mock.method(backend, "getChange"), mock.method(backend, "getChanges")];
+    for (let token = 1; token <= 50; token += 1) txns.start(token, request, 20, () => request);
+    const atOnce = reads.reduce((sum, { mock }) => sum + mock.callCount(), 0);
+    assert.ok(atOnce <= 3, `${atOnce} values read at once`);
+    while (clock.turn());
+    assert.equal(replies.size, 50);
+  }
 });
 
 test("what is wrong on the state is found out", () => {

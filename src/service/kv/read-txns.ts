@@ -6,9 +6,11 @@ import { Executor, type TxnRun } from "../../apply/txn/execute.ts";
 import { type Leases, PlanChecker, planTxn, type TxnPlan } from "../../apply/txn/plan.ts";
 import { type TxnResult, writeTxnResult } from "../../apply/txn/result.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
+import { newSpan } from "../../base/span.ts";
 import type { KvStore, ReadView } from "../../mvcc/store/store.ts";
+import { newKeyState } from "../../mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
-import type { TxnRequest } from "../../proto/gen/etcdserverpb.ts";
+import type { RequestOp, TxnRequest } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../errors.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { Job, JobRunner } from "../jobs.ts";
@@ -22,6 +24,8 @@ const AT_ONCE_TURN_MS = 1;
 
 /** A transaction of more single keys waits for its turn: each value may have a megabyte. */
 const AT_ONCE_KEYS = 4;
+/** So does one that names a larger entry: one read of a socket may bring hundreds of them. */
+const AT_ONCE_ENTRY_BYTES = 16 * 1024;
 
 /** Memory of a waiting transaction, besides its request and reply, bytes. */
 const TXN_BYTES = 4096;
@@ -51,6 +55,7 @@ export class ReadTxns {
   readonly #turn: TurnBudget;
   readonly #waiting = new Map<Token, ReadTxn>();
   readonly #out = new ByteWriter();
+  readonly #state = newKeyState();
 
   constructor(options: ReadTxnsOptions) {
     const { store, leases, clock } = options;
@@ -68,7 +73,7 @@ export class ReadTxns {
   start(token: Token, request: TxnRequest, requestBytes: number, own: () => TxnRequest): void {
     const { store, clock, jobs, memory, sink } = this.#options;
     const revision = store.currentRevision;
-    const isLong = mayBeLong(request);
+    const isLong = mayBeLong(request) || this.#namesLargeEntry(request, revision);
     const view = isLong ? store.openView(revision, clock.monotonicMs()) : null;
     const txn = new ReadTxn({
       clock,
@@ -102,7 +107,23 @@ export class ReadTxns {
     return this.#waiting.size;
   }
 
+  /** Whether one of the few single keys that `request` names has a large entry. */
+  #namesLargeEntry({ compare, success, failure }: TxnRequest, revision: number): boolean {
+    const isLarge = (key: Uint8Array, at: number): boolean =>
+      this.#options.store.find(newSpan(key), at > 0 ? at : revision, this.#state) &&
+      this.#state.sizeBytes > AT_ONCE_ENTRY_BYTES;
+    const readsLarge = ({ request }: RequestOp): boolean =>
+      request?.case === "requestRange" && isLarge(request.value.key, request.value.revision);
+    return (
+      compare.some(({ key }) => isLarge(key, revision)) ||
+      success.some(readsLarge) ||
+      failure.some(readsLarge)
+    );
+  }
+
   *#steps(request: TxnRequest, revision: number, txn: ReadTxn): Steps<TxnResult | RequestError> {
+    // The first step is taken even in a turn that has no time left, so it reads nothing.
+    if (txn.view !== null) yield;
     const plan = yield* planTxn(request, this.#comparer, revision);
     const error = this.#checker.check(plan, revision);
     if (error !== null) return error;

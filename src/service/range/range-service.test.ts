@@ -3,7 +3,11 @@ import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
 import { openStore } from "../../mvcc/store/kv-store.ts";
-import { createRangeRequest, type RangeRequest } from "../../proto/gen/etcdserverpb.ts";
+import {
+  createRangeRequest,
+  decodeRangeResponse,
+  type RangeRequest,
+} from "../../proto/gen/etcdserverpb.ts";
 import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
 import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
@@ -13,6 +17,7 @@ import { RangeService } from "./range-service.ts";
 /** What each look at the clock takes: as if between two looks half a millisecond of work lay. */
 const LOOK_MS = 0.5;
 const REQUESTS = 50;
+const LARGE = { key: Buffer.from("large") };
 
 function newRig() {
   const store = openStore({ backend: openMemoryBackend(), hashSeed: 7 });
@@ -23,6 +28,9 @@ function newRig() {
     store.put(key, newSpan(new Uint8Array(8)), 0n);
     store.end();
   }
+  store.begin();
+  store.put(newSpan(LARGE.key), newSpan(new Uint8Array(100_000)), 0n);
+  store.end();
   const clock = new BusyClock(LOOK_MS);
   const ended: Token[] = [];
   const replies: Uint8Array[] = [];
@@ -79,6 +87,7 @@ test("single keys are answered as they come", () => {
 
 const kinds: readonly [string, (service: RangeService, token: Token) => void][] = [
   ["ranges", (service, token) => service.range(token, request(FEW))],
+  ["large values", (service, token) => service.range(token, request(LARGE))],
   ["counts", (service, token) => service.range(token, request({ ...FEW, countOnly: true }))],
   ["sorted ranges", (service, token) => service.range(token, request(SORTED))],
   ["sorted streams", (service, token) => service.rangeStream(token, request(SORTED), 1 << 20)],
@@ -139,4 +148,22 @@ test("a sorted stream that was cancelled while it waited is not answered", () =>
   assert.deepEqual(ended.includes(cancelled!), false);
   assert.equal(ended.length, REQUESTS - 1);
   assert.equal(service.underWay, 0);
+});
+
+test("a large value that waits for a turn is read from the state as it is then", () => {
+  const { clock, ended, replies, service, sink, store } = newRig();
+  const refused: string[] = [];
+  sink.finish = (_token, _code, message) => void refused.push(message);
+  for (const token of tokens) service.range(token, request(LARGE));
+  service.range(98, request({ ...LARGE, revision: store.currentRevision }));
+  service.range(99, request(LARGE));
+  service.cancel(REQUESTS);
+  store.begin();
+  store.delete(newSpan(LARGE.key));
+  store.compact(store.end());
+  while (store.compactStep(1000) === "working");
+  while (clock.turn());
+  assert.deepEqual(ended, [...tokens.slice(0, -1), 99]);
+  assert.equal(decodeRangeResponse(replies.at(-1)!, 0, replies.at(-1)!.length).count, 0);
+  assert.deepEqual(refused, ["etcdserver: mvcc: required revision has been compacted"]);
 });

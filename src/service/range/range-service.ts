@@ -37,8 +37,8 @@ const PULLED_ENTRY_BYTES = 2048;
 /** Replies with more entries are made while the reader takes them. */
 const SMALL_REPLY_KEYS = 2000;
 /**
- * Time in one turn of the event loop for ranges of several keys that are answered at once, ms: one
- * read of a socket may bring hundreds of them. The others become jobs.
+ * Time in one turn of the event loop for ranges of several keys, or of a large one, that are
+ * answered at once, ms: one read of a socket may bring hundreds of them. The others become jobs.
  */
 const AT_ONCE_TURN_MS = 1;
 
@@ -72,6 +72,7 @@ export class RangeService {
   readonly #cursor: RangeCursor;
   readonly #measure: RangeMeasure;
   readonly #out = new ByteWriter();
+  readonly #state = newKeyState();
   readonly #copy: FramedCopy = {
     target: new Uint8Array(0),
     offset: 0,
@@ -85,7 +86,7 @@ export class RangeService {
   readonly #streams = new Map<Token, RangeStream>();
   /** Large ranges whose reply is not made yet, by token. */
   readonly #large = new Map<Token, LargeRange>();
-  /** Sorted streams that wait for a later turn. */
+  /** Sorted streams and large single entries that wait for a later turn. */
   readonly #late = new Map<Token, Job>();
   readonly #memory: ReplyMemory;
   readonly #keptEntries = new ReplyMemory(KEPT_ENTRIES_BYTES_MAX);
@@ -111,7 +112,8 @@ export class RangeService {
       return;
     }
     if (request.rangeEnd.length === 0) {
-      this.#replyOne(token, request, revision);
+      if (this.#mustWait(request, revision)) this.#replyOneLater(token, request);
+      else this.#replyOne(token, request, revision);
       return;
     }
     if (this.#turn.isOver()) {
@@ -223,6 +225,23 @@ export class RangeService {
     return out;
   }
 
+  /** True for a large entry in a turn that has no time left: to copy one takes up to a ms. */
+  #mustWait({ key }: RangeRequest, revision: number): boolean {
+    const state = this.#state;
+    const isFound = this.#store.find(newSpan(key), revision, state);
+    return isFound && state.sizeBytes > SMALL_ENTRY_BYTES && this.#turn.isOver();
+  }
+
+  /** Answers in a later turn, with the state as it is then. */
+  #replyOneLater(token: Token, borrowed: RangeRequest): void {
+    const request = copyRequest(borrowed);
+    this.#later(token, () => {
+      const revision = this.#revisionOf(request);
+      if (typeof revision === "number") this.#replyOne(token, request, revision);
+      else this.#fail(token, revision);
+    });
+  }
+
   #replyOne(token: Token, request: RangeRequest, revision: number): void {
     const out = this.#begin();
     this.#reader.write(request, revision, out);
@@ -286,9 +305,14 @@ export class RangeService {
   /** Begins the stream in a later turn that has time for it, with the state as it is then. */
   #streamLater(token: Token, borrowed: RangeRequest, maxRequestBytes: number): void {
     const request = copyRequest(borrowed);
+    this.#later(token, () => this.rangeStream(token, request, maxRequestBytes));
+  }
+
+  /** Does `work` as a job of one step, unless the call is cancelled before. */
+  #later(token: Token, work: () => void): void {
     const step = (): boolean => {
       this.#late.delete(token);
-      this.rangeStream(token, request, maxRequestBytes);
+      work();
       return true;
     };
     const job = { step };
