@@ -266,6 +266,19 @@ test("a long transaction is applied in slices, and seen as a whole", () => {
   assert.equal(measure.count, 1);
 });
 
+test("a slice ends after a put that may have moved a megabyte, not sixteen of them later", () => {
+  const value = new Uint8Array(1_000_000);
+  for (const fields of [{ value }, { ignoreValue: true }, { prevKv: true }]) {
+    const machine = newMachine(NO_QUOTA, new BusyClock(1));
+    const puts = Array.from({ length: 4 }, (_, i) => {
+      const request = { ...createPutRequest(), key: utf8("k"), ...(i === 0 ? { value } : fields) };
+      return entry(i + 1, { case: "put", value: request });
+    });
+    applyAll(machine, puts.slice(0, 1));
+    assert.equal(machine.applier.apply(puts, 1), 1, Object.keys(fields).join());
+  }
+});
+
 test("a transaction of very many operations is decoded, planned and applied in slices", () => {
   const { applier, store, said } = newMachine(NO_QUOTA, new BusyClock(1));
   const nested = (prefix: string, count: number): RequestOp => ({

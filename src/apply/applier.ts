@@ -30,7 +30,7 @@ import { MembershipEntries } from "./membership-entries.ts";
 import { newPutEntry, ownId, PutEntryReader } from "./put-entry.ts";
 import type { Quota } from "./quota.ts";
 import type { ApplyEvents, ApplyResults } from "./results.ts";
-import type { Steps } from "./steps.ts";
+import { STEP_BYTES, type Steps } from "./steps.ts";
 import { Comparer } from "./txn/compare.ts";
 import { Executor } from "./txn/execute.ts";
 import { type LongTxnEntry, readLongTxnEntry } from "./txn/long/long-entry.ts";
@@ -43,7 +43,7 @@ import { readV2Put, type V2Entry } from "./v2-entry.ts";
 
 /** Length of a slice: short enough for ticks, reads and sockets in between. */
 const SLICE_MS = 1;
-/** Entries between two looks at the clock. */
+/** Small entries between two looks at the clock. */
 const CLOCK_EVERY_ENTRIES = 16;
 const AlarmAction = { get: 0, activate: 1, deactivate: 2 } as const;
 
@@ -93,6 +93,8 @@ export class Applier implements StateMachine {
   readonly #putEntry = newPutEntry();
   /** A deletion or transaction that takes longer than a slice, and goes on in the next one. */
   #long: Steps<void> | null = null;
+  /** The entry is a put that has read the earlier value, which may have a megabyte. */
+  #hasReadValue = false;
 
   constructor(options: ApplierOptions) {
     this.#options = options;
@@ -120,7 +122,10 @@ export class Applier implements StateMachine {
       if (this.#long !== null && !this.#goOn(this.#long, deadlineMs)) break;
       committer.advance(entry.index, entry.term);
       at += 1;
-      if ((at - from) % CLOCK_EVERY_ENTRIES === 0 && clock.monotonicMs() >= deadlineMs) break;
+      const isLarge = this.#hasReadValue || entry.data.length >= STEP_BYTES;
+      this.#hasReadValue = false;
+      const isDue = isLarge || (at - from) % CLOCK_EVERY_ENTRIES === 0;
+      if (isDue && clock.monotonicMs() >= deadlineMs) break;
     }
     return at - from;
   }
@@ -205,6 +210,7 @@ export class Applier implements StateMachine {
     const hasRoom = quota.hasRoom(cost);
     this.#store.begin();
     const prevKv = this.#executor.put(request, true);
+    this.#hasReadValue = prevKv !== null || request.ignoreValue || request.ignoreLease;
     const revision = this.#store.end();
     if (hasRoom) this.#results.put(requestId, revision, prevKv);
     else this.#overQuota(requestId);
