@@ -18,7 +18,8 @@ const HEAP = [
   // Buffers count against the heap's limit. Without this V8 has a second limit for them, 64 MiB
   // after the last collection: beyond it each new buffer starts a full collection, five a second.
   "--external-memory-accounted-in-global-limit",
-  "--external-memory-max-growing-factor=1.15",
+  // Node 24, with V8 13, does not know this one, and would not start.
+  ...(parseInt(process.versions.v8, 10) >= 14 ? ["--external-memory-max-growing-factor=1.15"] : []),
   // Its pause is 40 ms, at a moment of V8's choice; an idle server collects by itself, in 20.
   "--no-memory-reducer",
 ];
