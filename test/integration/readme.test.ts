@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { accessSync, constants, readFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
@@ -87,6 +87,13 @@ test("npm start and the installed program are the same", () => {
     readonly bin: { readonly skein: string };
   };
   assert.equal(`node ${path.normalize(bin.skein)}`, scripts.start);
+});
+
+test("the programs can be run as they are, so that npm changes no file when it links them", () => {
+  const { bin } = JSON.parse(readFileSync(path.join(ROOT, "package.json"), "utf8")) as {
+    readonly bin: Readonly<Record<string, string>>;
+  };
+  for (const file of Object.values(bin)) accessSync(path.join(ROOT, file), constants.X_OK);
 });
 
 /** Runs a command that starts a server, but with a port and a directory of the test. */
