@@ -9,6 +9,12 @@ const path = require("node:path");
 const root = path.join(__dirname, "..");
 const main = path.join(root, "src", "cli", "server", "main.ts");
 
+// `npm start` brings a newer Node; who runs this file with an old one would read only "bad option".
+if (parseInt(process.versions.node, 10) < 24) {
+  process.stderr.write(`skein: Node ${process.versions.node} is too old; use "npm start"\n`);
+  process.exit(1);
+}
+
 const HEAP = [
   // A heap that need not grow step by step, each step a full collection, while load comes in.
   "--initial-old-space-size=64",

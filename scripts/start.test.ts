@@ -3,16 +3,20 @@ import { execFileSync } from "node:child_process";
 import path from "node:path";
 import { test } from "node:test";
 
-/** What `start.cjs` gives to the Node that it becomes, when that has this version of V8. */
-function argumentsFor(v8: string): string {
+/** What `start.cjs` gives to the Node that it becomes, with this version of Node or of V8. */
+function argumentsFor(part: "node" | "v8", version: string): string {
   const script = `
-    Object.defineProperty(process.versions, "v8", { value: "${v8}" });
+    Object.defineProperty(process.versions, "${part}", { value: "${version}" });
     process.execve = (_, args) => console.log(args.filter((arg) => arg.startsWith("--")).join());
     require(${JSON.stringify(path.join(import.meta.dirname, "start.cjs"))});`;
-  return execFileSync(process.execPath, ["-e", script], { encoding: "utf8" });
+  return execFileSync(process.execPath, ["-e", script], { encoding: "utf8", stdio: "pipe" });
 }
 
 test("Node 24 is not given an option that it does not know, as it would not start", () => {
-  assert.doesNotMatch(argumentsFor("13.6.233.17-node.37"), /max-growing-factor/);
-  assert.match(argumentsFor("14.1.146.11-node.10"), /max-growing-factor/);
+  assert.doesNotMatch(argumentsFor("v8", "13.6.233.17-node.37"), /max-growing-factor/);
+  assert.match(argumentsFor("v8", "14.1.146.11-node.10"), /max-growing-factor/);
+});
+
+test("an old Node is told what to do", () => {
+  assert.throws(() => argumentsFor("node", "20.20.2"), /20.20.2 is too old; use "npm start"/);
 });

@@ -43,7 +43,7 @@ export const MEMBER_FLAGS = section("Member", [
     LOCAL_CLIENT,
     "Where to listen for clients: gRPC, and HTTP unless --listen-client-http-urls is set.",
   ],
-  ["listen-client-http-urls", "urls", "", "Where to listen for HTTP clients only.", REFUSED],
+  ["listen-client-http-urls", "urls", "", "Where to listen for HTTP clients only."],
   [
     "max-snapshots",
     "uint",

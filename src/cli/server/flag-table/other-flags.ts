@@ -108,8 +108,8 @@ export const SECURITY_FLAGS = section("Security", [
   ["cipher-suites", "list", "", "TLS 1.2 cipher suites that are allowed.", IGNORED],
   ["tls-min-version", "string", "TLS1.2", "TLS1.2 or TLS1.3.", IGNORED],
   ["tls-max-version", "string", "", "TLS1.2, TLS1.3, or empty for the newest.", IGNORED],
-  ["cors", "sortedList", "*", "Origins that browsers may call from.", REFUSED],
-  ["host-whitelist", "sortedList", "*", "Host headers that plain HTTP accepts.", REFUSED],
+  ["cors", "sortedList", "*", "Origins that browsers may call from."],
+  ["host-whitelist", "sortedList", "*", "Host headers that plain HTTP accepts."],
 ]);
 
 /** Users and their tokens. */
@@ -123,7 +123,7 @@ export const AUTH_FLAGS = section("Auth", [
 export const MONITORING_FLAGS = section("Monitoring", [
   ["enable-pprof", "bool", "false", "Serves profiles under /debug/pprof.", IGNORED],
   ["metrics", "string", "basic", "basic, or extensive for latencies of each method.", IGNORED],
-  ["listen-metrics-urls", "urls", "", "More listeners for metrics and health.", REFUSED],
+  ["listen-metrics-urls", "urls", "", "More listeners for metrics and health."],
   ["warning-apply-duration", "duration", "100ms", "An apply that takes longer is logged.", IGNORED],
   [
     "warning-unary-request-duration",

@@ -1,10 +1,8 @@
 import { findFlag } from "../flag-table/flag-table.ts";
 import type { Note } from "./note.ts";
 import type { Settings } from "./settings.ts";
+import { LISTEN_FLAGS } from "./validate.ts";
 import { isLoopback } from "../../common/urls.ts";
-
-/** The scheme of these URLs decides whether TLS is used. */
-const LISTEN_FLAGS = ["listen-peer-urls", "listen-client-urls"];
 
 /**
  * Why Skein does not start with this configuration although etcd would, or null: it asks for

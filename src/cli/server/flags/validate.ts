@@ -4,6 +4,14 @@ import { parseRetention } from "./retention.ts";
 import type { Settings } from "./settings.ts";
 import { bindError, hostError } from "../../common/urls.ts";
 
+/** The flags that name URLs to listen on. */
+export const LISTEN_FLAGS = [
+  "listen-peer-urls",
+  "listen-client-urls",
+  "listen-client-http-urls",
+  "listen-metrics-urls",
+] as const;
+
 const ELECTION_MAX_MS = 50_000;
 const TLS_VERSIONS = ["", "TLS1.2", "TLS1.3"];
 const TRACING_RATE_MAX = 1_000_000;
@@ -21,7 +29,8 @@ export function validate(settings: Settings): string | null {
     checkBootstrap(settings) ??
     checkTicks(settings) ??
     checkFeatures(settings) ??
-    checkTls(settings)
+    checkTls(settings) ??
+    checkHttpApart(settings)
   );
 }
 
@@ -59,13 +68,7 @@ function texts(urls: readonly MemberUrl[]): string {
 }
 
 function checkUrls(settings: Settings): string | null {
-  const listeners = [
-    "listen-peer-urls",
-    "listen-client-urls",
-    "listen-client-http-urls",
-    "listen-metrics-urls",
-  ];
-  for (const name of listeners) {
+  for (const name of LISTEN_FLAGS) {
     const cause = bindError(settings.urls(name));
     if (cause !== null) return cause;
   }
@@ -158,4 +161,12 @@ function checkTls(settings: Settings): string | null {
     return "cipher suites cannot be configured when only TLS1.3 is enabled";
   }
   return null;
+}
+
+function checkHttpApart(settings: Settings): string | null {
+  const grpc = settings.urls("listen-client-urls").map((url) => url.text);
+  const both = settings.urls("listen-client-http-urls").find((url) => grpc.includes(url.text));
+  if (both === undefined) return null;
+  const flags = "--listen-client-urls and --listen-client-http-urls";
+  return `cannot bind both ${flags} on the same url ${both.text}`;
 }
