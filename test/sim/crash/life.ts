@@ -34,6 +34,8 @@ export interface Shape {
   /** Number of segments and of snapshot files that are kept. */
   readonly filesMax: number;
   readonly clients: number;
+  /** Entries that are kept behind a snapshot. With few, a start passes over the oldest segments. */
+  readonly catchupEntries?: number;
 }
 
 /** Options that all lives of a test share. */
@@ -116,7 +118,8 @@ export class Life {
   /** Starts the member. @throws Error when it does not start. */
   constructor(world: World, ledger: Ledger, seed: number, options: LifeOptions) {
     const { shape, wrapDisk } = options;
-    const { snapshotCount, walSegmentBytes, filesMax } = shape;
+    const { snapshotCount, walSegmentBytes, filesMax, catchupEntries } = shape;
+    const catchup = catchupEntries === undefined ? {} : { snapshotCatchupEntries: catchupEntries };
     this.world = world;
     this.ledger = ledger;
     this.#options = options;
@@ -126,7 +129,7 @@ export class Life {
       seed,
       snapshotCount,
       walSegmentBytes,
-      config: { maxWals: filesMax, maxSnapshots: filesMax },
+      config: { maxWals: filesMax, maxSnapshots: filesMax, ...catchup },
       onFatal: (error) => {
         this.fatal ??= error;
         this.problems.push(`the member stopped: ${error.message}`);

@@ -6,6 +6,8 @@ import { type Crashed, crashNow, Life, type LifeOptions, newWorld, type World } 
 const STEPS_MAX = 160;
 /** After this many answers, a process that has not crashed ends in an orderly way. */
 const ANSWERS_MAX = 300;
+/** Hardly any gets that far, so one in four ends after a single burst of requests. */
+const SHORT_LIFE = { chance: 0.25, answers: 1 } as const;
 
 /** Options of `runRandomWorld`. */
 export interface RandomWorldOptions extends LifeOptions {
@@ -77,7 +79,8 @@ function liveOnce(options: OneLife): readonly string[] {
     return [`the member does not start: ${String(error)}`];
   }
   if (!isOver()) life.verify();
-  if (!isOver()) life.loadInBursts(prng, ANSWERS_MAX, isOver);
+  const answers = prng.chance(SHORT_LIFE.chance) ? SHORT_LIFE.answers : ANSWERS_MAX;
+  if (!isOver()) life.loadInBursts(prng, answers, isOver);
   if (!isOver() && !life.isOver) life.close(isOver);
   life.member.die();
   return life.problems;

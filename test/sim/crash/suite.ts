@@ -160,18 +160,29 @@ class Campaign {
 
   async #lookAtStep(crash: Crashed, options: LifeOptions & { seed: number }): Promise<void> {
     const name = `scenario ${options.seed}, ${crash.step}`;
-    const place = this.#steps;
+    const [place, before] = [this.#steps, this.#crashes];
     this.#crashes += 1;
     this.#steps += 1;
     await this.#check(crash.disk, name, options.shape);
-    const problems = restart(crash, place, options);
-    if (problems.length === 0) this.#passed += 1;
+    const problems = await restart(crash, place, options, (disk) => {
+      this.#crashes += 1;
+      return this.#check(disk, `${name}, and once more`, options.shape);
+    });
+    if (problems.length === 0) this.#passed += this.#crashes - before;
     for (const problem of problems) this.#fail(`${name}: ${problem}`);
   }
 }
 
-/** Starts a member on what a crash has left. Sometimes lets it continue and crashes it again. */
-function restart(crash: Crashed, place: number, options: LifeOptions): readonly string[] {
+/**
+ * Starts a member on what a crash has left. Sometimes lets it continue and crashes it again;
+ * `onCrash` then sees the disk first.
+ */
+async function restart(
+  crash: Crashed,
+  place: number,
+  options: LifeOptions,
+  onCrash: (disk: VirtualDisk) => Promise<void>,
+): Promise<readonly string[]> {
   try {
     const missing = missingSnapshot(crash);
     if (missing !== null) return [missing];
@@ -186,6 +197,7 @@ function restart(crash: Crashed, place: number, options: LifeOptions): readonly 
     if (life.isOver) return life.problems;
     const mode = place % 2 === 0 ? "power" : "kill";
     const again = crashNow(crash.disk, { mode, seed: place });
+    await onCrash(again.disk);
     const second = new Life(again, crash.ledger, place, options);
     second.verify();
     second.member.die();
@@ -229,7 +241,8 @@ function shapeOf(prng: Prng): Shape {
   return {
     snapshotCount: snapshotCount + prng.below(40),
     walSegmentBytes: walSegmentBytes + prng.below(3) * 4096,
-    filesMax: filesMax + prng.below(2),
+    filesMax: filesMax + prng.below(4),
     clients: clients + prng.below(10),
+    ...(prng.chance(0.5) ? { catchupEntries: 2 } : {}),
   };
 }
