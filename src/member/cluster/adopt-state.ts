@@ -1,6 +1,6 @@
 import type { Disk } from "../../platform/disk.ts";
 import { parseSnapDatabaseName } from "../../storage/snap/names.ts";
-import { durableSnapshots } from "../../storage/wal/wal.ts";
+import { lastDurableSnapshot } from "../../storage/wal/wal.ts";
 
 /** The directories of a member. */
 export interface StatePlaces {
@@ -37,8 +37,7 @@ function adoptOne(
   received: readonly string[],
 ): void {
   // The log has to be durable first: if power is lost now, it must know this database.
-  const snapshots = disk.existsSync(walDir) ? durableSnapshots({ disk, dir: walDir }) : [];
-  const index = snapshots.at(-1)?.index;
+  const index = lastDurableSnapshot({ disk, dir: walDir })?.index;
   // Not simply the newest file: another state may have arrived while this one was being taken over.
   const adopted = received.find((name) => parseSnapDatabaseName(name) === index);
   if (adopted !== undefined) {

@@ -234,6 +234,22 @@ test("the state that the log names is adopted, though a newer one came as well",
   assert.equal(textOf(rig.disk, "db"), "adopted");
 });
 
+test("a state is adopted whose record is some segments before the end of the log", () => {
+  const rig = new LogRig({ wal: { segmentBytes: 1 } });
+  rig.disk.mkdirSync(DIR);
+  const confState = { ...NO_CONF_STATE, voters: [1n] };
+  // Each record ends a segment. The second state is not committed.
+  rig.wal.saveSnapshot({ index: 7, term: 2, confState });
+  rig.saveNow({ term: 2, vote: 0n, commit: 7 }, []);
+  rig.wal.saveSnapshot({ index: 9, term: 2, confState });
+  rig.close();
+  writeDurably(rig.disk, "db", "old");
+  writeDurably(rig.disk, snapDatabaseName(7), "adopted");
+  writeDurably(rig.disk, snapDatabaseName(9), "not committed");
+  adoptReceivedState({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
+  assert.equal(textOf(rig.disk, "db"), "adopted");
+});
+
 test("a state is adopted only with a log that keeps saying so when the power goes", () => {
   for (let seed = 1; seed <= 20; seed += 1) {
     const rig = new LogRig({ seed, latencyMs: { min: 1, max: 1 }, writeBackChance: 0 });

@@ -4,8 +4,8 @@ import type { Platform } from "../../platform/platform.ts";
 import { checkingSegment, WalError } from "../../storage/wal/wal.ts";
 
 const REMEDY =
-  "Nothing is lost, but etcd would refuse this log, and so would Skein if a leader sent it a " +
-  "whole state. Check the disk; stop the member, and remove this segment and all older ones.";
+  "Nothing is lost, but etcd would refuse this log. Check the disk; stop the member, and remove " +
+  "this segment and all older ones.";
 
 /**
  * Checks the segments that the start has passed over (ADR 0015), and logs what is wrong with them.

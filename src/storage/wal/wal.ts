@@ -42,43 +42,57 @@ export function readWal(place: WalPlace, start: WalStart): WalContent {
  * `{0, 0}` is among them while the first segment exists. @throws WalError.
  */
 export function validSnapshots(place: WalPlace): WalSnapshot[] {
-  return readSnapshots(place, () => {});
+  const segments = gaplessSegments(place);
+  return segments.length === 0 ? [] : readSnapshots(place, segments).valid;
 }
 
 /**
- * As `validSnapshots`, for callers that act on them before the log is opened: they are durable when
- * it returns. The process before may have been killed between a write and its sync, or stopped by a
- * sync that failed.
+ * The last of `validSnapshots`, for callers that act on it before the log is opened: it is durable
+ * when this returns. The process before may have been killed between a write and its sync, or
+ * stopped by a sync that failed. Segments before its record are not read, so damage in them does
+ * not matter.
  * @throws WalError, DiskError.
  */
-export function durableSnapshots(place: WalPlace): WalSnapshot[] {
-  const { disk, dir } = place;
-  return readSnapshots(place, (last, endOffset) => {
-    const file = disk.openSync(`${dir}/${last.name}`, { write: true });
-    try {
-      writeAgain(disk, file, 0, endOffset);
-      disk.syncSync(file);
-    } finally {
-      disk.closeSync(file);
-    }
-    disk.syncDirSync(dir);
+export function lastDurableSnapshot(place: WalPlace): WalSnapshot | undefined {
+  const segments = gaplessSegments(place);
+  // Each try reads to the end of the log, where the commit index is that makes a record valid.
+  for (let first = segments.length - 1; first >= 0; first -= 1) {
+    const { valid, endOffset } = readSnapshots(place, segments.slice(first));
+    if (valid.length === 0 && first > 0) continue;
+    syncEnd(place, segments.at(-1)!, endOffset);
+    return valid.at(-1);
+  }
+  return undefined;
+}
+
+/** All segments, oldest first. @throws WalError when one is missing between others. */
+function gaplessSegments({ disk, dir }: WalPlace): SegmentName[] {
+  const segments = listSegments(disk, dir);
+  if (segments.length > 0) chooseSegment(dir, segments, segments[0].index);
+  return segments;
+}
+
+/** The valid snapshots in `segments`, and the offset at which the records of the last one end. */
+function readSnapshots(
+  place: WalPlace,
+  segments: readonly SegmentName[],
+): { valid: WalSnapshot[]; endOffset: number } {
+  return withReader(place, segments, (reader) => {
+    const valid = validOf(inOneGo(scanLog(reader, Number.MAX_SAFE_INTEGER)));
+    return { valid, endOffset: reader.endOffset };
   });
 }
 
-/** `then` gets the last segment, and the offset at which its records end. */
-function readSnapshots(
-  place: WalPlace,
-  then: (last: SegmentName, endOffset: number) => void,
-): WalSnapshot[] {
-  const segments = listSegments(place.disk, place.dir);
-  const [oldest] = segments;
-  if (oldest === undefined) return [];
-  chooseSegment(place.dir, segments, oldest.index);
-  return withReader(place, segments, (reader) => {
-    const valid = validOf(inOneGo(scanLog(reader, Number.MAX_SAFE_INTEGER)));
-    then(segments.at(-1)!, reader.endOffset);
-    return valid;
-  });
+/** Makes the `last` segment durable up to `endOffset`, and its name. */
+function syncEnd({ disk, dir }: WalPlace, last: SegmentName, endOffset: number): void {
+  const file = disk.openSync(`${dir}/${last.name}`, { write: true });
+  try {
+    writeAgain(disk, file, 0, endOffset);
+    disk.syncSync(file);
+  } finally {
+    disk.closeSync(file);
+  }
+  disk.syncDirSync(dir);
 }
 
 /**

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseSnapDatabaseName, TEMPORARY_PREFIX } from "../../../src/storage/snap/names.ts";
+import { segmentName } from "../../../src/storage/wal/format.ts";
 import { ClusterWorld, type Machine } from "./world.ts";
 
 const SNAP_DIR = "data/member/snap";
@@ -89,6 +90,30 @@ test("a leader whose state has a damaged page lets another one send it", () => {
     "it has all that the next leader has",
   );
   assert.ok(world.put(late, "after", "1").ok);
+  assert.deepEqual(world.fatal, []);
+});
+
+test("a damaged segment that no start needs does not keep a member from taking a state", () => {
+  const world = new ClusterWorld(77, 3, {
+    config: { snapshotCatchupEntries: 2, snapshotCount: 10, maxWals: 0 },
+  });
+  world.tuning = { walSegmentBytes: 32 * 1024 };
+  world.start();
+  const leader = world.newLeader();
+  const late = world.machines.find((machine) => machine !== leader)!;
+  const write = (value: string): void => {
+    for (let i = 0; i < 40; i += 1) assert.ok(world.put(leader, `k${i}`, value.repeat(5000)).ok);
+    world.clock.runFor(1000);
+  };
+  write("x");
+  world.kill(late, "kill");
+  late.disk.flip(`data/member/wal/${segmentName(0, 0)}`, 10_000, 1);
+  write("y");
+  world.start([late]);
+  const isThere = (): boolean => late.member?.replica.store.currentRevision === 81;
+  assert.ok(world.clock.runUntil(isThere, 30_000), "it catches up");
+  assert.equal(world.replaced, 1);
+  assert.equal(world.get(late, "k0"), "y".repeat(5000));
   assert.deepEqual(world.fatal, []);
 });
 
