@@ -189,7 +189,7 @@ class Siege {
     this.#runFor(STRAGGLERS_MS);
     this.#until("one state", CONVERGENCE_MS, () => this.#isOne());
     this.#until("the end of all leases", LEASES_MS, () =>
-      this.#field.machines.every(({ running }) => running!.replica.lessor.size === 0),
+      this.#field.machines.every(({ running }) => running?.replica.lessor.size === 0),
     );
     this.#until("one state without leases", CONVERGENCE_MS, () => this.#isOne());
     this.#until("watchers that know all", CONVERGENCE_MS, () => this.#watchers.areThrough);
@@ -258,12 +258,15 @@ class Siege {
     const { clock } = this.#world;
     const untilMs = clock.monotonicMs() + limitMs;
     const { problems } = this.#field;
+    const answers = this.#chronicle.problems;
     while (!isDone()) {
       if (!clock.step(untilMs)) return false;
       this.#steps += 1;
       const whenUs = Math.round(clock.monotonicMs() * 1000);
       this.#hash = (Math.imul(this.#hash, 31) + whenUs + clock.waiting) | 0;
       if (problems.length > 0) throw new Violation("crash", problems[0]!);
+      // Members that have gone wrong may do anything next, which would hide this finding.
+      if (answers.length > 0) throw new Violation("answer", answers[0]!);
     }
     return true;
   }
