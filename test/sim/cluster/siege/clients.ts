@@ -118,7 +118,7 @@ export class Clients {
     };
     const read = (): void => {
       if (left < 0 || this.#isOver) return;
-      this.#ask(this.#read("read", 0, [key, `${key}\0`]), () => {
+      this.#ask(this.#read("get", 0, [key, `${key}\0`]), () => {
         this.#clock.startTimer(RUSH_GAP_MS * this.#prng.float(), read);
       });
     };
@@ -258,11 +258,15 @@ export class Clients {
     return Math.max(1, this.#chronicle.shown - this.#prng.below(PAST_REVISIONS));
   }
 
-  /** Reads the keys in [from, end), at `revision` or, with 0, in the current state. */
+  /**
+   * Reads the keys in [from, end), at `revision` or, with 0, in the current state. A "get" names
+   * its single key without an end: members answer those in batches, on a path of their own.
+   */
   #read(kind: string, revision: number, [from, end]: readonly [string, string] = ALL): Request {
     const { shown: floor, ledger } = this.#chronicle;
     const serializable = kind === "read stale";
-    const range = { ...createRangeRequest(), key: utf8(from), rangeEnd: utf8(end) };
+    const rangeEnd = utf8(kind === "get" ? "" : end);
+    const range = { ...createRangeRequest(), key: utf8(from), rangeEnd };
     const bytes = encodeRangeRequestToBytes({ ...range, revision, serializable });
     const take = (reply: Uint8Array): void => {
       const { header, kvs } = decodeRangeResponse(reply, 0, reply.length);

@@ -16,7 +16,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     faults: SIEGE_FAULTS,
     happenings: [
       ...["put", "create", "swap", "delete", "compact"],
-      ...["read", "read stale", "read the past"],
+      ...["get", "read", "read stale", "read the past"],
       ...["lease granted", "lease renewed", "lease revoked", "lease expired", "lease looked at"],
       ...["watch events", "watch resumed", "watch compacted", "watch progress"],
       ...["member added", "learner promoted", "member removed", "machine lost", "leader moved"],
