@@ -25,14 +25,15 @@ import { writeMember } from "../storage/schema/members.ts";
 import { applyAuth, type AuthRequest, isAuthRequest } from "./auth-entries.ts";
 import type { Committer } from "./committer.ts";
 import { putCost, refusedByAlarm, requestCost } from "./gate.ts";
+import type { RequestError } from "./errors.ts";
 import { LeaseEntries } from "./lease-entries.ts";
 import { MembershipEntries } from "./membership-entries.ts";
 import { newPutEntry, ownId, PutEntryReader } from "./put-entry.ts";
 import type { Quota } from "./quota.ts";
-import type { ApplyEvents, ApplyResults } from "./results.ts";
+import type { ApplyEvents, ApplyObserver, ApplyResults } from "./results.ts";
 import { STEP_BYTES, type Steps } from "./steps.ts";
 import { Comparer } from "./txn/compare.ts";
-import { Executor } from "./txn/execute.ts";
+import { Executor, hasSeveralOperations, readsFirst } from "./txn/execute.ts";
 import { type LongTxnEntry, readLongTxnEntry } from "./txn/long/long-entry.ts";
 import { LongTxn } from "./txn/long/long-txn.ts";
 import { surveyTxn } from "./txn/long/survey.ts";
@@ -70,6 +71,8 @@ export interface ApplierOptions {
   readonly results: ApplyResults;
   readonly events: ApplyEvents;
   readonly quota: Quota;
+  /** For metrics. */
+  readonly times?: ApplyObserver;
   /** Most learners that a cluster may have. */
   readonly learnersMax: number;
   /** Reports a change of membership to the Raft core; returns the configuration after it. */
@@ -84,6 +87,7 @@ export class Applier implements StateMachine {
   readonly #options: ApplierOptions;
   readonly #store: KvStore;
   readonly #results: ApplyResults;
+  readonly #times: ApplyObserver | undefined;
   readonly #comparer: Comparer;
   readonly #checker: PlanChecker;
   readonly #executor: Executor;
@@ -100,6 +104,7 @@ export class Applier implements StateMachine {
     this.#options = options;
     this.#store = options.store;
     this.#results = options.results;
+    this.#times = options.times;
     this.#comparer = new Comparer(options.store);
     this.#checker = new PlanChecker(options.store, options.lessor);
     this.#executor = new Executor(options.store, new RangeReader(options.store), false);
@@ -114,7 +119,8 @@ export class Applier implements StateMachine {
 
   apply(entries: readonly Entry[], from: number): number {
     const { clock, committer } = this.#options;
-    const deadlineMs = clock.monotonicMs() + SLICE_MS;
+    const startMs = clock.monotonicMs();
+    const deadlineMs = startMs + SLICE_MS;
     let at = from;
     while (at < entries.length && !committer.isBehind) {
       const entry = entries[at]!;
@@ -127,6 +133,7 @@ export class Applier implements StateMachine {
       const isDue = isLarge || (at - from) % CLOCK_EVERY_ENTRIES === 0;
       if (isDue && clock.monotonicMs() >= deadlineMs) break;
     }
+    this.#times?.sliceEnded(startMs, this.#long === null);
     return at - from;
   }
 
@@ -142,6 +149,7 @@ export class Applier implements StateMachine {
       return;
     }
     if (this.#putReader.read(entry.data, this.#putEntry)) {
+      this.#times?.beginPut(this.#putEntry.requestId);
       this.#applyPut(this.#putEntry.requestId, this.#putEntry.request);
       return;
     }
@@ -159,6 +167,7 @@ export class Applier implements StateMachine {
     const requestId = ownId(this.#options.memberId, request.header?.id ?? request.id);
     const inner = request.request;
     if (inner === undefined) return;
+    this.#times?.begin(inner.case, requestId);
     if (inner.case === "put") {
       this.#applyPut(requestId, inner.value);
       return;
@@ -167,7 +176,7 @@ export class Applier implements StateMachine {
     const cost = requestCost(inner);
     const refused = refusedByAlarm(alarms, inner.case, cost);
     if (refused !== null) {
-      this.#results.failed(requestId, refused);
+      this.#fail(requestId, refused);
       return;
     }
     switch (inner.case) {
@@ -204,12 +213,13 @@ export class Applier implements StateMachine {
     const cost = putCost(request.key.length, request.value.length);
     const error = refusedByAlarm(alarms, "put", cost) ?? this.#checker.checkPut(request);
     if (error !== null) {
-      this.#results.failed(requestId, error);
+      this.#fail(requestId, error);
       return;
     }
     const hasRoom = quota.hasRoom(cost);
     this.#store.begin();
     const prevKv = this.#executor.put(request, true);
+    if (readsFirst(request)) this.#store.counts.txns += 1;
     this.#hasReadValue = prevKv !== null || request.ignoreValue || request.ignoreLease;
     const revision = this.#store.end();
     if (hasRoom) this.#results.put(requestId, revision, prevKv);
@@ -231,10 +241,12 @@ export class Applier implements StateMachine {
   *#applyTxn(requestId: number, request: TxnRequest, cost: number): Steps<void> {
     const store = this.#store;
     const plan = yield* planTxn(request, this.#comparer, store.currentRevision);
+    // etcd reads for the compares in one transaction of its store, and writes in another.
+    if (request.compare.length > 1) store.counts.txns += 1;
     const isLong = request instanceof LongTxn;
     const error = isLong ? yield* this.#checker.checkInSteps(plan) : this.#checker.check(plan);
     if (error !== null) {
-      this.#results.failed(requestId, error);
+      this.#fail(requestId, error);
       return;
     }
     const hasRoom = this.#options.quota.hasRoom(cost);
@@ -242,16 +254,18 @@ export class Applier implements StateMachine {
     const run = this.#executor.newRun(this.#results.wants(requestId));
     const result = yield* this.#executor.runInSteps(plan, run);
     const revision = store.end();
+    if (hasSeveralOperations(plan)) store.counts.txns += 1;
     if (!hasRoom) this.#overQuota(requestId);
-    else if (typeof result === "string") this.#results.failed(requestId, result);
+    else if (typeof result === "string") this.#fail(requestId, result);
     else this.#results.txn(requestId, revision, result);
   }
 
   *#applyLongTxn(data: Uint8Array, { rest, start, end }: LongTxnEntry): Steps<void> {
     const requestId = ownId(this.#options.memberId, rest.header?.id ?? rest.id);
+    this.#times?.begin("txn", requestId);
     const cost = yield* surveyTxn(data, start, end);
     const refused = refusedByAlarm(this.#options.alarms, "txn", cost);
-    if (refused !== null) this.#results.failed(requestId, refused);
+    if (refused !== null) this.#fail(requestId, refused);
     else yield* this.#applyTxn(requestId, new LongTxn(data, start, end), cost);
   }
 
@@ -260,6 +274,7 @@ export class Applier implements StateMachine {
     this.#store.begin();
     const deleted = yield* this.#executor.deleteInSteps(request, prevKvs);
     const revision = this.#store.end();
+    if (request.prevKv) this.#store.counts.txns += 1;
     this.#results.deleted(requestId, revision, {
       deleted,
       prevKvs: prevKvs === null ? NO_CHUNKS : chunksOf(prevKvs),
@@ -269,21 +284,21 @@ export class Applier implements StateMachine {
   #applyGrant(requestId: number, request: LeaseGrantRequest, cost: number): void {
     const hasRoom = this.#options.quota.hasRoom(cost);
     const granted = this.#leases.grant(request);
-    if (typeof granted === "string") this.#results.failed(requestId, granted);
+    if (typeof granted === "string") this.#fail(requestId, granted);
     else if (!hasRoom) this.#overQuota(requestId);
     else this.#results.leaseGranted(requestId, this.#store.currentRevision, granted);
   }
 
   *#applyRevoke(requestId: number, id: bigint): Steps<void> {
     const revision = yield* this.#leases.revokeInSteps(id);
-    if (typeof revision === "string") this.#results.failed(requestId, revision);
+    if (typeof revision === "string") this.#fail(requestId, revision);
     else this.#results.leaseRevoked(requestId, revision);
   }
 
   #applyCompaction(requestId: number, revision: number): void {
     const error = this.#store.compact(revision);
     if (error !== null) {
-      this.#results.failed(requestId, error === "future" ? "futureRevision" : "compacted");
+      this.#fail(requestId, error === "future" ? "futureRevision" : "compacted");
       return;
     }
     this.#options.events.onCompaction();
@@ -313,7 +328,7 @@ export class Applier implements StateMachine {
   #applyAuth(entry: Entry, requestId: number, request: AuthRequest): void {
     const error = applyAuth(this.#options.accounts, entry.index, request);
     if (error === null) this.#results.done(requestId);
-    else this.#results.failed(requestId, error);
+    else this.#fail(requestId, error);
   }
 
   /**
@@ -372,11 +387,17 @@ export class Applier implements StateMachine {
     if (member !== undefined) writeMember(this.#options.backend, member);
   }
 
+  #fail(requestId: number, error: RequestError): void {
+    this.#times?.failed();
+    this.#results.failed(requestId, error);
+  }
+
   /**
    * The write was applied all the same: the size of the database differs between members, their
    * keys must not.
    */
   #overQuota(requestId: number): void {
+    this.#times?.failed();
     this.#options.events.onOverQuota();
     this.#results.overQuota(requestId);
   }

@@ -1,5 +1,6 @@
 import type { KvStore } from "../mvcc/store/store.ts";
 import type { Clock } from "../platform/clock.ts";
+import type { Histogram } from "../platform/metrics.ts";
 import type { Committer } from "./committer.ts";
 
 /** How long the work rests while an older view is still read. */
@@ -12,6 +13,17 @@ const CLOCK_EVERY = 64;
 /** How often it checks whether the end of the work is durable, ms. */
 const DISK_POLL_MS = 1;
 
+/** Watches compactions, for metrics. All times are in ms. */
+export interface CompactionObserver {
+  readonly indexSlices: Histogram;
+  readonly databaseSlices: Histogram;
+  /** The work is durable; compactions that were accepted meanwhile count as one with it. */
+  finished(durationMs: number): void;
+}
+
+/** Time of a slice by what it worked on; null: not on this. */
+type SpentMs = Record<"index" | "database", number | null>;
+
 /** Options of `CompactionDriver`. */
 export interface CompactionDriverOptions {
   readonly clock: Clock;
@@ -23,6 +35,7 @@ export interface CompactionDriverOptions {
   readonly sleepMs: number;
   /** The work is done and durable. */
   readonly onFinished: () => void;
+  readonly observer: CompactionObserver;
 }
 
 /** Carries out accepted compactions in the background, in steps with pauses. */
@@ -31,6 +44,7 @@ export class CompactionDriver {
   /** Keys or revisions that are left in this step. */
   #left = 0;
   #running = false;
+  #startMs = 0;
   #stopped = false;
 
   constructor(options: CompactionDriverOptions) {
@@ -46,6 +60,7 @@ export class CompactionDriver {
   wake(): void {
     if (this.#running || this.#stopped) return;
     this.#running = true;
+    this.#startMs = this.#options.clock.monotonicMs();
     this.#options.clock.defer(this.#step);
   }
 
@@ -78,27 +93,39 @@ export class CompactionDriver {
 
   readonly #awaitDisk = (): void => {
     if (this.#stopped) return;
-    const { clock, store, committer, onFinished } = this.#options;
+    const { clock, store, committer, onFinished, observer } = this.#options;
     if (store.finishedCompactRevision !== store.compactRevision) this.#step();
     else if (!committer.isFree) clock.startTimer(DISK_POLL_MS, this.#awaitDisk);
     else {
       this.#running = false;
+      observer.finished(clock.monotonicMs() - this.#startMs);
       onFinished();
     }
   };
 
   #slice(): "idle" | "working" | "waiting" {
     const { clock, store } = this.#options;
-    const deadlineMs = clock.monotonicMs() + SLICE_MS;
+    let nowMs = clock.monotonicMs();
+    const deadlineMs = nowMs + SLICE_MS;
+    const spent: SpentMs = { index: null, database: null };
+    let state: "idle" | "working" | "waiting";
     do {
       const count = Math.min(this.#left, CLOCK_EVERY);
       this.#left -= count;
-      const state = store.compactStep(count);
-      if (state !== "working") {
-        this.#left = 0;
-        return state;
-      }
-    } while (this.#left > 0 && clock.monotonicMs() < deadlineMs);
-    return "working";
+      const part = store.isRemovingChanges ? "database" : "index";
+      const beforeMs = nowMs;
+      state = store.compactStep(count);
+      nowMs = clock.monotonicMs();
+      if (state !== "waiting") spent[part] = (spent[part] ?? 0) + nowMs - beforeMs;
+      if (state !== "working") this.#left = 0;
+    } while (this.#left > 0 && nowMs < deadlineMs);
+    this.#report(spent);
+    return state;
+  }
+
+  #report({ index, database }: SpentMs): void {
+    const { observer } = this.#options;
+    if (index !== null) observer.indexSlices.observe(index);
+    if (database !== null) observer.databaseSlices.observe(database);
   }
 }

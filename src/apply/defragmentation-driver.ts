@@ -1,5 +1,6 @@
 import type { KvStore } from "../mvcc/store/store.ts";
 import type { Clock } from "../platform/clock.ts";
+import type { Stopwatch } from "../platform/metrics.ts";
 import type { BoltBackend } from "../storage/backend/bolt/bolt-backend.ts";
 import type { Defragmentation } from "../storage/backend/bolt/defragmentation.ts";
 import type { Committer } from "./committer.ts";
@@ -34,6 +35,8 @@ export interface DefragmentationDriverOptions {
   readonly store: KvStore;
   readonly committer: Committer;
   readonly backend: BoltBackend;
+  /** Times each run, for metrics. */
+  readonly stopwatch?: Stopwatch;
 }
 
 /**
@@ -48,6 +51,7 @@ export class DefragmentationDriver {
   #next: (() => void)[] = [];
   /** When the commit began that has to be durable before the next slice; -1: there is none. */
   #commitMs = -1;
+  #endTiming: (() => void) | undefined;
   #heldPauses = 0;
   #lookMs = 0;
   #isStopped = false;
@@ -94,6 +98,7 @@ export class DefragmentationDriver {
     this.#waiting = this.#next;
     this.#next = [];
     this.#heldPauses = 0;
+    this.#endTiming = this.#options.stopwatch?.();
     this.#work = this.#options.backend.newDefragmentation();
     this.#options.clock.defer(this.#step);
   }
@@ -128,6 +133,7 @@ export class DefragmentationDriver {
   };
 
   #end(): void {
+    this.#endTiming?.();
     this.#work?.end();
     this.#work = null;
     this.#lookMs = this.#options.clock.monotonicMs() + LOOK_INTERVAL_MS;

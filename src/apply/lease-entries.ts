@@ -75,6 +75,8 @@ export class LeaseEntries {
       store.delete(key);
       if ((at + 1) % STEP_DELETIONS === 0) yield;
     }
+    store.counts.deletes += keyIds.length;
+    if (keyIds.length > 1) store.counts.txns += 1;
     // In one batch with the last of the keys, as nothing is committed before the entry's end.
     removeLease(backend, id);
     lessor.endRevoke(slot);

@@ -52,3 +52,15 @@ export interface ApplyEvents extends LeaseEvents {
   /** The first entry of a new leader was applied, and so everything from earlier terms. */
   onTermBegun(term: number): void;
 }
+
+/** Follows the work of apply, for metrics. It is called for each entry, so it has to be cheap. */
+export interface ApplyObserver {
+  /** A put begins; `requestId` is 0 when another member proposed it. */
+  beginPut(requestId: number): void;
+  /** The same for any request; `kind` is the name of its field in InternalRaftRequest. */
+  begin(kind: string, requestId: number): void;
+  /** The request that began last has failed. */
+  failed(): void;
+  /** The slice that began at `startMs` is over; `isWhole`: not in the middle of an entry. */
+  sliceEnded(startMs: number, isWhole: boolean): void;
+}

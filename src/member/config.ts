@@ -68,6 +68,8 @@ export interface MemberConfig {
   readonly listenClientHttpUrls: readonly MemberUrl[];
   /** Metrics and health only. */
   readonly listenMetricsUrls: readonly MemberUrl[];
+  /** Time every gRPC call (etcd: --metrics=extensive). */
+  readonly hasExtensiveMetrics: boolean;
   /** Allowed origins; `["*"]` is all. */
   readonly cors: readonly string[];
   /** Allowed Host headers on plain HTTP; `["*"]` is all. */
@@ -203,5 +205,6 @@ const DEFAULT_BEHAVIOUR = {
   grpcKeepaliveIntervalMs: 7_200_000,
   grpcKeepaliveTimeoutMs: 20_000,
   watchProgressNotifyIntervalMs: 600_000,
+  hasExtensiveMetrics: false,
   featureGates: DEFAULT_FEATURE_GATES,
 } as const satisfies Partial<MemberConfig>;

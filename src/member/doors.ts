@@ -16,6 +16,7 @@ import { NodeHttpServer } from "../platform/node/http-server.ts";
 import { WIRE_ERRORS } from "../service/errors.ts";
 import { EMULATED_STORAGE_VERSION, EMULATED_VERSION } from "../cluster/emulated-version.ts";
 import { httpUrl } from "./config.ts";
+import { countedScrapes } from "./metrics/scrape-metrics.ts";
 import type { MemberConfig, MemberUrl } from "./config.ts";
 import type { Replica } from "./replica.ts";
 import { listenError } from "./start-error.ts";
@@ -40,14 +41,16 @@ export class Doors {
     this.#config = config;
     this.#platform = platform;
     const health = new Health(healthSource(replica), platform.metrics);
-    const main = httpRoutes(config, platform, replica, { health, metricsOnly: false });
-    const metrics = httpRoutes(config, platform, replica, { health, metricsOnly: true });
+    const shared = { health, exposeMetrics: countedScrapes(platform.metrics) };
+    const main = httpRoutes(config, platform, replica, { ...shared, metricsOnly: false });
+    const metrics = httpRoutes(config, platform, replica, { ...shared, metricsOnly: true });
     // Writing out all metrics takes milliseconds, and a hundred connections may ask at once.
     const turns = new SharedTurns(platform.clock);
     const mainInTurn: HttpHandler = (request, respond) =>
       turns.add(() => main.handle(request, respond));
     this.#grpc = openGrpc(config, platform, replica, plainOverHttp2(mainInTurn));
     this.#grpc.counters.register(platform.metrics);
+    if (config.hasExtensiveMetrics) this.#grpc.counters.timeCalls(platform.metrics);
     this.#http = new NodeHttpServer(mainInTurn, platform.clock);
     this.#metricsHttp = new NodeHttpServer(
       (request, respond) => turns.add(() => metrics.handle(request, respond)),
@@ -164,7 +167,7 @@ function httpRoutes(
   config: MemberConfig,
   platform: Platform,
   replica: Replica,
-  kind: { readonly health: Health; readonly metricsOnly: boolean },
+  kind: { readonly health: Health; readonly metricsOnly: boolean; exposeMetrics: () => string },
 ): HttpRoutes {
   const gzip = new NodeGzip();
   return new HttpRoutes({
@@ -175,7 +178,6 @@ function httpRoutes(
       storage: EMULATED_STORAGE_VERSION,
     }),
     metrics: platform.metrics,
-    exposeMetrics: () => platform.metrics.expose(),
     gzip: (text) => {
       const bytes = new TextEncoder().encode(text);
       return gzip.pack(bytes, 0, bytes.length);

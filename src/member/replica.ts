@@ -25,6 +25,7 @@ import { StateTransfer } from "./cluster/state-transfer.ts";
 import type { MemberConfig } from "./config.ts";
 import { leaseEvents } from "./lease-events.ts";
 import { commitMetrics } from "./metrics/disk-metrics.ts";
+import { requestMetrics } from "./metrics/request-metrics.ts";
 import { MemberStorage } from "./storage/member-storage.ts";
 import type { StartState } from "./storage/open-log.ts";
 import { type OpenedStorage, openingLessor, openingStorage } from "./storage/open-storage.ts";
@@ -155,6 +156,10 @@ export class Replica {
   get isReady(): boolean {
     const isAlone = this.membership.list().length === 1;
     return isAlone ? this.group.readNow() : this.group.leader !== 0n;
+  }
+
+  get clock(): Platform["clock"] {
+    return this.#platform.clock;
   }
 
   /** True once a leader's state is being taken over, which is the end of this replica. */
@@ -319,6 +324,7 @@ export class Replica {
       accounts: this.accounts,
       results: service.results,
       events: this.#applyEvents(),
+      times: requestMetrics(this.#platform, service),
       learnersMax: this.#config.maxLearners,
       applyConfChange: (change) => this.group.applyConfChange(change),
     });

@@ -1,3 +1,5 @@
+import type { Clock } from "./clock.ts";
+
 /** A count that only grows. */
 export interface Counter {
   add(amount: number): void;
@@ -10,7 +12,19 @@ export interface Gauge {
 
 /** A distribution over fixed upper bounds (inclusive). */
 export interface Histogram {
-  observe(value: number): void;
+  /** `count`: how often the value occurred; default once. */
+  observe(value: number, count?: number): void;
+}
+
+/** Begins to time something; returns what to call at its end. Not for single requests. */
+export type Stopwatch = () => () => void;
+
+/** A stopwatch that puts seconds into `histogram`. */
+export function stopwatch(clock: Clock, histogram: Histogram): Stopwatch {
+  return () => {
+    const startMs = clock.monotonicMs();
+    return () => histogram.observe((clock.monotonicMs() - startMs) / 1000);
+  };
 }
 
 /** What every metric has. */

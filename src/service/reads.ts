@@ -20,6 +20,8 @@ export class PendingReads {
   readonly #reads = new Map<number, PendingRead>();
   readonly #numbers = new Map<Token, number>();
   #lastNumber = 0;
+  /** When the read that is being run or failed began to wait; Infinity outside of that. */
+  runningSinceMs = Number.POSITIVE_INFINITY;
 
   constructor(consensus: Consensus, clock: Clock) {
     this.#consensus = consensus;
@@ -50,7 +52,7 @@ export class PendingReads {
     for (const [number, read] of this.#reads) {
       if (read.round > round) return;
       this.#remove(number, read);
-      read.run();
+      this.#call(read.run, read.startedMs);
     }
   }
 
@@ -65,8 +67,14 @@ export class PendingReads {
     for (const [number, read] of this.#reads) {
       if (read.startedMs >= beforeMs) return;
       this.#remove(number, read);
-      read.fail();
+      this.#call(read.fail, read.startedMs);
     }
+  }
+
+  #call(callback: () => void, startedMs: number): void {
+    this.runningSinceMs = startedMs;
+    callback();
+    this.runningSinceMs = Number.POSITIVE_INFINITY;
   }
 
   #remove(number: number, { token }: PendingRead): void {

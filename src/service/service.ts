@@ -24,6 +24,7 @@ import { CompactionWaits } from "./kv/compaction-waits.ts";
 import { KvResults } from "./kv/kv-results.ts";
 import { KvService } from "./kv/kv-service.ts";
 import { LargeReplies } from "./kv/large-replies.ts";
+import { ReadTimes } from "./kv/read-times.ts";
 import { ReadTxns } from "./kv/read-txns.ts";
 import { LeaderAbsence } from "./leader-absence.ts";
 import { LeaseCalls } from "./lease/lease-calls.ts";
@@ -104,13 +105,16 @@ export class Service {
   readonly leases: LeaseCalls;
   readonly locks: LockCalls;
   readonly hashes: KvHashes;
+  readonly backendHashes: BackendHashes;
+  /** Times of Range, and of transactions that only read. */
+  readonly rangeTimes: ReadTimes;
+  readonly txnTimes: ReadTimes;
   readonly #health: HealthService;
   readonly #ownCalls = new OwnCalls();
   readonly cluster: ClusterCalls;
   readonly #options: ServiceOptions;
   readonly #compactions: CompactionWaits;
   readonly #snapshots: SnapshotStreams;
-  readonly #backendHashes: BackendHashes;
   readonly #streams: StreamCalls;
   readonly #kv: KvService;
   readonly #ranges: RangeService;
@@ -129,10 +133,8 @@ export class Service {
     this.jobs = new JobRunner(clock);
     this.#compactions = new CompactionWaits(options.isCompacting);
     this.#snapshots = new SnapshotStreams({ ...options, jobs: this.jobs, sink });
-    this.#backendHashes = new BackendHashes({
-      openRoot: options.openRoot,
-      jobs: this.jobs,
-      sink,
+    this.backendHashes = new BackendHashes({
+      ...{ openRoot: options.openRoot, jobs: this.jobs, sink },
       header: () => this.#header(store.currentRevision),
     });
     this.hashes = new KvHashes({ clock, store, jobs: this.jobs });
@@ -143,6 +145,8 @@ export class Service {
       progressIntervalMs: options.watchProgressIntervalMs,
     });
     this.reads = new PendingReads(consensus, clock);
+    this.rangeTimes = new ReadTimes(clock, this.reads);
+    this.txnTimes = new ReadTimes(clock, this.reads);
     this.proposer = new Proposer({
       ...{ clock, random: options.random, consensus, memberId, maxRequestBytes, sink },
       electionTimeoutMs: options.electionTimeoutMs,
@@ -152,11 +156,8 @@ export class Service {
       heirOf: (token) => this.#ownCalls.heirOf(token),
     });
     this.noSpace = new NoSpaceAlarm({
-      alarms: options.alarms,
-      memberId,
+      ...{ alarms: options.alarms, logger: options.logger, quota: options.quota, memberId },
       proposer: this.proposer,
-      logger: options.logger,
-      quota: options.quota,
     });
     const memory = this.#memory;
     const replies = new LargeReplies({ jobs: this.jobs, sink, memory });
@@ -165,7 +166,8 @@ export class Service {
       proposer: () => this.proposer,
       afterNoSpace: (answer) => this.noSpace.afterRaise(answer),
     });
-    const rangeContext = { clock, store, header, jobs: this.jobs, sink };
+    const { jobs, rangeTimes, txnTimes } = this;
+    const rangeContext = { clock, store, header, jobs, sink, rangeTimes, txnTimes };
     const ranges = new RangeService(rangeContext);
     this.#ranges = ranges;
     const { lessor, quota } = options;
@@ -232,7 +234,7 @@ export class Service {
     this.leases.stop();
     this.proposer.stop();
     this.#snapshots.stop();
-    this.#backendHashes.stop();
+    this.backendHashes.stop();
     this.hashes.stop();
     this.watch.stop();
     this.jobs.stop();
@@ -271,7 +273,7 @@ export class Service {
       }),
       defragmentation: new DefragmentCalls({ defragment: this.#options.defragment, sink }),
       snapshots: this.#snapshots,
-      hashes: this.#backendHashes,
+      hashes: this.backendHashes,
       cluster: this.cluster,
       compactions: this.#compactions,
       reads: this.reads,

@@ -33,6 +33,7 @@ export class Comparer {
   /** As `holdAll`, in steps and at `revision`, which has to stay readable meanwhile. */
   *holdAllInSteps(compares: readonly Compare[], revision: number): Steps<boolean> {
     for (const compare of compares) {
+      this.#store.counts.ranges += 1;
       const holds =
         compare.rangeEnd.length === 0
           ? this.#holdsForKey(compare, revision)

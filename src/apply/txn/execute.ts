@@ -117,6 +117,10 @@ export class Executor {
     value.bytes = request.value;
     value.start = 0;
     value.end = request.value.length;
+    const { counts } = this.#store;
+    counts.puts += 1;
+    counts.putBytes += key.end + value.end;
+    if (readsFirst(request)) counts.ranges += 1;
     if (!request.ignoreValue && !request.ignoreLease) {
       this.#store.put(key, value, request.lease);
       return prev;
@@ -133,6 +137,8 @@ export class Executor {
 
   /** Deletes all of a range; appends their earlier KeyValues to `prevKvs` unless it is null. */
   *deleteInSteps(request: DeleteRangeRequest, prevKvs: ByteWriter | null): Steps<number> {
+    this.#store.counts.deletes += 1;
+    if (request.prevKv) this.#store.counts.ranges += 1;
     for (let deleted = 0; ;) {
       const step = this.deleteRange(request, STEP_KEYS, prevKvs);
       deleted += step;
@@ -180,6 +186,7 @@ export class Executor {
 
   #rangeOfKey(request: RangeRequest, run: TxnRun): OpResult {
     if (!run.wanted || !this.#hasRoom(run)) return { op: "range", revision: 0, body: NO_CHUNKS };
+    this.#store.counts.ranges += 1;
     const out = this.#out;
     out.reset();
     this.#reader.write(request, this.#rangeRevision(request, run), out);
@@ -190,6 +197,7 @@ export class Executor {
 
   *#range(request: RangeRequest, run: TxnRun): Steps<OpResult> {
     if (!run.wanted || !this.#hasRoom(run)) return { op: "range", revision: 0, body: NO_CHUNKS };
+    this.#store.counts.ranges += 1;
     const out = new ChunkWriter();
     const reader = new RangeReader(this.#store);
     const at = this.#rangeRevision(request, run);
@@ -258,4 +266,18 @@ export class Executor {
 /** True when it writes the value that the key has already, which may be large. */
 function copiesValue(op: RequestOp | null): boolean {
   return op?.request?.case === "requestPut" && op.request.value.ignoreValue;
+}
+
+/** True when a put needs the key as it was, which the metrics count as an operation of its own. */
+export function readsFirst(request: PutRequest): boolean {
+  return request.prevKv || request.ignoreValue || request.ignoreLease;
+}
+
+/** True when the metrics count more than one operation for `plan`, its compares aside. */
+export function hasSeveralOperations({ steps }: TxnPlan): boolean {
+  if (steps.length !== 1) return steps.length > 1;
+  const { op, nested } = steps[0];
+  if (nested !== null) return hasSeveralOperations(nested);
+  if (op.request?.case === "requestPut") return readsFirst(op.request.value);
+  return op.request?.case === "requestDeleteRange" && op.request.value.prevKv;
 }

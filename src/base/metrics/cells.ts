@@ -50,7 +50,7 @@ export class HistogramCell implements Cell {
     this.#counts = new Float64Array(bounds.length + 1);
   }
 
-  observe(value: number): void {
+  observe(value: number, count = 1): void {
     let low = 0;
     let high = this.#bounds.length;
     while (low < high) {
@@ -58,8 +58,8 @@ export class HistogramCell implements Cell {
       if (value <= (this.#bounds[middle] as number)) high = middle;
       else low = middle + 1;
     }
-    this.#counts[low] = (this.#counts[low] as number) + 1;
-    this.#sum += value;
+    this.#counts[low] = (this.#counts[low] as number) + count;
+    this.#sum += value * count;
   }
 
   write(name: string, labels: string, lines: string[]): void {

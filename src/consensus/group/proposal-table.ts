@@ -64,6 +64,11 @@ export class ProposalTable {
     return id !== 0 && this.#ids[at] === id ? this.#tokens[at]! : NOBODY;
   }
 
+  /** When the wait for `id` began; Infinity when nobody waits. */
+  startedMs(id: number): number {
+    return this.peek(id) === NOBODY ? Infinity : this.#startedMs[this.#slotOf(id)]!;
+  }
+
   /** Ends the wait for `id`; returns its token or NOBODY. */
   take(id: number): number {
     const at = this.#slotOf(id);

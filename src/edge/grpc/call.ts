@@ -42,6 +42,8 @@ export class Call {
   source: ByteSource | null = null;
   /** True when `source` is the whole reply: the call ends successfully after it. */
   lastMessage = false;
+  /** When it began, monotonic ms; only kept while calls are timed. */
+  startedMs = 0;
   /** Deadline, monotonic ms; 0 when there is none. */
   deadlineMs = 0;
   /** Neighbours in the list of a slot of `Deadlines`. */

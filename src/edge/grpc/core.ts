@@ -139,6 +139,8 @@ export class DoorCore {
     const counts = this.counters.handled;
     const at = call.methodId * codeCount + code;
     counts[at] = (counts[at] as number) + 1;
+    const { durations } = this.counters;
+    durations?.[call.methodId]?.observe((this.clock.monotonicMs() - call.startedMs) / 1000);
     connection.streams.remove(call);
     this.hold(connection, -callRecordBytes);
     this.deadlines.remove(call);

@@ -1,4 +1,5 @@
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";
+import type { Histogram } from "../../platform/metrics.ts";
 import type { MethodKind, RpcMethod } from "../../service/rpc.ts";
 import { codeCount, codeNames } from "../../wire/grpc/status.ts";
 
@@ -19,6 +20,9 @@ const typeNames: Readonly<Record<MethodKind, string>> = {
   bidiStream: "bidi_stream",
 };
 
+/** Seconds; the default of Prometheus. */
+const durationBuckets = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
+
 /** Services that only appear in the metrics once they were used, as in etcd. */
 const lazyServices: ReadonlySet<string> = new Set(["v3electionpb.Election", "v3lockpb.Lock"]);
 
@@ -31,6 +35,8 @@ export class GrpcCounters {
   readonly handled: Float64Array;
   readonly messagesReceived: Float64Array;
   readonly messagesSent: Float64Array;
+  /** Takes the seconds of each call, by method id; null: calls are not timed. */
+  durations: readonly Histogram[] | null = null;
   receivedBytes = 0;
   sentBytes = 0;
   /** Calls by client API version id: unary at 2·id, streams at 2·id + 1. */
@@ -87,6 +93,17 @@ export class GrpcCounters {
     perMethod("grpc_server_msg_sent_total", "Messages that went out on calls.", this.messagesSent);
     this.#registerHandled(registry, labels);
     this.#registerTransport(registry);
+  }
+
+  /** Registers the histogram of calls; before the first one. Each looks at the clock twice then. */
+  timeCalls(registry: MetricsRegistry): void {
+    const family = registry.histograms({
+      name: "grpc_server_handling_seconds",
+      help: "Seconds from the headers of each call to its status.",
+      labels: ["grpc_type", "grpc_service", "grpc_method"],
+      buckets: durationBuckets,
+    });
+    this.durations = this.#methods.map((method) => family.with(...methodLabels(method)));
   }
 
   #registerHandled(registry: MetricsRegistry, labels: readonly string[]): void {

@@ -54,6 +54,7 @@ export class Requests implements MessageHandler {
     call.connection = connection;
     call.streamId = streamId;
     call.methodId = methodId;
+    if (counters.durations !== null) call.startedMs = core.clock.monotonicMs();
     call.kind = core.methods.kinds[methodId] ?? "unary";
     call.clientEnded = ended;
     call.gzip = head.gzip;

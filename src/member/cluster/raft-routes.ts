@@ -132,11 +132,15 @@ export class RaftRoutes {
     const traffic = this.#beginPost(exchange.head);
     const { clock, disk, snapDir: dir, onState } = this.#options;
     const beganMs = clock.monotonicMs();
+    let writtenMs = beganMs;
+    const onWritten = (): void => void (writtenMs = clock.monotonicMs());
     traffic?.stateBegan();
     const onDone = (result: ReceivedState | string): void => {
       this.#noteRefusal(typeof result === "string" ? result : "");
       const isAccepted = typeof result !== "string" && this.#accepts(exchange, result.message);
-      traffic?.stateEnded(isAccepted, clock.monotonicMs() - beganMs);
+      const nowMs = clock.monotonicMs();
+      traffic?.stateEnded(isAccepted, nowMs - beganMs);
+      if (typeof result !== "string") traffic?.stateSaved?.(nowMs - beganMs, nowMs - writtenMs);
       if (typeof result === "string") {
         this.#refuse(exchange, 400, `failed to decode raft message (${result})`);
       } else if (isAccepted) {
@@ -147,7 +151,7 @@ export class RaftRoutes {
     this.#states += 1;
     const serial = this.#states;
     const bodyBytes = Number(exchange.head.fields.get("content-length") ?? 0);
-    const flow = { connection, bodyBytes, onDone };
+    const flow = { connection, bodyBytes, onWritten, onDone };
     const receiver = new SnapshotReceiver({ disk, dir, serial, ...flow });
     connection.onClose = () => receiver.abort();
     return {

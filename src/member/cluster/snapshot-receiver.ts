@@ -47,6 +47,8 @@ export interface SnapshotReceiverOptions {
   /** Length of the body; 0 when the sender does not say (etcd). */
   readonly bodyBytes: number;
   readonly connection: PeerConnection;
+  /** All bytes are written, and the last sync begins. */
+  readonly onWritten?: () => void;
   /** Called once: with the state, or with why there is none. */
   readonly onDone: (result: ReceivedState | string) => void;
 }
@@ -196,6 +198,7 @@ export class SnapshotReceiver {
   #complete(): void {
     const message = this.#message!;
     const path = this.#temporary;
+    this.#options.onWritten?.();
     this.#options.disk.submit([{ op: "sync", file: this.#file! }], (error) => {
       this.#finish(error === null ? { message, path } : error.code);
     });

@@ -60,7 +60,7 @@ export function commitMetrics(metrics: Metrics): CommitObserver {
   const phase = (name: string): Histogram =>
     histogram(
       `etcd_debugging_disk_backend_commit_${name}_duration_seconds`,
-      `The latency distributions of commit.${name} called by bboltdb backend.`,
+      `Seconds of each commit of the database that went into what bbolt calls ${name}.`,
     );
   const rebalance = phase("rebalance");
   const spill = phase("spill");
@@ -74,6 +74,6 @@ export function commitMetrics(metrics: Metrics): CommitObserver {
 }
 
 /** `count` upper bounds from `start`, each `factor` times the one before (as Prometheus counts). */
-function exponentialBuckets(start: number, factor: number, count: number): number[] {
+export function exponentialBuckets(start: number, factor: number, count: number): number[] {
   return Array.from({ length: count }, (_, power) => start * factor ** power);
 }

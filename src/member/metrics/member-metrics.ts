@@ -1,7 +1,8 @@
 import { alarmName } from "../../cluster/alarms.ts";
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";
 import { EMULATED_VERSION } from "../../cluster/emulated-version.ts";
-import type { MemberConfig } from "../config.ts";
+import { stopwatch } from "../../platform/metrics.ts";
+import { DEFAULT_FEATURE_GATES, type FeatureGates, type MemberConfig } from "../config.ts";
 import type { Replica } from "../replica.ts";
 import { registerClusterMetrics } from "./cluster-metrics.ts";
 import { registerLeaseMetrics } from "./lease-metrics.ts";
@@ -24,6 +25,8 @@ export function registerMemberMetrics(
   registerServer(replica, config, gauge, counter);
   registerClusterMetrics(metrics, replica);
   registerStore(replica, gauge);
+  registerOperations(replica, gauge, counter);
+  registerGates(metrics, config.featureGates);
   registerHashes(metrics, replica);
   registerLeaseMetrics(metrics, replica);
   watchMetrics(metrics, replica);
@@ -104,10 +107,65 @@ function registerStore(replica: Replica, gauge: Register): void {
   );
 }
 
+function registerOperations(replica: Replica, gauge: Register, counter: Register): void {
+  const { store, storage, accounts } = replica;
+  const { counts } = store;
+  counter("etcd_mvcc_put_total", "Puts, also those in transactions.", () => counts.puts);
+  counter("etcd_mvcc_delete_total", "Deletions of a key or a range.", () => counts.deletes);
+  counter("etcd_mvcc_range_total", "Reads of a key or a range, compares too.", () => counts.ranges);
+  counter("etcd_mvcc_txn_total", "Reads and writes of several operations.", () => counts.txns);
+  gauge(
+    "etcd_debugging_mvcc_total_put_size_in_bytes",
+    "Bytes of keys and values in all puts.",
+    () => counts.putBytes,
+  );
+  counter(
+    "etcd_debugging_mvcc_db_compaction_keys_total",
+    "Old revisions of keys that compactions have removed.",
+    () => store.removedChanges,
+  );
+  gauge(
+    "etcd_mvcc_db_open_read_transactions",
+    "Views that long reads, hashes and watchers hold on a revision.",
+    () => store.openViews,
+  );
+  gauge("etcd_disk_defrag_inflight", "1 while a defragmentation runs, else 0.", () =>
+    storage.isDefragmenting ? 1 : 0,
+  );
+  gauge(
+    "etcd_debugging_auth_revision",
+    "Grows with each change of users and roles.",
+    () => accounts.revision,
+  );
+}
+
+function registerGates(metrics: MetricsRegistry, gates: FeatureGates): void {
+  metrics.collected(
+    {
+      name: "etcd_server_feature_enabled",
+      help: "1 for each gate of --feature-gates that is on, 0 for the others.",
+      type: "gauge",
+      labels: ["name", "stage"],
+    },
+    (emit) => {
+      for (const name of Object.keys(gates) as (keyof FeatureGates)[]) {
+        // In etcd 3.7.1 the gates that are on by default are those in beta.
+        emit(gates[name] ? 1 : 0, [name, DEFAULT_FEATURE_GATES[name] ? "BETA" : "ALPHA"]);
+      }
+    },
+  );
+}
+
 /** From 10 ms on, doubling, as etcd's. */
 const HASH_BUCKETS = Array.from({ length: 15 }, (_, power) => 0.01 * 2 ** power);
 
-function registerHashes(metrics: MetricsRegistry, { service }: Replica): void {
+function registerHashes(metrics: MetricsRegistry, { service, clock }: Replica): void {
+  const whole = metrics.histogram({
+    name: "etcd_mvcc_hash_duration_seconds",
+    help: "Seconds that each Hash of the whole database took.",
+    buckets: HASH_BUCKETS,
+  });
+  service.backendHashes.stopwatch = stopwatch(clock, whole);
   service.hashes.durations = metrics.histogram({
     name: "etcd_mvcc_hash_rev_duration_seconds",
     help: "Seconds that each HashKV took.",

@@ -16,6 +16,7 @@ import type { BoltBackend } from "../../storage/backend/bolt/bolt-backend.ts";
 import type { Wal } from "../../storage/wal/wal.ts";
 import type { MemberConfig } from "../config.ts";
 import { runInTurns } from "../in-turns.ts";
+import { upkeepMetrics, type UpkeepTimes } from "../metrics/upkeep-metrics.ts";
 import { DiskReserve } from "./disk-reserve.ts";
 import { IndexFile } from "./index-file.ts";
 import { checkingOldSegments } from "./old-segments.ts";
@@ -63,6 +64,7 @@ export class MemberStorage {
   /** Directory of the database file and of snapshots. */
   readonly snapDir: string;
   readonly #platform: Platform;
+  readonly #times: UpkeepTimes;
   readonly #start: StartState;
   readonly #membership: Membership;
   readonly #reserve: DiskReserve;
@@ -84,6 +86,7 @@ export class MemberStorage {
     const { start, backend, schema, restored } = opened;
     const { clock, disk, logger, random } = platform;
     this.#platform = platform;
+    this.#times = upkeepMetrics(platform);
     this.#start = start;
     this.#membership = membership;
     this.#startDefragBytes = config.bootstrapDefragThresholdBytes;
@@ -114,13 +117,18 @@ export class MemberStorage {
       bytes: SNAPSHOT_BYTES,
       snapshotsMax: config.maxSnapshots,
       segmentsMax: config.maxWals,
+      times: this.#times.snapshots,
     });
     this.#compaction = new CompactionDriver({
       ...{ clock, store, committer, onFinished },
       batchRevisions: config.compactionBatchLimitRevisions,
       sleepMs: config.compactionSleepIntervalMs,
+      observer: this.#times.compaction,
     });
-    this.#defragmentation = new DefragmentationDriver({ clock, store, committer, backend });
+    this.#defragmentation = new DefragmentationDriver({
+      ...{ clock, store, committer, backend },
+      stopwatch: this.#times.defragmentation,
+    });
   }
 
   /** Where the Raft core goes on: after the last entry that the database has. */
@@ -204,6 +212,11 @@ export class MemberStorage {
     this.#defragmentation.request(done);
   }
 
+  /** True while the database file is being made shorter. */
+  get isDefragmenting(): boolean {
+    return this.#defragmentation.isWorking;
+  }
+
   /** Opens the database as it is now; null while an entry is half applied. */
   openRoot(): BackendRoot | null {
     return this.store.pendingChanges > 0 ? null : this.backend.openRoot();
@@ -213,7 +226,7 @@ export class MemberStorage {
   openImage(): DatabaseImage | null {
     if (this.store.pendingChanges > 0) return null;
     this.committer.commit();
-    return this.backend.openImage();
+    return timedImage(this.backend.openImage(), this.#times.image());
   }
 
   /** After a fatal fault: commits nothing more, as an entry may be half applied. */
@@ -275,4 +288,18 @@ export class MemberStorage {
     const restored = { index: this.#index, lastMain: store.currentRevision };
     yield* this.#indexFile.write(restored, fingerprint);
   }
+}
+
+/** `image`, which calls `onClosed` when it is closed for the first time. */
+function timedImage(image: DatabaseImage, onClosed: () => void): DatabaseImage {
+  let isOpen = true;
+  return {
+    totalBytes: image.totalBytes,
+    read: (into) => image.read(into),
+    close: () => {
+      if (isOpen) onClosed();
+      isOpen = false;
+      image.close();
+    },
+  };
 }

@@ -2,6 +2,7 @@ import type { Committer } from "../../apply/committer.ts";
 import type { Membership } from "../../cluster/membership.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { Logger } from "../../platform/logger.ts";
+import type { Stopwatch } from "../../platform/metrics.ts";
 import { SnapDirectory } from "../../storage/snap/snap-directory.ts";
 import type { SnapFile } from "../../storage/snap/snap-file.ts";
 import { encodeV2Tree } from "../../storage/snap/v2-tree.ts";
@@ -12,6 +13,9 @@ import type { Wal, WalSnapshot } from "../../storage/wal/wal.ts";
  * memory. Ten thousand of the largest entries would be 15 GB, kept and read at each start.
  */
 export const SNAPSHOT_BYTES = 128 * 1024 * 1024;
+
+/** Times a `.snap` file and its two parts, for metrics. */
+export type SnapshotTimes = Readonly<Record<"whole" | "encoding" | "writing", Stopwatch>>;
 
 /** Options of `Snapshotter`. */
 export interface SnapshotterOptions {
@@ -31,6 +35,7 @@ export interface SnapshotterOptions {
   /** Files kept of each kind; 0 is all (etcd: --max-snapshots, --max-wals). */
   readonly snapshotsMax: number;
   readonly segmentsMax: number;
+  readonly times?: SnapshotTimes;
 }
 
 /**
@@ -100,12 +105,18 @@ export class Snapshotter {
   }
 
   #save(index: number, term: number): void {
-    const { membership, logger } = this.#options;
+    const { membership, logger, times } = this.#options;
+    const saved = times?.whole();
+    const encoded = times?.encoding();
     const confState = membership.confState();
     const data = membershipTree(membership);
     const snapshot: SnapFile = { index, term, confState, data };
+    encoded?.();
+    const written = times?.writing();
     this.#files.save(snapshot, (error) => {
       if (error === null) {
+        written?.();
+        saved?.();
         this.#record(snapshot);
         return;
       }

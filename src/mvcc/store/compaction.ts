@@ -69,6 +69,8 @@ export class Compaction {
   #hashedTarget = NEVER_COMPACTED;
   /** As in etcd, only of compactions that were scheduled when none was under way. */
   readonly hashes = new CompactedHashes();
+  /** Stored changes that were deleted. */
+  removedChanges = 0;
 
   /** `marks`: what the last process left; unfinished work goes on with `step`. */
   constructor(backend: Backend, index: KeyIndex, views: Views, marks: CompactionMarks) {
@@ -87,6 +89,10 @@ export class Compaction {
 
   get finished(): number {
     return this.#finished;
+  }
+
+  get isRemovingChanges(): boolean {
+    return this.#phase === "storage";
   }
 
   /** The removal of changes below this revision has begun. */
@@ -151,7 +157,9 @@ export class Compaction {
       readKeyOf(changes.value, this.#key);
       const isKept = this.#index.has(this.#key, changes.main, changes.sub);
       this.#hash?.add(changes, isKept);
-      if (!isKept) this.#backend.deleteChange(changes.main, changes.sub);
+      if (isKept) continue;
+      this.#backend.deleteChange(changes.main, changes.sub);
+      this.removedChanges += 1;
     }
   }
 

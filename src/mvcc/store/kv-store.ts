@@ -38,6 +38,7 @@ class IndexedStore implements KvStore, KeySpace {
   readonly backend: Backend;
   readonly index: KeyIndex;
   readonly batch = newChangeBatch(CHANGE_READS_MAX);
+  readonly counts = { puts: 0, putBytes: 0, deletes: 0, ranges: 0, txns: 0 };
   readonly #writer: KeyWriter;
   readonly #views = new Views();
   readonly #compaction: Compaction;
@@ -83,6 +84,18 @@ class IndexedStore implements KvStore, KeySpace {
 
   get finishedCompactRevision(): number {
     return this.#compaction.finished;
+  }
+
+  get openViews(): number {
+    return this.#views.size;
+  }
+
+  get removedChanges(): number {
+    return this.#compaction.removedChanges;
+  }
+
+  get isRemovingChanges(): boolean {
+    return this.#compaction.isRemovingChanges;
   }
 
   get keyCount(): number {

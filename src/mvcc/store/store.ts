@@ -154,11 +154,31 @@ export interface KvStore {
    */
   maintain(maxBytes: number): boolean;
 
+  /** For metrics. Those who carry out requests count here: the store sees only their pieces. */
+  readonly counts: OperationCounts;
+  /** Views that are open. */
+  readonly openViews: number;
+  /** Stored changes that compactions have removed since the store was opened. */
+  readonly removedChanges: number;
+  /** True when the next `compactStep` works on the backend, false when on the index. */
+  readonly isRemovingChanges: boolean;
+
   /** Live keys at the published revision. */
   readonly keyCount: number;
   /** Memory of the index in bytes: allocated, and how much of that is in use. */
   readonly indexBytes: number;
   readonly indexBytesInUse: number;
+}
+
+/** Operations since the store was opened, counted as etcd does: see docs/metrics.md. */
+export interface OperationCounts {
+  puts: number;
+  /** Of keys and values. */
+  putBytes: number;
+  deletes: number;
+  ranges: number;
+  /** Reads and writes of more than one operation. */
+  txns: number;
 }
 
 /** What `putAgain` takes from the request; the rest stays as the key has it. */

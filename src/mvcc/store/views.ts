@@ -5,6 +5,10 @@ import type { ReadView } from "./store.ts";
 export class Views {
   readonly #open = new Set<PinnedView>();
 
+  get size(): number {
+    return this.#open.size;
+  }
+
   /** `onCancel` is called when the view is cancelled, not when it is closed. */
   add(revision: number, nowMs: number, onCancel: () => void): ReadView {
     const view = new PinnedView(revision, nowMs, this.#open, onCancel);

@@ -35,7 +35,58 @@ export function registerProcessMetrics(metrics: Metrics): () => void {
   );
   gauge("process_open_fds", "Files and sockets that are open.", openDescriptors);
   gauge("process_max_fds", "Files and sockets that may be open.", maxDescriptors);
+  gauge("os_fd_used", "Files and sockets that are open.", openDescriptors);
+  gauge("os_fd_limit", "Files and sockets that may be open.", maxDescriptors);
+  registerAddressSpace(gauge);
+  registerTraffic(metrics);
   return registerLoopDelay(gauge);
+}
+
+function registerAddressSpace(
+  gauge: (name: string, help: string, read: () => number) => void,
+): void {
+  gauge(
+    "process_virtual_memory_bytes",
+    "Bytes of address space that the process has mapped.",
+    () => 1024 * Number(/^VmSize:\s+(\d+)/mu.exec(procText("status"))?.[1] ?? 0),
+  );
+  gauge(
+    "process_virtual_memory_max_bytes",
+    "Bytes of address space that the process may map; 2^64 when there is no limit.",
+    () => Number(/^Max address space\s+(\d+)/mu.exec(procText("limits"))?.[1] ?? 2 ** 64),
+  );
+}
+
+function registerTraffic(metrics: Metrics): void {
+  const counter = (verb: string, direction: string, column: string): void =>
+    metrics.sampled(
+      {
+        name: `process_network_${verb}_bytes_total`,
+        help: `Bytes of IP ${direction} the network namespace of the process.`,
+        type: "counter",
+      },
+      () => ipStatistic(column),
+    );
+  counter("receive", "into", "InOctets");
+  counter("transmit", "out of", "OutOctets");
+}
+
+/** One column of the kernel's counts for IP; 0 when the system does not tell. */
+function ipStatistic(column: string): number {
+  const [names = [], values = []] = procText("net/netstat")
+    .split("\n")
+    .filter((line) => line.startsWith("IpExt:"))
+    .map((line) => line.split(" "));
+  return Number(values[names.indexOf(column)] ?? 0);
+}
+
+/** A file that the system has about this process; empty when there is none. */
+function procText(name: string): string {
+  try {
+    return readFileSync(`/proc/self/${name}`, "utf8");
+  } catch {
+    return "";
+  }
 }
 
 function registerLoopDelay(
@@ -69,10 +120,5 @@ function openDescriptors(): number {
 
 /** Most files and sockets that may be open; 0 when the system does not tell. */
 export function maxDescriptors(): number {
-  try {
-    const limits = readFileSync("/proc/self/limits", "utf8");
-    return Number(/^Max open files\s+(\d+)/mu.exec(limits)?.[1] ?? 0);
-  } catch {
-    return 0;
-  }
+  return Number(/^Max open files\s+(\d+)/mu.exec(procText("limits"))?.[1] ?? 0);
 }

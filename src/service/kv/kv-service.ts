@@ -23,6 +23,7 @@ import type { PendingReads } from "../reads.ts";
 import { Code, type Token } from "../rpc.ts";
 import { checkDeleteRange, checkPut, checkRange, checkTxn, isReadOnly } from "./check.ts";
 import { LongTxns } from "./long-txns.ts";
+import type { ReadTimes } from "./read-times.ts";
 import type { ReadTxns } from "./read-txns.ts";
 import type { Consensus } from "../consensus.ts";
 import { WaitingRanges } from "./waiting-ranges.ts";
@@ -34,6 +35,8 @@ export interface KvServiceOptions extends RangeContext {
   readonly reads: PendingReads;
   readonly ranges: RangeService;
   readonly readTxns: ReadTxns;
+  readonly rangeTimes: ReadTimes;
+  readonly txnTimes: ReadTimes;
   readonly maxTxnOps: number;
   readonly maxRequestBytes: number;
   readonly quota: Quota;
@@ -57,10 +60,10 @@ export class KvService {
       ...options,
       answer: (token, bytes, start, end) => {
         if (kindOfGet(bytes, start, end) !== null) this.#gets.add(token, bytes, start);
-        else ranges.range(token, decodeRangeRequest(bytes, start, end));
+        else this.#answerRange(token, decodeRangeRequest(bytes, start, end));
       },
       afterAnswers: () => this.#gets.answer(),
-      fail: (token) => this.#fail(token, "timeout"),
+      fail: (token) => this.#timeOut(token, options.rangeTimes),
     });
     this.#longTxns = new LongTxns({
       jobs: options.jobs,
@@ -84,6 +87,8 @@ export class KvService {
   /** To be called once a tick. */
   tick(): void {
     this.#waitingRanges.tick();
+    this.#options.rangeTimes.flush();
+    this.#options.txnTimes.flush();
   }
 
   /** Answers the gets that have gathered, without waiting for the end of the turn. */
@@ -108,7 +113,7 @@ export class KvService {
     const mayBeStale = request === null ? get === "serializable" : request.serializable;
     if (mayBeStale || this.#options.consensus.readNow()) {
       if (request === null) this.#gets.add(token, bytes, start);
-      else this.#options.ranges.range(token, request);
+      else this.#answerRange(token, request);
       return;
     }
     if (!this.#waitingRanges.add(token, bytes, start, end)) this.#fail(token, "tooManyRequests");
@@ -122,6 +127,7 @@ export class KvService {
       this.#fail(token, error);
       return;
     }
+    this.#options.store.counts.ranges += 1;
     const own = copyRequest(request);
     const { ranges, maxRequestBytes, consensus } = this.#options;
     const run = (): void => ranges.rangeStream(token, own, maxRequestBytes);
@@ -172,6 +178,23 @@ export class KvService {
     this.#options.proposer.propose(RequestField.compaction, bytes, { start, end }, token);
   }
 
+  /** Answers a Range that is no plain get. */
+  #answerRange(token: Token, request: RangeRequest): void {
+    const { store, ranges, rangeTimes } = this.#options;
+    store.counts.ranges += 1;
+    const isRefused = request.revision > 0 && store.checkRevision(request.revision) !== null;
+    const refused = isRefused ? rangeTimes.long() : null;
+    const startMs = rangeTimes.begin();
+    ranges.range(token, request);
+    if (refused === null) rangeTimes.end(startMs);
+    else refused(false);
+  }
+
+  #timeOut(token: Token, times: ReadTimes): void {
+    times.timedOut();
+    this.#fail(token, "timeout");
+  }
+
   #takeLongTxn(token: Token, bytes: Uint8Array, readsOnly: boolean): void {
     const raw = { bytes, start: 0, end: bytes.length };
     // A transaction that only reads has no nested ones, so each branch has `maxTxnOps` operations
@@ -196,9 +219,9 @@ export class KvService {
       return;
     }
     const later = own();
-    this.#whenReadable(token, () => {
-      this.#options.readTxns.start(token, later, requestBytes, () => later);
-    });
+    const { reads, readTxns, txnTimes } = this.#options;
+    const run = (): void => readTxns.start(token, later, requestBytes, () => later);
+    reads.add(run, () => this.#timeOut(token, txnTimes), token);
   }
 
   #whenReadable(token: Token, run: () => void): void {

@@ -18,6 +18,7 @@ import type { ReplyMemory } from "../reply-memory.ts";
 import type { ReplySink, Token } from "../rpc.ts";
 import { TurnBudget } from "../turn-budget.ts";
 import { type LargeReplies, SMALL_REPLY_BYTES } from "./large-replies.ts";
+import type { ReadTimes } from "./read-times.ts";
 
 /** Time in one turn of the event loop for transactions that are answered as they come, ms. */
 const AT_ONCE_TURN_MS = 1;
@@ -41,6 +42,7 @@ export interface ReadTxnsOptions {
   readonly replies: LargeReplies;
   /** Limits the memory of waiting transactions. */
   readonly memory: ReplyMemory;
+  readonly txnTimes?: ReadTimes;
 }
 
 /**
@@ -75,6 +77,9 @@ export class ReadTxns {
     const revision = store.currentRevision;
     const isLong = mayBeLong(request) || this.#namesLargeEntry(request, revision);
     const view = isLong ? store.openView(revision, clock.monotonicMs()) : null;
+    const { txnTimes } = this.#options;
+    const timed = isLong ? txnTimes?.long() : undefined;
+    const startMs = txnTimes?.begin() ?? 0;
     const txn = new ReadTxn({
       clock,
       view: view === null || typeof view === "string" ? null : view,
@@ -84,6 +89,9 @@ export class ReadTxns {
       finished: (result) => {
         this.#waiting.delete(token);
         this.#answer(token, result, revision);
+        if (timed !== undefined) timed(typeof result !== "string");
+        else if (typeof result === "string") txnTimes?.long()(false);
+        else txnTimes?.end(startMs);
       },
     });
     do {
@@ -127,6 +135,7 @@ export class ReadTxns {
     const plan = yield* planTxn(request, this.#comparer, revision);
     const error = this.#checker.check(plan, revision);
     if (error !== null) return error;
+    if (request.compare.length + plan.steps.length > 1) this.#options.store.counts.txns += 1;
     const oldest = oldestRevision(plan, revision);
     if (txn.view !== null && oldest < revision) {
       const { store, clock } = this.#options;

@@ -1,5 +1,6 @@
 import { crc32cUpdate } from "../../base/crc32c.ts";
 import type { ByteSpan } from "../../base/span.ts";
+import type { Stopwatch } from "../../platform/metrics.ts";
 import {
   createHashResponse,
   decodeHashRequest,
@@ -42,6 +43,8 @@ export interface BackendHashesOptions {
 export class BackendHashes {
   readonly #options: BackendHashesOptions;
   readonly #calls = new CallQueue(HASHES_MAX);
+  /** Times each hash that is computed. */
+  stopwatch: Stopwatch | null = null;
 
   constructor(options: BackendHashesOptions) {
     this.#options = options;
@@ -50,7 +53,11 @@ export class BackendHashes {
   request(token: Token, bytes: Uint8Array, start: number, end: number): void {
     decodeHashRequest(bytes, start, end);
     this.#calls.add(token, () => {
-      const hash = new BackendHash(this.#options.openRoot, (sum) => this.#answer(token, sum));
+      const timed = this.stopwatch?.();
+      const hash = new BackendHash(this.#options.openRoot, (sum) => {
+        timed?.();
+        this.#answer(token, sum);
+      });
       this.#options.jobs.add(hash);
       return () => hash.close();
     });

@@ -161,6 +161,11 @@ export class Proposer {
     return this.#table.peek(requestId) !== NOBODY || this.#heirs.has(requestId);
   }
 
+  /** When `requestId` was proposed, monotonic ms; Infinity when nobody waits for it. */
+  proposedMs(requestId: number): number {
+    return this.#internal.get(requestId)?.startedMs ?? this.#table.startedMs(requestId);
+  }
+
   /**
    * Ends the wait for `requestId`: returns the token of the call that waited, or NOBODY. `error`:
    * why it failed, for the member's own proposals.

@@ -75,10 +75,13 @@ export class Gets {
   answer(): void {
     const lookup = this.#lookup;
     if (lookup.count === 0) return;
+    const startMs = this.#context.clock.monotonicMs();
     try {
       // All are written before any is sent: what a sink sets off may use the store.
       this.#writeReplies();
       this.#sendReplies();
+      this.#context.store.counts.ranges += lookup.count;
+      this.#context.rangeTimes?.batch(startMs, lookup.count);
     } finally {
       lookup.clear();
     }

@@ -15,6 +15,7 @@ import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { type WireError, WIRE_ERRORS } from "../errors.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { Job, JobRunner } from "../jobs.ts";
+import type { ReadTimes } from "../kv/read-times.ts";
 import { Code, type ReplySink, type Token } from "../rpc.ts";
 import { TurnBudget } from "../turn-budget.ts";
 import { LargeRange } from "./large-range.ts";
@@ -62,6 +63,7 @@ export interface RangeContext {
   readonly header: HeaderWriter;
   readonly jobs: JobRunner;
   readonly sink: () => ReplySink;
+  readonly rangeTimes?: ReadTimes;
 }
 
 /** Answers Range and RangeStream from the applied state; the request was checked and confirmed. */
@@ -352,6 +354,7 @@ export class RangeService {
       return;
     }
     const out = this.#begin();
+    const timed = this.#context.rangeTimes?.handOver();
     const large = new LargeRange({
       token,
       request: copyRequest(request),
@@ -363,7 +366,10 @@ export class RangeService {
       sink: sink(),
       memory: this.#memory,
       keptEntries: this.#keptEntries,
-      onEnd: () => this.#large.delete(token),
+      onEnd: () => {
+        this.#large.delete(token);
+        timed?.(true);
+      },
     });
     this.#large.set(token, large);
     jobs.add(large, sink().remoteAddress(token));

@@ -158,6 +158,8 @@ test("a received state is still counted when the member has opened itself anew",
   assert.equal(read(metrics, "network_snapshot_receive_success"), 1);
   assert.equal(read(metrics, "network_snapshot_receive_total_duration_seconds_count"), 1);
   assert.equal(read(metrics, "network_snapshot_receive_inflights_total"), 0);
+  assert.equal(read(metrics, "snap_db_save_total_duration_seconds_count"), 1);
+  assert.equal(read(metrics, "snap_db_fsync_duration_seconds_count"), 1);
 });
 
 test("a leader that is removed shows as a change of the leader, and as a former member", () => {

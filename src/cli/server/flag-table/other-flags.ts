@@ -122,7 +122,7 @@ export const AUTH_FLAGS = section("Auth", [
 /** What the member reports about itself. */
 export const MONITORING_FLAGS = section("Monitoring", [
   ["enable-pprof", "bool", "false", "Serves profiles under /debug/pprof.", IGNORED],
-  ["metrics", "string", "basic", "basic, or extensive for latencies of each method.", IGNORED],
+  ["metrics", "string", "basic", "basic, or extensive for latencies of each method."],
   ["listen-metrics-urls", "urls", "", "More listeners for metrics and health."],
   ["warning-apply-duration", "duration", "100ms", "An apply that takes longer is logged.", IGNORED],
   [

@@ -115,6 +115,7 @@ export function buildConfig(
     hostWhitelist: settings.list("host-whitelist"),
     quotaBackendBytes: quota || DEFAULT_QUOTA_BACKEND_BYTES,
     autoCompaction: autoCompaction(settings),
+    hasExtensiveMetrics: settings.text("metrics") === "extensive",
     featureGates: settings.gates(),
     ...raftSettings(settings),
     ...storageSettings(settings),

@@ -273,7 +273,6 @@ test("flags that etcd's scripts pass are taken, also those without effect", () =
     "--enable-grpc-gateway=false",
     "--downgrade-check-time=1s",
     "--initial-election-tick-advance=false",
-    "--metrics=extensive",
   ];
   assert.equal(warnings(flags).length, flags.length);
 });

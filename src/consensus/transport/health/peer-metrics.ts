@@ -1,4 +1,5 @@
 import type { Counter, Gauge, Histogram, Metrics } from "../../../platform/metrics.ts";
+import { registerSavedStates, type StateSaved } from "./saved-states.ts";
 
 /** Seconds, doubling, as etcd's. */
 const ROUND_TRIP_BUCKETS = Array.from({ length: 16 }, (_, power) => 0.0001 * 2 ** power);
@@ -10,6 +11,7 @@ export interface Traffic {
   readonly failures: Counter;
   /** A whole state is on its way; `stateEnded` has to follow, once. */
   stateBegan(): void;
+  readonly stateSaved?: StateSaved;
   stateEnded(hasArrived: boolean, durationMs: number): void;
 }
 
@@ -29,6 +31,7 @@ export type PeerMetrics = (local: bigint, remote: bigint) => PeerSeries;
 export function registerPeerMetrics(metrics: Metrics): PeerMetrics {
   const sent = registerTraffic(metrics, "send", "sent", "To");
   const received = registerTraffic(metrics, "receive", "received", "From");
+  const stateSaved = registerSavedStates(metrics);
   const active = metrics.gauges({
     name: "etcd_network_active_peers",
     help: "1 while the other member can be reached, else 0.",
@@ -50,7 +53,7 @@ export function registerPeerMetrics(metrics: Metrics): PeerMetrics {
     const [own, id] = [local.toString(16), remote.toString(16)];
     const series = known.get(remote) ?? {
       sent: sent(id),
-      received: received(id),
+      received: { ...received(id), stateSaved },
       active: active.with(own, id),
       disconnects: disconnects.with(own, id),
       roundTrips: roundTrips.with(id),

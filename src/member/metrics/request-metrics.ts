@@ -1,0 +1,70 @@
+import type { Histogram, Labelled } from "../../platform/metrics.ts";
+import type { Platform } from "../../platform/platform.ts";
+import type { ReadObserver } from "../../service/kv/read-times.ts";
+import type { Service } from "../../service/service.ts";
+import { ApplyTimes } from "./apply-times.ts";
+import { exponentialBuckets } from "./disk-metrics.ts";
+
+/** Bounds for work in memory: 0.1 ms to 52 s. */
+const WORK_BUCKETS = exponentialBuckets(0.0001, 2, 20);
+
+/**
+ * Registers the histograms of requests, and connects those of reads to `service`. Returns what the
+ * applier reports to. What exactly is timed is in docs/metrics.md.
+ */
+export function requestMetrics({ metrics, clock }: Platform, service: Service): ApplyTimes {
+  const requests = metrics.histograms({
+    name: "etcd_server_request_duration_seconds",
+    help: "Seconds until a request had its answer; those answered together count as the oldest.",
+    labels: ["success", "type"],
+    buckets: exponentialBuckets(0.001, 2, 14),
+  });
+  const ranges = metrics.histograms({
+    name: "etcd_server_range_duration_seconds",
+    help: "Seconds that a Range worked on the store; those answered together share their time.",
+    labels: ["success"],
+    buckets: WORK_BUCKETS,
+  });
+  const applies = metrics.histograms({
+    name: "etcd_server_apply_duration_seconds",
+    help: "Seconds that an entry took to apply; those applied together share their time.",
+    labels: ["op", "success", "version"],
+    buckets: WORK_BUCKETS,
+  });
+  service.rangeTimes.observer = {
+    worked: byOutcome(ranges),
+    answered: byOutcome(requests, "Range"),
+  };
+  service.txnTimes.observer = { worked: () => {}, answered: byOutcome(requests, "ReadonlyTxn") };
+  return new ApplyTimes({
+    clock,
+    proposedMs: (requestId) => service.proposer.proposedMs(requestId),
+    observerOf: (kind, isSuccess) => {
+      const name = kind.charAt(0).toUpperCase() + kind.slice(1);
+      return {
+        applied: fromFirstUse(applies, [name, String(isSuccess), "v3"]),
+        // As in etcd, a request that reached apply is a success here, whatever came of it.
+        answered: fromFirstUse(requests, ["true", name]),
+      };
+    },
+  });
+}
+
+/** Observes in a family whose first label is `success`. */
+function byOutcome(family: Labelled<Histogram>, ...others: string[]): ReadObserver["worked"] {
+  const succeeded = fromFirstUse(family, ["true", ...others]);
+  const failed = fromFirstUse(family, ["false", ...others]);
+  return (isSuccess, durationMs, count) => (isSuccess ? succeeded : failed)(durationMs, count);
+}
+
+/** Observes in one series, which is looked up once, and is not shown before it is used. */
+function fromFirstUse(
+  family: Labelled<Histogram>,
+  labels: readonly string[],
+): (durationMs: number, count: number) => void {
+  let series: Histogram | null = null;
+  return (durationMs, count) => {
+    series ??= family.with(...labels);
+    series.observe(durationMs / 1000, count);
+  };
+}
