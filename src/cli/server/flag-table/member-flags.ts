@@ -3,7 +3,6 @@ import { section } from "./flag-spec.ts";
 const LOCAL_PEER = "http://localhost:2380";
 const LOCAL_CLIENT = "http://localhost:2379";
 const IGNORED = { status: "ignored" } as const;
-const REFUSED = { status: "refused" } as const;
 
 /** Flags about this member and its storage. */
 export const MEMBER_FLAGS = section("Member", [
