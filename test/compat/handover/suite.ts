@@ -2,7 +2,6 @@ import { execFileSync } from "node:child_process";
 import { copyFileSync, existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import { crc32 } from "node:zlib";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client, ops } from "../../../src/client/index.ts";
@@ -11,6 +10,7 @@ import type { RunningServer } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { type WriteMix, writeAtRandom } from "../random-writes.ts";
 import { endWithAuth, lastSegment, replayUsers, storedAuthRevision } from "./auth.ts";
+import { type Burst, expectSame, type Holding, holding, recovered } from "./holding.ts";
 import { HandedLeases } from "./leases.ts";
 import { databaseOf, programs } from "./programs.ts";
 import { intrude, Races } from "./races.ts";
@@ -42,21 +42,6 @@ const FILL_OPS = 125;
 const BURST = "burst ";
 const BURST_AT_ONCE = 32;
 const BURST_MS = 200;
-
-/** The data that a server reports. Keys of bursts are kept apart from the others. */
-interface Holding {
-  readonly revision: number;
-  readonly kvs: string;
-  readonly hash: number;
-  readonly compactRevision: number;
-  readonly burst: ReadonlySet<string>;
-}
-
-/** What a server held before it was ended, and the keys that it acknowledged after that. */
-interface Left extends Holding {
-  readonly acknowledged: readonly string[];
-  readonly wasKilled: boolean;
-}
 
 /**
  * Lets etcd and Skein use one data directory in turn, ended in order or by `kill -9`. Each must
@@ -104,7 +89,7 @@ async function story(
   const both = programs(version);
   const leases = new HandedLeases();
   const users = new HandedUsers(prng.fork());
-  let left: Left | null = null;
+  let left: Holding | null = null;
   for (let life = 0; life <= size.handOvers; life += 1) {
     const program = both[(begins + life) % 2]!;
     const isEtcd = program === both[0];
@@ -113,7 +98,7 @@ async function story(
     const client = new Client({ endpoints: [server.endpoint], timeoutMs: 60_000 });
     try {
       if (left === null) await fill(client, size.keys);
-      else expectSame(left, await holding(client, left.revision), `life ${life}, ${program.label}`);
+      else expectSame(left, await holding(client), `life ${life}, ${program.label}`);
       await users.meet(server.endpoint);
       await Promise.all([
         isEtcd ? users.change((done) => done < USER_REQUESTS) : Promise.resolve(),
@@ -122,7 +107,7 @@ async function story(
         leases.live(server.endpoint, sinceMs),
       ]);
       await leases.leaveShort(server.endpoint);
-      left = { ...(await holding(client)), acknowledged: [], wasKilled: false };
+      left = await holding(client);
     } catch (error) {
       await server.kill();
       throw error;
@@ -131,9 +116,11 @@ async function story(
     }
     // Half of the time. Skein is stopped first, so that its next life meets a stale checkpoint.
     const isKill = (life >> 1) % 2 === (isEtcd ? 0 : 1);
+    let how = "stopped";
     if (isKill) {
-      const acknowledged = await killUnderLoad(server, life, prng, isEtcd ? users : null);
-      left = { ...left, acknowledged, wasKilled: true };
+      const burst = await killUnderLoad(server, life, prng, isEtcd ? users : null);
+      how = `killed after ${burst.acknowledged.size} more`;
+      left = await recovered(program, dataDir, left, burst);
       if (isEtcd) users.expectLogged(lastSegment(dataDir));
     }
     users.close();
@@ -147,7 +134,6 @@ async function story(
     if (isCheckpointDue && !existsSync(path.join(dataDir, "member", "db.index"))) {
       throw new Error(`life ${life}: no checkpoint of the index is left to become stale`);
     }
-    const how = isKill ? `killed after ${left.acknowledged.length} more` : "stopped";
     console.log(
       `etcd ${version}, life ${life}: ${program.label}, revision ${left.revision}, ` +
         `compacted ${left.compactRevision}, ${how}, ${check(dataDir)}, ` +
@@ -158,27 +144,25 @@ async function story(
   return size.handOvers;
 }
 
-/**
- * Kills the server while it handles puts, and changes of `users` if they are given.
- * Returns the keys whose puts were acknowledged.
- */
+/** Kills the server while it handles puts, and changes of `users` if they are given. */
 async function killUnderLoad(
   server: RunningServer,
   life: number,
   prng: Prng,
   users: HandedUsers | null,
-): Promise<string[]> {
+): Promise<Burst> {
   const client = new Client({ endpoints: [server.endpoint], timeoutMs: 5000 });
-  const acknowledged: string[] = [];
+  const acknowledged = new Map<string, number>();
+  const unanswered = new Set<string>();
   let next = 0;
   let isOver = false;
   const worker = async (): Promise<void> => {
     while (!isOver) {
       const key = `${BURST}${life} ${(next += 1)}`;
       try {
-        await client.kv.put(key, key);
-        acknowledged.push(key);
+        acknowledged.set(key, (await client.kv.put(key, key)).header.revision);
       } catch {
+        unanswered.add(key);
         return;
       }
     }
@@ -196,7 +180,7 @@ async function killUnderLoad(
     client.close();
     await load;
   }
-  return acknowledged;
+  return { acknowledged, unanswered };
 }
 
 /** Runs `bbolt check` on a copy of the database, so that the original stays as it is. */
@@ -207,46 +191,6 @@ function check(dataDir: string): string {
   rmSync(copy);
   if (said !== "OK") throw new Error(`bbolt check: ${said}`);
   return "bbolt: OK";
-}
-
-async function holding(client: Client, revision?: number): Promise<Holding> {
-  const { kvs, header } = await client.kv.range("\0", { rangeEnd: "\0" });
-  const at = revision === undefined ? {} : { revision };
-  const { hash, compactRevision } = await client.maintenance.hashKv(at);
-  const burst = new Set<string>();
-  const lines: string[] = [];
-  for (const { key, value, createRevision, modRevision, version, lease } of kvs) {
-    const name = Buffer.from(key).toString("latin1");
-    if (name.startsWith(BURST)) burst.add(name);
-    else lines.push([name, createRevision, modRevision, version, lease, hashOf(value)].join());
-  }
-  return { revision: header.revision, kvs: lines.join("\n"), hash, compactRevision, burst };
-}
-
-function hashOf(value: Uint8Array): string {
-  return `${value.length}:${crc32(value)}`;
-}
-
-function expectSame(left: Left, found: Holding, who: string): void {
-  const { acknowledged } = left;
-  const lost = acknowledged.find((key) => !found.burst.has(key));
-  if (lost !== undefined) throw new Error(`${who} lost ${lost}, which was acknowledged`);
-  const isExact = !left.wasKilled;
-  const fields = isExact
-    ? (["revision", "hash", "compactRevision", "kvs"] as const)
-    : (["hash", "compactRevision", "kvs"] as const);
-  for (const field of fields) {
-    if (left[field] === found[field]) continue;
-    throw new Error(
-      `${who} found another ${field}: ${String(found[field]).slice(0, 300)} instead of ` +
-        String(left[field]).slice(0, 300),
-    );
-  }
-  // Puts without an answer may have taken effect.
-  const most = left.revision + acknowledged.length + BURST_AT_ONCE;
-  if (found.revision < left.revision + acknowledged.length || found.revision > most) {
-    throw new Error(`${who} is at revision ${found.revision}, not from ${left.revision} on`);
-  }
 }
 
 async function fill(client: Client, keys: number): Promise<void> {
