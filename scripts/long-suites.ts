@@ -147,7 +147,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   utl: {
     module: "test/compat/utl/suite.ts",
-    what: "skeinutl beside etcdutl: status, hashes, damage, and etcd started on what both restore",
+    what: "skeinutl beside etcdutl: status, hashes, damage, and both servers on what both restore",
     inCi: true,
   },
   flip: {
@@ -172,7 +172,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   snapshot: {
     module: "test/compat/snapshot/suite.ts",
-    what: "snapshots of a member under load, restored by etcdutl and served by etcd",
+    what: "snapshots of a member under load, restored by both tools and served by both servers",
     inCi: true,
   },
   fairness: {

@@ -7,7 +7,7 @@ import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client } from "../../../src/client/index.ts";
 import { type RunningServer, startServer } from "../ctl/servers.ts";
-import { expectEqual, startedOn } from "../utl/started.ts";
+import { expectEqual, type Said, skeinStartedOn, startedOn } from "../utl/started.ts";
 import { bboltCheck, etcdutl, saveSnapshot, SKEIN, skeinutl } from "../utl/tools.ts";
 import { compareHashes } from "./hashes.ts";
 
@@ -19,12 +19,18 @@ const AT_ONCE = 32;
 const KEYS = 600;
 const LARGE_VALUE_BYTES = 50_000;
 const DIGEST_BYTES = 32;
+/** Flags of a restore, with the name under which the servers are started. */
+const AS_M1 = [
+  ...["--name", "m1", "--initial-cluster", "m1=http://127.0.0.1:2380"],
+  ...["--initial-advertise-peer-urls", "http://127.0.0.1:2380"],
+];
 
 /**
  * Saves snapshots of a running member with etcdctl and skeinctl, while others write and defragment.
  * bbolt's check must accept them, and etcdutl and skeinutl must report the same status. etcd,
  * started on a snapshot that etcdutl has restored, must have the same hash as the member at that
- * revision. Given the same requests, both servers must have the same hash at every revision.
+ * revision, and Skein must serve the same as etcd from what either tool has restored. Given the
+ * same requests, both servers must have the same hash at every revision.
  */
 export async function run({ seed, size }: LongOptions): Promise<LongResult> {
   const { rounds, puts, writes } = SIZES[size];
@@ -101,24 +107,19 @@ async function inspect(file: string, client: Client): Promise<string> {
   const [theirs, ours] = [await etcdutl()(status), await skeinutl()(status)];
   expectEqual(`${name}: status`, ours, theirs);
   expectEqual(`${name}: status`, theirs.exitCode, 0);
+  const bySkein = new Map<string, Said>();
   for (const [tool, utl] of [
     ["etcdutl", etcdutl()],
     ["skeinutl", skeinutl()],
   ] as const) {
     const restored = `${file}.${tool}`;
-    const outcome = await utl(["snapshot", "restore", file, "--data-dir", restored]);
+    const outcome = await utl(["snapshot", "restore", file, "--data-dir", restored, ...AS_M1]);
     expectEqual(`${name}: ${tool} restores`, [outcome.exitCode, outcome.error], [0, ""]);
     bboltCheck(path.join(restored, "member/snap/db"));
+    bySkein.set(tool, await skeinStartedOn(restored));
   }
-  // Restored again with the name and URLs that `startedOn` uses for etcd.
-  const restored = `${file}.started`;
-  const outcome = await etcdutl()([
-    ...["snapshot", "restore", file, "--data-dir", restored, "--name", "m1"],
-    ...["--initial-cluster", "m1=http://127.0.0.1:2380"],
-    ...["--initial-advertise-peer-urls", "http://127.0.0.1:2380"],
-  ]);
-  expectEqual(`${name}: restores`, [outcome.exitCode, outcome.error], [0, ""]);
-  const said = await startedOn(restored);
+  const said = await startedOn(`${file}.etcdutl`);
+  for (const [tool, found] of bySkein) expectEqual(`${name}: Skein after ${tool}`, found, said);
   const { hash, compactRevision } = await client.maintenance.hashKv({ revision: said.revision });
   expectEqual(`${name}: hash`, said.hash, [hash, compactRevision, said.revision]);
   return `${name}: ${bytes.length} bytes, revision ${said.revision}, ${said.kvs.length} keys`;

@@ -1,7 +1,8 @@
+import { cpSync, rmSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import { Client } from "../../../src/client/index.ts";
-import { startServer } from "../ctl/servers.ts";
-import { needProgram } from "./tools.ts";
+import { type ServerProgram, startServer } from "../ctl/servers.ts";
+import { needProgram, SKEIN } from "./tools.ts";
 
 /** What a server reports about its data, without its own address. */
 export interface Said {
@@ -13,9 +14,23 @@ export interface Said {
 }
 
 /** Starts an etcd of this series on a data directory, asks for its data, and stops it. */
-export async function startedOn(dataDir: string, version = "3.7"): Promise<Said> {
+export function startedOn(dataDir: string, version = "3.7"): Promise<Said> {
   const command = needProgram("etcd", version);
-  const program = { label: `etcd ${version}`, command, prefix: [] };
+  return saidBy({ label: `etcd ${version}`, command, prefix: [] }, dataDir);
+}
+
+/** The same with Skein, on a copy: the directory stays as no server has seen it. */
+export async function skeinStartedOn(dataDir: string): Promise<Said> {
+  const copy = `${dataDir}.skein`;
+  cpSync(dataDir, copy, { recursive: true });
+  try {
+    return await saidBy(SKEIN, copy);
+  } finally {
+    rmSync(copy, { recursive: true, force: true });
+  }
+}
+
+async function saidBy(program: ServerProgram, dataDir: string): Promise<Said> {
   const server = await startServer(program, [], dataDir);
   const client = new Client({ endpoints: [server.endpoint], timeoutMs: 20_000 });
   try {

@@ -6,7 +6,7 @@ import { Prng } from "../../../src/base/prng.ts";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { compareDirectories, pairsOf, withKeyOutOfOrder } from "./directories.ts";
 import { makeFiles, type MadeFiles } from "./make-files.ts";
-import { expectEqual, startedOn } from "./started.ts";
+import { expectEqual, skeinStartedOn, startedOn } from "./started.ts";
 import { bboltCheck, etcdutl, type Outcome, skeinutl, type Tool } from "./tools.ts";
 
 const VERSIONS = ["3.5", "3.6", "3.7"] as const;
@@ -22,7 +22,8 @@ const BUMP = 1_000_000_000;
 /**
  * Compares skeinutl with etcdutl 3.7.1 on files of etcd 3.5, 3.6 and 3.7. Status in all formats,
  * hashes and errors must be equal. When both restore the same snapshot, the directories must be
- * equal in every bucket and log record, and etcd 3.7.1 must start on either with the same data.
+ * equal in every bucket and log record, and etcd 3.7.1 and Skein must start on either with the
+ * same data.
  */
 export async function run({ seed, size }: LongOptions): Promise<LongResult> {
   const { rounds, steps } = SIZES[size];
@@ -280,8 +281,11 @@ class Scenario {
       ...["--initial-advertise-peer-urls", url],
       ...flags,
     ]);
+    const [onOurs, onTheirs] = [await skeinStartedOn(ours), await skeinStartedOn(theirs)];
     const [found, wanted] = await Promise.all([startedOn(ours), startedOn(theirs)]);
     expectEqual("what etcd says", found, wanted);
+    expectEqual("what Skein says after skeinutl", onOurs, wanted);
+    expectEqual("what Skein says after etcdutl", onTheirs, wanted);
   }
 
   async #restoreTombstone(): Promise<void> {
