@@ -10,6 +10,7 @@ import { type RunningServer, startServer } from "../ctl/servers.ts";
 import { expectEqual, type Said, skeinStartedOn, startedOn } from "../utl/started.ts";
 import { bboltCheck, etcdutl, saveSnapshot, SKEIN, skeinutl } from "../utl/tools.ts";
 import { compareHashes } from "./hashes.ts";
+import { measureMemory } from "./memory.ts";
 
 const SIZES = {
   ci: { rounds: 1, puts: 4000, writes: 100 },
@@ -30,7 +31,8 @@ const AS_M1 = [
  * bbolt's check must accept them, and etcdutl and skeinutl must report the same status. etcd,
  * started on a snapshot that etcdutl has restored, must have the same hash as the member at that
  * revision, and Skein must serve the same as etcd from what either tool has restored. Given the
- * same requests, both servers must have the same hash at every revision.
+ * same requests, both servers must have the same hash at every revision. A snapshot of a large
+ * database must take little memory.
  */
 export async function run({ seed, size }: LongOptions): Promise<LongResult> {
   const { rounds, puts, writes } = SIZES[size];
@@ -40,6 +42,7 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
     try {
       const checked = await scenario(dir, puts, new Prng(seed + round));
       checked.push(await compareHashes(dir, writes, seed + round));
+      if (round === 0) checked.push(await measureMemory(dir));
       console.log(`round ${round}: ${checked.join("; ")}`);
       passed += checked.length;
     } catch (error) {
