@@ -28,7 +28,12 @@ import { commitMetrics } from "./metrics/disk-metrics.ts";
 import { requestMetrics } from "./metrics/request-metrics.ts";
 import { MemberStorage } from "./storage/member-storage.ts";
 import type { StartState } from "./storage/open-log.ts";
-import { type OpenedStorage, openingLessor, openingStorage } from "./storage/open-storage.ts";
+import {
+  namingDatabase,
+  type OpenedStorage,
+  openingLessor,
+  openingStorage,
+} from "./storage/open-storage.ts";
 import { walOptions } from "./storage/wal-options.ts";
 
 /** What a replica reports to the member around it. */
@@ -48,7 +53,7 @@ export interface ReplicaTuning {
 /**
  * Opens log and state in steps, and makes a replica of them. Once begun, all steps have to be
  * taken. `peerMetrics` is given where they have to outlast the replica.
- * @throws StartError, SchemaError, BoltError, DamagedStoreError, WalError, DiskError.
+ * @throws StartError, BoltError, WalError, DiskError.
  */
 export function* openingReplica(
   platform: Platform,
@@ -70,16 +75,17 @@ export function* openingReplica(
     },
   };
   const onCommit = commitMetrics(platform.metrics);
-  const opened = yield* openingStorage({ platform, config, wal, onCommit });
+  let opened: OpenedStorage | null = null;
   try {
+    opened = yield* openingStorage({ platform, config, wal, onCommit });
     const lessor = yield* openingLessor(platform, config, opened);
     replica = new Replica({ platform, config, events, opened, lessor, peerMetrics });
     return replica;
   } catch (error) {
     // Nobody else has them yet, and their locks would refuse the next start in this process.
-    opened.start.wal.close(() => {});
-    opened.backend.close();
-    throw error;
+    opened?.start.wal.close(() => {});
+    opened?.backend.close();
+    throw namingDatabase(error, config);
   }
 }
 

@@ -120,13 +120,13 @@ test("a database ahead of its log is refused", () => {
   const index = new Uint8Array(8);
   new DataView(index.buffer).setBigUint64(0, 100_000n);
   world.edit((db) => db.put("meta", new TextEncoder().encode("consistent_index"), index));
-  assert.throws(() => world.start(), /has entries up to 100000, and the log ends at \d+/);
+  assert.throws(() => world.start(), /has entries up to 100000, and the log in .* ends at \d+/);
 });
 
 test("a lease under another's id is refused", () => {
   const world = World.used();
   world.edit((db) => db.put("lease", new Uint8Array(8).fill(1), new Uint8Array([8, 1, 16, 60])));
-  assert.throws(() => world.start(), /not a lease under its own id/);
+  assert.throws(() => world.start(), /snap\/db: the entry is not a lease under its own id/);
 });
 
 test("a start that fails at any read or removal leaves nothing locked", () => {

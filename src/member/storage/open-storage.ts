@@ -2,7 +2,12 @@ import type { Sliced } from "../../base/sliced.ts";
 import { ttlMinSeconds } from "../../lease/limits.ts";
 import { Lessor } from "../../lease/lessor.ts";
 import { readCompactionMarks } from "../../mvcc/store/compaction.ts";
-import { IndexBuilder, reportLeases, type RestoredIndex } from "../../mvcc/store/restore.ts";
+import {
+  DamagedStoreError,
+  IndexBuilder,
+  reportLeases,
+  type RestoredIndex,
+} from "../../mvcc/store/restore.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { Random } from "../../platform/random.ts";
@@ -10,6 +15,7 @@ import { type BoltBackend, openingBolt } from "../../storage/backend/bolt/bolt-b
 import type { CommitObserver } from "../../storage/backend/bolt-pages/page-store.ts";
 import { isHalfRestored } from "../../storage/restore/half-restored.ts";
 import { beginAuthRevision, requireAuthOff } from "../../storage/schema/auth.ts";
+import { SchemaError } from "../../storage/schema/error.ts";
 import { readLeases } from "../../storage/schema/leases.ts";
 import { readForsakenMembers } from "../../storage/schema/members.ts";
 import { readSchema, type SchemaState } from "../../storage/schema/open-schema.ts";
@@ -51,7 +57,7 @@ export interface StorageOptions {
 export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> {
   const { platform, config, wal, onCommit } = options;
   const { clock, disk, logger } = platform;
-  const path = `${config.dataDir}/member/snap/db`;
+  const path = databasePath(config);
   refuseHalfRestored(disk, config.dataDir);
   adoptReceivedState({ disk, dataDir: config.dataDir, walDir: config.walDir });
   const sums = { path: `${config.dataDir}/member/db.sums`, logger };
@@ -72,7 +78,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     const commitIsDurable = file === null || file.wasOurs;
     const log = { ...wal, commitIsDurable: wal.commitIsDurable === true && commitIsDurable };
     start = yield* openingLog(platform, config, log, newestSnapshot(path, config, index));
-    if (schema !== null) refuseContradiction(schema, start, path);
+    if (schema !== null) refuseContradiction(schema, start, config);
     if (file !== null) {
       start = { ...start, forsaken: forsakenBefore(start, readForsakenMembers(file)) };
     }
@@ -114,6 +120,23 @@ export function* openingLessor(
   if (lessor.size === 0) return lessor;
   yield* reportLeases(backend, restored.index, (change) => lessor.leaseChanged(change));
   return lessor;
+}
+
+/**
+ * Gives an error about what the database contains the file's path and a remedy: those who read
+ * buckets do not know the file. Any other error is returned as it is.
+ */
+export function namingDatabase(error: unknown, config: MemberConfig): unknown {
+  if (!(error instanceof SchemaError || error instanceof DamagedStoreError)) return error;
+  const remedy =
+    error instanceof SchemaError
+      ? error.remedy
+      : "Restore the member from a snapshot, or remove it from the cluster and add it again.";
+  return new StartError(`${databasePath(config)}: ${error.message}`, remedy, error);
+}
+
+function databasePath({ dataDir }: MemberConfig): string {
+  return `${dataDir}/member/snap/db`;
 }
 
 function uint53(random: Random): number {
@@ -163,12 +186,14 @@ function newestSnapshot(
   };
 }
 
-function refuseContradiction(schema: SchemaState, start: StartState, path: string): void {
+function refuseContradiction(schema: SchemaState, start: StartState, config: MemberConfig): void {
   const { consistentIndex, members } = schema;
+  const path = databasePath(config);
   if (consistentIndex === 0) return;
   if (consistentIndex > start.lastIndex) {
     throw new StartError(
-      `${path} has entries up to ${consistentIndex}, and the log ends at ${start.lastIndex}`,
+      `${path} has entries up to ${consistentIndex}, ` +
+        `and the log in ${config.walDir} ends at ${start.lastIndex}`,
       "Acknowledged writes are missing in the log: put the segments back, or restore.",
     );
   }

@@ -33,12 +33,12 @@ export function damageDatabase(
     for (const mask of masksOf(bytes[at]!, at)) {
       const world = copyOf(target);
       world.disk.flip(DB_PATH, at, mask);
-      const outcome = tryStart(world, target);
+      const outcome = tryStart(world, target, DB_PATH);
       tally.database(regions[at]!, `byte ${at} mask ${mask}`, outcome, hasSums);
     }
     const cut = copyOf(target);
     truncate(cut.disk, DB_PATH, at);
-    const outcome = tryStart(cut, target);
+    const outcome = tryStart(cut, target, DB_PATH);
     if (outcome.kind !== "refused") {
       tally.fail(`a database cut at ${at} of ${bytes.length} is ${JSON.stringify(outcome)}`);
     }
@@ -55,10 +55,10 @@ export function damageSums(target: Target, tally: Tally, turns: Iterable<number>
     if (at >= bytes.length) break;
     const world = copyOf(target);
     world.disk.flip(SUMS_PATH, at, 1 << (at % 8));
-    tally.sums(`flip at ${at}`, tryStart(world, target));
+    tally.sums(`flip at ${at}`, tryStart(world, target, SUMS_PATH));
     const cut = copyOf(target);
     truncate(cut.disk, SUMS_PATH, at);
-    tally.sums(`cut at ${at}`, tryStart(cut, target));
+    tally.sums(`cut at ${at}`, tryStart(cut, target, SUMS_PATH));
   }
 }
 

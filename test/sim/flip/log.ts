@@ -31,11 +31,15 @@ export function damageLog(target: Target, tally: Tally, turns: Iterable<number>)
     for (const mask of masksOf(segment.bytes[at]!, at)) {
       const world = copyOf(target);
       world.disk.flip(segment.path, at, mask);
-      tally.log("flip", `${segment.path} byte ${at} mask ${mask}`, tryStart(world, target));
+      tally.log(
+        "flip",
+        `${segment.path} byte ${at} mask ${mask}`,
+        tryStart(world, target, WAL_DIR),
+      );
     }
     const cut = copyOf(target);
     truncate(cut.disk, segment.path, at);
-    tally.log("cut", `${segment.path} at ${at}`, tryStart(cut, target));
+    tally.log("cut", `${segment.path} at ${at}`, tryStart(cut, target, WAL_DIR));
   }
   for (const { path, bytes } of segments) zeroWords(target, tally, path, bytes);
 }
@@ -60,7 +64,7 @@ function zeroWords(target: Target, tally: Tally, path: string, bytes: Uint8Array
     }
     const sectorEnd = at - (at % SECTOR_BYTES) + SECTOR_BYTES;
     const isFollowed = bytes.subarray(at + WORD_BYTES, sectorEnd).some((byte) => byte !== 0);
-    const outcome: Outcome = tryStart(world, target);
+    const outcome: Outcome = tryStart(world, target, WAL_DIR);
     if (isFollowed && outcome.kind !== "refused") {
       tally.fail(`${path}: the zero length word at ${at} was taken: ${JSON.stringify(outcome)}`);
     }

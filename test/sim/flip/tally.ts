@@ -22,14 +22,16 @@ export class Tally {
   /** Records damage of the log. Its newest entries may be lost, but nothing wrong may be served. */
   log(what: string, where: string, outcome: Outcome): void {
     this.#count(`log, ${what}`, outcome);
-    if (outcome.kind === "wrong") this.fail(`${what} ${where}: ${outcome.message}`);
+    if (outcome.kind === "wrong" || outcome.kind === "unexplained") {
+      this.fail(`${what} ${where}: ${outcome.message}`);
+    }
   }
 
   /** Records damage of the database. Without checksums, wrong keys and values may be served. */
   database(region: Region, where: string, outcome: Outcome, hasSums: boolean): void {
     this.#count(`database ${hasSums ? "with" : "without"} sums, ${region}`, outcome);
     const isBad = outcome.kind === "wrong" || outcome.kind === "shorter";
-    if (isBad && (hasSums || !this.#isContent(region))) {
+    if (outcome.kind === "unexplained" || (isBad && (hasSums || !this.#isContent(region)))) {
       this.fail(`flip in ${region}, ${where}: ${JSON.stringify(outcome)}`);
     }
   }

@@ -18,11 +18,12 @@ import {
   type Shape,
   type World,
 } from "../crash/life.ts";
+import { lackOf } from "./explanation.ts";
 
 /** Directory of the member's log. */
 export const WAL_DIR = "data/member/wal";
 
-/** The errors that say which file is damaged and what to do. */
+/** The errors with which a start may be refused. */
 const TYPED = [BoltError, DamagedStoreError, SchemaError, StartError, WalError];
 /** Small enough for several log segments and snapshots; none of them is removed. */
 const SHAPE: Shape = { snapshotCount: 25, walSegmentBytes: 4096, filesMax: 0, clients: 3 };
@@ -55,6 +56,8 @@ export type Outcome =
   | { readonly kind: "shorter"; readonly revision: number }
   /** The start is refused with one of the errors in `TYPED`. */
   | { readonly kind: "refused"; readonly message: string }
+  /** The same, but the operator is not told where the damage is or what to do. */
+  | { readonly kind: "unexplained"; readonly message: string }
   /** Wrong data is served, or the error is of another type. */
   | { readonly kind: "wrong"; readonly message: string };
 
@@ -94,14 +97,17 @@ export function copyOf({ disk }: Target): World {
   return { clock, disk: disk.fork("kill", { clock, seed: 1 }) };
 }
 
-/** Starts a member on a damaged copy and compares what it serves with the ledger. */
-export function tryStart(world: World, { ledger, revision, committedRevision }: Target): Outcome {
+/**
+ * Starts a member on a damaged copy and compares what it serves with the ledger. A refusal has to
+ * name `damaged`, the path of the database or of the log.
+ */
+export function tryStart(world: World, target: Target, damaged: string): Outcome {
+  const { ledger, revision, committedRevision } = target;
   let life: Life;
   try {
     life = new Life(world, ledger.clone(), 1, OPTIONS);
   } catch (error) {
-    const message = String(error);
-    return { kind: TYPED.some((type) => error instanceof type) ? "refused" : "wrong", message };
+    return refusal(error, damaged);
   }
   let found = 0;
   try {
@@ -115,6 +121,14 @@ export function tryStart(world: World, { ledger, revision, committedRevision }: 
   }
   if (life.isOver) return { kind: "wrong", message: life.problems.join("; ") };
   return found === revision ? { kind: "whole" } : { kind: "shorter", revision: found };
+}
+
+function refusal(error: unknown, damaged: string): Outcome {
+  const message = String(error);
+  if (!TYPED.some((type) => error instanceof type)) return { kind: "wrong", message };
+  const lack = lackOf(error as Error, damaged);
+  if (lack === null) return { kind: "refused", message };
+  return { kind: "unexplained", message: `refused without ${lack}: ${message}` };
 }
 
 /** Writes once more and starts again: the new write must not get lost behind the damage. */
