@@ -8,6 +8,7 @@ import {
   encodePutRequestToBytes,
 } from "../../src/proto/gen/etcdserverpb.ts";
 import type { MemberConfig } from "../../src/member/config.ts";
+import type { Logger } from "../../src/platform/logger.ts";
 import { EntryType, NO_DATA } from "../../src/raft/types.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../src/sim/world/disk.ts";
@@ -127,6 +128,9 @@ test("a lease under another's id is refused", () => {
   const world = World.used();
   world.edit((db) => db.put("lease", new Uint8Array(8).fill(1), new Uint8Array([8, 1, 16, 60])));
   assert.throws(() => world.start(), /snap\/db: the entry is not a lease under its own id/);
+  // That is found late, when log and database are open. Neither may stay locked.
+  world.clock.runFor(1000);
+  assert.throws(() => world.start(), /not a lease under its own id/);
 });
 
 test("a start that fails at any read or removal leaves nothing locked", () => {
@@ -296,6 +300,25 @@ test("a start removes the copy that an interrupted defragmentation has left", ()
   world.disk.closeSync(world.disk.openSync(copy, { write: true, create: true }));
   world.start();
   assert.equal(world.disk.existsSync(copy), false);
+});
+
+test("leftovers that cannot be removed are warned of, and the member starts", () => {
+  const world = World.used();
+  const { disk } = world;
+  const [stuck, file] = [[`${DB}.tmp.1`, "data/member/snap/tmp1"], "data/member/snap/tmp2"];
+  for (const dir of stuck) disk.mkdirSync(dir);
+  disk.closeSync(disk.openSync(file, { write: true, create: true }));
+  const warned: unknown[] = [];
+  const log: Logger["log"] = (level, _message, fields) => {
+    if (level === "warn" && fields?.["remedy"] !== undefined) warned.push(fields["error"]);
+  };
+  const member = world.start({ logger: { ...SILENT, log } });
+  assert.equal(member.replica.store.keyCount, 400);
+  assert.deepEqual(
+    warned,
+    stuck.map((dir) => `unlink ${dir}: EISDIR`),
+  );
+  assert.equal(disk.existsSync(file), false);
 });
 
 /**

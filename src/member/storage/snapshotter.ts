@@ -65,7 +65,12 @@ export class Snapshotter {
   constructor(options: SnapshotterOptions) {
     this.#options = options;
     this.#files = new SnapDirectory(options.disk, options.dir);
-    this.#files.removeTemporaries();
+    for (const { message } of this.#files.removeTemporaries()) {
+      options.logger.log("warn", "failed to remove temp file(s) in snapshot directory", {
+        error: message,
+        remedy: "The member does not use it: remove it by hand.",
+      });
+    }
     this.#tried = {
       index: options.startIndex,
       term: options.committer.durable.term,

@@ -180,10 +180,11 @@ export class SnapDirectory {
 
   /**
    * Deletes `tmp*` and `db.tmp*`: snapshots and databases that a crash caught half-written. For the
-   * start, before anything is written or received.
+   * start, before anything is written or received. Returns the errors of those that stay, such as
+   * directories: nothing reads them, and etcd starts beside them, too.
    */
-  removeTemporaries(): void {
-    this.#removeAll(
+  removeTemporaries(): DiskError[] {
+    return this.#removeAll(
       (name) => name.startsWith(TEMPORARY_PREFIX) || name.startsWith(DEFRAGMENTATION_PREFIX),
     );
   }
@@ -202,8 +203,18 @@ export class SnapDirectory {
     return this.#names().flatMap((name) => parseSnapName(name) ?? []);
   }
 
-  #removeAll(which: (name: string) => boolean): void {
-    for (const name of this.#names().filter(which)) this.#disk.unlinkSync(this.#path(name));
+  /** Tries all of them, and returns the failures. */
+  #removeAll(which: (name: string) => boolean): DiskError[] {
+    const failures: DiskError[] = [];
+    for (const name of this.#names().filter(which)) {
+      try {
+        this.#disk.unlinkSync(this.#path(name));
+      } catch (error) {
+        if (!(error instanceof DiskError)) throw error;
+        failures.push(error);
+      }
+    }
+    return failures;
   }
 
   #unlinks(names: readonly string[]): DiskOp[] {
