@@ -6,12 +6,13 @@ import type { TreePlace } from "../index/ordered-keys.ts";
 import { rangeKind } from "../types.ts";
 import type { KeyRange } from "../types.ts";
 
-/** Longer keys are rare; the buffer grows for them. */
-const KEY_BYTES_INITIAL = 256;
+/** Room beyond a key that is copied, as the next one may be a little longer. */
+const SPARE_KEY_BYTES = 32;
+const NO_BYTES = new Uint8Array(0);
 
 /**
- * A range with copies of its ends, and where they are in the tree: places that hold as long as the
- * tree's version does.
+ * A range, and where its ends are in the tree: places that hold as long as the tree's version does.
+ * The ends are borrowed: each may have a megabyte, and one call may have several cursors.
  */
 export class RangeBounds {
   /** True when the range has one key at most. */
@@ -19,33 +20,36 @@ export class RangeBounds {
   /** No key is in it, whatever the store has. */
   isEmpty = true;
   /** Where the range begins, or goes on. */
-  readonly from: ByteSpan = newSpan(new Uint8Array(KEY_BYTES_INITIAL));
-  readonly #end: ByteSpan = newSpan(new Uint8Array(KEY_BYTES_INITIAL));
+  readonly from: ByteSpan = newSpan();
+  readonly #end: ByteSpan = newSpan();
+  /** Has the key at which the range goes on. */
+  #ownBytes = NO_BYTES;
   #isBounded = false;
   /** The place of the first key behind the range. */
   readonly endPlace: TreePlace = { leaf: 0, at: 0 };
   #version = -1;
 
+  /** The bytes of `range` must stay as they are while these bounds are used. */
   set(range: KeyRange): void {
     const kind = rangeKind(range);
     this.isSingle = kind === "single";
     this.#isBounded = kind === "bounded";
     this.#version = -1;
-    copyInto(range.key, this.from, 0);
-    if (this.#isBounded) copyInto(range.end, this.#end, 0);
+    borrow(range.key, this.from);
+    borrow(range.end, this.#end);
     this.isEmpty = this.#isBounded && compareSpans(this.from, this.#end) >= 0;
   }
 
   /** Makes the range begin right after `key`. */
   goOnAfter(key: ByteSpan): void {
-    copyInto(key, this.from, 1);
+    this.#beginAtCopy(key, 1);
     this.#version = -1;
     if (this.#isBounded && compareSpans(this.from, this.#end) >= 0) this.isEmpty = true;
   }
 
   /** Remembers the key at which to go on if the tree changes; the places found stay valid. */
   resumeAt(key: ByteSpan): void {
-    copyInto(key, this.from, 0);
+    this.#beginAtCopy(key, 0);
   }
 
   /** True when the places found before are still valid. */
@@ -61,14 +65,23 @@ export class RangeBounds {
     this.endPlace.at = 0;
     if (this.#isBounded) index.tree.seek(this.#end, this.endPlace);
   }
+
+  /** Makes `from` a copy of `key` with `zeros` zero bytes behind it. */
+  #beginAtCopy(key: ByteSpan, zeros: number): void {
+    const keyBytes = key.end - key.start;
+    const length = keyBytes + zeros;
+    if (this.#ownBytes.length < length) this.#ownBytes = new Uint8Array(length + SPARE_KEY_BYTES);
+    copyBytes(key.bytes, key.start, key.end, this.#ownBytes, 0);
+    if (zeros > 0) this.#ownBytes.fill(0, keyBytes, length);
+    this.from.bytes = this.#ownBytes;
+    this.from.start = 0;
+    this.from.end = length;
+  }
 }
 
-/** Copies a key, with `zeros` zero bytes behind it, into the buffer that `to` owns. */
-function copyInto(key: ByteSpan, to: ByteSpan, zeros: number): void {
-  const length = key.end - key.start;
-  if (to.bytes.length < length + zeros) to.bytes = new Uint8Array((length + zeros) * 2);
-  copyBytes(key.bytes, key.start, key.end, to.bytes, 0);
-  if (zeros > 0) to.bytes.fill(0, length, length + zeros);
-  to.start = 0;
-  to.end = length + zeros;
+/** Makes `to` name the bytes that `span` names. */
+function borrow(span: ByteSpan, to: ByteSpan): void {
+  to.bytes = span.bytes;
+  to.start = span.start;
+  to.end = span.end;
 }

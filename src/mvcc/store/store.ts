@@ -195,7 +195,10 @@ export interface PutAgain {
  * KeyState fields describe the entry. Pass the cursor itself to `readKeyValue`.
  */
 export interface RangeCursor extends KeyState {
-  /** Goes before the first key; the spans of `range` are copied. `atRevision` as for `find`. */
+  /**
+   * Goes before the first key. The bytes of `range` are not copied: they must stay as they are
+   * while the cursor is used. `atRevision` as for `find`.
+   */
   open(range: KeyRange, atRevision: number): void;
   /** As `open`, going on after `key`, the last one that was read. */
   openAfter(range: KeyRange, atRevision: number, key: ByteSpan): void;
@@ -263,7 +266,7 @@ export interface FramedCopy {
 export interface RangeMeasure {
   /**
    * `kvsMax`: how many entries to add to the sizes, Infinity for all; the count always covers the
-   * whole range. The spans are copied.
+   * whole range. The bytes of `range` must stay as they are until it is finished.
    */
   open(range: KeyRange, atRevision: number, kvsMax: number): void;
   /**

@@ -128,11 +128,13 @@ export class KvService {
       return;
     }
     this.#options.store.counts.ranges += 1;
-    const own = copyRequest(request);
     const { ranges, maxRequestBytes, consensus } = this.#options;
-    const run = (): void => ranges.rangeStream(token, own, maxRequestBytes);
-    if (request.serializable || consensus.readNow()) run();
-    else this.#whenReadable(token, run);
+    if (request.serializable || consensus.readNow()) {
+      ranges.rangeStream(token, request, maxRequestBytes);
+      return;
+    }
+    const own = copyRequest(request);
+    this.#whenReadable(token, () => ranges.rangeStream(token, own, maxRequestBytes));
   }
 
   put(token: Token, bytes: Uint8Array, start: number, end: number): void {

@@ -148,7 +148,7 @@ export class RangeService {
     else this.#replyPlain(token, request, revision, bytes);
   }
 
-  /** Answers a RangeStream, chunk by chunk as the reader takes them. */
+  /** Answers a RangeStream, chunk by chunk as the reader takes them. Borrows as `range` does. */
   rangeStream(token: Token, request: RangeRequest, maxRequestBytes: number): void {
     const revision = this.#revisionOf(request);
     if (typeof revision !== "number") {

@@ -1,0 +1,75 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { newSpan } from "../../base/span.ts";
+import { collectGarbage } from "../../base/testing/collect-garbage.ts";
+import { openStore } from "../../mvcc/store/kv-store.ts";
+import { createRangeRequest, type RangeRequest } from "../../proto/gen/etcdserverpb.ts";
+import { BusyClock } from "../../sim/world/busy-clock.ts";
+import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
+import { HeaderWriter } from "../header.ts";
+import { JobRunner } from "../jobs.ts";
+import { ReplyMemory } from "../reply-memory.ts";
+import type { ByteSource, ReplySink, Token } from "../rpc.ts";
+import { RangeService } from "./range-service.ts";
+
+const MIB = 1024 * 1024;
+const KEYS = 2000;
+const CALLS = 20;
+
+/** A service whose clients read nothing. */
+function newRig(memoryBytes?: number) {
+  const store = openStore({ backend: openMemoryBackend(), hashSeed: 7 });
+  store.begin();
+  for (let i = 0; i < KEYS; i += 1) {
+    store.put(newSpan(Buffer.from(`k${1000 + i}`)), newSpan(new Uint8Array(100)), 0n);
+  }
+  store.end();
+  // Each look at the clock uses up the time of a turn, so that calls have to wait.
+  const clock = new BusyClock(5);
+  const unread: ByteSource[] = [];
+  const errors: string[] = [];
+  const keep = (_token: Token, _bytes: number, source: ByteSource) => void unread.push(source);
+  const parts: Partial<ReplySink> = {
+    ...{ replyFrom: keep, sendFrom: keep, reply() {}, remoteAddress: () => "" },
+    finish: (_token, _code, message) => void errors.push(message),
+  };
+  const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
+  const memory = new ReplyMemory(memoryBytes);
+  const sink = () => parts as ReplySink;
+  const jobs = new JobRunner(clock);
+  const ranges = new RangeService({ clock, store, header, jobs, sink }, memory);
+  const settle = (): void => {
+    while (clock.turn());
+  };
+  return { ranges, memory, store, unread, errors, settle };
+}
+
+/** All keys, with a range end of `endBytes`. */
+function list(endBytes: number, fields: Partial<RangeRequest> = {}): RangeRequest {
+  const rangeEnd = new Uint8Array(endBytes).fill(0x6c);
+  return { ...createRangeRequest(), key: Uint8Array.of(0x6b), rangeEnd, ...fields };
+}
+
+function bufferBytes(): number {
+  // Buffers are freed after the collection that finds them dead.
+  collectGarbage();
+  collectGarbage();
+  return process.memoryUsage().arrayBuffers;
+}
+
+const kinds: Record<string, (ranges: RangeService, token: Token, request: RangeRequest) => void> = {
+  ranges: (ranges, token, request) => ranges.range(token, request),
+  streams: (ranges, token, request) => ranges.rangeStream(token, request, MIB),
+};
+
+for (const [name, ask] of Object.entries(kinds)) {
+  test(`stalled ${name} hold their range end once`, () => {
+    const { ranges, unread, settle } = newRig();
+    const before = bufferBytes();
+    for (let token = 1; token <= CALLS; token += 1) ask(ranges, token, list(MIB));
+    settle();
+    const heldMib = (bufferBytes() - before) / MIB;
+    assert.ok(heldMib < 1.5 * CALLS, `${heldMib.toFixed(0)} MiB for ${CALLS} calls`);
+    assert.equal(unread.length, CALLS);
+  });
+}
