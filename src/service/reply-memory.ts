@@ -38,10 +38,11 @@ export class ReplyMemory {
 
   /**
    * The reply `source`, which gives back what it took of this memory when it is released. It is
-   * given up when others may need that and its reader stopped for as long as a view would wait.
+   * given up when others may need that and its reader stopped for as long as a view would wait;
+   * `onGivenUp` is called then.
    */
-  untilRead(source: ByteSource): ByteSource {
-    const reply = new HeldReply(source, () => this.#unread.delete(reply));
+  untilRead(source: ByteSource, onGivenUp?: () => void): ByteSource {
+    const reply = new HeldReply({ source, onGivenUp }, this.#unread);
     this.#unread.add(reply);
     return reply;
   }
@@ -58,43 +59,54 @@ const GIVEN_UP = {
   message: "skein: the reply was given up, nobody read it for 30 s",
 };
 
+/** What a reply holds until it is released. */
+interface Held {
+  readonly source: ByteSource;
+  readonly onGivenUp: (() => void) | undefined;
+}
+
 /** A reply that holds memory. */
 class HeldReply implements ByteSource {
-  readonly #source: ByteSource;
-  readonly #onRelease: () => void;
-  #isReleased = false;
-  #isGivenUp = false;
+  /** Null once it is released: the call of a reply that was given up may stay for ever. */
+  #held: Held | null;
+  readonly #unread: Set<HeldReply>;
+  /** Why it failed, once it is released. */
+  #failure: ByteSource["failure"];
   /** Since when less was taken than counts; null: since it was looked at last. */
   #sinceMs: number | null = null;
   #takenBytes = 0;
 
-  constructor(source: ByteSource, onRelease: () => void) {
-    this.#source = source;
-    this.#onRelease = onRelease;
+  constructor(held: Held, unread: Set<HeldReply>) {
+    this.#held = held;
+    this.#unread = unread;
   }
 
   get failure(): NonNullable<ByteSource["failure"]> {
-    return (this.#isGivenUp ? null : this.#source.failure) ?? GIVEN_UP;
+    return this.#held?.source.failure ?? this.#failure ?? GIVEN_UP;
   }
 
   read(into: Uint8Array, at: number, maxBytes: number): number {
-    if (this.#isReleased) return -1;
-    const count = this.#source.read(into, at, maxBytes);
+    if (this.#held === null) return -1;
+    const count = this.#held.source.read(into, at, maxBytes);
     this.#takenBytes += Math.max(0, count);
     return count;
   }
 
   release(): void {
-    if (this.#isReleased) return;
-    this.#isReleased = true;
-    this.#onRelease();
-    this.#source.release();
+    if (this.#held === null) return;
+    const { source } = this.#held;
+    this.#held = null;
+    this.#failure = source.failure;
+    this.#unread.delete(this);
+    source.release();
   }
 
   /** Its reader is told when it wants more. */
   giveUp(): void {
-    this.#isGivenUp = true;
+    const onGivenUp = this.#held?.onGivenUp;
     this.release();
+    this.#failure = GIVEN_UP;
+    onGivenUp?.();
   }
 
   /** To be asked again and again. */

@@ -22,7 +22,7 @@ import {
   TableWalk,
   WrittenFeed,
 } from "./range-source.ts";
-import { rangeTail, sendError } from "./reply-parts.ts";
+import { endsBytes, rangeTail, sendError } from "./reply-parts.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
 
 /** Keys looked at in one step: a fraction of a millisecond. */
@@ -30,6 +30,11 @@ const STEP_KEYS = 2000;
 
 /** Memory of a large range besides its request and its table: cursors, views, buffers. */
 const RANGE_BYTES = 4096;
+
+/** Memory of a large range for `request`, without its table. */
+export function largeRangeBytes(request: RangeRequest): number {
+  return RANGE_BYTES + endsBytes(request);
+}
 
 /** One large range and where its reply goes. */
 export interface LargeRangeOptions {
@@ -43,7 +48,7 @@ export interface LargeRangeOptions {
   /** The encoded response header. */
   readonly head: Uint8Array;
   readonly sink: ReplySink;
-  /** Limits the memory of ranges whose entries have to be collected. */
+  /** `largeRangeBytes` are taken of it already; the range gives them back. */
   readonly memory: ReplyMemory;
   readonly keptEntries: ReplyMemory;
   /** The reply is made or on its way; not called after `cancel`. */
@@ -64,7 +69,7 @@ export class LargeRange implements Job {
   #read = 0;
   #phase: "measure" | "collect" | "sort" | "size" = "measure";
   #isOver = false;
-  #takenBytes = 0;
+  #takenBytes: number;
   #sizedPlace = 0;
   #sizeBytes = 0;
   readonly #state = newKeyState();
@@ -72,6 +77,7 @@ export class LargeRange implements Job {
   constructor(options: LargeRangeOptions) {
     const { request, store, view } = options;
     this.#options = options;
+    this.#takenBytes = largeRangeBytes(request);
     this.#plan = planRange(request);
     this.#keysOnly = keysOnlyOf(request);
     this.#measure = store.newMeasure();
@@ -107,7 +113,6 @@ export class LargeRange implements Job {
   #stepMeasure(): boolean {
     const { request, store, view } = this.#options;
     const measure = this.#measure;
-    if (this.#takenBytes === 0 && this.#takeMemory(0)) return true;
     if (!measure.step(STEP_KEYS)) return false;
     if (measure.isCompacted) return this.#failCompacted();
     if (request.countOnly) return this.#send(null, 0, 0, false);
@@ -145,8 +150,7 @@ export class LargeRange implements Job {
    * failed.
    */
   #takeMemory(tableBytes: number): boolean {
-    const { key, rangeEnd } = this.#options.request;
-    const more = RANGE_BYTES + key.length + rangeEnd.length + tableBytes - this.#takenBytes;
+    const more = largeRangeBytes(this.#options.request) + tableBytes - this.#takenBytes;
     if (!this.#options.memory.take(more, this.#takenBytes))
       return this.#fail(WIRE_ERRORS.tooManyRequests);
     this.#takenBytes += more;

@@ -3,9 +3,11 @@ import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
 import { collectGarbage } from "../../base/testing/collect-garbage.ts";
 import { openStore } from "../../mvcc/store/kv-store.ts";
+import { VIEW_IDLE_MAX_MS } from "../../mvcc/store/store.ts";
 import { createRangeRequest, type RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
+import { WIRE_ERRORS } from "../errors.ts";
 import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
 import { ReplyMemory } from "../reply-memory.ts";
@@ -71,5 +73,33 @@ for (const [name, ask] of Object.entries(kinds)) {
     const heldMib = (bufferBytes() - before) / MIB;
     assert.ok(heldMib < 1.5 * CALLS, `${heldMib.toFixed(0)} MiB for ${CALLS} calls`);
     assert.equal(unread.length, CALLS);
+  });
+}
+
+for (const [name, ask] of Object.entries(kinds)) {
+  test(`${name} are charged as they come, and refused when there is no room`, () => {
+    const { ranges, memory, unread, errors, settle } = newRig(5.5 * MIB);
+    for (let token = 1; token <= CALLS; token += 1) ask(ranges, token, list(MIB));
+    assert.deepEqual(errors, Array(CALLS - 5).fill(WIRE_ERRORS.tooManyRequests.message));
+    settle();
+    assert.equal(unread.length, 5);
+    for (const source of unread) source.release();
+    for (let token = 1; token <= CALLS; token += 1) ranges.cancel(token);
+    assert.equal(memory.takenBytes, 0);
+    assert.equal(ranges.underWay, 0);
+  });
+
+  test(`${name} that nobody reads are given up with all that they hold`, () => {
+    const { ranges, memory, unread, settle } = newRig((CALLS + 1) * MIB);
+    const before = bufferBytes();
+    for (let token = 1; token <= CALLS; token += 1) ask(ranges, token, list(MIB));
+    settle();
+    ranges.tick(0);
+    ranges.tick(VIEW_IDLE_MAX_MS + 1);
+    const heldMib = (bufferBytes() - before) / MIB;
+    assert.ok(heldMib < CALLS / 4, `${heldMib.toFixed(0)} MiB for ${CALLS} calls`);
+    assert.equal(memory.takenBytes, 0);
+    assert.equal(unread[0]!.read(new Uint8Array(10), 0, 10), -1);
+    assert.match(unread[0]!.failure!.message, /given up/);
   });
 }

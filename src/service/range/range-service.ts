@@ -8,7 +8,13 @@ import {
 } from "../../apply/range/range-reader.ts";
 import { ByteWriter, varintSize } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
-import type { FramedCopy, KvStore, RangeCursor, RangeMeasure } from "../../mvcc/store/store.ts";
+import type {
+  FramedCopy,
+  KvStore,
+  RangeCursor,
+  RangeMeasure,
+  ReadView,
+} from "../../mvcc/store/store.ts";
 import { newKeyState } from "../../mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
@@ -18,9 +24,9 @@ import type { Job, JobRunner } from "../jobs.ts";
 import type { ReadTimes } from "../kv/read-times.ts";
 import { Code, type ReplySink, type Token } from "../rpc.ts";
 import { TurnBudget } from "../turn-budget.ts";
-import { LargeRange } from "./large-range.ts";
+import { LargeRange, largeRangeBytes } from "./large-range.ts";
 import { KEPT_ENTRIES_BYTES_MAX, OneWalk, RangeSource, WrittenFeed } from "./range-source.ts";
-import { FIRST_CHUNK_KEYS, RangeStream } from "./range-stream.ts";
+import { FIRST_CHUNK_KEYS, RangeStream, rangeStreamBytes } from "./range-stream.ts";
 import { copyRequest, rangeTail, revisionError } from "./reply-parts.ts";
 import { ReplyMemory } from "../reply-memory.ts";
 
@@ -95,7 +101,7 @@ export class RangeService {
   /** For ranges that are answered at once. */
   readonly #turn: TurnBudget;
 
-  /** `memory`: for large ranges. */
+  /** `memory`: for large ranges and streams. */
   constructor(context: RangeContext, memory = new ReplyMemory()) {
     this.#context = context;
     this.#memory = memory;
@@ -166,11 +172,8 @@ export class RangeService {
       }
     }
     const { clock, store, header, jobs, sink } = this.#context;
-    const view = store.openView(revision, clock.monotonicMs());
-    if (typeof view === "string") {
-      this.#fail(token, revisionError(view));
-      return;
-    }
+    const view = this.#admit(token, revision, rangeStreamBytes(request));
+    if (view === null) return;
     const stream = new RangeStream({
       token,
       request: copyRequest(request),
@@ -182,6 +185,7 @@ export class RangeService {
       jobs,
       sink: sink(),
       maxRequestBytes,
+      memory: this.#memory,
       keptEntries: this.#keptEntries,
       onEnd: () => this.#streams.delete(token),
     });
@@ -256,13 +260,9 @@ export class RangeService {
   /** Replies with the one entry, which there is at `revision`, as the reader takes it. */
   #pullOne(token: Token, request: RangeRequest, revision: number): void {
     const { clock, store, sink } = this.#context;
-    const view = store.openView(revision, clock.monotonicMs());
-    if (typeof view === "string") return this.#fail(token, revisionError(view));
+    const view = this.#admit(token, revision, PULLED_ENTRY_BYTES);
+    if (view === null) return;
     const memory = this.#memory;
-    if (!memory.take(PULLED_ENTRY_BYTES, 0)) {
-      view.close();
-      return this.#fail(token, WIRE_ERRORS.tooManyRequests);
-    }
     const state = newKeyState();
     store.find(newSpan(request.key), revision, state);
     const reader = this.#reader;
@@ -348,11 +348,8 @@ export class RangeService {
 
   #startLarge(token: Token, request: RangeRequest, revision: number): void {
     const { clock, store, jobs, sink } = this.#context;
-    const view = store.openView(revision, clock.monotonicMs());
-    if (typeof view === "string") {
-      this.#fail(token, revisionError(view));
-      return;
-    }
+    const view = this.#admit(token, revision, largeRangeBytes(request));
+    if (view === null) return;
     const out = this.#begin();
     const timed = this.#context.rangeTimes?.handOver();
     const large = new LargeRange({
@@ -373,6 +370,22 @@ export class RangeService {
     });
     this.#large.set(token, large);
     jobs.add(large, sink().remoteAddress(token));
+  }
+
+  /**
+   * Opens a view and takes `bytes` for a call that outlasts the turn. Null when one of them cannot
+   * be had: the call has then failed.
+   */
+  #admit(token: Token, revision: number, bytes: number): ReadView | null {
+    const view = this.#store.openView(revision, this.#context.clock.monotonicMs());
+    if (typeof view === "string") {
+      this.#fail(token, revisionError(view));
+      return null;
+    }
+    if (this.#memory.take(bytes, 0)) return view;
+    view.close();
+    this.#fail(token, WIRE_ERRORS.tooManyRequests);
+    return null;
   }
 
   #fail(token: Token, error: WireError): void {

@@ -22,6 +22,7 @@ import {
   type RangeSourceOptions,
   WrittenFeed,
 } from "./range-source.ts";
+import { endsBytes } from "./reply-parts.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
 
 /** Keys in the first chunk (etcd's). */
@@ -30,6 +31,13 @@ const STEP_KEYS = 2000;
 /** RangeStreamResponse.range_response, field 1. */
 const TAG_RANGE_RESPONSE = 0x0a;
 const NO_BYTES = new Uint8Array(0);
+/** Memory of a stream besides its request: three cursors, a view, the source of a chunk. */
+const STREAM_BYTES = 6144;
+
+/** Memory of a stream for `request`. */
+export function rangeStreamBytes(request: RangeRequest): number {
+  return STREAM_BYTES + endsBytes(request);
+}
 
 /** One stream and where it goes. */
 export interface RangeStreamOptions {
@@ -45,6 +53,8 @@ export interface RangeStreamOptions {
   readonly sink: ReplySink;
   /** Steers the size of chunks. */
   readonly maxRequestBytes: number;
+  /** `rangeStreamBytes` are taken of it already; the stream gives them back. */
+  readonly memory: ReplyMemory;
   readonly keptEntries: ReplyMemory;
   readonly onEnd: () => void;
 }
@@ -194,7 +204,7 @@ export class RangeStream implements Job {
   }
 
   #sendChunk(): void {
-    const { token, sink, store, reader, clock, keptEntries } = this.#options;
+    const { token, sink, store, reader, clock, memory, keptEntries } = this.#options;
     const { on, keepLease } = this.#keysOnly;
     const chunk = this.#chunk;
     const tail = chunk.isLast ? this.#tail() : NO_BYTES;
@@ -219,7 +229,8 @@ export class RangeStream implements Job {
     this.#left -= chunk.keys;
     this.#hasScouted = false;
     this.#adaptChunk(chunk.framedBytes);
-    sink.sendFrom(token, head.length + bodyBytes, source);
+    const unread = memory.untilRead(source, () => this.#end());
+    sink.sendFrom(token, head.length + bodyBytes, unread);
   }
 
   /** Header, more and count: on the last message only. */
@@ -251,7 +262,9 @@ export class RangeStream implements Job {
   #end(): void {
     if (this.#ended) return;
     this.#ended = true;
-    this.#options.view.close();
-    this.#options.onEnd();
+    const { view, memory, request, onEnd } = this.#options;
+    view.close();
+    memory.give(rangeStreamBytes(request));
+    onEnd();
   }
 }

@@ -25,6 +25,11 @@ export function copyRequest(request: RangeRequest): RangeRequest {
   return { ...request, key: request.key.slice(), rangeEnd: request.rangeEnd.slice() };
 }
 
+/** Bytes of the ends of its range, which a copy of `request` holds. */
+export function endsBytes({ key, rangeEnd }: RangeRequest): number {
+  return key.length + rangeEnd.length;
+}
+
 /** A tail as bytes: more and count. */
 export function rangeTail(more: boolean, count: number): Uint8Array {
   const out = new ByteWriter();
