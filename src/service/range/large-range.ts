@@ -1,5 +1,5 @@
 import { varintSize } from "../../base/byte-writer.ts";
-import { planRange, type RangePlan } from "../../apply/range/range-plan.ts";
+import { hasFilter, planRange, type RangePlan } from "../../apply/range/range-plan.ts";
 import {
   type KeysOnly,
   keyRangeOf,
@@ -30,6 +30,10 @@ const STEP_KEYS = 2000;
 
 /** Memory of a large range besides its request and its table: cursors, views, buffers. */
 const RANGE_BYTES = 4096;
+/** Memory of a table besides its rows: it grows by pages of 10 KiB, and its sort has some more. */
+const TABLE_BYTES = 12 * 1024;
+/** What a row of a table is expected to take, before there is one that can be asked. */
+const EXPECTED_ROW_BYTES = 56;
 
 /** Memory of a large range for `request`, without its table. */
 export function largeRangeBytes(request: RangeRequest): number {
@@ -116,6 +120,7 @@ export class LargeRange implements Job {
     if (!measure.step(STEP_KEYS)) return false;
     if (measure.isCompacted) return this.#failCompacted();
     if (request.countOnly) return this.#send(null, 0, 0, false);
+    if (!this.#plan.isPlain && this.#growTable(this.#expectedTableBytes())) return true;
     this.#cursor = store.newCursor();
     this.#cursor.open(keyRangeOf(request), view.revision);
     if (this.#plan.isPlain) {
@@ -128,6 +133,16 @@ export class LargeRange implements Job {
     return false;
   }
 
+  /**
+   * Taken before the table is made: thousands of tables that are begun and then refused are garbage
+   * faster than it is collected. Of a range that filters only the first step can be foreseen.
+   */
+  #expectedTableBytes(): number {
+    const rows = Math.min(this.#measure.count, this.#plan.readMax);
+    const isFiltered = hasFilter(this.#options.request);
+    return (isFiltered ? Math.min(rows, STEP_KEYS) : rows) * EXPECTED_ROW_BYTES;
+  }
+
   #stepCollect(): boolean {
     const cursor = this.#cursor!;
     const table = this.#table!;
@@ -137,24 +152,38 @@ export class LargeRange implements Job {
         if (cursor.isCompacted) return this.#failCompacted();
         if (cursor.isPaused) break;
         this.#phase = "sort";
-        return this.#takeMemory(table.memoryBytes);
+        return this.#settleTable(table.memoryBytes);
       }
       table.add(cursor);
       this.#read += 1;
     }
-    return this.#takeMemory(table.memoryBytes);
+    return this.#growTable(table.memoryBytes);
   }
 
   /**
-   * Takes memory for the request and `tableBytes`. True when there is none: the call has then
-   * failed.
+   * Takes what is missing for a table with `rowsBytes`. True when there is no room: the call has
+   * then failed.
    */
-  #takeMemory(tableBytes: number): boolean {
-    const more = largeRangeBytes(this.#options.request) + tableBytes - this.#takenBytes;
+  #growTable(rowsBytes: number): boolean {
+    const more = this.#bytesWith(rowsBytes) - this.#takenBytes;
+    if (more <= 0) return false;
     if (!this.#options.memory.take(more, this.#takenBytes))
       return this.#fail(WIRE_ERRORS.tooManyRequests);
     this.#takenBytes += more;
     return false;
+  }
+
+  /** As `#growTable` for the complete table; gives back what was taken beyond it. */
+  #settleTable(rowsBytes: number): boolean {
+    if (this.#growTable(rowsBytes)) return true;
+    const bytes = this.#bytesWith(rowsBytes);
+    this.#options.memory.give(this.#takenBytes - bytes);
+    this.#takenBytes = bytes;
+    return false;
+  }
+
+  #bytesWith(rowsBytes: number): number {
+    return largeRangeBytes(this.#options.request) + TABLE_BYTES + rowsBytes;
   }
 
   #giveMemory(): void {

@@ -103,3 +103,30 @@ for (const [name, ask] of Object.entries(kinds)) {
     assert.match(unread[0]!.failure!.message, /given up/);
   });
 }
+
+const BY_VALUE = { sortTarget: 4, sortOrder: 2 };
+
+test("a sorted range for whose table there is no room is refused before it reads a key", () => {
+  const { ranges, store, unread, errors, settle } = newRig(MIB / 2);
+  const newCursor = store.newCursor.bind(store);
+  let cursors = 0;
+  store.newCursor = () => {
+    cursors += 1;
+    return newCursor();
+  };
+  for (let token = 1; token <= CALLS; token += 1) ranges.range(token, list(1, BY_VALUE));
+  settle();
+  assert.ok(errors.length > 0 && unread.length > 0);
+  assert.equal(cursors, unread.length);
+});
+
+test("sorted ranges of few keys are charged for the buffers that they hold", () => {
+  const { ranges, memory, unread, settle } = newRig();
+  const few = list(0, { ...BY_VALUE, rangeEnd: Buffer.from("k1002") });
+  const before = bufferBytes();
+  for (let token = 1; token <= 500; token += 1) ranges.range(token, few);
+  settle();
+  const heldBytes = bufferBytes() - before;
+  assert.ok(heldBytes <= memory.takenBytes, `${heldBytes} held, ${memory.takenBytes} charged`);
+  assert.ok(unread.length > 490);
+});
