@@ -29,6 +29,8 @@ export interface LargeDeliveryOptions {
   readonly onLost: () => void;
   /** Runs this delivery as a job. */
   readonly run: (job: Job) => void;
+  /** Lets go of that job, if it waits. */
+  readonly drop: (job: Job) => void;
 }
 
 /**
@@ -102,6 +104,7 @@ export class LargeDelivery implements Job {
   /** Reads and sends nothing any more. */
   stop(): void {
     this.#isStopped = true;
+    this.#options.drop(this);
     this.#view.close();
   }
 

@@ -3,7 +3,7 @@ import type { WatchHub } from "../../mvcc/watch/hub.ts";
 import type { Delivery, Watcher, WatchOwner, WatchSpec } from "../../mvcc/watch/watcher.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { decodeWatchRequest, type WatchCreateRequest } from "../../proto/gen/etcdserverpb.ts";
-import type { JobRunner } from "../jobs.ts";
+import type { Job, JobRunner } from "../jobs.ts";
 import { Code, type ReplySink, type Token } from "../rpc.ts";
 import type { StreamReplies } from "../streams.ts";
 import { LargeDelivery } from "./large-delivery.ts";
@@ -58,6 +58,8 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   #large: LargeDelivery | null = null;
   /** Answers that wait until all fragments are sent: nothing comes between them (as in etcd). */
   #answers: Uint8Array[] = [];
+  /** Ends the call in a later step, as there was no room for an answer. */
+  #refusal: Job | null = null;
   #isClosed = false;
   #wantsProgress = false;
 
@@ -153,6 +155,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     this.#isClosed = true;
     this.#large?.stop();
     this.#large = null;
+    if (this.#refusal !== null) this.#context.jobs.drop(this.#refusal);
     this.#takeAnswers();
     this.#parked.clear();
     this.#future.clear();
@@ -243,6 +246,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
       },
       send: (totalBytes, source) => sink().sendFrom(this.token, totalBytes, source),
       run: (job) => jobs.add(job, sink().remoteAddress(this.token)),
+      drop: (job) => jobs.drop(job),
       onEnd: () => this.#largeEnded(),
       onLost: () => this.fail(Code.unavailable, "skein: history was compacted, watch again"),
     });
@@ -263,11 +267,13 @@ export class WatchStream implements WatchOwner, OutboxOwner {
       this.#answers.push(answer);
       return;
     }
+    if (this.#refusal !== null) return;
     const step = (): true => {
       this.fail(Code.resourceExhausted, TOO_MANY_ANSWERS);
       return true;
     };
-    jobs.add({ step });
+    this.#refusal = { step };
+    jobs.add(this.#refusal);
   }
 
   #takeAnswers(): readonly Uint8Array[] {
