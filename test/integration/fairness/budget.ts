@@ -5,9 +5,11 @@ import type { Client } from "../../../src/client/index.ts";
 import {
   createRangeRequest,
   encodeRangeRequestToBytes,
+  type RangeRequest,
 } from "../../../src/proto/gen/etcdserverpb.ts";
 import { FrameType } from "../../../src/wire/h2/frames.ts";
-import { data, headers, rawFrame } from "../../../src/wire/h2/testing/raw-frames.ts";
+import { data, headers, rawFrame, rstStream } from "../../../src/wire/h2/testing/raw-frames.ts";
+import { ErrorCode } from "../../../src/wire/h2/types.ts";
 import { grpcMessage, RawPeer, requestBlock } from "./raw-peer.ts";
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -31,6 +33,11 @@ export const LIST_PREFIX = "budget/list/";
  */
 const GROWTH_MAX_MIB = 640;
 
+/** The largest frame that every server takes. */
+const FRAME_BYTES = 16_384;
+/** A request with such a range end fits into the window of its stream. */
+const LONG_END_BYTES = 900_000;
+
 const SETTLE_STEP_MS = 200;
 const SETTLE_MAX_MS = 30_000;
 /** CPU time that an idle server may use within one step, in units of 10 ms. */
@@ -49,6 +56,7 @@ export interface Part {
 }
 
 const range = requestBlock("/etcdserverpb.KV/Range");
+const rangeStream = requestBlock("/etcdserverpb.KV/RangeStream");
 const put = requestBlock("/etcdserverpb.KV/Put");
 const id = (i: number): number => 2 * i + 1;
 
@@ -76,7 +84,12 @@ async function flood(
   }
 }
 
-function listRequest(sorted: boolean, rangeEndBytes = 0): Uint8Array {
+/** By version, descending. */
+const SORTED = { sortOrder: 2, sortTarget: 1 };
+/** At an old revision keys are counted one by one: that takes long, and needs little memory. */
+const SLOW_COUNT = { countOnly: true, revision: 1 };
+
+function listRequest(fields: Partial<RangeRequest> = {}, rangeEndBytes = 0): Uint8Array {
   const rangeEnd = new Uint8Array(rangeEndBytes + LIST_PREFIX.length).fill(0xff);
   rangeEnd.set(utf8(`${LIST_PREFIX.slice(0, -1)}0`));
   return grpcMessage(
@@ -84,14 +97,23 @@ function listRequest(sorted: boolean, rangeEndBytes = 0): Uint8Array {
       ...createRangeRequest(),
       key: utf8(LIST_PREFIX),
       rangeEnd,
-      // Sorted by version, descending.
-      ...(sorted ? { sortOrder: 2, sortTarget: 1 } : {}),
+      ...fields,
     }),
   );
 }
 
 function getRequest(key: string): Uint8Array {
   return grpcMessage(encodeRangeRequestToBytes({ ...createRangeRequest(), key: utf8(key) }));
+}
+
+/** The frames of a call with one request. */
+function call(streamId: number, block: Uint8Array, message: Uint8Array): readonly Uint8Array[] {
+  const frames = [headers(streamId, block, false)];
+  for (let at = 0; at < message.length; at += FRAME_BYTES) {
+    const end = at + FRAME_BYTES;
+    frames.push(data(streamId, message.subarray(at, end), end >= message.length));
+  }
+  return frames;
 }
 
 /** Sends `streams` requests on each of `connections` and reads none of the replies. */
@@ -110,6 +132,36 @@ function stalled(
       return peer;
     });
 }
+
+/** Sends 240 lists, for which the budget of calls has just room, and reads none of the replies. */
+function longEnds(block: Uint8Array): (port: number) => Promise<readonly RawPeer[]> {
+  const message = listRequest({}, LONG_END_BYTES);
+  return (port) =>
+    peers(8, async () => {
+      const peer = await RawPeer.connect(port, 0);
+      for (let i = 0; i < 30; i += 1) await peer.send(...call(id(i), block, message));
+      return peer;
+    });
+}
+
+/**
+ * Slow counts keep the jobs of a connection waiting. Behind them come 800 MB of ranges and streams
+ * that are cancelled at once, and so count for nothing. In the end the connection is closed.
+ */
+const cancelledCalls = (port: number): Promise<readonly RawPeer[]> =>
+  peers(1, async () => {
+    const counts = 20_000;
+    const slow = listRequest(SLOW_COUNT);
+    const message = listRequest({}, LONG_END_BYTES);
+    const peer = await RawPeer.connect(port, 0);
+    await flood(peer, counts, (streamId) => call(streamId, range, slow));
+    for (let i = counts; i < counts + 900; i += 1) {
+      const frames = call(id(i), i % 2 === 0 ? range : rangeStream, message);
+      await peer.send(...frames, rstStream(id(i), ErrorCode.cancel));
+    }
+    peer.close();
+    return peer;
+  });
 
 const halfReceived = (port: number): Promise<readonly RawPeer[]> => {
   const part = new Uint8Array(16_000);
@@ -149,7 +201,7 @@ const headerBlocks = (port: number): Promise<readonly RawPeer[]> => {
 const closedSockets = (port: number): Promise<readonly RawPeer[]> =>
   peers(60, async () => {
     const peer = await RawPeer.connect(port, 2 ** 31 - 1, false);
-    const message = listRequest(false);
+    const message = listRequest();
     await flood(peer, 64, (streamId) => [
       headers(streamId, range, false),
       data(streamId, message, true),
@@ -186,13 +238,23 @@ export const PARTS: readonly Part[] = [
   },
   {
     name: "sorted lists, windows closed",
-    attack: stalled(8, 30, listRequest(true)),
+    attack: stalled(8, 30, listRequest(SORTED)),
     refuses: false,
   },
   {
-    name: "lists with range ends of 1.5 MB, windows closed",
-    attack: stalled(4, 100, listRequest(false, 1_500_000)),
-    refuses: true,
+    name: "lists with range ends of 900 kB, windows closed",
+    attack: longEnds(range),
+    refuses: false,
+  },
+  {
+    name: "streams with range ends of 900 kB, windows closed",
+    attack: longEnds(rangeStream),
+    refuses: false,
+  },
+  {
+    name: "calls that are cancelled while they wait",
+    attack: cancelledCalls,
+    refuses: false,
   },
   {
     name: "lists, sockets not read",
