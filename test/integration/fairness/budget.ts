@@ -19,7 +19,10 @@ const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
  * reads.
  */
 export const COPIED_KEY = "budget/copied";
-export const COPIED_VALUE_BYTES = 60_000;
+export const COPIED_VALUE_BYTES = 16_000;
+/** A key whose replies wait for a turn, and are copied only as long as there is much room. */
+export const LARGE_KEY = "budget/large";
+export const LARGE_VALUE_BYTES = 60_000;
 /**
  * Prefix of many keys. Lists of them are produced while the client reads; sorted lists also need a
  * table in memory.
@@ -220,6 +223,11 @@ export const PARTS: readonly Part[] = [
     name: "replies that are copied, windows closed",
     attack: stalled(24, 1000, getRequest(COPIED_KEY)),
     refuses: true,
+  },
+  {
+    name: "large values, windows closed",
+    attack: stalled(24, 1000, getRequest(LARGE_KEY)),
+    refuses: false,
   },
   {
     name: "tiny replies, windows closed",

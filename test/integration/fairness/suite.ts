@@ -11,6 +11,8 @@ import {
   COPIED_KEY,
   COPIED_VALUE_BYTES,
   exhaust,
+  LARGE_KEY,
+  LARGE_VALUE_BYTES,
   LIST_PREFIX,
   PARTS,
 } from "./budget.ts";
@@ -94,6 +96,7 @@ async function runBudget(rounds: number): Promise<readonly (readonly string[])[]
 
 async function fill(client: Client): Promise<void> {
   await client.kv.put(COPIED_KEY, "x".repeat(COPIED_VALUE_BYTES));
+  await client.kv.put(LARGE_KEY, "x".repeat(LARGE_VALUE_BYTES));
   for (let from = 0; from < LIST_KEYS; from += PUTS_AT_ONCE) {
     const places = Array.from({ length: PUTS_AT_ONCE }, (_, at) => from + at);
     await Promise.all(places.map((at) => client.kv.put(`${LIST_PREFIX}${at}`, "v".repeat(200))));
