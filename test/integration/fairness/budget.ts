@@ -212,7 +212,7 @@ const closedSockets = (port: number): Promise<readonly RawPeer[]> =>
     return peer;
   });
 
-/** All parts of the budget that clients can use up without waiting for the disk. */
+/** Parts of the budget that clients can use up without waiting for the disk; for one server. */
 export const PARTS: readonly Part[] = [
   {
     name: "bodies that come half, on many streams",
@@ -250,6 +250,23 @@ export const PARTS: readonly Part[] = [
     refuses: false,
   },
   {
+    name: "lists, sockets not read",
+    attack: closedSockets,
+    refuses: false,
+  },
+  {
+    name: "a thousand connections that say hello",
+    attack: (port) => peers(1000, () => RawPeer.connect(port, 65_535)),
+    refuses: false,
+  },
+];
+
+/**
+ * Parts that get a server each. They send hundreds of requests of nearly a megabyte, and how much
+ * the process keeps of that after other parts differs by up to 200 MiB from run to run.
+ */
+export const LONE_PARTS: readonly Part[] = [
+  {
     name: "lists with range ends of 900 kB, windows closed",
     attack: longEnds(range),
     refuses: false,
@@ -262,16 +279,6 @@ export const PARTS: readonly Part[] = [
   {
     name: "calls that are cancelled while they wait",
     attack: cancelledCalls,
-    refuses: false,
-  },
-  {
-    name: "lists, sockets not read",
-    attack: closedSockets,
-    refuses: false,
-  },
-  {
-    name: "a thousand connections that say hello",
-    attack: (port) => peers(1000, () => RawPeer.connect(port, 65_535)),
     refuses: false,
   },
 ];

@@ -14,6 +14,8 @@ import {
   LARGE_KEY,
   LARGE_VALUE_BYTES,
   LIST_PREFIX,
+  LONE_PARTS,
+  type Part,
   PARTS,
 } from "./budget.ts";
 
@@ -72,19 +74,28 @@ function brokenAnywhere({ loop, broken, probe, others }: Phase): readonly string
 }
 
 async function runBudget(rounds: number): Promise<readonly (readonly string[])[]> {
+  process.stdout.write(`memory budget, heap limit ${BUDGET_HEAP_MIB} MiB\n`);
+  const found = [...(await runOnOneServer(PARTS, rounds))];
+  for (const part of LONE_PARTS) found.push(...(await runOnOneServer([part], 1)));
+  return found;
+}
+
+/** Memory that one of `parts` does not release shows in the next. */
+async function runOnOneServer(
+  parts: readonly Part[],
+  rounds: number,
+): Promise<readonly (readonly string[])[]> {
   const dataDir = mkdtempSync(path.join(os.tmpdir(), "skein-budget-"));
   const port = await freePort();
   const heap = `--max-old-space-size=${BUDGET_HEAP_MIB}`;
   const server = await ServerProcess.start(dataDir, port, [], [heap]);
   const client = new Client({ endpoints: [server.endpoint], timeoutMs: 60_000 });
   const found: (readonly string[])[] = [];
-  process.stdout.write(`memory budget, heap limit ${BUDGET_HEAP_MIB} MiB\n`);
   try {
     await fill(client);
     const target = { pid: server.pid, port, freshMib: memoryOf(server.pid).rssMib };
-    // All parts run on the same server, so that memory that one does not release shows in the next.
     for (let round = 0; round < rounds; round += 1) {
-      for (const part of PARTS) found.push(await exhaust(part, target, client));
+      for (const part of parts) found.push(await exhaust(part, target, client));
     }
   } finally {
     client.close();
