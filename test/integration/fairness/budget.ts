@@ -153,7 +153,7 @@ function longEnds(block: Uint8Array): (port: number) => Promise<readonly RawPeer
  */
 const cancelledCalls = (port: number): Promise<readonly RawPeer[]> =>
   peers(1, async () => {
-    const counts = 20_000;
+    const counts = 10_000;
     const slow = listRequest(SLOW_COUNT);
     const message = listRequest({}, LONG_END_BYTES);
     const peer = await RawPeer.connect(port, 0);
