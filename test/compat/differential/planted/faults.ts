@@ -29,8 +29,8 @@ export const FAULTS: readonly Fault[] = [
   fault(
     "a range has its end in it",
     "mvcc/store/range-bounds.ts",
-    "copyInto(range.end, this.#end, 0)",
-    "copyInto(range.end, this.#end, 1)",
+    "borrow(range.end, this.#end)",
+    "borrow(newSpan(Uint8Array.of(...range.end.bytes.slice(range.end.start, range.end.end), 0)), this.#end)",
   ),
   fault(
     "keys counted after the limit",
