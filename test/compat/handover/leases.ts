@@ -11,6 +11,7 @@ const SHORT_S = 4;
  */
 const LATE_LOOKS = 40;
 const POLL_MS = 100;
+const RENEW_MS = 500;
 const ID_MIN = -(2n ** 63n);
 
 interface Lease {
@@ -24,6 +25,7 @@ export class HandedLeases {
   #life = 0;
   /** When the current server was started. Each server gives all leases their full time again. */
   #sinceMs = 0;
+  #renewal: { readonly client: RawClient; readonly timer: NodeJS.Timeout } | null = null;
 
   /**
    * To be called after each start of a server, with the time at which it began. Checks that all
@@ -44,11 +46,24 @@ export class HandedLeases {
     }
   }
 
-  /** Grants a lease that ends soon. To be called last, before the server is ended. */
+  /**
+   * Grants a lease that ends soon after the next start. To be called last, before the server is
+   * ended; however long that takes, the lease is renewed until `release`.
+   */
   async leaveShort(endpoint: string): Promise<void> {
     const client = new RawClient(endpoint);
-    await this.#grant(client, BigInt(1000 + this.#life), SHORT_S, [`short ${this.#life}`]);
-    client.close();
+    const id = BigInt(1000 + this.#life);
+    await this.#grant(client, id, SHORT_S, [`short ${this.#life}`]);
+    // The last renewals meet a server that is gone.
+    const renew = () => void call(client, "Lease/LeaseKeepAlive", message([1, id])).catch(() => {});
+    this.#renewal = { client, timer: setInterval(renew, RENEW_MS).unref() };
+  }
+
+  /** The server has ended. */
+  release(): void {
+    clearInterval(this.#renewal?.timer);
+    this.#renewal?.client.close();
+    this.#renewal = null;
   }
 
   async #change(client: RawClient): Promise<void> {

@@ -119,11 +119,13 @@ async function story(
     let how = "stopped";
     if (isKill) {
       const burst = await killUnderLoad(server, life, prng, isEtcd ? users : null);
+      leases.release();
       how = `killed after ${burst.acknowledged.size} more`;
       left = await recovered(program, dataDir, left, burst);
       if (isEtcd) users.expectLogged(lastSegment(dataDir));
     }
     users.close();
+    leases.release();
     if (!isKill) await server.stop();
     const unstored = Math.max(0, users.revision - storedAuthRevision(dataDir));
     // etcd ignores the file with page checksums, so it is out of date after etcd has written. Skein
