@@ -20,7 +20,7 @@ import { upkeepMetrics, type UpkeepTimes } from "../metrics/upkeep-metrics.ts";
 import { DiskReserve } from "./disk-reserve.ts";
 import { IndexFile } from "./index-file.ts";
 import { checkingOldSegments } from "./old-segments.ts";
-import type { StartState } from "./open-log.ts";
+import { type StartState, termAt } from "./open-log.ts";
 import type { OpenedStorage } from "./open-storage.ts";
 import { logQuota } from "./quota-log.ts";
 import { SNAPSHOT_BYTES, Snapshotter } from "./snapshotter.ts";
@@ -103,7 +103,9 @@ export class MemberStorage {
     const { onLeaseChange, onPublish, onCompacted: onFinished } = options;
     const hashSeed = random.uint32();
     this.store = openStore({ backend, hashSeed, restored, onLeaseChange, onPublish });
-    const applied = { index: schema?.consistentIndex ?? 0, term: schema?.term ?? 0 };
+    const index = schema?.consistentIndex ?? 0;
+    // etcd before 3.5 did not store the term.
+    const applied = { index, term: schema?.term || termAt(start, index) };
     this.committer = new Committer(backend, applied, {
       intervalMs: config.backendBatchIntervalMs,
       ops: config.backendBatchLimitOps,

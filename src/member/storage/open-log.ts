@@ -33,6 +33,7 @@ export interface StartState {
   /** Entries behind the snapshot at which the log was opened: those that the state may lack. */
   readonly entries: readonly Entry[];
   readonly snapshotIndex: number;
+  readonly snapshotTerm: number;
   /** Index of the last entry, or of that snapshot when there is none. */
   readonly lastIndex: number;
   /** A torn tail was cut off. */
@@ -66,6 +67,12 @@ export function* openingLog(
   }
 }
 
+/** The term of entry `index`; 0 when `start` does not reach back to it. */
+export function termAt(start: StartState, index: number): number {
+  if (index === start.snapshotIndex) return start.snapshotTerm;
+  return start.entries.find((entry) => entry.index === index)?.term ?? 0;
+}
+
 function stateOf(platform: Platform, config: MemberConfig, opened: OpenedWal): StartState {
   const { wal, repaired, unread, entries, lastEntryIndex: lastIndex } = opened;
   if (!opened.snapshotFound) {
@@ -91,7 +98,7 @@ function stateOf(platform: Platform, config: MemberConfig, opened: OpenedWal): S
   // behind them, so it is missing.
   const isCutOff = joining === null && (lastIndex === 0 || opened.hardState === null);
   if (isCutOff) return bootstrap(wal, ids, firstMembers(platform, config, nodeId));
-  const at = { snapshotIndex: opened.start.index, lastIndex };
+  const at = { snapshotIndex: opened.start.index, snapshotTerm: opened.start.term, lastIndex };
   const log = { wal, hardState: inTermOfLog(opened, hardState), entries, repaired, unread };
   return { ...log, ...ids, ...at, isNew: false, joining };
 }
@@ -133,7 +140,7 @@ function createEmpty(platform: Platform, config: MemberConfig, options: WalOptio
   );
   return {
     ...{ wal, ...ids, hardState: NO_HARD_STATE, entries: [], lastIndex: 0 },
-    ...{ snapshotIndex: 0, repaired: false, isNew: true, joining },
+    ...{ snapshotIndex: 0, snapshotTerm: 0, repaired: false, isNew: true, joining },
   };
 }
 
@@ -196,6 +203,6 @@ function bootstrap(
   wal.flush();
   return {
     ...{ wal, ...ids, hardState, entries, lastIndex },
-    ...{ snapshotIndex: 0, repaired: false, isNew: true, joining: null },
+    ...{ snapshotIndex: 0, snapshotTerm: 0, repaired: false, isNew: true, joining: null },
   };
 }
