@@ -30,7 +30,7 @@ export const FAULTS: readonly Fault[] = [
     "a range has its end in it",
     "mvcc/store/range-bounds.ts",
     "borrow(range.end, this.#end)",
-    "borrow(newSpan(Uint8Array.of(...range.end.bytes.slice(range.end.start, range.end.end), 0)), this.#end)",
+    "borrow(newSpan(Uint8Array.of(...range.end.bytes, 0)), this.#end)",
   ),
   fault(
     "keys counted after the limit",
