@@ -4,19 +4,41 @@ import { DB_PATH } from "../crash/bbolt.ts";
 import { damageDatabase, isContent } from "./database.ts";
 import { type Region, regionsOf } from "./regions.ts";
 import { Tally } from "./tally.ts";
-import { bytesOf, makeTarget } from "./target.ts";
+import { bytesOf, makeTarget, type Target } from "./target.ts";
 
 const SEED = 3358923808;
 /** So few bytes that the sample of the suite at CI size mostly passes them by. */
 const RARE: ReadonlySet<Region> = new Set(["bucket name", "bucket header"] as const);
+const PAGE_BYTES = 4096;
+/** Where the header of a page has the number of its elements. */
+const COUNT_AT = 10;
+/** The length of the value is the last field of an element. */
+const LENGTH_BYTES = 4;
+/** With it, one of the shorter values is still a KeyValue. */
+const SHORTER_SEED = 3;
 
-test(`no damaged name or header of a bucket is served, even without sums (seed ${SEED})`, () => {
-  const target = makeTarget(SEED);
-  const regions = regionsOf(bytesOf(target.disk, DB_PATH));
-  const turns = regions.flatMap((region, at) => (RARE.has(region) ? [at] : []));
+function assertNoneServed(target: Target, turns: readonly number[]): void {
   const tally = new Tally(isContent);
   damageDatabase(target, tally, { turns, hasSums: false });
   const { passed, failed } = tally.finish();
   assert.equal(failed, 0);
   assert.ok(passed > 0);
+}
+
+test(`no damaged name or header of a bucket is served, even without sums (seed ${SEED})`, () => {
+  const target = makeTarget(SEED);
+  const regions = regionsOf(bytesOf(target.disk, DB_PATH));
+  const turns = regions.flatMap((region, at) => (RARE.has(region) ? [at] : []));
+  assertNoneServed(target, turns);
+});
+
+test("no leaf is served without its pairs or with a shorter last one, even without sums", () => {
+  const target = makeTarget(SHORTER_SEED);
+  const regions = regionsOf(bytesOf(target.disk, DB_PATH));
+  const turns = regions.flatMap((region, at) => {
+    const isCount = region === "page header" && at % PAGE_BYTES === COUNT_AT;
+    const isLastLength = region === "elements" && regions[at + LENGTH_BYTES] !== "elements";
+    return isCount || isLastLength ? [at] : [];
+  });
+  assertNoneServed(target, turns);
 });

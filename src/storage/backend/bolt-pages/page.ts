@@ -5,6 +5,7 @@ import {
   branchKeyStart,
   BUCKET_HEADER_BYTES,
   compareAt,
+  ELEMENT_BYTES,
   ElementFlag,
   elementAt,
   KEY_BYTES_MAX,
@@ -110,7 +111,17 @@ function leafProblem(
     const bucketProblem = bucketValueProblem(bytes, valueStart, valueStart + valueBytes, endPage);
     if (bucketProblem !== null) return `bucket in element ${i}: ${bucketProblem}`;
   }
-  return null;
+  return isBlank(bytes, order.next, end) ? null : "there is more behind its last pair";
+}
+
+/**
+ * Whether zeros follow at `at`, as every known writer leaves them behind the last pair of a leaf.
+ * Nothing else shows that its count has become 0, or that its last value has become shorter.
+ */
+function isBlank(bytes: Uint8Array, at: number, end: number): boolean {
+  const stop = Math.min(at + ELEMENT_BYTES, end);
+  for (let i = at; i < stop; i++) if (bytes[i] !== 0) return false;
+  return true;
 }
 
 /** Checks a bucket's value: a root page, or 0 and an inline leaf. */
