@@ -143,13 +143,14 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     this.#core.flusher.add(this);
   }
 
-  flush(): boolean {
+  flush(untilMs: number): boolean {
     if (this.#ended) return false;
     const { h2 } = this;
     const socket = this.#socket;
     let left = flushSliceBytes;
     while (left > 0 && !this.#blocked) {
-      const bytes = h2.takeOutput();
+      // A socket that is behind would only hold more memory.
+      const bytes = h2.takeOutput(untilMs > 0 && socket.queuedBytes() === 0 ? untilMs : 0);
       if (bytes === null) break;
       left -= bytes.length;
       this.#core.counters.sentBytes += bytes.length;

@@ -2,6 +2,7 @@ import { copyBytes } from "../../base/byte-writer.ts";
 import type { ByteSpan } from "../../base/span.ts";
 import { newSpan } from "../../base/span.ts";
 import { bareKeyValueBytes, framedBytes } from "../index/framed-size.ts";
+import { isTombstone } from "../index/history.ts";
 import type { TreePlace } from "../index/ordered-keys.ts";
 import { readKeyOf, writeNumbers, writeTombstone, writeVarint } from "../key-value.ts";
 import type { KeyRange } from "../types.ts";
@@ -135,8 +136,41 @@ export class IndexCursor implements RangeCursor {
       batch.subs[batch.count] = this.sub;
       batch.count += 1;
       this.#consume();
+      if (!this.#bounds.isSingle) room = this.#gatherInLeaf(countMax, room);
     }
     return false;
+  }
+
+  /**
+   * Collects the entries behind the last one in its leaf, as long as each is the newest change of
+   * its key and fits. Returns the room that is left. Most entries of a list come this short way.
+   */
+  #gatherInLeaf(countMax: number, roomBytes: number): number {
+    const { batch, index } = this.#space;
+    const { records, tree } = index;
+    const { mains, subs } = batch;
+    const { leaf, at } = this.#place;
+    const { endPlace } = this.#bounds;
+    const end = leaf === endPlace.leaf ? endPlace.at : tree.leaves.count(leaf);
+    const slots = tree.leaves.words(leaf);
+    const revision = this.#revision;
+    let slot = tree.leaves.slotBase(leaf) + at;
+    let room = roomBytes;
+    let { count } = batch;
+    for (const last = Math.min(countMax, count + end - at); count < last; count++) {
+      const record = slots[slot++];
+      const main = records.mod(record);
+      const bytes = framedBytes(records.size(record));
+      if (main > revision || bytes > room || isTombstone(records.flags(record))) break;
+      mains[count] = main;
+      subs[count] = records.sub(record);
+      room -= bytes;
+    }
+    this.#place.at += count - batch.count;
+    this.#lastMod = mains[count - 1];
+    this.#lastSub = subs[count - 1];
+    batch.count = count;
+    return room;
   }
 
   #copyGathered(copy: FramedCopy, found: number): void {

@@ -73,11 +73,14 @@ export class H2Connection {
 
   /**
    * The next bytes for the socket, or null. The buffer belongs to the caller, unless the caller
-   * returns it with `recycleOutput`. One call returns about `outputHighWaterBytes` of bodies.
+   * returns it with `recycleOutput`. One call returns about `outputHighWaterBytes` of bodies, or up
+   * to four times that while `nowMs` is before `untilMs`: few large writes cost less than many.
    */
-  takeOutput(): Uint8Array | null {
-    this.#core.sender.pump();
-    return this.#core.sender.out.take();
+  takeOutput(untilMs = 0): Uint8Array | null {
+    const { sender } = this.#core;
+    sender.pump();
+    while (untilMs > 0 && this.#core.config.nowMs() < untilMs && sender.pumpMore());
+    return sender.out.take();
   }
 
   /** Optional: says that the caller no longer needs any buffer that `takeOutput` has returned. */

@@ -13,11 +13,13 @@ const slabBytesMost = 64 * 1024;
  * so that pending output need not be moved.
  */
 const largeSlabBytes = 160 * 1024;
+/** Size for the output of several turns that leaves with one write; see `Sender.pumpMore`. */
+export const burstSlabBytes = 288 * 1024;
 /** Size for a queued message of 32 KiB, as snapshots have them, with what surrounds it. */
 const pieceBytes = 36 * 1024;
 /** Sizes of slabs that are used again, ascending. */
-const pooledBytes = [pieceBytes, slabBytesMost, largeSlabBytes];
-/** Free slabs that are kept of each size, 8 MiB in all; that many can be in use in one turn. */
+const pooledBytes = [pieceBytes, slabBytesMost, largeSlabBytes, burstSlabBytes];
+/** Free slabs that are kept of each size, 17 MiB in all; that many can be in use in one turn. */
 const spareMax = 32;
 
 /**
@@ -218,7 +220,7 @@ export class OutputBuffer {
 
   #slabFor(bytes: number): Uint8Array {
     const isLarge = bytes > slabBytesMost || this.#slabBytes === largeSlabBytes;
-    if (isLarge && bytes <= largeSlabBytes) return this.#pool.take(largeSlabBytes);
+    if (isLarge && bytes <= burstSlabBytes) return this.#pool.take(Math.max(bytes, largeSlabBytes));
     const size = Math.max(this.#slabBytes, Math.ceil(bytes * 1.25));
     this.#slabBytes = Math.min(2 * this.#slabBytes, slabBytesMost);
     return size === slabBytesMost ? this.#pool.take(size) : Buffer.allocUnsafeSlow(size);

@@ -10,7 +10,7 @@ import {
 } from "./frames.ts";
 import { HpackEncoder } from "./hpack/encoder.ts";
 import { headerTableBytes, queuedItemBytes, smallMessageBytes, turnBytes } from "./limits.ts";
-import { OutputBuffer, type SlabPool } from "./output.ts";
+import { burstSlabBytes, OutputBuffer, type SlabPool } from "./output.ts";
 import { type H2Stream, ItemKind, SendItem, TurnList } from "./stream.ts";
 import type { MessageParts, ReplyParts, SourceParts } from "./types.ts";
 
@@ -208,13 +208,31 @@ export class Sender {
    */
   pump(): void {
     if (this.#pumping) return;
-    this.#pumping = true;
     this.#pauses = 0;
     this.#readyAll(this.#paused);
+    this.#takeTurns(this.#limits.outputHighWaterBytes);
+  }
+
+  /**
+   * After `pump`: adds as much again to the output. False when no stream is ready for that, or the
+   * output fills the largest slab.
+   */
+  pumpMore(): boolean {
+    if (this.#pumping || this.#ready.head === null || this.#pauses >= pausesMax) return false;
+    const { pending } = this.out;
+    const wanted = pending + this.#limits.outputHighWaterBytes;
+    if (wanted + turnBytes > burstSlabBytes) return false;
+    this.out.reserve(burstSlabBytes - pending);
+    this.#takeTurns(wanted);
+    return true;
+  }
+
+  #takeTurns(pendingBytes: number): void {
+    this.#pumping = true;
     for (;;) {
       for (let stream = this.#ready.head; stream !== null; stream = this.#ready.head) {
         this.#turn(stream);
-        if (this.#isTurnOver) break;
+        if (this.#isTurnOver(pendingBytes)) break;
       }
       if (this.#owed.length === 0) break;
       const owed = this.#owed.splice(0);
@@ -222,13 +240,13 @@ export class Sender {
         if (id > 0) this.#owner.writable(id);
         else this.#owner.sourceFailed(-id);
       }
-      if (this.#isTurnOver) break;
+      if (this.#isTurnOver(pendingBytes)) break;
     }
     this.#pumping = false;
   }
 
-  get #isTurnOver(): boolean {
-    return this.outputFull || this.#pauses >= pausesMax;
+  #isTurnOver(pendingBytes: number): boolean {
+    return this.out.pending >= pendingBytes || this.#pauses >= pausesMax;
   }
 
   #readyAll(list: TurnList): void {

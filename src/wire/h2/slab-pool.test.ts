@@ -17,7 +17,7 @@ test("memory that was given back is taken again, by who needs as much", () => {
 
 test("what is small, or larger than a slab, is not kept", () => {
   const pool = new SlabPool();
-  for (const bytes of [100, 200 * KIB]) {
+  for (const bytes of [100, 300 * KIB]) {
     const first = pool.take(bytes);
     assert.equal(first.length, bytes);
     pool.give(first);

@@ -11,8 +11,11 @@ export interface Flushable {
    * socket took no more.
    */
   readonly bulky: boolean;
-  /** Sends a slice; returns true when there is more and the socket would take it. */
-  flush(): boolean;
+  /**
+   * Sends a slice, which may grow until `untilMs` (monotonic; 0: it may not). Returns true when
+   * there is more and the socket would take it.
+   */
+  flush(untilMs: number): boolean;
 }
 
 /** Connections flushed between two looks at the clock. */
@@ -63,7 +66,7 @@ export class Flusher {
     const bulkyCount = this.#bulky.size;
     this.#flushSmall(deadlineMs);
     for (let done = 0; done < bulkyCount; done++) {
-      this.#one(this.#bulky.shift() as Flushable);
+      this.#one(this.#bulky.shift() as Flushable, deadlineMs);
       if (this.#clock.monotonicMs() >= deadlineMs) break;
     }
     if (this.#bulky.size > 0 || isMoreInput) this.#schedule();
@@ -74,7 +77,7 @@ export class Flusher {
     this.#small = this.#spare;
     let at = 0;
     while (at < small.length) {
-      this.#one(small[at++] as Flushable);
+      this.#one(small[at++] as Flushable, 0);
       if (at % clockEvery === 0 && this.#clock.monotonicMs() >= deadlineMs) break;
     }
     for (; at < small.length; at++) {
@@ -86,8 +89,8 @@ export class Flusher {
     this.#spare = small;
   }
 
-  #one(connection: Flushable): void {
+  #one(connection: Flushable, untilMs: number): void {
     connection.flushDue = false;
-    if (connection.flush()) this.add(connection);
+    if (connection.flush(untilMs)) this.add(connection);
   }
 }

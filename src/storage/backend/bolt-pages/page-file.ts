@@ -48,7 +48,7 @@ const WALKED_BYTES = 512 * 1024;
  * Memory for whole pages that single lookups read. With the index of a million keys (84 MiB) and
  * Node itself this stays below the 400 MiB that such a member may take.
  */
-const FRAME_BYTES = 64 * 1024 * 1024;
+const FRAME_BYTES = 48 * 1024 * 1024;
 
 /**
  * Most bytes of neighbouring leaves that are read with one call; they stay in the processor's

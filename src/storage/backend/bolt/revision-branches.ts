@@ -1,4 +1,5 @@
 import type { ByteSpan } from "../../../base/span.ts";
+import type { ChangeBatch } from "../backend.ts";
 import { branchChild, branchKeyStart, elementAt, pageCount } from "../bolt-pages/format.ts";
 import { mainAt, subAt } from "../bolt-pages/revision-key.ts";
 
@@ -69,11 +70,23 @@ export class RevisionBranch {
   }
 
   /**
-   * Whether (main, sub) belongs to the child at `place`; never for the last, whose end is unknown.
+   * The first revision of `batch`, from `from` on, that does not belong to the child at `place`;
+   * its count when all do. None belongs to the last child, whose end is unknown.
    */
-  isAt(place: number, main: number, sub: number): boolean {
-    if (place + 1 >= this.count) return false;
-    return this.#beginsBy(place, main, sub) && !this.#beginsBy(place + 1, main, sub);
+  endOfRun(place: number, { mains, subs, count }: ChangeBatch, from: number): number {
+    if (place + 1 >= this.count) return from;
+    const children = this.#children;
+    const at = CHILD_WORDS * place;
+    const firstMain = children[at]!;
+    const firstSub = children[at + SUB]!;
+    const endMain = children[at + CHILD_WORDS]!;
+    const endSub = children[at + CHILD_WORDS + SUB]!;
+    for (let i = from; i < count; i++) {
+      const main = mains[i]!;
+      if (main < firstMain || (main === firstMain && subs[i]! < firstSub)) return i;
+      if (main > endMain || (main === endMain && subs[i]! >= endSub)) return i;
+    }
+    return count;
   }
 
   /** Position of the last child that begins at or below (main, sub); 0 when all are above. */

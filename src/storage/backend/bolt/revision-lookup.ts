@@ -9,6 +9,7 @@ import {
   pageFlags,
 } from "../bolt-pages/format.ts";
 import { FRAME_LOADS_MIN } from "../bolt-cache/page-frames.ts";
+import { LeafWords } from "../bolt-pages/leaf-words.ts";
 import type { PageSource } from "../bolt-pages/page.ts";
 import { type ChangeBatch, putFound } from "../backend.ts";
 import type { RevisionBranch, RevisionBranches } from "./revision-branches.ts";
@@ -49,6 +50,7 @@ export class RevisionLookup {
   /** `loads` of the source when the leaf was read. */
   #loads = 0;
   readonly #page = newSpan();
+  readonly #words = new LeafWords();
   /** The root, unless that is a leaf. */
   #top: RevisionBranch | null = null;
   /** How far below the root the lowest branches (twigs) are; -1 while that is not known. */
@@ -86,20 +88,47 @@ export class RevisionLookup {
     const leaves = this.#leaves;
     this.#findLeaves(batch);
     this.#source.prefetch(leaves, count);
-    for (let i = 0; i < count; i++) {
+    for (let i = 0; i < count;) {
       const leaf = leaves[i]!;
-      const isEntered = i > 0 && leaves[i - 1] === leaf;
-      if (isEntered || (i + 1 < count && leaves[i + 1] === leaf)) {
-        if (!isEntered) this.#enter(leaf);
-        if (!this.#findInLeaf(mains[i]!, subs[i]!, found)) return i;
-      } else if (!this.#findAlone(leaf, mains[i]!, subs[i]!, found)) return i;
-      putFound(batch, i, found);
+      let end = i + 1;
+      while (end < count && leaves[end] === leaf) end++;
+      if (end > i + 1) {
+        this.#enter(leaf);
+        i = this.#findRun(batch, i, end);
+        if (i < end) return i;
+      } else if (this.#findAlone(leaf, mains[i]!, subs[i]!, found)) putFound(batch, i++, found);
+      else return i;
     }
     return count;
   }
 
+  /**
+   * Finds revisions [from, to) of the batch in the leaf that was just entered. Returns the first
+   * that is missing, or `to`.
+   */
+  #findRun({ mains, subs, bytes, starts, ends }: ChangeBatch, from: number, to: number): number {
+    const leaf = this.#leaf!;
+    const words = this.#words;
+    words.open(leaf, this.#leafStart);
+    let place = -1;
+    for (let i = from; i < to; i++) {
+      place += 1;
+      if (place >= this.#leafCount || !words.isAt(place, mains[i]!, subs[i]!)) {
+        place = this.#placeInLeaf(mains[i]!, subs[i]!);
+        if (!this.#isAt(place, mains[i]!, subs[i]!)) return i;
+      }
+      const start = words.valueStart(place);
+      bytes[i] = leaf;
+      starts[i] = start;
+      ends[i] = start + words.valueBytes(place);
+    }
+    this.#place = place;
+    return to;
+  }
+
   /** Fills `#leaves`. Each step is a loop of its own, so that its waits for memory overlap. */
-  #findLeaves({ mains, subs, count }: ChangeBatch): void {
+  #findLeaves(batch: ChangeBatch): void {
+    const { mains, subs, count } = batch;
     const twigs = this.#twigs;
     for (let i = 0; i < count; i++) {
       const isNeighbour = i > 0 && Math.abs(mains[i]! - mains[i - 1]!) <= NEIGHBOURS;
@@ -110,14 +139,12 @@ export class RevisionLookup {
     this.touched = touched;
     let twig: RevisionBranch | null = null;
     let place = 0;
-    for (let i = 0; i < count; i++) {
-      const main = mains[i]!;
-      const sub = subs[i]!;
-      if (twigs[i] !== null || twig === null || !twig.isAt(place, main, sub)) {
-        twig = twigs[i] ?? this.#twigOf(main, sub);
-        place = twig === null ? 0 : twig.placeOf(main, sub);
-      }
-      this.#leaves[i] = twig === null ? ROOT_LEAF : twig.pageOf(place);
+    for (let i = 0; i < count;) {
+      twig = twigs[i] ?? this.#twigOf(mains[i]!, subs[i]!);
+      place = twig === null ? 0 : twig.placeOf(mains[i]!, subs[i]!);
+      const leaf = twig === null ? ROOT_LEAF : twig.pageOf(place);
+      const end = twig === null ? count : twig.endOfRun(place, batch, i + 1);
+      while (i < end) this.#leaves[i++] = leaf;
     }
     // A long list that goes through the leaves in order will probably go on so.
     let end = count;
