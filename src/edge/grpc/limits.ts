@@ -66,7 +66,7 @@ export function grpcLimits(
 
 /**
  * Bytes that a connection may pass to its socket in one turn; a small part of what a network of 10
- * Gbit/s carries in that time.
+ * Gbit/s carries in that time. Its one write may be larger if the turn has time to spare.
  */
 export const flushSliceBytes = 64 * 1024;
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { Setting } from "./frames.ts";
+import { FrameType, Setting } from "./frames.ts";
 import { encodeConstantBlock } from "./hpack/encoder.ts";
 import {
   headers,
@@ -172,5 +172,47 @@ describe("sources that have nothing yet", () => {
     assert.equal(rig.connection.hasOutput(), true);
     rig.connection.lost();
     assert.equal(lost.released, 1);
+  });
+});
+
+describe("output that is taken with time to spare", () => {
+  const KIB = 1024;
+
+  /** A connection with a body of a MiB to send, on a clock that each frame moves by 1 ms. */
+  function sending(window = 1 << 20): Rig["connection"] {
+    let source: Hesitant | null = null;
+    const rig = newRig("server", { nowMs: () => source?.asked ?? 0 });
+    const opening = [preface, settings([Setting.initialWindowSize, window])];
+    const request = [windowUpdate(0, 1 << 20), headers(1, requestBlock(), true)];
+    rig.connection.receive(join([...opening, ...request]));
+    rig.frames();
+    source = send(rig, 1, 1 << 20);
+    source.have = 1 << 20;
+    return rig.connection;
+  }
+
+  function bodyKib(output: Uint8Array | null): number {
+    const frames = parseFrames(output!).filter(({ type }) => type === FrameType.data);
+    for (const { payload } of frames) assert.ok(payload.every((byte) => byte === 7));
+    return frames.reduce((sum, { payload }) => sum + payload.length, 0) / KIB;
+  }
+
+  test("grows by a slice at a time until the time is over", () => {
+    assert.equal(bodyKib(sending().takeOutput()), 64);
+    assert.equal(bodyKib(sending().takeOutput(4)), 64);
+    assert.equal(bodyKib(sending().takeOutput(5)), 128);
+  });
+
+  test("has four slices at most, and leaves alone what was taken before", () => {
+    const connection = sending();
+    const outputs = [1, 2, 3, 4].map(() => connection.takeOutput(Infinity));
+    assert.deepEqual(outputs.map(bodyKib), [256, 256, 256, 256]);
+  });
+
+  test("keeps to the window, and then takes no larger slab than before", () => {
+    assert.equal(bodyKib(sending(100 * KIB).takeOutput(Infinity)), 100);
+    const small = sending(20 * KIB).takeOutput(Infinity)!;
+    assert.equal(bodyKib(small), 20);
+    assert.ok(small.buffer.byteLength <= 64 * KIB);
   });
 });
