@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Prng } from "../../base/prng.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
+import { decodeRangeResponse } from "../../proto/gen/etcdserverpb.ts";
 import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
 import type { KeyRange } from "../types.ts";
 import type { KeySpace } from "./key-space.ts";
@@ -223,5 +225,34 @@ test("passing over entries is like stepping over them, while keys come and go", 
       assert.deepEqual(passed, stepped);
       if (isGoingOn) assert.equal(fast.modRevision, slow.modRevision);
     }
+  }
+});
+
+const SEED = 20261225;
+
+test(`copies keep to room, count and range while the tree changes (seed ${SEED})`, () => {
+  const prng = new Prng(SEED);
+  const store = openStore({ backend: openMemoryBackend(), hashSeed: 1 });
+  const keys = Array.from({ length: 1000 }, (_, at) => `k${String(at).padStart(4, "0")}`);
+  for (const key of keys) put(store, key);
+  const revision = store.currentRevision;
+  const cursor = store.newCursor();
+  for (let round = 0; round < 50; round++) {
+    const from = prng.below(500);
+    const to = from + 1 + prng.below(499);
+    cursor.open({ key: span(keys[from]), end: span(keys[to]) }, revision);
+    const found: string[] = [];
+    for (const copy = newCopy(4000); !copy.isAtEnd;) {
+      copy.offset = 0;
+      copy.limit = 1 + prng.below(4000);
+      copy.kvsMax = 1 + prng.below(200);
+      cursor.copyFramed(copy);
+      assert.ok(copy.offset <= copy.limit && copy.kvs <= copy.kvsMax);
+      const { kvs } = decodeRangeResponse(copy.target, 0, copy.offset);
+      found.push(...kvs.map(({ key }) => Buffer.from(key).toString()));
+      // A new key makes the cursor look for its place again.
+      if (prng.below(2) === 0) put(store, `a${store.currentRevision}`);
+    }
+    assert.deepEqual(found, keys.slice(from, to));
   }
 });

@@ -4,7 +4,8 @@ import { Prng } from "../../../base/prng.ts";
 import { newSpan } from "../../../base/span.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
-import type { BackendReader, BackendRoot } from "../backend.ts";
+import { CHANGE_READS_MAX, newChangeBatch } from "../backend.ts";
+import type { BackendReader, BackendRoot, ChangeId } from "../backend.ts";
 import { openBolt } from "./bolt-backend.ts";
 
 const SEED = 20261121;
@@ -61,5 +62,47 @@ test(`lookups stay right while pages are given up and written anew (seed ${SEED}
     clock.runFor(prng.below(20));
     assertFinds(backend, live, prng, end);
     if (root !== null) assertFinds(root.reader, root.live, prng, end);
+  }
+});
+
+test(`a batch in any order is found up to its first missing change (seed ${SEED})`, () => {
+  const disk = new VirtualDisk({ clock: new VirtualClock(), seed: SEED });
+  const backend = openBolt({ disk, path: "/db", onFailure: (error) => assert.fail(`${error}`) });
+  const prng = new Prng(SEED);
+  const out = newSpan();
+  const all: (ChangeId & { readonly isThere: boolean })[] = [];
+  // Neighbours differ in their subs, in the low halves of their mains, or only in the high ones.
+  for (let main = 1; all.length < 5000; main += prng.below(4) === 0 ? 2 ** 32 : 1) {
+    const subs = prng.below(3) === 0 ? 1 + prng.below(40) : 1;
+    for (let sub = 0; sub < subs; sub++) {
+      const change = { main, sub, isTombstone: false, isThere: prng.below(100) > 0 };
+      if (change.isThere) {
+        backend.appendChange(change, VALUE_BYTES, out);
+        Buffer.from(out.bytes.buffer).writeUInt16LE(all.length, out.bytes.byteOffset + out.start);
+      }
+      all.push(change);
+    }
+  }
+  backend.commit();
+  const batch = newChangeBatch(CHANGE_READS_MAX);
+  for (let round = 0; round < 1000; round++) {
+    const places = [prng.below(all.length)];
+    while (places.length < CHANGE_READS_MAX) {
+      const step = prng.below(4) === 0 ? prng.below(41) - 20 : 1;
+      places.push((places.at(-1)! + step + all.length) % all.length);
+    }
+    batch.count = places.length;
+    batch.mains.set(places.map((place) => all[place]!.main));
+    batch.subs.set(places.map((place) => all[place]!.sub));
+    const missing = places.findIndex((place) => !all[place]!.isThere);
+    const wanted = missing < 0 ? places : places.slice(0, missing);
+    const values = Array.from({ length: backend.getChanges(batch) }, (_, at) =>
+      Buffer.from(batch.bytes[at]!.subarray(batch.starts[at], batch.ends[at])),
+    );
+    assert.deepEqual(
+      values.map((value) => value.readUInt16LE()),
+      wanted,
+    );
+    assert.ok(values.every(({ length }) => length === VALUE_BYTES));
   }
 });
