@@ -132,7 +132,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
   /** To be called when the socket's queue is empty again. */
   drained(): void {
     this.#blocked = false;
-    if (this.#reusesBuffers && this.#socket.queuedBytes() === 0) this.h2.recycleOutput();
+    this.#recycle();
     this.touch();
   }
 
@@ -147,6 +147,8 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     if (this.#ended) return false;
     const { h2 } = this;
     const socket = this.#socket;
+    // A socket that was never full does not report when it becomes empty.
+    this.#recycle();
     let left = flushSliceBytes;
     while (left > 0 && !this.#blocked) {
       // A socket that is behind would only hold more memory.
@@ -155,7 +157,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
       left -= bytes.length;
       this.#core.counters.sentBytes += bytes.length;
       if (!socket.write(bytes)) this.#blocked = true;
-      else if (this.#reusesBuffers && socket.queuedBytes() === 0) h2.recycleOutput();
+      else this.#recycle();
     }
     this.#chargeOutput();
     const more = h2.hasOutput();
@@ -177,6 +179,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     this.h2.tick();
     // A socket that was never full does not report when it becomes empty, so the queue is checked
     // here.
+    this.#recycle();
     this.#chargeOutput();
     if (this.h2.hasOutput()) this.touch();
   }
@@ -340,6 +343,11 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
       // Cancelling one call may end others.
       if (call.connection === this) this.#owner.requests.cancelled(call);
     }
+  }
+
+  /** Takes back the memory of the output, if the socket has passed on all of it. */
+  #recycle(): void {
+    if (this.#reusesBuffers && this.#socket.queuedBytes() === 0) this.h2.recycleOutput();
   }
 
   #chargeOutput(): void {

@@ -90,3 +90,50 @@ test("who reads all is not cut off for what the door itself has not sent yet", (
   }
   assert.equal(rig.door.core.unreadBytes, 0);
 });
+
+/** A client that was sent 400 KB, too few to fill its socket, and has then read them. */
+function lateReader(): { rig: DoorRig; client: RawClient; slabsOut: Set<Uint8Array> } {
+  const rig = new DoorRig();
+  const slabsOut = new Set<Uint8Array>();
+  const { slabs } = rig.door.core;
+  const [take, give] = [slabs.take.bind(slabs), slabs.give.bind(slabs)];
+  slabs.take = (bytes) => {
+    const slab = take(bytes);
+    if (slab.length > 64 * 1024) slabsOut.add(slab);
+    return slab;
+  };
+  slabs.give = (slab) => {
+    slabsOut.delete(slab);
+    give(slab);
+  };
+  const client = rig.client([4, WINDOW_BYTES]);
+  client.server.capacityBytes = 0;
+  client.server.highWaterBytes = KERNEL_BYTES;
+  rig.service.onRequest = (_method, token) => rig.service.reply(token, "x".repeat(400_000));
+  client.send(windowUpdate(0, WINDOW_BYTES));
+  ask(rig, client, 1);
+  return { rig, client, slabsOut };
+}
+
+function ask(rig: DoorRig, client: RawClient, streamId: number): void {
+  client.socket.pause();
+  client.send(headers(streamId, grpcBlock(paths.range), false));
+  client.send(data(streamId, grpcMessage("q"), true));
+  rig.settle();
+  client.socket.resume();
+  rig.settle();
+  assert.equal(client.outcome(streamId), `[${"x".repeat(400_000)}] 0`);
+}
+
+test("an idle connection keeps no large slab, though its socket never reported a drain", () => {
+  const { rig, slabsOut } = lateReader();
+  rig.run(2000);
+  assert.equal(slabsOut.size, 0);
+});
+
+test("slabs do not pile up behind a socket that empties without a report", () => {
+  const { rig, client, slabsOut } = lateReader();
+  const afterOne = slabsOut.size;
+  for (let i = 1; i < 10; i++) ask(rig, client, id(i));
+  assert.ok(slabsOut.size <= afterOne + 1, `${slabsOut.size} slabs, ${afterOne} at first`);
+});
