@@ -210,8 +210,10 @@ export class OutputBuffer {
     const { bytes, start, end } = this;
     const held = end - start;
     const slab = this.#slabFor(held + more);
-    if (bytes.length >= slabBytesMost && this.#lent.length < spareMax) this.#lent.push(bytes);
     if (held > 0) slab.set(bytes.subarray(start, end), 0);
+    // If nothing of it was taken, no socket has it.
+    if (start === 0) this.#pool.give(bytes);
+    else if (bytes.length >= slabBytesMost && this.#lent.length < spareMax) this.#lent.push(bytes);
     this.bytes = slab;
     this.#lastTaken = nothing;
     this.start = 0;

@@ -39,3 +39,16 @@ test("a connection whose socket is behind gets its slabs back once all was taken
   }
   assert.ok(seen.size < 24, `${seen.size} slabs for ${20 * 8 * 40} KiB`);
 });
+
+test("a slab that was outgrown is free at once, unless some of it was taken", () => {
+  for (const isTaken of [false, true]) {
+    const pool = new SlabPool();
+    const out = new OutputBuffer(pool);
+    out.reserve(100 * KIB);
+    const first = out.bytes;
+    out.end += 100 * KIB;
+    if (isTaken) out.take();
+    out.reserve(180 * KIB);
+    assert.equal(pool.take(100 * KIB) === first, !isTaken);
+  }
+});
