@@ -13,11 +13,14 @@ export interface Alarm {
   readonly type: number;
 }
 
+/** Most cleared alarms that are remembered: clients choose member ids and types freely. */
+const CLEARED_MAX = 64;
+
 /** The replicated set of raised alarms. */
 export class Alarms {
   readonly #raised: Alarm[] = [];
-  /** Raised now or at any time before, by member and type: what metrics have to go on showing. */
-  readonly #seen = new Map<string, Alarm>();
+  /** Those that were cleared last, the oldest first: what metrics have to go on showing. */
+  #cleared: Alarm[] = [];
 
   /** Raises it; raising it again changes nothing. Returns the alarm. */
   activate(memberId: bigint, type: number): Alarm {
@@ -25,14 +28,16 @@ export class Alarms {
     if (known !== undefined) return known;
     const alarm = { memberId, type };
     this.#raised.push(alarm);
-    this.#seen.set(`${memberId}/${type}`, alarm);
+    this.#cleared = this.#cleared.filter((old) => old.memberId !== memberId || old.type !== type);
     return alarm;
   }
 
   /** Clears exactly this pair; undefined when it was not raised. */
   deactivate(memberId: bigint, type: number): Alarm | undefined {
     const known = this.#find(memberId, type);
-    if (known !== undefined) this.#raised.splice(this.#raised.indexOf(known), 1);
+    if (known === undefined) return undefined;
+    this.#raised.splice(this.#raised.indexOf(known), 1);
+    if (this.#cleared.push(known) > CLEARED_MAX) this.#cleared.shift();
     return known;
   }
 
@@ -41,9 +46,9 @@ export class Alarms {
     return this.#raised.filter((alarm) => type === AlarmType.none || alarm.type === type);
   }
 
-  /** All that are raised, or were since the start of this process. */
+  /** All that are raised, then the latest that were cleared in this process. */
   seen(): Iterable<Alarm> {
-    return this.#seen.values();
+    return [...this.#raised, ...this.#cleared];
   }
 
   /** True while any member raised this type. */

@@ -75,8 +75,20 @@ test("alarms that were cleared are still known as seen, for the metrics that sho
   alarms.deactivate(7n, AlarmType.noSpace);
   const seen = [...alarms.seen()].map(({ memberId, type }) => [memberId, type]);
   assert.deepEqual(seen, [
-    [7n, AlarmType.noSpace],
     [8n, AlarmType.corrupt],
+    [7n, AlarmType.noSpace],
   ]);
   assert.equal(alarms.has(7n, AlarmType.noSpace), false);
+});
+
+test("of cleared alarms only the latest stay seen: clients choose their ids and types", () => {
+  const alarms = new Alarms();
+  alarms.activate(1n, AlarmType.noSpace);
+  for (let id = 2n; id <= 1000n; id++) {
+    alarms.activate(id, AlarmType.noSpace);
+    alarms.deactivate(id, AlarmType.noSpace);
+  }
+  const ids = [...alarms.seen()].map(({ memberId }) => memberId);
+  assert.equal(ids.length, 65);
+  assert.deepEqual([ids[0], ids.at(-1)], [1n, 1000n]);
 });
