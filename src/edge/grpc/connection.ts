@@ -148,7 +148,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     const { h2 } = this;
     const socket = this.#socket;
     // A socket that was never full does not report when it becomes empty.
-    this.#recycle();
+    if (this.#socketBytes > 0) this.#recycle();
     let left = flushSliceBytes;
     while (left > 0 && !this.#blocked) {
       // A socket that is behind would only hold more memory.
