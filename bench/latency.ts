@@ -12,7 +12,7 @@ import { parseArgs } from "node:util";
 import { chooseDir } from "./compare.ts";
 import { load, startLoad } from "./loader.ts";
 import type { LoadFlags, LoadResult, RunningLoad } from "./loader.ts";
-import { cpuWaitMs, memoryOf } from "./proc.ts";
+import { cpuWaitMs, memoryOf, stolenMs } from "./proc.ts";
 import { preload } from "./round.ts";
 import { SERVER_NAMES, startServer } from "./servers.ts";
 import type { Server, ServerName } from "./servers.ts";
@@ -77,6 +77,8 @@ export interface Phase {
    * share means that the other figures are disturbed by the machine.
    */
   readonly waitedShare: number;
+  /** The same for the time that the host took from this machine's CPUs. */
+  readonly stolenShare: number;
   readonly others: readonly LoadResult[];
   /** The limits that were exceeded, as text. */
   readonly broken: readonly string[];
@@ -137,16 +139,19 @@ class Harness {
     const timer = setInterval(() => {
       rssPeakMib = Math.max(rssPeakMib, memoryOf(this.server.pid).rssMib);
     }, SAMPLE_MS);
-    const [startMs, waitMs] = [performance.now(), cpuWaitMs(this.server.pid)];
+    const [startMs, waitMs, stealMs] = [performance.now(), cpuWaitMs(this.server.pid), stolenMs()];
     const running = work();
     const probe = this.start({ workload: "range", rate: PROBE_RATE, conns: 1, inflight: 100 });
     const probed = await probe.result;
     const loop = await this.loopDelay();
-    const waited = cpuWaitMs(this.server.pid) - waitMs;
-    const waitedShare = waited / (performance.now() - startMs);
+    const spentMs = performance.now() - startMs;
+    const shares = {
+      waitedShare: (cpuWaitMs(this.server.pid) - waitMs) / spentMs,
+      stolenShare: (stolenMs() - stealMs) / spentMs / os.cpus().length,
+    };
     const others = await Promise.all(running.map((each) => each.result));
     clearInterval(timer);
-    const found = { name, probe: probed, loop, rssBeforeMib, rssPeakMib, waitedShare, others };
+    const found = { name, probe: probed, loop, rssBeforeMib, rssPeakMib, ...shares, others };
     return { ...found, broken: brokenLimits(found, limitGrowth) };
   }
 
@@ -200,7 +205,9 @@ function print(phase: Phase): void {
   const late = loop === undefined ? "" : describe(loop);
   const small = `p50 ${ms(probe.p50_us)} p99 ${ms(probe.p99_us)} p99.9 ${ms(probe.p999_us)}`;
   const rss = `${phase.rssBeforeMib.toFixed(0)} → peak ${phase.rssPeakMib.toFixed(0)} MiB`;
-  const wait = `waited for a CPU ${(phase.waitedShare * 100).toFixed(0)} %`;
+  const percent = (share: number) => `${(share * 100).toFixed(1)} %`;
+  const stolen = `steal ${percent(phase.stolenShare)}`;
+  const wait = `waited for a CPU ${percent(phase.waitedShare)}, ${stolen}`;
   const what = phase.name.padEnd(26);
   console.log(`${what} probe ${small} max ${ms(probe.max_us)} ms${late}  RSS ${rss}, ${wait}`);
   for (const other of phase.others) {

@@ -88,6 +88,16 @@ export function cpuWaitMs(pid: number): number {
   return Number(waitNs) / 1e6;
 }
 
+/**
+ * Total time that the host of this virtual machine kept a CPU from it (steal), in ms, of all CPUs
+ * together; 0 on real hardware.
+ */
+export function stolenMs(): number {
+  const [total] = readFileSync("/proc/stat", "latin1").split("\n");
+  // The eighth number, in hundredths of a second.
+  return Number(total!.split(/ +/)[8]) * 10;
+}
+
 /** Median of an odd or even number of values; NaN when there are none. */
 export function median(values: readonly number[]): number {
   const sorted = values.toSorted((a, b) => a - b);
