@@ -158,6 +158,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
       this.#core.counters.sentBytes += bytes.length;
       if (!socket.write(bytes)) this.#blocked = true;
       else this.#recycle();
+      if (untilMs > 0) break;
     }
     this.#chargeOutput();
     const more = h2.hasOutput();

@@ -66,7 +66,7 @@ export function grpcLimits(
 
 /**
  * Bytes that a connection may pass to its socket in one turn; a small part of what a network of 10
- * Gbit/s carries in that time. Its one write may be larger if the turn has time to spare.
+ * Gbit/s carries in that time. In the turns that follow, `flushTurnMs` decides.
  */
 export const flushSliceBytes = 64 * 1024;
 
@@ -95,6 +95,12 @@ export const unreadFactor = 1.5;
 
 /** How long large replies are read and sent in one turn, ms; the rest waits for the next turn. */
 export const flushTurnMs = 0.5;
+
+/**
+ * How long small replies are written in one turn, ms: those of 50 to 100 connections. One that is
+ * put off waits for all else that the next turn does.
+ */
+export const smallFlushTurnMs = 2;
 
 /**
  * How long input is handled in one turn, ms. Everything else waits meanwhile: writes, jobs and

@@ -73,14 +73,12 @@ export class H2Connection {
 
   /**
    * The next bytes for the socket, or null. The buffer belongs to the caller, unless the caller
-   * returns it with `recycleOutput`. One call returns about `outputHighWaterBytes` of bodies, or up
-   * to four times that while `nowMs` is before `untilMs`: few large writes cost less than many.
+   * returns it with `recycleOutput`. One call returns about `outputHighWaterBytes` of bodies. With
+   * `untilMs`, as much as there is time for until `nowMs` says so: from one frame to 256 KiB.
    */
   takeOutput(untilMs = 0): Uint8Array | null {
-    const { sender } = this.#core;
-    sender.pump();
-    while (untilMs > 0 && this.#core.config.nowMs() < untilMs && sender.pumpMore());
-    return sender.out.take();
+    this.#core.sender.pump(untilMs);
+    return this.#core.sender.out.take();
   }
 
   /** Optional: says that the caller no longer needs any buffer that `takeOutput` has returned. */

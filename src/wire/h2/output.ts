@@ -13,7 +13,7 @@ const slabBytesMost = 64 * 1024;
  * so that pending output need not be moved.
  */
 const largeSlabBytes = 160 * 1024;
-/** Size for the output of several turns that leaves with one write; see `Sender.pumpMore`. */
+/** Size for the output of several turns that leaves with one write; see `Sender.pump`. */
 export const burstSlabBytes = 288 * 1024;
 /** Size for a queued message of 32 KiB, as snapshots have them, with what surrounds it. */
 const pieceBytes = 36 * 1024;

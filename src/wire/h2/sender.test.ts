@@ -197,10 +197,13 @@ describe("output that is taken with time to spare", () => {
     return frames.reduce((sum, { payload }) => sum + payload.length, 0) / KIB;
   }
 
-  test("grows by a slice at a time until the time is over", () => {
+  test("has as many frames as there is time for, and at least one", () => {
     assert.equal(bodyKib(sending().takeOutput()), 64);
-    assert.equal(bodyKib(sending().takeOutput(4)), 64);
-    assert.equal(bodyKib(sending().takeOutput(5)), 128);
+    assert.equal(bodyKib(sending().takeOutput(2)), 32);
+    assert.equal(bodyKib(sending().takeOutput(7)), 112);
+    const late = sending();
+    late.takeOutput();
+    assert.equal(bodyKib(late.takeOutput(1)), 16);
   });
 
   test("has four slices at most, and leaves alone what was taken before", () => {

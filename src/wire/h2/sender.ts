@@ -33,6 +33,7 @@ export interface SenderOwner {
 
 /** Options of `Sender`. */
 export interface SenderLimits {
+  readonly nowMs: () => number;
   readonly outputHighWaterBytes: number;
   readonly streamHighWaterBytes: number;
   readonly slabs: SlabPool;
@@ -65,6 +66,8 @@ export class Sender {
   readonly #paused = new TurnList();
   /** Number of sources without data in the present `pump`. */
   #pauses = 0;
+  /** When the present `pump` has to end; 0: when the output is full. */
+  #untilMs = 0;
   readonly #owner: SenderOwner;
   readonly #guard: FloodGuard;
   readonly #limits: SenderLimits;
@@ -205,26 +208,20 @@ export class Sender {
    * Lets waiting streams take turns until the output is full. At least one frame is sent, so that
    * small replies cannot stop a large one for good. Sources that had no data are asked once more,
    * after all streams that were ready before.
+   *
+   * With `untilMs` (of `nowMs`; 0: none) the time decides instead: it stops then, and before that
+   * goes on until the largest slab is full.
    */
-  pump(): void {
+  pump(untilMs: number): void {
     if (this.#pumping) return;
     this.#pauses = 0;
+    this.#untilMs = untilMs;
     this.#readyAll(this.#paused);
     this.#takeTurns(this.#limits.outputHighWaterBytes);
-  }
-
-  /**
-   * After `pump`: adds as much again to the output. False when no stream is ready for that, or the
-   * output fills the largest slab.
-   */
-  pumpMore(): boolean {
-    if (this.#pumping || this.#ready.head === null || this.#pauses >= pausesMax) return false;
-    const { pending } = this.out;
-    const wanted = pending + this.#limits.outputHighWaterBytes;
-    if (wanted + turnBytes > burstSlabBytes) return false;
-    this.out.reserve(burstSlabBytes - pending);
-    this.#takeTurns(wanted);
-    return true;
+    const mostBytes = burstSlabBytes - 2 * turnBytes;
+    if (untilMs === 0 || this.#ready.head === null || this.#isTurnOver(mostBytes)) return;
+    this.out.reserve(burstSlabBytes - this.out.pending);
+    this.#takeTurns(mostBytes);
   }
 
   #takeTurns(pendingBytes: number): void {
@@ -246,7 +243,8 @@ export class Sender {
   }
 
   #isTurnOver(pendingBytes: number): boolean {
-    return this.out.pending >= pendingBytes || this.#pauses >= pausesMax;
+    if (this.out.pending >= pendingBytes || this.#pauses >= pausesMax) return true;
+    return this.#untilMs > 0 && this.#limits.nowMs() >= this.#untilMs;
   }
 
   #readyAll(list: TurnList): void {

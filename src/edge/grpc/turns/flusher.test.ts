@@ -68,6 +68,18 @@ test("a large reply gets on however many small ones there are", () => {
   assert.equal(order.filter((name) => name === "large").length, 3);
 });
 
+test("the small replies of a busy turn all leave in it, but those of a flood do not", () => {
+  for (const [count, sent] of [
+    [40, 40],
+    [1000, 80],
+  ] as const) {
+    const { flusher, order, connection, turn } = newRig();
+    for (let i = 0; i < count; i += 1) flusher.add(connection("small", 1, 0.03));
+    turn();
+    assert.equal(order.length, sent);
+  }
+});
+
 test("who has more input is asked in every turn, until there is none", () => {
   const clock = new VirtualClock();
   let asked = 0;

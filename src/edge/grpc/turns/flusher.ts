@@ -1,6 +1,6 @@
 import { Queue } from "../../../base/queue.ts";
 import type { Clock } from "../../../platform/clock.ts";
-import { flushTurnMs } from "../limits.ts";
+import { flushTurnMs, smallFlushTurnMs } from "../limits.ts";
 
 /** A connection that may have bytes to send. */
 export interface Flushable {
@@ -12,7 +12,7 @@ export interface Flushable {
    */
   readonly bulky: boolean;
   /**
-   * Sends a slice, which may grow until `untilMs` (monotonic; 0: it may not). Returns true when
+   * Sends a slice, as large as there is time for until `untilMs` (monotonic; 0: of the usual size). Returns true when
    * there is more and the socket would take it.
    */
   flush(untilMs: number): boolean;
@@ -24,8 +24,8 @@ const clockEvery = 16;
 /**
  * Sends the output of all connections at the end of each turn of the event loop, so that each gets
  * one write with all its frames. Small replies go first. Connections with more than a slice share
- * the rest of the turn's time (at least one slice is sent), and go on in the next turn, after new
- * input was read.
+ * a time of their own (at least one frame is sent), and go on in the next turn, after new input was
+ * read.
  */
 export class Flusher {
   readonly #clock: Clock;
@@ -62,15 +62,18 @@ export class Flusher {
   readonly #flush = (): void => {
     const isMoreInput = this.#beforeFlush();
     this.#scheduled = false;
-    const deadlineMs = this.#clock.monotonicMs() + flushTurnMs;
     const bulkyCount = this.#bulky.size;
-    this.#flushSmall(deadlineMs);
-    for (let done = 0; done < bulkyCount; done++) {
+    this.#flushSmall(this.#clock.monotonicMs() + smallFlushTurnMs);
+    if (bulkyCount > 0) this.#flushBulky(bulkyCount, this.#clock.monotonicMs() + flushTurnMs);
+    if (this.#bulky.size > 0 || isMoreInput) this.#schedule();
+  };
+
+  #flushBulky(count: number, deadlineMs: number): void {
+    for (let done = 0; done < count; done++) {
       this.#one(this.#bulky.shift() as Flushable, deadlineMs);
       if (this.#clock.monotonicMs() >= deadlineMs) break;
     }
-    if (this.#bulky.size > 0 || isMoreInput) this.#schedule();
-  };
+  }
 
   #flushSmall(deadlineMs: number): void {
     const small = this.#small;
