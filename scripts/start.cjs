@@ -41,9 +41,6 @@ const env = {
   // glibc gives blocks of this size and more back when they are freed. By default it keeps what is
   // smaller than the largest one that was ever freed: 100 MiB after a load of large batches.
   MALLOC_MMAP_THRESHOLD_: String(128 * 1024),
-  // Index and cache in pages of 2 MiB where the system leaves it to the program: they are read all
-  // over, and to find a page of 4 KiB costs as much as to read it.
-  GLIBC_TUNABLES: "glibc.malloc.hugetlb=1",
   // Compiled modules: a start that has them loads neither compiler nor stripper of types. Kept
   // where only who installed Skein can write; Node goes without when it cannot.
   NODE_COMPILE_CACHE: path.join(root, "node_modules", ".cache", "skein"),

@@ -12,8 +12,8 @@ export interface Flushable {
    */
   readonly bulky: boolean;
   /**
-   * Sends a slice, as large as there is time for until `untilMs` (monotonic; 0: of the usual size). Returns true when
-   * there is more and the socket would take it.
+   * Sends a slice, as large as there is time for until `untilMs` (monotonic; 0: of the usual size).
+   * Returns true when there is more and the socket would take it.
    */
   flush(untilMs: number): boolean;
 }
