@@ -46,7 +46,8 @@ const env = {
   NODE_COMPILE_CACHE: path.join(root, "node_modules", ".cache", "skein"),
   ...process.env,
 };
-const args = [...HEAP, HELPERS, ...process.execArgv, main, ...process.argv.slice(2)];
+const MODULES = `--require=${path.join(__dirname, "own-modules.cjs")}`;
+const args = [...HEAP, HELPERS, MODULES, ...process.execArgv, main, ...process.argv.slice(2)];
 
 if (process.platform === "win32" || process.execve === undefined) {
   process.exitCode = spawnSync(process.execPath, args, { env, stdio: "inherit" }).status ?? 1;
