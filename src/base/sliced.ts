@@ -8,3 +8,20 @@ export function inOneGo<T>(work: Sliced<T>): T {
     if (step.done === true) return step.value;
   }
 }
+
+/**
+ * Calls `work` for the consecutive parts [from, to) of [start, end), each at most `step` long, and
+ * pauses after each. A loop in a function of its own is compiled sooner and better than one that
+ * yields.
+ */
+export function* inSteps(
+  start: number,
+  end: number,
+  step: number,
+  work: (from: number, to: number) => void,
+): Sliced<void> {
+  for (let from = start; from < end; from += step) {
+    work(from, Math.min(from + step, end));
+    yield;
+  }
+}

@@ -1,7 +1,7 @@
 import { assert } from "../../base/assert.ts";
 import type { MemoryImage } from "../../base/memory-image.ts";
 import { copyBytes } from "../../base/byte-writer.ts";
-import type { Sliced } from "../../base/sliced.ts";
+import { inSteps, type Sliced } from "../../base/sliced.ts";
 import { Slab } from "../../base/slab.ts";
 import { newSpan } from "../../base/span.ts";
 import type { ByteSpan } from "../../base/span.ts";
@@ -19,8 +19,8 @@ import { FLAG_LEASE, packVersionHigh, Records, TWO_32 } from "./records.ts";
 /** Keys are aligned to four bytes: 16 GiB of them can be named, padding is 1.5 bytes on average. */
 const KEY_UNIT_SHIFT = 2;
 
-/** Records that a bulk load links into the hash between two pauses: a fraction of a millisecond. */
-const LINKED_RECORDS = 4096;
+/** Records that a bulk load links into hash and tree at a time: their memory stays cached. */
+const LINKED_RECORDS = 256;
 
 /** How far `prefetch` follows a chain of the hash: nearly all keys are that close to its head. */
 const PREFETCHED_LINKS = 3;
@@ -202,16 +202,29 @@ export class KeyIndex {
 
   *#finishLoading(): Sliced<void> {
     const { records } = this;
-    this.#hash.reserve(records.top - 1);
-    for (let record = 1; record < records.top; record++) {
-      this.#hash.add(record);
-      if (record % LINKED_RECORDS === 0) yield;
-    }
     const order = yield* recordsInOrder(records, this.#keys);
+    const places = new Uint32Array(records.top);
     for (let from = 0; from < order.length;) {
-      from = this.tree.append(order, from);
+      from = this.tree.append(order, from, places);
       yield;
     }
+    this.#hash.reserve(records.top - 1);
+    yield* inSteps(1, records.top, LINKED_RECORDS, (from, to) => this.#link(from, to, places));
+  }
+
+  /** Puts the records [from, to) of a bulk load into hash and tree. */
+  #link(from: number, to: number, places: Uint32Array): void {
+    const { records, tree } = this;
+    let touched = 0;
+    for (let record = from; record < to; record++)
+      touched ^= this.#hash.first(records.hash(record));
+    for (let record = from; record < to; record++) this.#hash.add(record);
+    for (let record = from; record < to; record++) touched ^= tree.touch(places[record]);
+    for (let record = from; record < to; record++) {
+      this.#sum(tree.attach(record, places[record]), record);
+    }
+    // Or the compiler would leave the reads out. No record has this place.
+    places[0] = touched;
   }
 
   /** Makes a record without a change, in neither hash nor tree. */
@@ -473,14 +486,15 @@ export class KeyIndex {
 
   #resum(leaf: number): void {
     const { leaves } = this.tree;
-    const { records } = this;
     leaves.clearSums(leaf);
     const count = leaves.count(leaf);
-    for (let i = 0; i < count; i++) {
-      const record = leaves.slot(leaf, i);
-      const mod = records.mod(record);
-      leaves.raiseMaxMod(leaf, mod);
-      if (mod > 0 && this.isLive(record)) this.#count(leaf, record, 1);
-    }
+    for (let i = 0; i < count; i++) this.#sum(leaf, leaves.slot(leaf, i));
+  }
+
+  /** Takes a record into the sums of its leaf. */
+  #sum(leaf: number, record: number): void {
+    const mod = this.records.mod(record);
+    this.tree.leaves.raiseMaxMod(leaf, mod);
+    if (mod > 0 && this.isLive(record)) this.#count(leaf, record, 1);
   }
 }

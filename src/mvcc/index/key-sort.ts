@@ -1,6 +1,7 @@
 import { newSpan } from "../../base/span.ts";
 import type { Slab } from "../../base/slab.ts";
-import type { Sliced } from "../../base/sliced.ts";
+import { inSteps, type Sliced } from "../../base/sliced.ts";
+import { HeadSort } from "./head-sort.ts";
 import {
   compareToStored,
   HEAD_BYTES,
@@ -10,26 +11,22 @@ import {
 } from "./key-bytes.ts";
 import type { Records } from "./records.ts";
 
-/** Up to this many keys are sorted by insertion. */
-const INSERTED_MAX = 16;
-/** Up to this many are sorted at once: a millisecond, and 128 KiB of scratch space. */
+/** Up to this many keys are compared with each other; of more it is quicker to read the heads. */
+const INSERTED_MAX = 3;
+/** Up to this many are sorted at once: less than a millisecond, and 256 KiB of scratch space. */
 const SORTED_MAX = 16 * 1024;
 /** Larger sets are first divided by this many bytes of their keys. */
 const DIGIT_BYTES = 2;
 const DIGITS = 1 << (8 * DIGIT_BYTES);
 /** Keys that are handled between two pauses. */
 const PAUSE_KEYS = 4096;
-/** The index of the upper half of a 64-bit word on this machine. */
-const HIGH = new Uint8Array(Uint16Array.of(1).buffer)[0]!;
 
 /**
  * All records by key, while none was removed. Sorts by the bytes of the keys (most significant
- * first): large sets are parted by two bytes, small ones sorted as numbers of 64 bits, four bytes
- * of the key above the record's id.
+ * first): large sets are parted by two bytes, small ones sorted by four.
  */
 export function* recordsInOrder(records: Records, keys: Slab): Sliced<Uint32Array> {
   const order = new Uint32Array(records.top - 1);
-  for (let i = 0; i < order.length; i++) order[i] = i + 1;
   yield* new KeySort(records, keys, order).run();
   return order;
 }
@@ -48,8 +45,7 @@ class KeySort {
   readonly #heads: Uint32Array;
   readonly #spareHeads: Uint32Array;
   readonly #starts = new Uint32Array(DIGITS + 1);
-  readonly #words: BigUint64Array;
-  readonly #halves: Uint32Array;
+  readonly #small: HeadSort;
   /** Begin, end and prefix of each range that is not in order yet. */
   readonly #stack: number[] = [];
   readonly #key = newSpan();
@@ -65,16 +61,11 @@ class KeySort {
     this.#digits = new Uint16Array(partedKeys);
     this.#heads = new Uint32Array(partedKeys);
     this.#spareHeads = new Uint32Array(partedKeys);
-    this.#words = new BigUint64Array(Math.min(order.length, SORTED_MAX));
-    this.#halves = new Uint32Array(this.#words.buffer);
+    this.#small = new HeadSort(Math.min(order.length, SORTED_MAX));
   }
 
   *run(): Sliced<void> {
-    for (let id = 1; id < this.#records.top; id++) {
-      this.#locations[id] = this.#records.keyLocation(id);
-      this.#untilPause -= 1;
-      if (this.#isPauseDue()) yield;
-    }
+    yield* inSteps(1, this.#records.top, PAUSE_KEYS, (from, to) => this.#list(from, to));
     const stack = this.#stack;
     stack.push(0, this.#order.length, 0);
     while (stack.length > 0) {
@@ -85,6 +76,13 @@ class KeySort {
       else this.#sort(start, end, prefix);
       this.#untilPause -= end - start;
       if (this.#isPauseDue()) yield;
+    }
+  }
+
+  #list(from: number, to: number): void {
+    for (let record = from; record < to; record++) {
+      this.#order[record - 1] = record;
+      this.#locations[record] = this.#records.keyLocation(record);
     }
   }
 
@@ -105,91 +103,81 @@ class KeySort {
     }
     const count = end - start;
     const shared = this.#shared(start, end, prefix, start + 1, Infinity);
-    const halves = this.#halves;
-    const order = this.#order;
-    for (let i = 0; i < count; i++) {
-      halves[2 * i + HIGH] = headAt(this.#keys, this.#location(start + i), shared);
-      halves[2 * i + 1 - HIGH] = order[start + i]!;
-    }
-    this.#sortWords(start, count, shared);
+    const { heads } = this.#small;
+    for (let i = 0; i < count; i++)
+      heads[i] = headAt(this.#keys, this.#location(start + i), shared);
+    this.#sortByHeads(start, count, shared);
   }
 
-  /** Sorts a range by the words that were filled: four bytes from `shared` on, and the record. */
-  #sortWords(start: number, count: number, shared: number): void {
-    const halves = this.#halves;
+  /** Sorts a range by the heads that were filled in: four bytes from `shared` on. */
+  #sortByHeads(start: number, count: number, shared: number): void {
+    const { heads, records } = this.#small;
     const order = this.#order;
-    this.#words.subarray(0, count).sort();
-    let from = start;
-    for (let i = 0; i < count; i++) {
-      order[start + i] = halves[2 * i + 1 - HIGH]!;
-      const head = halves[2 * i + HIGH]!;
-      if (i + 1 < count && halves[2 * i + 2 + HIGH] === head) continue;
-      const isPadded = (head & 0xff) === 0;
-      this.#same(from, start + i + 1, { from: shared, bytes: HEAD_BYTES, isPadded });
-      from = start + i + 1;
+    for (let i = 0; i < count; i++) records[i] = order[start + i]!;
+    this.#small.sort(count);
+    for (let i = 0; i < count; i++) order[start + i] = records[i]!;
+    for (let from = 0, to = 1; from < count; from = to++) {
+      while (to < count && heads[to] === heads[from]) to += 1;
+      if (to - from < 2) continue;
+      const isPadded = (heads[from]! & 0xff) === 0;
+      this.#same(start + from, start + to, { from: shared, bytes: HEAD_BYTES, isPadded });
     }
   }
 
   /** Puts the keys of a large range in order by their next two bytes. */
   *#part(start: number, end: number, prefix: number): Sliced<void> {
     let shared = Infinity;
-    for (let at = start + 1; at < end; at += PAUSE_KEYS) {
-      shared = this.#shared(start, Math.min(end, at + PAUSE_KEYS), prefix, at, shared);
-      yield;
-    }
+    yield* inSteps(start + 1, end, PAUSE_KEYS, (from, to) => {
+      shared = this.#shared(start, to, prefix, from, shared);
+    });
     const starts = this.#starts.fill(0);
-    const digits = this.#digits;
-    for (let i = start; i < end; i++) {
-      const location = this.#location(i);
-      const digit = headAt(this.#keys, location, shared) >>> 16;
-      digits[i] = digit;
-      this.#heads[i] = headAt(this.#keys, location, shared + DIGIT_BYTES);
-      starts[digit + 1]! += 1;
-      this.#untilPause -= 1;
-      if (this.#isPauseDue()) yield;
-    }
+    yield* inSteps(start, end, PAUSE_KEYS, (from, to) => this.#countDigits(from, to, shared));
     for (let digit = 0; digit < DIGITS; digit++) starts[digit + 1]! += starts[digit]!;
-    yield* this.#scatter(start, end);
+    yield* inSteps(start, end, PAUSE_KEYS, (from, to) => this.#scatter(start, from, to));
+    this.#order.set(this.#spare.subarray(start, end), start);
+    yield;
     // Now each entry is where the digit before it ends.
     let from = 0;
     for (let digit = 0; digit < DIGITS; digit++) {
       const to = starts[digit]!;
-      this.#parted(start + from, start + to, digit, shared);
+      if (to - from > 1) this.#parted(start + from, start + to, digit, shared);
       this.#untilPause -= to - from;
       from = to;
       if (this.#isPauseDue()) yield;
     }
   }
 
-  /** Moves the keys of a range to where their digits belong. */
-  *#scatter(start: number, end: number): Sliced<void> {
-    const starts = this.#starts;
-    const digits = this.#digits;
-    for (let i = start; i < end; i++) {
-      const to = start + starts[digits[i]!]!++;
-      this.#spare[to] = this.#order[i]!;
-      this.#spareHeads[to] = this.#heads[i]!;
-      this.#untilPause -= 1;
-      if (this.#isPauseDue()) yield;
+  /** Notes the digit at `shared` and the head behind it for the keys in [from, to). */
+  #countDigits(from: number, to: number, shared: number): void {
+    for (let i = from; i < to; i++) {
+      const location = this.#location(i);
+      const digit = headAt(this.#keys, location, shared) >>> 16;
+      this.#digits[i] = digit;
+      this.#heads[i] = headAt(this.#keys, location, shared + DIGIT_BYTES);
+      this.#starts[digit + 1]! += 1;
     }
-    this.#order.set(this.#spare.subarray(start, end), start);
-    yield;
+  }
+
+  /** Moves the keys in [from, to) of the range from `start` on to where their digits belong. */
+  #scatter(start: number, from: number, to: number): void {
+    for (let i = from; i < to; i++) {
+      const at = start + this.#starts[this.#digits[i]!]!++;
+      this.#spare[at] = this.#order[i]!;
+      this.#spareHeads[at] = this.#heads[i]!;
+    }
   }
 
   /** Keys with the same digit at `shared`, whose next four bytes are known. */
   #parted(start: number, end: number, digit: number, shared: number): void {
     const count = end - start;
     const isPadded = (digit & 0xff) === 0;
-    if (count < 2 || count > SORTED_MAX || isPadded) {
+    if (count > SORTED_MAX || isPadded) {
       this.#same(start, end, { from: shared, bytes: DIGIT_BYTES, isPadded });
       return;
     }
-    const halves = this.#halves;
-    for (let i = 0; i < count; i++) {
-      halves[2 * i + HIGH] = this.#spareHeads[start + i]!;
-      halves[2 * i + 1 - HIGH] = this.#order[start + i]!;
-    }
-    this.#sortWords(start, count, shared + DIGIT_BYTES);
+    const { heads } = this.#small;
+    for (let i = 0; i < count; i++) heads[i] = this.#spareHeads[start + i]!;
+    this.#sortByHeads(start, count, shared + DIGIT_BYTES);
   }
 
   /**
@@ -201,7 +189,6 @@ class KeySort {
     end: number,
     where: { readonly from: number; readonly bytes: number; readonly isPadded: boolean },
   ): void {
-    if (end - start < 2) return;
     if (end - start <= INSERTED_MAX) {
       this.#insert(start, end, where.from);
       return;

@@ -5,11 +5,17 @@ export const LEAF_KEYS_MAX = 128;
 
 const CHUNK_SHIFT = 8;
 const CHUNK_MASK = (1 << CHUNK_SHIFT) - 1;
-/** Header of 6 words and 3 doubles, then the records and the heads. */
-const SLOTS = 12;
+/**
+ * A chunk begins with the headers of its leaves, 6 words and 3 doubles each: side by side, they
+ * stay in the processor's cache while many leaves are counted or filled. Then come, for each leaf,
+ * the records and the heads.
+ */
+const HEADER_U32 = 12;
+const HEADER_F64 = HEADER_U32 / 2;
+const BODY_U32 = 2 * LEAF_KEYS_MAX;
+const SLOTS = HEADER_U32 << CHUNK_SHIFT;
 const HEADS = SLOTS + LEAF_KEYS_MAX;
-const STRIDE_U32 = HEADS + LEAF_KEYS_MAX;
-const STRIDE_F64 = STRIDE_U32 / 2;
+const LEAF_BYTES = (HEADER_U32 + BODY_U32) * 4;
 const COUNT = 0;
 const NEXT = 1;
 const PREVIOUS = 2;
@@ -32,11 +38,11 @@ export class Leaves {
   #top = 1;
 
   get capacityBytes(): number {
-    return (this.#u32.length * STRIDE_U32 * 4) << CHUNK_SHIFT;
+    return (this.#u32.length * LEAF_BYTES) << CHUNK_SHIFT;
   }
 
   get inUseBytes(): number {
-    return (this.#top - 1 - this.#freeCount) * STRIDE_U32 * 4;
+    return (this.#top - 1 - this.#freeCount) * LEAF_BYTES;
   }
 
   /** See `MemoryImage`. */
@@ -57,8 +63,8 @@ export class Leaves {
       this.#freeHead = this.next(leaf);
       this.#freeCount -= 1;
     }
-    const base = (leaf & CHUNK_MASK) * STRIDE_U32;
-    this.#u32[leaf >>> CHUNK_SHIFT].fill(0, base, base + SLOTS);
+    const base = (leaf & CHUNK_MASK) * HEADER_U32;
+    this.#u32[leaf >>> CHUNK_SHIFT].fill(0, base, base + HEADER_U32);
     return leaf;
   }
 
@@ -75,15 +81,15 @@ export class Leaves {
   }
 
   slotBase(leaf: number): number {
-    return (leaf & CHUNK_MASK) * STRIDE_U32 + SLOTS;
+    return (leaf & CHUNK_MASK) * BODY_U32 + SLOTS;
   }
 
   headBase(leaf: number): number {
-    return (leaf & CHUNK_MASK) * STRIDE_U32 + HEADS;
+    return (leaf & CHUNK_MASK) * BODY_U32 + HEADS;
   }
 
   slot(leaf: number, at: number): number {
-    return this.#u32[leaf >>> CHUNK_SHIFT][(leaf & CHUNK_MASK) * STRIDE_U32 + SLOTS + at];
+    return this.#u32[leaf >>> CHUNK_SHIFT][(leaf & CHUNK_MASK) * BODY_U32 + SLOTS + at];
   }
 
   count(leaf: number): number {
@@ -123,7 +129,7 @@ export class Leaves {
 
   /** Adds to the sums of a leaf: existing keys, and their framed sizes with and without value. */
   add(leaf: number, live: number, framed: number, framedKeys: number): void {
-    const base = (leaf & CHUNK_MASK) * STRIDE_F64;
+    const base = (leaf & CHUNK_MASK) * HEADER_F64;
     const f64 = this.#f64[leaf >>> CHUNK_SHIFT];
     this.#u32[leaf >>> CHUNK_SHIFT][base * 2 + LIVE] += live;
     f64[base + FRAMED] += framed;
@@ -131,13 +137,13 @@ export class Leaves {
   }
 
   raiseMaxMod(leaf: number, revision: number): void {
-    const at = (leaf & CHUNK_MASK) * STRIDE_F64 + MAX_MOD;
+    const at = (leaf & CHUNK_MASK) * HEADER_F64 + MAX_MOD;
     const f64 = this.#f64[leaf >>> CHUNK_SHIFT];
     if (f64[at] < revision) f64[at] = revision;
   }
 
   clearSums(leaf: number): void {
-    const base = (leaf & CHUNK_MASK) * STRIDE_F64;
+    const base = (leaf & CHUNK_MASK) * HEADER_F64;
     const f64 = this.#f64[leaf >>> CHUNK_SHIFT];
     this.#u32[leaf >>> CHUNK_SHIFT][base * 2 + LIVE] = 0;
     f64[base + MAX_MOD] = 0;
@@ -158,6 +164,12 @@ export class Leaves {
     words[slots] = record;
     words[heads] = head;
     this.#setWord(leaf, COUNT, count + 1);
+  }
+
+  /** Gives an empty leaf its records; heads are to be computed. */
+  fill(leaf: number, records: Uint32Array): void {
+    this.words(leaf).set(records, this.slotBase(leaf));
+    this.#setWord(leaf, COUNT, records.length);
   }
 
   removeAt(leaf: number, at: number): void {
@@ -208,20 +220,20 @@ export class Leaves {
   }
 
   #addChunk(): void {
-    const buffer = new ArrayBuffer((STRIDE_U32 * 4) << CHUNK_SHIFT);
+    const buffer = new ArrayBuffer(LEAF_BYTES << CHUNK_SHIFT);
     this.#f64.push(new Float64Array(buffer));
     this.#u32.push(new Uint32Array(buffer));
   }
 
   #word(leaf: number, field: number): number {
-    return this.#u32[leaf >>> CHUNK_SHIFT][(leaf & CHUNK_MASK) * STRIDE_U32 + field];
+    return this.#u32[leaf >>> CHUNK_SHIFT][(leaf & CHUNK_MASK) * HEADER_U32 + field];
   }
 
   #setWord(leaf: number, field: number, value: number): void {
-    this.#u32[leaf >>> CHUNK_SHIFT][(leaf & CHUNK_MASK) * STRIDE_U32 + field] = value;
+    this.#u32[leaf >>> CHUNK_SHIFT][(leaf & CHUNK_MASK) * HEADER_U32 + field] = value;
   }
 
   #double(leaf: number, field: number): number {
-    return this.#f64[leaf >>> CHUNK_SHIFT][(leaf & CHUNK_MASK) * STRIDE_F64 + field];
+    return this.#f64[leaf >>> CHUNK_SHIFT][(leaf & CHUNK_MASK) * HEADER_F64 + field];
   }
 }

@@ -65,7 +65,8 @@ export class LoadTable {
 
   #grow(): void {
     const before = this.#slots;
-    this.#slots = new Uint32Array(before.length * 2);
+    // A new page that is read before it is written makes the system step in twice.
+    this.#slots = new Uint32Array(before.length * 2).fill(0);
     this.#mask = this.#mask * 2 + 1;
     for (let at = 0; at < before.length; at += SLOT_WORDS) {
       const record = before[at + 1]!;

@@ -14,6 +14,9 @@ const JOIN_BELOW_KEYS = LEAF_KEYS_MAX / 4;
 const JOINED_KEYS_MAX = (LEAF_KEYS_MAX * 3) / 4;
 /** Keys per leaf after a bulk load: mostly full, with some room before it splits. */
 const LOADED_KEYS = (LEAF_KEYS_MAX * 7) / 8;
+/** A place as one number: the leaf above the position in it. */
+const LEAF_SHIFT = Math.log2(LEAF_KEYS_MAX);
+const PLACE_MASK = LEAF_KEYS_MAX - 1;
 /** 64-way branching at the least makes 2^48 keys. */
 const DEPTH_MAX = 8;
 
@@ -43,12 +46,6 @@ export class OrderedKeys {
   #depth = 0;
   #version = 0;
   readonly #place: TreePlace = { leaf: 0, at: 0 };
-  readonly #locations = new Uint32Array(LOADED_KEYS);
-  /**
-   * Means nothing. Reads that only fetch memory are added up here, so that the compiler does not
-   * remove them.
-   */
-  touched = 0;
   readonly #scratch = newSpan();
 
   /** `onResum` computes the sums of a leaf anew after keys have moved (T2). */
@@ -113,34 +110,39 @@ export class OrderedKeys {
   /**
    * Adds a leaf's worth of `records`, from `from` on, behind all keys that are there; returns where
    * the next call goes on. Their keys rise. For a tree without removals so far.
+   *
+   * Only the first and the last key are read. Each record must be given to `attach` before the tree
+   * is used, with what is written to `places[record]`: in the order of records, that takes a
+   * fraction of the waiting for memory.
    */
-  append(records: Uint32Array, from: number): number {
+  append(records: Uint32Array, from: number, places: Uint32Array): number {
     this.#version += 1;
     const to = Math.min(records.length, from + LOADED_KEYS);
-    this.#touch(records, from, to);
     spanOfStored(this.#keys, this.#records.keyLocation(records[from]), this.#scratch);
     const leaf = this.#leafBehind(this.#scratch);
     const last = this.#records.keyLocation(records[to - 1]);
     const prefix = to - from < 2 ? 0 : sharedWithStored(this.#scratch, this.#keys, last, Infinity);
     this.leaves.setPrefix(leaf, prefix);
-    for (let i = from; i < to; i++) {
-      const record = records[i];
-      const head = headAt(this.#keys, this.#records.keyLocation(record), prefix);
-      this.leaves.insertAt(leaf, i - from, record, head);
-      this.#records.setLeaf(record, leaf);
-    }
-    this.#onResum(leaf);
+    this.leaves.fill(leaf, records.subarray(from, to));
+    for (let i = from; i < to; i++) places[records[i]] = leaf * LEAF_KEYS_MAX + i - from;
     return to;
   }
 
-  /** Reads the memory that `append` will need, so that the waits overlap. */
-  #touch(records: Uint32Array, from: number, to: number): void {
-    const locations = this.#locations;
-    let touched = 0;
-    for (let i = from; i < to; i++) touched ^= this.#records.touch(records[i]);
-    for (let i = from; i < to; i++) locations[i - from] = this.#records.keyLocation(records[i]);
-    for (let i = 0; i < to - from; i++) touched ^= this.#keys.length(locations[i]);
-    this.touched ^= touched;
+  /** Reads the memory that `attach` will need, so that waits overlap; the result means nothing. */
+  touch(place: number): number {
+    const { leaves } = this;
+    const leaf = place >>> LEAF_SHIFT;
+    return leaves.words(leaf)[leaves.headBase(leaf) + (place & PLACE_MASK)];
+  }
+
+  /** Completes `append` for a record, but for the sums (T2). Returns its leaf. */
+  attach(record: number, place: number): number {
+    const { leaves } = this;
+    const leaf = place >>> LEAF_SHIFT;
+    const head = headAt(this.#keys, this.#records.keyLocation(record), leaves.prefix(leaf));
+    leaves.words(leaf)[leaves.headBase(leaf) + (place & PLACE_MASK)] = head;
+    this.#records.setLeaf(record, leaf);
+    return leaf;
   }
 
   /** Removes a record. Its newest change must already be taken out of the leaf's sums. */

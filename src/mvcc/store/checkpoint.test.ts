@@ -58,7 +58,10 @@ test("an index from a checkpoint goes on just as the one that was saved", () => 
 test("the index's memory and hash are those of CHECKPOINT_VERSION", () => {
   const { table } = saved(churn(new KeyIndex(7), KEYS, 1));
   // Add a line for each version; never change one.
-  const golden = new Map([[1, 3702820439]]);
+  const golden = new Map([
+    [1, 3702820439],
+    [2, 3980189649],
+  ]);
   const sum = crc32c(Buffer.from(JSON.stringify(table)));
   assert.equal(sum, golden.get(CHECKPOINT_VERSION), `raise CHECKPOINT_VERSION, and add ${sum}`);
 });

@@ -12,7 +12,7 @@ import { KeyIndex } from "../index/key-index.ts";
 import type { RestoredIndex } from "./restore.ts";
 
 /** To be raised with every change of the index's memory or of its hash; a test insists on it. */
-export const CHECKPOINT_VERSION = 1;
+export const CHECKPOINT_VERSION = 2;
 const FOOT_BYTES = 8;
 /** Enough for an index of 100 GiB; a damaged length must not take all memory. */
 const TABLE_BYTES_MAX = 64 * 1024 * 1024;
