@@ -75,6 +75,10 @@ class GuardedClock implements Clock {
   defer(callback: () => void): void {
     this.#clock.defer(() => this.#guard.run(callback));
   }
+
+  stepAside(): void {
+    this.#clock.stepAside?.();
+  }
 }
 
 class GuardedNetwork implements Network {

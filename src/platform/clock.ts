@@ -16,4 +16,9 @@ export interface Clock {
   cancelTimer(handle: TimerHandle): void;
   /** Calls `callback` once, after the events of sockets and disk that are already due. */
   defer(callback: () => void): void;
+  /**
+   * Lets the threads and processes that wait for this core run first. Takes less than a tenth of a
+   * millisecond where there are none. Virtual time has no cores, and goes without.
+   */
+  stepAside?(): void;
 }

@@ -3,7 +3,7 @@ import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Network } from "../../platform/network.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
-import type { BodyStream } from "../../wire/http1/server.ts";
+import { type BodyStream, COPIED_BYTES_MAX } from "../../wire/http1/server.ts";
 import { AppendEncoder } from "./append-stream.ts";
 import type { Identity } from "./identity.ts";
 import { MessageEncoder, type StreamEncoder } from "./message-stream.ts";
@@ -231,13 +231,15 @@ export class Peer {
     this.#snapshot = new SnapshotPost({ ...this.#options, urls, message, image, onDone });
   }
 
-  /** Writes the frames of this turn, all of a stream at once. */
+  /** Writes the frames of this turn, all of a stream at once unless they are large. */
   flush(): void {
     for (const stream of [this.#message, this.#append]) {
       if (stream === null || stream.frames.length === 0) continue;
       const { frames } = stream;
       stream.frames = [];
-      this.#write(stream, joinBytes(frames));
+      const isLarge = frames.some(({ length }) => length > COPIED_BYTES_MAX);
+      if (isLarge) for (const frame of frames) this.#write(stream, frame);
+      else this.#write(stream, joinBytes(frames));
     }
   }
 

@@ -61,7 +61,7 @@ test("a turn waits for a request that is under way, and follows its reply at onc
 test("requests that never end, as without a quorum, do not stop a transfer", () => {
   const { clock, turnsMs } = besideRequest();
   clock.runUntilIdle();
-  assert.deepEqual(turnsMs, [3]);
+  assert.deepEqual(turnsMs, [2]);
 });
 
 test("quick writes do not lift the limit, and no long rest makes up for them afterwards", () => {
@@ -110,10 +110,34 @@ function turnsBeside(isBusyAt: (ms: number) => boolean): readonly number[] {
 test("a transfer that was quick waits longer for requests that pile up, but only once", () => {
   const turnsMs = turnsBeside((ms) => ms >= 100);
   const at = turnsMs.findIndex((ms) => ms >= 100);
-  assert.deepEqual([turnsMs[at] - turnsMs[at - 1], turnsMs[at + 1] - turnsMs[at]], [50.25, 3.25]);
+  assert.deepEqual([turnsMs[at] - turnsMs[at - 1], turnsMs[at + 1] - turnsMs[at]], [50.25, 2.25]);
 });
 
 test("the gaps between requests are not filled to the brim", () => {
   const { length } = turnsBeside((ms) => ms % 4 < 1);
   assert.ok(length > 200 && length <= 302, `${length} turns`);
+});
+
+/** What happens up to the second turn, when a client on the same core has a request to send. */
+function onSharedCore(isServing: boolean): readonly string[] {
+  const clock = new VirtualClock();
+  const events: string[] = [];
+  let isUnderWay = false;
+  const stepAside = (): void => {
+    if (events.length > 0) return;
+    events.push("request");
+    clock.defer(() => (isUnderWay = true));
+  };
+  const pace = new TransferPace(Object.assign(clock, { stepAside }), () => isUnderWay);
+  if (isServing) pace.idle();
+  pace.began();
+  clock.runFor(1);
+  pace.next(() => events.push(`turn at ${clock.monotonicMs()}`));
+  clock.runUntilIdle();
+  return events;
+}
+
+test("others on the core run between two turns, and a request that they send goes first", () => {
+  assert.deepEqual(onSharedCore(true), ["request", "turn at 3"]);
+  assert.deepEqual(onSharedCore(false), ["turn at 1"]);
 });

@@ -13,9 +13,9 @@ const ALONE_MS = 0.05;
 const REST_MS_MIN = 1;
 /**
  * How long turns wait, on average, for a moment without requests. Where there is no such moment,
- * some 70 MiB/s are left.
+ * some 100 MiB/s are left.
  */
-const GIVE_WAY_MS = 3;
+const GIVE_WAY_MS = 2;
 /**
  * Turns that did not wait so long leave the rest to later ones, up to this. So requests that have
  * piled up behind a slow sync or a collection of garbage are not held up any further.
@@ -30,6 +30,9 @@ const SERVING_MS = 20;
  *
  * Turns also give way to requests that are under way. A write comes back to the event loop several
  * times, from the disk and from the followers, and would wait for a turn each time.
+ *
+ * And they give way to other threads on the same core, such as the one that writes the log. Linux
+ * lets those wait for up to a tick, 4 ms, behind turns that follow each other.
  */
 export class TransferPace {
   readonly #clock: Clock;
@@ -62,8 +65,9 @@ export class TransferPace {
     this.#patientUntilMs = endMs + Math.min(savedMs + GIVE_WAY_MS, GIVE_WAY_MS_MAX);
     clock.defer(() => {
       const nowMs = clock.monotonicMs();
-      if (nowMs - endMs < ALONE_MS && nowMs - this.#servedMs > SERVING_MS) this.#dueMs = nowMs;
-      this.#try(turn);
+      const isAlone = nowMs - endMs < ALONE_MS && nowMs - this.#servedMs > SERVING_MS;
+      if (isAlone) this.#dueMs = nowMs;
+      this.#try(turn, isAlone);
     });
   }
 
@@ -78,15 +82,24 @@ export class TransferPace {
     const { turn, timer } = this.#waiting;
     this.#waiting = null;
     this.#clock.cancelTimer(timer);
-    this.#clock.defer(() => this.#try(turn));
+    this.#clock.defer(() => this.#try(turn, false));
   }
 
-  /** Calls `turn` if its time has come, and else waits for that. */
-  #try(turn: () => void): void {
-    const nowMs = this.#clock.monotonicMs();
-    const isBusy = this.#isBusy();
-    const restMs = (isBusy ? this.#patientUntilMs : this.#dueMs) - nowMs;
-    if (restMs < REST_MS_MIN) turn();
-    else this.#waiting = { turn, timer: this.#clock.startTimer(restMs, () => this.#wake()) };
+  /**
+   * Calls `turn` if its time has come, and else waits for that. `hasCore`: others that wanted the
+   * core have had it.
+   */
+  #try(turn: () => void, hasCore: boolean): void {
+    const clock = this.#clock;
+    const restMs = (this.#isBusy() ? this.#patientUntilMs : this.#dueMs) - clock.monotonicMs();
+    if (restMs >= REST_MS_MIN) {
+      this.#waiting = { turn, timer: clock.startTimer(restMs, () => this.#wake()) };
+    } else if (hasCore || clock.stepAside === undefined) {
+      turn();
+    } else {
+      clock.stepAside();
+      // They may have sent something.
+      clock.defer(() => this.#try(turn, true));
+    }
   }
 }

@@ -162,3 +162,22 @@ test("a post that was lost says nothing of a peer whose streams have come since"
   assert.equal(transport.activeSinceMs(2n), sinceMs);
   transport.stop();
 });
+
+test("the frames of a turn leave in one write, and large ones in order without a copy", () => {
+  const clock = new VirtualClock();
+  const network = new VirtualSwitch({ clock, seed: 1 }).host("a");
+  const transport = open({ clock, network, onMessage: () => {} });
+  transport.setMembers([{ id: 2n, peerUrls: ["http://b:2380"] }]);
+  const writtenKib: number[] = [];
+  const write = ({ length }: Uint8Array): void => void writtenKib.push(Math.floor(length / 1024));
+  transport.attach(2n, StreamKind.append, () => ({ write, end: () => {}, queuedBytes: () => 0 }));
+  const append = (kib: number): Message => {
+    const data = new Uint8Array(kib * 1024);
+    const entries = [{ type: EntryType.normal, term: 1, index: 1, data }];
+    return Object.assign(new Message(MessageType.app, 2n), { from: 1n, term: 1, entries });
+  };
+  transport.send([1, 2, 3].map(append));
+  transport.send([1, 1000, 3].map(append));
+  assert.deepEqual(writtenKib, [6, 1, 1000, 3]);
+  transport.stop();
+});

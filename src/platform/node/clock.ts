@@ -3,6 +3,10 @@ import type { Clock, TimerHandle } from "../clock.ts";
 /** Largest delay of a Node timer; longer ones would run after 1 ms. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
 
+/** Node has no `sched_yield`. The shortest sleep does the same; the system adds some 50 µs. */
+const STEP_ASIDE_MS = 0.01;
+const NEVER_NOTIFIED = new Int32Array(new SharedArrayBuffer(4));
+
 interface Pending {
   readonly dueMs: number;
   readonly callback: () => void;
@@ -41,6 +45,10 @@ export class NodeClock implements Clock {
 
   defer(callback: () => void): void {
     setImmediate(callback);
+  }
+
+  stepAside(): void {
+    Atomics.wait(NEVER_NOTIFIED, 0, 0, STEP_ASIDE_MS);
   }
 
   /** Cancels every timer; deferred callbacks still run. */

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import type { Head } from "./head.ts";
 import { type MessageHandler, MessageReader } from "./message-reader.ts";
-import { ServerConnection } from "./server.ts";
+import { COPIED_BYTES_MAX, ServerConnection } from "./server.ts";
 
 class Recorder implements MessageHandler {
   readonly messages: string[] = [];
@@ -58,6 +58,14 @@ test("a streamed body arrives whole, however the stream is cut", () => {
       assert.deepEqual(read(streamed(bodies), at, true), ["HTTP/1.1 200 OK", whole]);
     }),
   );
+});
+
+test("a chunk that is too large to be copied arrives between its neighbours", () => {
+  const bodies = [1, COPIED_BYTES_MAX + 1, COPIED_BYTES_MAX].map((size) =>
+    Buffer.alloc(size, size),
+  );
+  const whole = Buffer.concat(bodies).toString("hex");
+  assert.deepEqual(read(streamed(bodies), [], true), ["HTTP/1.1 200 OK", whole]);
 });
 
 test("sizes of chunks may be written in any way that is allowed", () => {

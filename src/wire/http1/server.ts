@@ -18,8 +18,15 @@ export interface Exchange {
   stream(fields: readonly HeadField[]): BodyStream;
 }
 
+/**
+ * Bytes that are copied together so that they leave in one write. More take longer to copy, into
+ * memory that is new, than further writes do.
+ */
+export const COPIED_BYTES_MAX = 256 * 1024;
+
 /** A body that is sent in chunks. */
 export interface BodyStream {
+  /** `bytes` must not change afterwards. */
   write(bytes: Uint8Array): void;
   /** Ends the body and the connection. */
   end(): void;
@@ -35,7 +42,7 @@ export type Serve = (exchange: Exchange) => {
   onEnd(): void;
 };
 
-const LINE_END = [13, 10];
+const LINE_END = Uint8Array.of(13, 10);
 
 const REASONS: Readonly<Record<number, string>> = {
   200: "OK",
@@ -113,12 +120,22 @@ export class ServerConnection {
   #stream(fields: readonly HeadField[]): BodyStream {
     this.#wire.write(encodeHead(statusLine(200), [...fields, ["Transfer-Encoding", "chunked"]]));
     return {
-      write: (bytes) => this.#wire.write(chunkOf(bytes)),
+      write: (bytes) => this.#writeChunk(bytes),
       end: () => {
         this.#wire.write(new TextEncoder().encode("0\r\n\r\n"));
         this.#wire.end();
       },
     };
+  }
+
+  #writeChunk(bytes: Uint8Array): void {
+    if (bytes.length <= COPIED_BYTES_MAX) {
+      this.#wire.write(chunkOf(bytes));
+      return;
+    }
+    this.#wire.write(new TextEncoder().encode(`${bytes.length.toString(16)}\r\n`));
+    this.#wire.write(bytes);
+    this.#wire.write(LINE_END);
   }
 
   #refuse(reason: string): void {
