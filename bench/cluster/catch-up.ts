@@ -9,9 +9,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { Client } from "../../src/client/index.ts";
 import { chooseDir } from "../compare.ts";
-import { load } from "../loader.ts";
+import { load, type LoadFlags, startLoad } from "../loader.ts";
 import { commitLine, machineLine, median } from "../proc.ts";
 import { aligned, markdownTable, writeSection } from "../report.ts";
+import { requireSound } from "../round.ts";
 import { isListening, type Server, type ServerName } from "../servers.ts";
 import { addMember, type ClusterTarget, startCluster } from "./members.ts";
 
@@ -32,8 +33,9 @@ const NEWCOMER_CORE = 1;
  * would delay the syncs of the members that serve.
  */
 const NEWCOMER_DIR = "/dev/shm";
-const QUIET_WINDOWS = 10;
-const PUTS = { rate: 500, conns: 16, inflight: 16, seconds: 2, warmup: 0.2, verify: 0 };
+/** About as long as a join. */
+const QUIET_SECONDS = 12;
+const PUTS = { rate: 500, conns: 16, inflight: 16, warmup: 0.2, verify: 0 };
 /**
  * Length of the load before measuring, in seconds: long enough for V8 to compile what a put needs,
  * and for etcd's database to get its pages.
@@ -48,14 +50,25 @@ interface Joined {
   readonly seconds: number;
   readonly quietP99Ms: number;
   readonly joiningP99Ms: number;
-  readonly worstP99Ms: number;
+  readonly joiningMaxMs: number;
 }
 
-/** Sends puts to the leader for two seconds and returns their p99 latency in ms. */
-async function putP99({ address }: ClusterTarget, seed: number): Promise<number> {
-  const addr = address.split(",")[0]!;
-  const flags = { workload: "put", keys: KEYS, value: VALUE_BYTES, shared: 1, seed };
-  return (await load({ addr, ...flags, ...PUTS })).p99_us / MS;
+function putsTo(addr: string, seconds: number, seed: number): LoadFlags {
+  return {
+    addr,
+    workload: "put",
+    keys: KEYS,
+    value: VALUE_BYTES,
+    shared: 1,
+    seconds,
+    seed,
+    ...PUTS,
+  };
+}
+
+/** Pins this process to a core; the processes started from here inherit that. */
+function pinTo(core: number): void {
+  execFileSync("taskset", ["-acp", String(core), String(process.pid)]);
 }
 
 async function revisionOf(address: string): Promise<number> {
@@ -71,51 +84,57 @@ async function revisionOf(address: string): Promise<number> {
   }
 }
 
-/**
- * Waits until the new member has reached `revision`, the leader's revision when it was started.
- * Returns how many seconds that took.
- */
-async function untilCaughtUp(newcomer: Server, revision: number): Promise<number> {
+/** Waits until the new member has reached the revision that the leader has now. */
+async function untilCaughtUp(newcomer: Server, leader: string): Promise<void> {
   const startMs = performance.now();
+  const revision = await revisionOf(leader);
+  if (revision === 0) throw new Error("the leader does not answer");
   while ((await revisionOf(newcomer.address)) < revision) {
     if (!newcomer.alive()) throw new Error(`the new ${newcomer.name} has ended`);
     if (performance.now() - startMs > JOIN_MS) throw new Error(`${newcomer.name} does not join`);
     await sleep(POLL_MS);
   }
-  return (performance.now() - startMs) / MS;
+}
+
+/** Lets a member join; the latencies are those of all puts from before its addition to the end. */
+async function joinUnderPuts(cluster: ClusterTarget, leader: string) {
+  const puts = startLoad(putsTo(leader, JOIN_MS / MS, 3));
+  let newcomer: Server | undefined;
+  try {
+    // The questions how far it is are no load of the others.
+    pinTo(NEWCOMER_CORE);
+    await sleep(2 * PUTS.warmup * MS);
+    const apart = { name: cluster.name, baseDir: NEWCOMER_DIR, core: NEWCOMER_CORE };
+    newcomer = await addMember(apart, cluster);
+    const startMs = performance.now();
+    await untilCaughtUp(newcomer, leader);
+    // That was the snapshot. Now the entries that came meanwhile.
+    await untilCaughtUp(newcomer, leader);
+    const seconds = (performance.now() - startMs) / MS;
+    puts.child.kill("SIGUSR1");
+    const result = await puts.result;
+    requireSound(result);
+    const { p99_us, max_us } = result;
+    return { seconds, joiningP99Ms: p99_us / MS, joiningMaxMs: max_us / MS };
+  } finally {
+    puts.child.kill("SIGUSR1");
+    await newcomer?.stop();
+  }
 }
 
 async function join(name: ServerName, baseDir: string): Promise<Joined> {
-  const options = { name, baseDir };
-  const cluster = await startCluster(options, MEMBERS);
+  pinTo(CORE);
+  const cluster = await startCluster({ name, baseDir }, MEMBERS);
   try {
     const leader = cluster.address.split(",")[0]!;
     const shape = { conns: 8, inflight: 4, "timeout-ms": 60_000, seconds: 300 };
-    await load({ addr: leader, workload: "preload", keys: KEYS, value: VALUE_BYTES, ...shape });
-    await load({ addr: leader, workload: "put", keys: KEYS, ...PUTS, seconds: WARM_SECONDS });
-    const quiet: number[] = [];
-    for (let at = 0; at < QUIET_WINDOWS; at += 1) quiet.push(await putP99(cluster, at + 1));
-    const revision = await revisionOf(leader);
-    const apart = { name, baseDir: NEWCOMER_DIR, core: NEWCOMER_CORE };
-    const newcomer = await addMember(apart, cluster);
-    try {
-      let isOver = false;
-      const seconds = untilCaughtUp(newcomer, revision).finally(() => (isOver = true));
-      const joining: number[] = [];
-      do joining.push(await putP99(cluster, 100 + joining.length));
-      while (!isOver);
-      const shown = (p99s: readonly number[]) => p99s.map((ms) => ms.toFixed(1)).join(" ");
-      const took = `${name}: ${(await seconds).toFixed(1)} s`;
-      console.log(`${took}; put p99 ms before ${shown(quiet)}; meanwhile ${shown(joining)}`);
-      return {
-        seconds: await seconds,
-        quietP99Ms: median(quiet),
-        joiningP99Ms: median(joining),
-        worstP99Ms: Math.max(...joining),
-      };
-    } finally {
-      await newcomer.stop();
-    }
+    const fill = { workload: "preload", keys: KEYS, value: VALUE_BYTES };
+    requireSound(await load({ addr: leader, ...fill, ...shape }));
+    await load(putsTo(leader, WARM_SECONDS, 1));
+    const quietP99Ms = (await load(putsTo(leader, QUIET_SECONDS, 2))).p99_us / MS;
+    const joined = { quietP99Ms, ...(await joinUnderPuts(cluster, leader)) };
+    console.log(row(name, [joined]).join("  "));
+    return joined;
   } finally {
     await cluster.stop();
   }
@@ -137,7 +156,7 @@ function shortfalls(ours: readonly Joined[], theirs: readonly Joined[]): readonl
 function row(name: ServerName, joins: readonly Joined[]): readonly string[] {
   const of = (pick: (joined: Joined) => number) => median(joins.map(pick)).toFixed(1);
   const figures = [of((each) => each.seconds), of((each) => each.quietP99Ms)];
-  return [name, ...figures, of((each) => each.joiningP99Ms), of((each) => each.worstP99Ms)];
+  return [name, ...figures, of((each) => each.joiningP99Ms), of((each) => each.joiningMaxMs)];
 }
 
 const HEADINGS = [
@@ -145,7 +164,7 @@ const HEADINGS = [
   "s until it has all",
   "put p99 ms before",
   "put p99 ms meanwhile",
-  "of the worst 2 s",
+  "the slowest",
 ];
 
 /**
@@ -163,8 +182,6 @@ export async function runCatchUp(argv: readonly string[]): Promise<number> {
     },
   });
   mkdirSync(values.dir, { recursive: true });
-  // Pins this process to the core; the servers started from here inherit that.
-  execFileSync("taskset", ["-cp", String(CORE), String(process.pid)]);
   const servers = SERVERS.filter((name) => values.servers.split(",").includes(name));
   const joins = new Map(servers.map((name): [ServerName, Joined[]] => [name, []]));
   for (let round = 0; round < Number(values.rounds); round += 1) {
