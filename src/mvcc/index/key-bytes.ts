@@ -39,18 +39,22 @@ export function compareToStored(key: ByteSpan, slab: Slab, location: number, fro
   return length - storedLength;
 }
 
-/** How many first bytes a key and a stored one share, at most `limit`. */
+/**
+ * How many first bytes a key and a stored one share, at most `limit`. Both are known to have the
+ * same first `from` bytes.
+ */
 export function sharedWithStored(
   key: ByteSpan,
   slab: Slab,
   location: number,
   limit: number,
+  from = 0,
 ): number {
   const stored = slab.bytes(location);
   const start = slab.start(location);
   const { bytes } = key;
   const length = Math.min(key.end - key.start, slab.length(location), limit);
-  let i = 0;
+  let i = from;
   while (i < length && bytes[key.start + i] === stored[start + i]) i += 1;
   return i;
 }

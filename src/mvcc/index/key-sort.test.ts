@@ -1,10 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
+import { Slab } from "../../base/slab.ts";
+import { inOneGo } from "../../base/sliced.ts";
 import { pausesOf } from "../../base/testing/pauses-of.ts";
 import { newSpan } from "../../base/span.ts";
 import { KeyIndex } from "./key-index.ts";
-import { FLAG_TOMBSTONE } from "./records.ts";
+import { recordsInOrder } from "./key-sort.ts";
+import { FLAG_TOMBSTONE, Records } from "./records.ts";
 
 const SEED = 5;
 /** So many that the largest sets are parted before they are sorted. */
@@ -79,6 +82,26 @@ for (const [name, shape] of Object.entries(SHAPES)) {
     goOn(loaded, keys);
   });
 }
+
+test("keys that part one by one from a long beginning are not read again for each", () => {
+  const records = new Records();
+  const keys = new Slab(2);
+  for (let length = 5; length <= 1000; length += 5) {
+    const location = keys.alloc(length + 1);
+    keys.bytes(location).set([...bytes(null, length, 1, 1), 2], keys.start(location));
+    records.setKeyLocation(records.allocate(), location);
+  }
+  let reads = 0;
+  const get = (memory: Uint8Array, at: string): unknown => (reads++, memory[Number(at)]);
+  const counted = new Proxy(keys.bytes(records.keyLocation(1)), { get });
+  keys.bytes = () => counted;
+  const order = [...inOneGo(recordsInOrder(records, keys))];
+  assert.deepEqual(
+    order,
+    Array.from(order, (_, at) => order.length - at),
+  );
+  assert.ok(reads < 10 * keys.liveBytes, `${reads} reads of ${keys.liveBytes} bytes`);
+});
 
 /** What was loaded takes keys between those that it has, and gives them up. */
 function goOn(index: KeyIndex, keys: readonly string[]): void {

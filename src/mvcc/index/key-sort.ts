@@ -218,7 +218,7 @@ class KeySort {
     spanOfStored(this.#keys, this.#location(start), this.#key);
     let shared = limit;
     for (let i = from; i < end && shared > prefix; i++) {
-      shared = sharedWithStored(this.#key, this.#keys, this.#location(i), shared);
+      shared = sharedWithStored(this.#key, this.#keys, this.#location(i), shared, prefix);
     }
     return shared;
   }
