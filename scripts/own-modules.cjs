@@ -1,4 +1,4 @@
-// Lets Node find and read the server's five hundred modules in half the time (decision 0015). They
+// Lets Node find and read the server's five hundred modules in half the time (decision 0016). They
 // name each other by relative paths, so there is no package and no link to look for on the way.
 "use strict";
 const { readFileSync } = require("node:fs");

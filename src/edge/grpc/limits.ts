@@ -65,8 +65,8 @@ export function grpcLimits(
 }
 
 /**
- * Bytes that a connection may pass to its socket in one turn; a small part of what a network of 10
- * Gbit/s carries in that time. In the turns that follow, `flushTurnMs` decides.
+ * Bytes that a connection passes to its socket in the turn in which it got something to say: enough
+ * for all small replies. What is left over is sent in later turns, for `flushTurnMs` in each.
  */
 export const flushSliceBytes = 64 * 1024;
 

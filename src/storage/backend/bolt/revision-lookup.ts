@@ -159,10 +159,6 @@ export class RevisionLookup {
   #findAlone(leaf: number, main: number, sub: number, out: ByteSpan): boolean {
     if (leaf !== ROOT_LEAF && this.#source.glimpse(leaf, main, sub, out)) return true;
     this.#enter(leaf);
-    return this.#findInLeaf(main, sub, out);
-  }
-
-  #findInLeaf(main: number, sub: number, out: ByteSpan): boolean {
     this.#place += 1;
     if (this.#isAt(this.#place, main, sub)) return this.#show(out);
     this.#place = this.#placeInLeaf(main, sub);
