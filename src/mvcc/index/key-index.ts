@@ -216,13 +216,10 @@ export class KeyIndex {
   #link(from: number, to: number, places: Uint32Array): void {
     const { records, tree } = this;
     let touched = 0;
-    for (let record = from; record < to; record++)
-      touched ^= this.#hash.first(records.hash(record));
-    for (let record = from; record < to; record++) this.#hash.add(record);
-    for (let record = from; record < to; record++) touched ^= tree.touch(places[record]);
-    for (let record = from; record < to; record++) {
-      this.#sum(tree.attach(record, places[record]), record);
-    }
+    for (let id = from; id < to; id++) touched ^= this.#hash.first(records.hash(id));
+    for (let id = from; id < to; id++) this.#hash.add(id);
+    for (let id = from; id < to; id++) touched ^= tree.touch(places[id]);
+    for (let id = from; id < to; id++) this.#sum(tree.attach(id, places[id]), id);
     // Or the compiler would leave the reads out. No record has this place.
     places[0] = touched;
   }

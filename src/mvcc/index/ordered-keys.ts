@@ -112,8 +112,8 @@ export class OrderedKeys {
    * the next call goes on. Their keys rise. For a tree without removals so far.
    *
    * Only the first and the last key are read. Each record must be given to `attach` before the tree
-   * is used, with what is written to `places[record]`: in the order of records, that takes a
-   * fraction of the waiting for memory.
+   * is used, with what is written to `places[record]`: in the order of records, that waits less
+   * for memory.
    */
   append(records: Uint32Array, from: number, places: Uint32Array): number {
     this.#version += 1;

@@ -135,7 +135,7 @@ class TreeCopy {
     for (let height = 1; ; height++) {
       const branch = this.#branches[height];
       assert(branch !== undefined && branch.count > 0, "a tree without a root");
-      if (height + 1 === this.#branches.length && branch.count === 1) return branch.firstChild;
+      if (height + 1 === this.#branches.length && branch.count === 1) return branch.pop().child;
       this.#flush(height);
     }
   }
@@ -147,9 +147,12 @@ class TreeCopy {
     const bytes = copyOfSpan(key);
     const child = builder.finish(this.#to);
     const branch = (this.#branches[height + 1] ??= new BranchBuilder());
-    const size = LeafBuilder.elementBytes(bytes.length);
-    // A branch of one child would only make the tree higher.
-    if (branch.count > 1 && branch.isFull(size, this.#to.pageBytes)) this.#flush(height + 1);
-    branch.add(bytes, 0, bytes.length, child);
+    const next = { bytes, start: 0, end: bytes.length, child };
+    if (branch.mustSplit(next, this.#to.pageBytes)) {
+      const last = branch.pop();
+      this.#flush(height + 1);
+      branch.add(last);
+    }
+    branch.add(next);
   }
 }

@@ -122,12 +122,22 @@ export interface LeafPair {
   flags: number;
 }
 
-/** Collects the children of a branch with their first keys. */
+/** A child of a branch: its page, and its first key `bytes[start, end)`. */
+export interface BranchChild {
+  readonly bytes: Uint8Array;
+  readonly start: number;
+  readonly end: number;
+  readonly child: number;
+}
+
+/**
+ * Collects the children of a branch with their first keys. A branch needs two: bbolt's check
+ * accepts one with a single child, but bbolt panics when a deletion leaves that child sparse.
+ */
 export class BranchBuilder extends PageBuilder {
   readonly #children: number[] = [];
 
-  /** Adds page `child`, whose keys are all ≥ `bytes[start, end)`. */
-  add(bytes: Uint8Array, start: number, end: number, child: number): void {
+  add({ bytes, start, end, child }: BranchChild): void {
     const { count } = this;
     this.sources[count] = bytes;
     this.keyStarts[count] = start;
@@ -137,9 +147,20 @@ export class BranchBuilder extends PageBuilder {
     this.sizeBytes += ELEMENT_BYTES + end - start;
   }
 
-  /** The first child. */
-  get firstChild(): number {
-    return this.#children[0]!;
+  /**
+   * True when the page has to be made before `next` is added. Its last child then goes to the next
+   * page (`pop`), so that both have two.
+   */
+  mustSplit(next: BranchChild, pageBytes: number): boolean {
+    return this.count > 2 && this.isFull(ELEMENT_BYTES + next.end - next.start, pageBytes);
+  }
+
+  /** Takes the last child out again. */
+  pop(): BranchChild {
+    const last = (this.count -= 1);
+    const [start, end] = [this.keyStarts[last]!, this.keyEnds[last]!];
+    this.sizeBytes -= ELEMENT_BYTES + end - start;
+    return { bytes: this.sources[last]!, start, end, child: this.#children[last]! };
   }
 
   /** Makes the page, returns its number, and starts the next page. */
@@ -159,10 +180,5 @@ export class BranchBuilder extends PageBuilder {
     }
     this.reset();
     return id;
-  }
-
-  /** Forgets what was collected. */
-  clear(): void {
-    this.reset();
   }
 }

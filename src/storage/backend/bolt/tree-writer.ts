@@ -17,7 +17,7 @@ import {
   readU32,
 } from "../bolt-pages/format.ts";
 import { BranchBuilder, LeafBuilder } from "../bolt-pages/page-builder.ts";
-import type { LeafPair, TreePages } from "../bolt-pages/page-builder.ts";
+import type { BranchChild, LeafPair, TreePages } from "../bolt-pages/page-builder.ts";
 import type { TreeRoot } from "./tree-cursor.ts";
 
 /** Changes of one bucket in ascending order of their keys, each key once. */
@@ -61,7 +61,7 @@ const FILL_RISING = 0.9;
 /**
  * Writes the tree at `root` anew with `changes` merged in, and returns the new root page. Only the
  * pages on the way to a change are copied; the old ones are given up. Pages that have become nearly
- * empty are joined with their right neighbours.
+ * empty are joined with their right neighbours. No branch is left with a single child.
  */
 export function writeTree(
   pages: TreePages,
@@ -234,12 +234,14 @@ class TreeWriter {
    */
   #keep(page: Uint8Array, kept: KeptNode): void {
     for (let height = 0; height < kept.height; height++) {
-      if (!this.#isSparse(height)) continue;
-      this.#open(kept, false);
-      return;
+      if (this.#isSparse(height)) {
+        this.#open(kept, false);
+        return;
+      }
+      this.#flush(height);
     }
-    const isJoining = this.#isSparse(kept.height) && this.#fits(kept);
-    for (let height = 0; height < kept.height; height++) this.#flush(height);
+    const isJoining =
+      this.#isLone(kept.height) || (this.#isSparse(kept.height) && this.#fits(kept));
     if (isJoining) {
       this.#open(kept, true);
       return;
@@ -250,7 +252,12 @@ class TreeWriter {
 
   #isSparse(height: number): boolean {
     const collected = height === 0 ? this.#leaf : this.#branch(height);
-    return collected.count > 0 && collected.sizeBytes < this.#sparseBytes;
+    return this.#isLone(height) || (collected.count > 0 && collected.sizeBytes < this.#sparseBytes);
+  }
+
+  /** True when the children collected at `height` would make a branch of one. */
+  #isLone(height: number): boolean {
+    return height > 0 && this.#branch(height).count === 1;
   }
 
   /** Whether the content of `kept` fits behind the elements collected at its height. */
@@ -265,7 +272,7 @@ class TreeWriter {
    * Adds the content of `kept` to the collected elements: as a whole at its own height if
    * `isJoining`, otherwise child by child at the heights below.
    */
-  #open({ child, height }: KeptNode, isJoining: boolean): void {
+  #open({ child, height }: Pick<KeptNode, "child" | "height">, isJoining: boolean): void {
     const page = this.#pages.page(child);
     this.#pages.free(child, 1 + pageOverflow(page, 0));
     const count = pageCount(page, 0);
@@ -292,12 +299,21 @@ class TreeWriter {
     this.#addChild(height + 1, { ...key, child });
   }
 
-  #addChild(height: number, child: NewChild): void {
+  #addChild(height: number, child: BranchChild): void {
     const branch = this.#branch(height);
-    const size = LeafBuilder.elementBytes(child.end - child.start);
-    // A branch of one child would only make the tree higher.
-    if (branch.count > 1 && branch.isFull(size, this.#pages.pageBytes)) this.#flush(height);
-    this.#branch(height).add(child.bytes, child.start, child.end, child.child);
+    if (branch.mustSplit(child, this.#pages.pageBytes)) {
+      const last = branch.pop();
+      this.#flush(height);
+      branch.add(last);
+    }
+    branch.add(child);
+  }
+
+  /** Collects the children of the last branch of this height again; nothing is collected there. */
+  #reopen(height: number): void {
+    const above = this.#branch(height + 1);
+    if (above.count === 0) this.#reopen(height + 1);
+    this.#open({ child: above.pop().child, height }, true);
   }
 
   #branch(height: number): BranchBuilder {
@@ -309,14 +325,14 @@ class TreeWriter {
       return this.#leaf.finish(this.#pages);
     }
     for (let height = 0; ; height++) {
-      this.#flush(height);
-      const above = this.#branch(height + 1);
-      const isTop = this.#branches.slice(height + 2).every((each) => (each?.count ?? 0) === 0);
-      if (above.count === 1 && isTop) {
-        const root = above.firstChild;
-        above.clear();
-        return root;
+      if (this.#isLone(height)) {
+        const lone = this.#branch(height).pop();
+        if (this.#branches.every((each) => (each?.count ?? 0) === 0)) return lone.child;
+        // It has no neighbour on the right, so it joins the one on the left.
+        this.#reopen(height);
+        this.#addChild(height, lone);
       }
+      this.#flush(height);
     }
   }
 }
@@ -334,13 +350,6 @@ interface KeptNode {
   readonly end: number;
   readonly child: number;
   readonly height: number;
-}
-
-interface NewChild {
-  readonly bytes: Uint8Array;
-  readonly start: number;
-  readonly end: number;
-  readonly child: number;
 }
 
 /** Bytes from the page's header to the end of its last element. */
