@@ -48,6 +48,8 @@ async function saidBy(program: ServerProgram, dataDir: string): Promise<Said> {
       members: members.map(({ id, name, peerURLs }) => [id.toString(16), name, ...peerURLs].join()),
       hash: [hash, compactRevision, hashRevision],
     };
+  } catch (cause) {
+    throw new Error(`${program.label} on ${dataDir} does not answer:\n${server.log()}`, { cause });
   } finally {
     client.close();
     await server.stop();
