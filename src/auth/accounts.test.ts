@@ -44,6 +44,8 @@ test("what fails, or grants a role again, leaves the revision alone", () => {
     [accounts.grantRole("alice", "r1"), null],
     [accounts.revokeRole("alice", "r2"), "roleNotGranted"],
     [accounts.addRole(""), "roleEmpty"],
+    [accounts.addRole("é".repeat(16_385)), "nameTooLong"],
+    [accounts.addUser("u".repeat(32_769), hash), "nameTooLong"],
     [accounts.addRole("r1"), "roleExists"],
     [accounts.deleteRole("root"), "roleNotFound"],
     [accounts.grantPermission("r2", undefined), "permissionNotGiven"],

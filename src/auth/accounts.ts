@@ -7,6 +7,7 @@ import {
   type UserAddOptions,
 } from "../proto/gen/authpb.ts";
 import type { Backend } from "../storage/backend/backend.ts";
+import { KEY_BYTES_MAX } from "../storage/backend/bolt-pages/format.ts";
 import {
   raiseAuthRevision,
   readAuthRevision,
@@ -89,6 +90,7 @@ export class Accounts {
     options: UserAddOptions = { noPassword: false },
   ): AuthError | null {
     if (name === "") return "userEmpty";
+    if (utf8(name).length > KEY_BYTES_MAX) return "nameTooLong";
     if (readUser(this.#backend, name) !== null) return "userExists";
     return this.#saveWithPassword({ name: utf8(name), roles: [], options }, hash);
   }
@@ -121,6 +123,7 @@ export class Accounts {
 
   addRole(name: string): AuthError | null {
     if (name === "") return "roleEmpty";
+    if (utf8(name).length > KEY_BYTES_MAX) return "nameTooLong";
     if (readRole(this.#backend, name) !== null) return "roleExists";
     return this.#saveRole({ name: utf8(name), keyPermission: [] });
   }

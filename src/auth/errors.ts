@@ -1,5 +1,6 @@
 /** Why a request about users or roles fails. Such a request changes nothing. */
 export type AuthError =
+  | "nameTooLong"
   | "userEmpty"
   | "userExists"
   | "userNotFound"

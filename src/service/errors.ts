@@ -71,6 +71,8 @@ export const WIRE_ERRORS: Readonly<Record<RequestError, WireError>> = {
     Code.invalidArgument,
     "etcdserver: authentication failed, invalid user ID or password",
   ),
+  // etcd has no such error: it panics.
+  nameTooLong: failure(Code.invalidArgument, "skein: a name may have at most 32768 bytes"),
   userEmpty: failure(Code.invalidArgument, "etcdserver: user name is empty"),
   userExists: failure(Code.failedPrecondition, "etcdserver: user name already exists"),
   userNotFound: failure(Code.failedPrecondition, "etcdserver: user name not found"),
