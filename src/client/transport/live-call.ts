@@ -7,6 +7,12 @@ import { ErrorCode } from "../../wire/h2/types.ts";
 import type { HeaderList } from "../../wire/h2/types.ts";
 import { GrpcCode } from "../errors.ts";
 
+/**
+ * A reply up to this size gets its memory in one piece. Growing it step by step, as a server must
+ * with strangers, makes three times the garbage.
+ */
+const BELIEVED_BYTES = 4 * 1024 * 1024;
+
 /** How a call ended. */
 export interface CallStatus {
   readonly code: number;
@@ -75,7 +81,7 @@ export class LiveCall implements MessageHandler {
     this.handler = handler;
     this.#owner = owner;
     this.#maxBytes = how.maxBytes;
-    this.#reader = new MessageReader(how.maxBytes);
+    this.#reader = new MessageReader(how.maxBytes, BELIEVED_BYTES);
     this.#paced = how.paced;
   }
 
@@ -148,7 +154,7 @@ export class LiveCall implements MessageHandler {
       return false;
     }
     // Not `slice`: of a Buffer, as which bytes may come, that is no copy.
-    this.handler.onMessage(copyOf(bytes, start, end));
+    this.handler.onMessage(end - start === bytes.length ? bytes : copyOf(bytes, start, end));
     return true;
   }
 

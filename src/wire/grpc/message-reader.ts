@@ -12,7 +12,8 @@ const firstBufferBytes = 16_384;
 /** Gets the messages that a `MessageReader` finds. */
 export interface MessageHandler {
   /**
-   * Called with each complete message, `bytes[start, end)`, which is valid only during the call.
+   * Called with each complete message, `bytes[start, end)`. It is valid only during the call,
+   * unless it is all of `bytes`: then it was collected from pieces, and the handler may keep it.
    * `flag` is the first byte of the prefix (1: compressed). Return false to drop the rest of the
    * bytes that were fed.
    */
@@ -30,14 +31,19 @@ export interface MessageHandler {
  */
 export class MessageReader {
   readonly #maxBytes: number;
+  readonly #believedBytes: number;
   readonly #prefix = new Uint8Array(prefixBytes);
   #prefixHave = 0;
   #body: Uint8Array | null = null;
   #bodyHave = 0;
 
-  /** `maxBytes`: size of the largest message, inclusive. */
-  constructor(maxBytes: number) {
+  /**
+   * `maxBytes`: size of the largest message, inclusive. `believedBytes`: up to this much is set
+   * aside as soon as it is announced.
+   */
+  constructor(maxBytes: number, believedBytes = firstBufferBytes) {
     this.#maxBytes = maxBytes;
+    this.#believedBytes = believedBytes;
   }
 
   /** Memory used for an incomplete message, bytes. */
@@ -111,7 +117,7 @@ export class MessageReader {
   #room(needBytes: number, lengthBytes: number): Uint8Array {
     const old = this.#body;
     if (old !== null && old.length >= needBytes) return old;
-    const doubled = Math.max(needBytes, firstBufferBytes, old === null ? 0 : 2 * old.length);
+    const doubled = Math.max(needBytes, this.#believedBytes, old === null ? 0 : 2 * old.length);
     const body = new Uint8Array(Math.min(doubled, lengthBytes));
     if (old !== null) body.set(old.subarray(0, this.#bodyHave));
     this.#body = body;

@@ -1,9 +1,10 @@
 /** The file grows by this many bytes at a time (bbolt's AllocSize). */
 const GROW_BYTES = 16 * 1024 * 1024;
 /**
- * Most bytes that are cut off at once: more would keep the disk busy so long that the log waits.
+ * Most bytes that are cut off at once. The log waits meanwhile: a millisecond for these, but 10 to
+ * 60 for 64 MiB, whose cached pages are dropped and whose blocks the disk is told to discard.
  */
-export const CUT_BYTES_MAX = 64 * 1024 * 1024;
+export const CUT_BYTES_MAX = 4 * 1024 * 1024;
 
 /**
  * Decides how long the database file is. It is never shorter than either meta page on the disk

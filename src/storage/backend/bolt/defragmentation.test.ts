@@ -161,6 +161,21 @@ test("a file that is mostly free shrinks to what is in use, and nothing is lost"
   assert.equal(contentOf(openIn(world)), before);
 });
 
+test("the end of the file is cut off 4 MiB at a time, as the log waits meanwhile", () => {
+  const world = newWorld(SEED);
+  const backend = openIn(world);
+  const churn = new Churn(SEED);
+  churn.append(backend, 1000, 1);
+  commitAll(world, backend);
+  churn.thin(backend, 0.01);
+  commitAll(world, backend);
+  const sizesMib = [fileBytes(world) / 2 ** 20];
+  runToEnd(world, backend, () => sizesMib.push(fileBytes(world) / 2 ** 20));
+  const cutsMib = sizesMib.slice(1).map((mib, place) => sizesMib[place]! - mib);
+  assert.equal(Math.max(...cutsMib), 4);
+  assert.ok(sizesMib.at(-1)! < 2, `${sizesMib.at(-1)} MiB are left`);
+});
+
 test("large values at the end find room among small ones that stay", () => {
   const world = newWorld(SEED);
   const backend = openIn(world);
