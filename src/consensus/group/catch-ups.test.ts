@@ -227,14 +227,14 @@ test("more is written during a state than memory holds: its receiver needs no ot
 
 test("who does not answer is read ahead for, but not without end", () => {
   const rig = new Rig();
-  rig.write(50);
+  rig.write(72);
   rig.isSilent = true;
   rig.takeState();
   rig.clock.runFor(10_000);
   assert.ok(rig.log.readBytes <= 9 * MIB, `${rig.log.readBytes} bytes`);
   rig.isSilent = false;
   assert.ok(rig.catchUp());
-  // The last ten are in memory.
+  // The last 32 MiB are in memory, not only the usual ten entries.
   assert.equal(rig.log.readBytes, 40 * MIB, "everything once");
 });
 

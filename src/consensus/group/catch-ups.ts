@@ -10,6 +10,11 @@ import type { RecentLog } from "./recent-log.ts";
 /** Payload of applied entries that are kept in memory for slow followers. */
 const KEPT_BYTES_MAX = 32 * 1024 * 1024;
 /**
+ * For a member that is sent the state, this many times the usual number of entries stay in memory.
+ * To find the first one on the disk, up to a whole segment has to be read.
+ */
+const KEPT_FACTOR = 4;
+/**
  * How long a member that got the whole state has to take up the entries behind it (etcd: 30 s), and
  * as long again as the sending took: it starts on that state, and has to read all of it. Each entry
  * that it takes gives it this time again for the next.
@@ -99,9 +104,11 @@ export class CatchUps {
   /** Forgets entries that no member will need; `usual`: how many are kept in any case. */
   trim(raft: Raft, usual: number): void {
     const { clock, log, recent } = this.#options;
-    recent.forget(raft.log.applied, usual, KEPT_BYTES_MAX);
     const nowMs = clock.monotonicMs();
     const needed = this.#states.size === 0 ? Number.POSITIVE_INFINITY : this.#needed(raft, nowMs);
+    const { applied } = raft.log;
+    const wanted = Math.min(applied - needed + 1, usual * KEPT_FACTOR);
+    recent.forget(applied, Math.max(usual, wanted), KEPT_BYTES_MAX);
     if (nowMs - this.#lookedMs >= LOOK_MS) {
       this.#lookedMs = nowMs;
       const readableFrom = log.keepFrom(needed);
