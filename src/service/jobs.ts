@@ -33,14 +33,17 @@ interface Place {
  */
 export class JobRunner {
   readonly #clock: Clock;
+  readonly #restMs: () => number;
   /** Who has jobs, and whose turn it is. */
   readonly #owners = new Queue<Line>();
   readonly #lineOf = new Map<unknown, Line>();
   readonly #placeOf = new Map<Job, Place>();
   #scheduled = false;
 
-  constructor(clock: Clock) {
+  /** `restMs`: asked before each turn; the turn comes so much later. */
+  constructor(clock: Clock, restMs = (): number => 0) {
     this.#clock = clock;
+    this.#restMs = restMs;
   }
 
   /** `owner`: whose it is, such as a client's address; without it the job is its own. */
@@ -86,7 +89,9 @@ export class JobRunner {
   #schedule(): void {
     if (this.#scheduled || this.#owners.size === 0) return;
     this.#scheduled = true;
-    this.#clock.defer(this.#turn);
+    const restMs = this.#restMs();
+    if (restMs > 0) this.#clock.startTimer(restMs, this.#turn);
+    else this.#clock.defer(this.#turn);
   }
 
   readonly #turn = (): void => {

@@ -132,7 +132,8 @@ export class Service {
     this.#leaderAbsence = new LeaderAbsence(options.electionTimeoutMs, clock.monotonicMs());
     this.jobs = new JobRunner(clock);
     this.#compactions = new CompactionWaits(options.isCompacting);
-    this.#snapshots = new SnapshotStreams({ ...options, jobs: this.jobs, sink });
+    const appliedIndex = (): number => consensus.status().appliedIndex;
+    this.#snapshots = new SnapshotStreams({ ...options, appliedIndex, sink });
     this.backendHashes = new BackendHashes({
       ...{ openRoot: options.openRoot, jobs: this.jobs, sink },
       header: () => this.#header(store.currentRevision),

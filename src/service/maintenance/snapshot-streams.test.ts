@@ -4,6 +4,7 @@ import { VIEW_PROGRESS_BYTES } from "../../mvcc/store/store.ts";
 import type { DiskError } from "../../platform/disk.ts";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
 import { decodeSnapshotResponse, type SnapshotResponse } from "../../proto/gen/etcdserverpb.ts";
+import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualDisk } from "../../sim/world/disk.ts";
 import { checkDatabase } from "../../storage/backend/bolt-pages/check.ts";
@@ -12,7 +13,6 @@ import { PageFile } from "../../storage/backend/bolt-pages/page-file.ts";
 import { openBolt } from "../../storage/backend/bolt/bolt-backend.ts";
 import { BoltReader } from "../../storage/backend/bolt/reader.ts";
 import { contentOf, RandomWriter } from "../../storage/backend/testing/random-writer.ts";
-import { JobRunner } from "../jobs.ts";
 import { Code, type ReplySink, type Token } from "../rpc.ts";
 import {
   type DatabaseImage,
@@ -63,7 +63,7 @@ function newWorld(options: Partial<SnapshotStreamsOptions> = {}) {
   const reader = new Reader();
   const streams = new SnapshotStreams({
     clock,
-    jobs: new JobRunner(clock),
+    appliedIndex: () => 0,
     sink: () => reader,
     openImage: () => {
       backend.commit();
@@ -118,6 +118,33 @@ test("pieces of 32 KiB count down to nothing, the last message is their SHA-256"
   const metas = [0, 4096].map((at) => readMeta(messages[0]!.blob, at) as Meta);
   assert.deepEqual({ ...metas[0], txid: 0 }, { ...metas[1], txid: 0 });
   assert.equal(metas[1]!.txid, metas[0]!.txid - 1);
+});
+
+/** MB that a snapshot without end sends in a second in which `indexAt` tells what is applied. */
+function rateBeside(indexAt: (ms: number) => number): number {
+  const clock = new BusyClock();
+  let sentBytes = 0;
+  const read = ({ length }: Uint8Array): number => {
+    clock.spentMs += 0.1;
+    sentBytes += length;
+    return length;
+  };
+  const reader = Object.assign(new Reader(), { send: () => true });
+  new SnapshotStreams({
+    clock,
+    appliedIndex: () => indexAt(clock.monotonicMs()),
+    sink: () => reader,
+    openImage: () => ({ totalBytes: 2 ** 40, read, close: () => {} }),
+    newSha256: nodeCrypto.newSha256,
+    storageVersion: () => "",
+  }).request(TOKEN, EMPTY, 0, 0);
+  clock.runUntil(() => clock.monotonicMs() >= 1000);
+  return Math.round(sentBytes / 1e6);
+}
+
+test("it sends 100 MB/s beside writes, and as much as it can when there are none, or few", () => {
+  const rates = [1, 100, 2000].map((gapMs) => rateBeside((ms) => Math.floor(ms / gapMs)));
+  assert.deepEqual(rates, [100, 315, 328]);
 });
 
 function defragmentABit({ backend, clock }: ReturnType<typeof newWorld>): void {
@@ -195,7 +222,7 @@ test("a damaged page ends it with the place, instead of an image that nobody can
   const backend = openBolt({ disk, path: PATH, onFailure });
   const streams = new SnapshotStreams({
     clock: world.clock,
-    jobs: new JobRunner(world.clock),
+    appliedIndex: () => 0,
     sink: () => reader,
     openImage: () => backend.openImage(),
     newSha256: nodeCrypto.newSha256,

@@ -9,8 +9,9 @@ import {
   sizeSnapshotResponse,
 } from "../../proto/gen/etcdserverpb.ts";
 import { BoltError } from "../../storage/backend/bolt-pages/error.ts";
-import type { Job, JobRunner } from "../jobs.ts";
+import { type Job, JobRunner } from "../jobs.ts";
 import { Code, type ReplySink, type Token } from "../rpc.ts";
+import { SnapshotPace } from "./snapshot-pace.ts";
 
 /** Bytes of the image in one message (etcd's). */
 export const SNAPSHOT_CHUNK_BYTES = 32 * 1024;
@@ -37,7 +38,8 @@ export interface DatabaseImage {
 /** Options of `SnapshotStreams`. */
 export interface SnapshotStreamsOptions {
   readonly clock: Clock;
-  readonly jobs: JobRunner;
+  /** Index of the last entry that was applied: while it rises, snapshots hold back. */
+  readonly appliedIndex: () => number;
   readonly sink: () => ReplySink;
   /**
    * Commits, and opens an image of the database as it is then; null when that is not possible now:
@@ -54,22 +56,21 @@ export interface SnapshotStreamsOptions {
  * SHA-256 of all pieces in a message of its own. Writes go on meanwhile.
  */
 export class SnapshotStreams {
-  readonly #options: SnapshotStreamsOptions;
-  readonly #piece = new Piece();
-  readonly #places = new Places();
+  readonly #shared: SharedByStreams;
   readonly #streams = new Map<Token, SnapshotStream>();
 
   constructor(options: SnapshotStreamsOptions) {
-    this.#options = options;
+    const pace = new SnapshotPace(options.clock, options.appliedIndex);
+    const jobs = new JobRunner(options.clock, () => pace.restMs());
+    this.#shared = { ...options, pace, jobs, piece: new Piece(), places: new Places() };
   }
 
   request(token: Token, bytes: Uint8Array, start: number, end: number): void {
     decodeSnapshotRequest(bytes, start, end);
     const onEnd = (): void => void this.#streams.delete(token);
-    const shared = { ...this.#options, piece: this.#piece, places: this.#places };
-    const stream = new SnapshotStream(shared, token, onEnd);
+    const stream = new SnapshotStream(this.#shared, token, onEnd);
     this.#streams.set(token, stream);
-    this.#options.jobs.add(stream);
+    this.#shared.jobs.add(stream);
   }
 
   /** The reader has taken what was sent. */
@@ -96,6 +97,7 @@ export class SnapshotStreams {
     for (const stream of this.#streams.values()) {
       stream.fail(Code.unavailable, "etcdserver: server stopped");
     }
+    this.#shared.jobs.stop();
   }
 }
 
@@ -138,6 +140,8 @@ class Places {
 }
 
 interface SharedByStreams extends SnapshotStreamsOptions {
+  readonly pace: SnapshotPace;
+  readonly jobs: JobRunner;
   readonly piece: Piece;
   readonly places: Places;
 }
@@ -224,6 +228,7 @@ class SnapshotStream implements Job {
   #sendPiece(): boolean {
     const { blob } = this.#piece;
     const bytes = this.#image!.read(blob);
+    this.#options.pace.sent(bytes);
     this.#progressBytes += bytes;
     if (this.#progressBytes >= VIEW_PROGRESS_BYTES) {
       this.#progressBytes = 0;
