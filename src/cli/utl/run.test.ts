@@ -214,6 +214,16 @@ test("a file that a server has locked: given up after the timeout", async () => 
   assert.equal((await machine.run("check", "/snap")).code, 0);
 });
 
+test("hashkv shows the progress of each of its passes", async () => {
+  const machine = new Machine();
+  machine.isTerminal = true;
+  makeDatabase(machine.disk, "/db", someChanges(3000), 5);
+  let nowMs = 0;
+  machine.clock.monotonicMs = () => (nowMs += 200);
+  const { err } = await machine.run("hashkv", "/db");
+  assert.match(err, /checking pages: \d\d %.*\r.*reading keys: \d\d %.*\r.*hashing: \d\d %/s);
+});
+
 test("defrag says what it gained; progress only on a terminal", async () => {
   const machine = new Machine();
   const { disk } = machine;

@@ -16,6 +16,11 @@ export class CountedPages extends PageFile {
     this.#onProgress = onProgress;
   }
 
+  /** To be called before another pass through the file. */
+  countAnew(): void {
+    this.#pagesRead = 0;
+  }
+
   override glance(id: number): Uint8Array {
     const bytes = super.glance(id);
     this.#pagesRead += bytes.length / this.pageBytes;

@@ -45,12 +45,21 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const progress = new Progress(world);
   try {
     const { disk, hashSeed } = world;
-    const onProgress = (done: number, total: number): void =>
-      progress.show("checking pages", done, total);
-    const { problems } = checkDatabase(new CountedPages(disk, file, path, onProgress));
+    let stage = "checking pages";
+    const pages = new CountedPages(disk, file, path, (done, all) =>
+      progress.show(stage, done, all),
+    );
+    const begin = (next: string): void => {
+      stage = next;
+      pages.countAnew();
+    };
+    const { problems } = checkDatabase(pages);
     if (problems.length > 0) throw new ImageError(`the database is damaged: ${problems[0]}`);
-    const backend = new ReadOnlyBackend(new CountedPages(disk, file, path));
-    const found = hashOf(world, openStore({ backend, hashSeed }), flags.number("rev"));
+    begin("reading keys");
+    const store = openStore({ backend: new ReadOnlyBackend(pages), hashSeed });
+    begin("hashing");
+    const found = hashOf(world, store, flags.number("rev"));
+    progress.end();
     world.out(hashText(found, format));
   } finally {
     progress.end();
