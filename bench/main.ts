@@ -6,6 +6,7 @@ import { chooseDir, compare } from "./compare.ts";
 import { runDisk } from "./disk/figures.ts";
 import { measureMemory } from "./disk/memory.ts";
 import { measureRestart } from "./disk/restart.ts";
+import { measureSize } from "./disk/size.ts";
 import { measureUpkeep } from "./disk/upkeep.ts";
 import { compareCommits } from "./recorded.ts";
 import { floorTable, missesFloor, terminalTable, writeReport } from "./report.ts";
@@ -45,6 +46,7 @@ npm run bench -- catch-up [options]: a third member for a state of 1 GiB
 
 npm run bench -- restart [options]: time until a server with many keys is healthy again
 npm run bench -- memory [options]: its resident memory
+npm run bench -- size [options]: its database file, after the keys were overwritten again and again
 npm run bench -- upkeep [options]: puts during a snapshot, a compaction and a defragmentation
   --rounds N --keys N --dir D --record as above`;
 
@@ -124,6 +126,7 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "catch-up") return runCatchUp(argv.slice(1));
   if (argv[0] === "restart") return runDisk(measureRestart, argv);
   if (argv[0] === "memory") return runDisk(measureMemory, argv);
+  if (argv[0] === "size") return runDisk(measureSize, argv);
   if (argv[0] === "upkeep") return runDisk(measureUpkeep, argv);
   const options = parse(argv);
   if (options.help) {
