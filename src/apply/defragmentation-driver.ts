@@ -26,6 +26,8 @@ const HELD_PAUSES_MAX = 100;
 const FREE_PART_MIN = 0.5;
 /** … and at least so many bytes: less is not worth writing the rest. */
 const FREE_BYTES_MIN = 64 * 1024 * 1024;
+/** A run that had to wait for a reader goes over the file again if this part is still free. */
+const AGAIN_FREE_PART_MIN = 1 / 8;
 /** How often it checks how much of the file is free, ms. */
 const LOOK_INTERVAL_MS = 10_000;
 
@@ -53,6 +55,9 @@ export class DefragmentationDriver {
   #commitMs = -1;
   #endTiming: (() => void) | undefined;
   #heldPauses = 0;
+  /** Whether this run has waited for a reader, and whether it is on its second attempt. */
+  #wasHeld = false;
+  #isAgain = false;
   #lookMs = 0;
   #isStopped = false;
 
@@ -67,8 +72,8 @@ export class DefragmentationDriver {
 
   /**
    * Calls `done` when a run that begins now or later has ended, and the file is as short as
-   * possible. It gives up when a reader keeps old pages for more than five seconds; the end of the
-   * file is then cut off by the commits after that reader.
+   * possible. It gives up when a reader keeps old pages for more than five seconds; the rest is
+   * then left to a later run.
    */
   request(done: () => void): void {
     this.#next.push(done);
@@ -81,9 +86,9 @@ export class DefragmentationDriver {
     const nowMs = clock.monotonicMs();
     if (this.#work !== null || nowMs < this.#lookMs) return;
     this.#lookMs = nowMs + LOOK_INTERVAL_MS;
-    const freeBytes = backend.sizeBytes - backend.sizeInUseBytes;
-    if (freeBytes < FREE_BYTES_MIN || freeBytes < backend.sizeBytes * FREE_PART_MIN) return;
-    this.#begin();
+    const freeBytes = this.#freeBytes();
+    if (freeBytes >= FREE_BYTES_MIN && freeBytes >= backend.fileBytes * FREE_PART_MIN)
+      this.#begin();
   }
 
   /** Stops for good; callbacks are not called any more. */
@@ -93,11 +98,19 @@ export class DefragmentationDriver {
     this.#work = null;
   }
 
+  /** Also those behind the last page, which a run has left that was cut short. */
+  #freeBytes(): number {
+    const { fileBytes, sizeInUseBytes } = this.#options.backend;
+    return fileBytes - sizeInUseBytes;
+  }
+
   #begin(): void {
     if (this.#isStopped) return;
     this.#waiting = this.#next;
     this.#next = [];
     this.#heldPauses = 0;
+    this.#wasHeld = false;
+    this.#isAgain = false;
     this.#endTiming = this.#options.stopwatch?.();
     this.#work = this.#options.backend.newDefragmentation();
     this.#options.clock.defer(this.#step);
@@ -119,7 +132,9 @@ export class DefragmentationDriver {
       return;
     }
     const untilMs = nowMs + SLICE_MS;
-    const state = this.#work.step(() => clock.monotonicMs() >= untilMs);
+    let state = this.#work.step(() => clock.monotonicMs() >= untilMs);
+    this.#wasHeld ||= state === "held";
+    if (state === "done" && this.#beginsAgain()) state = "working";
     this.#heldPauses = state === "held" ? this.#heldPauses + 1 : 0;
     if (state === "done" || this.#heldPauses > HELD_PAUSES_MAX) {
       this.#end();
@@ -131,6 +146,16 @@ export class DefragmentationDriver {
       clock.startTimer(state === "held" ? HELD_PAUSE_MS : PAUSE_MS, this.#step);
     }
   };
+
+  /** The pages that a reader has given back meanwhile were no room for the first attempt. */
+  #beginsAgain(): boolean {
+    const { backend } = this.#options;
+    if (!this.#wasHeld || this.#isAgain) return false;
+    if (this.#freeBytes() < backend.fileBytes * AGAIN_FREE_PART_MIN) return false;
+    this.#isAgain = true;
+    this.#work = backend.newDefragmentation();
+    return true;
+  }
 
   #end(): void {
     this.#endTiming?.();

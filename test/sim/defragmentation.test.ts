@@ -8,6 +8,7 @@ import {
   encodeDeleteRangeRequestToBytes,
   encodePutRequestToBytes,
 } from "../../src/proto/gen/etcdserverpb.ts";
+import type { DatabaseImage } from "../../src/service/maintenance/snapshot-streams.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../src/sim/world/disk.ts";
 import { type Outcome, SimMember } from "./sim-member.ts";
@@ -28,16 +29,18 @@ class World {
   });
   member: SimMember;
 
-  constructor() {
+  /** `beforeCompaction`: called when the keys are deleted. */
+  constructor(valueBytes = 700, beforeCompaction = (_member: SimMember): void => {}) {
     this.member = this.start();
     for (let i = 0; i < 1200; i += 1) {
       const key = encoder.encode(`k${i}`);
-      const request = { ...createPutRequest(), key, value: new Uint8Array(700).fill(i) };
+      const request = { ...createPutRequest(), key, value: new Uint8Array(valueBytes).fill(i) };
       this.answered(this.member.call("Put", encodePutRequestToBytes(request), this.#keep));
     }
     const range = { key: encoder.encode("k"), rangeEnd: encoder.encode("k9") };
     const remove = { ...createDeleteRangeRequest(), ...range };
     this.call("DeleteRange", encodeDeleteRangeRequestToBytes(remove));
+    beforeCompaction(this.member);
     const revision = this.member.replica.store.currentRevision;
     const compact = { ...createCompactionRequest(), revision, physical: true };
     this.call("Compact", encodeCompactionRequestToBytes(compact));
@@ -88,6 +91,31 @@ test("Defragment answers when the file has shrunk, without a header as etcd does
     { bytes: before.bytes, keys: store.keyCount, revision: store.currentRevision },
     before,
   );
+});
+
+for (const when of ["before", "after"]) {
+  test(`it shrinks the file if a snapshot from ${when} the compaction ends while it waits`, () => {
+    let image: DatabaseImage | null = null;
+    const open = ({ replica }: SimMember): void => void (image ??= replica.storage.openImage());
+    const world = new World(20_000, when === "before" ? open : undefined);
+    open(world.member);
+    const bytes = world.fileBytes;
+    world.clock.startTimer(3000, () => image!.close());
+    world.call(DEFRAGMENT, NO_BYTES);
+    assert.ok(world.fileBytes < bytes / 4, `${bytes}, then ${world.fileBytes}`);
+  });
+}
+
+test("a cut that a crash has interrupted is finished without anybody asking", () => {
+  const world = new World(100_000);
+  const bytes = world.fileBytes;
+  world.member.call(DEFRAGMENT, NO_BYTES, () => {});
+  assert.ok(world.clock.runUntil(() => world.fileBytes < 0.9 * bytes, LIMIT_MS));
+  world.disk = world.disk.crash("power");
+  world.member.die();
+  world.start();
+  world.clock.runFor(30_000);
+  assert.ok(world.fileBytes < bytes / 4, `${bytes}, then ${world.fileBytes}`);
 });
 
 test("puts are answered meanwhile, each call is answered once, and a restart finds all", () => {

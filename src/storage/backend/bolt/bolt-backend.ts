@@ -16,13 +16,14 @@ import type {
   PlainBucket,
 } from "../backend.ts";
 import { BucketTrees, getEach, KNOWN_BUCKETS, NO_TREE, readBuckets } from "./bucket-trees.ts";
+import { inlineBucket, pagedBucket } from "./bucket-trees.ts";
 import { ChangeOverlay } from "./change-overlay.ts";
 import { Defragmentation, type MovableTrees } from "./defragmentation.ts";
 import { FileRoot } from "./file-root.ts";
 import { ChangeLeaves } from "./change-leaves.ts";
 import { type CheckReport, checkingDatabase } from "../bolt-pages/check.ts";
 import { BoltError } from "../bolt-pages/error.ts";
-import { BUCKET_HEADER_BYTES, NO_PAGE, pageOverflow, writeU64 } from "../bolt-pages/format.ts";
+import { NO_PAGE, pageOverflow } from "../bolt-pages/format.ts";
 import { MergedBucketCursor, MergedChangeCursor } from "./merged-cursors.ts";
 import type { BatchView } from "./merged-cursors.ts";
 import type { FileImage } from "../bolt-pages/file-image.ts";
@@ -98,6 +99,8 @@ export interface BoltBackend extends Backend {
   readonly isIdle: boolean;
   /** Memory that is kept because of pages that are not on the disk, bytes. */
   readonly unwrittenBytes: number;
+  /** Length of the file. More than `sizeBytes` where its end is not in use yet, or not any more. */
+  readonly fileBytes: number;
   /** Starts to make the file shorter; only one at a time. */
   newDefragmentation(): Defragmentation;
   /**
@@ -253,6 +256,10 @@ class FileBackend implements BoltBackend, BatchView {
 
   get sizeInUseBytes(): number {
     return this.#store.usedBytes + this.#overlayBytes();
+  }
+
+  get fileBytes(): number {
+    return this.#store.fileBytes;
   }
 
   get unwrittenBytes(): number {
@@ -446,7 +453,7 @@ class FileBackend implements BoltBackend, BatchView {
     for (const name of KNOWN_BUCKETS) {
       const root = this.#trees.get(name) ?? NO_TREE;
       // A bucket that is stored within its parent's page stays there until it is written to.
-      if ("page" in root) headers.put(Buffer.from(name), header(root.page));
+      if ("page" in root) headers.put(Buffer.from(name), pagedBucket(root.page));
       else if (!this.#trees.has(name)) headers.put(Buffer.from(name), inlineBucket(root.bytes));
     }
     return headers;
@@ -481,16 +488,4 @@ class FileBackend implements BoltBackend, BatchView {
     this.#workSinceFold += 1 + Math.floor(bytes / WORK_BYTES);
     this.#pendingBytes += bytes;
   }
-}
-
-function header(page: number): Uint8Array {
-  const bytes = new Uint8Array(BUCKET_HEADER_BYTES);
-  writeU64(bytes, 0, page);
-  return bytes;
-}
-
-function inlineBucket(leaf: Uint8Array): Uint8Array {
-  const bytes = new Uint8Array(BUCKET_HEADER_BYTES + leaf.length);
-  bytes.set(leaf, BUCKET_HEADER_BYTES);
-  return bytes;
 }

@@ -1,6 +1,7 @@
 import { type ByteSpan, copyOfSpan, newSpan } from "../../../base/span.ts";
 import type { BackendReader, BucketCursor, ChangeBatch, PlainBucket } from "../backend.ts";
 import { PLAIN_BUCKETS, putFound } from "../backend.ts";
+import { BUCKET_HEADER_BYTES, writeU64 } from "../bolt-pages/format.ts";
 import type { PageSource } from "../bolt-pages/page.ts";
 import { KEY_BUCKET, REVISION_BYTES, writeRevisionKey } from "../bolt-pages/revision-key.ts";
 import { RevisionCursor } from "./revision-cursor.ts";
@@ -173,4 +174,18 @@ function startsWith(key: ByteSpan, prefix: ByteSpan): boolean {
     if (key.bytes[key.start + i] !== prefix.bytes[prefix.start + i]) return false;
   }
   return true;
+}
+
+/** The value of a bucket whose root is at `page`. */
+export function pagedBucket(page: number): Uint8Array {
+  const bytes = new Uint8Array(BUCKET_HEADER_BYTES);
+  writeU64(bytes, 0, page);
+  return bytes;
+}
+
+/** The value of a bucket that has its only leaf with it. */
+export function inlineBucket(leaf: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(BUCKET_HEADER_BYTES + leaf.length);
+  bytes.set(leaf, BUCKET_HEADER_BYTES);
+  return bytes;
 }
