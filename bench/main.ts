@@ -1,5 +1,6 @@
 /** `npm run bench`: Skein and etcd in turn under the same load. See USAGE and bench/RESULTS.md. */
 import { parseArgs } from "node:util";
+import { withCoresAwake } from "./awake.ts";
 import { runCatchUp } from "./cluster/catch-up.ts";
 import { runCluster } from "./cluster/compare.ts";
 import { chooseDir, compare } from "./compare.ts";
@@ -123,7 +124,7 @@ async function runAgainst(commit: string, options: ReturnType<typeof parse>): Pr
 async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "streams") return runStreams(argv.slice(1));
   if (argv[0] === "cluster") return runCluster(argv.slice(1));
-  if (argv[0] === "catch-up") return runCatchUp(argv.slice(1));
+  if (argv[0] === "catch-up") return withCoresAwake(() => runCatchUp(argv.slice(1)));
   if (argv[0] === "restart") return runDisk(measureRestart, argv);
   if (argv[0] === "memory") return runDisk(measureMemory, argv);
   if (argv[0] === "size") return runDisk(measureSize, argv);

@@ -196,7 +196,8 @@ export async function runCatchUp(argv: readonly string[]): Promise<number> {
     const command = ["npm run bench -- catch-up", ...argv].join(" ");
     const about = `\`${command}\`, commit ${commitLine(ROOT)}: two members with a state
 of 1 GiB get a third one, while 500 puts a second go to the leader. The two and the load share a
-core, the third has the other one, and memory for a disk. Rounds: ${values.rounds}.
+core, the third has the other one, and memory for a disk. Both are kept awake
+(\`bench/awake.ts\`). Rounds: ${values.rounds}.
 
 - Machine: ${machine}`;
     writeSection("A fresh member", `${about}\n\n${markdownTable(HEADINGS, rows)}`);
