@@ -1,6 +1,6 @@
 /** `npm run bench`: Skein and etcd in turn under the same load. See USAGE and bench/RESULTS.md. */
 import { parseArgs } from "node:util";
-import { withCoresAwake } from "./awake.ts";
+import { withCoresAwake } from "./cores.ts";
 import { runCatchUp } from "./cluster/catch-up.ts";
 import { runCluster } from "./cluster/compare.ts";
 import { chooseDir, compare } from "./compare.ts";
@@ -8,7 +8,7 @@ import { runDisk } from "./disk/figures.ts";
 import { measureMemory } from "./disk/memory.ts";
 import { measureRestart } from "./disk/restart.ts";
 import { measureSize } from "./disk/size.ts";
-import { measureUpkeep } from "./disk/upkeep.ts";
+import { measureUpkeep, measureUpkeepApart } from "./disk/upkeep.ts";
 import { compareCommits } from "./recorded.ts";
 import { floorTable, missesFloor, terminalTable, writeReport } from "./report.ts";
 import { writeResults } from "./results.ts";
@@ -49,6 +49,7 @@ npm run bench -- restart [options]: time until a server with many keys is health
 npm run bench -- memory [options]: its resident memory
 npm run bench -- size [options]: its database file, after the keys were overwritten again and again
 npm run bench -- upkeep [options]: puts during a snapshot, a compaction and a defragmentation
+npm run bench -- upkeep-apart [options]: the same, with one core for the server and one for the load
   --rounds N --keys N --dir D --record as above`;
 
 function parse(argv: readonly string[]) {
@@ -129,6 +130,7 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "memory") return runDisk(measureMemory, argv);
   if (argv[0] === "size") return runDisk(measureSize, argv);
   if (argv[0] === "upkeep") return runDisk(measureUpkeep, argv);
+  if (argv[0] === "upkeep-apart") return runDisk(measureUpkeepApart, argv);
   const options = parse(argv);
   if (options.help) {
     console.log(USAGE);

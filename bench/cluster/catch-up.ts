@@ -2,13 +2,13 @@
  * `npm run bench -- catch-up`: how long a new member takes to receive a database of 1 GiB, and how
  * much longer puts to the leader take meanwhile. Measures Skein and etcd in turn.
  */
-import { execFileSync } from "node:child_process";
 import { mkdirSync } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { Client } from "../../src/client/index.ts";
 import { chooseDir } from "../compare.ts";
+import { pinTo } from "../cores.ts";
 import { load, type LoadFlags, startLoad } from "../loader.ts";
 import { commitLine, machineLine, median } from "../proc.ts";
 import { aligned, markdownTable, writeSection } from "../report.ts";
@@ -64,11 +64,6 @@ function putsTo(addr: string, seconds: number, seed: number): LoadFlags {
     seed,
     ...PUTS,
   };
-}
-
-/** Pins this process to a core; the processes started from here inherit that. */
-function pinTo(core: number): void {
-  execFileSync("taskset", ["-acp", String(core), String(process.pid)]);
 }
 
 async function revisionOf(address: string): Promise<number> {
@@ -197,7 +192,7 @@ export async function runCatchUp(argv: readonly string[]): Promise<number> {
     const about = `\`${command}\`, commit ${commitLine(ROOT)}: two members with a state
 of 1 GiB get a third one, while 500 puts a second go to the leader. The two and the load share a
 core, the third has the other one, and memory for a disk. Both are kept awake
-(\`bench/awake.ts\`). Rounds: ${values.rounds}.
+(\`bench/cores.ts\`). Rounds: ${values.rounds}.
 
 - Machine: ${machine}`;
     writeSection("A fresh member", `${about}\n\n${markdownTable(HEADINGS, rows)}`);

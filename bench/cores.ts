@@ -1,10 +1,15 @@
-/** Keeps the cores from going idle while latencies are measured, as Linux's `idle=poll` would. */
-import { spawn } from "node:child_process";
+/** Decides what runs on which core while latencies are measured. */
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { cpus } from "node:os";
 
 /** It ends with the process that started it, also if that is killed. */
 const SPIN = "while kill -0 $PPID; do :; done";
+
+/** Pins this process to a core; the processes started from here inherit that. */
+export function pinTo(core: number): void {
+  execFileSync("taskset", ["-acp", String(core), String(process.pid)]);
+}
 
 /**
  * Runs `work` while a loop spins on each core, at the priority that gives way to everything else.
