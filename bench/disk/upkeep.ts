@@ -116,8 +116,8 @@ export async function measureUpkeepApart(options: DiskOptions): Promise<Figures>
   pinTo(1);
   const server = await startServer({ name: "skein", baseDir: options.baseDir, core: 0 });
   const figures = await withCoresAwake(() => measureOn(server, options));
-  const about = `The server has one core, its clients another, and both are kept awake. The quiet p99
-is higher so, which makes the ratios easier to meet. ${figures.about}`;
+  const about = `The server has one core, its clients another, and both are kept awake. The quiet
+p99 is higher so, which makes the ratios easier to meet. ${figures.about}`;
   return { ...figures, title: "Puts during maintenance on one core", about };
 }
 
