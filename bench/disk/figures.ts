@@ -3,8 +3,9 @@ import { mkdirSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { chooseDir } from "../compare.ts";
-import { commitLine, machineLine } from "../proc.ts";
+import { commitLine, machineLine, median } from "../proc.ts";
 import { aligned, markdownTable, writeSection } from "../report.ts";
+import type { ServerName } from "../servers.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 
@@ -62,6 +63,23 @@ export async function runDisk(
     writeSection(`${figures.title}, ${keys.toLocaleString("en-US")} keys`, parts.join("\n\n"));
   }
   return figures.rows.some(({ isMet }) => isMet === false) ? 1 : 0;
+}
+
+/** Measures both servers in turn; returns their medians for each figure that `measure` finds. */
+export async function mediansOfBoth(
+  options: DiskOptions,
+  measure: (name: ServerName, options: DiskOptions) => Promise<readonly number[]>,
+): Promise<readonly { readonly skein: number; readonly etcd: number }[]> {
+  const ours: (readonly number[])[] = [];
+  const theirs: (readonly number[])[] = [];
+  for (let round = 0; round < options.rounds; round++) {
+    ours.push(await measure("skein", options));
+    theirs.push(await measure("etcd-3.7.1", options));
+  }
+  return ours[0]!.map((_, at) => ({
+    skein: median(ours.map((each) => each[at]!)),
+    etcd: median(theirs.map((each) => each[at]!)),
+  }));
 }
 
 function verdict(isMet: boolean | undefined): string {

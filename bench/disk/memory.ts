@@ -1,9 +1,9 @@
 /** `npm run bench -- memory`: the resident memory of Skein and of etcd with the same keys. */
 import { load, type LoadFlags } from "../loader.ts";
-import { median, memoryOf } from "../proc.ts";
+import { memoryOf } from "../proc.ts";
 import { preload, requireSound } from "../round.ts";
 import { type ServerName, startServer } from "../servers.ts";
-import type { DiskOptions, Figures } from "./figures.ts";
+import { type DiskOptions, type Figures, mediansOfBoth } from "./figures.ts";
 
 /** With a million keys Skein may take this part of what etcd takes, and this many MiB. */
 const RATIO_MAX = 1 / 2;
@@ -35,12 +35,7 @@ async function measure(name: ServerName, { keys, baseDir }: DiskOptions): Promis
 
 /** Measures both servers in turn. @throws Error when one fails or answers wrongly. */
 export async function measureMemory(options: DiskOptions): Promise<Figures> {
-  const ours: number[][] = [];
-  const theirs: number[][] = [];
-  for (let round = 0; round < options.rounds; round++) {
-    ours.push(await measure("skein", options));
-    theirs.push(await measure("etcd-3.7.1", options));
-  }
+  const medians = await mediansOfBoth(options, measure);
   const moments = ["filled", ...Object.keys(LOADS).map((name) => `after ${name}`), "at most"];
   return {
     title: "Memory",
@@ -48,8 +43,7 @@ export async function measureMemory(options: DiskOptions): Promise<Figures> {
 half of etcd's, and ${RSS_MIB_MAX} MiB.`,
     headings: ["when", "Skein, MiB", "etcd 3.7.1, MiB", "ratio"],
     rows: moments.map((moment, at) => {
-      const skein = median(ours.map((each) => each[at]!));
-      const etcd = median(theirs.map((each) => each[at]!));
+      const { skein, etcd } = medians[at]!;
       return {
         cells: [moment, skein.toFixed(0), etcd.toFixed(0), (skein / etcd).toFixed(2)],
         isMet: skein <= Math.min(RSS_MIB_MAX, etcd * RATIO_MAX),

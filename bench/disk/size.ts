@@ -3,10 +3,9 @@ import { statSync } from "node:fs";
 import path from "node:path";
 import { Client } from "../../src/client/index.ts";
 import { load } from "../loader.ts";
-import { median } from "../proc.ts";
 import { preload, requireSound } from "../round.ts";
 import { type ServerName, startServer } from "../servers.ts";
-import type { DiskOptions, Figures } from "./figures.ts";
+import { type DiskOptions, type Figures, mediansOfBoth } from "./figures.ts";
 
 const MIB = 1024 * 1024;
 /** Enough for a file that uses its free pages again to have stopped growing. */
@@ -41,12 +40,7 @@ async function measure(name: ServerName, { keys, baseDir }: DiskOptions): Promis
 
 /** Measures both servers in turn. @throws Error when one fails or answers wrongly. */
 export async function measureSize(options: DiskOptions): Promise<Figures> {
-  const ours: number[][] = [];
-  const theirs: number[][] = [];
-  for (let round = 0; round < options.rounds; round++) {
-    ours.push(await measure("skein", options));
-    theirs.push(await measure("etcd-3.7.1", options));
-  }
+  const medians = await mediansOfBoth(options, measure);
   const churns = Array.from({ length: CHURNS }, (_, at) => `after churn ${at + 1}`);
   return {
     title: "The file after churn",
@@ -54,8 +48,7 @@ export async function measureSize(options: DiskOptions): Promise<Figures> {
 and then a compaction.`,
     headings: ["when", "Skein, MiB", "etcd 3.7.1, MiB", "ratio"],
     rows: ["filled", ...churns, "defragmented"].map((moment, at) => {
-      const skein = median(ours.map((each) => each[at]!));
-      const etcd = median(theirs.map((each) => each[at]!));
+      const { skein, etcd } = medians[at]!;
       return { cells: [moment, skein.toFixed(0), etcd.toFixed(0), (skein / etcd).toFixed(2)] };
     }),
   };
