@@ -32,6 +32,9 @@ test("skein-load counts, checks and re-reads what etcd answers", async (t) => {
   }
   const list = await load({ ...base, workload: "list", limit: 500, count: 20, inflight: 1 });
   assert.equal(list.kvs, 20 * 500);
+  const snapshot = await load({ ...base, workload: "snapshot" });
+  assert.deepEqual([snapshot.all_ok, snapshot.verified], [1, true]);
+  assert.ok(snapshot.bytes_in > 1000 * 256);
   const deleted = await load({ ...base, workload: "delete", keys: 200 });
   assert.equal(deleted.rise, 200);
   assert.ok(deleted.verified);

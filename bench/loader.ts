@@ -34,6 +34,8 @@ export interface LoadResult {
   readonly max_us: number;
   readonly cpu_us_per_op: number;
   readonly client_cpu_us_per_op: number;
+  /** Bytes that the server sent, with all framing. */
+  readonly bytes_in: number;
   readonly all_ok: number;
   readonly kvs: number;
   readonly next: number;

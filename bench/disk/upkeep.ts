@@ -7,7 +7,7 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../../src/client/index.ts";
 import { pinTo, withCoresAwake } from "../cores.ts";
-import { type LoadFlags, type RunningLoad, startLoad } from "../loader.ts";
+import { load, type LoadFlags, type RunningLoad, startLoad } from "../loader.ts";
 import { median } from "../proc.ts";
 import { preload, requireSound } from "../round.ts";
 import { type Server, startServer } from "../servers.ts";
@@ -25,12 +25,14 @@ const QUIET_MS = 5000;
 const WORK_MS_MAX = 600_000;
 
 /** Each kind of work, in the order of a round. */
-const WORKS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
+const WORKS: Readonly<Record<string, (client: Client, server: Server) => Promise<unknown>>> = {
   nothing: () => sleep(QUIET_MS),
-  async snapshot(client) {
-    let bytes = 0;
-    for await (const piece of client.maintenance.snapshot()) bytes += piece.blob.length;
-    if (bytes < MIB) throw new Error(`a snapshot of ${bytes} bytes`);
+  // Read by the generator: a reader in Node would take a third of a core from the server.
+  async snapshot(client, { address }) {
+    const { dbSize } = await client.maintenance.status();
+    const flags = { workload: "snapshot", conns: 1, shared: 1, "timeout-ms": WORK_MS_MAX };
+    const { bytes_in: bytes } = requireSound(await load({ addr: address, ...flags }));
+    if (bytes < Number(dbSize)) throw new Error(`a snapshot of ${bytes} bytes, of ${dbSize}`);
   },
   async compaction(client) {
     const { header } = await client.kv.range("x");
@@ -64,7 +66,7 @@ class Upkeep {
     const puts = this.#put({ rate: RATE, warmup: WARM_UP_MS / 1000 });
     await sleep(WARM_UP_MS);
     const startMs = performance.now();
-    await WORKS[name]!(this.#client).finally(() => puts.child.kill("SIGUSR1"));
+    await WORKS[name]!(this.#client, this.#server).finally(() => puts.child.kill("SIGUSR1"));
     const seconds = (performance.now() - startMs) / 1000;
     const p99Ms = requireSound(await puts.result).p99_us / 1000;
     const { fileMib } = this;

@@ -117,12 +117,13 @@ static void flush(struct run *r, struct conn *c) {
 
 /* Paced: starts every call that is due, each timed from the moment it was due. */
 static void start_due(struct run *r) {
-  for (int i = 0; r->due_ns <= r->now && !r->stopping; i++) {
+  for (int i = 0, full = 0; r->due_ns <= r->now && !r->stopping; i++) {
     struct conn *c = &r->conns[i % r->nconns];
     if (!start_call(r, c, r->due_ns)) {
-      if (i >= r->nconns) return; /* all slots taken: they stay due, and late */
+      if (++full == r->nconns) return; /* all slots taken: they stay due, and late */
       continue;
     }
+    full = 0;
     flush(r, c);
     r->due_ns += r->period_ns;
   }
@@ -203,7 +204,10 @@ static void loop(struct run *r, struct window *w) {
     if (r->now - heard_at > silence && r->o->stall == STALL_NONE) break;
     if (r->paced) {
       start_due(r);
-      struct itimerspec at = {.it_value = {r->due_ns / 1000000000, r->due_ns % 1000000000}};
+      /* A late call waits for an answer to free a slot. A timer would fire at once, again and
+       * again, and take a core from the server just when that is behind. */
+      int64_t wake_ns = r->due_ns > r->now ? r->due_ns : 0;
+      struct itimerspec at = {.it_value = {wake_ns / 1000000000, wake_ns % 1000000000}};
       timerfd_settime(timer, TFD_TIMER_ABSTIME, &at, NULL);
     }
     int n = epoll_wait(r->epoll, events, EVENTS, 20);
@@ -314,7 +318,7 @@ static void print_result(const struct run *r, const struct window *w, const stru
 
 static void usage(void) {
   fputs("skein-load --addr 127.0.0.1:2379[,...] --workload W [options]\n"
-        "  W: put range srange list stream txn mixed insert query delete preload compact\n"
+        "  W: put range srange list stream txn mixed insert query delete preload compact snapshot\n"
         "  --conns N --inflight N   shape (16, 8)\n"
         "  --seconds S --warmup S   measured and unmeasured time (5, 0.5); SIGUSR1 ends it\n"
         "  --count N                stop after N calls instead\n"
@@ -425,8 +429,8 @@ int main(int argc, char **argv) {
   signal(SIGUSR1, on_signal);
   parse(argc, argv, &o, &w);
   w.track = w.kind != RANGE && w.kind != SRANGE && w.kind != LIST && w.kind != STREAM &&
-            w.kind != QUERY && w.kind != COMPACT && o.verify > 0;
-  if (w.kind == COMPACT) o.count = 1;
+            w.kind != QUERY && w.kind != COMPACT && w.kind != SNAPSHOT && o.verify > 0;
+  if (w.kind == COMPACT || w.kind == SNAPSHOT) o.count = 1;
   if (o.count > 0 || w.kind == PRELOAD) o.warmup_s = 0;
   work_init(&w, o.seed);
   struct verdict v = {.before = revision_now(&o)};

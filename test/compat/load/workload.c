@@ -4,10 +4,11 @@
 
 const char *const WORKLOAD_NAMES[WORKLOADS] = {
     "put",   "range", "srange",  "list",    "stream", "txn",   "mixed",
-    "insert", "query", "delete", "preload", "compact", "probe", "reread"};
+    "insert", "query", "delete", "preload", "compact", "snapshot", "probe", "reread"};
 const char *const PATH_NAMES[PATHS] = {
     "/etcdserverpb.KV/Range",       "/etcdserverpb.KV/RangeStream", "/etcdserverpb.KV/Put",
-    "/etcdserverpb.KV/DeleteRange", "/etcdserverpb.KV/Txn",         "/etcdserverpb.KV/Compact"};
+    "/etcdserverpb.KV/DeleteRange", "/etcdserverpb.KV/Txn",         "/etcdserverpb.KV/Compact",
+    "/etcdserverpb.Maintenance/Snapshot"};
 
 enum { KEY_BYTES_MAX = 48 };
 
@@ -148,7 +149,8 @@ bool work_next(struct work *w, struct call *call, uint8_t *body, size_t *n, int 
   uint8_t *o = body;
   call->kind = w->kind;
   if (w->kind == MIXED) call->kind = below(w, 100) < w->range_percent ? RANGE : PUT;
-  if (w->kind != COMPACT && w->kind != PROBE && !choose(w, call)) return false;
+  bool has_keys = w->kind != COMPACT && w->kind != SNAPSHOT && w->kind != PROBE;
+  if (has_keys && !choose(w, call)) return false;
   reply_reset(&call->reply, call->kind == STREAM, call->kind == REREAD);
   call->seq = w->seq;
   switch (call->kind) {
@@ -172,6 +174,7 @@ bool work_next(struct work *w, struct call *call, uint8_t *body, size_t *n, int 
       *path = PATH_COMPACT;
       o = pb_uint(pb_uint(o, 1, w->compact_revision), 2, 1);
       break;
+    case SNAPSHOT: *path = PATH_SNAPSHOT; break;
     case PROBE: /* what is the revision? */
       *path = PATH_RANGE;
       o = pb_uint(pb_bytes(o, 1, "probe", 5), 9, 1);
@@ -259,6 +262,7 @@ bool work_check(struct work *w, struct call *call) {
       break;
     case LIST:
     case STREAM: ok = r->counts[2] == w->limit && r->values[4] == w->limit && !r->values[3]; break;
+    case SNAPSHOT: return r->counts[3] == r->messages && r->messages > 1; /* pieces, digest */
     case REREAD:
       w->reread++;
       ok = check_reread(w, call);

@@ -5,10 +5,11 @@
 #include "h2.h"
 
 enum workload { PUT, RANGE, SRANGE, LIST, STREAM, TXN, MIXED, INSERT, QUERY, DELETE, PRELOAD,
-                COMPACT, PROBE, REREAD, WORKLOADS };
+                COMPACT, SNAPSHOT, PROBE, REREAD, WORKLOADS };
 extern const char *const WORKLOAD_NAMES[WORKLOADS];
 
-enum { PATH_RANGE, PATH_STREAM, PATH_PUT, PATH_DELETE, PATH_TXN, PATH_COMPACT, PATHS };
+enum { PATH_RANGE, PATH_STREAM, PATH_PUT, PATH_DELETE, PATH_TXN, PATH_COMPACT, PATH_SNAPSHOT,
+       PATHS };
 extern const char *const PATH_NAMES[PATHS];
 
 /* A request body never exceeds this; etcd refuses above 1.5 MiB anyway. */
