@@ -314,7 +314,6 @@ export class Replica {
         if (!isLeader) this.#ceasedToLead();
       },
       onReadable: (round) => this.service.reads.readable(round),
-      onIdle: () => this.#peers.transport.idle(),
       onTick: () => this.#tick(),
       onFatal: this.#stopFor,
     });

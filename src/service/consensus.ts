@@ -39,6 +39,7 @@ export interface ConsensusStatus {
   /** 0n while unknown. */
   readonly leader: bigint;
   readonly term: number;
+  readonly lastIndex: number;
   readonly commitIndex: number;
   readonly appliedIndex: number;
 }

@@ -33,17 +33,17 @@ interface Place {
  */
 export class JobRunner {
   readonly #clock: Clock;
-  readonly #restMs: () => number;
+  readonly #later: (turn: () => void) => void;
   /** Who has jobs, and whose turn it is. */
   readonly #owners = new Queue<Line>();
   readonly #lineOf = new Map<unknown, Line>();
   readonly #placeOf = new Map<Job, Place>();
   #scheduled = false;
 
-  /** `restMs`: asked before each turn; the turn comes so much later. */
-  constructor(clock: Clock, restMs = (): number => 0) {
+  /** `later`: calls each turn when its time has come; by default in the next turn of the loop. */
+  constructor(clock: Clock, later = (turn: () => void): void => clock.defer(turn)) {
     this.#clock = clock;
-    this.#restMs = restMs;
+    this.#later = later;
   }
 
   /** `owner`: whose it is, such as a client's address; without it the job is its own. */
@@ -89,9 +89,7 @@ export class JobRunner {
   #schedule(): void {
     if (this.#scheduled || this.#owners.size === 0) return;
     this.#scheduled = true;
-    const restMs = this.#restMs();
-    if (restMs > 0) this.#clock.startTimer(restMs, this.#turn);
-    else this.#clock.defer(this.#turn);
+    this.#later(this.#turn);
   }
 
   readonly #turn = (): void => {

@@ -132,8 +132,7 @@ export class Service {
     this.#leaderAbsence = new LeaderAbsence(options.electionTimeoutMs, clock.monotonicMs());
     this.jobs = new JobRunner(clock);
     this.#compactions = new CompactionWaits(options.isCompacting);
-    const appliedIndex = (): number => consensus.status().appliedIndex;
-    this.#snapshots = new SnapshotStreams({ ...options, appliedIndex, sink });
+    this.#snapshots = new SnapshotStreams({ ...options, writes: () => consensus.status(), sink });
     this.backendHashes = new BackendHashes({
       ...{ openRoot: options.openRoot, jobs: this.jobs, sink },
       header: () => this.#header(store.currentRevision),

@@ -98,6 +98,8 @@ class Rig {
   mibMs = 0;
   /** MiB that were sent there. */
   carried = 0;
+  /** The most that left for the newcomer at once, MiB. */
+  burst = 0;
   #queued = 0;
   #freeMs = 0;
 
@@ -123,13 +125,14 @@ class Rig {
       keptEntriesMax,
       proposalTimeoutMs: 7000,
       send: (messages) => {
+        const { carried } = this;
         for (const message of messages) this.#carry(message);
+        this.burst = Math.max(this.burst, this.carried - carried);
       },
       canReach: () => true,
       onRole: () => {},
       onReadable: () => {},
       onTick: () => {},
-      onIdle: () => {},
       onFatal: (error) => {
         throw error;
       },
@@ -278,7 +281,9 @@ test("where the log has no room or cannot be read another state is sent", () => 
 test("a line that was full once does not carry the same entries for ever", () => {
   const rig = new Rig(5000, 40);
   rig.takeState();
+  rig.write(1);
   assert.ok(rig.catchUp());
+  rig.clock.runFor(100);
   const { carried } = rig;
   rig.mibMs = 20;
   rig.write(28);
@@ -290,4 +295,17 @@ test("a line that was full once does not carry the same entries for ever", () =>
   assert.ok(rig.catchUp());
   assert.equal(rig.carried - carried, 128);
   assert.equal(rig.states.length, 1);
+});
+
+test("what has gathered for a newcomer leaves bit by bit, from the disk and from memory", () => {
+  for (const written of [20, 60]) {
+    const rig = new Rig(5000, 40);
+    rig.write(written);
+    rig.isSilent = true;
+    rig.takeState();
+    rig.clock.runFor(1000);
+    rig.isSilent = false;
+    assert.ok(rig.catchUp());
+    assert.ok(rig.burst <= 4, `${rig.burst} MiB at once, of ${written}`);
+  }
 });

@@ -1,9 +1,9 @@
-import type { Clock } from "../../platform/clock.ts";
 import type { Raft } from "../../raft/core/raft.ts";
 import type { RaftLogger } from "../../raft/logger.ts";
 import { ProgressState } from "../../raft/tracker/progress.ts";
 import type { Entry } from "../../raft/types.ts";
 import type { LogStorage } from "../state-machine.ts";
+import type { TransferPaceOptions } from "../transport/transfer-pace.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import type { RecentLog } from "./recent-log.ts";
 
@@ -31,13 +31,14 @@ interface SentState {
   readonly beganMs: number;
   /** The last entry that its receiver has, once it has the state. */
   match: number;
+  /** True once it has taken an entry behind the state. */
+  hasBegun: boolean;
   /** Entries are kept for this member until then; Infinity while the state is being sent. */
   untilMs: number;
 }
 
 /** Options of `CatchUps`. */
-export interface CatchUpOptions {
-  readonly clock: Clock;
+export interface CatchUpOptions extends TransferPaceOptions {
   readonly log: Pick<LogStorage, "keepFrom" | "readerAt" | "isUnreadable">;
   readonly recent: RecentLog;
   readonly logger: RaftLogger;
@@ -59,13 +60,10 @@ export class CatchUps {
   #lostBefore = 0;
 
   constructor(options: CatchUpOptions) {
-    const { clock, log, recent, logger, onFetched } = options;
+    const { recent, logger, onFetched } = options;
     this.#options = options;
     this.#ahead = new ReadAhead({
-      clock,
-      log,
-      termOf: (index) => recent.term(index),
-      lastIndex: () => recent.forgottenIndex,
+      ...options,
       onRead: onFetched,
       onFailure: ({ message }) => {
         logger.warning(`cannot read the log that another member needs: ${message}`);
@@ -74,7 +72,7 @@ export class CatchUps {
     });
   }
 
-  /** Entries that are not in memory, as `Storage.entries`. */
+  /** Entries up to `RecentLog.olderIndex`, as `Storage.entries`. */
   entries(low: number, high: number, maxBytes: number): readonly Entry[] {
     return this.#ahead.entries(low, high, maxBytes);
   }
@@ -82,7 +80,8 @@ export class CatchUps {
   /** Member `id` is sent a state that has everything up to `index`. */
   began(id: bigint, index: number): void {
     const beganMs = this.#options.clock.monotonicMs();
-    this.#states.set(id, { match: index, beganMs, untilMs: Number.POSITIVE_INFINITY });
+    const untilMs = Number.POSITIVE_INFINITY;
+    this.#states.set(id, { match: index, hasBegun: false, beganMs, untilMs });
     this.#lookedMs = Number.NEGATIVE_INFINITY;
   }
 
@@ -95,9 +94,21 @@ export class CatchUps {
     else this.#states.delete(id);
   }
 
+  /**
+   * To be called before the Raft core gets a message of member `id`. If that is back with its
+   * state, what has gathered for it so far is paced: to send megabytes at once would hold up the
+   * writes. Later entries are not, so that it catches up however fast they come.
+   */
+  heard(id: bigint, appliedIndex: number): void {
+    const state = this.#states.size === 0 ? undefined : this.#states.get(id);
+    if (state === undefined || state.hasBegun || state.untilMs === Number.POSITIVE_INFINITY) return;
+    this.#options.recent.pacedIndex = appliedIndex;
+  }
+
   /** This member leads no more: nothing is kept for others. */
   clear(): void {
     this.#states.clear();
+    this.#options.recent.pacedIndex = 0;
     for (const id of this.#ahead.ids) this.#ahead.drop(id);
   }
 
@@ -115,7 +126,7 @@ export class CatchUps {
       if (readableFrom > needed) this.#lostBefore = readableFrom;
     }
     recent.offerFrom(Math.max(needed, this.#lostBefore));
-    if (recent.firstIndex() <= recent.forgottenIndex || this.#ahead.isBusy) this.#readFor(raft);
+    if (recent.firstIndex() <= recent.olderIndex || this.#ahead.isBusy) this.#readFor(raft);
   }
 
   /** The first entry needed by a member that got a state and was not given up. */
@@ -127,6 +138,7 @@ export class CatchUps {
       const isNews = match > state.match;
       if (isNews) {
         state.match = match;
+        state.hasBegun = true;
         state.untilMs = Math.max(state.untilMs, nowMs + CATCH_UP_MS);
       }
       // Once it is half way through the entries in memory it is a follower like any other.
@@ -138,15 +150,16 @@ export class CatchUps {
     return needed;
   }
 
-  /** Reads ahead for members that lack entries which have left memory. */
+  /** Reads ahead for members that lack old entries. */
   #readFor({ tracker }: Raft): void {
     const { recent } = this.#options;
     const ahead = this.#ahead;
     for (const id of ahead.ids) if (tracker.progress(id) === undefined) ahead.drop(id);
     for (const peer of tracker.peers) {
-      const next = peer.state === ProgressState.probe ? peer.next : peer.match + 1;
-      const isOffered = next >= recent.firstIndex() && next <= recent.forgottenIndex;
-      if (isOffered && peer.state !== ProgressState.snapshot) ahead.want(peer.id, next);
+      const isProbed = peer.state === ProgressState.probe;
+      const next = isProbed ? peer.next : peer.match + 1;
+      const isOffered = next >= recent.firstIndex() && next <= recent.olderIndex;
+      if (isOffered && peer.state !== ProgressState.snapshot) ahead.want(peer.id, next, isProbed);
       else ahead.drop(peer.id);
     }
   }

@@ -90,7 +90,7 @@ interface Rig {
   sync(): void;
 }
 
-function newRig(learners: readonly bigint[] = [], onIdle = (): void => {}): Rig {
+function newRig(learners: readonly bigint[] = []): Rig {
   const clock = new VirtualClock();
   const log = new ManualLog();
   const machine = new CountingMachine();
@@ -120,7 +120,6 @@ function newRig(learners: readonly bigint[] = [], onIdle = (): void => {}): Rig 
     onRole: () => {},
     onReadable: (round) => readable.push(round),
     onTick: () => {},
-    onIdle,
     onFatal: (error) => fatal.push(error),
   });
   const sync = (): void => {
@@ -152,23 +151,6 @@ test("nothing is applied before the log reports it durable", () => {
   assert.deepEqual(machine.applied, [1]);
   sync();
   assert.deepEqual(machine.applied, [1, 2]);
-});
-
-test("a group is busy from a proposal until that is applied, and then says that it is idle", () => {
-  let idles = 0;
-  const { clock, machine, group, sync } = newRig([], () => (idles += 1));
-  assert.equal(group.isBusy, false);
-  idles = 0;
-  group.propose(DATA);
-  assert.equal(group.isBusy, true, "before it is in the log");
-  clock.runFor(10);
-  assert.deepEqual([group.isBusy, idles], [true, 0], "while the disk works");
-  machine.isBlocked = true;
-  sync();
-  assert.deepEqual([group.isBusy, idles], [true, 0], "committed, not applied");
-  machine.isBlocked = false;
-  assert.ok(clock.runUntil(() => group.appliedIndex === 2, 10));
-  assert.deepEqual([group.isBusy, idles], [false, 1]);
 });
 
 test("proposals of one turn share a save; those during a sync gather for the next", () => {

@@ -83,6 +83,7 @@ export class Group {
     this.#catchUps = new CatchUps({
       ...options,
       recent: this.#recent,
+      writes: () => this,
       onFetched: (peer) => {
         this.#node.fetched(peer);
         this.#schedule();
@@ -152,11 +153,6 @@ export class Group {
   /** This member leads, as far as it knows. */
   get isLeader(): boolean {
     return this.#node.core.state === StateType.leader;
-  }
-
-  /** True while input waits to be looked at, or entries to be committed and applied. */
-  get isBusy(): boolean {
-    return this.#scheduled || this.#applying.index < this.lastIndex;
   }
 
   /** What was slow or lost so far, for the metrics. */
@@ -282,6 +278,7 @@ export class Group {
     if (type === MessageType.timeoutNow) this.#proposals.handedOver(term + 1);
     if (type === MessageType.vote && isTransfer(message)) this.#proposals.handedOver(term);
     if (type === MessageType.app && entries.length > 0 && this.#isFarBehind()) return;
+    this.#catchUps.heard(message.from, this.#node.core.log.applied);
     if (type === MessageType.prop) this.#proposals.addForwarded(entries);
     else this.#node.step(message);
     this.#schedule();
@@ -378,7 +375,6 @@ export class Group {
       this.#afterApply();
       if (this.#stopped) return;
       this.#work();
-      if (!this.isBusy) this.#options.onIdle();
     } catch (error) {
       this.stop();
       this.#options.onFatal(error instanceof Error ? error : new Error(String(error)));

@@ -33,8 +33,6 @@ export interface GroupOptions {
   readonly onReadable: (round: number) => void;
   /** Once a tick, after the core ticked. */
   readonly onTick: () => void;
-  /** Called after each round of work that leaves the group not `isBusy`. */
-  readonly onIdle: () => void;
   /**
    * Applying failed: the state can no longer be trusted to follow the log. The group has stopped.
    */

@@ -1,8 +1,8 @@
-import type { Clock } from "../../platform/clock.ts";
 import { endWithin } from "../../raft/log/sizes.ts";
 import { type Entry, NO_ENTRIES } from "../../raft/types.ts";
 import type { LogReader, LogStorage } from "../state-machine.ts";
-import { TransferPace } from "../transport/transfer-pace.ts";
+import { TransferPace, type TransferPaceOptions } from "../transport/transfer-pace.ts";
+import type { RecentLog } from "./recent-log.ts";
 
 /**
  * Bytes of entries in memory for one member: those that it has not acknowledged, and the next ones.
@@ -10,10 +10,7 @@ import { TransferPace } from "../transport/transfer-pace.ts";
  * of 10 ms this allows 800 MB/s.
  */
 const AHEAD_BYTES_MAX = 8 * 1024 * 1024;
-/**
- * Bytes of the log that are read in one turn of the event loop: half a millisecond where entries
- * are small. With the pauses between turns this is 64 MB/s beside other work.
- */
+/** Bytes of the log that are read in one turn: half a millisecond where entries are small. */
 const TURN_BYTES = 64 * 1024;
 /** Memory of an entry besides its data. */
 const ENTRY_BYTES = 128;
@@ -30,16 +27,15 @@ interface Window {
   first: number;
   next: number;
   bytes: number;
+  /** More is read while it has fewer bytes than this. */
+  bytesMax: number;
   reader: LogReader | null;
 }
 
 /** Options of `ReadAhead`. */
-export interface ReadAheadOptions {
-  readonly clock: Clock;
+export interface ReadAheadOptions extends TransferPaceOptions {
   readonly log: Pick<LogStorage, "readerAt" | "isUnreadable">;
-  readonly termOf: (index: number) => number;
-  /** The last entry that has to be read from the disk; later ones are in memory. */
-  readonly lastIndex: () => number;
+  readonly recent: RecentLog;
   /** Entries for member `id` were read. */
   readonly onRead: (id: bigint) => void;
   /** The log cannot be read at a place that a member needs. */
@@ -47,9 +43,9 @@ export interface ReadAheadOptions {
 }
 
 /**
- * Reads old entries from the log on the disk, for members that are behind. The Raft core asks for
- * entries and needs them at once, so they are read before it asks, some in each turn, with pauses
- * as for other long transfers.
+ * Reads old entries, from the log on the disk or from memory, for members that are behind. The Raft
+ * core asks for entries and sends all that it gets at once, so they are read before it asks, some
+ * in each turn, with pauses as for other long transfers.
  */
 export class ReadAhead {
   readonly #options: ReadAheadOptions;
@@ -60,8 +56,7 @@ export class ReadAhead {
 
   constructor(options: ReadAheadOptions) {
     this.#options = options;
-    // It does not give way to requests: it has to be faster than they add entries.
-    this.#pace = new TransferPace(options.clock, () => false);
+    this.#pace = new TransferPace(options);
   }
 
   /** Ids of the members that entries are read for. */
@@ -88,14 +83,18 @@ export class ReadAhead {
     return NO_ENTRIES;
   }
 
-  /** Member `id` has everything before entry `index`, and needs that one next. */
-  want(id: bigint, index: number): void {
+  /**
+   * Member `id` has everything before entry `index`, and needs that one next. For one that
+   * `isProbed` only the first piece is read: all of them would leave at once when it answers.
+   */
+  want(id: bigint, index: number, isProbed: boolean): void {
     let window = this.#windows.get(id);
     if (window === undefined || index < window.first || index > window.next) {
       this.drop(id);
-      window = { pieces: [], first: index, next: index, bytes: 0, reader: null };
+      window = { pieces: [], first: index, next: index, bytes: 0, bytesMax: 0, reader: null };
       this.#windows.set(id, window);
     }
+    window.bytesMax = isProbed ? 1 : AHEAD_BYTES_MAX;
     const { pieces } = window;
     while (pieces.length > 0 && pieces[0]!.entries.at(-1)!.index < index) {
       const { entries, bytes } = pieces.shift()!;
@@ -104,7 +103,7 @@ export class ReadAhead {
     }
     if (this.#isReading || !this.#hasRoom(window)) return;
     this.#isReading = true;
-    this.#options.clock.defer(this.#turn);
+    this.#pace.next(this.#turn);
   }
 
   /** Nothing is read for member `id` any more. */
@@ -113,8 +112,8 @@ export class ReadAhead {
     this.#windows.delete(id);
   }
 
-  #hasRoom({ bytes, next }: Window): boolean {
-    return bytes < AHEAD_BYTES_MAX && next <= this.#options.lastIndex();
+  #hasRoom({ bytes, bytesMax, next }: Window): boolean {
+    return bytes < bytesMax && next <= this.#options.recent.olderIndex;
   }
 
   readonly #turn = (): void => {
@@ -123,7 +122,6 @@ export class ReadAhead {
       // Next time the other members come first.
       this.#windows.delete(id);
       this.#windows.set(id, window);
-      this.#pace.began();
       this.#read(id, window);
       this.#pace.next(this.#turn);
       return;
@@ -132,11 +130,10 @@ export class ReadAhead {
   };
 
   #read(id: bigint, window: Window): void {
-    const { log, termOf, lastIndex, onRead, onFailure } = this.#options;
+    const { log, onRead, onFailure } = this.#options;
     let entries: readonly Entry[];
     try {
-      window.reader ??= log.readerAt(window.next);
-      entries = window.reader.read(lastIndex(), termOf, TURN_BYTES);
+      entries = this.#nextEntries(window);
     } catch (error) {
       if (!log.isUnreadable(error)) throw error;
       this.drop(id);
@@ -150,5 +147,17 @@ export class ReadAhead {
     window.bytes += bytes;
     window.next += entries.length;
     onRead(id);
+  }
+
+  /** None while the first one is still looked for. @throws Error when the log cannot be read. */
+  #nextEntries(window: Window): readonly Entry[] {
+    const { log, recent } = this.#options;
+    if (window.next <= recent.forgottenIndex) {
+      window.reader ??= log.readerAt(window.next);
+      return window.reader.read(recent.forgottenIndex, (index) => recent.term(index), TURN_BYTES);
+    }
+    window.reader?.close();
+    window.reader = null;
+    return recent.inMemory(window.next, recent.olderIndex + 1, TURN_BYTES);
   }
 }

@@ -27,7 +27,7 @@ export interface LogStart {
   readonly entries: readonly Entry[];
 }
 
-/** Provides followers with what is not in memory any more. */
+/** Provides followers with old entries: those up to `RecentLog.olderIndex`. */
 export interface OlderLog {
   /** Some of the entries [low, high) that are offered, as `Storage.entries`; none: not yet. */
   entries(low: number, high: number, maxBytes: number): readonly Entry[];
@@ -41,6 +41,8 @@ export interface OlderLog {
  * offered.
  */
 export class RecentLog implements Storage {
+  /** Applied entries up to this one come from the older log, even if they are in memory. */
+  pacedIndex = 0;
   readonly #start: LogStart;
   /** The entries; those below `#from` are forgotten. */
   #entries: Entry[];
@@ -82,14 +84,24 @@ export class RecentLog implements Storage {
     return this.#previous.index;
   }
 
+  /** Index of the last entry that the Raft core gets from the older log. */
+  get olderIndex(): number {
+    return Math.max(this.#previous.index, this.pacedIndex);
+  }
+
   initialState(): { readonly hardState: HardState; readonly confState: ConfState } {
     return this.#start;
   }
 
   entries(low: number, high: number, maxBytes: number): readonly Entry[] | null {
     if (low < this.#offeredFrom) return null;
-    const { index } = this.#previous;
+    const index = this.olderIndex;
     if (low <= index) return this.#older.entries(low, Math.min(high, index + 1), maxBytes);
+    return this.inMemory(low, high, maxBytes);
+  }
+
+  /** As `entries`, for those behind `forgottenIndex`, whether they are paced or not. */
+  inMemory(low: number, high: number, maxBytes: number): readonly Entry[] {
     if (high > this.lastIndex() + 1) panic(`entries' hi(${high}) is out of bound`);
     const start = this.#placeOf(low);
     const end = endWithin(this.#entries, start, this.#placeOf(high), maxBytes);

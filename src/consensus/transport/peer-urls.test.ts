@@ -35,7 +35,7 @@ test("a peer is reached by its second URL when the way to the first is cut", () 
     onUnreachable: () => {},
     onSnapshotDone: () => {},
     openImage: () => null,
-    isBusy: () => false,
+    writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     onRemoved: () => {},
   });
   transport.setMembers([{ id: 2n, peerUrls: ["http://a2:2380", "http://b:2380"] }]);

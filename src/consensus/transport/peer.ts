@@ -13,6 +13,7 @@ import { Pipeline } from "./pipeline.ts";
 import { Prober } from "./health/prober.ts";
 import { SnapshotPost, type StateImage } from "./snapshot-post.ts";
 import { StreamDialer, StreamKind } from "./stream-dialer.ts";
+import type { Writes } from "./transfer-pace.ts";
 
 /**
  * Time between heartbeats on a stream, ms: three of them fit into the time after which silence
@@ -55,8 +56,8 @@ export interface PeerOptions {
   readonly events: PeerEvents;
   /** The state as it is now; null when it cannot be had in this moment. */
   readonly openImage: () => StateImage | null;
-  /** Whether requests of clients are under way, to which whole states give way until `idle`. */
-  readonly isBusy: () => boolean;
+  /** The writes of this member, to which whole states give way. */
+  readonly writes: () => Writes;
 }
 
 /** A stream that the peer dialled, with the frames that it gets in this turn. */
@@ -150,11 +151,6 @@ export class Peer {
   /** Stops sending the whole state, which is of no use any more. */
   stopSnapshot(): void {
     this.#snapshot?.stop();
-  }
-
-  /** No request of a client is under way any more. */
-  idle(): void {
-    this.#snapshot?.idle();
   }
 
   /** The peer dialled one of its streams; one that it had is replaced. */

@@ -78,7 +78,7 @@ test("a state is sent as it is, though the memory of its pieces is used again", 
     close: () => {},
   };
   const post = new SnapshotPost({
-    isBusy: () => false,
+    writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     clock,
     network: { listen: () => {}, connect: (_, connected) => connected(socket) },
     identity: { memberId: 1n, clusterId: 9n, serverVersion: "3.7.0", peerUrls: [] },

@@ -9,8 +9,10 @@ import { type Identity, identityFields } from "./identity.ts";
 import { encodeMessage } from "./message-codec.ts";
 import { hostField, peerAddress } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
-import { TransferPace, TURN_BYTES } from "./transfer-pace.ts";
+import { TransferPace, type Writes } from "./transfer-pace.ts";
 
+/** Bytes that are sent in one turn of the event loop: half a millisecond. */
+const TURN_BYTES = 256 * 1024;
 /** Buffers that are used again: more than a socket queues before it asks us to wait. */
 const PIECES_KEPT = 3;
 /** A peer that has taken nothing for this time is given up. */
@@ -34,8 +36,8 @@ export interface SnapshotPostOptions {
   /** The core's message; its snapshot is replaced by that of `image`. */
   readonly message: Message;
   readonly image: StateImage;
-  /** Whether requests of clients are under way, to which whole states give way until `idle`. */
-  readonly isBusy: () => boolean;
+  /** The writes of this member, to which whole states give way. */
+  readonly writes: () => Writes;
   /**
    * Called once. A peer that closes the connection after the last byte, without an answer, counts
    * as having the state: it may be restarting on it, and its next message will say what it has.
@@ -59,7 +61,7 @@ export class SnapshotPost {
     const { clock, network, urls } = options;
     this.#options = options;
     this.#movedMs = clock.monotonicMs();
-    this.#pace = new TransferPace(clock, options.isBusy);
+    this.#pace = new TransferPace(options);
     const address = peerAddress(urls.current);
     if (address === null) {
       clock.defer(() => this.#finish(false));
@@ -70,11 +72,6 @@ export class SnapshotPost {
       (socket) => this.#begin(socket),
       () => this.#finish(false),
     );
-  }
-
-  /** No request of a client is under way any more. */
-  idle(): void {
-    this.#pace.idle();
   }
 
   stop(): void {
@@ -126,7 +123,6 @@ export class SnapshotPost {
     if (socket === null || this.#isOver || this.#isSent) return;
     const { clock, image } = this.#options;
     this.#movedMs = clock.monotonicMs();
-    this.#pace.began();
     const piece = this.#room(socket);
     const bytes = this.#read(image, piece);
     this.#isSent = bytes < piece.length;

@@ -1,143 +1,121 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
-import { VirtualClock } from "../../sim/world/clock.ts";
-import { TransferPace, TURN_BYTES } from "./transfer-pace.ts";
+import { TransferPace, type Writes } from "./transfer-pace.ts";
 
-const MIB = 1024 * 1024;
+/** What happens beside a transfer. */
+interface Beside {
+  readonly writesAt?: (ms: number) => Writes;
+  /** Other work in each turn of the event loop. */
+  readonly othersMs?: number;
+  readonly turnMs?: number;
+  /** How long the reader lets it wait after the turn that began at `ms`. */
+  readonly readerMsAt?: (ms: number) => number;
+}
 
-/** MiB in a second when a turn takes `turnMs`, and others work for `othersMs` after each. */
-function rateOf(turnMs: number, othersMs: number): number {
+const NO_WRITES: Writes = { appliedIndex: 7, lastIndex: 7 };
+
+/** When the turns of a transfer begin within a second. */
+function turnsBeside(beside: Beside): readonly number[] {
+  const { writesAt = () => NO_WRITES, othersMs = 0, turnMs = 0.5, readerMsAt = () => 0 } = beside;
   const clock = new BusyClock();
-  const pace = new TransferPace(clock, () => false);
-  let turns = 0;
+  const later = clock.defer.bind(clock);
+  clock.defer = (callback) =>
+    later(() => {
+      clock.spentMs += othersMs;
+      callback();
+    });
+  const pace = new TransferPace({ clock, writes: () => writesAt(clock.monotonicMs()) });
+  const turnsMs: number[] = [];
   const turn = (): void => {
-    pace.began();
-    turns += 1;
+    const beganMs = clock.monotonicMs();
+    turnsMs.push(beganMs);
     clock.spentMs += turnMs;
-    clock.defer(() => (clock.spentMs += othersMs));
-    pace.next(turn);
+    const readerMs = readerMsAt(beganMs);
+    if (readerMs === 0) pace.next(turn);
+    else clock.startTimer(readerMs, () => pace.next(turn));
   };
-  turn();
+  pace.next(turn);
   clock.runUntil(() => clock.monotonicMs() >= 1000);
-  return (turns * TURN_BYTES) / MIB;
-}
-
-test("a transfer has all of the time while nobody else has work", () => {
-  assert.equal(Math.round(rateOf(0.5, 0)), 500);
-});
-
-test("others that have work, however little, find half of the time free", () => {
-  const rate = rateOf(0.5, 0.06);
-  assert.ok(rate > 240 && rate < 257, `${rate} MiB/s`);
-});
-
-test("where a turn takes long it is not put off further", () => {
-  assert.equal(Math.round(rateOf(4, 1)), 50);
-});
-
-/** A transfer that has just had a turn while a request is under way; when its next turns begin. */
-function besideRequest() {
-  const clock = new VirtualClock();
-  const request = { isUnderWay: true };
-  const pace = new TransferPace(clock, () => request.isUnderWay);
-  const turnsMs: number[] = [];
-  pace.began();
-  pace.next(() => turnsMs.push(clock.monotonicMs()));
-  return { clock, pace, request, turnsMs };
-}
-
-test("a turn waits for a request that is under way, and follows its reply at once", () => {
-  const { clock, pace, request, turnsMs } = besideRequest();
-  clock.runFor(1.5);
-  request.isUnderWay = false;
-  pace.idle();
-  pace.idle();
-  assert.equal(turnsMs.length, 0);
-  clock.runUntilIdle();
-  assert.deepEqual(turnsMs, [1.5]);
-});
-
-test("requests that never end, as without a quorum, do not stop a transfer", () => {
-  const { clock, turnsMs } = besideRequest();
-  clock.runUntilIdle();
-  assert.deepEqual(turnsMs, [2]);
-});
-
-test("quick writes do not lift the limit, and no long rest makes up for them afterwards", () => {
-  const clock = new BusyClock();
-  const isWriting = (): boolean => clock.monotonicMs() < 1000;
-  let isUnderWay = true;
-  const pace = new TransferPace(clock, () => isUnderWay);
-  const turnsMs: number[] = [];
-  const turn = (): void => {
-    pace.began();
-    turnsMs.push(clock.monotonicMs());
-    clock.defer(() => (clock.spentMs += 0.1));
-    pace.next(turn);
-  };
-  const written = (): void => {
-    isUnderWay = false;
-    pace.idle();
-    if (!isWriting()) return;
-    clock.startTimer(0.1, () => (isUnderWay = true));
-    clock.startTimer(0.4, written);
-  };
-  turn();
-  written();
-  clock.runUntil(() => clock.monotonicMs() >= 3000);
-  const rate = (turnsMs.filter((ms) => ms < 1000).length * TURN_BYTES) / MIB;
-  const restMs = Math.max(...turnsMs.slice(1).map((ms, at) => ms - turnsMs[at]!));
-  assert.ok(rate > 240 && rate < 257 && restMs < 4, `${rate} MiB/s, a rest of ${restMs} ms`);
-});
-
-/** When turns of a quarter millisecond begin, up to 300 ms, while `isBusyAt` tells of requests. */
-function turnsBeside(isBusyAt: (ms: number) => boolean): readonly number[] {
-  const clock = new VirtualClock();
-  const pace = new TransferPace(clock, () => isBusyAt(clock.monotonicMs()));
-  const turnsMs: number[] = [];
-  const turn = (): void => {
-    pace.began();
-    turnsMs.push(clock.monotonicMs());
-    clock.startTimer(0.25, () => pace.next(turn));
-  };
-  for (let ms = 0; ms < 300; ms += 1) if (!isBusyAt(ms)) clock.startTimer(ms, () => pace.idle());
-  turn();
-  clock.runFor(300);
   return turnsMs;
 }
 
-test("a transfer that was quick waits longer for requests that pile up, but only once", () => {
-  const turnsMs = turnsBeside((ms) => ms >= 100);
-  const at = turnsMs.findIndex((ms) => ms >= 100);
-  assert.deepEqual([turnsMs[at] - turnsMs[at - 1], turnsMs[at + 1] - turnsMs[at]], [50.25, 2.25]);
-});
-
-test("the gaps between requests are not filled to the brim", () => {
-  const { length } = turnsBeside((ms) => ms % 4 < 1);
-  assert.ok(length > 200 && length <= 302, `${length} turns`);
-});
-
-/** What happens up to the second turn, when a client on the same core has a request to send. */
-function onSharedCore(isServing: boolean): readonly string[] {
-  const clock = new VirtualClock();
-  const events: string[] = [];
-  let isUnderWay = false;
-  const stepAside = (): void => {
-    if (events.length > 0) return;
-    events.push("request");
-    clock.defer(() => (isUnderWay = true));
-  };
-  const pace = new TransferPace(Object.assign(clock, { stepAside }), () => isUnderWay);
-  if (isServing) pace.idle();
-  pace.began();
-  clock.runFor(1);
-  pace.next(() => events.push(`turn at ${clock.monotonicMs()}`));
-  clock.runUntilIdle();
-  return events;
+/** How much of the time from `fromMs` to `toMs` went to turns, in percent. */
+function shareOf(turnsMs: readonly number[], fromMs = 0, toMs = 1000, turnMs = 0.5): number {
+  const { length } = turnsMs.filter((ms) => ms >= fromMs && ms < toMs);
+  return Math.round((100 * length * turnMs) / (toMs - fromMs));
 }
 
-test("others on the core run between two turns, and a request that they send goes first", () => {
-  assert.deepEqual(onSharedCore(true), ["request", "turn at 3"]);
-  assert.deepEqual(onSharedCore(false), ["turn at 1"]);
+/** A write every 2 ms that takes 1 ms, except that none ends from `fromMs` to `toMs`. */
+function stalledWrites(fromMs = 0, toMs = 0): (ms: number) => Writes {
+  return (ms) => ({
+    lastIndex: Math.floor(ms / 2) + 1,
+    appliedIndex: Math.floor(((ms >= fromMs && ms < toMs ? fromMs : ms) + 1) / 2),
+  });
+}
+
+test("a transfer has all of the time while nobody else has work", () => {
+  assert.equal(shareOf(turnsBeside({}), 100), 100);
+});
+
+test("beside other work it has its share, whoever takes the longer turns", () => {
+  for (const [othersMs, turnMs] of [
+    [0.06, 0.5],
+    [4, 0.5],
+    [0.06, 3],
+  ]) {
+    const share = shareOf(turnsBeside({ othersMs, turnMs }), 0, 1000, turnMs);
+    assert.equal(share, 30, `${turnMs} ms beside ${othersMs}`);
+  }
+});
+
+test("the gaps between writes are not filled to the brim", () => {
+  assert.equal(shareOf(turnsBeside({ writesAt: stalledWrites() })), 30);
+});
+
+test("it stands still while writes pile up, and makes up for that in short rows", () => {
+  const turnsMs = turnsBeside({ writesAt: stalledWrites(400, 500), othersMs: 0.01 });
+  assert.deepEqual([shareOf(turnsMs, 405, 500), shareOf(turnsMs)], [0, 30]);
+  const isRowOf = (count: number) =>
+    turnsMs.some((ms, at) => isAfter(turnsMs[at + count - 1], ms, (count - 1) * 0.5));
+  assert.deepEqual([isRowOf(4), isRowOf(5)], [true, false]);
+});
+
+function isAfter(ms: number, earlierMs: number, gapMs: number): boolean {
+  return Math.abs(ms - earlierMs - gapMs) < 1e-6;
+}
+
+test("writes that never end, as without a quorum, put it off for a quarter of a second", () => {
+  const turnsMs = turnsBeside({ writesAt: stalledWrites(100, Infinity) });
+  assert.deepEqual([shareOf(turnsMs, 105, 345), shareOf(turnsMs, 400, 1000)], [0, 30]);
+});
+
+test("the wait for a slow reader earns no right to go before writes", () => {
+  const readerMsAt = (ms: number): number => (ms < 400 ? 50 : 0);
+  const turnsMs = turnsBeside({ writesAt: stalledWrites(400, 500), readerMsAt });
+  assert.ok(turnsMs.filter((ms) => ms >= 400 && ms < 500).length <= 1);
+});
+
+test("writes that another leader has replaced are not waited for", () => {
+  const writesAt = (ms: number): Writes => ({ appliedIndex: 7, lastIndex: ms < 50 ? 9 : 7 });
+  assert.equal(shareOf(turnsBeside({ writesAt }), 100, 200), 100);
+});
+
+test("others on the core run before a turn, and a write that they send goes first", () => {
+  const clock = new BusyClock();
+  const writes = { ...NO_WRITES };
+  const events: string[] = [];
+  const stepAside = (): void => {
+    events.push("write");
+    clock.spentMs += 1;
+    writes.lastIndex += 1;
+    clock.startTimer(5, () => (writes.appliedIndex += 1));
+  };
+  const pace = new TransferPace({
+    clock: Object.assign(clock, { stepAside }),
+    writes: () => writes,
+  });
+  pace.next(() => events.push(`turn after ${writes.appliedIndex}`));
+  clock.runUntilIdle();
+  assert.deepEqual(events, ["write", "turn after 8"]);
 });

@@ -1,105 +1,160 @@
-import type { Clock, TimerHandle } from "../../platform/clock.ts";
+import type { Clock } from "../../platform/clock.ts";
 
-/** Bytes that a transfer sends in one turn: half a millisecond. */
-export const TURN_BYTES = 256 * 1024;
+/** The part of the time that a transfer gets while the member has other work. */
+const SHARE = 0.3;
 /**
- * Time between the beginnings of two turns while the member has other work: 256 MiB/s, which leaves
- * half of the time to the others.
+ * A turn gives way to a write until it is this many times as late as that is old. So a transfer
+ * runs beside writes that are quick, and stands still while they pile up behind a slow sync or a
+ * collection of garbage.
  */
-const PERIOD_MS = 1;
+const PATIENCE = 10;
+/**
+ * A turn that is this late gives way no more: writes may wait for ever, perhaps for the very member
+ * that the transfer is for.
+ */
+const LATE_MS_MAX = 250;
+/** Late turns that follow each other without a look at the sockets: two milliseconds in all. */
+const TURNS_IN_A_ROW_MAX = 4;
 /** If the event loop comes back later than this, it had other work. */
 const ALONE_MS = 0.05;
-/** Timers have whole milliseconds: a shorter rest is added to the next one. */
-const REST_MS_MIN = 1;
-/**
- * How long turns wait, on average, for a moment without requests. Where there is no such moment,
- * some 100 MiB/s are left.
- */
-const GIVE_WAY_MS = 2;
-/**
- * Turns that did not wait so long leave the rest to later ones, up to this. So requests that have
- * piled up behind a slow sync or a collection of garbage are not held up any further.
- */
-const GIVE_WAY_MS_MAX = 50;
-/** A member counts as serving for this long after a request, so also in the gaps between them. */
-const SERVING_MS = 20;
+/** A member counts as writing for this long after a write, so also in the gaps between them. */
+const WRITING_MS = 20;
+/** How often a turn that gives way looks at the writes. */
+const POLL_MS = 1;
+
+/** Where the writes of a member are: the entries between the two indexes are under way. */
+export interface Writes {
+  readonly appliedIndex: number;
+  readonly lastIndex: number;
+}
+
+/** Options of `TransferPace`. */
+export interface TransferPaceOptions {
+  readonly clock: Clock;
+  /** The writes of this member, to which the transfer gives way. */
+  readonly writes: () => Writes;
+}
 
 /**
- * Limits the rate of long transfers while a member serves clients: one turn after the other while
- * it has nothing else to do, and at most one every PERIOD_MS otherwise.
- *
- * Turns also give way to requests that are under way. A write comes back to the event loop several
- * times, from the disk and from the followers, and would wait for a turn each time.
- *
- * And they give way to other threads on the same core, such as the one that writes the log. Linux
- * lets those wait for up to a tick, 4 ms, behind turns that follow each other.
+ * Says when the turns of a long transfer run, each about half a millisecond long. They follow each
+ * other while the member has nothing else to do. Otherwise they get SHARE of the time, and give way
+ * to writes that have waited for long. What they lose so is made up for: the transfer is paid for
+ * by the writes that are quick (docs/decisions/0017-the-pace-of-transfers.md).
  */
 export class TransferPace {
   readonly #clock: Clock;
-  /** When the next turn may begin if the member has other work. */
+  readonly #writes: WriteAge;
+  /** When the next turn should begin. */
   #dueMs = 0;
-  /** Until when the next turn gives way. */
-  #patientUntilMs = Number.NEGATIVE_INFINITY;
-  /** When the last request ended. */
-  #servedMs = Number.NEGATIVE_INFINITY;
-  readonly #isBusy: () => boolean;
-  /** The turn that waits, and the timer that ends its wait. */
-  #waiting: { readonly turn: () => void; readonly timer: TimerHandle } | null = null;
+  /** When the last turn ended without asking for another; null while one is asked for. */
+  #pausedMs: number | null = 0;
+  #isTurning = false;
+  /** The turn that was asked for, until it begins. */
+  #turn: (() => void) | null = null;
 
-  /** `isBusy`: whether requests are under way; `idle` must be called when that has ended. */
-  constructor(clock: Clock, isBusy: () => boolean) {
+  constructor({ clock, writes }: TransferPaceOptions) {
     this.#clock = clock;
-    this.#isBusy = isBusy;
-  }
-
-  /** To be called when a turn begins. */
-  began(): void {
-    this.#dueMs = Math.max(this.#dueMs, this.#clock.monotonicMs()) + PERIOD_MS;
-  }
-
-  /** To be called at the end of a turn: calls `turn` when the next one may begin. */
-  next(turn: () => void): void {
-    const clock = this.#clock;
-    const endMs = clock.monotonicMs();
-    const savedMs = Math.max(this.#patientUntilMs - endMs, 0);
-    this.#patientUntilMs = endMs + Math.min(savedMs + GIVE_WAY_MS, GIVE_WAY_MS_MAX);
-    clock.defer(() => {
-      const nowMs = clock.monotonicMs();
-      const isAlone = nowMs - endMs < ALONE_MS && nowMs - this.#servedMs > SERVING_MS;
-      if (isAlone) this.#dueMs = nowMs;
-      this.#try(turn, isAlone);
-    });
-  }
-
-  /** No request is under way any more: a turn that gave way may follow, behind their replies. */
-  idle(): void {
-    this.#servedMs = this.#clock.monotonicMs();
-    this.#wake();
-  }
-
-  #wake(): void {
-    if (this.#waiting === null) return;
-    const { turn, timer } = this.#waiting;
-    this.#waiting = null;
-    this.#clock.cancelTimer(timer);
-    this.#clock.defer(() => this.#try(turn, false));
+    this.#writes = new WriteAge(writes);
   }
 
   /**
-   * Calls `turn` if its time has come, and else waits for that. `hasCore`: others that wanted the
-   * core have had it.
+   * Calls `turn` when the next one may begin, never inside this call. One at a time can be asked
+   * for, also by the turn before it.
    */
-  #try(turn: () => void, hasCore: boolean): void {
+  next(turn: () => void): void {
+    const isAsked = this.#turn !== null;
+    this.#turn = turn;
+    if (!isAsked && !this.#isTurning) this.#schedule();
+  }
+
+  #schedule(): void {
     const clock = this.#clock;
-    const restMs = (this.#isBusy() ? this.#patientUntilMs : this.#dueMs) - clock.monotonicMs();
-    if (restMs >= REST_MS_MIN) {
-      this.#waiting = { turn, timer: clock.startTimer(restMs, () => this.#wake()) };
+    const askedMs = clock.monotonicMs();
+    // To wait for a slow reader is not to be late.
+    if (this.#pausedMs !== null) this.#dueMs = askedMs + Math.min(this.#dueMs - this.#pausedMs, 0);
+    this.#pausedMs = null;
+    clock.defer(() => {
+      const nowMs = clock.monotonicMs();
+      const isAlone = nowMs - askedMs < ALONE_MS && !this.#writes.isWriting(nowMs);
+      if (isAlone) this.#dueMs = nowMs;
+      this.#try(isAlone);
+    });
+  }
+
+  /**
+   * Takes turns if their time has come, and else waits for that. `hasCore`: other threads on the
+   * same core, such as the one that writes the log, have had it. Linux lets those wait for up to a
+   * tick, 4 ms, behind turns that follow each other.
+   */
+  #try(hasCore: boolean): void {
+    const clock = this.#clock;
+    const nowMs = clock.monotonicMs();
+    const untilMs = nowMs - Math.min(this.#writes.ageMs(nowMs) * PATIENCE, LATE_MS_MAX);
+    if (this.#dueMs > untilMs) {
+      clock.startTimer(Math.max(this.#dueMs - nowMs, POLL_MS), () => this.#try(true));
     } else if (hasCore || clock.stepAside === undefined) {
-      turn();
+      this.#takeTurns(untilMs);
     } else {
       clock.stepAside();
       // They may have sent something.
-      clock.defer(() => this.#try(turn, true));
+      clock.defer(() => this.#try(true));
     }
+  }
+
+  /** Takes the turns that were due at `untilMs`, as far as they are asked for. */
+  #takeTurns(untilMs: number): void {
+    const clock = this.#clock;
+    // What is owed stays bounded, also where the event loop is too slow for the share.
+    this.#dueMs = Math.max(this.#dueMs, clock.monotonicMs() - 2 * LATE_MS_MAX);
+    this.#isTurning = true;
+    for (let left = TURNS_IN_A_ROW_MAX; left > 0 && this.#dueMs <= untilMs; left -= 1) {
+      const turn = this.#turn;
+      if (turn === null) break;
+      this.#turn = null;
+      const beganMs = clock.monotonicMs();
+      turn();
+      this.#dueMs += (clock.monotonicMs() - beganMs) / SHARE;
+    }
+    this.#isTurning = false;
+    if (this.#turn === null) this.#pausedMs = clock.monotonicMs();
+    else this.#schedule();
+  }
+}
+
+/** Estimates how long writes have waited, from a look now and then: it costs the writes nothing. */
+class WriteAge {
+  readonly #writes: () => Writes;
+  /** The last entry at some look, and the time of that look. Later entries are younger. */
+  #markIndex = 0;
+  #markMs = Number.POSITIVE_INFINITY;
+  /** No write that is under way is older than this time. */
+  #sinceMs = 0;
+  /** The last entry, and when it was seen first. */
+  #lastIndex = 0;
+  #lastMs = Number.NEGATIVE_INFINITY;
+
+  constructor(writes: () => Writes) {
+    this.#writes = writes;
+  }
+
+  /** Age of the oldest write that is under way, ms, or up to twice that; 0 when there is none. */
+  ageMs(nowMs: number): number {
+    this.#look(nowMs);
+    return nowMs - this.#sinceMs;
+  }
+
+  /** True when a write has come lately. */
+  isWriting(nowMs: number): boolean {
+    this.#look(nowMs);
+    return nowMs - this.#lastMs <= WRITING_MS;
+  }
+
+  #look(nowMs: number): void {
+    const { appliedIndex, lastIndex } = this.#writes();
+    if (lastIndex !== this.#lastIndex) [this.#lastIndex, this.#lastMs] = [lastIndex, nowMs];
+    // Another leader may have replaced the marked entry by fewer.
+    if (appliedIndex < Math.min(this.#markIndex, lastIndex)) return;
+    this.#sinceMs = appliedIndex >= lastIndex ? nowMs : Math.min(this.#markMs, nowMs);
+    [this.#markIndex, this.#markMs] = [lastIndex, nowMs];
   }
 }

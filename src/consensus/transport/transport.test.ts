@@ -25,7 +25,7 @@ function open(options: Surroundings): Transport {
     onUnreachable: () => {},
     onSnapshotDone: () => {},
     openImage: () => null,
-    isBusy: () => false,
+    writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     onRemoved: () => {},
     ...options,
   });

@@ -7,6 +7,7 @@ import { Peer, type PeerStream } from "./peer.ts";
 import type { PeerMetrics, Traffic } from "./health/peer-metrics.ts";
 import type { StateImage } from "./snapshot-post.ts";
 import type { StreamKind } from "./stream-dialer.ts";
+import type { Writes } from "./transfer-pace.ts";
 
 /** Most callers that are remembered though they are no members yet; a cluster has few at a time. */
 const REMOTES_MAX = 16;
@@ -32,8 +33,8 @@ export interface TransportOptions {
   readonly onSnapshotDone: (id: bigint, isDelivered: boolean) => void;
   /** The state as it is now; null when it cannot be had in this moment. */
   readonly openImage: () => StateImage | null;
-  /** Whether requests of clients are under way, to which whole states give way until `idle`. */
-  readonly isBusy: () => boolean;
+  /** The writes of this member, to which whole states give way. */
+  readonly writes: () => Writes;
   /** Others say that this member was removed from the cluster. */
   readonly onRemoved: () => void;
 }
@@ -91,11 +92,6 @@ export class Transport {
    */
   stopSnapshots(): void {
     for (const peer of this.#peers.values()) peer.stopSnapshot();
-  }
-
-  /** No request of a client is under way any more: whole states go on. */
-  idle(): void {
-    for (const peer of this.#peers.values()) peer.idle();
   }
 
   /** Takes in a message that another member posted or streamed. */

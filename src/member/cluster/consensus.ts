@@ -17,8 +17,8 @@ export function consensusOf(group: () => Group): Consensus {
     hasLeader: () => group().leader !== 0n,
     appliedTerm: () => group().appliedTerm,
     status: () => {
-      const { leader, term, commitIndex, appliedIndex } = group();
-      return { leader, term, commitIndex, appliedIndex };
+      const { leader, term, lastIndex, commitIndex, appliedIndex } = group();
+      return { leader, term, lastIndex, commitIndex, appliedIndex };
     },
   };
 }

@@ -80,7 +80,7 @@ export class Peers {
       onUnreachable: (id) => group().reportUnreachable(id),
       onSnapshotDone: (id, isDelivered) => group().reportSnapshot(id, isDelivered),
       openImage: options.openImage,
-      isBusy: () => group().isBusy,
+      writes: group,
       onRemoved: () => this.#removed(),
     });
     const leader = (): bigint => group().leader;

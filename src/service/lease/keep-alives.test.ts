@@ -57,7 +57,7 @@ class Rig {
       ledMs: () => clock.monotonicMs(),
       hasLeader: () => true,
       appliedTerm: () => 2,
-      status: () => ({ leader: 1n, term: 2, commitIndex: 0, appliedIndex: 0 }),
+      status: () => ({ leader: 1n, term: 2, lastIndex: 0, commitIndex: 0, appliedIndex: 0 }),
     };
     const sink = {
       send: (_: Token, bytes: Uint8Array, start: number, end: number) => {

@@ -63,7 +63,7 @@ function newWorld(options: Partial<SnapshotStreamsOptions> = {}) {
   const reader = new Reader();
   const streams = new SnapshotStreams({
     clock,
-    appliedIndex: () => 0,
+    writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     sink: () => reader,
     openImage: () => {
       backend.commit();
@@ -132,7 +132,10 @@ function rateBeside(indexAt: (ms: number) => number): number {
   const reader = Object.assign(new Reader(), { send: () => true });
   new SnapshotStreams({
     clock,
-    appliedIndex: () => indexAt(clock.monotonicMs()),
+    writes: () => {
+      const index = indexAt(clock.monotonicMs());
+      return { appliedIndex: index, lastIndex: index };
+    },
     sink: () => reader,
     openImage: () => ({ totalBytes: 2 ** 40, read, close: () => {} }),
     newSha256: nodeCrypto.newSha256,
@@ -142,9 +145,9 @@ function rateBeside(indexAt: (ms: number) => number): number {
   return Math.round(sentBytes / 1e6);
 }
 
-test("it sends 100 MB/s beside writes, and as much as it can when there are none, or few", () => {
-  const rates = [1, 100, 2000].map((gapMs) => rateBeside((ms) => Math.floor(ms / gapMs)));
-  assert.deepEqual(rates, [100, 315, 328]);
+test("beside writes it takes less than a third of the time, and all of it without them", () => {
+  const rates = [1, 2000].map((gapMs) => rateBeside((ms) => Math.floor(ms / gapMs)));
+  assert.deepEqual(rates, [99, 328]);
 });
 
 function defragmentABit({ backend, clock }: ReturnType<typeof newWorld>): void {
@@ -222,7 +225,7 @@ test("a damaged page ends it with the place, instead of an image that nobody can
   const backend = openBolt({ disk, path: PATH, onFailure });
   const streams = new SnapshotStreams({
     clock: world.clock,
-    appliedIndex: () => 0,
+    writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     sink: () => reader,
     openImage: () => backend.openImage(),
     newSha256: nodeCrypto.newSha256,

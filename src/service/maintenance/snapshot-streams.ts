@@ -1,3 +1,4 @@
+import { TransferPace, type Writes } from "../../consensus/transport/transfer-pace.ts";
 import { VIEW_PROGRESS_BYTES } from "../../mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Digest } from "../../platform/crypto.ts";
@@ -11,7 +12,6 @@ import {
 import { BoltError } from "../../storage/backend/bolt-pages/error.ts";
 import { type Job, JobRunner } from "../jobs.ts";
 import { Code, type ReplySink, type Token } from "../rpc.ts";
-import { SnapshotPace } from "./snapshot-pace.ts";
 
 /** Bytes of the image in one message (etcd's). */
 export const SNAPSHOT_CHUNK_BYTES = 32 * 1024;
@@ -38,8 +38,8 @@ export interface DatabaseImage {
 /** Options of `SnapshotStreams`. */
 export interface SnapshotStreamsOptions {
   readonly clock: Clock;
-  /** Index of the last entry that was applied: while it rises, snapshots hold back. */
-  readonly appliedIndex: () => number;
+  /** The writes of this member, to which snapshots give way. */
+  readonly writes: () => Writes;
   readonly sink: () => ReplySink;
   /**
    * Commits, and opens an image of the database as it is then; null when that is not possible now:
@@ -60,9 +60,9 @@ export class SnapshotStreams {
   readonly #streams = new Map<Token, SnapshotStream>();
 
   constructor(options: SnapshotStreamsOptions) {
-    const pace = new SnapshotPace(options.clock, options.appliedIndex);
-    const jobs = new JobRunner(options.clock, () => pace.restMs());
-    this.#shared = { ...options, pace, jobs, piece: new Piece(), places: new Places() };
+    const pace = new TransferPace(options);
+    const jobs = new JobRunner(options.clock, (turn) => pace.next(turn));
+    this.#shared = { ...options, jobs, piece: new Piece(), places: new Places() };
   }
 
   request(token: Token, bytes: Uint8Array, start: number, end: number): void {
@@ -140,7 +140,6 @@ class Places {
 }
 
 interface SharedByStreams extends SnapshotStreamsOptions {
-  readonly pace: SnapshotPace;
   readonly jobs: JobRunner;
   readonly piece: Piece;
   readonly places: Places;
@@ -228,7 +227,6 @@ class SnapshotStream implements Job {
   #sendPiece(): boolean {
     const { blob } = this.#piece;
     const bytes = this.#image!.read(blob);
-    this.#options.pace.sent(bytes);
     this.#progressBytes += bytes;
     if (this.#progressBytes >= VIEW_PROGRESS_BYTES) {
       this.#progressBytes = 0;

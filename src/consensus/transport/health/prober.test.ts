@@ -47,7 +47,7 @@ function probing(bodyAt: (wallMs: number) => string | null, delayMs = 0, status 
     onUnreachable: () => {},
     onSnapshotDone: () => {},
     openImage: () => null,
-    isBusy: () => false,
+    writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     onRemoved: () => assert.fail(),
   });
   transport.setMembers([{ id: 2n, peerUrls: ["http://b:2380"] }]);
