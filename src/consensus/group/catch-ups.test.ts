@@ -309,3 +309,18 @@ test("what has gathered for a newcomer leaves bit by bit, from the disk and from
     assert.ok(rig.burst <= 4, `${rig.burst} MiB at once, of ${written}`);
   }
 });
+
+test("a newcomer is not left to itself while it lacks more than is kept for any follower", () => {
+  const rig = new Rig(6);
+  rig.write(24);
+  rig.isSilent = true;
+  rig.takeState();
+  // One answer for more than half of what is in memory.
+  rig.last += 14;
+  const fields = { from: NEWCOMER, term: rig.group.term, index: rig.last };
+  rig.group.receive(Object.assign(new Message(MessageType.appResp, 1n), fields));
+  rig.clock.runFor(1000);
+  rig.isSilent = false;
+  assert.ok(rig.catchUp());
+  assert.equal(rig.states.length, 1);
+});

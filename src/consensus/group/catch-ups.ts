@@ -116,7 +116,8 @@ export class CatchUps {
   trim(raft: Raft, usual: number): void {
     const { clock, log, recent } = this.#options;
     const nowMs = clock.monotonicMs();
-    const needed = this.#states.size === 0 ? Number.POSITIVE_INFINITY : this.#needed(raft, nowMs);
+    const needed =
+      this.#states.size === 0 ? Number.POSITIVE_INFINITY : this.#needed(raft, nowMs, usual);
     const { applied } = raft.log;
     const wanted = Math.min(applied - needed + 1, usual * KEPT_FACTOR);
     recent.forget(applied, Math.max(usual, wanted), KEPT_BYTES_MAX);
@@ -130,8 +131,11 @@ export class CatchUps {
   }
 
   /** The first entry needed by a member that got a state and was not given up. */
-  #needed({ log, tracker }: Raft, nowMs: number): number {
-    const { forgottenIndex } = this.#options.recent;
+  #needed({ log, tracker }: Raft, nowMs: number, usual: number): number {
+    const { forgottenIndex, pacedIndex } = this.#options.recent;
+    // Half way through the entries that stay in memory anyway, it is a follower like any other.
+    const keptIndex = Math.max(forgottenIndex, log.applied - usual);
+    const throughIndex = Math.max((keptIndex + log.applied) / 2, pacedIndex);
     let needed = Number.POSITIVE_INFINITY;
     for (const [id, state] of this.#states) {
       const match = tracker.progress(id)?.match ?? Number.POSITIVE_INFINITY;
@@ -141,8 +145,7 @@ export class CatchUps {
         state.hasBegun = true;
         state.untilMs = Math.max(state.untilMs, nowMs + CATCH_UP_MS);
       }
-      // Once it is half way through the entries in memory it is a follower like any other.
-      const isThrough = isNews && match >= (forgottenIndex + log.applied) / 2;
+      const isThrough = isNews && match >= throughIndex;
       const isLost = state.match + 1 < this.#lostBefore;
       if (isThrough || isLost || nowMs > state.untilMs) this.#states.delete(id);
       else needed = Math.min(needed, state.match + 1);

@@ -86,7 +86,8 @@ export class Group {
       writes: () => this,
       onFetched: (peer) => {
         this.#node.fetched(peer);
-        this.#schedule();
+        // At once, so that the time for sending counts as the transfer's.
+        this.#run();
       },
     });
     this.#reads = new ReadRounds(random.uint32());

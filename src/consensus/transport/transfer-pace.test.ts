@@ -86,8 +86,21 @@ function isAfter(ms: number, earlierMs: number, gapMs: number): boolean {
 }
 
 test("writes that never end, as without a quorum, put it off for a quarter of a second", () => {
-  const turnsMs = turnsBeside({ writesAt: stalledWrites(100, Infinity) });
-  assert.deepEqual([shareOf(turnsMs, 105, 345), shareOf(turnsMs, 400, 1000)], [0, 30]);
+  const single = (ms: number): Writes => ({ appliedIndex: 7, lastIndex: ms < 100 ? 7 : 8 });
+  for (const writesAt of [stalledWrites(100, Infinity), single]) {
+    const turnsMs = turnsBeside({ writesAt });
+    assert.deepEqual([shareOf(turnsMs, 105, 345), shareOf(turnsMs, 400, 1000)], [0, 30]);
+  }
+});
+
+test("a reader that lets it wait a little after each turn does not raise its share", () => {
+  const turnsMs = turnsBeside({ othersMs: 0.06, readerMsAt: () => 0.1 });
+  assert.equal(shareOf(turnsMs), 30);
+});
+
+test("a turn that stood still is not followed by a longer rest", () => {
+  const [firstMs, secondMs] = turnsBeside({ othersMs: 0.06, turnMs: 400 });
+  assert.equal(Math.round(secondMs - firstMs), 650);
 });
 
 test("the wait for a slow reader earns no right to go before writes", () => {

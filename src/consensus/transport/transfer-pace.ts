@@ -13,6 +13,8 @@ const PATIENCE = 10;
  * that the transfer is for.
  */
 const LATE_MS_MAX = 250;
+/** The rest after a turn that stood still, as on a stuck disk: receivers give up after 30 s. */
+const REST_MS_MAX = 250;
 /** Late turns that follow each other without a look at the sockets: two milliseconds in all. */
 const TURNS_IN_A_ROW_MAX = 4;
 /** If the event loop comes back later than this, it had other work. */
@@ -71,7 +73,10 @@ export class TransferPace {
     const clock = this.#clock;
     const askedMs = clock.monotonicMs();
     // To wait for a slow reader is not to be late.
-    if (this.#pausedMs !== null) this.#dueMs = askedMs + Math.min(this.#dueMs - this.#pausedMs, 0);
+    if (this.#pausedMs !== null) {
+      const lateMs = Math.max(this.#pausedMs - this.#dueMs, 0);
+      this.#dueMs = Math.max(this.#dueMs, askedMs - lateMs);
+    }
     this.#pausedMs = null;
     clock.defer(() => {
       const nowMs = clock.monotonicMs();
@@ -113,7 +118,8 @@ export class TransferPace {
       this.#turn = null;
       const beganMs = clock.monotonicMs();
       turn();
-      this.#dueMs += (clock.monotonicMs() - beganMs) / SHARE;
+      const tookMs = clock.monotonicMs() - beganMs;
+      this.#dueMs += Math.min(tookMs / SHARE, tookMs + REST_MS_MAX);
     }
     this.#isTurning = false;
     if (this.#turn === null) this.#pausedMs = clock.monotonicMs();
@@ -137,16 +143,15 @@ class WriteAge {
     this.#writes = writes;
   }
 
-  /** Age of the oldest write that is under way, ms, or up to twice that; 0 when there is none. */
+  /** No write that is under way is older than this, ms; 0 when there is none. */
   ageMs(nowMs: number): number {
     this.#look(nowMs);
     return nowMs - this.#sinceMs;
   }
 
-  /** True when a write has come lately. */
+  /** True when a write is under way, or has come lately. */
   isWriting(nowMs: number): boolean {
-    this.#look(nowMs);
-    return nowMs - this.#lastMs <= WRITING_MS;
+    return this.ageMs(nowMs) > 0 || nowMs - this.#lastMs <= WRITING_MS;
   }
 
   #look(nowMs: number): void {
