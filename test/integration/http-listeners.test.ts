@@ -47,3 +47,22 @@ test("gRPC, HTTP and metrics each on a port of their own, for the hosts and orig
       await server.end("SIGKILL");
     }
   }));
+
+test("the peer port tells an etcd that joins the members, the versions, and of no downgrade", () =>
+  withTempDir(async (dir) => {
+    const [grpc, peer, other] = (await freePorts(3)) as [number, number, number];
+    const url = `http://127.0.0.1:${peer}`;
+    const server = await ServerProcess.start(dir, grpc, [`--listen-peer-urls=${url}`]);
+    const textOf = async (path: string) => (await fetch(url + path)).text();
+    const client = new Client({ endpoints: [server.endpoint] });
+    try {
+      // A member that is alone keeps the port closed.
+      await client.cluster.memberAdd([`http://127.0.0.1:${other}`], { isLearner: true });
+      assert.match(await textOf("/members"), /^\[\{"id":\d+,"peerURLs":/);
+      assert.match(await textOf("/version"), /^\{"etcdserver":"3\.7\.1","etcdcluster":/);
+      assert.equal(await textOf("/downgrade/enabled"), "false");
+    } finally {
+      client.close();
+      await server.end("SIGKILL");
+    }
+  }));

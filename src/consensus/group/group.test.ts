@@ -90,7 +90,7 @@ interface Rig {
   sync(): void;
 }
 
-function newRig(learners: readonly bigint[] = []): Rig {
+function newRig(learners: readonly bigint[] = [], onTick = (): void => {}): Rig {
   const clock = new VirtualClock();
   const log = new ManualLog();
   const machine = new CountingMachine();
@@ -119,7 +119,7 @@ function newRig(learners: readonly bigint[] = []): Rig {
     canReach: () => true,
     onRole: () => {},
     onReadable: (round) => readable.push(round),
-    onTick: () => {},
+    onTick,
     onFatal: (error) => fatal.push(error),
   });
   const sync = (): void => {
@@ -457,4 +457,14 @@ test("a leader's state is no news to a log that has its last entry: the log is k
   assert.equal(wants(2, group.term), false);
   assert.equal(wants(2, group.term - 1), true, "another entry is in its place");
   assert.equal(wants(3, group.term), true);
+});
+
+test("what the sockets hold when a tick is due goes before it", () => {
+  const events: string[] = [];
+  const { clock } = newRig([], () => events.push("tick"));
+  assert.ok(clock.runUntil(() => events.length > 0, 1000));
+  // As in Node, input comes after the timers of a turn, and before what they have deferred.
+  clock.startTimer(100, () => events.push("input"));
+  clock.runFor(150);
+  assert.deepEqual(events, ["tick", "input", "tick"]);
 });
