@@ -109,7 +109,8 @@ export class StateTransfer {
     const { term } = message;
     const { data, metadata } = message.snapshot!;
     if (!group().wantsSnapshot(message.snapshot!, term)) {
-      disk.unlinkSync(path);
+      // If that fails, the next start removes it.
+      disk.submit([{ op: "unlink", path }], () => {});
       return;
     }
     const { index, confState } = metadata;

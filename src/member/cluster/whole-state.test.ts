@@ -10,6 +10,7 @@ import { snapDatabaseName } from "../../storage/snap/names.ts";
 import { validSnapshots } from "../../storage/wal/wal.ts";
 import { adoptReceivedState } from "./adopt-state.ts";
 import { type ReceivedState, SnapshotReceiver } from "./snapshot-receiver.ts";
+import { StateTransfer, type StateTransferOptions } from "./state-transfer.ts";
 
 const DIR = "/data/member/snap";
 const PIECE = new Uint8Array(600_000).fill(1);
@@ -118,6 +119,24 @@ test("who refuses one of two states of the same entry still has the other", () =
   rig.clock.runFor(100);
   rig.disk.unlinkSync(rig.received(0));
   assert.ok(rig.disk.existsSync(rig.received(1)));
+});
+
+test("a state that is no news is removed, and it is no reason to stop if that fails", () => {
+  for (const isFailing of [false, true]) {
+    const rig = new Rig();
+    rig.begin(7).onEnd();
+    rig.clock.runFor(100);
+    if (isFailing) rig.disk.faults.add({ op: "unlink", code: "EIO" });
+    const options = {
+      platform: { disk: rig.disk },
+      storage: { snapDir: DIR },
+      group: () => ({ wantsSnapshot: () => false }),
+    };
+    const transfer = new StateTransfer(options as unknown as StateTransferOptions);
+    transfer.take(rig.results[0] as ReceivedState);
+    rig.clock.runFor(100);
+    assert.deepEqual(rig.paths(), isFailing ? [rig.received()] : []);
+  }
 });
 
 test("a state of any size takes a few buffers, and comes to the disk as it was sent", () => {
