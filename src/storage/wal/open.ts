@@ -144,7 +144,8 @@ function* openLocked(
 ): Sliced<OpenedWal> {
   const { disk } = options;
   let { reader, content, ending } = found;
-  const { start } = content;
+  // Not to be taken from a second reading, which begins at a later segment.
+  const { start, snapshotFound } = content;
   releaseBefore(disk, chooseSegment(options.dir, segments, start.index), segments);
   const last = segments.at(-1)!;
   const file = last.file!;
@@ -166,7 +167,7 @@ function* openLocked(
     sizeBytes: disk.sizeSync(file),
     crc: reader.crc,
   });
-  return { ...content, wal, repaired, unread: found.unread };
+  return { ...content, snapshotFound, wal, repaired, unread: found.unread };
 }
 
 /** Unlocks the segments before the one that the start needs. */

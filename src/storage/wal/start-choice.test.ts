@@ -201,3 +201,20 @@ test("an own snapshot may have the index of a state that was given up, and anoth
   rig.close();
   assert.equal(openApplied(rig, 7).index, 7);
 });
+
+test("the record of the start may be in an earlier segment than its entry, in a torn log", () => {
+  // A state was recorded and given up; then the entries came, and filled a segment.
+  const rig = new LogRig({ wal: { segmentBytes: SEGMENT_BYTES } });
+  rig.wal.saveSnapshot({ index: 20, term: 1, confState: CONF });
+  for (let i = 1; i <= 22; i++)
+    rig.saveNow({ term: 1, vote: 0n, commit: i - 1 }, [entryOf(i, 1, 300)]);
+  rig.saveNow(null, [entryOf(23, 1, 300)]);
+  rig.close();
+  const name = rig.disk.listSync(rig.dir).findLast((each) => each.endsWith(".wal"))!;
+  const bytes = rig.readFile(name);
+  rig.writeFile(name, bytes.subarray(0, bytes.findLastIndex((byte) => byte !== 0) - 100));
+  const opened = openWal(rig.walOptions(), { appliedIndex: 21, choose: (newest) => newest! });
+  rig.wal = opened.wal;
+  assert.deepEqual([opened.start.index, opened.repaired, opened.snapshotFound], [20, true, true]);
+  rig.close();
+});
