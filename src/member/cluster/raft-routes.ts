@@ -146,7 +146,10 @@ export class RaftRoutes {
       } else if (isAccepted) {
         exchange.reply(204, [this.#clusterField()], "");
         onState(result);
-      } else disk.unlinkSync(result.path);
+      } else {
+        // If that fails, the next start removes it.
+        disk.submit([{ op: "unlink", path: result.path }], () => {});
+      }
     };
     this.#states += 1;
     const serial = this.#states;

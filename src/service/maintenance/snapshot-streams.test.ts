@@ -223,8 +223,10 @@ test("a damaged page ends it with the place, instead of an image that nobody can
   disk.closeSync(file);
   const onFailure = (error: DiskError): never => assert.fail(String(error));
   const backend = openBolt({ disk, path: PATH, onFailure });
+  const levels: string[] = [];
   const streams = new SnapshotStreams({
     clock: world.clock,
+    logger: { log: (level) => void levels.push(level) },
     writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     sink: () => reader,
     openImage: () => backend.openImage(),
@@ -236,6 +238,7 @@ test("a damaged page ends it with the place, instead of an image that nobody can
   streams.request(TOKEN, EMPTY, 0, 0);
   world.clock.runFor(100);
   assert.equal(reader.ended!.code, Code.dataLoss);
+  assert.deepEqual(levels, ["error"], "the operator is told, too");
   assert.match(
     reader.ended!.message,
     /page does not match its checksum \(\/db, page \d+ at byte \d+/,

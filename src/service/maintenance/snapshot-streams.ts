@@ -3,6 +3,7 @@ import { VIEW_PROGRESS_BYTES } from "../../mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Digest } from "../../platform/crypto.ts";
 import { DiskError } from "../../platform/disk.ts";
+import type { Logger } from "../../platform/logger.ts";
 import {
   createSnapshotResponse,
   decodeSnapshotRequest,
@@ -38,6 +39,7 @@ export interface DatabaseImage {
 /** Options of `SnapshotStreams`. */
 export interface SnapshotStreamsOptions {
   readonly clock: Clock;
+  readonly logger?: Pick<Logger, "log">;
   /** The writes of this member, to which snapshots give way. */
   readonly writes: () => Writes;
   readonly sink: () => ReplySink;
@@ -183,6 +185,8 @@ class SnapshotStream implements Job {
     } catch (error) {
       // Damage of the database is reported to the client; any other error is a bug.
       if (!(error instanceof BoltError || error instanceof DiskError)) throw error;
+      const text = "cannot read the database for a snapshot";
+      this.#options.logger?.log("error", text, { error: error.message });
       this.fail(Code.dataLoss, `skein: ${error.message}`);
       return true;
     }
