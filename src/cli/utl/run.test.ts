@@ -235,3 +235,59 @@ test("defrag says what it gained; progress only on a terminal", async () => {
   assert.match(err, /^[^\r]*\tfinished defragmenting directory\t\{.*"current-db-size-bytes":\d+,/);
   assert.equal((await machine.run("hashkv", "/data/member/snap/db")).out, hash);
 });
+
+const MEMBER_DB = "/data/member/snap/db";
+
+/** A machine with a restored data directory in `/data`. */
+async function restoredMachine(): Promise<Machine> {
+  const machine = new Machine([...CHANGES, { key: "last", value: "a value that is precious" }]);
+  assert.equal((await machine.run("snapshot", "restore", "/snap", "--data-dir=/data")).code, 0);
+  return machine;
+}
+
+/** Changes a bit of a value, which only a checksum can tell. */
+function flipValue({ disk }: Machine): void {
+  disk.flip(MEMBER_DB, Buffer.from(bytesOf(disk, MEMBER_DB)).indexOf("precious"), 1);
+}
+
+test("no command takes a changed value from a directory that Skein wrote last", async () => {
+  for (const isDefragmented of [false, true]) {
+    const machine = await restoredMachine();
+    if (isDefragmented) assert.equal((await machine.run("defrag", "--data-dir=/data")).code, 0);
+    machine.disk = machine.disk.crash("power");
+    assert.equal((await machine.run("check", MEMBER_DB)).code, 0);
+    flipValue(machine);
+    const before = bytesOf(machine.disk, MEMBER_DB);
+    for (const command of [
+      ["check", MEMBER_DB],
+      ["hashkv", MEMBER_DB],
+      ["snapshot", "status", MEMBER_DB],
+      ["snapshot", "restore", MEMBER_DB, "--skip-hash-check", "--data-dir=/again"],
+      ["defrag", "--data-dir=/data"],
+    ]) {
+      const { code, out, err } = await machine.run(...command);
+      assert.equal(code, 1, command.join(" "));
+      assert.match(out + err, /page \d+ at byte \d+: page does not match its checksum/);
+    }
+    assert.deepEqual(bytesOf(machine.disk, MEMBER_DB), before);
+  }
+});
+
+test("defrag vouches for no database that it could not check", async () => {
+  const machine = await restoredMachine();
+  machine.disk.unlinkSync("/data/member/db.sums");
+  flipValue(machine);
+  assert.equal((await machine.run("defrag", "--data-dir=/data")).code, 0);
+  assert.ok(!machine.disk.existsSync("/data/member/db.sums"));
+});
+
+test("restore and defrag show the progress of each of their passes", async () => {
+  const machine = new Machine(someChanges(30_000));
+  machine.isTerminal = true;
+  let nowMs = 0;
+  machine.clock.monotonicMs = () => (nowMs += 200);
+  const restored = await machine.run("snapshot", "restore", "/snap", "--data-dir=/data");
+  assert.match(restored.err, /copying: \d\d %.*checking: \d\d %/s);
+  const { err } = await machine.run("defrag", "--data-dir=/data");
+  assert.match(err, /checking pages: \d\d %.*copying: \d\d %.*checking the copy: \d\d %/s);
+});

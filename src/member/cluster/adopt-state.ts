@@ -1,4 +1,5 @@
 import type { Disk } from "../../platform/disk.ts";
+import { sumsPathOf } from "../../storage/backend/bolt-sums/load-sums.ts";
 import { parseSnapDatabaseName } from "../../storage/snap/names.ts";
 import { lastDurableSnapshot } from "../../storage/wal/wal.ts";
 
@@ -31,18 +32,14 @@ export function adoptReceivedState(places: StatePlaces): void {
   }
 }
 
-function adoptOne(
-  { disk, dataDir, walDir }: StatePlaces,
-  dir: string,
-  received: readonly string[],
-): void {
+function adoptOne({ disk, walDir }: StatePlaces, dir: string, received: readonly string[]): void {
   // The log has to be durable first: if power is lost now, it must know this database.
   const index = lastDurableSnapshot({ disk, dir: walDir })?.index;
   // Not simply the newest file: another state may have arrived while this one was being taken over.
   const adopted = received.find((name) => parseSnapDatabaseName(name) === index);
   if (adopted !== undefined) {
     // The checksums belong to the old database.
-    const sums = `${dataDir}/member/db.sums`;
+    const sums = sumsPathOf(`${dir}/db`);
     if (disk.existsSync(sums)) disk.unlinkSync(sums);
     disk.renameSync(`${dir}/${adopted}`, `${dir}/db`);
   }

@@ -8,6 +8,8 @@ import type { Disk, DiskDone, DiskOp, FileId, LockKind, OpenOptions } from "../.
  * files) works without an event loop. All other calls go to the disk that was given.
  */
 export class BlockingDisk implements Disk {
+  /** How many bytes were read so far, for showing progress. */
+  readBytes = 0;
   readonly #disk: Disk;
   #completions: (() => void)[] = [];
 
@@ -48,7 +50,9 @@ export class BlockingDisk implements Disk {
   }
 
   readSync(...read: Parameters<Disk["readSync"]>): number {
-    return this.#disk.readSync(...read);
+    const bytes = this.#disk.readSync(...read);
+    this.readBytes += bytes;
+    return bytes;
   }
 
   writeSync(file: FileId, bytes: Uint8Array, offset: number): void {

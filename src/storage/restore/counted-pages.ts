@@ -1,12 +1,19 @@
 import type { Disk, FileId } from "../../platform/disk.ts";
 import { PageFile } from "../backend/bolt-pages/page-file.ts";
+import { loadSums, sumsPathOf } from "../backend/bolt-sums/load-sums.ts";
+import { PageSums } from "../backend/bolt-sums/page-sums.ts";
 import type { OnProgress } from "./image.ts";
 
 /** Cache size for a program that reads each page about once: more memory would gain nothing. */
 const CACHE_BYTES = 8 * 1024 * 1024;
 
-/** A page file that reports how many pages were read. */
+/**
+ * The pages of a database or snapshot for a tool: reports how many were read. Like a member, it
+ * refuses a page that does not match the checksum which Skein left for it in the data directory.
+ */
 export class CountedPages extends PageFile {
+  /** True when there are such checksums. */
+  readonly hasSums: boolean;
   readonly #onProgress: OnProgress;
   #pagesRead = 0;
 
@@ -14,6 +21,13 @@ export class CountedPages extends PageFile {
   constructor(disk: Disk, file: FileId, path: string, onProgress: OnProgress = () => {}) {
     super(disk, file, path, CACHE_BYTES);
     this.#onProgress = onProgress;
+    const sums = new PageSums();
+    const source = { disk, path: sumsPathOf(path), sums, isReadOnly: true };
+    const loaded = loadSums(source, { ...this.meta, mark: this.mark });
+    this.hasSums = loaded !== null && "file" in loaded;
+    if (loaded === null || "reason" in loaded) return;
+    disk.closeSync(loaded.file);
+    this.verifyWith(sums);
   }
 
   /** To be called before another pass through the file. */

@@ -1,9 +1,13 @@
 import type { Disk, FileId } from "../../platform/disk.ts";
 import { checkDatabase, type CheckReport } from "../backend/bolt-pages/check.ts";
 import { NO_PAGE } from "../backend/bolt-pages/format.ts";
-import { writeMeta } from "../backend/bolt-pages/meta.ts";
+import { type Meta, writeMark, writeMeta } from "../backend/bolt-pages/meta.ts";
+import { sumsPathOf } from "../backend/bolt-sums/load-sums.ts";
+import { PageSums } from "../backend/bolt-sums/page-sums.ts";
+import { encodeSumFile } from "../backend/bolt-sums/sum-records.ts";
 import { DEFRAGMENTATION_PREFIX } from "../snap/names.ts";
 import { CountedPages } from "./counted-pages.ts";
+import { parentOf } from "./half-restored.ts";
 import { copyTree, PageOutput } from "./tree-copy.ts";
 
 /** The result of a defragmentation. */
@@ -17,6 +21,9 @@ export class DamagedDatabaseError extends Error {
   override readonly name = "DamagedDatabaseError";
 }
 
+/** The passes of a defragmentation, in this order. */
+export type DefragmentationStage = "original" | "copying" | "copy";
+
 /** Which file to defragment, and how. */
 export interface Defragmentation {
   readonly disk: Disk;
@@ -24,27 +31,34 @@ export interface Defragmentation {
   readonly file: FileId;
   /** `<data>/member/snap/db`. */
   readonly path: string;
-  readonly onProgress: (stage: "copy" | "check", done: number, total: number) => void;
+  readonly onProgress: (stage: DefragmentationStage, done: number, total: number) => void;
 }
 
 /**
- * Writes the database anew without free pages, checks the new file, and puts it in place of the old
- * one. Content, revisions and hashes stay. The new file is durable before the old one goes; a crash
- * leaves one of the two, and perhaps `db.tmp…`, which the next start deletes.
- * @throws DamagedDatabaseError, BoltError, DiskError; the old file is then as it was.
+ * Checks the database, writes it anew without free pages, checks the new file, and puts it in place
+ * of the old one. Content, revisions and hashes stay. The new file is durable before the old one
+ * goes; a crash leaves one of the two, and perhaps `db.tmp…`, which the next start deletes. It gets
+ * checksums if the old one has them: they also tell a start that Skein wrote the log last.
+ * @throws DamagedDatabaseError, BoltError, DiskError; the content is then as it was.
  */
 export function defragment(work: Defragmentation): Defragmented {
   const { disk, file, path } = work;
-  const slash = path.lastIndexOf("/");
-  const dir = slash < 0 ? "." : path.slice(0, slash) || "/";
+  const dir = parentOf(path);
   const temporary = `${dir}/${DEFRAGMENTATION_PREFIX}.offline`;
+  const sumsPath = sumsPathOf(path);
   const bytesBefore = disk.sizeSync(file);
+  const original = pagesOf(work, "original");
+  const { pairs } = requireSound(original);
   if (disk.existsSync(temporary)) disk.unlinkSync(temporary);
   const target = disk.openSync(temporary, { write: true, create: true, exclusive: true });
-  let bytesAfter = 0;
+  const copy = { ...work, file: target, path: temporary };
+  let meta: Meta;
   try {
-    bytesAfter = writeCopy(work, target);
-    requireSame(work, target, temporary);
+    meta = writeCopy(pagesOf(work, "copying"), copy);
+    const sums = requireComplete(copy, pairs);
+    if (original.hasSums) writeMetaPage(copy, meta, writeSums(disk, sumsPath, meta, sums));
+    // One sync for everything: nobody opens the file before it is renamed.
+    disk.syncSync(target);
   } catch (error) {
     disk.closeSync(target);
     disk.unlinkSync(temporary);
@@ -53,52 +67,72 @@ export function defragment(work: Defragmentation): Defragmented {
   disk.closeSync(target);
   disk.renameSync(temporary, path);
   disk.syncDirSync(dir);
-  return { bytesBefore, bytesAfter };
+  if (original.hasSums) {
+    // A crash before this leaves the old checksums, which a start knows to be stale.
+    disk.renameSync(`${sumsPath}.new`, sumsPath);
+    disk.syncDirSync(parentOf(sumsPath));
+  }
+  return { bytesBefore, bytesAfter: meta.endPage * meta.pageBytes };
 }
 
-/** Returns the size of the copy, which is durable then. */
-function writeCopy({ disk, file, path, onProgress }: Defragmentation, target: FileId): number {
-  const source = new CountedPages(disk, file, path, (done, total) => {
-    onProgress("copy", done, total);
-  });
-  const { pageBytes, meta } = source;
-  const output = new PageOutput(disk, target, pageBytes);
-  const rootPage = copyTree(source, { page: meta.rootPage }, output);
+function pagesOf(work: Defragmentation, stage: DefragmentationStage): CountedPages {
+  const { disk, file, path, onProgress } = work;
+  return new CountedPages(disk, file, path, (done, total) => onProgress(stage, done, total));
+}
+
+/** Returns the newer meta page of the copy. */
+function writeCopy(source: CountedPages, copy: Defragmentation): Meta {
+  const { pageBytes } = source;
+  const { txid } = source.meta;
+  const output = new PageOutput(copy.disk, copy.file, pageBytes);
+  const rootPage = copyTree(source, { page: source.meta.rootPage }, output);
   output.flush();
-  const { endPage } = output;
-  const page = new Uint8Array(pageBytes);
+  const older = { pageBytes, rootPage, freeListPage: NO_PAGE, endPage: output.endPage, txid };
+  const newer = { ...older, txid: txid + 1 };
   // Both meta pages are valid, as in a new database: if a torn write destroys one, the other
   // counts.
-  for (const txid of [meta.txid, meta.txid + 1]) {
-    const content = { pageBytes, rootPage, freeListPage: NO_PAGE, endPage, txid };
-    writeMeta(page, txid % 2, content);
-    disk.writeSync(target, page, (txid % 2) * pageBytes);
-  }
-  // One sync for everything: nobody opens the file before it is renamed.
-  disk.syncSync(target);
-  return endPage * pageBytes;
+  for (const meta of [older, newer]) writeMetaPage(copy, meta, 0);
+  return newer;
 }
 
-/**
- * Compares the copy with the original. Keys that were out of order are so in the copy, too, where
- * the check finds them.
- */
-function requireSame(work: Defragmentation, target: FileId, temporary: string): void {
-  const { disk, file, path, onProgress } = work;
-  const before = checkDatabase(new CountedPages(disk, file, path));
-  const copied = new CountedPages(disk, target, temporary, (done, total) => {
-    onProgress("check", done, total);
-  });
-  const after = checkDatabase(copied);
-  const problem = problemOf(before) ?? problemOf(after);
-  if (problem !== null) throw new DamagedDatabaseError(`the database is damaged: ${problem}`);
-  if (before.pairs === after.pairs && after.freePages === 0) return;
+function writeMetaPage({ disk, file }: Defragmentation, meta: Meta, mark: number): void {
+  const page = new Uint8Array(meta.pageBytes);
+  const id = meta.txid % 2;
+  writeMeta(page, id, meta);
+  writeMark(page, mark);
+  disk.writeSync(file, page, id * meta.pageBytes);
+}
+
+/** Writes `<path>.new` durably; returns the mark for the meta page. */
+function writeSums(disk: Disk, path: string, meta: Meta, sums: PageSums): number {
+  const { bytes, mark } = encodeSumFile(meta, sums);
+  const file = disk.openSync(`${path}.new`, { write: true, create: true });
+  try {
+    disk.truncateSync(file, 0);
+    disk.writeSync(file, bytes, 0);
+    disk.syncSync(file);
+  } finally {
+    disk.closeSync(file);
+  }
+  return mark;
+}
+
+/** Checks that the copy is sound and has `pairs` pairs; returns the checksums of its pages. */
+function requireComplete(copy: Defragmentation, pairs: number): PageSums {
+  const pages = pagesOf(copy, "copy");
+  const sums = new PageSums();
+  pages.verifyWith(sums);
+  const found = requireSound(pages);
+  if (found.pairs === pairs && found.freePages === 0) return sums;
   throw new DamagedDatabaseError(
-    `the copy has ${after.pairs} pairs and ${after.freePages} free pages, ` +
-      `the database ${before.pairs} pairs`,
+    `the copy has ${found.pairs} pairs and ${found.freePages} free pages, ` +
+      `the database ${pairs} pairs`,
   );
 }
 
-function problemOf({ problems }: CheckReport): string | null {
-  return problems[0] ?? null;
+function requireSound(pages: CountedPages): CheckReport {
+  const report = checkDatabase(pages);
+  const [problem] = report.problems;
+  if (problem !== undefined) throw new DamagedDatabaseError(`the database is damaged: ${problem}`);
+  return report;
 }

@@ -2,12 +2,14 @@ import { assert } from "../../base/assert.ts";
 import { newSpan } from "../../base/span.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Digest } from "../../platform/crypto.ts";
-import type { Disk, DiskError } from "../../platform/disk.ts";
+import type { Disk, DiskError, FileId } from "../../platform/disk.ts";
 import { encodeConfChangeToBytes } from "../../proto/gen/raftpb.ts";
 import type { ConfState, Entry, EntryType } from "../../raft/types.ts";
 import type { Backend } from "../backend/backend.ts";
-import { type BoltBackend, openBolt } from "../backend/bolt/bolt-backend.ts";
+import { type BoltBackend, openingBolt } from "../backend/bolt/bolt-backend.ts";
+import { checkDatabase } from "../backend/bolt-pages/check.ts";
 import { REVISION_BYTES, writeRevisionKey } from "../backend/bolt-pages/revision-key.ts";
+import { sumsPathOf } from "../backend/bolt-sums/load-sums.ts";
 import { writeConsistentIndex } from "../schema/consistent-index.ts";
 import { readEntry, writeEntry } from "../schema/entry.ts";
 import { clearMembers, type MemberRecord, writeMember } from "../schema/members.ts";
@@ -15,8 +17,9 @@ import { SnapDirectory } from "../snap/snap-directory.ts";
 import { encodeV2Tree } from "../snap/v2-tree.ts";
 import { createWal, encodeMetadata, type Wal } from "../wal/wal.ts";
 import { BlockingDisk } from "./blocking-disk.ts";
+import { CountedPages } from "./counted-pages.ts";
 import { beginRestore, endRestore, parentOf } from "./half-restored.ts";
-import { digestProblem, ImageError, imageShape, type OnProgress, passImage } from "./image.ts";
+import { digestProblem, ImageError, imageShape, passImage } from "./image.ts";
 import { lastMain } from "./last-revision.ts";
 
 /** Term of the entries that a restore writes, as for any new cluster. */
@@ -56,7 +59,8 @@ export interface Restore {
    * takes new revisions for old ones that it knows; null: leave it.
    */
   readonly bumpRevision: number | null;
-  readonly onProgress: OnProgress;
+  /** Each stage ends with a call in which `done` is `total`. */
+  readonly onProgress: (stage: "copying" | "checking", done: number, total: number) => void;
   /** Called with the old and the new revision, for the log. */
   readonly onBump?: (from: number, to: number) => void;
 }
@@ -74,8 +78,10 @@ export function restore(restoring: Restore): void {
   const path = `${snapDir}/db`;
   disk.mkdirSync(snapDir);
   beginRestore(disk, restoring.dataDir);
-  copyImage(disk, path, restoring);
-  const backend = openBackend(disk, path);
+  const imageBytes = copyImage(disk, path, restoring);
+  const backend = openBackend(disk, path, (bytes) => {
+    restoring.onProgress("checking", Math.min(bytes, imageBytes), imageBytes);
+  });
   try {
     clearMembers(backend);
     for (const member of restoring.cluster.members) writeMember(backend, member);
@@ -101,9 +107,12 @@ export function removeRestored({ disk, dataDir, walDir }: Restore): void {
   for (const path of [walDir, `${walDir}.tmp`, `${walDir}.lock`]) disk.removeTreeSync(path);
 }
 
-/** Copies the image without its digest, and checks it; the backend makes the copy durable. */
-function copyImage(disk: Disk, path: string, restoring: Restore): void {
-  const { source, skipDigest, newDigest, onProgress } = restoring;
+/**
+ * Copies the image without its digest, and checks it; returns its length. The backend makes the
+ * copy durable.
+ */
+function copyImage(disk: Disk, path: string, restoring: Restore): number {
+  const { source, skipDigest, newDigest } = restoring;
   const from = disk.openSync(source, {});
   const to = disk.openSync(path, { write: true, create: true, exclusive: true });
   try {
@@ -111,21 +120,49 @@ function copyImage(disk: Disk, path: string, restoring: Restore): void {
     if (digest === null && !skipDigest) {
       throw new ImageError("snapshot missing hash but --skip-hash-check=false");
     }
+    if (digest === null) compareWithSums(disk, from, restoring);
+    const onProgress = (done: number, total: number): void =>
+      restoring.onProgress("copying", done, total);
     const pass = { disk, file: from, path: source, newDigest, onProgress };
     const found = passImage(pass, imageBytes, to);
     const problem = digest === null || skipDigest ? null : digestProblem(digest, found);
     if (problem !== null) throw new ImageError(problem);
+    return imageBytes;
   } finally {
     disk.closeSync(from);
     disk.closeSync(to);
   }
 }
 
-function openBackend(disk: BlockingDisk, path: string): BoltBackend {
+/** The database of a stopped member has no digest, but may have checksums beside it. */
+function compareWithSums(disk: Disk, file: FileId, { source, onProgress }: Restore): void {
+  if (!disk.existsSync(sumsPathOf(source))) return;
+  const pages = new CountedPages(disk, file, source, (done, total) => {
+    onProgress("checking", done, total);
+  });
+  const [problem] = pages.hasSums ? checkDatabase(pages).problems : [];
+  onProgress("checking", pages.endPage, pages.endPage);
+  if (problem !== undefined) throw new ImageError(`the database is damaged: ${problem}`);
+}
+
+/** `onRead` gets the bytes that were read so far, and Infinity at the end. */
+function openBackend(
+  disk: BlockingDisk,
+  path: string,
+  onRead: (bytes: number) => void,
+): BoltBackend {
   const onFailure = (error: DiskError): never => {
     throw error;
   };
-  return openBolt({ disk, path, onFailure });
+  // There is only one commit, which so has to write the checksums of all pages.
+  const sums = { path: sumsPathOf(path), tuning: { partPages: Number.POSITIVE_INFINITY } };
+  const opening = openingBolt({ disk, path, sums, onFailure });
+  const before = disk.readBytes;
+  for (;;) {
+    const step = opening.next();
+    onRead(step.done === true ? Number.POSITIVE_INFINITY : disk.readBytes - before);
+    if (step.done === true) return step.value;
+  }
 }
 
 /**

@@ -1,4 +1,4 @@
-import { defragment } from "../../../storage/restore/defragment.ts";
+import { type DefragmentationStage, defragment } from "../../../storage/restore/defragment.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { humanBytes } from "../../../base/units.ts";
 import { type Command, type Invocation, textFlag } from "../command-line.ts";
@@ -7,6 +7,13 @@ import { logInfo } from "../log.ts";
 import { openLocked } from "../open-database.ts";
 import { Progress } from "../progress.ts";
 import type { World } from "../world.ts";
+
+/** How the progress of each stage is shown. */
+const STAGE_TEXTS: Readonly<Record<DefragmentationStage, string>> = {
+  original: "checking pages",
+  copying: "copying",
+  copy: "checking the copy",
+};
 
 async function defragDirectory(world: World, dataDir: string, timeoutMs: number): Promise<void> {
   const path = `${dataDir.replace(/\/+$/, "")}/member/snap/db`;
@@ -18,8 +25,7 @@ async function defragDirectory(world: World, dataDir: string, timeoutMs: number)
       disk,
       file,
       path,
-      onProgress: (stage, done, total) =>
-        progress.show(stage === "copy" ? "copying" : "checking the copy", done, total),
+      onProgress: (stage, done, total) => progress.show(STAGE_TEXTS[stage], done, total),
     });
     progress.end();
     logInfo(world, "finished defragmenting directory", {

@@ -111,9 +111,9 @@ function restoreOf({ args, flags, world }: Invocation): Restore {
     ...{ disk, clock, newDigest, source, dataDir, walDir, cluster },
     skipDigest: flags.flag("skip-hash-check"),
     bumpRevision: bumpRevision === 0 ? null : bumpRevision,
-    onProgress: (done, total) => {
+    onProgress: (stage, done, total) => {
       if (done === total) progress.end();
-      else progress.show("copying", done, total);
+      else progress.show(stage, done, total);
     },
     onBump: (from, to) => {
       const change = { "latest-revision": from, "bump-amount": to - from };

@@ -33,6 +33,8 @@ export interface SumSource {
   readonly path: string;
   /** Empty; filled when the file can be used. */
   readonly sums: PageSums;
+  /** True for a program that will not add to the file. */
+  readonly isReadOnly?: boolean;
 }
 
 /** Why a file of checksums cannot be used. */
@@ -47,11 +49,17 @@ export interface UselessSums {
 
 /** A file that has the checksums of the wanted commit. There may be more behind `endBytes`. */
 export interface LoadedSums {
-  /** Open for writing. */
+  /** Still open; for writing, unless `isReadOnly`. */
   readonly file: FileId;
   readonly endBytes: number;
   /** Checksum of the last record that is used. */
   readonly crc: number;
+}
+
+/** Where the checksums of the database `member/snap/db` are: `member/db.sums`. */
+export function sumsPathOf(database: string): string {
+  const dir = database.slice(0, database.lastIndexOf("/") + 1);
+  return dir.endsWith("/snap/") ? `${dir.slice(0, -"snap/".length)}db.sums` : `${dir}../db.sums`;
 }
 
 /**
@@ -68,7 +76,7 @@ export function loadSums(source: SumSource, last: CommitId): LoadedSums | Useles
         isExpected: true,
       };
     }
-    const file = disk.openSync(path, { write: true });
+    const file = disk.openSync(path, { write: source.isReadOnly !== true });
     const loaded = loadFrom(file, source, last);
     if (typeof loaded !== "string") return loaded;
     disk.closeSync(file);

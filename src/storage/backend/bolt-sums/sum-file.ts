@@ -42,7 +42,7 @@ export interface SumFileOptions {
   /** Path of the file. No other program may write it or `<path>.new`. */
   readonly path: string;
   readonly logger?: Logger;
-  /** For tests. */
+  /** What differs from the tuning for a running member. */
   readonly tuning?: Partial<SumTuning>;
 }
 

@@ -1,5 +1,6 @@
 import { crc32cUpdate } from "../../../base/crc32c.ts";
 import { readU32, readU64, writeU32, writeU64 } from "../bolt-pages/format.ts";
+import type { Meta } from "../bolt-pages/meta.ts";
 import { pageSum } from "./page-sum.ts";
 import type { PageSums } from "./page-sums.ts";
 
@@ -107,6 +108,18 @@ export function encodeRecord(head: RecordHead, runs: Uint8Array, crc: number): U
   const crcAt = record.length - CRC_BYTES;
   writeU32(record, crcAt, crc32cUpdate(crc, record, 0, crcAt));
   return record;
+}
+
+/** A whole file with the checksums of all pages of one commit, and the mark for its meta page. */
+export function encodeSumFile(
+  { txid, endPage, pageBytes }: Pick<Meta, "txid" | "endPage" | "pageBytes">,
+  sums: PageSums,
+): { readonly bytes: Uint8Array; readonly mark: number } {
+  const head = encodeHead(pageBytes);
+  const runs = runOf(0, endPage, sums);
+  const mark = crc32cUpdate(0, runs, 0, runs.length) || 1;
+  const record = encodeRecord({ kind: RecordKind.commit, txid, mark }, runs, crcOf(head));
+  return { bytes: Buffer.concat([head, record]), mark };
 }
 
 /** The record at `at`, after one with checksum `crc`; null when it is cut off or damaged. */
