@@ -13,6 +13,7 @@ import type { Platform } from "../../platform/platform.ts";
 import type { Random } from "../../platform/random.ts";
 import { type BoltBackend, openingBolt } from "../../storage/backend/bolt/bolt-backend.ts";
 import type { CommitObserver } from "../../storage/backend/bolt-pages/page-store.ts";
+import { sumsPathOf } from "../../storage/backend/bolt-sums/load-sums.ts";
 import { isHalfRestored } from "../../storage/restore/half-restored.ts";
 import { beginAuthRevision, requireAuthOff } from "../../storage/schema/auth.ts";
 import { SchemaError } from "../../storage/schema/error.ts";
@@ -25,6 +26,7 @@ import { forcedAlone, forsakenBefore, refuseHalfForced } from "../cluster/forced
 import type { MemberConfig } from "../config.ts";
 import { forgetJoining } from "../join/joining.ts";
 import { RemovedError, StartError } from "../start-error.ts";
+import { joinedToDatabase } from "./database-ahead.ts";
 import { IndexFile } from "./index-file.ts";
 import { openingLog, type StartState } from "./open-log.ts";
 
@@ -60,7 +62,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
   const path = databasePath(config);
   refuseHalfRestored(disk, config.dataDir);
   adoptReceivedState({ disk, dataDir: config.dataDir, walDir: config.walDir });
-  const sums = { path: `${config.dataDir}/member/db.sums`, logger };
+  const sums = { path: sumsPathOf(path), logger };
   // One walk proves that the database is whole, and builds the index unless a checkpoint has it.
   const sink = new IndexBuilder(platform.random.uint32());
   const indexFile = new IndexFile(platform, config.dataDir);
@@ -78,6 +80,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     const commitIsDurable = file === null || file.wasOurs;
     const log = { ...wal, commitIsDurable: wal.commitIsDurable === true && commitIsDurable };
     start = yield* openingLog(platform, config, log, newestSnapshot(path, config, index));
+    if (schema !== null && !commitIsDurable) start = joinedToDatabase(start, schema, options);
     if (schema !== null) refuseContradiction(schema, start, config);
     if (file !== null) {
       start = { ...start, forsaken: forsakenBefore(start, readForsakenMembers(file)) };
