@@ -60,6 +60,8 @@ export interface MemberConfig {
   readonly strictReconfigCheck: boolean;
   readonly forceNewCluster: boolean;
   readonly maxLearners: number;
+  /** How far the cluster's version may rise. Empty: a new cluster gets 3.7, others stay. */
+  readonly maxClusterVersion: "" | "3.5" | "3.6" | "3.7";
 
   readonly listenPeerUrls: readonly MemberUrl[];
   /** gRPC, and HTTP too unless `listenClientHttpUrls` is not empty. */
@@ -179,6 +181,7 @@ const DEFAULT_BEHAVIOUR = {
   strictReconfigCheck: true,
   forceNewCluster: false,
   maxLearners: 1,
+  maxClusterVersion: "" as const,
   cors: ["*"],
   hostWhitelist: ["*"],
   heartbeatIntervalMs: 100,

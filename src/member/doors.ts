@@ -14,7 +14,7 @@ import { SharedTurns } from "../platform/shared-turns.ts";
 import { NodeGzip } from "../platform/node/gzip.ts";
 import { NodeHttpServer } from "../platform/node/http-server.ts";
 import { WIRE_ERRORS } from "../service/errors.ts";
-import { EMULATED_STORAGE_VERSION, EMULATED_VERSION } from "../cluster/emulated-version.ts";
+import { EMULATED_VERSION, reportedStorageVersion } from "../cluster/emulated-version.ts";
 import { httpUrl } from "./config.ts";
 import { countedScrapes } from "./metrics/scrape-metrics.ts";
 import type { MemberConfig, MemberUrl } from "./config.ts";
@@ -175,7 +175,7 @@ function httpRoutes(
     versions: () => ({
       server: EMULATED_VERSION,
       cluster: replica.membership.clusterVersion ?? "not_decided",
-      storage: EMULATED_STORAGE_VERSION,
+      storage: reportedStorageVersion(replica.membership.clusterVersion),
     }),
     metrics: platform.metrics,
     gzip: (text) => {

@@ -1,10 +1,11 @@
-import { EMULATED_STORAGE_VERSION } from "../cluster/emulated-version.ts";
 import type { Clock } from "../platform/clock.ts";
 import {
   encodeClusterMemberAttrSetRequestToBytes,
   encodeClusterVersionSetRequestToBytes,
 } from "../proto/gen/membershippb.ts";
 import { type Proposer, RequestField } from "../service/propose/proposer.ts";
+import { versionText } from "../storage/schema/version.ts";
+import { versionCeiling } from "./cluster/version-monitor.ts";
 import type { MemberConfig } from "./config.ts";
 import type { Replica } from "./replica.ts";
 
@@ -21,9 +22,10 @@ export interface Waiting {
 /** Tells the cluster who this member is and which version it speaks, as etcd does at each start. */
 export async function publish(
   { service, membership, start }: Replica,
-  { name, advertiseClientUrls }: MemberConfig,
+  config: MemberConfig,
   waiting: Waiting,
 ): Promise<void> {
+  const { name, advertiseClientUrls } = config;
   const attributes = encodeClusterMemberAttrSetRequestToBytes({
     memberID: start.memberId,
     memberAttributes: { name, clientUrls: advertiseClientUrls.map((url) => url.text) },
@@ -34,7 +36,8 @@ export async function publish(
   // With other members the leader decides the cluster's version, after asking all of them.
   const isAlone = membership.list().length === 1;
   if (!isAlone || membership.clusterVersion !== null) return;
-  const version = encodeClusterVersionSetRequestToBytes({ ver: EMULATED_STORAGE_VERSION });
+  const ver = versionText(versionCeiling(config, null));
+  const version = encodeClusterVersionSetRequestToBytes({ ver });
   await propose(proposer, clusterVersionSet, version, waiting);
   service.tick();
 }

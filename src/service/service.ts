@@ -268,6 +268,7 @@ export class Service {
         sink,
         header,
         isLearner: () => this.cluster.isLearner,
+        clusterVersion: () => this.#options.membership.clusterVersion,
         backend,
         quotaBytes: quota.configuredBytes,
       }),

@@ -7,7 +7,7 @@ import type { Group } from "../../consensus/group/group.ts";
 import type { Lessor } from "../../lease/lessor.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { encodeClusterVersionSetRequestToBytes } from "../../proto/gen/membershippb.ts";
-import { EMULATED_STORAGE_VERSION, EMULATED_VERSION } from "../../cluster/emulated-version.ts";
+import { EMULATED_VERSION, reportedStorageVersion } from "../../cluster/emulated-version.ts";
 import { proposalTimeoutMs, RequestField } from "../../service/propose/proposer.ts";
 import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
 import type { Service } from "../../service/service.ts";
@@ -107,6 +107,7 @@ export class Peers {
       membership,
       memberId,
       ownVersion: EMULATED_VERSION,
+      config,
       isLeader,
       propose: (ver) => {
         const request = encodeClusterVersionSetRequestToBytes({ ver });
@@ -213,7 +214,7 @@ export class Peers {
       versions: () => ({
         server: EMULATED_VERSION,
         cluster: membership.clusterVersion ?? "not_decided",
-        storage: EMULATED_STORAGE_VERSION,
+        storage: reportedStorageVersion(membership.clusterVersion),
       }),
     });
     return new PeerPort(platform.network, (connection) => routes.serve(connection));

@@ -3,10 +3,12 @@ import { ask } from "../../consensus/transport/ask.ts";
 import type { Platform } from "../../platform/platform.ts";
 import {
   compareVersions,
+  OWN_VERSION,
   parseVersion,
   type Version,
   versionText,
 } from "../../storage/schema/version.ts";
+import type { MemberConfig } from "../config.ts";
 
 /** How often the leader asks (etcd: 4 s), and how long members may take. */
 const INTERVAL_MS = 4000;
@@ -21,18 +23,33 @@ export interface VersionMonitorOptions {
   readonly memberId: bigint;
   /** The version of etcd that this member speaks. */
   readonly ownVersion: string;
+  readonly config: Pick<MemberConfig, "maxClusterVersion">;
   readonly isLeader: () => boolean;
   /** Proposes the version of the cluster. */
   readonly propose: (version: string) => void;
 }
 
 /**
- * The leader decides which version a cluster speaks: the lowest of its members'. It rises when all
- * are known to be higher, and never falls.
+ * The highest version that a cluster may get: what the operator allows. Without a word of theirs a
+ * new cluster (`present` is null, or stands for none) gets Skein's, and any other keeps its own, so
+ * that the etcd which made it can take it back.
+ */
+export function versionCeiling(
+  { maxClusterVersion }: VersionMonitorOptions["config"],
+  present: Version | null,
+): Version {
+  if (maxClusterVersion !== "") return parseVersion(`${maxClusterVersion}.0`)!;
+  return present === null || compareVersions(present, OLDEST) === 0 ? OWN_VERSION : present;
+}
+
+/**
+ * The leader decides which version a cluster speaks: the lowest of its members', and no more than
+ * `versionCeiling`. It rises when all are known to be higher, and never falls.
  */
 export class VersionMonitor {
   readonly #options: VersionMonitorOptions;
   #askedMs = Number.NEGATIVE_INFINITY;
+  #hasToldOfCeiling = false;
 
   constructor(options: VersionMonitorOptions) {
     this.#options = options;
@@ -44,7 +61,8 @@ export class VersionMonitor {
     const nowMs = platform.clock.monotonicMs();
     if (nowMs - this.#askedMs < INTERVAL_MS || !isLeader()) return;
     const members = membership.list();
-    if (members.length < 2) return;
+    // A single member gives its cluster the first version as it starts.
+    if (members.length < 2 && membership.clusterVersion === null) return;
     this.#askedMs = nowMs;
     const known: (Version | null)[] = [];
     for (const { id, peerUrls } of members) {
@@ -72,15 +90,31 @@ export class VersionMonitor {
   }
 
   #decide(known: readonly (Version | null)[]): void {
-    const { membership, isLeader, propose } = this.#options;
+    const { membership, config, isLeader, propose } = this.#options;
     if (!isLeader()) return;
     const versions = known.filter((version) => version !== null);
-    const isComplete = versions.length === known.length;
-    const lowest = versions.toSorted(compareVersions)[0]!;
-    const present = membership.clusterVersion;
-    if (present === null) propose(versionText(isComplete ? lowest : OLDEST));
-    else if (isComplete && compareVersions(lowest, parseVersion(present)!) > 0) {
-      propose(versionText(lowest));
+    const { clusterVersion } = membership;
+    const present = clusterVersion === null ? null : parseVersion(clusterVersion)!;
+    if (versions.length < known.length) {
+      if (present === null) propose(versionText(OLDEST));
+      return;
     }
+    const possible = lowestOf(versions);
+    const next = lowestOf([possible, versionCeiling(config, present)]);
+    if (present === null || compareVersions(next, present) > 0) propose(versionText(next));
+    else if (compareVersions(possible, present) > 0) this.#tellOfCeiling(present, possible);
   }
+
+  #tellOfCeiling(present: Version, { major, minor }: Version): void {
+    if (this.#hasToldOfCeiling) return;
+    this.#hasToldOfCeiling = true;
+    this.#options.platform.logger.log("info", "the cluster keeps its version", {
+      "cluster-version": versionText(present),
+      remedy: `To raise it for good, give all members --max-cluster-version ${major}.${minor}.`,
+    });
+  }
+}
+
+function lowestOf(versions: readonly Version[]): Version {
+  return versions.toSorted(compareVersions)[0]!;
 }

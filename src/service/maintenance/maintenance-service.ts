@@ -1,5 +1,5 @@
 import { type Alarm, alarmName, AlarmType, type Alarms } from "../../cluster/alarms.ts";
-import { EMULATED_STORAGE_VERSION, EMULATED_VERSION } from "../../cluster/emulated-version.ts";
+import { EMULATED_VERSION, reportedStorageVersion } from "../../cluster/emulated-version.ts";
 import type { KvStore } from "../../mvcc/store/store.ts";
 import type { RevisionError } from "../../mvcc/types.ts";
 import {
@@ -31,6 +31,8 @@ export interface MaintenanceOptions {
   readonly header: (revision: number) => ResponseHeader;
   /** True while this member is a learner. */
   readonly isLearner: () => boolean;
+  /** As `Membership.clusterVersion`. */
+  readonly clusterVersion: () => string | null;
   readonly backend: { readonly sizeBytes: number; readonly sizeInUseBytes: number };
   /** As configured; negative for none. */
   readonly quotaBytes: number;
@@ -63,7 +65,7 @@ export class MaintenanceService {
     response.raftAppliedIndex = status.appliedIndex;
     response.errors = this.#problems(status.leader);
     response.dbSizeInUse = backend.sizeInUseBytes;
-    response.storageVersion = EMULATED_STORAGE_VERSION;
+    response.storageVersion = reportedStorageVersion(this.#options.clusterVersion());
     response.dbSizeQuota = quotaBytes;
     response.isLearner = this.#options.isLearner();
     response.downgradeInfo = { enabled: false, targetVersion: "" };

@@ -179,6 +179,13 @@ export const CLUSTERING_FLAGS = section("Clustering", [
     "true",
     "Refuses changes of members that would lose the quorum.",
   ],
+  [
+    "max-cluster-version",
+    "enum",
+    "",
+    "Not in etcd. Lets the cluster's version rise to 3.5, 3.6 or 3.7; empty: it stays.",
+    { choices: ["", "3.5", "3.6", "3.7"] },
+  ],
   ["pre-vote", "bool", "true", "Asks whether it could win before it starts an election."],
   ["auto-compaction-mode", "string", "periodic", "periodic or revision."],
   [

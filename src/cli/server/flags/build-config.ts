@@ -107,6 +107,7 @@ export function buildConfig(
     strictReconfigCheck: settings.bool("strict-reconfig-check"),
     forceNewCluster: settings.bool("force-new-cluster"),
     maxLearners: settings.number("max-learners"),
+    maxClusterVersion: settings.text("max-cluster-version") as MemberConfig["maxClusterVersion"],
     listenPeerUrls: settings.urls("listen-peer-urls"),
     listenClientUrls: settings.urls("listen-client-urls"),
     listenClientHttpUrls: settings.urls("listen-client-http-urls"),
