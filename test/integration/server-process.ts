@@ -141,6 +141,11 @@ export class ServerProcess {
     return this.#log;
   }
 
+  /** The signal or the exit code with which its process has ended; null while it runs. */
+  get ending(): NodeJS.Signals | number | null {
+    return this.#child.signalCode ?? this.#child.exitCode;
+  }
+
   /** Ends the server with a signal and waits until its process is gone. */
   async end(signal: NodeJS.Signals): Promise<void> {
     if (this.#isOver) return;

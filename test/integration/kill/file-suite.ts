@@ -7,7 +7,7 @@ import { oraclePath } from "../../compat/oracles/oracles.ts";
 import { ServerProcess } from "../server-process.ts";
 import { killAgainAndAgain } from "./rounds.ts";
 
-/** Number of kills. The project's goal is 500 in the full run. */
+/** Number of kills under load. The project's goal is 500 in the full run. */
 const ROUNDS = { ci: 15, full: 500 } as const;
 /**
  * So small that the log changes to new segments, and that snapshots are taken and old segments
@@ -32,12 +32,12 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
     ServerProcess.startWithSmallLog(dataDir, port, FLAGS);
   // Some kills come before the first commit of the database after a start, most of them later.
   const options = { rounds, start, acksMin: 100, acksMoreMax: 700, inspect };
-  const { passed, acknowledged } = await killAgainAndAgain(new Prng(seed), options);
+  const { passed, acknowledged, kills } = await killAgainAndAgain(new Prng(seed), options);
   process.stdout.write(
     `kill with a small log: ${passed} of ${rounds} rounds, ${acknowledged} acknowledged writes ` +
-      `verified, ${checks} bbolt checks\n`,
+      `verified, ${kills} kills (every second one under load), ${checks} bbolt checks\n`,
   );
-  if (checks !== rounds) throw new Error(`${checks} bbolt checks for ${rounds} kills under load`);
+  if (checks !== kills) throw new Error(`${checks} bbolt checks for ${kills} kills`);
   return { passed, failed: rounds - passed };
 }
 

@@ -18,6 +18,10 @@ const PREFIX = "kill/";
 const FETCHES = 64;
 /** Number of older revisions that are checked again after each restart. */
 const OLD_SAMPLES = 100;
+/** A request without an answer after this time has failed, however busy the machine is. */
+const TIMEOUT_MS = 60_000;
+/** How much of its last output is shown of a server that has ended by itself. */
+const LOG_SHOWN = 2000;
 
 /** What is killed, and how often. */
 export interface KillOptions {
@@ -26,30 +30,35 @@ export interface KillOptions {
   /** The server is killed after `acksMin` to `acksMin + acksMoreMax - 1` acknowledged writes. */
   readonly acksMin: number;
   readonly acksMoreMax: number;
-  /** Checks the directory of the killed server. Returns the problem, or null. */
+  /** Checks the directory after each kill. Returns the problem, or null. */
   readonly inspect: (dataDir: string) => string | null;
 }
 
-/** Number of rounds without a problem, and of acknowledged writes in all rounds. */
+/** Number of rounds without a problem, and of acknowledged writes and kills in all rounds. */
 export interface KillResult {
   readonly passed: number;
   readonly acknowledged: number;
+  /** Two in each round: one under load, and one of the idle server that has recovered from it. */
+  readonly kills: number;
 }
 
 /**
  * Lets 64 clients write, kills the server with `kill -9` and starts it again. All acknowledged
- * writes must exist, and nothing that nobody wrote.
+ * writes must exist, and nothing that nobody wrote. Until the kill, the server must stay alive and
+ * no write may fail.
  */
 export async function killAgainAndAgain(prng: Prng, options: KillOptions): Promise<KillResult> {
   let acknowledged = 0;
+  let kills = 0;
   let passed = 0;
   for (let done = 0; done < options.rounds; done += ROUNDS_PER_DIRECTORY) {
     const rounds = Math.min(ROUNDS_PER_DIRECTORY, options.rounds - done);
     const result = await runDirectory(prng, { ...options, rounds });
     acknowledged += result.acknowledged;
+    kills += result.kills;
     passed += result.passed;
   }
-  return { passed, acknowledged };
+  return { passed, acknowledged, kills };
 }
 
 async function runDirectory(prng: Prng, options: KillOptions): Promise<KillResult> {
@@ -59,59 +68,97 @@ async function runDirectory(prng: Prng, options: KillOptions): Promise<KillResul
   const port = await freePort();
   let checkedTo = 1;
   let passed = 0;
+  let kills = 0;
+  const killAndInspect = async (server: ServerProcess): Promise<string[]> => {
+    const death = await kill(server);
+    if (death !== null) return [death];
+    kills += 1;
+    const problem = inspect(dataDir);
+    return problem === null ? [] : [problem];
+  };
+  const runRound = async (round: number): Promise<string[]> => {
+    const loaded = await start(dataDir, port);
+    const acks = options.acksMin + prng.below(options.acksMoreMax);
+    const found = await load(prng, loaded, history, { round, acks, end: killAndInspect });
+    if (found.length > 0) return found;
+    const idle = await start(dataDir, port);
+    const { problems, revision } = await verify(prng, idle, history, checkedTo).catch(
+      (error: unknown) => ({ problems: [`a read failed: ${String(error)}`], revision: checkedTo }),
+    );
+    checkedTo = revision;
+    return [...(await killAndInspect(idle)), ...problems];
+  };
   try {
     for (let round = 0; round < rounds; round += 1) {
-      let server = await start(dataDir, port);
-      const acks = options.acksMin + prng.below(options.acksMoreMax);
-      await load(prng, server, history, { round, acks });
-      const left = inspect(dataDir);
-      server = await start(dataDir, port);
-      const { problems, revision } = await verify(prng, server, history, checkedTo);
-      await server.end("SIGKILL");
-      const found = left === null ? problems : [left, ...problems];
+      const found = await runRound(round);
       if (found.length > 0) {
         process.stdout.write(`round ${round}:\n  ${found.slice(0, 5).join("\n  ")}\n`);
         break;
       }
-      checkedTo = revision;
       passed += 1;
     }
   } finally {
     rmSync(dataDir, { recursive: true, force: true });
   }
-  return { passed, acknowledged: history.acknowledged };
+  return { passed, acknowledged: history.acknowledged, kills };
 }
 
+/** Ends the server with `kill -9`. Returns the problem if something else has ended it, or null. */
+async function kill(server: ServerProcess): Promise<string | null> {
+  const wasRunning = server.ending === null;
+  await server.end("SIGKILL");
+  // A process that has just ended may still seem to run, but then it has not ended by our signal.
+  if (wasRunning && server.ending === "SIGKILL") return null;
+  return `the server ended by itself (${server.ending}):\n${server.log.slice(-LOG_SHOWN)}`;
+}
+
+interface LoadOptions {
+  readonly round: number;
+  /** Number of writes that have to be acknowledged. */
+  readonly acks: number;
+  /** Kills the server, and returns the problems. */
+  readonly end: (server: ServerProcess) => Promise<string[]>;
+}
+
+/** Kills the server in the midst of writes, when enough are acknowledged. Returns the problems. */
 async function load(
   prng: Prng,
   server: ServerProcess,
   history: History,
-  { round, acks }: { readonly round: number; readonly acks: number },
-): Promise<void> {
+  { round, acks, end }: LoadOptions,
+): Promise<string[]> {
   const connections = Array.from(
     { length: CONNECTIONS },
-    () => new Client({ endpoints: [server.endpoint] }),
+    () => new Client({ endpoints: [server.endpoint], timeoutMs: TIMEOUT_MS }),
   );
   const before = history.acknowledged;
-  const target = before + acks;
+  const problems: string[] = [];
   let isOver = false;
+  const finish = async (failure: string | null): Promise<void> => {
+    if (isOver) return;
+    isOver = true;
+    problems.push(...(await end(server)));
+    if (failure === null) return;
+    problems.push(failure);
+    // Writes that wait for a new connection would do so until their time is up.
+    for (const client of connections) client.close();
+  };
   const writers = Array.from({ length: CLIENTS }, async (_, number) => {
     const client = connections[number % CONNECTIONS]!;
     for (let turn = 0; !isOver; turn += 1) {
-      await writeOnce(prng, client, history, `${round}.${number}.${turn}`).catch(() => {
-        // The server was killed during this write, which may have happened. The history allows for
-        // both.
-        isOver = true;
-      });
-      if (history.acknowledged >= target && !isOver) {
-        isOver = true;
-        await server.end("SIGKILL");
-      }
+      // A write that the kill makes fail may have happened. The history allows for both.
+      await writeOnce(prng, client, history, `${round}.${number}.${turn}`).catch(
+        (error: unknown) => {
+          const done = history.acknowledged - before;
+          return finish(`a write failed after ${done} of ${acks} acknowledged: ${String(error)}`);
+        },
+      );
+      if (history.acknowledged - before >= acks) await finish(null);
     }
   });
   await Promise.all(writers);
-  await server.end("SIGKILL");
   for (const client of connections) client.close();
+  return problems;
 }
 
 async function writeOnce(
@@ -155,7 +202,7 @@ async function verify(
   history: History,
   checkedTo: number,
 ): Promise<{ problems: string[]; revision: number }> {
-  const client = new Client({ endpoints: [server.endpoint] });
+  const client = new Client({ endpoints: [server.endpoint], timeoutMs: TIMEOUT_MS });
   try {
     const { header } = await client.kv.range("x");
     const last = header.revision;
