@@ -27,6 +27,8 @@ export interface RunningServer {
 export interface LaunchedServer extends RunningServer {
   /** Resolves when it answers; rejects with its output when it ends first, or takes too long. */
   readonly ready: Promise<void>;
+  /** The signal or the exit code with which its process has ended; null while it runs. */
+  readonly ending: () => NodeJS.Signals | number | null;
   /** Pauses the process or lets it go on; does nothing once it has ended. */
   signal(name: "SIGSTOP" | "SIGCONT"): void;
 }
@@ -179,6 +181,7 @@ export async function launchServer(
     pid: child.pid,
     log: () => log,
     ready,
+    ending: () => child.signalCode ?? child.exitCode,
     stop,
     kill,
     signal: (name) => void child.kill(name),

@@ -5,8 +5,7 @@ import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client, ops } from "../../../src/client/index.ts";
-import { startServer } from "../ctl/servers.ts";
-import type { RunningServer } from "../ctl/servers.ts";
+import { type LaunchedServer, launchServer } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { type WriteMix, writeAtRandom } from "../random-writes.ts";
 import { endWithAuth, lastSegment, replayUsers, storedAuthRevision } from "./auth.ts";
@@ -41,6 +40,8 @@ const FILL_OPS = 125;
 /** Prefix of the keys that are being put while a server is killed. */
 const BURST = "burst ";
 const BURST_AT_ONCE = 32;
+/** The time of a burst counts from when this many puts are acknowledged. */
+const BURST_ACKS_MIN = 32;
 const BURST_MS = 200;
 
 /**
@@ -94,7 +95,8 @@ async function story(
     const program = both[(begins + life) % 2]!;
     const isEtcd = program === both[0];
     const sinceMs = performance.now();
-    const server = await startServer(program, [`--snapshot-count=${SNAPSHOT_COUNT}`], dataDir);
+    const server = await launchServer(program, [`--snapshot-count=${SNAPSHOT_COUNT}`], dataDir);
+    await server.ready;
     const client = new Client({ endpoints: [server.endpoint], timeoutMs: 60_000 });
     try {
       if (left === null) await fill(client, size.keys);
@@ -146,16 +148,21 @@ async function story(
   return size.handOvers;
 }
 
-/** Kills the server while it handles puts, and changes of `users` if they are given. */
+/**
+ * Kills the server while it handles puts, and changes of `users` if they are given.
+ * @throws Error when it has ended by itself, or a put has failed before the kill.
+ */
 async function killUnderLoad(
-  server: RunningServer,
+  server: LaunchedServer,
   life: number,
   prng: Prng,
   users: HandedUsers | null,
 ): Promise<Burst> {
-  const client = new Client({ endpoints: [server.endpoint], timeoutMs: 5000 });
+  const client = new Client({ endpoints: [server.endpoint], timeoutMs: 60_000 });
   const acknowledged = new Map<string, number>();
   const unanswered = new Set<string>();
+  const failures: unknown[] = [];
+  const underWay = Promise.withResolvers<void>();
   let next = 0;
   let isOver = false;
   const worker = async (): Promise<void> => {
@@ -163,24 +170,38 @@ async function killUnderLoad(
       const key = `${BURST}${life} ${(next += 1)}`;
       try {
         acknowledged.set(key, (await client.kv.put(key, key)).header.revision);
-      } catch {
+        if (acknowledged.size >= BURST_ACKS_MIN) underWay.resolve();
+      } catch (error) {
+        if (!isOver) failures.push(error);
         unanswered.add(key);
+        underWay.resolve();
         return;
       }
     }
   };
   const load = Promise.all(Array.from({ length: BURST_AT_ONCE }, worker));
+  await underWay.promise;
   const burstMs = BURST_MS + prng.below(BURST_MS);
   const endMs = performance.now() + burstMs;
   try {
     if (users === null) await new Promise((resolve) => setTimeout(resolve, burstMs));
     else await users.change(() => performance.now() < endMs);
     await users?.rush();
-  } finally {
-    await server.kill();
-    isOver = true;
-    client.close();
-    await load;
+  } catch (error) {
+    failures.push(error);
+  }
+  isOver = true;
+  const wasRunning = server.ending() === null;
+  await server.kill();
+  client.close();
+  await load;
+  const who = `life ${life}, ${server.label}, after ${acknowledged.size} puts of the burst`;
+  // A process that has just ended may still seem to run, but then it has not ended by our signal.
+  if (!wasRunning || server.ending() !== "SIGKILL") {
+    throw new Error(`${who}: it ended by itself (${server.ending()})\n${server.log()}`);
+  }
+  if (failures.length > 0) {
+    throw new Error(`${who}: a request failed before the kill`, { cause: failures[0] });
   }
   return { acknowledged, unanswered };
 }
