@@ -14,6 +14,7 @@ import { contentOf, RandomWriter } from "../../../src/storage/backend/testing/ra
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { startServer } from "../ctl/servers.ts";
 import type { RunningServer } from "../ctl/servers.ts";
+import { withServer } from "../handover/programs.ts";
 import { defragmentAndCheck, killAndCheck } from "./defragment.ts";
 import { requestAndCheck } from "./requests.ts";
 import { DEBIAN_VERSION, oraclePath } from "../oracles/oracles.ts";
@@ -43,8 +44,9 @@ const WRITES: WriteMix = { keys: 400, largeValueBytes: 70_000, largeOneIn: 200, 
  * Compares Skein's database files with etcd's.
  *
  * Skein reads files that etcd wrote. All keys, revisions, leases, users and roles must be there,
- * and the hash of the key bucket must be the one that etcd reported. Skein's check of the file and
- * bbolt's must both find no problem.
+ * and the hash of the key bucket must be the one that etcd reported. After a `kill -9`, keys and
+ * hash are compared at the file's last revision. Skein's check of the file and bbolt's must both
+ * find no problem.
  *
  * bbolt's check must also accept the files that Skein writes: after every few commits, while a file
  * is being defragmented, and after a `kill -9` during that; and the file of a server after random
@@ -104,20 +106,45 @@ async function scenario({ version, end, steps, seed }: Scenario): Promise<string
     const server = await startServer(etcd, ["--log-level=error"], dataDir);
     const expected = await fill(server, version, { steps, prng: new Prng(seed) });
     await server[end]();
-    return inspect(path.join(dataDir, "member", "snap", "db"), expected, end);
+    const found = inspect(path.join(dataDir, "member", "snap", "db"));
+    const { revision } = found;
+    if (end === "stop") {
+      expectSameKeys(found, expected);
+      expectEqual("users", found.users.join(), expected.users.join());
+      expectEqual("roles", found.roles.join(), expected.roles.join());
+      expectEqual("leases", found.leases, 1);
+    } else {
+      // A killed etcd has its last writes only in the log, so the file may hold an earlier state.
+      // What that was, etcd tells when it runs again.
+      if (revision === 1 || revision > expected.revision) {
+        throw new Error(`revision ${revision} is not from 2 to ${expected.revision}`);
+      }
+      expectSameKeys(found, await withServer(etcd, dataDir, (again) => keysAt(again, revision)));
+    }
+    return found.summary;
   } finally {
     rmSync(dir, { recursive: true, force: true });
   }
 }
 
-/** What etcd reported about its data before it ended. */
-interface Expected {
+/** The keys at one revision. */
+interface Keys {
   readonly kvs: ReadonlyMap<string, { readonly modRevision: number; readonly value: string }>;
   readonly revision: number;
   /** Hash of the key bucket at `revision`. Nothing was compacted before. */
   readonly hash: number;
+}
+
+/** What etcd reported about its data before it ended. */
+interface Expected extends Keys {
   readonly users: readonly string[];
   readonly roles: readonly string[];
+}
+
+/** What Skein reads in etcd's file. */
+interface Found extends Expected {
+  readonly leases: number;
+  readonly summary: string;
 }
 
 async function fill(
@@ -137,27 +164,39 @@ async function fill(
     for (const name of users) ctl("user", "add", `${name}:secret`);
     ctl("role", "add", "reader");
     ctl("lease", "grant", "600");
-    const { kvs, header } = await client.kv.range("\0", { rangeEnd: "\0" });
-    const { hash } = await client.maintenance.hashKv();
+    return { ...(await keysAt(server, 0)), users, roles: ["reader"] };
+  } finally {
+    client.close();
+  }
+}
+
+/** Asks etcd for its keys and their hash at `revision`; 0 is the newest. */
+async function keysAt(server: RunningServer, revision: number): Promise<Keys> {
+  const client = new Client({ endpoints: [server.endpoint], timeoutMs: 60_000 });
+  try {
+    const { kvs, header } = await client.kv.range("\0", { rangeEnd: "\0", revision });
+    const { hash } = await client.maintenance.hashKv({ revision });
     return {
       kvs: new Map(
         kvs.map(({ key, modRevision, value }) => [hex(key), { modRevision, value: hex(value) }]),
       ),
-      revision: header.revision,
+      revision: revision === 0 ? header.revision : revision,
       hash,
-      users,
-      roles: ["reader"],
     };
   } finally {
     client.close();
   }
 }
 
-/**
- * Reads a file that etcd left and compares it with what etcd had reported. Returns a summary.
- * @throws Error naming the first difference.
- */
-function inspect(file: string, expected: Expected, end: "stop" | "kill"): string {
+/** @throws Error naming the first difference. */
+function expectSameKeys(found: Keys, wanted: Keys): void {
+  expectEqual("last revision", found.revision, wanted.revision);
+  expectEqual("hash", found.hash, wanted.hash);
+  expectEqual("keys", JSON.stringify([...found.kvs]), JSON.stringify([...wanted.kvs]));
+}
+
+/** Reads a file that etcd left. @throws Error when our check or bbolt's finds a problem. */
+function inspect(file: string): Found {
   const disk = new NodeDisk();
   const id = disk.openSync(file, {});
   const reader = new BoltReader(disk, id, file);
@@ -166,19 +205,13 @@ function inspect(file: string, expected: Expected, end: "stop" | "kill"): string
   const bbolt = execFileSync(oraclePath("bbolt")!, ["check", file], { encoding: "utf8" });
   expectEqual("bbolt's check", bbolt.trim(), "OK");
   const { kvs, last, hash, changes } = fold(reader);
-  // A killed etcd has its last writes only in the log, so the file may hold an earlier state.
-  if (last > expected.revision) throw new Error(`revision ${last} > ${expected.revision}`);
-  if (end === "stop") {
-    expectEqual("last revision", last, expected.revision);
-    expectEqual("hash", hash, expected.hash);
-    expectEqual("keys", JSON.stringify([...kvs]), JSON.stringify([...expected.kvs]));
-    expectEqual("users", namesIn(reader, "authUsers").join(), expected.users.join());
-    expectEqual("roles", namesIn(reader, "authRoles").join(), expected.roles.join());
-    expectEqual("leases", namesIn(reader, "lease").length, 1);
-  }
+  const users = namesIn(reader, "authUsers");
+  const roles = namesIn(reader, "authRoles");
+  const leases = namesIn(reader, "lease").length;
   disk.closeSync(id);
   const { pages, treePages } = report;
-  return `${changes} changes, ${kvs.size} keys, ${treePages} of ${pages} pages`;
+  const summary = `${changes} changes, ${kvs.size} keys, ${treePages} of ${pages} pages`;
+  return { kvs, revision: last, hash, users, roles, leases, summary };
 }
 
 /**
