@@ -1,5 +1,8 @@
 import { DiskError } from "../../platform/disk.ts";
 import type { FileId } from "../../platform/disk.ts";
+import { BoltError } from "../../storage/backend/bolt-pages/error.ts";
+import { sumsPathOf } from "../../storage/backend/bolt-sums/load-sums.ts";
+import { CountedPages } from "../../storage/restore/counted-pages.ts";
 import { ToolError, Exit } from "../common/exit.ts";
 import type { World } from "./world.ts";
 
@@ -33,10 +36,28 @@ export async function openLocked(world: World, request: OpenRequest): Promise<Fi
       if (world.clock.monotonicMs() >= deadlineMs) throw lockedError(path);
       await world.sleep(RETRY_MS);
     }
+    warnOfSums(world, path);
     return file;
   } catch (error) {
     world.disk.closeSync(file);
     throw error;
+  }
+}
+
+/** Warns if a member's database has checksums beside it which cannot be used. @throws DiskError. */
+export function warnOfSums({ disk, err }: World, path: string): void {
+  const sumsPath = sumsPathOf(path);
+  if (!disk.existsSync(sumsPath) || !disk.existsSync(path)) return;
+  const file = disk.openSync(path, {});
+  try {
+    const { sumsProblem } = new CountedPages(disk, file, path);
+    if (sumsProblem === null) return;
+    err(`Warning: ${sumsPath} is of no use (${sumsProblem}): a changed value is not noticed.\n`);
+  } catch (error) {
+    // The command will say what is wrong with the database.
+    if (!(error instanceof BoltError)) throw error;
+  } finally {
+    disk.closeSync(file);
   }
 }
 

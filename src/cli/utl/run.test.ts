@@ -273,6 +273,17 @@ test("no command takes a changed value from a directory that Skein wrote last", 
   }
 });
 
+test("checksums that cannot be used are warned of", async () => {
+  const machine = await restoredMachine();
+  machine.disk.flip("/data/member/db.sums", 100, 1);
+  const restoring = ["snapshot", "restore", "--skip-hash-check", "--data-dir=/again"];
+  for (const command of [["check"], restoring]) {
+    const { code, err } = await machine.run(...command, MEMBER_DB);
+    assert.equal(code, 0);
+    assert.match(err, /Warning: \/data\/member\/db.sums is of no use \(the file is damaged/);
+  }
+});
+
 test("defrag vouches for no database that it could not check", async () => {
   const machine = await restoredMachine();
   machine.disk.unlinkSync("/data/member/db.sums");

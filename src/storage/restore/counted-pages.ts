@@ -14,6 +14,8 @@ const CACHE_BYTES = 8 * 1024 * 1024;
 export class CountedPages extends PageFile {
   /** True when there are such checksums. */
   readonly hasSums: boolean;
+  /** Why there are none although Skein wrote last; else null. */
+  readonly sumsProblem: string | null;
   readonly #onProgress: OnProgress;
   #pagesRead = 0;
 
@@ -25,6 +27,8 @@ export class CountedPages extends PageFile {
     const source = { disk, path: sumsPathOf(path), sums, isReadOnly: true };
     const loaded = loadSums(source, { ...this.meta, mark: this.mark });
     this.hasSums = loaded !== null && "file" in loaded;
+    const isMissed = loaded !== null && "reason" in loaded && !loaded.isExpected;
+    this.sumsProblem = isMissed ? loaded.reason : null;
     if (loaded === null || "reason" in loaded) return;
     disk.closeSync(loaded.file);
     this.verifyWith(sums);
