@@ -61,7 +61,7 @@ export interface MemberConfig {
   readonly forceNewCluster: boolean;
   readonly maxLearners: number;
   /** How far the cluster's version may rise. Empty: a new cluster gets 3.7, others stay. */
-  readonly maxClusterVersion: "" | "3.5" | "3.6" | "3.7";
+  readonly maxClusterVersion: (typeof MAX_CLUSTER_VERSIONS)[number];
 
   readonly listenPeerUrls: readonly MemberUrl[];
   /** gRPC, and HTTP too unless `listenClientHttpUrls` is not empty. */
@@ -173,6 +173,9 @@ export function memberConfig(
     ...overrides,
   };
 }
+
+/** The values of `maxClusterVersion`. */
+export const MAX_CLUSTER_VERSIONS = ["", "3.5", "3.6", "3.7"] as const;
 
 /** Defaults that do not depend on other settings. */
 const DEFAULT_BEHAVIOUR = {

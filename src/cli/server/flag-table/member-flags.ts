@@ -1,3 +1,4 @@
+import { MAX_CLUSTER_VERSIONS } from "../../../member/config.ts";
 import { section } from "./flag-spec.ts";
 
 const LOCAL_PEER = "http://localhost:2380";
@@ -184,7 +185,7 @@ export const CLUSTERING_FLAGS = section("Clustering", [
     "enum",
     "",
     "Not in etcd. Lets the cluster's version rise to 3.5, 3.6 or 3.7; empty: it stays.",
-    { choices: ["", "3.5", "3.6", "3.7"] },
+    { choices: MAX_CLUSTER_VERSIONS },
   ],
   ["pre-vote", "bool", "true", "Asks whether it could win before it starts an election."],
   ["auto-compaction-mode", "string", "periodic", "periodic or revision."],

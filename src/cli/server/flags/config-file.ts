@@ -139,6 +139,10 @@ function fileValue(flag: FlagSpec, found: unknown): Parsed<Value> {
       }
       return { value: flag.kind === "list" ? found.map(String) : found.map(String).sort() };
     case "enum":
+      // A version, which YAML takes for a number.
+      if (flag.name === "max-cluster-version" && typeof found === "number") {
+        return { value: String(found) };
+      }
       return typeof found === "string" ? { value: found } : wrong;
     case "string":
     case "urls":

@@ -316,3 +316,11 @@ test("help and version win over what comes with them", () => {
 test("etcd's other programs are named as not served", () => {
   assert.match(reasonOf(["gateway", "start"]), /gateway is not yet served/);
 });
+
+test("max-cluster-version is one of three, in a file also without quotes", () => {
+  const inFile = (value: string) => ({ file: `max-cluster-version: ${value}` });
+  assert.equal(configOf(["--max-cluster-version=3.6"]).maxClusterVersion, "3.6");
+  assert.equal(configOf(["--config-file=f"], inFile("3.7")).maxClusterVersion, "3.7");
+  assert.match(reasonOf(["--max-cluster-version=3.4"]), /invalid value/);
+  assert.match(reasonOf(["--config-file=f"], inFile("3.7.0")), /must be 3.5, 3.6 or 3.7/);
+});

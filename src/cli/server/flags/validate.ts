@@ -1,3 +1,4 @@
+import { MAX_CLUSTER_VERSIONS } from "../../../member/config.ts";
 import type { MemberUrl } from "../../../member/config.ts";
 import { goDuration } from "../../go/go-text.ts";
 import { parseRetention } from "./retention.ts";
@@ -92,6 +93,10 @@ function checkUrls(settings: Settings): string | null {
 function checkBootstrap(settings: Settings): string | null {
   const state = settings.text("initial-cluster-state");
   if (state !== "new" && state !== "existing") return `unexpected clusterState "${state}"`;
+  const version = settings.text("max-cluster-version");
+  if (!(MAX_CLUSTER_VERSIONS as readonly string[]).includes(version)) {
+    return `max-cluster-version must be 3.5, 3.6 or 3.7, not "${version}"`;
+  }
   const endpoints = settings.list("discovery-endpoints");
   const ways = [
     settings.isSet("initial-cluster") && settings.text("initial-cluster") !== "",
