@@ -37,6 +37,7 @@ const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 interface Machine {
   readonly applier: Applier;
   readonly store: KvStore;
+  readonly membership: Membership;
   /** What was answered, one line each. */
   readonly said: string[];
 }
@@ -69,13 +70,14 @@ function newMachine(quotaBytes = NO_QUOTA, clock: Clock = new VirtualClock()): M
     onLeaseRevoked: () => {},
     storesCheckpoints: () => true,
   };
+  const membership = new Membership();
   const applier = new Applier({
     memberId: 0n,
     clock,
     store,
     backend,
     committer: new Committer(backend),
-    membership: new Membership(),
+    membership,
     alarms: new Alarms(),
     accounts: new Accounts(backend),
     lessor,
@@ -87,7 +89,7 @@ function newMachine(quotaBytes = NO_QUOTA, clock: Clock = new VirtualClock()): M
       throw new Error("no core here");
     },
   });
-  return { applier, store, said };
+  return { applier, store, membership, said };
 }
 
 function entry(index: number, request: InternalRaftRequest["request"]): Entry {
@@ -319,4 +321,20 @@ test("a transaction of very many operations is decoded, planned and applied in s
   refused.push(entry(4, { case: "txn", value: txn }));
   for (let done = 0; done < 2;) done += applier.apply(refused, done);
   assert.equal(said.at(-1), "failed 4: noSpace");
+});
+
+test("entries in the form of the first API set the cluster's version and a member's name", () => {
+  const field = (tag: number, text: string): number[] => [tag, text.length, ...utf8(text)];
+  const v2Put = (index: number, path: string, value: string): Entry => {
+    const fields = [8, index, ...field(0x12, "PUT"), ...field(0x1a, path), ...field(0x22, value)];
+    return { type: EntryType.normal, term: 2, index, data: Uint8Array.from(fields) };
+  };
+  const machine = newMachine();
+  const { membership } = machine;
+  membership.add({ id: 10n, name: "", peerUrls: [], clientUrls: [], isLearner: false });
+  applyAll(machine, [
+    v2Put(1, "/0/version", "3.5.0"),
+    v2Put(2, "/0/members/a/attributes", `{"name":"m1","clientURLs":null}`),
+  ]);
+  assert.deepEqual([membership.clusterVersion, membership.get(10n)!.name], ["3.5.0", "m1"]);
 });
