@@ -6,16 +6,17 @@ import type { SchemaState } from "../../storage/schema/open-schema.ts";
 import { SnapDirectory } from "../../storage/snap/snap-directory.ts";
 import type { SnapFile } from "../../storage/snap/snap-file.ts";
 import type { MemberConfig } from "../config.ts";
+import { StartError } from "../start-error.ts";
 import { type StartState, termAt } from "./open-log.ts";
 import { membershipTree } from "./snapshotter.ts";
 
 /**
- * Lets the log begin anew behind a database that etcd wrote, if the log lacks its last entry.
- * Nothing is lost then: an etcd that catches up applies entries before it has synced them, and one
- * that was just restarted sends a database with more entries than its message says. What was
- * applied is committed, so the database counts as a snapshot (Raft paper, section 7).
+ * Lets the log begin anew behind a database that a leader sent with more entries than its message
+ * said, as an etcd does that was just restarted. What was applied is committed, so the database
+ * counts as a later snapshot (Raft paper, section 7). For a database without Skein's mark only.
  *
- * Returns `start` in all other cases, and for a single member: that syncs before it applies.
+ * Returns `start` in all other cases: a log that ends with an entry may have lost later ones, and
+ * with them writes that were acknowledged.
  * @throws DiskError.
  */
 export function joinedToDatabase(
@@ -23,14 +24,16 @@ export function joinedToDatabase(
   schema: SchemaState,
   { platform, config }: { readonly platform: Platform; readonly config: MemberConfig },
 ): StartState {
-  const { consistentIndex: index, term, members } = schema;
-  const isAmongOthers = members.length > 1 && members.some(({ id }) => id === start.memberId);
-  if (!isAmongOthers || !lacksEntry(start, schema)) return start;
+  const { consistentIndex: index, term } = schema;
+  const { wal, hardState: before, lastIndex } = start;
+  const endsWithSnapshot = lastIndex > 0 && lastIndex === start.snapshotIndex;
+  if (!endsWithSnapshot || index <= lastIndex || !isOneOfSeveral(start, schema)) return start;
+  // etcd before 3.5 did not store the term.
+  if (term === 0) return start;
   const membership = membershipOf(schema);
   const snapshot = { index, term, confState: membership.confState() };
   const file = { ...snapshot, data: membershipTree(membership) };
   saveNow(platform.disk, `${config.dataDir}/member/snap`, file);
-  const { wal, hardState: before, lastIndex } = start;
   const inTerm = term > before.term ? { ...before, term, vote: 0n } : before;
   const hardState = { ...inTerm, commit: index };
   // In this order any part of it is a sound log. The database's next commit is queued behind it.
@@ -46,12 +49,33 @@ export function joinedToDatabase(
   return { ...start, ...at, hardState, entries: [] };
 }
 
-/** The log ends before the database's last entry, or has that of an earlier leader there. */
-function lacksEntry(start: StartState, { consistentIndex, term }: SchemaState): boolean {
-  // etcd before 3.5 did not store the term.
-  if (term === 0 || consistentIndex <= start.hardState.commit) return false;
-  const logged = termAt(start, consistentIndex);
-  return consistentIndex > start.lastIndex || (logged > 0 && logged < term);
+/**
+ * Refuses a log that lacks the last entry of the database at `path`. `wasOurs`: Skein certainly
+ * wrote that last. @throws StartError.
+ */
+export function refuseDatabaseAhead(
+  start: StartState,
+  schema: SchemaState,
+  { path, walDir, wasOurs }: { path: string; walDir: string; wasOurs: boolean },
+): void {
+  const { consistentIndex: index, term } = schema;
+  const logged = termAt(start, index);
+  const isReplaced = index > start.hardState.commit && logged > 0 && logged < term;
+  if (index <= start.lastIndex && !isReplaced) return;
+  const end = isReplaced ? "has an entry of an earlier leader there" : `ends at ${start.lastIndex}`;
+  const missing = "Acknowledged writes are missing in the log: put the segments back, or restore.";
+  throw new StartError(
+    `${path} has entries up to ${index}, and the log in ${walDir} ${end}`,
+    wasOurs || !isOneOfSeveral(start, schema)
+      ? missing
+      : "An etcd that crashes while it catches up may leave that: start it, let it catch up, " +
+          `and stop it in order. Otherwise: ${missing}`,
+  );
+}
+
+function isOneOfSeveral({ memberId }: StartState, { members }: SchemaState): boolean {
+  const others = members.filter(({ id }) => id !== memberId);
+  return others.length < members.length && others.some(({ isLearner }) => !isLearner);
 }
 
 function membershipOf({ members, removed, clusterVersion }: SchemaState): Membership {

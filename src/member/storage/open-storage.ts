@@ -26,7 +26,7 @@ import { forcedAlone, forsakenBefore, refuseHalfForced } from "../cluster/forced
 import type { MemberConfig } from "../config.ts";
 import { forgetJoining } from "../join/joining.ts";
 import { RemovedError, StartError } from "../start-error.ts";
-import { joinedToDatabase } from "./database-ahead.ts";
+import { joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
 import { IndexFile } from "./index-file.ts";
 import { openingLog, type StartState } from "./open-log.ts";
 
@@ -77,11 +77,14 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     const index = schema?.consistentIndex ?? 0;
     if (!walExists(wal)) refuseWithoutLog(path, wal.dir, index);
     // An etcd that catches up writes a commit index together with the entries that it commits.
-    const commitIsDurable = file === null || file.wasOurs;
-    const log = { ...wal, commitIsDurable: wal.commitIsDurable === true && commitIsDurable };
+    const wasOurs = file === null || file.wasOurs;
+    const log = { ...wal, commitIsDurable: wal.commitIsDurable === true && wasOurs };
     start = yield* openingLog(platform, config, log, newestSnapshot(path, config, index));
-    if (schema !== null && !commitIsDurable) start = joinedToDatabase(start, schema, options);
-    if (schema !== null) refuseContradiction(schema, start, config);
+    if (schema !== null) {
+      if (!wasOurs) start = joinedToDatabase(start, schema, options);
+      refuseDatabaseAhead(start, schema, { path, walDir: wal.dir, wasOurs });
+      refuseOtherMember(schema, start, config);
+    }
     if (file !== null) {
       start = { ...start, forsaken: forsakenBefore(start, readForsakenMembers(file)) };
     }
@@ -189,17 +192,10 @@ function newestSnapshot(
   };
 }
 
-function refuseContradiction(schema: SchemaState, start: StartState, config: MemberConfig): void {
+function refuseOtherMember(schema: SchemaState, start: StartState, config: MemberConfig): void {
   const { consistentIndex, members } = schema;
   const path = databasePath(config);
   if (consistentIndex === 0) return;
-  if (consistentIndex > start.lastIndex) {
-    throw new StartError(
-      `${path} has entries up to ${consistentIndex}, ` +
-        `and the log in ${config.walDir} ends at ${start.lastIndex}`,
-      "Acknowledged writes are missing in the log: put the segments back, or restore.",
-    );
-  }
   if (members.some(({ id }) => id === start.memberId)) return;
   if (schema.removed.includes(start.memberId)) throw new RemovedError();
   // It has not applied its own joining yet.

@@ -13,7 +13,7 @@ const DB = `${SNAP}/db`;
 const SETTLE_MS = 2000;
 
 function started(seed: number, size = 3): ClusterWorld {
-  const world = new ClusterWorld(seed, size);
+  const world = new ClusterWorld(seed, size, { config: { snapshotCatchupEntries: 8 } });
   world.start();
   assert.ok(world.put(world.newLeader(), "first", "1").ok);
   world.clock.runFor(SETTLE_MS);
@@ -60,29 +60,60 @@ function assertTakesPart(world: ClusterWorld, machine: Machine): void {
     world.clock.runFor(5 * SETTLE_MS);
     assert.ok(world.put(machine, "later", value).ok);
     assert.equal(world.get(machine, "k4"), "acknowledged");
-    assert.equal(world.get(machine, "lost"), undefined);
     world.kill(machine, "power");
     world.start([machine]);
   }
-  assert.deepEqual([world.fatal, world.replaced], [[], 0]);
+  assert.deepEqual([world.fatal, world.replaced], [[], 1]);
 }
 
-test("a follower goes on from a database that etcd left ahead of its log, crash or not", () => {
+/** Leaves a follower that has just taken over a state, whose database has some entries more. */
+function withLaterState(world: ClusterWorld): Machine {
+  const leader = world.leader!;
+  const late = world.machines.find((each) => each !== leader)!;
+  world.kill(late, "kill");
+  for (let at = 0; at < 30; at += 1) assert.ok(world.put(leader, "missed", "x").ok);
+  world.clock.runFor(SETTLE_MS);
+  world.restart = () => {};
+  world.start([late]);
+  assert.ok(world.clock.runUntil(() => late.member === null, 10 * SETTLE_MS));
+  leaveLogBehind(world, late, () => {
+    world.start([late]);
+    putSome(world, leader);
+  });
+  return late;
+}
+
+test("a member goes on from a state that has more entries than etcd said, crash or not", () => {
   for (let lifeMs = 0; lifeMs < 8; lifeMs += 0.5) {
     const world = started(lifeMs * 2 + 1);
-    const leader = world.leader!;
-    const follower = world.machines.find((each) => each !== leader)!;
-    leaveLogBehind(world, follower, () => putSome(world, leader));
-    passAsEtcds(follower.disk);
-    world.start([follower]);
+    const late = withLaterState(world);
+    passAsEtcds(late.disk);
+    world.start([late]);
     world.clock.runFor(lifeMs);
-    world.kill(follower, "power");
-    world.start([follower]);
-    assertTakesPart(world, follower);
+    world.kill(late, "power");
+    world.start([late]);
+    assertTakesPart(world, late);
   }
 });
 
-test("so does a former leader, whose log still has entries of its own there", () => {
+test("not if Skein has written since: then the log has lost entries", () => {
+  const world = started(19);
+  const late = withLaterState(world);
+  assert.throws(() => world.start([late]), /has entries up to \d+, and the log .* ends at/);
+});
+
+test("a log that ends with an entry before the database's last is refused", () => {
+  for (const size of [3, 1]) {
+    const world = started(21, size);
+    const leader = world.leader!;
+    leaveLogBehind(world, leader, () => putSome(world, leader));
+    passAsEtcds(leader.disk);
+    const remedy = size === 1 ? /^Acknowledged writes are missing/ : /^An etcd that crashes/;
+    assert.throws(() => world.start([leader]), { message: /the log .* ends at/, remedy });
+  }
+});
+
+test("so is that of a former leader, which still has entries of its own there", () => {
   const world = started(20);
   const old = world.leader!;
   const others = world.machines.filter((each) => each !== old).map(({ name }) => name);
@@ -95,16 +126,5 @@ test("so does a former leader, whose log still has entries of its own there", ()
     world.clock.runFor(5 * SETTLE_MS);
   });
   passAsEtcds(old.disk);
-  world.start([old]);
-  assertTakesPart(world, old);
-});
-
-test("entries are lost and the start refused, if Skein wrote last or the member is alone", () => {
-  for (const size of [3, 1]) {
-    const world = started(21, size);
-    const leader = world.leader!;
-    leaveLogBehind(world, leader, () => putSome(world, leader));
-    if (size === 1) passAsEtcds(leader.disk);
-    assert.throws(() => world.start([leader]), /has entries up to \d+, and the log .* ends at/);
-  }
+  assert.throws(() => world.start([old]), /has an entry of an earlier leader there/);
 });
