@@ -4,13 +4,34 @@ import { SchemaError } from "./error.ts";
 import type { Place } from "./error.ts";
 
 const NUMBER_BYTES = 8;
+/** The buckets whose keys are names that etcd has chosen. None of those begins with another. */
+const OF_FIXED_KEYS: ReadonlySet<Place["bucket"]> = new Set(["auth", "cluster", "meta"] as const);
 
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
-/** A copy of the value at `place`; null when there is none. */
+/**
+ * A copy of the value at `place`; null when there is none.
+ * @throws SchemaError when its key is damaged so that it has become longer.
+ */
 export function readEntry(reader: BackendReader, place: Place): Uint8Array | null {
   const found = newSpan();
-  return reader.get(place.bucket, keyBytes(place), found) ? copyOfSpan(found) : null;
+  if (reader.get(place.bucket, keyBytes(place), found)) return copyOfSpan(found);
+  if (OF_FIXED_KEYS.has(place.bucket)) refuseLongerKey(reader, place);
+  return null;
+}
+
+/**
+ * When the length of the last key of a page grows, the key takes in the first bytes of its value,
+ * and the value some of the zeros behind it. The page is sound then, and the entry seems missing.
+ */
+function refuseLongerKey(reader: BackendReader, place: Place): void {
+  const wanted = keyBytes(place);
+  const cursor = reader.cursor(place.bucket);
+  cursor.seek(wanted);
+  if (!cursor.next()) return;
+  const next = copyOfSpan(cursor.key);
+  if (!wanted.every((byte, at) => byte === next[at])) return;
+  throw new SchemaError(place, `the key has ${next.length} bytes instead of ${wanted.length}`);
 }
 
 /** Puts the value into the open batch; a text as UTF-8. */

@@ -34,6 +34,23 @@ test("a new database says nothing, and may be opened", () => {
   requireAuthOff(openMemoryBackend());
 });
 
+test("an entry whose key has grown into its value is not taken for a missing one", () => {
+  const cases: [PlainBucket, string][] = [
+    ["auth", "authRevision"],
+    ["auth", "authEnabled"],
+    ["cluster", "clusterVersion"],
+    ["meta", "term"],
+  ];
+  for (const [bucket, key] of cases) {
+    const backend = openMemoryBackend();
+    put(backend, bucket, `${key.slice(0, -1)}~`, "00");
+    assert.deepEqual(readSchema(backend), EMPTY, "other keys are allowed");
+    put(backend, bucket, `${key}\0`, "0000000000000100");
+    const problem = `the key has ${key.length + 1} bytes instead of ${key.length}`;
+    assert.throws(() => readSchema(backend), { name: "SchemaError", bucket, key, problem });
+  }
+});
+
 test("everything that was written is read, of a root as well", () => {
   const backend = openMemoryBackend();
   const member = { id: 0xeb24df917c9c151n, name: "a", peerUrls: ["p"], clientUrls: ["c"] };
