@@ -1,19 +1,57 @@
+import { PAGE_HEADER_BYTES } from "../../../src/storage/backend/bolt-pages/format.ts";
 import { PageFile } from "../../../src/storage/backend/bolt-pages/page-file.ts";
 import { DB_PATH } from "../crash/bbolt.ts";
+import { type Buckets, bucketsOf, differenceOf } from "./buckets.ts";
 import { masksOf } from "./log.ts";
 import { type Region, regionsOf } from "./regions.ts";
 import type { Tally } from "./tally.ts";
-import { bytesOf, copyOf, type Target, truncate, tryStart } from "./target.ts";
+import { bytesOf, copyOf, type Outcome, type Target, truncate, tryStart } from "./target.ts";
 
 const SUMS_PATH = "data/member/db.sums";
 
-/** The used pages of the database, without the free space at the end of the file. */
-function pagesOf(target: Target): Uint8Array {
-  const { disk } = target;
-  const file = disk.openSync(DB_PATH, {});
-  const { endPage, pageBytes } = new PageFile(disk, file, DB_PATH);
-  disk.closeSync(file);
-  return bytesOf(disk, DB_PATH).subarray(0, endPage * pageBytes);
+/** A database before its damage. */
+class Original {
+  /** The used pages, without the free space at the end of the file. */
+  readonly bytes: Uint8Array;
+  readonly regions: readonly Region[];
+  readonly #target: Target;
+  readonly #pageBytes: number;
+  readonly #newestMetaPage: number;
+  readonly #newest: Buckets;
+  /** The commit before, which is taken when the newest meta page is damaged. */
+  readonly #older: Buckets;
+
+  constructor(target: Target) {
+    const { disk } = copyOf(target);
+    const file = disk.openSync(DB_PATH, {});
+    const { endPage, pageBytes, meta } = new PageFile(disk, file, DB_PATH);
+    disk.closeSync(file);
+    this.bytes = bytesOf(disk, DB_PATH).subarray(0, endPage * pageBytes);
+    this.regions = regionsOf(this.bytes);
+    this.#target = target;
+    this.#pageBytes = pageBytes;
+    this.#newestMetaPage = meta.txid % 2;
+    this.#newest = bucketsOf(disk);
+    disk.flip(DB_PATH, this.#newestMetaPage * pageBytes + PAGE_HEADER_BYTES, 0xff);
+    this.#older = bucketsOf(disk);
+  }
+
+  /** Starts a member on a copy with one byte changed. It is only whole if all its buckets are. */
+  tryFlip(at: number, mask: number): Outcome {
+    const world = copyOf(this.#target);
+    world.disk.flip(DB_PATH, at, mask);
+    // Before the start, which writes to the file.
+    const found = bucketsOf(world.disk);
+    const outcome = tryStart(world, this.#target, DB_PATH);
+    if (outcome.kind !== "whole") return outcome;
+    const isOfNewest = Math.floor(at / this.#pageBytes) === this.#newestMetaPage;
+    const wanted = isOfNewest && this.regions[at] === "meta" ? this.#older : this.#newest;
+    const message = differenceOf(found, wanted);
+    if (message === null) return outcome;
+    const isFree = (page: number): boolean => this.regions[page * this.#pageBytes] === "free";
+    const isStale = this.regions[at] === "bucket header" && [...found.leaves].some(isFree);
+    return { kind: isStale ? "stale" : "wrong", message };
+  }
 }
 
 /**
@@ -26,15 +64,12 @@ export function damageDatabase(
   { turns, hasSums }: { readonly turns: Iterable<number>; readonly hasSums: boolean },
 ): void {
   const target = hasSums ? whole : withoutSums(whole);
-  const bytes = pagesOf(target);
-  const regions = regionsOf(bytes);
+  const original = new Original(target);
+  const { bytes, regions } = original;
   for (const at of turns) {
     if (at >= bytes.length) break;
     for (const mask of masksOf(bytes[at]!, at)) {
-      const world = copyOf(target);
-      world.disk.flip(DB_PATH, at, mask);
-      const outcome = tryStart(world, target, DB_PATH);
-      tally.database(regions[at]!, `byte ${at} mask ${mask}`, outcome, hasSums);
+      tally.database(regions[at]!, `byte ${at} mask ${mask}`, original.tryFlip(at, mask), hasSums);
     }
     const cut = copyOf(target);
     truncate(cut.disk, DB_PATH, at);

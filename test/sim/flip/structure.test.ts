@@ -14,6 +14,8 @@ const PAGE_BYTES = 4096;
 const COUNT_AT = 10;
 /** The length of the value is the last field of an element. */
 const LENGTH_BYTES = 4;
+/** The length of the key comes before it. */
+const KEY_LENGTH_BEFORE_END = 8;
 /** With it, one of the shorter values is still a KeyValue. */
 const SHORTER_SEED = 3;
 
@@ -40,5 +42,14 @@ test("no leaf is served without its pairs or with a shorter last one, even witho
     const isLastLength = region === "elements" && regions[at + LENGTH_BYTES] !== "elements";
     return isCount || isLastLength ? [at] : [];
   });
+  assertNoneServed(target, turns);
+});
+
+test("no entry is lost because the last key of a leaf has become longer, even without sums", () => {
+  const target = makeTarget(SEED);
+  const regions = regionsOf(bytesOf(target.disk, DB_PATH));
+  const turns = regions.flatMap((region, at) =>
+    region === "elements" && regions[at + 1] !== "elements" ? [at + 1 - KEY_LENGTH_BEFORE_END] : [],
+  );
   assertNoneServed(target, turns);
 });

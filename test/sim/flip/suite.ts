@@ -14,9 +14,10 @@ const STRIDES = {
  * Damages each byte of a small log and of a small database in turn, and cuts both at each length.
  *
  * Damage of the log must be reported, or may cost the newest entries, but none that is in the
- * database. Damage of the database must be reported or have no effect. Without the checksums of its
- * pages, which are missing after etcd has written, changed keys and values may be served, as
- * nothing in the format reveals them. A report must name the file, the place in it, and a remedy.
+ * database. Damage of the database must be reported or have no effect on any bucket. Without the
+ * checksums of its pages, which are missing after etcd has written, changed keys and values may be
+ * served, as nothing in the format reveals them. A report must name the file, the place in it, and
+ * a remedy; no damage may end in an error of another kind, such as a failed assert.
  *
  * The argument `log` or `database` runs only that part. An argument such as `2/8` runs the second
  * of eight equal shares, which together try every case if they have the same seed.

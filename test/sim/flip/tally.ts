@@ -5,6 +5,11 @@ import type { Outcome } from "./target.ts";
 /** Number of failures that are printed. */
 const SHOWN_MAX = 12;
 
+/** Whatever is damaged: a member that cannot go on has to say why, and what to do. */
+function isNeverAllowed({ kind }: Outcome): boolean {
+  return kind === "unexplained" || kind === "crashed";
+}
+
 /** Counts the outcomes for each kind of damage, and collects those that must not happen. */
 export class Tally {
   readonly #counts = new Map<string, number>();
@@ -22,16 +27,22 @@ export class Tally {
   /** Records damage of the log. Its newest entries may be lost, but nothing wrong may be served. */
   log(what: string, where: string, outcome: Outcome): void {
     this.#count(`log, ${what}`, outcome);
-    if (outcome.kind === "wrong" || outcome.kind === "unexplained") {
-      this.fail(`${what} ${where}: ${outcome.message}`);
+    if (outcome.kind === "wrong" || isNeverAllowed(outcome)) {
+      this.fail(`${what} ${where}: ${JSON.stringify(outcome)}`);
     }
   }
 
-  /** Records damage of the database. Without checksums, wrong keys and values may be served. */
+  /**
+   * Records damage of the database. Without checksums, wrong keys and values may be served, and a
+   * stale page may be taken for a bucket.
+   */
   database(region: Region, where: string, outcome: Outcome, hasSums: boolean): void {
     this.#count(`database ${hasSums ? "with" : "without"} sums, ${region}`, outcome);
     const isBad = outcome.kind === "wrong" || outcome.kind === "shorter";
-    if (outcome.kind === "unexplained" || (isBad && (hasSums || !this.#isContent(region)))) {
+    const isMissed = hasSums
+      ? isBad || outcome.kind === "stale"
+      : isBad && !this.#isContent(region);
+    if (isMissed || isNeverAllowed(outcome)) {
       this.fail(`flip in ${region}, ${where}: ${JSON.stringify(outcome)}`);
     }
   }

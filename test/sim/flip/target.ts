@@ -1,6 +1,7 @@
 import { Prng } from "../../../src/base/prng.ts";
 import { StartError } from "../../../src/member/start-error.ts";
 import { DamagedStoreError } from "../../../src/mvcc/store/restore.ts";
+import { encodeLeaseGrantRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { BoltError } from "../../../src/storage/backend/bolt-pages/error.ts";
@@ -38,6 +39,8 @@ const BEHIND = 15;
 const VALUE_BYTES_MAX = 80;
 /** Time in ms in which a commit surely happens. */
 const COMMIT_MS = 1000;
+/** Leases, so that a bucket other than `key` has several entries. None of them expires. */
+const LEASES = { count: 3, ttl: 86_400 } as const;
 
 /** A small data directory to damage, with what it contains. */
 export interface Target {
@@ -58,8 +61,15 @@ export type Outcome =
   | { readonly kind: "refused"; readonly message: string }
   /** The same, but the operator is not told where the damage is or what to do. */
   | { readonly kind: "unexplained"; readonly message: string }
-  /** Wrong data is served, or the error is of another type. */
-  | { readonly kind: "wrong"; readonly message: string };
+  /** Wrong data is served, or the damage is only reported after the start. */
+  | { readonly kind: "wrong"; readonly message: string }
+  /**
+   * The keys are right, but the header of another bucket now names a free page, which is still a
+   * sound leaf of an earlier commit. The file does not say which pages are free.
+   */
+  | { readonly kind: "stale"; readonly message: string }
+  /** An error that is not in `TYPED`, such as a failed assert, is thrown or stops the member. */
+  | { readonly kind: "crashed"; readonly message: string };
 
 /** Runs a member and kills it when some of its writes are only in the log. */
 export function makeTarget(seed: number): Target {
@@ -68,7 +78,9 @@ export function makeTarget(seed: number): Target {
   const life = new Life(world, new Ledger(), prng.uint32(), OPTIONS);
   life.verify();
   life.load(prng, COMMITTED, { valueBytesMax: VALUE_BYTES_MAX });
+  grantLeases(life);
   world.clock.runFor(COMMIT_MS);
+  if (life.member.replica.lessor.size !== LEASES.count) throw new Error("leases are missing");
   const committedRevision = life.member.replica.store.currentRevision;
   // Without compactions: one could get lost together with the damaged entries, and the expected
   // data would be different.
@@ -89,6 +101,13 @@ export function makeTarget(seed: number): Target {
     throw new Error(`the file ends at ${inFile}, of ${committedRevision} and ${revision}`);
   }
   return { disk, ledger: again.ledger, revision, committedRevision: inFile };
+}
+
+function grantLeases({ member }: Life): void {
+  for (let id = 1n; id <= LEASES.count; id += 1n) {
+    const request = encodeLeaseGrantRequestToBytes({ id, ttl: LEASES.ttl });
+    member.call("Lease/LeaseGrant", request, () => {});
+  }
 }
 
 /** A copy of the target's disk, to be damaged. */
@@ -115,18 +134,28 @@ export function tryStart(world: World, target: Target, damaged: string): Outcome
     found = life.member.replica.store.currentRevision;
     if (!life.isOver) goOn(life);
   } catch (error) {
-    return { kind: "wrong", message: `served with ${String(error)}` };
+    return isTyped(error) ? { kind: "wrong", message: `served with ${error}` } : crashed(error);
   } finally {
     life.member.die();
   }
+  if (life.fatal !== null && !isTyped(life.fatal)) return crashed(life.fatal);
   if (life.isOver) return { kind: "wrong", message: life.problems.join("; ") };
   return found === revision ? { kind: "whole" } : { kind: "shorter", revision: found };
 }
 
+function isTyped(error: unknown): error is Error {
+  return TYPED.some((type) => error instanceof type);
+}
+
+/** With the stack, as such an error does not say by itself what it is about. */
+function crashed(error: unknown): Outcome {
+  return { kind: "crashed", message: (error as Error).stack ?? String(error) };
+}
+
 function refusal(error: unknown, damaged: string): Outcome {
+  if (!isTyped(error)) return crashed(error);
   const message = String(error);
-  if (!TYPED.some((type) => error instanceof type)) return { kind: "wrong", message };
-  const lack = lackOf(error as Error, damaged);
+  const lack = lackOf(error, damaged);
   if (lack === null) return { kind: "refused", message };
   return { kind: "unexplained", message: `refused without ${lack}: ${message}` };
 }
@@ -139,6 +168,7 @@ function goOn(life: Life): void {
   const next = new Life(crashNow(disk, { mode: "kill", seed: 1 }), life.ledger, 2, OPTIONS);
   next.verify();
   next.member.die();
+  life.fatal ??= next.fatal;
   life.problems.push(...next.problems.map((problem) => `at the next start: ${problem}`));
 }
 
