@@ -28,6 +28,8 @@ export class FaultPlan {
   readOnly = false;
   /** Number of operations that have failed as planned. */
   hits = 0;
+  /** Is told of each of them. */
+  onHit: (op: FaultPoint, path: string) => void = () => {};
 
   add(fault: Fault): void {
     this.#faults.push({ fault, seen: 0 });
@@ -49,7 +51,9 @@ export class FaultPlan {
       const at = entry.seen++ - (fault.after ?? 0);
       if (at >= 0 && at < (fault.times ?? 1)) code ??= fault.code;
     }
-    if (code !== null) this.hits += 1;
+    if (code === null) return null;
+    this.hits += 1;
+    this.onHit(op, path);
     return code;
   }
 }

@@ -11,6 +11,7 @@ import { Ledger } from "../crash/ledger.ts";
 import { crashNow, Life, type LifeOptions, newWorld, STUCK_MS, type World } from "../crash/life.ts";
 import { judgeRestore, restoring, SNAPSHOT } from "../crash/restore-steps.ts";
 import { type FaultResult, type FaultRound, misnamed } from "./round.ts";
+import { VitalFailures } from "./vital.ts";
 
 /** Large enough that the log needs no care: the calls that fail are those of the maintenance. */
 const OPTIONS: LifeOptions = {
@@ -19,6 +20,8 @@ const OPTIONS: LifeOptions = {
 /** Number of requests that fill the database, and of those beside and after the maintenance. */
 const FILL_ANSWERS = 150;
 const ANSWERS = 6;
+/** Time in ms within which a member learns that an operation has failed. */
+const TOLD_MS = 10;
 const EMPTY = new Uint8Array(0);
 
 /** A stopped member whose database has free and half-empty pages, and a snapshot of it. */
@@ -152,9 +155,12 @@ class Round {
     const { seed, fault } = this.#round;
     const prng = new Prng(seed + this.#ledger.acknowledged);
     const revision = this.#ledger.lastRevision;
+    const vital = new VitalFailures(life.world.disk);
     const end = begin(life, method);
     life.load(prng, ANSWERS, { compact: false });
     const reply = end();
+    // The disk may not have told the member yet.
+    if (vital.first !== null) life.world.clock.runUntil(() => life.fatal !== null, TOLD_MS);
     life.member.die();
     if (reply?.error === null) {
       if (method === "Maintenance/Snapshot") this.#checkSnapshot(snapshotIn(reply), revision);
@@ -163,7 +169,7 @@ class Round {
       if (!isNamed) this.#problems.push(`${method} failed with: ${reply.error}`);
     }
     if (life.fatal !== null) throw life.fatal;
-    this.#problems.push(...life.problems);
+    this.#problems.push(...vital.ofSurvivor, ...life.problems);
   }
 
   /** A snapshot that was sent without an error must have everything up to `revision`. */

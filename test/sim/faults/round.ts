@@ -8,6 +8,7 @@ import type { Fault } from "../../../src/sim/world/faults.ts";
 import { Clients } from "../crash/clients.ts";
 import { Ledger } from "../crash/ledger.ts";
 import { SimMember } from "../sim-member.ts";
+import { VitalFailures, type VitalFile } from "./vital.ts";
 
 /**
  * Virtual time in ms after which a member that is not ready, or does not answer, counts as stuck.
@@ -50,12 +51,15 @@ export interface FaultResult {
   /** Number of lives that survived the fault. */
   readonly survived: number;
   readonly acknowledged: number;
+  /** The files of which a failed write or sync had to stop a member. */
+  readonly vital?: ReadonlySet<VitalFile>;
 }
 
 /**
  * Starts a member, lets it work and closes it while operations of its disk fail. It may go on where
- * that is safe. Otherwise it must stop and report the right kind of fault. Once the disk works
- * again, everything that was acknowledged must be there, and writes must succeed.
+ * that is safe, which it never is after a failed write or sync of log or database. Otherwise it
+ * must stop and report the right kind of fault. Once the disk works again, everything that was
+ * acknowledged must be there, and writes must succeed.
  */
 export function runFaultRound(round: FaultRound): FaultResult {
   return new Round(round).run();
@@ -67,6 +71,7 @@ class Round {
   readonly #clock = new VirtualClock();
   readonly #ledger = new Ledger();
   readonly #problems: string[] = [];
+  readonly #vital: VitalFailures;
   #disk: VirtualDisk;
   #ended = 0;
   #survived = 0;
@@ -76,6 +81,7 @@ class Round {
     this.#prng = new Prng(round.seed);
     const latencyMs = { min: 0.05, max: 10 };
     this.#disk = new VirtualDisk({ clock: this.#clock, seed: this.#prng.uint32(), latencyMs });
+    this.#vital = new VitalFailures(this.#disk);
   }
 
   run(): FaultResult {
@@ -94,12 +100,14 @@ class Round {
     const { acknowledged } = this.#ledger;
     const { hits } = this.#disk.faults;
     const [ended, survived] = [this.#ended, this.#survived];
-    return { problems: this.#problems, hits, ended, survived, acknowledged };
+    const vital = this.#vital.files;
+    return { problems: this.#problems, hits, ended, survived, acknowledged, vital };
   }
 
   #live(isWhole: boolean): void {
     let fatal: Error | null = null;
     let member: SimMember | null = null;
+    this.#vital.first = null;
     try {
       member = this.#start((error) => (fatal ??= error));
     } catch (error) {
@@ -113,8 +121,10 @@ class Round {
       else this.#problems.push(`thrown, not told: ${String((error as Error).stack)}`);
     }
     member?.die();
-    if (fatal === null) this.#survived += isWhole ? 0 : 1;
-    else {
+    if (fatal === null) {
+      this.#survived += isWhole ? 0 : 1;
+      this.#problems.push(...this.#vital.ofSurvivor);
+    } else {
       this.#ended += 1;
       const problem = isWhole ? "a whole disk failed" : misnamed(fatal, this.#round.fault);
       if (problem !== null) this.#problems.push(`${problem}: ${String(fatal)}`);

@@ -3,12 +3,15 @@ import type { Fault, FaultPoint } from "../../../src/sim/world/faults.ts";
 import { maintenanceRounds } from "./maintenance.ts";
 import { type FaultResult, type FaultRound, runFaultRound } from "./round.ts";
 import { slowSyncProblems } from "./slow-sync.ts";
+import { VITAL_FILES, type VitalFile } from "./vital.ts";
 
 /**
  * The errors with which operations fail. A failed write may have written a part. After a failed
  * sync, later ones succeed although the pages that were not written are lost, as on Linux.
  */
-const CODES = ["ENOSPC", "EIO", "EROFS"] as const;
+const CODES = ["EIO", "EROFS"] as const;
+/** Two more that mean the same, so they take turns. */
+const NO_SPACE_CODES = ["ENOSPC", "EDQUOT"] as const;
 /** Operations that are counted separately: those that only read, and those that are rare. */
 const OTHER_POINTS: readonly FaultPoint[] = ["open", "read", "lock", "sync", "rename", "unlink"];
 /** How often the operation fails: once, a few times, or until an operator repairs the disk. */
@@ -19,10 +22,10 @@ const LIVES = 2;
 
 /**
  * Lets each disk operation of a member fail in turn: once, a few times, or until an operator helps.
- * The member must report missing space, a read-only disk and I/O errors as such. Nothing that was
- * acknowledged may be lost, and once the disk works again, the member must serve everything and
- * accept writes. The same goes for each operation of a snapshot, a restore, and a defragmentation
- * of a running and of a stopped member.
+ * The member must report missing space, a read-only disk and I/O errors as such, and stop after a
+ * failed write or sync of log or database. Nothing that was acknowledged may be lost, and once the
+ * disk works again, the member must serve everything and accept writes. The same goes for each
+ * operation of a snapshot, a restore, and a defragmentation of a running and of a stopped member.
  *
  * The argument `life` or `maintenance` runs only that part.
  */
@@ -42,6 +45,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
       campaign.everyOperation({ name, play, seed: seed + at }, { ...sample, all: size === "full" });
     }
   }
+  if (isWanted("life")) campaign.requireVitalFailures();
   campaign.slowSyncs(seed);
   return campaign.finish();
 }
@@ -63,6 +67,7 @@ interface Turns {
 
 class Campaign {
   readonly #failures: string[] = [];
+  readonly #vital = new Set<VitalFile>();
   #rounds = 0;
   #hits = 0;
   #ended = 0;
@@ -81,11 +86,19 @@ class Campaign {
   /** Lets one operation after another fail, until the work has no more of them. */
   #inTurn(work: Work, op: FaultPoint | undefined, { first, stride, all }: Turns): void {
     for (let after = first, turn = 0; ; after += stride, turn += 1) {
-      const ways = CODES.flatMap((code) => TIMES.map((times) => ({ code, times })));
+      const codes = [NO_SPACE_CODES[(work.seed + turn) % NO_SPACE_CODES.length]!, ...CODES];
+      const ways = codes.flatMap((code) => TIMES.map((times) => ({ code, times })));
       const chosen = all ? ways : [ways[turn % ways.length]!];
       let hits = 0;
       for (const way of chosen) hits += this.#fail(work, { ...(op ? { op } : {}), after, ...way });
       if (hits === 0) return;
+    }
+  }
+
+  /** Files are known by their paths: under other ones, no member would have had to stop. */
+  requireVitalFailures(): void {
+    for (const file of VITAL_FILES) {
+      if (!this.#vital.has(file)) this.#failures.push(`no write or sync of the ${file} failed`);
     }
   }
 
@@ -113,6 +126,7 @@ class Campaign {
     this.#ended += result.ended;
     this.#survived += result.survived;
     this.#acknowledged += result.acknowledged;
+    for (const file of result.vital ?? []) this.#vital.add(file);
     const [problem] = result.problems;
     if (problem !== undefined) {
       this.#failures.push(`${name} ${JSON.stringify(round)}: ${problem}`);
