@@ -2,6 +2,7 @@ import { Prng } from "../../../src/base/prng.ts";
 import type { CrashMode } from "../../../src/sim/world/disk.ts";
 import { defragment } from "../../../src/storage/restore/defragment.ts";
 import { DB_PATH } from "./bbolt.ts";
+import { Coverage } from "./coverage.ts";
 import { Ledger } from "./ledger.ts";
 import {
   type Crashed,
@@ -17,11 +18,16 @@ import {
 const MODES: readonly CrashMode[] = ["power", "kill", "power"];
 /** Number of requests that are answered once a running member has begun to defragment. */
 const DEFRAGMENTATION_ANSWERS = 10;
+/**
+ * With large segments, of which many are kept, the second life needs more requests until the first
+ * one is removed. This many are several times enough.
+ */
+const MORE_ANSWERS_MAX = 1000;
 
 /** Options of `crashAtEveryStep`. */
 export interface ScenarioOptions extends LifeOptions {
   readonly seed: number;
-  /** Number of requests that are answered in each of the two lives. */
+  /** Number of requests that are answered in each of the two lives, at least. */
   readonly answers: number;
   /** Is called with each crashed machine, to check it. */
   readonly look: (crash: Crashed) => Promise<void>;
@@ -32,14 +38,16 @@ export interface ScenarioOptions extends LifeOptions {
  * a start on an empty disk; requests, with commits, new log segments, snapshots, compactions and
  * the removal of old files; an orderly end and a defragmentation; and all of that once more on the
  * same disk, then with a defragmentation under load before the end. Returns the problems that
- * occurred without any crash.
+ * occurred without any crash; it is one when a part of the scenario has not happened.
  */
 export async function crashAtEveryStep(options: ScenarioOptions): Promise<readonly string[]> {
   const prng = new Prng(options.seed);
   const crashes: Crashed[] = [];
   let ledger = new Ledger();
   let step = 0;
-  const world = newWorld(prng.uint32(), (name) => {
+  const coverage = new Coverage();
+  const world: World = newWorld(prng.uint32(), (name) => {
+    coverage.note(name, world.disk);
     const mode = MODES[step % MODES.length]!;
     const crashed = crashNow(world.disk, { mode, seed: prng.uint32() });
     crashes.push({ ...crashed, ledger: ledger.clone(), step: `step ${step} (${mode}): ${name}` });
@@ -53,8 +61,10 @@ export async function crashAtEveryStep(options: ScenarioOptions): Promise<readon
     life.verify();
     await lookAtAll();
     const target = ledger.acknowledged + options.answers;
+    const isEnough = (): boolean =>
+      ledger.acknowledged >= target + (at === 0 || coverage.hasLogUpkeep ? 0 : MORE_ANSWERS_MAX);
     // In bursts, with checks between them, since each copy of the machine takes memory.
-    while (ledger.acknowledged < target && !life.isOver) {
+    while (!isEnough() && !life.isOver) {
       life.loadBurst(prng);
       await lookAtAll();
     }
@@ -66,7 +76,7 @@ export async function crashAtEveryStep(options: ScenarioOptions): Promise<readon
     defragmentOffline(world);
     await lookAtAll();
   }
-  return [];
+  return coverage.problems;
 }
 
 /** Lets the member defragment its database, beginning while clients write. */

@@ -67,6 +67,8 @@ class Campaign {
   readonly #bbolt = new BboltChecks();
   #crashes = 0;
   #steps = 0;
+  /** Number of random crashes in the midst of a defragmentation. */
+  #defragmenting = 0;
   #passed = 0;
   #acknowledged = 0;
   readonly #failures: string[] = [];
@@ -107,6 +109,7 @@ class Campaign {
     };
     const result = await runRandomWorld({ seed, shape, crashes, onCrash });
     this.#passed += result.crashes;
+    this.#defragmenting += result.defragmenting;
     this.#acknowledged += result.acknowledged;
     for (const problem of result.problems) {
       this.#fail(`world ${seed}, crash ${result.crashes}, ${problem}`);
@@ -128,9 +131,11 @@ class Campaign {
     const { count, sound, problems } = this.#bbolt;
     for (const problem of problems) this.#fail(problem);
     if (this.#crashes < crashesMin) this.#fail(`only ${this.#crashes} of ${crashesMin} crashes`);
+    if (this.#defragmenting === 0) this.#fail("no random crash during a defragmentation");
     if (count !== this.#crashes) this.#fail(`${count} bbolt checks of ${this.#crashes} crashes`);
     process.stdout.write(
-      `crash: ${this.#crashes} crashes, ${this.#steps} of them at every step in turn; ` +
+      `crash: ${this.#crashes} crashes, ${this.#steps} of them at every step in turn, ` +
+        `${this.#defragmenting} at random during a defragmentation; ` +
         `${this.#passed} restarts right, ${this.#acknowledged} acknowledged requests; ` +
         `bbolt check: ${count} files, ${sound} sound (${this.#made} of them made by the next ` +
         "start: there was none yet)\n",
