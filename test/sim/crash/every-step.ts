@@ -1,6 +1,9 @@
 import { Prng } from "../../../src/base/prng.ts";
+import { encodeCompactionRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
+import { Code } from "../../../src/service/rpc.ts";
 import type { CrashMode } from "../../../src/sim/world/disk.ts";
 import { defragment } from "../../../src/storage/restore/defragment.ts";
+import type { Outcome } from "../sim-member.ts";
 import { DB_PATH } from "./bbolt.ts";
 import { Coverage } from "./coverage.ts";
 import { Ledger } from "./ledger.ts";
@@ -37,8 +40,8 @@ export interface ScenarioOptions extends LifeOptions {
  * Plays one scenario and crashes a copy of the machine before each step of its disk. The scenario:
  * a start on an empty disk; requests, with commits, new log segments, snapshots, compactions and
  * the removal of old files; an orderly end and a defragmentation; and all of that once more on the
- * same disk, then with a defragmentation under load before the end. Returns the problems that
- * occurred without any crash; it is one when a part of the scenario has not happened.
+ * same disk, then with two defragmentations of the running member before the end. Returns the
+ * problems that occurred without any crash; it is one when a part of the scenario has not happened.
  */
 export async function crashAtEveryStep(options: ScenarioOptions): Promise<readonly string[]> {
   const prng = new Prng(options.seed);
@@ -68,7 +71,11 @@ export async function crashAtEveryStep(options: ScenarioOptions): Promise<readon
       life.loadBurst(prng);
       await lookAtAll();
     }
-    if (at > 0) defragmentOnline(life, prng);
+    if (at > 0) {
+      defragmentOnline(life, prng);
+      await lookAtAll();
+      defragmentBesideCompaction(life);
+    }
     life.close();
     await lookAtAll();
     if (life.isOver) return life.problems;
@@ -81,11 +88,36 @@ export async function crashAtEveryStep(options: ScenarioOptions): Promise<readon
 
 /** Lets the member defragment its database, beginning while clients write. */
 function defragmentOnline(life: Life, prng: Prng): void {
-  let isDone = false;
-  life.member.call("Maintenance/Defragment", new Uint8Array(0), ({ ok }) => (isDone = ok));
+  const defragmented = begin(life, "Maintenance/Defragment");
   life.load(prng, DEFRAGMENTATION_ANSWERS);
-  const hasEnded = life.world.clock.runUntil(() => isDone || life.isOver, STUCK_MS);
-  if (!hasEnded) life.problems.push("the defragmentation does not end");
+  defragmented();
+}
+
+/**
+ * The first defragmentation cuts off the room for growth, far from any page. Only one after it can
+ * cut where the commit before still has pages, when a compaction has just given them up.
+ */
+function defragmentBesideCompaction(life: Life): void {
+  const { ledger } = life;
+  const revision = ledger.lastRevision;
+  const request = encodeCompactionRequestToBytes({ revision, physical: true });
+  ledger.askedCompaction(revision);
+  const defragmented = begin(life, "Maintenance/Defragment");
+  ledger.answeredCompaction(revision, begin(life, "Compact", request)());
+  defragmented();
+}
+
+/** Makes a call. The returned function waits for its end, and says whether it has succeeded. */
+function begin(life: Life, method: string, request: Uint8Array = new Uint8Array(0)): () => boolean {
+  let outcome: Outcome | null = null;
+  life.member.call(method, request, (told) => (outcome = told));
+  // A client may have compacted at the same revision before.
+  const hasEnded = (): boolean => outcome?.ok === true || outcome?.code === Code.outOfRange;
+  return () => {
+    const isOver = life.world.clock.runUntil(() => hasEnded() || life.isOver, STUCK_MS);
+    if (!isOver) life.problems.push(`${method} does not succeed`);
+    return outcome?.ok === true;
+  };
 }
 
 /** Defragments the database as `skeinutl defrag` does, while no member runs. */
