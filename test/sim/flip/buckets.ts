@@ -5,13 +5,11 @@ import { KEY_BUCKET } from "../../../src/storage/backend/bolt-pages/revision-key
 import { BoltReader } from "../../../src/storage/backend/bolt/reader.ts";
 import { DB_PATH } from "../crash/bbolt.ts";
 
-/** What a database file has beside the bucket `key`, which is compared with the ledger. */
-export interface Buckets {
-  /** A line for each bucket and for each entry; only the error when the file cannot be read. */
-  readonly lines: readonly string[];
-  /** The first leaf of each bucket; 0 for one that is stored in its parent's page. */
-  readonly leaves: ReadonlySet<number>;
-}
+/**
+ * What a database file has beside the bucket `key`, which is compared with the ledger: a line for
+ * each bucket and for each entry; only the error when the file cannot be read.
+ */
+export type Buckets = readonly string[];
 
 /** Reads the newest valid commit of the database on `disk`. */
 export function bucketsOf(disk: VirtualDisk): Buckets {
@@ -20,7 +18,7 @@ export function bucketsOf(disk: VirtualDisk): Buckets {
     return read(new BoltReader(disk, file, DB_PATH));
   } catch (error) {
     if (!(error instanceof BoltError)) throw error;
-    return { lines: [error.message], leaves: new Set() };
+    return [error.message];
   } finally {
     disk.closeSync(file);
   }
@@ -28,22 +26,20 @@ export function bucketsOf(disk: VirtualDisk): Buckets {
 
 /** Says how `found` differs from `wanted`; null when it does not. */
 export function differenceOf(found: Buckets, wanted: Buckets): string | null {
-  if (found.lines.join() === wanted.lines.join()) return null;
-  const lost = wanted.lines.filter((line) => !found.lines.includes(line));
-  const added = found.lines.filter((line) => !wanted.lines.includes(line));
+  if (found.join() === wanted.join()) return null;
+  const lost = wanted.filter((line) => !found.includes(line));
+  const added = found.filter((line) => !wanted.includes(line));
   return `the file has lost [${lost.join(", ")}] and got [${added.join(", ")}]`;
 }
 
 function read(reader: BoltReader): Buckets {
   const lines = [...reader.buckets];
-  const leaves = new Set<number>();
   for (const name of reader.buckets.filter((each) => each !== KEY_BUCKET)) {
     const cursor = reader.tree(name);
-    leaves.add(cursor.page);
     while (cursor.next()) {
       const [key, value] = [cursor.key, cursor.value].map((span) => Buffer.from(copyOfSpan(span)));
       lines.push(`${name}/${JSON.stringify(key!.toString("latin1"))}=${value!.toString("hex")}`);
     }
   }
-  return { lines, leaves };
+  return lines;
 }

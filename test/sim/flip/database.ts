@@ -1,6 +1,8 @@
+import { checkDatabase } from "../../../src/storage/backend/bolt-pages/check.ts";
 import { PAGE_HEADER_BYTES } from "../../../src/storage/backend/bolt-pages/format.ts";
 import { PageFile } from "../../../src/storage/backend/bolt-pages/page-file.ts";
 import { DB_PATH } from "../crash/bbolt.ts";
+import type { World } from "../crash/life.ts";
 import { type Buckets, bucketsOf, differenceOf } from "./buckets.ts";
 import { masksOf } from "./log.ts";
 import { type Region, regionsOf } from "./regions.ts";
@@ -38,8 +40,13 @@ class Original {
 
   /** Starts a member on a copy with one byte changed. It is only whole if all its buckets are. */
   tryFlip(at: number, mask: number): Outcome {
-    const world = copyOf(this.#target);
-    world.disk.flip(DB_PATH, at, mask);
+    const outcome = this.#tryStart(at, mask);
+    const isStale = outcome.kind === "wrong" && this.#leadsToFreePage(at, mask);
+    return isStale ? { ...outcome, kind: "stale" } : outcome;
+  }
+
+  #tryStart(at: number, mask: number): Outcome {
+    const world = this.#flipped(at, mask);
     // Before the start, which writes to the file.
     const found = bucketsOf(world.disk);
     const outcome = tryStart(world, this.#target, DB_PATH);
@@ -47,10 +54,23 @@ class Original {
     const isOfNewest = Math.floor(at / this.#pageBytes) === this.#newestMetaPage;
     const wanted = isOfNewest && this.regions[at] === "meta" ? this.#older : this.#newest;
     const message = differenceOf(found, wanted);
-    if (message === null) return outcome;
-    const isFree = (page: number): boolean => this.regions[page * this.#pageBytes] === "free";
-    const isStale = this.regions[at] === "bucket header" && [...found.leaves].some(isFree);
-    return { kind: isStale ? "stale" : "wrong", message };
+    return message === null ? outcome : { kind: "wrong", message };
+  }
+
+  /** True when a page number has become that of a free page, and all trees are sound with it. */
+  #leadsToFreePage(at: number, mask: number): boolean {
+    if (this.regions[at] !== "bucket header" && this.regions[at] !== "elements") return false;
+    const { disk } = this.#flipped(at, mask);
+    const report = checkDatabase(new PageFile(disk, disk.openSync(DB_PATH, {}), DB_PATH));
+    const isTaken = (region: Region, byte: number): boolean =>
+      region === "free" && report.isTreePage(Math.floor(byte / this.#pageBytes));
+    return report.problems.length === 0 && this.regions.some(isTaken);
+  }
+
+  #flipped(at: number, mask: number): World {
+    const world = copyOf(this.#target);
+    world.disk.flip(DB_PATH, at, mask);
+    return world;
   }
 }
 

@@ -34,7 +34,7 @@ export class Tally {
 
   /**
    * Records damage of the database. Without checksums, wrong keys and values may be served, and a
-   * stale page may be taken for a bucket.
+   * stale page may be taken for the right one.
    */
   database(region: Region, where: string, outcome: Outcome, hasSums: boolean): void {
     this.#count(`database ${hasSums ? "with" : "without"} sums, ${region}`, outcome);

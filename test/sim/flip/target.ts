@@ -64,8 +64,8 @@ export type Outcome =
   /** Wrong data is served, or the damage is only reported after the start. */
   | { readonly kind: "wrong"; readonly message: string }
   /**
-   * The keys are right, but the header of another bucket now names a free page, which is still a
-   * sound leaf of an earlier commit. The file does not say which pages are free.
+   * Wrong data is served because a branch or the header of a bucket now names a free page, which is
+   * still a sound one of an earlier commit. The file does not say which pages are free.
    */
   | { readonly kind: "stale"; readonly message: string }
   /** An error that is not in `TYPED`, such as a failed assert, is thrown or stops the member. */
