@@ -13,7 +13,7 @@ import { Pipeline } from "./pipeline.ts";
 import { Prober } from "./health/prober.ts";
 import { SnapshotPost, type StateImage } from "./snapshot-post.ts";
 import { StreamDialer, StreamKind } from "./stream-dialer.ts";
-import type { Writes } from "./transfer-pace.ts";
+import type { Writes } from "../../platform/transfer-pace.ts";
 
 /**
  * Time between heartbeats on a stream, ms: three of them fit into the time after which silence

@@ -7,7 +7,7 @@ import { Peer, type PeerStream } from "./peer.ts";
 import type { PeerMetrics, Traffic } from "./health/peer-metrics.ts";
 import type { StateImage } from "./snapshot-post.ts";
 import type { StreamKind } from "./stream-dialer.ts";
-import type { Writes } from "./transfer-pace.ts";
+import type { Writes } from "../../platform/transfer-pace.ts";
 
 /** Most callers that are remembered though they are no members yet; a cluster has few at a time. */
 const REMOTES_MAX = 16;

@@ -1,4 +1,4 @@
-import { TransferPace, type Writes } from "../../consensus/transport/transfer-pace.ts";
+import { TransferPace, type Writes } from "../../platform/transfer-pace.ts";
 import { VIEW_PROGRESS_BYTES } from "../../mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Digest } from "../../platform/crypto.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { BusyClock } from "../../sim/world/busy-clock.ts";
+import { BusyClock } from "../sim/world/busy-clock.ts";
 import { TransferPace, type Writes } from "./transfer-pace.ts";
 
 /** What happens beside a transfer. */

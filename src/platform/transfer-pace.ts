@@ -1,4 +1,4 @@
-import type { Clock } from "../../platform/clock.ts";
+import type { Clock } from "./clock.ts";
 
 /** The part of the time that a transfer gets while the member has other work. */
 const SHARE = 0.3;
