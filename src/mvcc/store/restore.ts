@@ -7,7 +7,7 @@ import { type BulkLoad, type IndexChange, KeyIndex } from "../index/key-index.ts
 import { FLAG_LEASE, FLAG_TOMBSTONE } from "../index/records.ts";
 import { newStoredFields, readKeyValue, readStored } from "../key-value.ts";
 import type { KeyValueFields, StoredFields } from "../key-value.ts";
-import { NO_LEASE } from "../types.ts";
+import { FIRST_REVISION, NO_LEASE } from "../types.ts";
 import type { LeaseChange } from "../types.ts";
 
 /** The stored key space contradicts itself: the backend is damaged. */
@@ -74,6 +74,9 @@ export class IndexBuilder implements ChangeSink {
     if (this.#damage !== null) return;
     const { main, sub, isTombstone } = id;
     // Only a compaction leaves gaps between versions.
+    if (main > Math.max(this.#lastMain, FIRST_REVISION) + 1) {
+      this.#doubt = { main: main - 1, problem: `${main}.${sub} is without the revision before it` };
+    }
     if (sub !== (main === this.#lastMain ? this.#lastSub + 1 : 0)) {
       this.#doubt = { main, problem: `${main}.${sub} is without the one before it` };
     }
