@@ -109,6 +109,7 @@ function check(file: string): void {
   const disk = new NodeDisk();
   const id = disk.openSync(file, {});
   const { problems } = checkDatabase(new PageFile(disk, id, file));
-  disk.closeSync(id);
+  // Also ends its thread: a full run would leave a thousand of them.
+  disk.close(() => {});
   if (problems.length > 0) throw new Error(`our check: ${problems.join("; ")}`);
 }

@@ -208,7 +208,8 @@ function inspect(file: string): Found {
   const users = namesIn(reader, "authUsers");
   const roles = namesIn(reader, "authRoles");
   const leases = namesIn(reader, "lease").length;
-  disk.closeSync(id);
+  // Also ends its thread: a full run would leave a thousand of them.
+  disk.close(() => {});
   const { pages, treePages } = report;
   const summary = `${changes} changes, ${kvs.size} keys, ${treePages} of ${pages} pages`;
   return { kvs, revision: last, hash, users, roles, leases, summary };
