@@ -150,8 +150,11 @@ test("a disarmed alarm comes back until the damaged member is removed", () => {
 test("a member with other keys than the others does not begin to serve them", () => {
   const world = cluster(36, { corruptCheckTimeMs: 0 });
   const [damaged, whole] = followers(world);
+  // Of a revision that no compaction may have taken, the member would notice the loss by itself.
+  compact(world, 20);
+  world.clock.runFor(1000);
   assert.equal(restartChecked(world, whole), null);
-  lose(damaged, 20);
+  lose(damaged, 19);
   assert.ok(world.put(whole, "a", "b").ok);
   // Wait until the change is on the disk.
   world.clock.runFor(1000);
