@@ -2,11 +2,15 @@ import { MessageChannel, Worker, receiveMessageOnPort } from "node:worker_thread
 import type { MessagePort } from "node:worker_threads";
 import { assert } from "../../../base/assert.ts";
 import { Queue } from "../../../base/queue.ts";
+import { QuietLoop } from "./quiet-loop.ts";
 import { Code, CONTROL_WORDS, Control, RING_WORDS } from "./ring.ts";
 import type { BufferMessage, FailureMessage, WorkerInput } from "./ring.ts";
 
 const MASK = RING_WORDS - 1;
 const HOUR_MS = 3_600_000;
+
+/** The longest time for which a quiet event loop stands still: a few syncs of a good disk. */
+const STAND_MS_MAX = 1;
 
 /** The thread runs little code, so a small heap is enough and saves memory. */
 const HEAP_LIMITS = { maxOldGenerationSizeMb: 32, maxYoungGenerationSizeMb: 4 };
@@ -35,6 +39,7 @@ export class DiskChannel {
    * Holds the process while lists are not done; to do so by the thread takes four calls into C++.
    */
   readonly #keepAlive = setInterval(() => {}, HOUR_MS).unref();
+  readonly #loop = new QuietLoop();
   #tail = 0;
   #done = 0;
   #failed = 0;
@@ -92,10 +97,16 @@ export class DiskChannel {
       return;
     }
     this.push([Code.end]);
-    if (this.#lists.size === 0) this.#keepAlive.ref();
     this.#lists.push(done);
     this.#publish();
-    this.#watch();
+    const isLone = this.#lists.size === 1 && !this.#watching;
+    if (isLone && this.#loop.isQuiet(performance.nodeTiming.uvMetricsInfo)) {
+      this.#watching = true;
+      // What this turn still has to send goes first.
+      setImmediate(this.#stand);
+    } else {
+      this.#watch();
+    }
   }
 
   /** Lets the thread finish everything that was submitted, and ends it; then calls `closed`. */
@@ -132,6 +143,12 @@ export class DiskChannel {
     this.#publish();
   }
 
+  /** Waits for the thread on the spot, which is quicker than to be woken through the event loop. */
+  readonly #stand = (): void => {
+    Atomics.wait(this.#control, Control.done, this.#done, STAND_MS_MAX);
+    this.#wake();
+  };
+
   /**
    * Waits, without blocking, until the number of finished lists changes; at most one wait at a
    * time.
@@ -139,14 +156,19 @@ export class DiskChannel {
   #watch(): void {
     if (this.#watching || this.#lists.size === 0) return;
     this.#watching = true;
+    this.#keepAlive.ref();
     // The thread finishes a list longer than the ring only if the rest follows, so this looks for
     // room every millisecond.
     const timeoutMs = this.#waiting.size > 0 ? 1 : undefined;
     const wait = Atomics.waitAsync(this.#control, Control.done, this.#done, timeoutMs);
-    const woken = (): void => this.#wake();
-    if (wait.async) void wait.value.then(woken);
-    else queueMicrotask(woken);
+    if (wait.async) void wait.value.then(this.#woken);
+    else queueMicrotask(() => this.#wake());
   }
+
+  readonly #woken = (): void => {
+    this.#loop.wokenByDisk();
+    this.#wake();
+  };
 
   #wake(): void {
     this.#watching = false;
