@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { encodeEntryToBytes } from "../../proto/gen/raftpb.ts";
-import { decodeEntry, PayloadError, plainEntryIndex } from "./codec.ts";
+import { decodeEntry, PayloadError, plainEntryIndex, plainEntryTerm } from "./codec.ts";
 
 /** The index that `decodeEntry` reads; 0 when it refuses the bytes. */
 function indexOf(bytes: Uint8Array): number {
@@ -30,6 +30,7 @@ test("the index of an entry that is passed over is its own, as any etcd wrote it
         const found = plainEntryIndex(bytes, more, more + written.length);
         // No writer makes entries this short, so `plainEntryIndex` may leave them to `decodeEntry`.
         assert.ok(found === fields.index || (found === 0 && written.length < 6));
+        if (found !== 0) assert.equal(plainEntryTerm(bytes, more), fields.term);
       }
     }),
   );

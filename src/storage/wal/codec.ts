@@ -131,6 +131,15 @@ export function plainEntryIndex(bytes: Uint8Array, start: number, end: number): 
   return 0;
 }
 
+/** The term of the entry at `start`, of which `plainEntryIndex` has found the index. */
+export function plainEntryTerm(bytes: Uint8Array, start: number): number {
+  let term = 0;
+  for (let at = start + (bytes[start] === 0x08 ? 3 : 1), unit = 1; ; at++, unit *= 128) {
+    term += (bytes[at] & 0x7f) * unit;
+    if (bytes[at] < 0x80) return term;
+  }
+}
+
 /** raftpb.HardState. */
 export function decodeState(bytes: Uint8Array): HardState {
   let term = 0;

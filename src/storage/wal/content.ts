@@ -6,9 +6,11 @@ import {
   decodeSnapshot,
   decodeState,
   plainEntryIndex,
+  plainEntryTerm,
 } from "./codec.ts";
 import { RecordType } from "./format.ts";
 import type { RecordReader } from "./record-reader.ts";
+import { Terms } from "./terms.ts";
 import type { WalContent, WalError, WalSnapshot, WalStart } from "./types.ts";
 
 /**
@@ -299,8 +301,8 @@ class Entries {
   readonly #appliedIndex: number;
   /** Index of the entry before the first one in `kept`. */
   #before: number;
-  /** Term of that entry; undefined when it was not read. */
-  #termBefore: number | undefined;
+  /** Also of the entries that are not kept. */
+  readonly #terms = new Terms();
   /** Payload bytes of the applied entries in `kept`, roughly. */
   #tailBytes = 0;
   readonly #slabs = new Slabs();
@@ -321,15 +323,14 @@ class Entries {
     }
     const index = plainEntryIndex(reader.window, reader.dataStart, reader.dataEnd);
     if (index === 0 || index >= this.#before) this.#keep(decode(reader, decodeEntry));
-    else this.#replaced(index);
+    else this.#replaced(index, plainEntryTerm(reader.window, reader.dataStart));
     if (this.sent.size === 0) return;
     for (const state of this.sent) if (state.index === this.last) this.givenUp.add(state);
   }
 
   /** True when the log ends before the entry of a snapshot, or has one of another term there. */
   #lacks({ index, term }: WalSnapshot): boolean {
-    const isBefore = index === this.#before;
-    const own = isBefore ? this.#termBefore : this.kept[index - this.#before - 1]?.term;
+    const own = this.#terms.at(index);
     return index > this.last || (own !== undefined && own !== term);
   }
 
@@ -361,23 +362,20 @@ class Entries {
     if (index > this.#appliedIndex) return;
     this.kept.length = 0;
     this.last = index;
-    if (index < this.#before) return;
-    this.#before = index;
-    this.#termBefore = term;
+    this.#terms.restart(index, term);
+    this.#before = Math.max(this.#before, index);
   }
 
   #keep(entry: Entry): void {
     const { type, term, index, data } = entry;
     if (index <= this.#before) {
-      this.#replaced(index);
-      if (index === this.#before) this.#termBefore = term;
+      this.#replaced(index, term);
       return;
     }
-    this.#passed(index);
+    this.#passed(index, term);
     // The log may begin later than the wanted tail.
     if (this.kept.length === 0 && index <= this.#appliedIndex + 1 && index > this.#before + 1) {
       this.#before = index - 1;
-      this.#termBefore = undefined;
     }
     const position = index - this.#before - 1;
     // Entries behind a gap are of no use.
@@ -391,22 +389,22 @@ class Entries {
     // state.
     const passed = this.kept.splice(0, this.kept.length - 1);
     this.#before += passed.length;
-    this.#termBefore = passed.at(-1)?.term ?? this.#termBefore;
     this.#tailBytes = data.length;
   }
 
   /** Entry `index` is not kept itself, but replaces all entries from there on. */
-  #replaced(index: number): void {
-    this.#passed(index);
+  #replaced(index: number, term: number): void {
+    this.#passed(index, term);
     // To set a length is a call into the runtime, and a million entries come by here.
     if (this.kept.length > 0) this.kept.length = 0;
   }
 
-  #passed(index: number): void {
+  #passed(index: number, term: number): void {
     if (index > this.last + 1 && (this.gap === null || this.gap.upTo < index)) {
       const message = `wal: slice bounds out of range: entry ${index} follows ${this.last}`;
       this.gap = { upTo: index - 1, error: this.#reader.refuse("entry-gap", message) };
     }
     this.last = index;
+    this.#terms.note(index, term);
   }
 }

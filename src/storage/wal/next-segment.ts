@@ -1,6 +1,6 @@
 import { DiskError } from "../../platform/disk.ts";
 import type { Disk, DiskOp, FileId } from "../../platform/disk.ts";
-import { lockSegment } from "./lock.ts";
+import { lockSegment } from "./segments.ts";
 import { WalError } from "./types.ts";
 
 /**

@@ -4,13 +4,12 @@ import { type Collected, contentFrom, newestOf, scanLog, type StartChoice } from
 import { encodeSnapshot } from "./codec.ts";
 import { RecordType, parentOf, type SegmentName, segmentName } from "./format.ts";
 import { FrameWriter } from "./frame-writer.ts";
-import { lockSegment } from "./lock.ts";
 import { GROW_BYTES } from "./next-segment.ts";
 import { commitBehind } from "./behind-end.ts";
 import { DAMAGED, RecordReader } from "./record-reader.ts";
 import type { Ending } from "./record-reader.ts";
 import { cutTornTail, writeAgain, zeroTail } from "./repair.ts";
-import { chooseSegment, listSegments } from "./segments.ts";
+import { chooseSegment, listSegments, lockSegment } from "./segments.ts";
 import { WalError } from "./types.ts";
 import type { OpenedWal, Wal, WalOptions, WalStart } from "./types.ts";
 import { WalWriter } from "./writer.ts";

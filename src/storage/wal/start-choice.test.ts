@@ -173,6 +173,23 @@ test("entries that a state replaced are not applied in its place", () => {
   assert.equal(openApplied(rig, 4).index, 7);
 });
 
+test("a state replaces an earlier leader's entries however far the database is beyond it", () => {
+  for (const [own, sent] of [
+    [1, 2],
+    [300, 200],
+    [200, 200],
+  ] as const) {
+    const rig = new LogRig();
+    for (let i = 1; i <= 9; i++) rig.saveNow(null, [entryOf(i, i < 4 ? 1 : own, 9)]);
+    rig.wal.saveSnapshot({ index: 7, term: sent, confState: CONF });
+    rig.saveNow({ term: 400, vote: 0n, commit: 7 }, []);
+    rig.close();
+    const choose = (newest: WalStart | undefined): WalStart => newest!;
+    const { lastEntryIndex } = openWal(rig.walOptions(), { appliedIndex: 9000, choose });
+    assert.equal(lastEntryIndex, own === sent ? 9 : 7);
+  }
+});
+
 test("a state was given up when the log that it would have replaced goes on", () => {
   // It may have been sent twice, and a forced start may have cut the log's last entry off.
   for (const { records, next } of [
