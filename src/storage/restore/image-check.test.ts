@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeKeyValueToBytes } from "../../proto/gen/mvccpb.ts";
+import { createKeyValue, encodeKeyValueToBytes } from "../../proto/gen/mvccpb.ts";
 import { writeRevisionKey } from "../backend/bolt-pages/revision-key.ts";
 import { buildDatabase, type Item } from "../backend/testing/build-database.ts";
 import { checkImage, type CheckStage, type ImageReport } from "./image-check.ts";
@@ -16,14 +16,15 @@ import {
 const CHANGES = someChanges(500);
 type Rig = ReturnType<typeof newRig>;
 
-function check({ disk }: Rig, stages = new Set<CheckStage>()): ImageReport {
+function check({ disk }: Rig, stages = new Set<CheckStage>(), compacted = -1): ImageReport {
   const file = disk.openSync("/snap", {});
   try {
     const onProgress = (stage: CheckStage, done: number, total: number): void => {
       stages.add(stage);
       assert.ok(done >= 0 && done <= total);
     };
-    return checkImage({ disk, file, path: "/snap", newDigest, onProgress });
+    const compactedOf = (): number => compacted;
+    return checkImage({ disk, file, path: "/snap", newDigest, onProgress, compactedOf });
   } finally {
     disk.closeSync(file);
   }
@@ -67,9 +68,9 @@ test("a truncated file is no snapshot", () => {
   }
 });
 
-function change(main: number, value: Uint8Array): Item {
+function change(main: number, value: Uint8Array, sub = 0): Item {
   const key = new Uint8Array(17);
-  writeRevisionKey(key, main, 0);
+  writeRevisionKey(key, main, sub);
   return { key, value };
 }
 
@@ -106,6 +107,23 @@ test("contents that no member could start from, each with its page and byte", ()
     const [, page, byte] = /^page (\d+) at byte (\d+): /.exec(each)!;
     assert.equal(Number(byte), Number(page) * 4096);
   }
+});
+
+test("changes may be missing up to the last compaction, and no later ones", () => {
+  const ids = [3, 7, 8, 8].map((main, at) => ({ main, sub: at === 3 ? 2 : 0 }));
+  const key = ids.map(({ main, sub }) => {
+    const put = { key: Buffer.from("a"), modRevision: main };
+    return change(main, encodeKeyValueToBytes({ ...createKeyValue(), ...put }), sub);
+  });
+  const rig = newRig();
+  const buckets = new Map([["key", key]]);
+  writeFile(rig.disk, "/snap", buildDatabase({ pageBytes: 4096, buckets }));
+  const gaps = (compacted: number): string[] =>
+    check(rig, new Set(), compacted).problems.map((each) => each.split("missing before ")[1]!);
+  assert.deepEqual(gaps(8), []);
+  assert.deepEqual(gaps(6), ["revision 8.2"]);
+  assert.deepEqual(gaps(5), ["revision 7.0", "revision 8.2"]);
+  assert.deepEqual(gaps(-1), ["revision 3.0", "revision 7.0", "revision 8.2"]);
 });
 
 test("a member's JSON that is none", () => {

@@ -1,5 +1,6 @@
 import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
+import type { BackendReader, ChangeId } from "../backend/backend.ts";
 import { checkDatabase } from "../backend/bolt-pages/check.ts";
 import { BoltError } from "../backend/bolt-pages/error.ts";
 import type { PageFile } from "../backend/bolt-pages/page-file.ts";
@@ -44,6 +45,8 @@ export type CheckStage = "digest" | "pages" | "contents";
 /** How a file is checked. */
 export interface ImageCheck extends Omit<ImagePass, "onProgress"> {
   readonly onProgress: (stage: CheckStage, done: number, total: number) => void;
+  /** The revision of a database's last compaction, up to which changes may be missing; −1: none. */
+  readonly compactedOf: (reader: BackendReader) => number;
 }
 
 /**
@@ -73,7 +76,7 @@ export function checkImage(check: ImageCheck): ImageReport {
     const found = checkDatabase(new CountedPages(disk, file, path, at("pages")));
     problems.push(...found.problems);
     const contents = new Contents(new CountedPages(disk, file, path, at("contents")));
-    if (found.problems.length === 0) contents.read();
+    if (found.problems.length === 0) contents.read(check.compactedOf);
     problems.push(...contents.problems);
     const { pages, freePages, pairs } = found;
     const { changes, revision } = contents;
@@ -96,17 +99,21 @@ class Contents {
   changes = 0;
   revision = 0;
   readonly #pages: PageFile;
-  readonly #last = { main: -1, sub: -1 };
+  /** The revision of an empty store has no change. */
+  #last: Omit<ChangeId, "isTombstone"> = { main: 1, sub: -1 };
+  #compacted = -1;
 
   constructor(pages: PageFile) {
     this.#pages = pages;
   }
 
-  read(): void {
+  read(compactedOf: ImageCheck["compactedOf"]): void {
     try {
+      const backend = new ReadOnlyBackend(this.#pages);
+      this.#compacted = compactedOf(backend);
       const root = readBuckets(this.#pages, this.#pages.meta.rootPage).get(KEY_BUCKET);
       if (root !== undefined) this.#readChanges(new TreeCursor(this.#pages, root));
-      readSchema(new ReadOnlyBackend(this.#pages));
+      readSchema(backend);
     } catch (error) {
       if (error instanceof SchemaError) {
         const where = error.key === "" ? error.bucket : `${error.bucket}, key ${error.key}`;
@@ -134,10 +141,12 @@ class Contents {
     if (id === null) return "a key of the bucket `key` is no revision";
     const { main, sub } = id;
     const last = this.#last;
-    const isSame = main === last.main && sub === last.sub;
-    Object.assign(last, { main, sub });
+    this.#last = id;
     this.revision = main;
-    if (isSame) return `revision ${main}.${sub} is there twice`;
+    if (main === last.main && sub === last.sub) return `revision ${main}.${sub} is there twice`;
+    const lacksMain = main - 1 > Math.max(last.main, this.#compacted);
+    const lacksSub = main > this.#compacted && sub !== (main === last.main ? last.sub + 1 : 0);
+    if (lacksMain || lacksSub) return `changes are missing before revision ${main}.${sub}`;
     const { bytes, start, end } = tree.value;
     // A restored snapshot raises the revision by a change without any field.
     if (start === end) return null;

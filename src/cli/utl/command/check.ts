@@ -1,3 +1,5 @@
+import { readCompactionMarks } from "../../../mvcc/store/compaction.ts";
+import type { BackendReader } from "../../../storage/backend/backend.ts";
 import { checkImage, type CheckStage } from "../../../storage/restore/image-check.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { type Command, type Invocation, textFlag } from "../command-line.ts";
@@ -21,7 +23,8 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   try {
     const onProgress = (stage: CheckStage, done: number, total: number): void =>
       progress.show(STAGE_TEXTS[stage], done, total);
-    const report = checkImage({ disk, file, path, newDigest, onProgress });
+    const compactedOf = (reader: BackendReader): number => readCompactionMarks(reader).scheduled;
+    const report = checkImage({ disk, file, path, newDigest, onProgress, compactedOf });
     progress.end();
     world.out(reportText(path, report, format));
     const count = report.problems.length;
