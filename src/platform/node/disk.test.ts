@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { closeSync, openSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -85,6 +85,45 @@ test("an idle disk keeps no process alive, outstanding work does", async () => {
   );
   assert.equal((await busy.line).trim(), "done");
   assert.equal(await busy.exit, 0);
+});
+
+test("a list succeeds although the thread's end is noticed before it", async () => {
+  const on = await newDisk();
+  const results: (DiskError | null)[] = [];
+  const submit = (): void =>
+    on.disk.submit([{ op: "syncDir", path: on.dir }], (error) => results.push(error));
+  submit();
+  await on.until(() => results.length === 1);
+  submit();
+  const closed = on.close();
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);
+  await closed;
+  assert.deepEqual(results, [null, null]);
+});
+
+test("a disk that hangs holds no event loop, however quiet that was", async () => {
+  const dir = await mkdtemp(join(tmpdir(), "disk-test-"));
+  // To open a named pipe blocks until somebody opens its other end.
+  const pipe = join(dir, "pipe");
+  execFileSync("mkfifo", [pipe]);
+  const hung = child(`
+    import { closeSync, constants, openSync } from "node:fs";
+    const disk = new NodeDisk();
+    const pipe = ${JSON.stringify(pipe)};
+    const run = (path) => new Promise((done) => disk.submit([{ op: "syncDir", path }], done));
+    const { wait } = Atomics;
+    let stands = 0;
+    Atomics.wait = (...args) => ((stands += 1), wait(...args));
+    while (stands === 0) await run("/");
+    setTimeout(() => closeSync(openSync(pipe, constants.O_WRONLY)), 20);
+    await run(pipe);
+    console.log("stood", stands);
+  `);
+  const giveUp = setTimeout(() => process.kill(hung.pid, "SIGKILL"), 60_000);
+  assert.equal(await hung.exit, 0);
+  assert.equal((await hung.line).trim(), "stood 2");
+  clearTimeout(giveUp);
+  await rm(dir, { recursive: true });
 });
 
 test("locks die with a killed process", async () => {

@@ -212,10 +212,11 @@ export class DiskChannel {
     return failure;
   }
 
-  /** The thread is dead. All lists fail, as nobody can know what has reached the disk. */
+  /** The thread is dead. What it had not finished fails: nobody knows what has reached the disk. */
   #die(): void {
     if (this.#dead) return;
     this.#dead = true;
+    this.#deliver();
     clearInterval(this.#keepAlive);
     this.#errors.close();
     for (let list = this.#lists.shift(); list !== undefined; list = this.#lists.shift()) {

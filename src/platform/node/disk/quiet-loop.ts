@@ -28,7 +28,7 @@ export class QuietLoop {
   #events = 0;
   #quietLists = 0;
 
-  /** To be called once for each list that finds the disk idle. True when nobody else is expected. */
+  /** To be called for each list that finds the disk idle. True when nobody else is expected. */
   isQuiet({ loopCount, events }: LoopCounts): boolean {
     const wasQuiet = loopCount - this.#turns <= TURNS_MAX && events - this.#events <= EVENTS_MAX;
     this.#turns = loopCount;
