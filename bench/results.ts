@@ -1,8 +1,7 @@
 /** Medians over several rounds, ratios between servers, and the recorded results. */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { median } from "./proc.ts";
-import type { Sample, Turn } from "./round.ts";
+import { medianSample, type Sample, type Turn } from "./round.ts";
 import type { ServerName } from "./servers.ts";
 import type { RecordedStreams } from "./streams/results.ts";
 
@@ -51,15 +50,7 @@ export function mediansOf(turns: readonly Turn[]): Medians {
         .filter((turn) => turn.server === server)
         .flatMap((turn) => turn.samples.get(row) ?? []);
       if (samples.length === 0) continue;
-      const of = (pick: (sample: Sample) => number) => round(median(samples.map(pick)));
-      found[row][server] = {
-        throughput: of((sample) => sample.throughput),
-        p50Us: of((sample) => sample.p50Us),
-        p99Us: of((sample) => sample.p99Us),
-        cpuUsPerOp: of((sample) => sample.cpuUsPerOp),
-        rssMib: of((sample) => sample.rssMib),
-        clientCpuUsPerOp: of((sample) => sample.clientCpuUsPerOp),
-      };
+      found[row][server] = medianSample(samples, round);
     }
   }
   return found;

@@ -4,10 +4,13 @@
  */
 import { load } from "./loader.ts";
 import type { LoadResult } from "./loader.ts";
-import { memoryOf } from "./proc.ts";
+import { median, memoryOf } from "./proc.ts";
 import type { ServerName, StartOptions, Target } from "./servers.ts";
 import { flagsFor, rowId } from "./workloads.ts";
 import type { Row, Scale } from "./workloads.ts";
+
+/** Unmeasured time before a later slice of a row, in which the last server finishes its commit. */
+const SLICE_WARMUP_SECONDS = 0.15;
 
 /** The figures of one row on one server. */
 export interface Sample {
@@ -73,6 +76,19 @@ function toSample(result: LoadResult, rssMib: number): Sample {
   };
 }
 
+/** The median of each figure. */
+export function medianSample(samples: readonly Sample[], round = (value: number) => value): Sample {
+  const of = (name: keyof Sample) => round(median(samples.map((sample) => sample[name])));
+  return {
+    throughput: of("throughput"),
+    p50Us: of("p50Us"),
+    p99Us: of("p99Us"),
+    cpuUsPerOp: of("cpuUsPerOp"),
+    rssMib: of("rssMib"),
+    clientCpuUsPerOp: of("clientCpuUsPerOp"),
+  };
+}
+
 /**
  * Describes what is wrong with a run, or returns undefined when it was verified and all calls
  * succeeded.
@@ -97,6 +113,8 @@ class Lane {
   readonly samples = new Map<string, Sample>();
   readonly faults: string[] = [];
   readonly #options: RoundOptions;
+  /** Of the row that is being measured. */
+  readonly #slices: Sample[] = [];
   #server: Target | null = null;
   #inserted: LoadResult | undefined;
 
@@ -116,20 +134,25 @@ class Lane {
     });
   }
 
-  async run(row: Row, at: number): Promise<void> {
+  async run(row: Row, at: number, slice: number): Promise<void> {
+    if (slice === 0) this.#slices.length = 0;
     const server = this.#server;
     if (server === null || (row.needsStream && this.name === "etcd-3.4")) return;
     const needsInsert = row.workload === "query" || row.workload === "delete";
     if (needsInsert && this.#inserted === undefined) return;
     const { scale, seed, onStep } = this.#options;
-    onStep(`${this.name} ${rowId(row)}`);
+    if (slice === 0) onStep(`${this.name} ${rowId(row)}`);
+    const seconds = scale.seconds / row.slices;
+    const warmupSeconds = slice === 0 ? scale.warmupSeconds : SLICE_WARMUP_SECONDS;
     await this.#attempt(async () => {
-      const flags = { ...flagsFor(row, scale, this.#inserted), seed: seed * 1000 + at + 1 };
+      const own = flagsFor(row, { ...scale, seconds, warmupSeconds }, this.#inserted);
+      const flags = { ...own, seed: seed * 1000 + slice * 100 + at + 1 };
       const result = await load({ ...flags, addr: server.address, pid: server.pids.join() });
       const rssMib = server.pids.reduce((sum, pid) => sum + memoryOf(pid).rssMib, 0);
       const fault = faultOf(result);
       if (fault !== undefined) this.faults.push(`${this.name} ${rowId(row)}: ${fault}`);
-      else this.samples.set(rowId(row), toSample(result, rssMib));
+      else this.#slices.push(toSample(result, rssMib));
+      if (this.#slices.length > 0) this.samples.set(rowId(row), medianSample(this.#slices));
       if (row.workload === "insert") this.#inserted = result;
     });
   }
@@ -161,9 +184,11 @@ export async function runRound(options: RoundOptions): Promise<Turn[]> {
   try {
     for (const lane of lanes) await lane.start();
     for (const [at, row] of options.rows.entries()) {
-      const first = at % lanes.length;
-      const order = [...lanes.slice(first), ...lanes.slice(0, first)];
-      for (const lane of order) await lane.run(row, at);
+      for (let slice = 0; slice < row.slices; slice++) {
+        const first = (at + slice) % lanes.length;
+        const order = [...lanes.slice(first), ...lanes.slice(0, first)];
+        for (const lane of order) await lane.run(row, at, slice);
+      }
     }
   } finally {
     for (const lane of lanes) await lane.stop();

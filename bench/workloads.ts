@@ -25,6 +25,8 @@ export interface Row {
   readonly flags: LoadFlags;
   /** True when the row uses RangeStream, which etcd has since version 3.7. */
   readonly needsStream: boolean;
+  /** The measured time is cut into so many slices, in which the servers take turns. */
+  readonly slices: number;
 }
 
 const SHAPES: Readonly<Record<string, LoadFlags>> = {
@@ -40,6 +42,11 @@ const SHAPES: Readonly<Record<string, LoadFlags>> = {
 /** For lists of 100,000 keys, which take some servers most of a second each. */
 const HUGE = { limit: 100_000, "timeout-ms": 60_000, seconds: 6 };
 const UUID_VALUE_BYTES = 1024;
+/**
+ * A single client mostly waits for the machine to wake its threads, which on a shared one takes
+ * twice as long in one second as in the next. Servers are only comparable in short turns then.
+ */
+const SINGLE_CLIENT_SLICES = 10;
 
 function row(workload: string, shape: string, flags: LoadFlags = {}): Row {
   const kind = workload.split(" ")[0]!;
@@ -48,6 +55,7 @@ function row(workload: string, shape: string, flags: LoadFlags = {}): Row {
     shape,
     flags: { workload: kind, ...SHAPES[shape], ...flags },
     needsStream: kind === "stream",
+    slices: shape === "1×1" ? SINGLE_CLIENT_SLICES : 1,
   };
 }
 
