@@ -1,9 +1,11 @@
 import type { Accounts } from "../auth/accounts.ts";
 import { ChunkWriter } from "../base/chunk-writer.ts";
+import { newSpan } from "../base/span.ts";
 import { AlarmType, type Alarms } from "../cluster/alarms.ts";
 import type { Membership } from "../cluster/membership.ts";
 import type { StateMachine } from "../consensus/state-machine.ts";
 import type { Lessor } from "../lease/lessor.ts";
+import type { Prefetch } from "../mvcc/index/prefetch.ts";
 import type { KvStore } from "../mvcc/store/store.ts";
 import type { Clock } from "../platform/clock.ts";
 import {
@@ -28,7 +30,7 @@ import { putCost, refusedByAlarm, requestCost } from "./gate.ts";
 import type { RequestError } from "./errors.ts";
 import { LeaseEntries } from "./lease-entries.ts";
 import { MembershipEntries } from "./membership-entries.ts";
-import { newPutEntry, ownId, PutEntryReader } from "./put-entry.ts";
+import { newPutEntry, ownId, peekPutKey, PutEntryReader } from "./put-entry.ts";
 import type { Quota } from "./quota.ts";
 import type { ApplyEvents, ApplyObserver, ApplyResults } from "./results.ts";
 import { STEP_BYTES, type Steps } from "./steps.ts";
@@ -46,6 +48,8 @@ import { readV2Put, type V2Entry } from "./v2-entry.ts";
 const SLICE_MS = 1;
 /** Small entries between two looks at the clock. */
 const CLOCK_EVERY_ENTRIES = 16;
+/** Entries whose keys are fetched together: alone, a put waits for memory six times in a row. */
+const PREFETCH_ENTRIES = 32;
 const AlarmAction = { get: 0, activate: 1, deactivate: 2 } as const;
 
 /** Kinds of entries that change nothing here: reads, and what a member without peers ignores. */
@@ -95,6 +99,8 @@ export class Applier implements StateMachine {
   readonly #members: MembershipEntries;
   readonly #putReader: PutEntryReader;
   readonly #putEntry = newPutEntry();
+  readonly #prefetch: Prefetch;
+  readonly #key = newSpan();
   /** A deletion or transaction that takes longer than a slice, and goes on in the next one. */
   #long: Steps<void> | null = null;
   /** The entry is a put that has read the earlier value, which may have a megabyte. */
@@ -111,6 +117,7 @@ export class Applier implements StateMachine {
     this.#leases = new LeaseEntries(options);
     this.#members = new MembershipEntries(options);
     this.#putReader = new PutEntryReader(options.memberId);
+    this.#prefetch = options.store.newPrefetch();
   }
 
   get isBlocked(): boolean {
@@ -124,6 +131,7 @@ export class Applier implements StateMachine {
     let at = from;
     while (at < entries.length && !committer.isBehind) {
       const entry = entries[at]!;
+      if ((at - from) % PREFETCH_ENTRIES === 0) this.#prefetchKeys(entries, at);
       if (this.#long === null) this.#start(entry);
       if (this.#long !== null && !this.#goOn(this.#long, deadlineMs)) break;
       committer.advance(entry.index, entry.term);
@@ -135,6 +143,15 @@ export class Applier implements StateMachine {
     }
     this.#times?.sliceEnded(startMs, this.#long === null);
     return at - from;
+  }
+
+  #prefetchKeys(entries: readonly Entry[], from: number): void {
+    const to = Math.min(entries.length, from + PREFETCH_ENTRIES);
+    if (to - from < 2) return;
+    for (let at = from; at < to; at++) {
+      if (peekPutKey(entries[at]!.data, this.#key)) this.#prefetch.add(this.#key);
+    }
+    this.#prefetch.forWrites();
   }
 
   #start(entry: Entry): void {

@@ -1,7 +1,9 @@
+import type { ByteSpan } from "../base/span.ts";
 import { Cursor, readLength, readPair, readTag } from "../proto/wire.ts";
 import { createPutRequest, mergePutRequest, type PutRequest } from "../proto/gen/etcdserverpb.ts";
 
 const TAG_PUT = 0x22;
+const TAG_KEY = 0x0a;
 const TAG_HEADER = 0x322;
 const TAG_HEADER_ID = 0x08;
 const TWO_32 = 4294967296;
@@ -55,6 +57,23 @@ export class PutEntryReader {
     out.requestId = isOwn ? (cursor.high & ID_HIGH_MASK) * TWO_32 + (cursor.low >>> 0) : 0;
     return cursor.pos === end;
   }
+}
+
+/**
+ * Finds the key of a put at a glance, if it has less than 128 bytes; else false. Only a guess, as
+ * the rest is not looked at: good for a prefetch. Never throws.
+ */
+export function peekPutKey(data: Uint8Array, out: ByteSpan): boolean {
+  const { length } = data;
+  if (length === 0 || data[0] !== TAG_PUT) return false;
+  let at = 1;
+  while (at < length && data[at] >= 0x80) at += 1;
+  const start = at + 3;
+  if (start > length || data[at + 1] !== TAG_KEY || data[at + 2] >= 0x80) return false;
+  out.bytes = data;
+  out.start = start;
+  out.end = start + data[at + 2];
+  return out.end <= length;
 }
 
 /** The low 16 bits of its id, which are the highest 16 of the request ids that it gives. */

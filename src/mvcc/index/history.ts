@@ -93,6 +93,11 @@ export class History {
     return block;
   }
 
+  /** Reads what `push` reads first, only to have it in the processor's cache. */
+  touch(head: number): number {
+    return head === 0 ? 0 : this.#count(head);
+  }
+
   /** The newest change with main ≤ revision; false when there is none. */
   findAt(head: number, revision: number, out: ChangePlace): boolean {
     let block = head;

@@ -22,9 +22,6 @@ const KEY_UNIT_SHIFT = 2;
 /** Records that a bulk load links into hash and tree at a time: their memory stays cached. */
 const LINKED_RECORDS = 256;
 
-/** How far `prefetch` follows a chain of the hash: nearly all keys are that close to its head. */
-const PREFETCHED_LINKS = 3;
-
 /** A change as the index takes it. */
 export interface IndexChange {
   main: number;
@@ -140,29 +137,9 @@ export class KeyIndex {
     return 0;
   }
 
-  /**
-   * Fetches into the processor's cache what `findHashed` will need for the first `count` of
-   * `hashes`. No step of a loop depends on what another one reads, so they wait for memory at the
-   * same time. `scratch` is as long as `hashes`.
-   */
-  prefetch(hashes: Uint32Array, count: number, scratch: Uint32Array): void {
-    const { records } = this;
-    if (count < 2 || this.#hash.count === 0) return;
-    let touched = 0;
-    for (let at = 0; at < count; at++) scratch[at] = this.#hash.first(hashes[at]);
-    for (let at = 0; at < count; at++) touched |= records.touch(scratch[at]);
-    for (let link = 0; link < PREFETCHED_LINKS; link++) {
-      for (let at = 0; at < count; at++) {
-        const record = scratch[at];
-        if (record === 0) continue;
-        const isMatch = records.hash(record) === hashes[at];
-        const next = isMatch ? 0 : records.hashNext(record);
-        touched |= isMatch ? this.keyBytesOf(record) : records.touch(next);
-        scratch[at] = next;
-      }
-    }
-    // Or the compiler would leave the reads out.
-    scratch[0] = touched;
+  /** The first record of the chain in which a key of this hash would be; 0 when it is empty. */
+  firstWith(hash: number): number {
+    return this.#hash.first(hash);
   }
 
   /** The record of a key, made if there is none; it must then get a change at once. */

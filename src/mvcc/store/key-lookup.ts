@@ -2,13 +2,12 @@ import { ByteWriter } from "../../base/byte-writer.ts";
 import { assert } from "../../base/assert.ts";
 import { type ByteSpan, newSpan } from "../../base/span.ts";
 import { newChangeBatch } from "../../storage/backend/backend.ts";
+import { Prefetch, PREFETCH_KEYS_MAX } from "../index/prefetch.ts";
 import { newKeyState } from "../types.ts";
 import type { KeySpace } from "./key-space.ts";
 
-/**
- * Keys of one lookup: more than a processor can wait for at once, and a quarter of a ms of work.
- */
-export const LOOKUP_KEYS_MAX = 64;
+/** Keys of one lookup: a quarter of a ms of work. */
+export const LOOKUP_KEYS_MAX = PREFETCH_KEYS_MAX;
 
 const ABSENT = -1;
 const TOO_LARGE = -2;
@@ -25,8 +24,7 @@ export class KeyLookup {
   /** Key `i` is from `#bounds[i]` to `#bounds[i + 1]`. */
   readonly #keys = new ByteWriter();
   readonly #bounds = new Int32Array(LOOKUP_KEYS_MAX + 1);
-  readonly #hashes = new Uint32Array(LOOKUP_KEYS_MAX);
-  readonly #records = new Uint32Array(LOOKUP_KEYS_MAX);
+  readonly #prefetch: Prefetch;
   /** By key: its place in `#changes`, ABSENT or TOO_LARGE. */
   readonly #places = new Int32Array(LOOKUP_KEYS_MAX);
   readonly #changes = newChangeBatch(LOOKUP_KEYS_MAX);
@@ -35,6 +33,7 @@ export class KeyLookup {
 
   constructor(space: KeySpace) {
     this.#space = space;
+    this.#prefetch = new Prefetch(space.index);
   }
 
   /** Forgets all keys. */
@@ -64,14 +63,14 @@ export class KeyLookup {
   read(revision: number, bytesMax: number): void {
     const { index, backend } = this.#space;
     const { count } = this;
-    const hashes = this.#hashes;
+    const prefetch = this.#prefetch;
     const changes = this.#changes;
     const state = this.#state;
-    for (let at = 0; at < count; at++) hashes[at] = index.hashOf(this.keyAt(at));
-    index.prefetch(hashes, count, this.#records);
+    for (let at = 0; at < count; at++) prefetch.add(this.keyAt(at));
+    prefetch.forReads();
     changes.count = 0;
     for (let at = 0; at < count; at++) {
-      const record = index.findHashed(this.keyAt(at), hashes[at]);
+      const record = index.findHashed(this.keyAt(at), prefetch.hashes[at]);
       if (record === 0 || !index.stateAt(record, revision, state)) this.#places[at] = ABSENT;
       else if (state.sizeBytes > bytesMax) this.#places[at] = TOO_LARGE;
       else {

@@ -4,6 +4,7 @@ import { newSpan } from "../../base/span.ts";
 import { CHANGE_READS_MAX, newChangeBatch } from "../../storage/backend/backend.ts";
 import type { Backend, ChangeCursor } from "../../storage/backend/backend.ts";
 import type { KeyIndex } from "../index/key-index.ts";
+import { Prefetch } from "../index/prefetch.ts";
 import { readKeyOf } from "../key-value.ts";
 import { FIRST_REVISION } from "../types.ts";
 import type { KeyRange, KeyState, RevisionError } from "../types.ts";
@@ -145,6 +146,10 @@ class IndexedStore implements KvStore, KeySpace {
 
   newLookup(): KeyLookup {
     return new KeyLookup(this);
+  }
+
+  newPrefetch(): Prefetch {
+    return new Prefetch(this.index);
   }
 
   newMeasure(): RangeMeasure {

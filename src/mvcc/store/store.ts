@@ -3,6 +3,7 @@ import type { Backend, ChangeCursor } from "../../storage/backend/backend.ts";
 import type { RestoredIndex } from "./restore.ts";
 import type { CompactedHash } from "./compaction-hash.ts";
 import type { KeyLookup } from "./key-lookup.ts";
+import type { Prefetch } from "../index/prefetch.ts";
 import type { KeyRange, KeyState, LeaseChange, RevisionError } from "../types.ts";
 
 /** A view that nobody used for this long is cancelled, so that compaction cannot be held up. */
@@ -90,6 +91,8 @@ export interface KvStore {
   newMeasure(): RangeMeasure;
   /** A reusable reader of many single keys. */
   newLookup(): KeyLookup;
+  /** A reusable means to have keys at hand that are about to be written. */
+  newPrefetch(): Prefetch;
 
   /** Pins a revision, so that reads at it go on whatever is compacted meanwhile. */
   openView(revision: number, nowMs: number): ReadView | RevisionError;
