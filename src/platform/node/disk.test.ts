@@ -88,17 +88,19 @@ test("an idle disk keeps no process alive, outstanding work does", async () => {
 });
 
 test("a list succeeds although the thread's end is noticed before it", async () => {
-  const on = await newDisk();
-  const results: (DiskError | null)[] = [];
-  const submit = (): void =>
-    on.disk.submit([{ op: "syncDir", path: on.dir }], (error) => results.push(error));
-  submit();
-  await on.until(() => results.length === 1);
-  submit();
-  const closed = on.close();
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);
-  await closed;
-  assert.deepEqual(results, [null, null]);
+  const closing = child(`
+    const disk = new NodeDisk();
+    const run = () => new Promise((done) => disk.submit([{ op: "syncDir", path: "/" }], done));
+    // After these the loop is quiet, and looks for the last one in its next turn only.
+    for (let i = 0; i < 8; i++) await run();
+    await new Promise(setImmediate);
+    const last = run();
+    disk.close(() => {});
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);
+    console.log(String(await last));
+  `);
+  assert.equal((await closing.line).trim(), "null");
+  assert.equal(await closing.exit, 0);
 });
 
 test("a disk that hangs holds no event loop, however quiet that was", async () => {
