@@ -139,7 +139,7 @@ ${versions.join("\n")}
 All servers on the same disk, ${recorded.rounds} rounds, each on fresh directories with
 ${recorded.keys.toLocaleString("en-US")} preloaded keys (values of 256 bytes; insert, query and
 delete: UUID keys, 1 KiB); each row on one server after the other (a single client's in ten short
-turns), who waits is idle; medians.
+turns, with the medians of their latencies), who waits is idle; medians.
 Load from the same machine by \`test/compat/load/skein-load.c\`: keys random, values distinct, a
 \`grpc-timeout\` that differs from call to call. Only grpc-status 0 with a right answer counts;
 after every run the revision must have risen by exactly the writes, and written values are

@@ -4,7 +4,7 @@ import { checkFloors } from "./floors.ts";
 import { median } from "./proc.ts";
 import { terminalTable } from "./report.ts";
 import { compareCpu, lowestCpuOf, mediansOf } from "./results.ts";
-import type { Sample, Turn } from "./round.ts";
+import { type Sample, sampleOfSlices, type Turn } from "./round.ts";
 import type { ServerName } from "./servers.ts";
 import { chooseRows, ROWS, rowId } from "./workloads.ts";
 
@@ -27,6 +27,11 @@ test("medians are taken per row and server", () => {
   const found = mediansOf([...turns, turn("etcd-3.7.1", "put 16×8", sample(4, 50))]);
   assert.equal(found["put 16×8"]?.skein?.throughput, 20);
   assert.equal(found["put 16×8"]?.["etcd-3.7.1"]?.cpuUsPerOp, 50);
+});
+
+test("a slice that stalls counts in throughput and CPU time", () => {
+  const { throughput, cpuUsPerOp } = sampleOfSlices([sample(9, 1), sample(9, 1), sample(3, 8)]);
+  assert.deepEqual([throughput, cpuUsPerOp], [7, 2]);
 });
 
 test("the cost of an operation is the lowest of all rounds, for each server", () => {

@@ -90,6 +90,18 @@ export function medianSample(samples: readonly Sample[], round = (value: number)
 }
 
 /**
+ * One sample of slices that are equally long. Latencies are their medians; throughput and CPU time
+ * are of all of them together, so that a stall in one counts.
+ */
+export function sampleOfSlices(slices: readonly Sample[]): Sample {
+  const sum = (pick: (slice: Sample) => number) =>
+    slices.reduce((all, each) => all + pick(each), 0);
+  const calls = sum((slice) => slice.throughput);
+  const cpuUsPerOp = sum((slice) => slice.cpuUsPerOp * slice.throughput) / calls;
+  return { ...medianSample(slices), throughput: calls / slices.length, cpuUsPerOp };
+}
+
+/**
  * Describes what is wrong with a run, or returns undefined when it was verified and all calls
  * succeeded.
  */
@@ -152,7 +164,7 @@ class Lane {
       const fault = faultOf(result);
       if (fault !== undefined) this.faults.push(`${this.name} ${rowId(row)}: ${fault}`);
       else this.#slices.push(toSample(result, rssMib));
-      if (this.#slices.length > 0) this.samples.set(rowId(row), medianSample(this.#slices));
+      if (this.#slices.length > 0) this.samples.set(rowId(row), sampleOfSlices(this.#slices));
       if (row.workload === "insert") this.#inserted = result;
     });
   }
