@@ -124,19 +124,23 @@ test("a database ahead of its log is refused", () => {
   assert.throws(() => world.start(), /has entries up to 100000, and the log in .* ends at \d+/);
 });
 
-test("a database without the term of its last entry gets it from the log", () => {
-  const world = World.used();
-  let member = world.start();
-  world.stop(member);
-  const { applied } = member.replica.storage.committer;
-  world.edit((db) => db.delete("meta", new TextEncoder().encode("term")));
-  const beforeRun: SimMemberOptions["beforeRun"] = (replica, _surroundings, run) => {
-    assert.deepEqual(replica.storage.committer.applied, applied);
-    run();
-  };
-  // A snapshot of the log is due at once, and has to name that term.
-  member = world.start({ snapshotCount: 1, beforeRun });
-  world.fill(member);
+test("a database without the term of its last entry, or with an old one, gets the log's", () => {
+  const key = new TextEncoder().encode("term");
+  for (const isStale of [false, true]) {
+    const world = World.used();
+    let member = world.start();
+    world.stop(member);
+    const { applied } = member.replica.storage.committer;
+    const first = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 1);
+    world.edit((db) => (isStale ? db.put("meta", key, first) : db.delete("meta", key)));
+    const beforeRun: SimMemberOptions["beforeRun"] = (replica, _surroundings, run) => {
+      assert.deepEqual(replica.storage.committer.applied, applied);
+      run();
+    };
+    // A snapshot of the log is due at once, and has to name that term.
+    member = world.start({ snapshotCount: 1, beforeRun });
+    world.fill(member);
+  }
 });
 
 test("a lease under another's id is refused", () => {

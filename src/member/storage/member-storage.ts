@@ -104,8 +104,8 @@ export class MemberStorage {
     const hashSeed = random.uint32();
     this.store = openStore({ backend, hashSeed, restored, onLeaseChange, onPublish });
     const index = schema?.consistentIndex ?? 0;
-    // etcd before 3.5 did not store the term.
-    const applied = { index, term: schema?.term || termAt(start, index) };
+    // etcd before 3.5 does not store the term, nor renew one that a later version has left.
+    const applied = { index, term: termAt(start, index) || (schema?.term ?? 0) };
     this.committer = new Committer(backend, applied, {
       intervalMs: config.backendBatchIntervalMs,
       ops: config.backendBatchLimitOps,
