@@ -11,6 +11,13 @@ export interface ClusterMember {
   readonly isLearner: boolean;
 }
 
+/** What a database keeps of the membership. */
+export interface StoredMembership {
+  readonly members: readonly ClusterMember[];
+  readonly removed: readonly bigint[];
+  readonly clusterVersion: string | null;
+}
+
 /** The replicated membership: changed by applied entries only. */
 export class Membership {
   readonly #members = new Map<bigint, ClusterMember>();
@@ -24,6 +31,13 @@ export class Membership {
   /** Some member is no voter yet: what every request may ask, as ids are slow to look up. */
   get hasLearners(): boolean {
     return this.#hasLearners;
+  }
+
+  /** Takes what a database says, at the start. */
+  restore({ members, removed, clusterVersion }: StoredMembership): void {
+    for (const id of removed) this.remove(id);
+    for (const member of members) this.add(member);
+    this.clusterVersion = clusterVersion;
   }
 
   /** Puts `member` in place of what was known under its id. */

@@ -229,11 +229,9 @@ export class Replica {
   };
 
   /** Takes members and alarms from the database; later entries change them. */
-  #restoreCluster({ members, removed, alarms, clusterVersion }: SchemaState): void {
-    for (const id of removed) this.membership.remove(id);
-    for (const member of members) this.membership.add(member);
-    for (const { memberId, type } of alarms) this.alarms.activate(memberId, type);
-    this.membership.clusterVersion = clusterVersion;
+  #restoreCluster(schema: SchemaState): void {
+    this.membership.restore(schema);
+    for (const { memberId, type } of schema.alarms) this.alarms.activate(memberId, type);
   }
 
   #newTransfer(): StateTransfer {

@@ -3,6 +3,7 @@ import { ask } from "../../consensus/transport/ask.ts";
 import type { Platform } from "../../platform/platform.ts";
 import {
   compareVersions,
+  OLDEST_VERSION,
   OWN_VERSION,
   parseVersion,
   type Version,
@@ -13,8 +14,6 @@ import type { MemberConfig } from "../config.ts";
 /** How often the leader asks (etcd: 4 s), and how long members may take. */
 const INTERVAL_MS = 4000;
 const ANSWER_MS = 3000;
-/** The cluster's version while some member has not told its own. */
-const OLDEST: Version = { major: 3, minor: 0 };
 
 /** Options of `VersionMonitor`. */
 export interface VersionMonitorOptions {
@@ -39,7 +38,7 @@ export function versionCeiling(
   present: Version | null,
 ): Version {
   if (maxClusterVersion !== "") return parseVersion(`${maxClusterVersion}.0`)!;
-  return present === null || compareVersions(present, OLDEST) === 0 ? OWN_VERSION : present;
+  return present === null || compareVersions(present, OLDEST_VERSION) === 0 ? OWN_VERSION : present;
 }
 
 /**
@@ -96,7 +95,7 @@ export class VersionMonitor {
     const { clusterVersion } = membership;
     const present = clusterVersion === null ? null : parseVersion(clusterVersion)!;
     if (versions.length < known.length) {
-      if (present === null) propose(versionText(OLDEST));
+      if (present === null) propose(versionText(OLDEST_VERSION));
       return;
     }
     const possible = lowestOf(versions);

@@ -1,7 +1,12 @@
 import type { ClusterMember } from "../../cluster/membership.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { EMULATED_VERSION } from "../../cluster/emulated-version.ts";
-import { compareVersions, parseVersion, type Version } from "../../storage/schema/version.ts";
+import {
+  compareVersions,
+  OLDEST_VERSION,
+  parseVersion,
+  type Version,
+} from "../../storage/schema/version.ts";
 import { walExists } from "../../storage/wal/wal.ts";
 import type { InitialMember, MemberConfig } from "../config.ts";
 import { StartError } from "../start-error.ts";
@@ -20,8 +25,6 @@ import {
 /** etcd's time for an answer. */
 const MEMBERS_MS = 10_000;
 const VERSION_MS = 3000;
-/** Clusters before it are not understood. */
-const OLDEST: Version = { major: 3, minor: 0 };
 
 type Reach = Asking & Pick<Platform, "network" | "disk" | "crypto">;
 
@@ -147,7 +150,7 @@ function checkVersions(
   const found: (Version | null)[] = [];
   const newest = parseVersion(EMULATED_VERSION)!;
   const isServed = (version: Version): boolean =>
-    compareVersions(version, OLDEST) >= 0 && compareVersions(version, newest) <= 0;
+    compareVersions(version, OLDEST_VERSION) >= 0 && compareVersions(version, newest) <= 0;
   for (const { peerUrls: urls } of others) {
     const question = { urls, method: "GET", path: "/version", timeoutMs: VERSION_MS } as const;
     const read = ({ body }: { body: Uint8Array }): { version: Version | null } | null => {

@@ -30,7 +30,8 @@ export function joinedToDatabase(
   if (!endsWithSnapshot || index <= lastIndex || !isOneOfSeveral(start, schema)) return start;
   // etcd before 3.5 did not store the term.
   if (term === 0) return start;
-  const membership = membershipOf(schema);
+  const membership = new Membership();
+  membership.restore(schema);
   const snapshot = { index, term, confState: membership.confState() };
   const file = { ...snapshot, data: membershipTree(membership) };
   saveNow(platform.disk, `${config.dataDir}/member/snap`, file);
@@ -76,14 +77,6 @@ export function refuseDatabaseAhead(
 function isOneOfSeveral({ memberId }: StartState, { members }: SchemaState): boolean {
   const others = members.filter(({ id }) => id !== memberId);
   return others.length < members.length && others.some(({ isLearner }) => !isLearner);
-}
-
-function membershipOf({ members, removed, clusterVersion }: SchemaState): Membership {
-  const membership = new Membership();
-  for (const id of removed) membership.remove(id);
-  for (const member of members) membership.add(member);
-  membership.clusterVersion = clusterVersion;
-  return membership;
 }
 
 /** etcd 3.5 and 3.6 need the file of each snapshot that the log names. */

@@ -39,8 +39,7 @@ export class StorageVersionMark {
     const { clusterVersion } = this.#membership;
     const cluster = clusterVersion === null ? null : parseVersion(clusterVersion);
     const { version: storage } = readStorageVersion(this.#backend);
-    const facts = { storage, cluster, raiseTo: cluster, logNeeds: null };
-    const decision = decideMigration(facts);
+    const decision = decideMigration({ storage, cluster, logNeeds: null });
     if (decision.kind === "migrate") applyWrites(this.#backend, decision.writes);
     // A new database gets its version with its first commit: check again soon.
     if (decision.kind === "stay" && decision.reason === "unknown") this.#nextMs = nowMs;

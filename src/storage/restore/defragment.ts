@@ -1,3 +1,4 @@
+import { parentOf } from "../../base/parent-of.ts";
 import type { Disk, FileId } from "../../platform/disk.ts";
 import { checkDatabase, type CheckReport } from "../backend/bolt-pages/check.ts";
 import { NO_PAGE } from "../backend/bolt-pages/format.ts";
@@ -7,7 +8,6 @@ import { PageSums } from "../backend/bolt-sums/page-sums.ts";
 import { encodeSumFile } from "../backend/bolt-sums/sum-records.ts";
 import { DEFRAGMENTATION_PREFIX } from "../snap/names.ts";
 import { CountedPages } from "./counted-pages.ts";
-import { parentOf } from "./half-restored.ts";
 import { copyTree, PageOutput } from "./tree-copy.ts";
 
 /** The result of a defragmentation. */

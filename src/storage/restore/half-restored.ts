@@ -1,3 +1,4 @@
+import { parentOf } from "../../base/parent-of.ts";
 import type { Disk } from "../../platform/disk.ts";
 
 /**
@@ -18,12 +19,6 @@ export function beginRestore(disk: Disk, dataDir: string): void {
 export function endRestore(disk: Disk, dataDir: string): void {
   disk.unlinkSync(markPath(dataDir));
   disk.syncDirSync(`${dataDir}/member`);
-}
-
-/** The directory that `path` is in. */
-export function parentOf(path: string): string {
-  const slash = path.lastIndexOf("/");
-  return slash < 0 ? "." : path.slice(0, slash) || "/";
 }
 
 function markPath(dataDir: string): string {

@@ -1,3 +1,4 @@
+import { parentOf } from "../../base/parent-of.ts";
 import { assert } from "../../base/assert.ts";
 import { newSpan } from "../../base/span.ts";
 import type { Clock } from "../../platform/clock.ts";
@@ -18,7 +19,7 @@ import { encodeV2Tree } from "../snap/v2-tree.ts";
 import { createWal, encodeMetadata, type Wal } from "../wal/wal.ts";
 import { BlockingDisk } from "./blocking-disk.ts";
 import { CountedPages } from "./counted-pages.ts";
-import { beginRestore, endRestore, parentOf } from "./half-restored.ts";
+import { beginRestore, endRestore } from "./half-restored.ts";
 import { digestProblem, ImageError, imageShape, passImage } from "./image.ts";
 import { lastMain } from "./last-revision.ts";
 

@@ -112,66 +112,41 @@ test("the way between two versions goes through every minor", () => {
   }
 });
 
-/**
- * The storage version, cluster version, `raiseTo` and `logNeeds`; then what is decided, and the
- * storage version after it.
- */
-type Row = readonly [string | null, string | null, string | null, string | null, string, string];
+/** Storage version, cluster version and `logNeeds`; the decision, and the version stored then. */
+type Row = readonly [string | null, string | null, string | null, string, string];
+
+const NEWER_ENTRIES = "refused cannot downgrade storage, WAL contains newer entries";
 
 const MIGRATIONS: readonly Row[] = [
   // Before the members have agreed, and before the storage version is known.
-  ["3.5", null, "3.7", null, "stay undecided", ""],
-  ["3.5", "3.0", "3.7", null, "stay undecided", ""],
-  [null, "3.7", "3.7", null, "stay unknown", ""],
-  ["3.6", "3.6", "3.7", null, "stay equal", "3.6.0"],
-  // Upwards, when the operator allows it.
-  ["3.5", "3.6", "3.7", null, "migrate 3.6.0", "3.6.0"],
-  ["3.5", "3.7", "3.7", null, "migrate 3.7.0", "3.7.0"],
-  ["3.6", "3.7", "3.7", null, "migrate 3.7.0", "3.7.0"],
-  // Upwards only as far as the operator allows, and not without that.
-  ["3.5", "3.7", "3.6", null, "migrate 3.6.0", "3.6.0"],
-  ["3.6", "3.7", "3.6", null, "stay held", "3.6.0"],
-  ["3.6", "3.7", "3.5", null, "stay held", "3.6.0"],
-  ["3.6", "3.7", null, null, "stay held", "3.6.0"],
-  ["3.5", "3.6", null, null, "stay held", ""],
+  ["3.5", null, null, "stay undecided", ""],
+  ["3.5", "3.0", null, "stay undecided", ""],
+  [null, "3.7", null, "stay unknown", ""],
+  ["3.6", "3.6", null, "stay equal", "3.6.0"],
+  // Upwards.
+  ["3.5", "3.6", null, "migrate 3.6.0", "3.6.0"],
+  ["3.5", "3.7", null, "migrate 3.7.0", "3.7.0"],
+  ["3.6", "3.7", null, "migrate 3.7.0", "3.7.0"],
   // What the log needs matters only on the way down.
-  ["3.5", "3.6", "3.7", "3.7", "migrate 3.6.0", "3.6.0"],
-  // Going down needs no permission.
-  ["3.7", "3.6", null, null, "migrate 3.6.0", "3.6.0"],
-  ["3.7", "3.6", "3.7", "3.6", "migrate 3.6.0", "3.6.0"],
-  ["3.6", "3.5", null, "3.5", "migrate 3.5.0", ""],
-  ["3.7", "3.5", null, null, "migrate 3.5.0", ""],
-  // Going down is refused while the log needs a higher version.
-  [
-    "3.7",
-    "3.6",
-    null,
-    "3.7",
-    "refused cannot downgrade storage, WAL contains newer entries",
-    "3.7.0",
-  ],
-  [
-    "3.6",
-    "3.5",
-    null,
-    "3.6",
-    "refused cannot downgrade storage, WAL contains newer entries",
-    "3.6.0",
-  ],
-  ["3.6", "3.4", null, null, `refused version "3.5.0" is not supported`, "3.6.0"],
+  ["3.5", "3.6", "3.7", "migrate 3.6.0", "3.6.0"],
+  ["3.7", "3.6", null, "migrate 3.6.0", "3.6.0"],
+  ["3.7", "3.6", "3.6", "migrate 3.6.0", "3.6.0"],
+  ["3.6", "3.5", "3.5", "migrate 3.5.0", ""],
+  ["3.7", "3.5", null, "migrate 3.5.0", ""],
+  ["3.7", "3.6", "3.7", NEWER_ENTRIES, "3.7.0"],
+  ["3.6", "3.5", "3.6", NEWER_ENTRIES, "3.6.0"],
+  ["3.6", "3.4", null, `refused version "3.5.0" is not supported`, "3.6.0"],
   // Versions that are not known yet.
-  ["3.7", "3.8", "3.8", null, `refused version "3.8.0" is not supported`, "3.7.0"],
-  ["3.7", "3.8", "3.7", null, "stay held", "3.7.0"],
-  ["3.7", "4.0", "4.0", null, "refused changing major storage version", "3.7.0"],
+  ["3.7", "3.8", null, `refused version "3.8.0" is not supported`, "3.7.0"],
+  ["3.7", "4.0", null, "refused changing major storage version", "3.7.0"],
 ];
 
 test("migrations: decided from the facts, applied in the open batch", () => {
-  for (const [storage, cluster, raiseTo, logNeeds, expected, then] of MIGRATIONS) {
-    const message = `${storage} to ${cluster}, raise to ${raiseTo}, log ${logNeeds}`;
+  for (const [storage, cluster, logNeeds, expected, then] of MIGRATIONS) {
+    const message = `${storage} to ${cluster}, log ${logNeeds}`;
     const facts: MigrationFacts = {
       storage: storage === null ? null : v(storage),
       cluster: cluster === null ? null : v(cluster),
-      raiseTo: raiseTo === null ? null : v(raiseTo),
       logNeeds: logNeeds === null ? null : v(logNeeds),
     };
     const backend = openMemoryBackend();
@@ -199,7 +174,7 @@ test("migrations: decided from the facts, applied in the open batch", () => {
 test("to 3.5 the key goes away, and does not stay empty", () => {
   const backend = openMemoryBackend();
   put(backend, "3.7.0");
-  const facts = { storage: v("3.7"), cluster: v("3.5"), raiseTo: null, logNeeds: null };
+  const facts = { storage: v("3.7"), cluster: v("3.5"), logNeeds: null };
   const decision = decideMigration(facts);
   assert.ok(decision.kind === "migrate");
   assert.deepEqual(

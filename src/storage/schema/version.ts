@@ -7,6 +7,9 @@ export interface Version {
 /** The version of etcd that Skein implements. */
 export const OWN_VERSION: Version = { major: 3, minor: 7 };
 
+/** The lowest version of a cluster: it has this one until all its members have told theirs. */
+export const OLDEST_VERSION: Version = { major: 3, minor: 0 };
+
 /**
  * Three numbers, then perhaps a pre-release and build data. Nine digits are more than any release
  * will have, and stay exact.

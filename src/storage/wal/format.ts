@@ -35,11 +35,3 @@ export function parseSegmentName(name: string): SegmentName | null {
   if (!Number.isSafeInteger(sequence) || !Number.isSafeInteger(index)) return null;
   return { name, sequence, index };
 }
-
-/** The directory that holds `path`. */
-export function parentOf(path: string): string {
-  const trimmed = path.replace(/\/+$/, "");
-  const slash = trimmed.lastIndexOf("/");
-  if (slash < 0) return ".";
-  return slash === 0 ? "/" : trimmed.slice(0, slash);
-}

@@ -1,8 +1,9 @@
+import { parentOf } from "../../base/parent-of.ts";
 import type { Disk, FileId } from "../../platform/disk.ts";
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import { type Collected, contentFrom, newestOf, scanLog, type StartChoice } from "./content.ts";
 import { encodeSnapshot } from "./codec.ts";
-import { RecordType, parentOf, type SegmentName, segmentName } from "./format.ts";
+import { RecordType, type SegmentName, segmentName } from "./format.ts";
 import { FrameWriter } from "./frame-writer.ts";
 import { GROW_BYTES } from "./next-segment.ts";
 import { commitBehind } from "./behind-end.ts";

@@ -1,5 +1,5 @@
+import { parentOf } from "../../base/parent-of.ts";
 import type { Disk, FileId } from "../../platform/disk.ts";
-import { parentOf } from "./format.ts";
 
 /** Bytes copied or searched at a time. */
 const PIECE_BYTES = 1024 * 1024;
