@@ -116,14 +116,16 @@ test("a disk that hangs holds no event loop, however quiet that was", async () =
     const { wait } = Atomics;
     let stands = 0;
     Atomics.wait = (...args) => ((stands += 1), wait(...args));
-    while (stands === 0) await run("/");
-    setTimeout(() => closeSync(openSync(pipe, constants.O_WRONLY)), 20);
-    await run(pipe);
-    console.log("stood", stands);
+    // Until it has stood for the pipe: any other event puts that off.
+    for (let before = stands; stands === before; ) {
+      while (stands === before) await run("/");
+      before = stands;
+      setTimeout(() => closeSync(openSync(pipe, constants.O_WRONLY)), 20);
+      await run(pipe);
+    }
   `);
   const giveUp = setTimeout(() => process.kill(hung.pid, "SIGKILL"), 60_000);
   assert.equal(await hung.exit, 0);
-  assert.equal((await hung.line).trim(), "stood 2");
   clearTimeout(giveUp);
   await rm(dir, { recursive: true });
 });
