@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DiskError } from "./disk.ts";
+import { DiskError, SCAN_BYTES_MAX } from "./disk.ts";
 import type { Disk, DiskOp } from "./disk.ts";
 
 /** A disk to test, with what the tests need beside it. */
@@ -51,6 +51,7 @@ export function runAll(newDisk: NewDisk): void {
     });
   };
   blocking(check);
+  scans(check);
   lists(check);
   failures(check);
 }
@@ -117,6 +118,30 @@ function blocking(check: Check): void {
       disk.closeSync(second);
     });
   }
+}
+
+function scans(check: Check): void {
+  check(
+    "a scan gives the bytes of a file, at once or after one wait, up to its end",
+    async (on) => {
+      const { disk, dir } = on;
+      const wanted = new Uint8Array(4 * SCAN_BYTES_MAX + 5).map((_, at) => at ^ (at >>> 11));
+      const file = disk.openSync(`${dir}/a`, { write: true, create: true });
+      disk.writeSync(file, wanted, 0);
+      const scan = disk.scan(file);
+      for (let at = 1; at < wanted.length + SCAN_BYTES_MAX; at += SCAN_BYTES_MAX) {
+        let isReady = false;
+        let bytes = scan.bytesAt(at, SCAN_BYTES_MAX, () => (isReady = true));
+        assert.equal(isReady, false, "called inside the question");
+        if (bytes === null) await on.until(() => isReady);
+        bytes ??= scan.bytesAt(at, SCAN_BYTES_MAX, assert.fail)!;
+        const part = wanted.subarray(at, at + Math.max(bytes.length, SCAN_BYTES_MAX));
+        assert.equal(Buffer.compare(bytes, part), 0, `at byte ${at}`);
+      }
+      scan.close();
+      disk.closeSync(file);
+    },
+  );
 }
 
 function lists(check: Check): void {

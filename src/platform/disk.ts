@@ -58,6 +58,25 @@ export interface OpenOptions {
   readonly exclusive?: boolean;
 }
 
+/** Most bytes that a scan can be asked for at once. */
+export const SCAN_BYTES_MAX = 512 * 1024;
+
+/**
+ * Reads much of a file once, from front to end, without waiting for the disk. It reports no errors,
+ * and what is written while it is open may be seen or not: the reader has to check what it gets.
+ */
+export interface FileScan {
+  /**
+   * The bytes from `offset` on, valid until the next call: `count` or more, fewer at the end of the
+   * file and where it cannot be read. Null when the disk has to deliver them first. Then `onReady`
+   * is called, never inside this call, and the same question will get bytes. Until then every
+   * question gets null, and no call of its own.
+   */
+  bytesAt(offset: number, count: number, onReady: () => void): Uint8Array | null;
+  /** Also while it waits: `onReady` is not called then. */
+  close(): void;
+}
+
 /**
  * Files. `submit` runs a list of operations on the member's disk thread. Lists run in the order of
  * submission, each until its first failure. Their callbacks are called on the caller's thread in
@@ -72,6 +91,8 @@ export interface Disk {
    */
   sharedBuffer(sizeBytes: number): Uint8Array;
   submit(ops: readonly DiskOp[], done: DiskDone): void;
+  /** Begins a scan of an open file. The caller closes it before the file. */
+  scan(file: FileId): FileScan;
 
   openSync(path: string, options: OpenOptions): FileId;
   closeSync(file: FileId): void;

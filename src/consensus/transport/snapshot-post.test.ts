@@ -66,10 +66,17 @@ test("a state is sent as it is, though the memory of its pieces is used again", 
   const state = new Uint8Array(20 * 1024 * 1024 + 7);
   for (let at = 0; at < state.length; at += 1) state[at] = at ^ (at >>> 11);
   let read = 0;
+  let isAtHand = true;
   const image: StateImage = {
     snapshot: { data: NO_DATA, metadata: { index: 7, term: 2, confState: NO_CONF_STATE } },
     totalBytes: state.length,
+    isReady: (_, onReady) => {
+      isAtHand = !isAtHand;
+      if (!isAtHand) clock.startTimer(1, onReady);
+      return isAtHand;
+    },
     read: (into) => {
+      assert.ok(isAtHand, "read before the disk has delivered");
       const piece = state.subarray(read, read + into.length);
       into.set(piece);
       read += piece.length;

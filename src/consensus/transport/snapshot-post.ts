@@ -22,6 +22,8 @@ const IDLE_MS = 30_000;
 export interface StateImage {
   readonly snapshot: Snapshot;
   readonly totalBytes: number;
+  /** False when the next `bytes` have to come from the disk first; `onReady` is called then. */
+  isReady(bytes: number, onReady: () => void): boolean;
   /** Fills `into` as far as there are bytes; returns how many. */
   read(into: Uint8Array): number;
   close(): void;
@@ -97,7 +99,7 @@ export class SnapshotPost {
     );
     socket.attach({
       onData: (chunk) => reader.push(chunk),
-      onDrain: () => this.#pace.next(() => this.#write()),
+      onDrain: this.#goOn,
       onEnd: () => this.#finish(this.#isSent),
       onClose: () => this.#finish(this.#isSent),
     });
@@ -117,17 +119,24 @@ export class SnapshotPost {
     this.#watch();
   }
 
-  /** Writes one piece; the next follows when the socket has room, and the pace allows it. */
+  readonly #goOn = (): void => this.#pace.next(() => this.#write());
+
+  /**
+   * Writes one piece. The next follows when the disk has delivered it, the socket has room, and the
+   * pace allows it.
+   */
   #write(): void {
     const socket = this.#socket;
     if (socket === null || this.#isOver || this.#isSent) return;
     const { clock, image } = this.#options;
     this.#movedMs = clock.monotonicMs();
+    if (!image.isReady(TURN_BYTES, this.#goOn)) return;
     const piece = this.#room(socket);
     const bytes = this.#read(image, piece);
     this.#isSent = bytes < piece.length;
     const hasRoom = bytes > 0 && socket.write(piece.subarray(0, bytes));
-    if (hasRoom && !this.#isSent) this.#pace.next(() => this.#write());
+    // Asked now, so that the disk works during the pause.
+    if (hasRoom && !this.#isSent && image.isReady(TURN_BYTES, this.#goOn)) this.#goOn();
   }
 
   /**

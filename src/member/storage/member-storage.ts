@@ -10,9 +10,9 @@ import { openStore } from "../../mvcc/store/kv-store.ts";
 import type { KvStore, KvStoreOptions } from "../../mvcc/store/store.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { impliedCommit } from "../../raft/log/implied-commit.ts";
-import type { DatabaseImage } from "../../service/maintenance/snapshot-streams.ts";
 import type { BackendRoot } from "../../storage/backend/backend.ts";
 import type { BoltBackend } from "../../storage/backend/bolt/bolt-backend.ts";
+import type { FileImage } from "../../storage/backend/bolt-pages/file-image.ts";
 import type { Wal } from "../../storage/wal/wal.ts";
 import type { MemberConfig } from "../config.ts";
 import { runInTurns } from "../in-turns.ts";
@@ -33,6 +33,9 @@ const MAINTAIN_STEPS_PER_TICK = 8;
 
 /** How often `close` checks whether the last batch is on the disk. */
 const CLOSE_POLL_MS = 1;
+
+/** The database as the bytes of a file, at one moment. */
+export type OpenImage = Pick<FileImage, "totalBytes" | "isReady" | "read" | "close">;
 
 /** Options of `MemberStorage`. */
 export interface MemberStorageOptions {
@@ -225,7 +228,7 @@ export class MemberStorage {
   }
 
   /** Commits, and opens an image of the file; null while an entry is half applied. */
-  openImage(): DatabaseImage | null {
+  openImage(): OpenImage | null {
     if (this.store.pendingChanges > 0) return null;
     this.committer.commit();
     return timedImage(this.backend.openImage(), this.#times.image());
@@ -293,10 +296,11 @@ export class MemberStorage {
 }
 
 /** `image`, which calls `onClosed` when it is closed for the first time. */
-function timedImage(image: DatabaseImage, onClosed: () => void): DatabaseImage {
+function timedImage(image: OpenImage, onClosed: () => void): OpenImage {
   let isOpen = true;
   return {
     totalBytes: image.totalBytes,
+    isReady: (bytes, onReady) => image.isReady(bytes, onReady),
     read: (into) => image.read(into),
     close: () => {
       if (isOpen) onClosed();

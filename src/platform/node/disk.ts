@@ -1,7 +1,8 @@
 import * as fs from "node:fs";
 import { assert, unreachable } from "../../base/assert.ts";
 import { DiskError } from "../disk.ts";
-import type { Disk, DiskDone, DiskOp, FileId, LockKind, OpenOptions } from "../disk.ts";
+import type { Disk, DiskDone, DiskOp, FileId, FileScan } from "../disk.ts";
+import type { LockKind, OpenOptions } from "../disk.ts";
 import { DiskBuffers } from "./disk/buffers.ts";
 import { DiskChannel } from "./disk/channel.ts";
 import { tryLock } from "./disk/lock.ts";
@@ -17,6 +18,7 @@ import {
 } from "./disk/posix.ts";
 import { Code } from "./disk/ring.ts";
 import type { FailureMessage } from "./disk/ring.ts";
+import { NodeScan } from "./disk/scan.ts";
 
 interface OpenFile {
   readonly fd: number;
@@ -79,6 +81,11 @@ export class NodeDisk implements Disk {
       this.#settleCloses(ops, failure?.step ?? ops.length);
       done(error);
     });
+  }
+
+  scan(file: FileId): FileScan {
+    const { fd, path } = this.#open(file);
+    return new NodeScan({ fd, path, monotonicMs: () => performance.now() });
   }
 
   openSync(path: string, options: OpenOptions): FileId {

@@ -3,13 +3,15 @@ import { Prng } from "../../base/prng.ts";
 import { Queue } from "../../base/queue.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { DiskError } from "../../platform/disk.ts";
-import type { Disk, DiskDone, DiskOp, FileId, LockKind, OpenOptions } from "../../platform/disk.ts";
+import type { Disk, DiskDone, DiskOp, FileId, FileScan } from "../../platform/disk.ts";
+import type { LockKind, OpenOptions } from "../../platform/disk.ts";
+import { SECTOR_BYTES, VirtualFile } from "./disk/file.ts";
+import { VirtualScan } from "./disk/scan.ts";
+import { Tree, VirtualDir } from "./disk/tree.ts";
 import { FaultPlan } from "./faults.ts";
 import type { FaultPoint } from "./faults.ts";
-import { SECTOR_BYTES, VirtualFile } from "./file.ts";
 import { Snippets } from "./snippets.ts";
 import type { Trace } from "./trace.ts";
-import { Tree, VirtualDir } from "./tree.ts";
 
 /** How a process ends: "kill" leaves the page cache, "power" loses it. */
 export type CrashMode = "kill" | "power";
@@ -144,6 +146,14 @@ export class VirtualDisk implements Disk {
     for (const op of ops) if ("file" in op) this.#handle(op.file);
     this.#lists.push({ ops: ops.map((op) => this.#ownBytes(op)), done });
     this.#next();
+  }
+
+  scan(file: FileId): FileScan {
+    return new VirtualScan({
+      prng: this.#machine.prng,
+      read: (target, offset) => this.readSync(file, target, offset),
+      later: (callback) => this.#later(() => this.#tell(callback)),
+    });
   }
 
   openSync(path: string, options: OpenOptions): FileId {
@@ -292,13 +302,17 @@ export class VirtualDisk implements Disk {
 
   #finish(error: DiskError | null): void {
     const { done } = this.#running!.list;
-    const { clock, complete } = this.#machine.options;
     this.#running = null;
+    this.#tell(() => done(error));
+    this.#next();
+  }
+
+  #tell(completion: () => void): void {
+    const { clock, complete } = this.#machine.options;
     const tell = (): void => {
-      if (!this.#dead) done(error);
+      if (!this.#dead) completion();
     };
     clock.startTimer(0, complete === undefined ? tell : () => complete(tell));
-    this.#next();
   }
 
   #later(callback: () => void): void {

@@ -1,6 +1,7 @@
 import { unreachable } from "../../base/assert.ts";
 import { DiskError } from "../../platform/disk.ts";
-import type { Disk, DiskDone, DiskOp, FileId, LockKind, OpenOptions } from "../../platform/disk.ts";
+import type { Disk, DiskDone, DiskOp, FileId, FileScan } from "../../platform/disk.ts";
+import type { LockKind, OpenOptions } from "../../platform/disk.ts";
 
 /**
  * A disk for programs that do one thing after the other: `submit` does the work at once on this
@@ -39,6 +40,10 @@ export class BlockingDisk implements Disk {
 
   sharedBuffer(sizeBytes: number): Uint8Array {
     return new Uint8Array(sizeBytes);
+  }
+
+  scan(file: FileId): FileScan {
+    return this.#disk.scan(file);
   }
 
   openSync(path: string, options: OpenOptions): FileId {

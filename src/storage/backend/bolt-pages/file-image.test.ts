@@ -26,6 +26,8 @@ test("an image is read in pieces, and a large page is not copied for each of the
   const image = new FileImage({
     source: {
       pageBytes: PAGE_BYTES,
+      isReady: () => true,
+      close: () => {},
       once: (id) => (id === META_PAGES ? new CountedBytes(large.buffer) : single),
     },
     meta: { pageBytes: PAGE_BYTES, rootPage: 2, freeListPage: NO_PAGE, endPage, txid: 9 },

@@ -1,18 +1,13 @@
 import { copyBytes } from "../../../base/byte-writer.ts";
 import { type ByteSpan, newSpan } from "../../../base/span.ts";
+import type { PageScan } from "../bolt-cache/page-scan.ts";
 import { META_PAGES } from "./format.ts";
 import { type Meta, writeMeta } from "./meta.ts";
-import type { PageSource } from "./page.ts";
 
 /** Options of `FileImage`. */
 export interface FileImageOptions {
-  readonly source: Pick<PageSource, "pageBytes"> & {
-    /**
-     * Tree page `id` with its overflow pages, checked. A single page is valid until the next call
-     * only; several stay as they are.
-     */
-    once(id: number): Uint8Array;
-  };
+  /** Gives the pages of trees; the image closes it. */
+  readonly source: Pick<PageScan, "pageBytes" | "isReady" | "once" | "close">;
   /** The meta page of the commit that the image shows. */
   readonly meta: Meta;
   /** Whether page `id` belongs to a tree of that commit, also as an overflow page. */
@@ -45,6 +40,16 @@ export class FileImage {
   }
 
   /**
+   * True when the next `bytes`, at most SCAN_BYTES_MAX, can be read with little or no waiting for
+   * the disk. Otherwise `onReady` is called when they can. Who does not ask may read all the same.
+   */
+  isReady(bytes: number, onReady: () => void): boolean {
+    const { source } = this.#options;
+    const hasAll = this.#rest.end - this.#rest.start >= bytes;
+    return hasAll || source.isReady(this.#next, bytes, onReady);
+  }
+
+  /**
    * Fills `into` with the next bytes; returns how many, less than its length only at the end.
    * @throws BoltError when a page is damaged, DiskError.
    */
@@ -68,6 +73,7 @@ export class FileImage {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#options.source.close();
     this.#options.onClose();
   }
 

@@ -4,6 +4,7 @@ import type { Sliced } from "../../../base/sliced.ts";
 import type { Clock } from "../../../platform/clock.ts";
 import type { Disk, DiskError, DiskOp, FileId } from "../../../platform/disk.ts";
 import { ARENA_BYTES, PageArenas } from "../bolt-cache/page-arenas.ts";
+import { PageScan } from "../bolt-cache/page-scan.ts";
 import { pageSum } from "../bolt-sums/page-sum.ts";
 import type { PageSums } from "../bolt-sums/page-sums.ts";
 import type { SumFile } from "../bolt-sums/sum-file.ts";
@@ -299,8 +300,11 @@ export class PageStore implements TreePages, PageSource {
     const { endPage } = this.#file;
     const { pageBytes } = this;
     const pin = this.pin();
+    const { disk, file, sums } = this.#options;
+    const unwritten = new Set(this.#unwritten.keys());
+    const scan = { pageBytes, sums, unwritten, openScan: () => disk.scan(file) };
     return new FileImage({
-      source: this,
+      source: new PageScan({ ...scan, once: (id) => this.once(id) }),
       meta: { pageBytes, rootPage, freeListPage: NO_PAGE, endPage, txid: this.#txid },
       isUsed: (id) => !unused.has(id),
       onClose: () => this.unpin(pin),

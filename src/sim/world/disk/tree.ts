@@ -1,5 +1,5 @@
-import type { Prng } from "../../base/prng.ts";
-import { DiskError } from "../../platform/disk.ts";
+import type { Prng } from "../../../base/prng.ts";
+import { DiskError } from "../../../platform/disk.ts";
 import { VirtualFile } from "./file.ts";
 
 /** A file or a directory. */

@@ -1,5 +1,5 @@
-import { copyBytes } from "../../base/byte-writer.ts";
-import type { Prng } from "../../base/prng.ts";
+import { copyBytes } from "../../../base/byte-writer.ts";
+import type { Prng } from "../../../base/prng.ts";
 
 /** The unit that a disk writes completely or not at all. */
 export const SECTOR_BYTES = 512;

@@ -1,0 +1,125 @@
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { NodeScan } from "./scan.ts";
+
+const PIECE_BYTES = 64 * 1024;
+const MIB = 1024 * 1024;
+/** Not a whole number of blocks. */
+const CONTENT = new Uint8Array(24 * MIB + 1000).map((_, at) => at ^ (at >>> 9) ^ (at >>> 17));
+
+/** A scan of a real file, on a clock that says how long the reads on the spot take. */
+class Rig {
+  readonly scan: NodeScan;
+  readonly path: string;
+  /** Whether the next read on the spot is slow. */
+  isSlow: () => boolean = () => true;
+  /** Bytes that were read on the spot, and how often the scan had to wait. */
+  hereBytes = 0;
+  waits = 0;
+  #looks = 0;
+
+  constructor(t: TestContext) {
+    const dir = fs.mkdtempSync(join(tmpdir(), "scan-test-"));
+    this.path = join(dir, "file");
+    fs.writeFileSync(this.path, CONTENT);
+    const fd = fs.openSync(this.path, "r");
+    this.scan = new NodeScan({ fd, path: this.path, monotonicMs: () => this.#look() });
+    t.after(() => {
+      this.scan.close();
+      fs.closeSync(fd);
+      fs.rmSync(dir, { recursive: true });
+    });
+  }
+
+  /** Reads from `from` to the end, and compares. */
+  async readAll(from = 0): Promise<void> {
+    for (let at = from; at < CONTENT.length; at += PIECE_BYTES) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      let bytes = this.scan.bytesAt(at, PIECE_BYTES, resolve);
+      if (bytes === null) {
+        this.waits += 1;
+        await promise;
+        bytes = this.scan.bytesAt(at, PIECE_BYTES, assert.fail);
+      }
+      const wanted = CONTENT.subarray(at, at + PIECE_BYTES);
+      assert.equal(Buffer.compare(bytes!.subarray(0, PIECE_BYTES), wanted), 0, `at byte ${at}`);
+    }
+  }
+
+  /** Asks until the scan has to wait. */
+  makeWait(onReady: () => void): void {
+    let at = 0;
+    while (this.scan.bytesAt(at, PIECE_BYTES, onReady) !== null) at += PIECE_BYTES;
+  }
+
+  /** A read looks twice. */
+  #look(): number {
+    this.#looks += 1;
+    if (this.#looks % 2 === 1) return 0;
+    this.hereBytes += PIECE_BYTES;
+    return this.isSlow() ? 1 : 0;
+  }
+}
+
+test("a file that the system has in its cache is read from there", async (t) => {
+  const rig = new Rig(t);
+  let reads = 0;
+  // Now and then a read loses its core.
+  rig.isSlow = () => (reads += 1) % 5 === 0;
+  await rig.readAll();
+  assert.equal(rig.waits, 0);
+});
+
+test("a file that is not cached is read beside the event loop, from any offset", async (t) => {
+  const rig = new Rig(t);
+  await rig.readAll(1000);
+  assert.ok(rig.hereBytes <= 4 * PIECE_BYTES, `${rig.hereBytes} bytes on the spot`);
+});
+
+test("behind a part that is not cached, the cache is used again", async (t) => {
+  const rig = new Rig(t);
+  rig.isSlow = () => rig.waits === 0;
+  await rig.readAll();
+  assert.ok(rig.waits > 0 && rig.hereBytes >= 16 * MIB, `${rig.hereBytes} bytes on the spot`);
+});
+
+test("a file that cannot be opened once more is read on the spot", async (t) => {
+  const rig = new Rig(t);
+  fs.unlinkSync(rig.path);
+  await rig.readAll();
+});
+
+test("where the disk fails, a scan has no bytes", async (t) => {
+  const rig = new Rig(t);
+  fs.unlinkSync(rig.path);
+  fs.mkdirSync(rig.path);
+  await new Promise<void>((resolve) => rig.makeWait(resolve));
+  assert.equal(rig.scan.bytesAt(2 * PIECE_BYTES, PIECE_BYTES, assert.fail)?.length, 0);
+});
+
+/** How many descriptors of this process are open on `path`. */
+function descriptorsOf(path: string): number {
+  const targetOf = (fd: string): string | null => {
+    try {
+      return fs.readlinkSync(`/proc/self/fd/${fd}`);
+    } catch {
+      return null;
+    }
+  };
+  const real = fs.realpathSync(path);
+  return fs.readdirSync("/proc/self/fd").filter((fd) => targetOf(fd) === real).length;
+}
+
+const ON_LINUX = { skip: process.platform !== "linux", timeout: 60_000 };
+
+test("a scan that is closed while it waits says no more, and lets go", ON_LINUX, async (t) => {
+  const rig = new Rig(t);
+  rig.makeWait(() => assert.fail("called after close"));
+  assert.equal(rig.scan.bytesAt(0, PIECE_BYTES, assert.fail), null, "it still waits");
+  rig.scan.close();
+  assert.equal(descriptorsOf(rig.path), 2, "the read may still need its descriptor");
+  while (descriptorsOf(rig.path) > 1 && !t.signal.aborted) await new Promise(setImmediate);
+});

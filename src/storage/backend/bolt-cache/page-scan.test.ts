@@ -1,0 +1,122 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Prng } from "../../../base/prng.ts";
+import { newSpan } from "../../../base/span.ts";
+import type { DiskError } from "../../../platform/disk.ts";
+import { VirtualClock } from "../../../sim/world/clock.ts";
+import { VirtualDisk } from "../../../sim/world/disk.ts";
+import { type BoltBackend, openBolt } from "../bolt/bolt-backend.ts";
+import { BoltError } from "../bolt-pages/error.ts";
+import type { FileImage } from "../bolt-pages/file-image.ts";
+
+const SEEDS = 20;
+const PATH = "/db";
+/** Not a whole number of pages, so that pieces end within them. */
+const PIECE_BYTES = 30_000;
+
+/** A database whose values fill a part of a page, or several. */
+class Rig {
+  readonly clock = new VirtualClock();
+  readonly disk: VirtualDisk;
+  backend: BoltBackend;
+  readonly #random: Prng;
+  #main = 2;
+
+  constructor(seed: number) {
+    this.#random = new Prng(seed);
+    this.disk = new VirtualDisk({ clock: this.clock, seed, latencyMs: { min: 0, max: 1 } });
+    this.backend = this.#open();
+  }
+
+  /** Begins a commit; `largeChance`: how likely a value takes several pages. */
+  write(changes: number, largeChance = 0.1): void {
+    const out = newSpan();
+    for (let left = changes; left > 0; left -= 1, this.#main += 1) {
+      const bytes = 1 + this.#random.below(this.#random.chance(largeChance) ? 40_000 : 1000);
+      this.backend.appendChange({ main: this.#main, sub: 0, isTombstone: false }, bytes, out);
+      out.bytes.fill(this.#main % 251, out.start, out.end);
+    }
+    this.backend.commit();
+  }
+
+  settle(): void {
+    assert.ok(this.clock.runUntil(() => this.backend.isIdle, 10_000));
+  }
+
+  /** Afterwards no page is in memory. */
+  reopen(): void {
+    this.settle();
+    this.backend.close();
+    this.backend = this.#open();
+  }
+
+  /** Reads as a transfer does; `between` is called before each piece. */
+  scanned(image: FileImage, between = (): void => {}): Uint8Array {
+    const all = new Uint8Array(image.totalBytes);
+    for (let at = 0; at < all.length; at += PIECE_BYTES) {
+      let isDelivered = false;
+      if (!image.isReady(PIECE_BYTES, () => (isDelivered = true))) {
+        assert.ok(this.clock.runUntil(() => isDelivered, 10_000));
+        assert.ok(image.isReady(PIECE_BYTES, assert.fail));
+      }
+      between();
+      image.read(all.subarray(at, at + PIECE_BYTES));
+    }
+    image.close();
+    return all;
+  }
+
+  #open(): BoltBackend {
+    const onFailure = (error: DiskError): never => assert.fail(String(error));
+    return openBolt({ disk: this.disk, clock: this.clock, path: PATH, onFailure });
+  }
+}
+
+function plainly(image: FileImage): Uint8Array {
+  const all = new Uint8Array(image.totalBytes);
+  image.read(all);
+  image.close();
+  return all;
+}
+
+test("a scanned image is that of its moment, also of pages that are not written yet", () => {
+  for (let seed = 1; seed <= SEEDS; seed += 1) {
+    const rig = new Rig(seed);
+    // Each commit leaves old pages behind, whose places the later ones take.
+    for (let commits = 0; commits < 10; commits += 1) {
+      rig.write(20);
+      rig.settle();
+    }
+    rig.write(5);
+    rig.write(5);
+    const wanted = plainly(rig.backend.openImage());
+    const got = rig.scanned(rig.backend.openImage(), () => rig.write(3));
+    assert.equal(Buffer.compare(got, wanted), 0, `seed ${seed}`);
+  }
+});
+
+test("who waits for the scan has few pages left to read on the spot", () => {
+  const rig = new Rig(1);
+  rig.write(3000, 0.002);
+  rig.reopen();
+  const { disk } = rig;
+  const readSync = disk.readSync.bind(disk);
+  let hereBytes = 0;
+  disk.readSync = (file, target, ...place) => {
+    const bytes = readSync(file, target, ...place);
+    if (target.length !== PIECE_BYTES) hereBytes += bytes;
+    return bytes;
+  };
+  const { length } = rig.scanned(rig.backend.openImage());
+  assert.ok(hereBytes < length / 4, `${hereBytes} of ${length} bytes`);
+});
+
+test("a page that was damaged on the disk does not get into a scanned image", () => {
+  const rig = new Rig(1);
+  rig.write(300, 0);
+  rig.reopen();
+  const sound = plainly(rig.backend.openImage());
+  rig.reopen();
+  rig.disk.flip(PATH, Buffer.from(sound).indexOf(new Uint8Array(100).fill(150)), 1);
+  assert.throws(() => rig.scanned(rig.backend.openImage()), BoltError);
+});
