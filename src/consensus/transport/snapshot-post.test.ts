@@ -70,7 +70,7 @@ test("a state is sent as it is, though the memory of its pieces is used again", 
   const image: StateImage = {
     snapshot: { data: NO_DATA, metadata: { index: 7, term: 2, confState: NO_CONF_STATE } },
     totalBytes: state.length,
-    isReady: (_, onReady) => {
+    prepare: (_, onReady) => {
       isAtHand = !isAtHand;
       if (!isAtHand) clock.startTimer(1, onReady);
       return isAtHand;

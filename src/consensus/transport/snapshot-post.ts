@@ -22,8 +22,8 @@ const IDLE_MS = 30_000;
 export interface StateImage {
   readonly snapshot: Snapshot;
   readonly totalBytes: number;
-  /** False when the next `bytes` have to come from the disk first; `onReady` is called then. */
-  isReady(bytes: number, onReady: () => void): boolean;
+  /** Fetches the next `bytes`. False when they are not there yet: `onReady` is called then. */
+  prepare(bytes: number, onReady: () => void): boolean;
   /** Fills `into` as far as there are bytes; returns how many. */
   read(into: Uint8Array): number;
   close(): void;
@@ -130,13 +130,15 @@ export class SnapshotPost {
     if (socket === null || this.#isOver || this.#isSent) return;
     const { clock, image } = this.#options;
     this.#movedMs = clock.monotonicMs();
-    if (!image.isReady(TURN_BYTES, this.#goOn)) return;
+    if (!image.prepare(TURN_BYTES, this.#goOn)) return;
     const piece = this.#room(socket);
     const bytes = this.#read(image, piece);
     this.#isSent = bytes < piece.length;
     const hasRoom = bytes > 0 && socket.write(piece.subarray(0, bytes));
-    // Asked now, so that the disk works during the pause.
-    if (hasRoom && !this.#isSent && image.isReady(TURN_BYTES, this.#goOn)) this.#goOn();
+    if (!hasRoom || this.#isSent) return;
+    // Already now, so that the disk works during the pause.
+    const isThere = image.prepare(TURN_BYTES, this.#goOn);
+    if (isThere) this.#goOn();
   }
 
   /**

@@ -55,7 +55,7 @@ export class StateTransfer {
     return {
       snapshot: { data: membershipTree(membership), metadata },
       totalBytes: image.totalBytes,
-      isReady: (bytes, onReady) => image.isReady(bytes, onReady),
+      prepare: (bytes, onReady) => image.prepare(bytes, onReady),
       read: (into) => this.#read(image, into),
       close: () => image.close(),
     };

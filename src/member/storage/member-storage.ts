@@ -35,7 +35,7 @@ const MAINTAIN_STEPS_PER_TICK = 8;
 const CLOSE_POLL_MS = 1;
 
 /** The database as the bytes of a file, at one moment. */
-export type OpenImage = Pick<FileImage, "totalBytes" | "isReady" | "read" | "close">;
+export type OpenImage = Pick<FileImage, "totalBytes" | "prepare" | "read" | "close">;
 
 /** Options of `MemberStorage`. */
 export interface MemberStorageOptions {
@@ -300,7 +300,7 @@ function timedImage(image: OpenImage, onClosed: () => void): OpenImage {
   let isOpen = true;
   return {
     totalBytes: image.totalBytes,
-    isReady: (bytes, onReady) => image.isReady(bytes, onReady),
+    prepare: (bytes, onReady) => image.prepare(bytes, onReady),
     read: (into) => image.read(into),
     close: () => {
       if (isOpen) onClosed();

@@ -44,7 +44,7 @@ const OPERATION: Readonly<Record<DiskOp["op"], string>> = {
 /**
  * The file system of the machine. Blocking calls run here, lists on a thread of their own: in
  * Node's thread pool, password hashing could delay the log. If that thread dies every list fails
- * with EIO.
+ * with EIO. Scans do use the pool: no write waits for them.
  */
 export class NodeDisk implements Disk {
   readonly #files = new Map<FileId, OpenFile>();

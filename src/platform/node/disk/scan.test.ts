@@ -14,12 +14,14 @@ const CONTENT = new Uint8Array(24 * MIB + 1000).map((_, at) => at ^ (at >>> 9) ^
 class Rig {
   readonly scan: NodeScan;
   readonly path: string;
-  /** Whether the next read on the spot is slow. */
+  /** Whether the next read on the spot is slow, and how long its repetition then takes. */
   isSlow: () => boolean = () => true;
+  repetitionMs = 0;
   /** Bytes that were read on the spot, and how often the scan had to wait. */
   hereBytes = 0;
   waits = 0;
   #looks = 0;
+  #wasSlow = false;
 
   constructor(t: TestContext) {
     const dir = fs.mkdtempSync(join(tmpdir(), "scan-test-"));
@@ -59,8 +61,11 @@ class Rig {
   #look(): number {
     this.#looks += 1;
     if (this.#looks % 2 === 1) return 0;
+    const isRepetition = this.#wasSlow;
+    this.#wasSlow = !isRepetition && this.isSlow();
+    if (isRepetition) return this.repetitionMs;
     this.hereBytes += PIECE_BYTES;
-    return this.isSlow() ? 1 : 0;
+    return this.#wasSlow ? 1 : 0;
   }
 }
 
@@ -69,6 +74,13 @@ test("a file that the system has in its cache is read from there", async (t) => 
   let reads = 0;
   // Now and then a read loses its core.
   rig.isSlow = () => (reads += 1) % 5 === 0;
+  await rig.readAll();
+  assert.equal(rig.waits, 0);
+});
+
+test("so it is on a machine where all reads are slow", async (t) => {
+  const rig = new Rig(t);
+  rig.repetitionMs = 0.5;
   await rig.readAll();
   assert.equal(rig.waits, 0);
 });

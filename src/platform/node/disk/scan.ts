@@ -8,11 +8,13 @@ const BLOCK_BYTES = 4096;
 const WASM_PAGE_BYTES = 64 * 1024;
 /** Bytes of one direct read. Syncs of the log may have to wait behind it. */
 const DIRECT_BYTES = 2 * SCAN_BYTES_MAX;
-/** A read that is slower than this, 2 GB/s, did not just copy memory. */
+/** A read that is faster than this, 2 GB/s, has found its bytes in memory. */
 const MEMORY_BYTES_PER_MS = 2_000_000;
+/** On a slow machine so has one that takes less than this many times as long as its repetition. */
+const REPETITION_FACTOR = 4;
 /** Slow reads before the first direct one: a single one may only have lost its core. */
 const SLOW_READS_MIN = 2;
-/** The cache is tried again after 2^n direct reads, where n grows to this while it stays slow. */
+/** After n slow reads come 2^n direct ones; n is counted up to this. */
 const SLOW_READS_MAX = 7;
 
 /** What the types of Node lack. */
@@ -42,7 +44,7 @@ export class NodeScan implements FileScan {
   #slowReads = 0;
   #directReadsLeft = 0;
   /** A descriptor of its own for the other thread; null until it is needed. */
-  #own: number | null = null;
+  #besideFd: number | null = null;
   #canBeDirect = fs.constants.O_DIRECT !== undefined;
   #isReading = false;
   #isClosed = false;
@@ -64,42 +66,51 @@ export class NodeScan implements FileScan {
   close(): void {
     this.#isClosed = true;
     // Else the read could end in another file that gets the same descriptor.
-    if (!this.#isReading) this.#closeOwn();
+    if (!this.#isReading) this.#closeBesideFd();
   }
 
+  /** Reads on the spot, and decides how the next reads are made. */
   #readHere(offset: number, count: number): void {
-    const { fd, monotonicMs } = this.#options;
-    const beganMs = monotonicMs();
-    this.#show(offset, count, 0);
-    try {
-      this.#filled = fs.readSync(fd, this.#buffer, 0, count, offset);
-    } catch {
-      // Who needs the bytes will read them, and meet the error.
-    }
-    const isSlow = monotonicMs() - beganMs > count / MEMORY_BYTES_PER_MS;
+    const tookMs = this.#timedRead(offset, count);
+    const isSlow =
+      tookMs > count / MEMORY_BYTES_PER_MS &&
+      tookMs > REPETITION_FACTOR * this.#timedRead(offset, count);
     const slowReads = this.#slowReads + (isSlow ? 1 : -1);
     this.#slowReads = Math.min(Math.max(slowReads, 0), SLOW_READS_MAX);
     this.#directReadsLeft = isSlow && slowReads >= SLOW_READS_MIN ? 2 ** this.#slowReads : 0;
   }
 
+  /** Reads through the cache; returns how long that took, ms. */
+  #timedRead(offset: number, count: number): number {
+    const { fd, monotonicMs } = this.#options;
+    const beganMs = monotonicMs();
+    this.#setWindow(offset, count, 0);
+    try {
+      this.#filled = fs.readSync(fd, this.#buffer, 0, count, offset);
+    } catch {
+      // Who needs the bytes will read them, and meet the error.
+    }
+    return monotonicMs() - beganMs;
+  }
+
   /** Begins a read on another thread; false when the file cannot be opened for that. */
   #readBeside(start: number, onReady: () => void): boolean {
-    this.#own ??= this.#open();
-    if (this.#own === null) return false;
+    this.#besideFd ??= this.#open();
+    if (this.#besideFd === null) return false;
     this.#directReadsLeft -= 1;
     this.#isReading = true;
-    fs.read(this.#own, this.#buffer, 0, DIRECT_BYTES, start, (error, filled) => {
+    fs.read(this.#besideFd, this.#buffer, 0, DIRECT_BYTES, start, (error, filled) => {
       this.#isReading = false;
-      this.#show(start, DIRECT_BYTES, error === null ? filled : 0);
+      this.#setWindow(start, DIRECT_BYTES, error === null ? filled : 0);
       // Some file systems refuse only the reads.
       if (error !== null) this.#canBeDirect = false;
-      if (error !== null || this.#isClosed) this.#closeOwn();
+      if (error !== null || this.#isClosed) this.#closeBesideFd();
       if (!this.#isClosed) onReady();
     });
     return true;
   }
 
-  #show(start: number, count: number, filled: number): void {
+  #setWindow(start: number, count: number, filled: number): void {
     [this.#start, this.#end, this.#filled] = [start, start + count, filled];
   }
 
@@ -114,10 +125,10 @@ export class NodeScan implements FileScan {
     }
   }
 
-  #closeOwn(): void {
+  #closeBesideFd(): void {
     // Nothing was written, so an error here would mean nothing.
-    if (this.#own !== null) fs.close(this.#own, () => {});
-    this.#own = null;
+    if (this.#besideFd !== null) fs.close(this.#besideFd, () => {});
+    this.#besideFd = null;
   }
 }
 

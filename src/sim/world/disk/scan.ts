@@ -4,6 +4,8 @@ import { DiskError, type FileScan } from "../../../platform/disk.ts";
 
 /** How likely the bytes that are asked for are not in the system's cache. */
 const UNCACHED_CHANCE = 0.5;
+/** A read takes up to this many times the bytes that are asked for. */
+const AHEAD_FACTOR_MAX = 3;
 
 /** Options of `VirtualScan`. */
 export interface VirtualScanOptions {
@@ -15,14 +17,15 @@ export interface VirtualScanOptions {
 }
 
 /**
- * A scan of a file of `VirtualDisk`. It gives the oldest bytes that it may, those of the moment of
- * the question, and spoils them at the next one.
+ * A scan of a file of `VirtualDisk`. Its bytes are old: it reads ahead, and before it lets the
+ * caller wait. The next read spoils them.
  */
 export class VirtualScan implements FileScan {
   readonly #options: VirtualScanOptions;
+  /** The last read was for the bytes [#start, #end), and has got these. */
   #bytes = new Uint8Array(0);
-  /** The offset of `#bytes` if they were waited for, until they are fetched. */
-  #awaitedAt: number | null = null;
+  #start = 0;
+  #end = 0;
   #isWaiting = false;
   #isClosed = false;
 
@@ -33,14 +36,14 @@ export class VirtualScan implements FileScan {
   bytesAt(offset: number, count: number, onReady: () => void): Uint8Array | null {
     assert(!this.#isClosed, "scan: used after it was closed");
     if (this.#isWaiting) return null;
-    const wasAwaited = this.#awaitedAt === offset;
-    this.#awaitedAt = null;
-    if (wasAwaited) return this.#bytes;
+    if (offset >= this.#start && offset + count <= this.#end) {
+      return this.#bytes.subarray(offset - this.#start);
+    }
     const { prng, later } = this.#options;
+    [this.#start, this.#end] = [offset, offset + count * (1 + prng.below(AHEAD_FACTOR_MAX))];
     this.#bytes.fill(0xff);
-    this.#bytes = this.#read(offset, count);
+    this.#bytes = this.#read(offset, this.#end - offset);
     if (!prng.chance(UNCACHED_CHANCE)) return this.#bytes;
-    this.#awaitedAt = offset;
     this.#isWaiting = true;
     later(() => {
       this.#isWaiting = false;

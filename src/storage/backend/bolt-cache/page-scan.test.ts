@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { newSpan } from "../../../base/span.ts";
-import type { DiskError } from "../../../platform/disk.ts";
+import { type DiskError, SCAN_BYTES_MAX } from "../../../platform/disk.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
 import { type BoltBackend, openBolt } from "../bolt/bolt-backend.ts";
@@ -28,11 +28,14 @@ class Rig {
     this.backend = this.#open();
   }
 
-  /** Begins a commit; `largeChance`: how likely a value takes several pages. */
-  write(changes: number, largeChance = 0.1): void {
+  /** Begins a commit of values of up to `bytesMax`; by default some take several pages. */
+  write(
+    changes: number,
+    bytesMax = (): number => (this.#random.chance(0.1) ? 40_000 : 1000),
+  ): void {
     const out = newSpan();
     for (let left = changes; left > 0; left -= 1, this.#main += 1) {
-      const bytes = 1 + this.#random.below(this.#random.chance(largeChance) ? 40_000 : 1000);
+      const bytes = Math.ceil((1 - this.#random.float() / 2) * bytesMax());
       this.backend.appendChange({ main: this.#main, sub: 0, isTombstone: false }, bytes, out);
       out.bytes.fill(this.#main % 251, out.start, out.end);
     }
@@ -55,15 +58,30 @@ class Rig {
     const all = new Uint8Array(image.totalBytes);
     for (let at = 0; at < all.length; at += PIECE_BYTES) {
       let isDelivered = false;
-      if (!image.isReady(PIECE_BYTES, () => (isDelivered = true))) {
+      if (!image.prepare(PIECE_BYTES, () => (isDelivered = true))) {
         assert.ok(this.clock.runUntil(() => isDelivered, 10_000));
-        assert.ok(image.isReady(PIECE_BYTES, assert.fail));
+        assert.ok(image.prepare(PIECE_BYTES, assert.fail));
       }
       between();
       image.read(all.subarray(at, at + PIECE_BYTES));
     }
     image.close();
     return all;
+  }
+
+  /** Reads a whole image; returns what parts of its length were scanned, and read on the spot. */
+  readParts(): { readonly scanned: number; readonly here: number } {
+    const { disk } = this;
+    const readSync = disk.readSync.bind(disk);
+    const image = this.backend.openImage();
+    const parts = { scanned: 0, here: 0 };
+    disk.readSync = (file, target, ...place) => {
+      const bytes = readSync(file, target, ...place);
+      parts[target.length % PIECE_BYTES === 0 ? "scanned" : "here"] += bytes / image.totalBytes;
+      return bytes;
+    };
+    this.scanned(image);
+    return parts;
   }
 
   #open(): BoltBackend {
@@ -97,23 +115,23 @@ test("a scanned image is that of its moment, also of pages that are not written 
 
 test("who waits for the scan has few pages left to read on the spot", () => {
   const rig = new Rig(1);
-  rig.write(3000, 0.002);
+  rig.write(3000, () => 1000);
   rig.reopen();
-  const { disk } = rig;
-  const readSync = disk.readSync.bind(disk);
-  let hereBytes = 0;
-  disk.readSync = (file, target, ...place) => {
-    const bytes = readSync(file, target, ...place);
-    if (target.length !== PIECE_BYTES) hereBytes += bytes;
-    return bytes;
-  };
-  const { length } = rig.scanned(rig.backend.openImage());
-  assert.ok(hereBytes < length / 4, `${hereBytes} of ${length} bytes`);
+  const { here } = rig.readParts();
+  assert.ok(here < 0.2, String(here));
+});
+
+test("pages that are too long for a scan are not read twice", () => {
+  const rig = new Rig(1);
+  rig.write(20, () => 3 * SCAN_BYTES_MAX);
+  rig.reopen();
+  const { scanned } = rig.readParts();
+  assert.ok(scanned < 0.02, String(scanned));
 });
 
 test("a page that was damaged on the disk does not get into a scanned image", () => {
   const rig = new Rig(1);
-  rig.write(300, 0);
+  rig.write(300, () => 1000);
   rig.reopen();
   const sound = plainly(rig.backend.openImage());
   rig.reopen();

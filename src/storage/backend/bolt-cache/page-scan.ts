@@ -1,5 +1,5 @@
 import { copyOf } from "../../../base/span.ts";
-import type { FileScan } from "../../../platform/disk.ts";
+import { type FileScan, SCAN_BYTES_MAX } from "../../../platform/disk.ts";
 import { pageOverflow } from "../bolt-pages/format.ts";
 import { pageSum } from "../bolt-sums/page-sum.ts";
 import type { PageSums } from "../bolt-sums/page-sums.ts";
@@ -32,6 +32,8 @@ export class PageScan {
   /** The bytes of the file from page `#first` on. */
   #window: Uint8Array = NO_BYTES;
   #first = 0;
+  /** The last page was too long for a scan. The next may be too, and would be read twice. */
+  #wasLong = false;
 
   constructor(options: PageScanOptions) {
     this.#options = options;
@@ -39,10 +41,11 @@ export class PageScan {
   }
 
   /**
-   * True when `bytes` from page `id` on, at most SCAN_BYTES_MAX, are at hand. Otherwise `onReady`
-   * is called when it is time to ask again.
+   * Fetches `bytes` from page `id` on, at most SCAN_BYTES_MAX. False when they are not there yet:
+   * `onReady` is called then.
    */
-  isReady(id: number, bytes: number, onReady: () => void): boolean {
+  prepare(id: number, bytes: number, onReady: () => void): boolean {
+    if (this.#wasLong) return true;
     this.#scan ??= this.#options.openScan();
     const window = this.#scan.bytesAt(id * this.pageBytes, bytes, onReady);
     this.#window = window ?? NO_BYTES;
@@ -56,7 +59,9 @@ export class PageScan {
    * @throws BoltError when it is damaged, DiskError.
    */
   once(id: number): Uint8Array {
-    return this.#scanned(id) ?? this.#options.once(id);
+    const page = this.#scanned(id) ?? this.#options.once(id);
+    this.#wasLong = page.length > SCAN_BYTES_MAX;
+    return page;
   }
 
   close(): void {

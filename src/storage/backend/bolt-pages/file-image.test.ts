@@ -26,7 +26,7 @@ test("an image is read in pieces, and a large page is not copied for each of the
   const image = new FileImage({
     source: {
       pageBytes: PAGE_BYTES,
-      isReady: () => true,
+      prepare: () => true,
       close: () => {},
       once: (id) => (id === META_PAGES ? new CountedBytes(large.buffer) : single),
     },
@@ -53,4 +53,23 @@ test("an image is read in pieces, and a large page is not copied for each of the
   assert.ok(CountedBytes.copied < 4 * PAGE_BYTES, `${CountedBytes.copied} bytes copied`);
   image.close();
   assert.ok(isClosed);
+});
+
+test("free pages are not fetched", () => {
+  const fetched: number[] = [];
+  const image = new FileImage({
+    source: {
+      pageBytes: PAGE_BYTES,
+      prepare: (id) => fetched.push(id) > 0,
+      close: () => {},
+      once: () => new Uint8Array(PAGE_BYTES),
+    },
+    meta: { pageBytes: PAGE_BYTES, rootPage: 2, freeListPage: NO_PAGE, endPage: 100, txid: 9 },
+    isUsed: (id) => id === 2 || id === 59 || id >= 100,
+    onClose: () => {},
+  });
+  const piece = new Uint8Array(10 * PAGE_BYTES);
+  do assert.ok(image.prepare(piece.length, assert.fail));
+  while (image.read(piece) > 0);
+  assert.deepEqual(fetched, [2, 59]);
 });

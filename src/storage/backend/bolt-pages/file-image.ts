@@ -7,7 +7,7 @@ import { type Meta, writeMeta } from "./meta.ts";
 /** Options of `FileImage`. */
 export interface FileImageOptions {
   /** Gives the pages of trees; the image closes it. */
-  readonly source: Pick<PageScan, "pageBytes" | "isReady" | "once" | "close">;
+  readonly source: Pick<PageScan, "pageBytes" | "prepare" | "once" | "close">;
   /** The meta page of the commit that the image shows. */
   readonly meta: Meta;
   /** Whether page `id` belongs to a tree of that commit, also as an overflow page. */
@@ -40,13 +40,17 @@ export class FileImage {
   }
 
   /**
-   * True when the next `bytes`, at most SCAN_BYTES_MAX, can be read with little or no waiting for
-   * the disk. Otherwise `onReady` is called when they can. Who does not ask may read all the same.
+   * Fetches the next `bytes`, at most SCAN_BYTES_MAX, so that `read` seldom waits for the disk.
+   * False when they are not there yet: `onReady` is called then. Reading works without this, too.
    */
-  isReady(bytes: number, onReady: () => void): boolean {
-    const { source } = this.#options;
-    const hasAll = this.#rest.end - this.#rest.start >= bytes;
-    return hasAll || source.isReady(this.#next, bytes, onReady);
+  prepare(bytes: number, onReady: () => void): boolean {
+    const { meta, source, isUsed } = this.#options;
+    const missing = bytes - (this.#rest.end - this.#rest.start);
+    const end = Math.min(this.#next + missing / this.#pageBytes, meta.endPage);
+    for (let id = this.#next; id < end; id++) {
+      if (isUsed(id)) return source.prepare(id, bytes, onReady);
+    }
+    return true;
   }
 
   /**
