@@ -6,6 +6,7 @@ import {
   crash,
   type Fault,
   fault,
+  hangingDisk,
   isolate,
   oneWay,
   partition,
@@ -15,6 +16,7 @@ import {
   stall,
   tatters,
 } from "../../../../src/sim/workload/nemeses.ts";
+import { shortReigns } from "../../../../src/sim/workload/short-reigns.ts";
 import { type Draw, mix } from "../../../../src/sim/workload/timeline.ts";
 import type { SimMember } from "../../sim-member.ts";
 import { DISK_MS, type Field, type Host } from "./field.ts";
@@ -151,16 +153,26 @@ function victimOn(field: Field, prng: Prng): Host {
 export const SIEGE_FAULTS: readonly string[] = [
   ...["kill", "power", "relapse", "changed places", "blackout", "stall", "long stall", "skew"],
   ...["isolation", "partition", "one-way cut", "bridge", "tatters", "slow link", "reset"],
-  ...["disk error", "slow disk"],
+  ...["disk error", "slow disk", "hanging disk", "short reigns"],
 ];
 
-/** Draws a fault. Crashed, stalled and isolated machines are more frequent than other faults. */
-export function siegeFaults(field: Field): Draw<Fault<SimMember>> {
+/**
+ * Draws a fault. Crashed, stalled and isolated machines are more frequent than other faults.
+ * `isSkewed`: clocks may run at other speeds; as few runs allow that, such faults come often there.
+ */
+export function siegeFaults(field: Field, isSkewed: boolean): Draw<Fault<SimMember>> {
   const often = [crash<SimMember>("kill"), crash<SimMember>("power"), stall<SimMember>()];
   often.push(longStall(field), relapse(field), changePlaces(field), isolate(), diskError(field));
-  const rarely = [blackout<SimMember>(), skew<SimMember>(), slowDisk<SimMember>(), reset(field)];
+  const rarely = [
+    blackout<SimMember>(),
+    slowDisk<SimMember>(),
+    hangingDisk<SimMember>(),
+    reset(field),
+  ];
   rarely.push(partition(), oneWay(), bridge(), tatters(), slowLink());
+  const hurried = isSkewed ? [skew<SimMember>(), shortReigns<SimMember>()] : [];
   return mix(
+    ...hurried.map((draw) => [6, draw] as const),
     ...often.map((draw) => [2, draw] as const),
     ...rarely.map((draw) => [1, draw] as const),
   );

@@ -75,6 +75,8 @@ class Siege {
    * holds any.
    */
   readonly #isSkewed: boolean;
+  /** Ends each of the faults that are under way. */
+  readonly #ends = new Set<() => void>();
   #hash = 0;
   /** Number of steps that the world has taken. */
   #steps = 0;
@@ -83,7 +85,7 @@ class Siege {
     this.#plan = plan;
     this.#prng = new Prng(plan.seed);
     const prng = this.#prng;
-    this.#isSkewed = prng.chance(0.15);
+    this.#isSkewed = prng.chance(0.2);
     this.#world = newWorld(prng);
     if (prng.chance(0.25)) this.#world.network.latencyMs = FAR_MS;
     this.#world.tuning = {
@@ -139,9 +141,11 @@ class Siege {
       this.#world.clock.startTimer(prng.below(TROUBLE_MS), () => this.#clients.rush());
     }
     if (!this.#plan.without.includes("operator")) this.#operator.start();
-    this.#play(every(prng.fork(), FAULT_GAP_MS, siegeFaults(this.#field)));
+    this.#play(every(prng.fork(), FAULT_GAP_MS, siegeFaults(this.#field, this.#isSkewed)));
     this.#runFor(Math.min(TROUBLE_MS, this.#plan.troubleMsMax));
     this.#field.isCalm = true;
+    for (const end of this.#ends) end();
+    this.#ends.clear();
     calm(this.#field);
     for (const host of this.#field.machines) host.mendDisk();
     this.#converge();
@@ -165,12 +169,13 @@ class Siege {
   }
 
   #fault({ kind, forMs, begin }: Fault<SimMember>): void {
-    if (this.#plan.without.includes(kind) || (kind === "skew" && !this.#isSkewed)) return;
+    if (this.#plan.without.includes(kind)) return;
     const end = begin(this.#field);
     if (end === null) return;
     this.#tally.count(kind);
+    this.#ends.add(end);
     this.#world.clock.startTimer(forMs, () => {
-      if (!this.#field.isCalm) end();
+      if (this.#ends.delete(end)) end();
     });
   }
 
