@@ -61,6 +61,10 @@ test("the peer port tells an etcd that joins the members, the versions, and of n
       assert.match(await textOf("/members"), /^\[\{"id":\d+,"peerURLs":/);
       assert.match(await textOf("/version"), /^\{"etcdserver":"3\.7\.1","etcdcluster":/);
       assert.equal(await textOf("/downgrade/enabled"), "false");
+      const { headers } = await fetch(`${url}/downgrade/enabled`);
+      const { header } = await client.maintenance.status();
+      assert.equal(headers.get("x-etcd-cluster-id"), header.clusterId.toString(16));
+      assert.equal((await fetch(`${url}/downgrade/enabled`, { method: "POST" })).status, 405);
     } finally {
       client.close();
       await server.end("SIGKILL");

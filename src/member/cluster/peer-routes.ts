@@ -3,6 +3,7 @@ import type { Membership } from "../../cluster/membership.ts";
 import type { PeerConnection } from "../../edge/peer/peer-port.ts";
 import type { PeerLeases } from "../../service/lease/peer-leases.ts";
 import { encodeMember } from "../../storage/schema/members.ts";
+import type { HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import type { MemberChanges } from "../../service/cluster/member-changes.ts";
 import type { KvHashes } from "../../service/maintenance/kv-hashes.ts";
@@ -41,8 +42,7 @@ export class PeerRoutes {
       ["/raft/probing", (exchange) => this.#probing(exchange)],
       ["/members", (exchange) => this.#members(exchange)],
       ["/version", (exchange) => this.#version(exchange)],
-      // Downgrades are not served yet, so none is ever enabled.
-      ["/downgrade/enabled", ({ reply }) => reply(200, [["Content-Type", "text/plain"]], "false")],
+      ["/downgrade/enabled", (exchange) => this.#downgrade(exchange)],
     ]);
   }
 
@@ -71,22 +71,24 @@ export class PeerRoutes {
     reply(200, [["Content-Type", "application/json"]], `{"OK":true,"Now":"${now}"}\n`);
   }
 
-  #members({ head, reply }: Exchange): void {
+  #members(exchange: Exchange): void {
+    const members = this.#options.membership.list().map(encodeMember);
+    this.#answerGet(exchange, "application/json", `[${members.join(",")}]\n`);
+  }
+
+  /** Downgrades are not served yet, so none is ever enabled. */
+  #downgrade(exchange: Exchange): void {
+    this.#answerGet(exchange, "text/plain", "false");
+  }
+
+  #answerGet({ head, reply }: Exchange, type: string, body: string): void {
     if (head.line[0] !== "GET") {
       const [status, fields, text] = plainError(405, "Method Not Allowed");
       reply(status, [["Allow", "GET"], ...fields], text);
       return;
     }
-    const { membership, clusterId } = this.#options;
-    const members = membership.list().map(encodeMember);
-    reply(
-      200,
-      [
-        ["X-Etcd-Cluster-ID", clusterId.toString(16)],
-        ["Content-Type", "application/json"],
-      ],
-      `[${members.join(",")}]\n`,
-    );
+    const cluster: HeadField = ["X-Etcd-Cluster-ID", this.#options.clusterId.toString(16)];
+    reply(200, [cluster, ["Content-Type", type]], body);
   }
 
   #version({ reply }: Exchange): void {
