@@ -91,6 +91,21 @@ async function untilCaughtUp(newcomer: Server, leader: string): Promise<void> {
   }
 }
 
+/** @throws Error unless the new member has the same keys as the leader. */
+async function requireSameState(newcomer: Server, leader: string): Promise<void> {
+  const revision = await revisionOf(newcomer.address);
+  const hashes = [leader, newcomer.address].map(async (address) => {
+    const client = new Client({ endpoints: [`http://${address}`], timeoutMs: JOIN_MS });
+    try {
+      return (await client.maintenance.hashKv({ revision })).hash;
+    } finally {
+      client.close();
+    }
+  });
+  const [wanted, found] = await Promise.all(hashes);
+  if (found !== wanted) throw new Error(`the new ${newcomer.name} has another state`);
+}
+
 /** Lets a member join; the latencies are those of all puts from before its addition to the end. */
 async function joinUnderPuts(cluster: ClusterTarget, leader: string) {
   const puts = startLoad(putsTo(leader, JOIN_MS / MS, 3));
@@ -109,6 +124,7 @@ async function joinUnderPuts(cluster: ClusterTarget, leader: string) {
     puts.child.kill("SIGUSR1");
     const result = await puts.result;
     requireSound(result);
+    await requireSameState(newcomer, leader);
     const { p99_us, max_us } = result;
     return { seconds, joiningP99Ms: p99_us / MS, joiningMaxMs: max_us / MS };
   } finally {
@@ -170,7 +186,7 @@ export async function runCatchUp(argv: readonly string[]): Promise<number> {
   const { values } = parseArgs({
     args: [...argv],
     options: {
-      rounds: { type: "string", default: "1" },
+      rounds: { type: "string", default: "5" },
       servers: { type: "string", default: SERVERS.join(",") },
       dir: { type: "string", default: chooseDir() },
       record: { type: "boolean", default: false },
