@@ -53,8 +53,10 @@ class Rig {
 
   /** Asks until the scan has to wait. */
   makeWait(onReady: () => void): void {
-    let at = 0;
-    while (this.scan.bytesAt(at, PIECE_BYTES, onReady) !== null) at += PIECE_BYTES;
+    for (let at = 0; at < CONTENT.length; at += PIECE_BYTES) {
+      if (this.scan.bytesAt(at, PIECE_BYTES, onReady) === null) return;
+    }
+    assert.fail("it never waits");
   }
 
   /** A read looks twice. */

@@ -100,13 +100,16 @@ function plainly(image: FileImage): Uint8Array {
 test("a scanned image is that of its moment, also of pages that are not written yet", () => {
   for (let seed = 1; seed <= SEEDS; seed += 1) {
     const rig = new Rig(seed);
-    // Each commit leaves old pages behind, whose places the later ones take.
+    // Each commit leaves old pages behind; they are kept, so that the last two get their places.
+    const keepers: FileImage[] = [];
     for (let commits = 0; commits < 10; commits += 1) {
       rig.write(20);
       rig.settle();
+      keepers.push(rig.backend.openImage());
     }
-    rig.write(5);
-    rig.write(5);
+    for (const keeper of keepers) keeper.close();
+    rig.write(1);
+    rig.write(20);
     const wanted = plainly(rig.backend.openImage());
     const got = rig.scanned(rig.backend.openImage(), () => rig.write(3));
     assert.equal(Buffer.compare(got, wanted), 0, `seed ${seed}`);
