@@ -14,8 +14,9 @@ const CONTENT = new Uint8Array(24 * MIB + 1000).map((_, at) => at ^ (at >>> 9) ^
 class Rig {
   readonly scan: NodeScan;
   readonly path: string;
-  /** Whether the next read on the spot is slow, and how long its repetition then takes. */
+  /** Whether the next read on the spot is slow, and how long it and its repetition then take. */
   isSlow: () => boolean = () => true;
+  slowMs = 0.2;
   repetitionMs = 0;
   /** Bytes that were read on the spot, and how often the scan had to wait. */
   hereBytes = 0;
@@ -67,7 +68,7 @@ class Rig {
     this.#wasSlow = !isRepetition && this.isSlow();
     if (isRepetition) return this.repetitionMs;
     this.hereBytes += PIECE_BYTES;
-    return this.#wasSlow ? 1 : 0;
+    return this.#wasSlow ? this.slowMs : 0;
   }
 }
 
@@ -82,9 +83,16 @@ test("a file that the system has in its cache is read from there", async (t) => 
 
 test("so it is on a machine where all reads are slow", async (t) => {
   const rig = new Rig(t);
-  rig.repetitionMs = 0.5;
+  rig.repetitionMs = 0.1;
   await rig.readAll();
   assert.equal(rig.waits, 0);
+});
+
+test("a file system without a cache is read beside the event loop", async (t) => {
+  const rig = new Rig(t);
+  [rig.slowMs, rig.repetitionMs] = [1, 1];
+  await rig.readAll();
+  assert.ok(rig.waits >= 20, `${rig.waits} waits`);
 });
 
 test("a file that is not cached is read beside the event loop, from any offset", async (t) => {

@@ -12,6 +12,8 @@ const DIRECT_BYTES = 2 * SCAN_BYTES_MAX;
 const MEMORY_BYTES_PER_MS = 2_000_000;
 /** On a slow machine so has one that takes less than this many times as long as its repetition. */
 const REPETITION_FACTOR = 4;
+/** One that is slower than 100 MB/s has not, and is not repeated: the disk may be failing. */
+const DISK_BYTES_PER_MS = 100_000;
 /** Slow reads before the first direct one: a single one may only have lost its core. */
 const SLOW_READS_MIN = 2;
 /** After n slow reads come 2^n direct ones; n is counted up to this. */
@@ -73,8 +75,9 @@ export class NodeScan implements FileScan {
   #readHere(offset: number, count: number): void {
     const tookMs = this.#timedRead(offset, count);
     const isSlow =
-      tookMs > count / MEMORY_BYTES_PER_MS &&
-      tookMs > REPETITION_FACTOR * this.#timedRead(offset, count);
+      tookMs > count / DISK_BYTES_PER_MS ||
+      (tookMs > count / MEMORY_BYTES_PER_MS &&
+        tookMs > REPETITION_FACTOR * this.#timedRead(offset, count));
     const slowReads = this.#slowReads + (isSlow ? 1 : -1);
     this.#slowReads = Math.min(Math.max(slowReads, 0), SLOW_READS_MAX);
     this.#directReadsLeft = isSlow && slowReads >= SLOW_READS_MIN ? 2 ** this.#slowReads : 0;

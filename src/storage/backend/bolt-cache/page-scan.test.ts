@@ -132,6 +132,19 @@ test("pages that are too long for a scan are not read twice", () => {
   assert.ok(scanned < 0.02, String(scanned));
 });
 
+test("between such pages the others are scanned, and all are sent as they are", () => {
+  const rig = new Rig(1);
+  for (let times = 0; times < 3; times += 1) {
+    rig.write(1, () => 2 * SCAN_BYTES_MAX);
+    rig.write(3000, () => 1000);
+  }
+  rig.reopen();
+  const wanted = plainly(rig.backend.openImage());
+  assert.equal(Buffer.compare(rig.scanned(rig.backend.openImage()), wanted), 0);
+  const { scanned } = rig.readParts();
+  assert.ok(scanned > 0.6, String(scanned));
+});
+
 test("a page that was damaged on the disk does not get into a scanned image", () => {
   const rig = new Rig(1);
   rig.write(300, () => 1000);
