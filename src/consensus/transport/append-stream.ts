@@ -2,7 +2,8 @@ import { decodeEntry, encodeEntry, sizeEntry } from "../../proto/gen/raftpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import type { Entry } from "../../raft/types.ts";
-import { PartReader, readUint64, writeUint64 } from "./frames.ts";
+import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
+import { appendFramed, PartReader, readUint64, writeUint64 } from "./frames.ts";
 import { encodeMessage } from "./message-codec.ts";
 import {
   checkedLength,
@@ -14,6 +15,7 @@ import {
 
 /** First byte of a frame. */
 const FrameType = { heartbeat: 0, entries: 1, message: 2 } as const;
+const MESSAGE_TYPE = Uint8Array.of(FrameType.message);
 /** Most entries in one frame: a message of a megabyte cannot hold more. */
 const ENTRIES_MAX = 1024 * 1024;
 
@@ -34,32 +36,31 @@ export class AppendEncoder implements StreamEncoder {
   readonly heartbeat = Uint8Array.of(FrameType.heartbeat);
   readonly #position: Position = { term: 0, index: 0 };
 
-  encode(message: Message): Uint8Array {
+  encode(message: Message, body: ChunkedBody): number {
     const position = this.#position;
     const { entries, index, logTerm, term, commit } = message;
     const goesOn = index === position.index && logTerm === position.term && logTerm === term;
     advance(position, message);
-    if (goesOn) return encodeEntries(entries, commit);
-    const bytes = encodeMessage(message);
-    const frame = new Uint8Array(9 + bytes.length);
-    frame[0] = FrameType.message;
-    frame.set(bytes, writeUint64(bytes.length, frame, 1));
-    return frame;
+    if (goesOn) return appendEntries(entries, commit, body);
+    body.write(MESSAGE_TYPE);
+    return MESSAGE_TYPE.length + appendFramed(encodeMessage(message), body);
   }
 }
 
-function encodeEntries(entries: readonly Entry[], commit: number): Uint8Array {
-  let bytes = 1 + 8 + 8;
-  for (const entry of entries) bytes += 8 + sizeEntry(entry);
-  const frame = new Uint8Array(bytes);
-  frame[0] = FrameType.entries;
-  let at = writeUint64(entries.length, frame, 1);
+function appendEntries(entries: readonly Entry[], commit: number, body: ChunkedBody): number {
+  let size = 1 + 8 + 8;
+  for (const entry of entries) size += 8 + sizeEntry(entry);
+  const start = body.append(size);
+  const { bytes } = body;
+  bytes[start] = FrameType.entries;
+  let at = writeUint64(entries.length, bytes, start + 1);
   for (const entry of entries) {
-    at = writeUint64(sizeEntry(entry), frame, at);
-    at = encodeEntry(entry, frame, at);
+    const end = encodeEntry(entry, bytes, at + 8);
+    writeUint64(end - at - 8, bytes, at);
+    at = end;
   }
-  writeUint64(commit, frame, at);
-  return frame;
+  writeUint64(commit, bytes, at);
+  return size;
 }
 
 function advance(position: Position, { entries, index, term }: Message): void {

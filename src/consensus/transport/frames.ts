@@ -1,5 +1,6 @@
 import { copyBytes } from "../../base/byte-writer.ts";
 import { copyOf, partOf } from "../../base/span.ts";
+import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 
 /** Longest frame of a stream (etcd: 512 MiB). */
 export const FRAME_BYTES_MAX = 512 * 1024 * 1024;
@@ -20,6 +21,13 @@ export function lengthFramed(bytes: Uint8Array): Uint8Array {
   writeUint64(bytes.length, frame, 0);
   frame.set(bytes, LENGTH_BYTES);
   return frame;
+}
+
+/** Appends `bytes` with their length in front to `body`; returns the size of both. */
+export function appendFramed(bytes: Uint8Array, body: ChunkedBody): number {
+  const at = body.append(LENGTH_BYTES + bytes.length);
+  body.bytes.set(bytes, writeUint64(bytes.length, body.bytes, at));
+  return LENGTH_BYTES + bytes.length;
 }
 
 /** Cuts a stream of bytes into parts of known size. The bytes that come in are copied. */

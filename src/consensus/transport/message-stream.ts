@@ -1,6 +1,7 @@
 import { ProtoError } from "../../proto/wire.ts";
 import type { Message } from "../../raft/message.ts";
-import { FRAME_BYTES_MAX, lengthFramed, PartReader, readUint64 } from "./frames.ts";
+import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
+import { appendFramed, FRAME_BYTES_MAX, PartReader, readUint64 } from "./frames.ts";
 import { decodeMessage, encodeMessage } from "./message-codec.ts";
 
 /** The stream is broken and has to be opened again. */
@@ -8,8 +9,8 @@ export class StreamError extends Error {}
 
 /** Writes one kind of stream between members. */
 export interface StreamEncoder {
-  /** The next message on this stream. */
-  encode(message: Message): Uint8Array;
+  /** Appends the next message of this stream to `body`; returns its bytes. */
+  encode(message: Message, body: ChunkedBody): number;
   /** Sent when there is nothing else to send, to show that the stream is alive. */
   readonly heartbeat: Uint8Array;
 }
@@ -25,8 +26,8 @@ export class MessageEncoder implements StreamEncoder {
   /** A heartbeat from nobody to nobody. */
   readonly heartbeat = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 2, 0x08, 0x08);
 
-  encode(message: Message): Uint8Array {
-    return lengthFramed(encodeMessage(message));
+  encode(message: Message, body: ChunkedBody): number {
+    return appendFramed(encodeMessage(message), body);
   }
 }
 

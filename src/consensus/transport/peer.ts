@@ -1,9 +1,8 @@
-import { joinBytes } from "../../base/span.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Network } from "../../platform/network.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
-import { type BodyStream, COPIED_BYTES_MAX } from "../../wire/http1/server.ts";
+import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 import { AppendEncoder } from "./append-stream.ts";
 import type { Identity } from "./identity.ts";
 import { MessageEncoder, type StreamEncoder } from "./message-stream.ts";
@@ -25,11 +24,6 @@ const HEARTBEAT_MS = 5000 / 3;
  * core sends them again later. So a slow peer costs no more memory.
  */
 const QUEUED_BYTES_MAX = 16 * 1024 * 1024;
-
-/** An outgoing stream that knows how much it has queued. */
-export interface PeerStream extends BodyStream {
-  queuedBytes(): number;
-}
 
 /** What a peer reports. */
 export interface PeerEvents {
@@ -60,11 +54,10 @@ export interface PeerOptions {
   readonly writes: () => Writes;
 }
 
-/** A stream that the peer dialled, with the frames that it gets in this turn. */
+/** A stream that the peer dialled. */
 interface Attached {
-  readonly body: PeerStream;
+  readonly body: ChunkedBody;
   readonly encoder: StreamEncoder;
-  frames: Uint8Array[];
 }
 
 /**
@@ -154,11 +147,11 @@ export class Peer {
   }
 
   /** The peer dialled one of its streams; one that it had is replaced. */
-  attach(kind: StreamKind, body: PeerStream): void {
+  attach(kind: StreamKind, body: ChunkedBody): void {
     const isAppend = kind === StreamKind.append;
     const before = isAppend ? this.#append : this.#message;
     const encoder = isAppend ? new AppendEncoder() : new MessageEncoder();
-    const attached = { body, encoder, frames: [] };
+    const attached = { body, encoder };
     if (isAppend) this.#append = attached;
     else this.#message = attached;
     before?.body.end();
@@ -169,7 +162,7 @@ export class Peer {
   }
 
   /** The stream's connection is gone. */
-  detach(body: PeerStream): void {
+  detach(body: ChunkedBody): void {
     if (this.#append?.body === body) this.#append = null;
     else if (this.#message?.body === body) {
       this.#message = null;
@@ -188,7 +181,8 @@ export class Peer {
     const stream = message.type === MessageType.app ? this.#append : this.#message;
     if (stream !== null) {
       if (stream.body.queuedBytes() <= QUEUED_BYTES_MAX) {
-        stream.frames.push(stream.encoder.encode(message));
+        const bytes = stream.encoder.encode(message, stream.body);
+        this.series?.sent.bytes.add(bytes);
         return;
       }
     } else if (this.#pipeline.post(message)) return;
@@ -229,25 +223,18 @@ export class Peer {
 
   /** Writes the frames of this turn, all of a stream at once unless they are large. */
   flush(): void {
-    for (const stream of [this.#message, this.#append]) {
-      if (stream === null || stream.frames.length === 0) continue;
-      const { frames } = stream;
-      stream.frames = [];
-      const isLarge = frames.some(({ length }) => length > COPIED_BYTES_MAX);
-      if (isLarge) for (const frame of frames) this.#write(stream, frame);
-      else this.#write(stream, joinBytes(frames));
-    }
-  }
-
-  #write({ body }: Attached, bytes: Uint8Array): void {
-    this.series?.sent.bytes.add(bytes.length);
-    body.write(bytes);
+    this.#message?.body.flush();
+    this.#append?.body.flush();
   }
 
   readonly #beat = (): void => {
     for (const stream of [this.#message, this.#append]) {
-      if (stream !== null) this.#write(stream, stream.encoder.heartbeat);
+      if (stream === null) continue;
+      const { body, encoder } = stream;
+      body.write(encoder.heartbeat);
+      this.series?.sent.bytes.add(encoder.heartbeat.length);
     }
+    this.flush();
     this.#timer = this.#options.clock.startTimer(HEARTBEAT_MS, this.#beat);
   };
 

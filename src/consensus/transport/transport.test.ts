@@ -6,6 +6,7 @@ import { Message, MessageType } from "../../raft/message.ts";
 import { EntryType, NO_CONF_STATE, NO_DATA } from "../../raft/types.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualSwitch } from "../../sim/world/network.ts";
+import { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 import { AppendEncoder } from "./append-stream.ts";
 import { MessageEncoder } from "./message-stream.ts";
 import { StreamKind } from "./stream-dialer.ts";
@@ -16,6 +17,10 @@ const QUIET = { enabled: () => false, log: () => {}, with: () => assert.fail() }
 
 type Surroundings = Pick<TransportOptions, "clock" | "network" | "onMessage"> &
   Partial<Pick<TransportOptions, "onRemoved">>;
+
+function bodyTo(write: (bytes: Uint8Array) => void): ChunkedBody {
+  return new ChunkedBody({ write, end: () => {}, queuedBytes: () => 0 });
+}
 
 function open(options: Surroundings): Transport {
   return new Transport({
@@ -55,7 +60,7 @@ test("what waits behind a post without an answer goes out once the stream is the
   const write = (bytes: Uint8Array): void => {
     streamed += Buffer.from(bytes).toString("latin1");
   };
-  transport.attach(2n, StreamKind.message, () => ({ write, end: () => {}, queuedBytes: () => 0 }));
+  transport.attach(2n, StreamKind.message, () => bodyTo(write));
   assert.match(streamed, /second.*third/s);
   assert.doesNotMatch(streamed, /first/, "it may have arrived");
   clock.runFor(10_000);
@@ -154,8 +159,7 @@ test("a post that was lost says nothing of a peer whose streams have come since"
   transport.setMembers([{ id: 2n, peerUrls: ["http://b:2380"] }]);
   transport.send([new Message(MessageType.heartbeat, 2n)]);
   clock.runFor(1000);
-  const body = { write: () => {}, end: () => {}, queuedBytes: () => 0 };
-  transport.attach(2n, StreamKind.message, () => body);
+  transport.attach(2n, StreamKind.message, () => bodyTo(() => {}));
   const sinceMs = transport.activeSinceMs(2n);
   assert.ok(sinceMs !== null);
   clock.runFor(20_000);
@@ -170,7 +174,7 @@ test("the frames of a turn leave in one write, and large ones in order without a
   transport.setMembers([{ id: 2n, peerUrls: ["http://b:2380"] }]);
   const writtenKib: number[] = [];
   const write = ({ length }: Uint8Array): void => void writtenKib.push(Math.floor(length / 1024));
-  transport.attach(2n, StreamKind.append, () => ({ write, end: () => {}, queuedBytes: () => 0 }));
+  transport.attach(2n, StreamKind.append, () => bodyTo(write));
   const append = (kib: number): Message => {
     const data = new Uint8Array(kib * 1024);
     const entries = [{ type: EntryType.normal, term: 1, index: 1, data }];

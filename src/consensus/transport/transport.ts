@@ -3,7 +3,8 @@ import type { Logger } from "../../platform/logger.ts";
 import type { Network } from "../../platform/network.ts";
 import { isLocalMessage, type Message, MessageType } from "../../raft/message.ts";
 import type { Identity } from "./identity.ts";
-import { Peer, type PeerStream } from "./peer.ts";
+import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
+import { Peer } from "./peer.ts";
 import type { PeerMetrics, Traffic } from "./health/peer-metrics.ts";
 import type { StateImage } from "./snapshot-post.ts";
 import type { StreamKind } from "./stream-dialer.ts";
@@ -106,7 +107,7 @@ export class Transport {
   }
 
   /** Peer `id` dialled one of its streams. False when it is not known. */
-  attach(id: bigint, kind: StreamKind, open: () => PeerStream): boolean {
+  attach(id: bigint, kind: StreamKind, open: () => ChunkedBody): boolean {
     const peer = this.#peers.get(id);
     if (peer === undefined || this.#remotes.has(id)) return false;
     peer.attach(kind, open());
@@ -114,7 +115,7 @@ export class Transport {
   }
 
   /** The connection of a stream is gone. */
-  detach(id: bigint, stream: PeerStream): void {
+  detach(id: bigint, stream: ChunkedBody): void {
     this.#peers.get(id)?.detach(stream);
   }
 

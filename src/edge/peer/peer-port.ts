@@ -3,8 +3,6 @@ import { type Serve, ServerConnection } from "../../wire/http1/server.ts";
 
 /** What the handler of a request can do with its connection. */
 export interface PeerConnection {
-  /** Bytes that were written, but not taken by the network yet. */
-  queuedBytes(): number;
   /** Stops reading from the peer until `resume`. */
   pause(): void;
   resume(): void;
@@ -51,15 +49,11 @@ export class PeerPort {
   #accept(socket: ByteSocket): void {
     this.#sockets.add(socket);
     const connection: PeerConnection = {
-      queuedBytes: () => socket.queuedBytes(),
       pause: () => socket.pause(),
       resume: () => socket.resume(),
       onClose: () => {},
     };
-    const http = new ServerConnection(
-      { write: (bytes) => void socket.write(bytes), end: () => socket.end() },
-      this.#serve(connection),
-    );
+    const http = new ServerConnection(socket, this.#serve(connection));
     socket.attach({
       onData: (chunk) => http.push(chunk),
       onDrain: () => {},

@@ -1,6 +1,5 @@
 import { type Identity, isCompatible } from "../../consensus/transport/identity.ts";
 import { decodeMessage } from "../../consensus/transport/message-codec.ts";
-import type { PeerStream } from "../../consensus/transport/peer.ts";
 import type { Traffic } from "../../consensus/transport/health/peer-metrics.ts";
 import { StreamKind } from "../../consensus/transport/stream-dialer.ts";
 import type { Transport } from "../../consensus/transport/transport.ts";
@@ -10,6 +9,7 @@ import type { Disk } from "../../platform/disk.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import type { Message } from "../../raft/message.ts";
+import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 import type { Head, HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import { wholeBody } from "../../wire/http1/whole-body.ts";
@@ -220,16 +220,11 @@ export class RaftRoutes {
     }
   }
 
-  #open(exchange: Exchange, from: bigint, connection: PeerConnection): PeerStream {
+  #open(exchange: Exchange, from: bigint, connection: PeerConnection): ChunkedBody {
     const { serverVersion } = this.#identity;
     const body = exchange.stream([["X-Server-Version", serverVersion], this.#clusterField()]);
-    const stream: PeerStream = {
-      write: (bytes) => body.write(bytes),
-      end: () => body.end(),
-      queuedBytes: () => connection.queuedBytes(),
-    };
-    connection.onClose = () => this.#transport.detach(from, stream);
-    return stream;
+    connection.onClose = () => this.#transport.detach(from, body);
+    return body;
   }
 
   #refuse(exchange: Exchange, status: number, text: string): void {

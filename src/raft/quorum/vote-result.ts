@@ -15,7 +15,7 @@ export function describeVoteResult(result: VoteResult): string {
 
 /** The smallest number of members that is a majority of `size`. */
 export function quorumOf(size: number): number {
-  return Math.floor(size / 2) + 1;
+  return (size >> 1) + 1;
 }
 
 /**

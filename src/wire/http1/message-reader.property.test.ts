@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { COPIED_BYTES_MAX } from "./chunked-body.ts";
 import type { Head } from "./head.ts";
 import { type MessageHandler, MessageReader } from "./message-reader.ts";
-import { COPIED_BYTES_MAX, ServerConnection } from "./server.ts";
+import { ServerConnection } from "./server.ts";
 
 class Recorder implements MessageHandler {
   readonly messages: string[] = [];
@@ -38,10 +39,14 @@ function read(stream: Uint8Array, cuts: readonly number[], isClient = false): re
 /** What a server sends that streams these bodies. */
 function streamed(chunks: readonly Uint8Array[]): Uint8Array {
   const sent: Uint8Array[] = [];
-  const wire = { write: (bytes: Uint8Array) => void sent.push(bytes), end: () => {} };
+  const write = (bytes: Uint8Array): void => void sent.push(bytes);
+  const wire = { write, end: () => {}, queuedBytes: () => 0 };
   const connection = new ServerConnection(wire, ({ stream }) => {
     const body = stream([]);
-    for (const chunk of chunks) body.write(chunk);
+    for (const chunk of chunks) {
+      body.write(chunk);
+      body.flush();
+    }
     body.end();
     return { onBody: () => {}, onEnd: () => {} };
   });

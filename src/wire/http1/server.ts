@@ -1,13 +1,6 @@
+import { ChunkedBody, type Wire } from "./chunked-body.ts";
 import { encodeHead, type Head, type HeadField } from "./head.ts";
 import { MessageReader } from "./message-reader.ts";
-
-/** What the server needs of the connection. */
-export interface Wire {
-  /** The bytes belong to the connection from then on. */
-  write(bytes: Uint8Array): void;
-  /** Sends everything that was written, then closes. */
-  end(): void;
-}
 
 /** A request that is being handled. */
 export interface Exchange {
@@ -15,21 +8,7 @@ export interface Exchange {
   /** Answers with a complete body. To be called once, and not after `stream`. */
   reply(status: number, fields: readonly HeadField[], body: Uint8Array | string): void;
   /** Answers 200 with a body whose length is not known. */
-  stream(fields: readonly HeadField[]): BodyStream;
-}
-
-/**
- * Bytes that are copied together so that they leave in one write. More take longer to copy, into
- * memory that is new, than further writes do.
- */
-export const COPIED_BYTES_MAX = 256 * 1024;
-
-/** A body that is sent in chunks. */
-export interface BodyStream {
-  /** `bytes` must not change afterwards. */
-  write(bytes: Uint8Array): void;
-  /** Ends the body and the connection. */
-  end(): void;
+  stream(fields: readonly HeadField[]): ChunkedBody;
 }
 
 /**
@@ -41,8 +20,6 @@ export type Serve = (exchange: Exchange) => {
   /** The request is complete. */
   onEnd(): void;
 };
-
-const LINE_END = Uint8Array.of(13, 10);
 
 const REASONS: Readonly<Record<number, string>> = {
   200: "OK",
@@ -117,25 +94,9 @@ export class ServerConnection {
     if (!keepsAlive) this.#wire.end();
   }
 
-  #stream(fields: readonly HeadField[]): BodyStream {
+  #stream(fields: readonly HeadField[]): ChunkedBody {
     this.#wire.write(encodeHead(statusLine(200), [...fields, ["Transfer-Encoding", "chunked"]]));
-    return {
-      write: (bytes) => this.#writeChunk(bytes),
-      end: () => {
-        this.#wire.write(new TextEncoder().encode("0\r\n\r\n"));
-        this.#wire.end();
-      },
-    };
-  }
-
-  #writeChunk(bytes: Uint8Array): void {
-    if (bytes.length <= COPIED_BYTES_MAX) {
-      this.#wire.write(chunkOf(bytes));
-      return;
-    }
-    this.#wire.write(new TextEncoder().encode(`${bytes.length.toString(16)}\r\n`));
-    this.#wire.write(bytes);
-    this.#wire.write(LINE_END);
+    return new ChunkedBody(this.#wire);
   }
 
   #refuse(reason: string): void {
@@ -153,14 +114,4 @@ export class ServerConnection {
 
 function statusLine(status: number): string {
   return `HTTP/1.1 ${status} ${REASONS[status] ?? "Unknown"}`;
-}
-
-function chunkOf(bytes: Uint8Array): Uint8Array {
-  const size = bytes.length.toString(16);
-  const chunk = new Uint8Array(size.length + bytes.length + 4);
-  for (let at = 0; at < size.length; at += 1) chunk[at] = size.charCodeAt(at);
-  chunk.set(LINE_END, size.length);
-  chunk.set(bytes, size.length + 2);
-  chunk.set(LINE_END, chunk.length - 2);
-  return chunk;
 }
