@@ -166,6 +166,9 @@ class RunningMember implements Member {
     for (;;) {
       this.#isReplaced = false;
       await this.#openReplica();
+      // The flag is for this start only. When a leader's state is taken over later, it would remove
+      // the members that have joined since, and two clusters would go on.
+      this.#config = { ...this.#config, forceNewCluster: false };
       await this.#checkCorruption();
       this.#replica.run();
       await this.#until(() => this.#replica.isReady);

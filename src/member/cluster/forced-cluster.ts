@@ -32,7 +32,8 @@ export function forcedAlone(
   if (start.isNew) return start;
   const { memberId, wal, hardState } = start;
   const entries = withoutOwnRemoval(start, schema?.consistentIndex ?? 0);
-  const { members, everybody } = clusterAt(schema, entries);
+  const { members } = clusterAt(schema, entries);
+  const { everybody } = clusterAt(schema, start.entries);
   const others = [...members.keys()].filter((id) => id !== memberId);
   const changes = [
     // This member becomes a voter first: a cluster must never be without one.
@@ -41,9 +42,12 @@ export function forcedAlone(
   ];
   const term = Math.max(hardState.term, FIRST_TERM);
   const keptIndex = start.lastIndex - (start.entries.length - entries.length);
-  const added = changes.map((change, at): Entry => {
-    return { ...encodeConfChange({ ...change, id: 0n }), term, index: keptIndex + at + 1 };
-  });
+  // Writes behind its own removal may have been acknowledged. They follow the changes, so that a
+  // start that is cut off leaves a change first, which `refuseHalfForced` knows.
+  const moved = start.entries.slice(entries.length).filter(({ type }) => type === EntryType.normal);
+  const added = [...changes.map((change) => encodeConfChange({ ...change, id: 0n })), ...moved].map(
+    ({ type, data }, at): Entry => ({ type, term, index: keptIndex + at + 1, data }),
+  );
   // The hard state that commits them is written with the next vote.
   wal.save({ ...hardState, term }, added);
   wal.flush();

@@ -4,7 +4,7 @@ import { MetricsRegistry } from "../../../src/base/metrics/registry.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client } from "../../../src/client/index.ts";
 import { type Member, type MemberStatus, startMember } from "../../../src/index.ts";
-import { memberConfig, type MemberUrl } from "../../../src/member/config.ts";
+import { memberConfig, type MemberConfig, type MemberUrl } from "../../../src/member/config.ts";
 import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
@@ -40,7 +40,7 @@ class ThreeMembers {
     return disk;
   }
 
-  start(name: string): Promise<Member> {
+  start(name: string, flags: Partial<MemberConfig> = {}): Promise<Member> {
     const clock = new ProcessClock(this.clock);
     const lines: string[] = [];
     this.lines.set(name, lines);
@@ -68,6 +68,7 @@ class ThreeMembers {
       listenClientUrls: [url(name, 2379)],
       advertiseClientUrls: [url(name, 2379)],
       snapshotCatchupEntries: 2,
+      ...flags,
     });
     return startMember(config, { platform });
   }
@@ -96,6 +97,11 @@ class ThreeMembers {
     }
   }
 
+  /** Lets the world go on for `ms`. */
+  pass(ms: number): Promise<void> {
+    return this.until(new Promise((resolve) => void this.clock.startTimer(ms, resolve)));
+  }
+
   /** How often a member began to serve. */
   served(name: string): number {
     const ready = "ready to serve client requests";
@@ -113,18 +119,24 @@ async function withLate(world: ThreeMembers) {
   const isLeader = ({ memberId, leader }: MemberStatus): boolean => memberId === leader;
   const late = members.find((member) => !isLeader(member.status()))!;
   const name = NAMES[members.indexOf(late)]!;
+  const leader = NAMES[members.findIndex((member) => isLeader(member.status()))]!;
+  await leaveBehind(world, name, leader);
+  return { members, late, name };
+}
+
+/** Cuts member `name` off until it needs the whole state of `leader`. */
+async function leaveBehind(world: ThreeMembers, name: string, leader: string): Promise<void> {
   const others = NAMES.filter((each) => each !== name);
   world.net.partition([name], others);
-  const writer = world.connect(NAMES[members.findIndex((member) => isLeader(member.status()))]!);
+  const writer = world.connect(leader);
   for (let key = 0; key < KEYS; key += 1) {
     await world.until(writer.kv.put(`k${key}`, "x".repeat(5000)));
   }
   writer.close();
   // By now the others' logs begin later than it would need. What is still on its way to it is lost.
-  await world.until(new Promise<void>((resolve) => void world.clock.startTimer(5000, resolve)));
+  await world.pass(5000);
   for (const other of others) world.net.reset(name, other);
   world.net.heal();
-  return { members, late, name };
 }
 
 test("a member whose state is replaced while it serves is opened anew", async () => {
@@ -161,5 +173,30 @@ test("a member that listens on two peer URLs is opened anew as well", async () =
   void late.closed.then((reason) => ends.push(reason));
   await world.untilTrue(() => ends.length > 0 || world.served(name) === 2);
   assert.deepEqual(ends, []);
+  await world.until(Promise.all(members.map((member) => member.close())));
+});
+
+test("a member that was forced to be alone stays with those that joined it since", async () => {
+  const world = new ThreeMembers();
+  const clusterOf = (size: number) =>
+    NAMES.slice(0, size).map((name) => ({ name, peerUrls: [url(name, 2380).text] }));
+  const before = await world.until(world.start("m0", { initialCluster: clusterOf(1) }));
+  await world.until(before.close());
+  const forced = await world.until(world.start("m0", { forceNewCluster: true }));
+  const members = [forced];
+  const operator = world.connect("m0");
+  for (const name of NAMES.slice(1)) {
+    await world.until(operator.cluster.memberAdd([url(name, 2380).text]));
+    const initialCluster = clusterOf(members.length + 1);
+    const joining = world.start(name, { initialCluster, initialClusterState: "existing" });
+    members.push(await world.until(joining));
+    await world.pass(6000);
+  }
+  const ids = members.map((member) => member.status().memberId);
+  await world.until(operator.maintenance.moveLeader(ids[1]!));
+  operator.close();
+  await leaveBehind(world, "m0", "m1");
+  await world.untilTrue(() => world.served("m0") === 2);
+  assert.equal(forced.status().leader, ids[1]);
   await world.until(Promise.all(members.map((member) => member.close())));
 });

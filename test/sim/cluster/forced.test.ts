@@ -4,7 +4,7 @@ import {
   encodeMemberAddRequestToBytes,
   encodeMemberRemoveRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
-import { ClusterWorld, type Machine, peerUrl } from "./world.ts";
+import { ClusterWorld, type Machine, peerUrl, putBytes } from "./world.ts";
 
 const LONG_MS = 60_000;
 const SETTLED_MS = 6000;
@@ -118,19 +118,35 @@ test("the power fails at any moment of the forced start: the next one goes on", 
   }
 });
 
-test("a removal that the others did not get to see does not count", () => {
+test("its own removal does not count unless known to be committed; writes behind it do", () => {
   const world = new ClusterWorld(44, 3, { config: { strictReconfigCheck: false } });
   world.start();
   const leader = world.newLeader();
-  const others = world.machines.filter((machine) => machine !== leader);
-  for (const machine of others) world.kill(machine, "kill");
-  const removal = encodeMemberRemoveRequestToBytes({ id: idOf(leader) });
+  const left = world.machines.find((machine) => machine !== leader)!;
+  world.clock.runFor(SETTLED_MS);
+  // So it has both entries on its disk before any is committed.
+  for (const { diskMs } of world.machines) Object.assign(diskMs, { min: 80, max: 80 });
+  Object.assign(left.diskMs, { min: 1, max: 1 });
+  const { group } = left.member!.replica;
+  const removalIndex = group.lastIndex + 1;
+  const removal = encodeMemberRemoveRequestToBytes({ id: idOf(left) });
   leader.member!.call("Cluster/MemberRemove", removal, () => {});
-  world.clock.runFor(500);
-  world.kill(leader, "kill");
-  force(world, leader);
-  assert.ok(isAlone(world, leader));
-  assert.ok(world.put(leader, "a", "1").ok);
+  assert.ok(world.clock.runUntil(() => group.lastIndex === removalIndex, LONG_MS));
+  let isAcknowledged = false;
+  leader.member!.call("Put", putBytes("behind", "1"), ({ ok }) => (isAcknowledged = ok));
+  world.clock.runFor(30);
+  assert.deepEqual([group.commitIndex, group.lastIndex], [removalIndex - 1, removalIndex + 1]);
+  world.kill(left, "power");
+  assert.ok(world.clock.runUntil(() => isAcknowledged, LONG_MS));
+  for (const machine of world.machines) if (machine !== left) world.kill(machine, "power");
+  force(world, left);
+  assert.ok(isAlone(world, left));
+  assert.equal(world.get(left, "behind"), "1");
+  assert.ok(world.put(left, "a", "1").ok);
+  world.kill(left, "power");
+  world.start([left]);
+  assert.ok(isAlone(world, left));
+  assert.equal(world.get(left, "behind"), "1");
   assert.deepEqual(world.fatal, []);
 });
 
