@@ -9,7 +9,6 @@ import type { KeyIndex } from "../../mvcc/index/key-index.ts";
 import { openStore } from "../../mvcc/store/kv-store.ts";
 import type { KvStore, KvStoreOptions } from "../../mvcc/store/store.ts";
 import type { Platform } from "../../platform/platform.ts";
-import { impliedCommit } from "../../raft/log/implied-commit.ts";
 import type { BackendRoot } from "../../storage/backend/backend.ts";
 import type { BoltBackend } from "../../storage/backend/bolt/bolt-backend.ts";
 import type { FileImage } from "../../storage/backend/bolt-pages/file-image.ts";
@@ -20,7 +19,7 @@ import { upkeepMetrics, type UpkeepTimes } from "../metrics/upkeep-metrics.ts";
 import { DiskReserve } from "./disk-reserve.ts";
 import { IndexFile } from "./index-file.ts";
 import { checkingOldSegments } from "./old-segments.ts";
-import { type StartState, termAt } from "./open-log.ts";
+import { impliedCommitOf, type StartState, termAt } from "./open-log.ts";
 import type { OpenedStorage } from "./open-storage.ts";
 import { logQuota } from "./quota-log.ts";
 import { SNAPSHOT_BYTES, Snapshotter } from "./snapshotter.ts";
@@ -141,7 +140,7 @@ export class MemberStorage {
     const { hardState, entries } = this.#start;
     const { applied } = this.committer;
     // The commit index reaches the disk after the entries, and may be behind what they show.
-    const commit = Math.max(hardState.commit, applied.index, impliedCommit(entries));
+    const commit = Math.max(hardState.commit, applied.index, impliedCommitOf(this.#start));
     return {
       hardState: { ...hardState, commit },
       confState: this.#membership.confState(),

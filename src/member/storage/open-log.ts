@@ -4,6 +4,7 @@ import { clusterId, memberId } from "../../cluster/identity.ts";
 import { encodeMemberContext } from "../../cluster/membership.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { encodeConfChangeToBytes } from "../../proto/gen/raftpb.ts";
+import { impliedCommit } from "../../raft/log/implied-commit.ts";
 import { type Entry, EntryType, type HardState } from "../../raft/types.ts";
 import {
   createWal,
@@ -65,6 +66,16 @@ export function* openingLog(
     opened.wal.close(() => {});
     throw error;
   }
+}
+
+/**
+ * The index up to which the log is committed whatever its hard state says, as `impliedCommit`. The
+ * entries that begin a cluster are committed together, not one after the other. Until a leader's
+ * entry follows they may be a torn part: a first member that joins late would take itself for the
+ * only one.
+ */
+export function impliedCommitOf({ entries }: StartState): number {
+  return entries.at(-1)?.term === BOOTSTRAP_TERM ? 0 : impliedCommit(entries);
 }
 
 /** The term of entry `index`; 0 when `start` does not reach back to it. */

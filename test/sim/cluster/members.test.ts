@@ -206,6 +206,34 @@ test("a newcomer that dies at any moment goes on where it was", () => {
   }
 });
 
+test("a first member that joins late, and keeps a part of the first entries, is not alone", () => {
+  // Only for the member with the lowest id is a part a cluster of its own.
+  for (const at of [0, 1, 2]) {
+    const world = new ClusterWorld(39, 3);
+    const late = world.machines[at]!;
+    const others = world.machines.filter((machine) => machine !== late);
+    world.start(others);
+    const leader = world.newLeader();
+    world.clock.runFor(HEALTHY_MS);
+    assert.equal(world.join(late), undefined);
+    const names = others.map(({ name }) => name);
+    world.network.partition([late.name], names);
+    const { wal } = late.member!.replica.storage;
+    wal.save({ term: 0, vote: 0n, commit: 0 }, leader.member!.replica.start.entries.slice(0, 2));
+    wal.flush();
+    world.clock.runFor(100);
+    world.kill(late, "power");
+    world.start([late]);
+    world.clock.runFor(HEALTHY_MS);
+    assert.equal(late.member!.replica.group.lastIndex, 2, `${late.name} made entries of its own`);
+    world.network.heal();
+    assert.ok(world.put(leader, "a", "1").ok);
+    world.publish(late);
+    assert.equal(world.get(late, "a"), "1");
+    assert.deepEqual(world.fatal, []);
+  }
+});
+
 test("a learner serves stale reads only, until it is promoted through any member", () => {
   const world = new ClusterWorld(16, 2);
   world.start();

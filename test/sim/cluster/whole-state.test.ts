@@ -53,6 +53,28 @@ test("a member may be stopped at any moment in which it takes over a state", () 
   }
 });
 
+test("the power may fail at any moment in which a member takes over a state", () => {
+  for (let ms = 0, isThrough = false; !isThrough; ms += 2) {
+    const world = new ClusterWorld(73 + ms, 3, {
+      config: { snapshotCatchupEntries: 2 },
+      diskMs: { min: 2, max: 2 },
+    });
+    const { late } = withLate(world);
+    world.start([late]);
+    const isReceiving = (): boolean =>
+      late.disk.listSync(SNAP_DIR).some((name) => name.startsWith(TEMPORARY_PREFIX));
+    assert.ok(world.clock.runUntil(isReceiving, 30_000));
+    world.clock.runFor(ms);
+    const isThere = (): boolean => late.member?.replica.store.currentRevision === 32;
+    isThrough = isThere();
+    world.kill(late, "power");
+    world.start([late]);
+    assert.ok(world.clock.runUntil(isThere, 60_000), `after ${ms} ms`);
+    assert.equal(world.get(late, "first"), "needle".repeat(500));
+    assert.deepEqual(world.fatal, []);
+  }
+});
+
 test("a leader's state in which authentication is on is never served", () => {
   const world = new ClusterWorld(70, 3, { config: { snapshotCatchupEntries: 2 } });
   const { leader, late } = withLate(world);
