@@ -80,6 +80,8 @@ export interface MemberConfig {
   /** One raft tick. */
   readonly heartbeatIntervalMs: number;
   readonly electionTimeoutMs: number;
+  /** Whether a member that has reached others skips most of its first election timeout. */
+  readonly initialElectionTickAdvance: boolean;
   readonly preVote: boolean;
   /** Applied entries between raft snapshots. */
   readonly snapshotCount: number;
@@ -189,6 +191,7 @@ const DEFAULT_BEHAVIOUR = {
   hostWhitelist: ["*"],
   heartbeatIntervalMs: 100,
   electionTimeoutMs: 1000,
+  initialElectionTickAdvance: true,
   preVote: true,
   snapshotCount: 10_000,
   snapshotCatchupEntries: 5000,

@@ -267,6 +267,12 @@ export class Group {
     this.#schedule();
   }
 
+  /** Lets at least `ticks` of the election timeout count as passed, unless a leader is known. */
+  advanceElection(ticks: number): void {
+    const { core } = this.#node;
+    if (core.lead === NONE) core.electionElapsed = Math.max(core.electionElapsed, ticks);
+  }
+
   /** A message to member `id` was lost. */
   reportUnreachable(id: bigint): void {
     if (!this.#stopped) this.#node.reportUnreachable(id);
@@ -441,7 +447,7 @@ export class Group {
   }
 
   #changeRole({ lead, state }: SoftState): void {
-    if (lead !== this.#lastLead) this.#reads.leaderChanged();
+    if (lead !== this.#lastLead) this.#reads.leaderChanged(this.#lastLead !== NONE);
     if (lead !== this.#lastLead && lead !== NONE) this.leaderChanges += 1;
     this.#lastLead = lead;
     const isLeader = state === StateType.leader;

@@ -56,7 +56,7 @@ test("another leader is asked at once", () => {
   const rounds = new ReadRounds(7);
   rounds.ask();
   const before = rounds.begin(0)!;
-  rounds.leaderChanged();
+  rounds.leaderChanged(true);
   rounds.confirm(before, 3);
   assert.deepEqual(applied(rounds, 3), [], "the last one's answer came too late");
   const after = rounds.begin(1)!;

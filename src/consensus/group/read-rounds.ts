@@ -96,11 +96,14 @@ export class ReadRounds {
     onReadable(round);
   }
 
-  /** The round under way is begun again at once with the new leader. */
-  leaderChanged(): void {
+  /**
+   * The round under way is begun again at once with the new leader. It counts as lost if this
+   * member `hadLeader`, so that one election counts once.
+   */
+  leaderChanged(hadLeader: boolean): void {
     if (this.#underWay !== NO_ROUND) {
       this.#isWanted = true;
-      this.lostRounds += 1;
+      if (hadLeader) this.lostRounds += 1;
     }
     this.#underWay = NO_ROUND;
     this.#settled = this.#next - 1;

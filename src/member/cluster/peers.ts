@@ -23,6 +23,10 @@ import { VersionMonitor } from "./version-monitor.ts";
 
 /** How long a removed member goes on, so that the others hear of its removal (etcd: 1 s). */
 const REMOVED_STOP_MS = 1000;
+/** For this long after its start, a member that reaches others hastens the election (as etcd). */
+const ADVANCE_MS = 5000;
+/** Ticks that are then left of the election timeout: a leader that is there is heard in them. */
+const UNSKIPPED_TICKS = 2;
 
 /** Options of `Peers`. */
 export interface PeersOptions {
@@ -59,12 +63,17 @@ export class Peers {
   /** Who waits while the port is being opened. */
   readonly #openers: ((error: StartError | null) => void)[] = [];
   #isStopped = false;
+  /** Ticks in which the first election may still be hastened. */
+  #advanceTicksLeft: number;
 
   constructor(options: PeersOptions) {
     this.#options = options;
     const { platform, config, start, membership, lessor, group, service } = options;
     const { memberId, clusterId } = start;
     const { clock, network, logger } = platform;
+    this.#advanceTicksLeft = config.initialElectionTickAdvance
+      ? ADVANCE_MS / config.heartbeatIntervalMs
+      : 0;
     this.transport = new Transport({
       clock,
       network,
@@ -121,6 +130,18 @@ export class Peers {
     if (this.#isStopped) return;
     this.#versions.tick();
     this.#corruption.tick();
+    if (this.#advanceTicksLeft > 0) this.#advanceElection();
+  }
+
+  /** `--initial-election-tick-advance`: once, as soon as more than one other member is reached. */
+  #advanceElection(): void {
+    const { config, group } = this.#options;
+    this.#advanceTicksLeft -= 1;
+    const reached = this.#members().filter(({ id }) => this.transport.activeSinceMs(id) !== null);
+    if (reached.length <= 1) return;
+    this.#advanceTicksLeft = 0;
+    const ticks = Math.floor(config.electionTimeoutMs / config.heartbeatIntervalMs);
+    group().advanceElection(ticks - UNSKIPPED_TICKS);
   }
 
   /** To be called at the start and whenever an entry changed who is a member. */

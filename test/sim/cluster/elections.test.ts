@@ -68,3 +68,34 @@ test("where each write takes longer than an election timeout, one leader goes on
   }
   assert.equal(leader.member!.replica.group.term, term);
 });
+
+test("members that start together skip most of the first election timeout, if they may", () => {
+  const config = { electionTimeoutMs: 5000 };
+  const firstLeadersMs = (initialElectionTickAdvance: boolean): number[] =>
+    [120, 121, 122, 123, 124].map((seed) => {
+      const world = new ClusterWorld(seed, 3, {
+        config: { ...config, initialElectionTickAdvance },
+      });
+      const beganMs = world.clock.monotonicMs();
+      world.start();
+      world.newLeader();
+      return world.clock.monotonicMs() - beganMs;
+    });
+  assert.ok(Math.max(...firstLeadersMs(true)) < config.electionTimeoutMs);
+  assert.ok(Math.min(...firstLeadersMs(false)) >= config.electionTimeoutMs);
+});
+
+test("a follower that starts again leaves the leader alone, also without pre-votes", () => {
+  const world = new ClusterWorld(125, 3, { config: { preVote: false } });
+  world.start();
+  const leader = world.newLeader();
+  const follower = world.machines.find((machine) => machine !== leader)!;
+  const { term } = leader.member!.replica.group;
+  for (let round = 0; round < 20; round += 1) {
+    world.kill(follower, "kill");
+    world.clock.runFor(round * 7);
+    world.start([follower]);
+    world.clock.runFor(3000);
+  }
+  assert.equal(leader.member!.replica.group.term, term);
+});

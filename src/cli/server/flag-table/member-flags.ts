@@ -29,7 +29,6 @@ export const MEMBER_FLAGS = section("Member", [
     "bool",
     "true",
     "Skips most of the first election timeout at start.",
-    IGNORED,
   ],
   [
     "listen-peer-urls",

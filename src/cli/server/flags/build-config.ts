@@ -128,6 +128,7 @@ function raftSettings(settings: Settings) {
   return {
     heartbeatIntervalMs: settings.number("heartbeat-interval"),
     electionTimeoutMs: settings.number("election-timeout"),
+    initialElectionTickAdvance: settings.bool("initial-election-tick-advance"),
     preVote: settings.bool("pre-vote"),
     snapshotCount: settings.number("snapshot-count") || 10_000,
     snapshotCatchupEntries: settings.number("snapshot-catchup-entries") || 5000,

@@ -272,14 +272,13 @@ test("flags that etcd's scripts pass are taken, also those without effect", () =
     "--auth-token-ttl=60",
     "--enable-grpc-gateway=false",
     "--downgrade-check-time=1s",
-    "--initial-election-tick-advance=false",
   ];
   assert.equal(warnings(flags).length, flags.length);
 });
 
 test("a flag that has its effect is not said to have none", () => {
   const flags = ["--unsafe-no-fsync", "--pre-vote=false", "--snapshot-catchup-entries=10"];
-  assert.deepEqual(warnings(flags), []);
+  assert.deepEqual(warnings([...flags, "--initial-election-tick-advance=false"]), []);
 });
 
 test("listening beyond this machine is warned about", () => {
