@@ -7,13 +7,14 @@ import { refuseHalfForced } from "./forced-cluster.ts";
 
 const [OWN, OTHER, FORMER] = [1n, 2n, 3n];
 
-/** Starts a newcomer whose log has one uncommitted change that no client asked for. */
-function startWith(type: ConfChangeType, nodeId: bigint, term: number): void {
+/** Starts a member whose log has one uncommitted change that no client asked for. */
+function startWith(type: ConfChangeType, nodeId: bigint, term: number, isNewcomer = true): void {
   const entry = { ...encodeConfChange({ id: 0n, type, nodeId, context: NO_DATA }), term, index: 1 };
   const member = { name: "", peerUrls: [], clientUrls: [], isLearner: false };
   const members = [OWN, OTHER].map((id) => ({ ...member, id }));
-  const joining = { memberId: OWN, clusterId: 9n, members };
-  refuseHalfForced({ joining, entries: [entry], hardState: { term, vote: 0n, commit: 0 } }, 0);
+  const joining = isNewcomer ? { memberId: OWN, clusterId: 9n, members } : null;
+  const hardState = { term, vote: 0n, commit: 0 };
+  refuseHalfForced({ memberId: OWN, joining, entries: [entry], hardState }, 0);
 }
 
 test("a newcomer tells its own forced changes from those that its leader sent", () => {
@@ -22,4 +23,9 @@ test("a newcomer tells its own forced changes from those that its leader sent", 
   startWith(ConfChangeType.removeNode, FORMER, 2);
   startWith(ConfChangeType.addNode, OTHER, 2);
   startWith(ConfChangeType.addNode, OWN, 1);
+});
+
+test("a learner whose forced start wrote no more than its promotion is refused, too", () => {
+  assert.throws(() => startWith(ConfChangeType.addNode, OWN, 2, false), /cut off/);
+  startWith(ConfChangeType.addNode, OWN, 1, false);
 });

@@ -81,18 +81,19 @@ export function forsakenBefore(
 }
 
 /**
- * Refuses a log with removals that a forced start wrote and did not get to commit. No leader made
+ * Refuses a log with changes that a forced start wrote and did not get to commit. No leader made
  * them, yet all but the last would count as committed (`impliedCommit`): this member and one other
  * would take themselves for the whole cluster.
  * @throws StartError.
  */
 export function refuseHalfForced(
-  start: Pick<StartState, "entries" | "hardState" | "joining">,
+  start: Pick<StartState, "entries" | "hardState" | "joining" | "memberId">,
   appliedIndex: number,
 ): void {
-  const { joining } = start;
+  const { joining, memberId } = start;
   const isOwn = (entry: Entry): boolean =>
-    joining === null ? isForcedRemoval(entry) : isForcedByNewcomer(entry, joining);
+    isForcedVoting(entry, memberId) ||
+    (isForcedRemoval(entry) && (joining === null || removesKnown(entry, joining)));
   const commit = Math.max(start.hardState.commit, appliedIndex);
   if (!start.entries.some((entry) => entry.index > commit && isOwn(entry))) return;
   throw new StartError(
@@ -108,17 +109,21 @@ function isForcedRemoval(entry: Entry): boolean {
   return id === 0n && type === ConfChangeType.removeNode;
 }
 
-/**
- * A newcomer may also have forced changes from its leader, where they are committed. Those are
- * older than its joining: they neither add it, nor remove a member that it was told of.
- */
-function isForcedByNewcomer(entry: Entry, { memberId, members }: Joining): boolean {
-  if (entry.type !== EntryType.confChange) return false;
-  const { id, type, nodeId } = decodeV1(entry.data);
-  if (id !== 0n) return false;
-  if (type === ConfChangeType.removeNode) return members.some((member) => member.id === nodeId);
+/** Whether `entry` is the `votingChange` of a forced start of member `memberId`. */
+function isForcedVoting(entry: Entry, memberId: bigint): boolean {
   // The entries that begin a cluster have no id either, and one of its first members may join late.
-  return type === ConfChangeType.addNode && nodeId === memberId && entry.term > FIRST_TERM;
+  if (entry.type !== EntryType.confChange || entry.term <= FIRST_TERM) return false;
+  const { id, type, nodeId } = decodeV1(entry.data);
+  return id === 0n && type === ConfChangeType.addNode && nodeId === memberId;
+}
+
+/**
+ * A newcomer may also have forced removals from its leader, where they are committed. Those are
+ * older than its joining: they remove no member that it was told of.
+ */
+function removesKnown(removal: Entry, { members }: Joining): boolean {
+  const { nodeId } = decodeV1(removal.data);
+  return members.some(({ id }) => id === nodeId);
 }
 
 /** The entries up to an uncommitted removal of this member, if there is one. */
