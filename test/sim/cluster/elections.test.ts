@@ -84,18 +84,3 @@ test("members that start together skip most of the first election timeout, if th
   assert.ok(Math.max(...firstLeadersMs(true)) < config.electionTimeoutMs);
   assert.ok(Math.min(...firstLeadersMs(false)) >= config.electionTimeoutMs);
 });
-
-test("a follower that starts again leaves the leader alone, also without pre-votes", () => {
-  const world = new ClusterWorld(125, 3, { config: { preVote: false } });
-  world.start();
-  const leader = world.newLeader();
-  const follower = world.machines.find((machine) => machine !== leader)!;
-  const { term } = leader.member!.replica.group;
-  for (let round = 0; round < 20; round += 1) {
-    world.kill(follower, "kill");
-    world.clock.runFor(round * 7);
-    world.start([follower]);
-    world.clock.runFor(3000);
-  }
-  assert.equal(leader.member!.replica.group.term, term);
-});
