@@ -171,6 +171,33 @@ test("calls wait for a member to come up; a write that was never sent waits too"
   client.close();
 });
 
+test("no call waits while members restart in turn, however quickly and often", async () => {
+  const { cluster, client } = await rig(3);
+  for (let turn = 0; turn < 30; turn += 1) {
+    const server = cluster.servers[turn % 3]!;
+    server.up = false;
+    for (const connection of server.connections) connection.drop("ECONNRESET");
+    await cluster.run();
+    const write = outcome(client.kv.put("k", "v"));
+    await cluster.run();
+    assert.equal(write.state, "done", `restart ${turn}`);
+    await cluster.advance(900);
+    server.up = true;
+  }
+  client.close();
+});
+
+test("a member that closes each connection after the handshake is not hammered", async () => {
+  const { cluster, client } = await rig(1);
+  const server = cluster.servers[0]!;
+  for (let ms = 0; ms < 1000; ms += 10) {
+    for (const connection of server.connections) connection.drop("ECONNRESET");
+    await cluster.advance(10);
+  }
+  assert.ok(server.connects <= 12, `${server.connects} attempts in 1 s`);
+  client.close();
+});
+
 test("deadline: exact, sent to the server, and the stream is given up", async () => {
   const { cluster, client } = await rig(1, { timeoutMs: 5000 });
   cluster.servers[0]!.behaviour = silent;

@@ -26,7 +26,7 @@ export interface PoolOptions {
 interface Slot {
   readonly endpoint: Endpoint;
   connection: Connection | null;
-  /** How often in a row a connection ended soon after its start. */
+  /** Decides the next pause: none at 0, the first one at 1, then longer ones. */
   failures: number;
   readyAtMs: number | null;
   timer: TimerHandle;
@@ -131,8 +131,11 @@ export class Pool {
     slot.lastError = reason;
     if (connection.liveCalls > 0) this.#leaving.add(connection);
     const nowMs = this.#options.platform.monotonicMs();
-    if (slot.readyAtMs !== null && nowMs - slot.readyAtMs > GOOD_AFTER_MS) slot.failures = 0;
-    // An end after a good time is followed by a new start at once; only repeated failures pause.
+    // A handshake ends the growth of the pause, as in gRPC. Otherwise a long pause shortens the
+    // next connection's life, and members that restart in turn leave the client without any.
+    if (slot.readyAtMs !== null) {
+      slot.failures = nowMs - slot.readyAtMs > GOOD_AFTER_MS ? 0 : Math.min(slot.failures, 1);
+    }
     const base = RECONNECT_FIRST_MS * RECONNECT_GROWTH ** (slot.failures - 1);
     const jitter = 1 + RECONNECT_JITTER * (2 * this.#options.platform.random() - 1);
     const delayMs = slot.failures === 0 ? 0 : Math.min(base, RECONNECT_MAX_MS) * jitter;
