@@ -7,7 +7,6 @@ const os = require("node:os");
 const path = require("node:path");
 
 const root = path.join(__dirname, "..");
-const main = path.join(root, "src", "cli", "server", "main.ts");
 
 // `npm start` brings a newer Node; who runs this file with an old one would read only "bad option".
 if (parseInt(process.versions.node, 10) < 24) {
@@ -47,10 +46,17 @@ const env = {
   ...process.env,
 };
 const MODULES = `--require=${path.join(__dirname, "own-modules.cjs")}`;
-const args = [...HEAP, HELPERS, MODULES, ...process.execArgv, main, ...process.argv.slice(2)];
 
-if (process.platform === "win32" || process.execve === undefined) {
-  process.exitCode = spawnSync(process.execPath, args, { env, stdio: "inherit" }).status ?? 1;
-} else {
-  process.execve(process.execPath, [process.execPath, ...args], env);
+/** Becomes the program in `file`, a path below the root, with the arguments of this process. */
+function start(file) {
+  const main = path.join(root, file);
+  const args = [...HEAP, HELPERS, MODULES, ...process.execArgv, main, ...process.argv.slice(2)];
+  if (process.platform === "win32" || process.execve === undefined) {
+    process.exitCode = spawnSync(process.execPath, args, { env, stdio: "inherit" }).status ?? 1;
+  } else {
+    process.execve(process.execPath, [process.execPath, ...args], env);
+  }
 }
+
+module.exports = { start };
+if (require.main === module) start("src/cli/server/main.ts");

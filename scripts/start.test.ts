@@ -8,7 +8,7 @@ function argumentsFor(part: "node" | "v8", version: string): string {
   const script = `
     Object.defineProperty(process.versions, "${part}", { value: "${version}" });
     process.execve = (_, args) => console.log(args.filter((arg) => arg.startsWith("--")).join());
-    require(${JSON.stringify(path.join(import.meta.dirname, "start.cjs"))});`;
+    require(${JSON.stringify(path.join(import.meta.dirname, "start.cjs"))}).start("main.ts");`;
   return execFileSync(process.execPath, ["-e", script], { encoding: "utf8", stdio: "pipe" });
 }
 

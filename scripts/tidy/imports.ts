@@ -38,7 +38,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   // Flags, tables and exit codes in Go's manner.
   "cli/common": { values: ["base", "cli/go"], types: ["member"] },
   "cli/server": { values: [...EVERYTHING, "platform/node", "cli/go", "cli/common"] },
-  "cli/cluster": { values: ["platform/node", "cli/common"] },
+  "cli/cluster": { values: ["platform/node", "cli/common", "cli/server"], types: ["platform"] },
   "cli/ctl": { values: ["client", "base", "cli/go", "cli/common"] },
   "cli/utl": {
     values: [
@@ -152,7 +152,11 @@ function findCycles(project: Project): readonly Finding[] {
 }
 
 /** Files that programs start with, or that a user imports. */
-const ENTRIES = [/^src\/index\.ts$/, /^src\/client\/index\.ts$/, /^src\/cli\/\w+\/main\.ts$/];
+const ENTRIES = [
+  /^src\/index\.ts$/,
+  /^src\/client\/index\.ts$/,
+  /^src\/cli\/\w+\/(\w+-)?main\.ts$/,
+];
 
 function findDeadFiles(project: Project): readonly Finding[] {
   const alive = new Set<string>();

@@ -93,11 +93,14 @@ test("keys stop a member, cut one off, and end all", { skip: process.platform !=
     const others = [endpoints[0]!, endpoints[2]!];
     const client = new Client({ endpoints: others, timeoutMs: CALL_MS });
     const alone = new Client({ endpoints: [endpoints[1]!], timeoutMs: 1000 });
+    await until("loss of its leader", async () => (await alone.maintenance.status()).leader === 0n);
     await until(
       "write without it",
       async () => (await client.kv.put("a", "1")).header.revision > 0,
     );
-    await assert.rejects(alone.kv.get("a", { serializable: true }));
+    const stale = await until("stale read", () => alone.kv.range("a", { serializable: true }));
+    assert.deepEqual(stale.kvs, []);
+    await assert.rejects(alone.kv.get("a"));
     press("s");
     await until("read from it", async () => (await alone.kv.get("a")) !== null);
     client.close();

@@ -3,12 +3,8 @@ import { once } from "node:events";
 import path from "node:path";
 import { createInterface } from "node:readline";
 import type { Place } from "./layout.ts";
-import { holdLeash } from "./leash.ts";
 
-const SERVER = path.join(import.meta.dirname, "../../../scripts/start.cjs");
-const LEASH = new URL("leash.ts", import.meta.url).href;
-/** Makes Node run `holdLeash` before the server is loaded. */
-const HOLD_LEASH = `data:text/javascript,import{${holdLeash.name}}from"${LEASH}";${holdLeash.name}()`;
+const SERVER = path.join(import.meta.dirname, "../../../scripts/start-local-member.cjs");
 const READY_TEXT = "ready to serve client requests";
 /**
  * How long a member may take to stop, ms. After that it is killed, which loses nothing: everything
@@ -54,7 +50,7 @@ export class LocalMember {
       "--initial-cluster": cluster,
       "--log-format": "console",
     };
-    const args = ["--import", HOLD_LEASH, SERVER, ...Object.entries(flags).flat()];
+    const args = [SERVER, ...Object.entries(flags).flat()];
     const child = spawn(process.execPath, args, { stdio: ["pipe", "ignore", "pipe"] });
     this.#child = child;
     this.#isCutOff = false;
@@ -79,7 +75,7 @@ export class LocalMember {
     if (child === null) return;
     const gone = once(child, "exit");
     const timer = setTimeout(() => child.kill("SIGKILL"), STOP_MS);
-    child.kill(this.#isCutOff ? "SIGKILL" : "SIGTERM");
+    child.kill("SIGTERM");
     await gone;
     clearTimeout(timer);
   }

@@ -31,8 +31,7 @@ Flags:
 ${flagTable(FLAGS)}
 Keys, on a terminal:
   1 2 3 …   stops a member, or starts it again; a leader hands over first
-  a s d …   cuts a member off, or lets it back: its process stands still, so that the others and its
-            clients hear nothing of it, as when its network is gone
+  a s d …   cuts a member off from the others, or lets it back; clients still reach it
   q         ends all
 `;
 

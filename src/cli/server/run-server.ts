@@ -4,7 +4,7 @@ import { startMember } from "../../member/member.ts";
 import { RemovedError } from "../../member/start-error.ts";
 import type { NodeLogger } from "../../platform/node/logger.ts";
 import { createNodeLogger } from "../../platform/node/logger.ts";
-import { nodePlatform } from "../../platform/node/platform.ts";
+import type { NodePlatform } from "../../platform/node/platform.ts";
 import { bannerText } from "./banner.ts";
 import type { LogSettings } from "./flags/interpret.ts";
 import type { Note } from "./flags/note.ts";
@@ -45,9 +45,12 @@ export async function openLog(log: LogSettings): Promise<NodeLogger> {
 
 /**
  * Runs one member until a signal or an error ends it, then ends the process. After a signal the
- * member finishes its current calls first.
+ * member finishes its current calls first. `newPlatform` makes the world that it runs in.
  */
-export async function runServer({ config, log, notes }: ServerSettings): Promise<void> {
+export async function runServer(
+  { config, log, notes }: ServerSettings,
+  newPlatform: (logger: NodeLogger) => NodePlatform,
+): Promise<void> {
   const logger = await openLog(log);
   // It must not matter when the reader of the banner has closed the pipe.
   process.stdout.on("error", () => {});
@@ -71,7 +74,7 @@ export async function runServer({ config, log, notes }: ServerSettings): Promise
     "listen-client-urls": config.listenClientUrls.map((url) => url.text),
     "advertise-client-urls": config.advertiseClientUrls.map((url) => url.text),
   });
-  const platform = nodePlatform(logger);
+  const platform = newPlatform(logger);
   const signal = nextStopSignal();
   const starting = startMember(config, platform);
   const started = starting.catch((error: unknown) => failToStart(error, logger));
