@@ -20,6 +20,8 @@ import { STREAMS_ROWS } from "./streams/rows.ts";
 import { chooseRows, FULL, rowId, ROWS, SHORT_ROWS } from "./workloads.ts";
 
 const FULL_ROUNDS = 5;
+/** What `--against` allows a row to lose; less cannot be told from noise. */
+const LOSS_MAX = 0.1;
 /** Workloads that build on each other, and cannot be repeated on one server. */
 const ONCE_ONLY: ReadonlySet<string> = new Set(["insert", "query", "delete"]);
 
@@ -30,7 +32,8 @@ const USAGE = `npm run bench -- [options]
   --keys N           preloaded keys (${FULL.keys})
   --seconds S        measured time of a row (${FULL.seconds})
   --short            four rows against one etcd; fails when CPU per operation got a quarter worse
-  --against COMMIT   beside an earlier Skein, a pair of turns for each round; prints now ÷ then
+  --against COMMIT   beside an earlier Skein, a pair of turns for each round; prints now ÷ then,
+                     and fails when a row is over a tenth worse
   --record           write results.json (and RESULTS.md) also from a partial or short run
   --dir D            where data directories are made
   --seed N
@@ -119,7 +122,11 @@ async function runAgainst(commit: string, options: ReturnType<typeof parse>): Pr
   for (const { row, throughput, cpu } of changes) {
     console.log(`${row.padEnd(16)} ops/s × ${throughput.toFixed(2)}  CPU/op × ${cpu.toFixed(2)}`);
   }
-  return 0;
+  const worse = changes.filter(
+    ({ throughput, cpu }) => throughput < 1 - LOSS_MAX || cpu > 1 + LOSS_MAX,
+  );
+  for (const { row } of worse) console.log(`NOT MET: ${row} is over a tenth worse`);
+  return worse.length === 0 ? 0 : 1;
 }
 
 async function main(argv: readonly string[]): Promise<number> {
