@@ -41,7 +41,7 @@ export function readHashAnswer(body: Uint8Array): HashAnswer | null {
   const numbers = [header["revision"], answer["hash"], answer["compact_revision"]];
   if (!numbers.every((each) => each === undefined || Number.isInteger(each))) return null;
   const [revision = 0, hash = 0, compactRevision = 0] = numbers as (number | undefined)[];
-  return { revision, hash, compactRevision };
+  return revision < 1 ? null : { revision, hash, compactRevision };
 }
 
 function objectIn(body: Uint8Array): Readonly<Record<string, unknown>> | null {

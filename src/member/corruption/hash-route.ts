@@ -1,3 +1,4 @@
+import { HASHES_MAX } from "../../service/maintenance/call-queue.ts";
 import type { KvHashes } from "../../service/maintenance/kv-hashes.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
@@ -7,6 +8,11 @@ import { encodeHashAnswer, readHashQuestion } from "./hash-messages.ts";
 
 /** A request holds one number. */
 const QUESTION_BYTES_MAX = 4096;
+/**
+ * With so many hashes under way, more than clients can ask for, members are refused: one that gave
+ * up waiting asks again, and each walk through all keys would slow the others.
+ */
+const UNDER_WAY_MAX = 2 * HASHES_MAX;
 /** etcd's callers look for these texts. */
 const REFUSALS = {
   compacted: "mvcc: required revision has been compacted",
@@ -30,6 +36,8 @@ export function serveHash(
       exchange.reply(...plainError(412, "cluster ID mismatch"));
     } else if (revision === null) {
       exchange.reply(...plainError(400, "error unmarshalling request"));
+    } else if (hashes.underWay >= UNDER_WAY_MAX) {
+      exchange.reply(...plainError(503, "too many hashes are being computed"));
     } else {
       hashes.at(revision, (result) => {
         if (typeof result === "string") exchange.reply(...plainError(400, REFUSALS[result]));

@@ -4,6 +4,7 @@ import type { MemberConfig } from "../config.ts";
 import type { Replica } from "../replica.ts";
 import { StartError } from "../start-error.ts";
 import { askHashes } from "./peer-hashes.ts";
+import { differs } from "./verdicts.ts";
 
 /**
  * Compares the keys of a member with those of the others before it serves (etcd's gate
@@ -30,9 +31,7 @@ export function checkBeforeServing(
       return;
     }
     askHashes(asker, own.hashRevision, (peers) => {
-      const differing = peers.filter(
-        ({ answer }) => answer?.compactRevision === own.compactRevision && answer.hash !== own.hash,
-      );
+      const differing = peers.filter(({ answer }) => answer !== null && differs(own, answer));
       if (differing.length === 0) {
         done(null);
         return;

@@ -23,41 +23,40 @@ export interface Round {
   readonly peers: readonly PeerHash[];
 }
 
-/**
- * The first member whose data cannot be right, judged as etcd's leader does, or null. Hashes with
- * different compact revisions cannot be compared.
- */
+/** True when two hashes of one revision can be compared, and are not the same. */
+export function differs(own: KvHash, other: Pick<KvHash, "hash" | "compactRevision">): boolean {
+  return own.hasKeys && other.compactRevision === own.compactRevision && other.hash !== own.hash;
+}
+
+/** The first member whose data cannot be right, judged as etcd's leader does, or null. */
 export function suspectOf({ memberId, first, second, peers }: Round): Suspect | null {
-  const isSame =
-    first.hashRevision === second.hashRevision && first.compactRevision === second.compactRevision;
-  if (isSame && first.hash !== second.hash) {
+  if (first.hashRevision === second.hashRevision && differs(first, second)) {
     return { id: memberId, reason: "its hash changed, and its revision did not" };
   }
   for (const { id, answer } of peers) {
     if (answer === null) continue;
-    const { revision, compactRevision, hash } = answer;
+    const { revision, compactRevision } = answer;
     if (revision > second.hashRevision) {
       return { id, reason: "its revision is above the leader's" };
     }
     if (compactRevision > second.compactRevision) {
       return { id, reason: "its compacted revision is above the leader's" };
     }
-    if (compactRevision === first.compactRevision && hash !== first.hash) {
-      return { id, reason: "its hash is not the leader's" };
-    }
+    if (differs(first, answer)) return { id, reason: "its hash is not the leader's" };
   }
   return null;
 }
 
 /**
- * Judges the hashes of one compaction: all members agree; too few have answered; or who is wrong,
- * by majority of all members, and `WHOLE_CLUSTER` without one.
+ * Judges the hashes of one compaction: all members agree; too little can be compared; or who is
+ * wrong, by majority of all members, and `WHOLE_CLUSTER` without one.
  */
 export function judgeCompaction(
   memberId: bigint,
   own: KvHash,
   peers: readonly PeerHash[],
 ): "agreed" | "incomplete" | readonly bigint[] {
+  if (!own.hasKeys) return "incomplete";
   const told = peers.filter(({ answer }) => answer?.compactRevision === own.compactRevision);
   const holders = new Map([[own.hash, [memberId]]]);
   for (const { id, answer } of told) {

@@ -11,6 +11,11 @@ export interface CompactedHash {
   readonly hashRevision: number;
   /** Revision of the compaction before. */
   readonly compactRevision: number;
+  /**
+   * False when no key existed at the revision. Then etcd's hash, and so this one, depends on
+   * whether a compaction or a request computed it: healthy members may differ.
+   */
+  readonly hasKeys: boolean;
 }
 
 /**
@@ -23,6 +28,7 @@ export class CompactionHash {
   #kept = crc32cUpdate(0, KEY_BUCKET_NAME, 0, KEY_BUCKET_NAME.length);
   #all = this.#kept;
   #hasKept = false;
+  #hasKeys = false;
 
   /** `compactRevision`: that of the compaction before. */
   constructor(compactRevision: number) {
@@ -33,6 +39,7 @@ export class CompactionHash {
   add(change: ChangeCursor, isKept: boolean): void {
     this.#hasKept ||= isKept;
     const { main, sub, isTombstone } = change;
+    this.#hasKeys ||= isKept && !isTombstone;
     if (main === this.#compactRevision && isTombstone) return;
     const key = encodeRevision(main, sub, isTombstone);
     if (!this.#hasKept) this.#all = extend(this.#all, key, change);
@@ -41,7 +48,7 @@ export class CompactionHash {
 
   finish(hashRevision: number): CompactedHash {
     const hash = this.#hasKept ? this.#kept : this.#all;
-    return { hash, hashRevision, compactRevision: this.#compactRevision };
+    return { hash, hashRevision, compactRevision: this.#compactRevision, hasKeys: this.#hasKeys };
   }
 }
 

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
+import type { CompactedHash } from "./compaction-hash.ts";
 import { openStore } from "./kv-store.ts";
 import type { KvStore } from "./store.ts";
 
@@ -126,12 +127,12 @@ test("CMP7: the hash of a compaction is remembered as it was before it, of the l
   store.begin();
   store.put(span("0"), span("0"), 0n);
   store.end();
-  const wanted: { hash: number; hashRevision: number; compactRevision: number }[] = [];
+  const wanted: CompactedHash[] = [];
   let compactRevision = -1;
   for (let round = 0; round < 14; round += 1) {
     for (const operations of ["p", "pp", "tp", "t", "p"]) write(store, operations, String(round));
     const hashRevision = store.currentRevision - (round % 4);
-    wanted.push({ hash: hash(store, hashRevision), hashRevision, compactRevision });
+    wanted.push({ hash: hash(store, hashRevision), hashRevision, compactRevision, hasKeys: true });
     assert.equal(store.compact(hashRevision), null);
     finish(store);
     compactRevision = hashRevision;
@@ -145,7 +146,7 @@ test("CMP7: the hash of a compaction is remembered as it was before it, of the l
 test("CMP7: of compactions that wait for one another only the first is remembered", () => {
   const store = open(openMemoryBackend());
   for (let i = 0; i < 6; i += 1) write(store, "p");
-  const wanted = { hash: hash(store, 3), hashRevision: 3, compactRevision: -1 };
+  const wanted = { hash: hash(store, 3), hashRevision: 3, compactRevision: -1, hasKeys: true };
   assert.equal(store.compact(3), null);
   assert.equal(store.compact(5), null);
   finish(store);

@@ -48,6 +48,10 @@ export class RootHashJob implements HashJob {
     return this.#hash;
   }
 
+  get hasKeys(): boolean {
+    return !this.#isKeepSetEmpty;
+  }
+
   get isCompacted(): boolean {
     return this.#view.isCancelled;
   }

@@ -325,6 +325,8 @@ export interface HashJob {
   readonly hash: number;
   readonly hashRevision: number;
   readonly compactRevision: number;
+  /** Once finished: see `CompactedHash`. */
+  readonly hasKeys: boolean;
   /** True when it paused for too long: start again. */
   readonly isCompacted: boolean;
   /** Idempotent. */

@@ -37,6 +37,11 @@ export class KvHashes {
     return this.#options.store.currentRevision;
   }
 
+  /** Number of hashes that are being computed. */
+  get underWay(): number {
+    return this.#jobs.size;
+  }
+
   /** The hashes that finished compactions left, the newest first. */
   compacted(): readonly KvHash[] {
     return this.#options.store.compactedHashes().toReversed();
@@ -67,7 +72,7 @@ export class KvHashes {
   #beforeAll(revision: number): KvHash | null {
     if (revision >= 0) return null;
     const { compactRevision } = this.#options.store;
-    return { hash: HASH_OF_NOTHING, hashRevision: revision, compactRevision };
+    return { hash: HASH_OF_NOTHING, hashRevision: revision, compactRevision, hasKeys: false };
   }
 
   #compute(job: HashJob, done: (result: KvHash | RevisionError) => void): () => void {
@@ -79,8 +84,8 @@ export class KvHashes {
       this.#jobs.delete(job);
       job.close();
       this.durations?.observe((clock.monotonicMs() - startedMs) / 1000);
-      const { hash, hashRevision, compactRevision, isCompacted } = job;
-      done(isCompacted ? "compacted" : { hash, hashRevision, compactRevision });
+      const { hash, hashRevision, compactRevision, hasKeys, isCompacted } = job;
+      done(isCompacted ? "compacted" : { hash, hashRevision, compactRevision, hasKeys });
       return true;
     };
     this.#jobs.add(job);

@@ -33,6 +33,7 @@ const REASONS: Readonly<Record<number, string>> = {
   412: "Precondition Failed",
   413: "Request Entity Too Large",
   500: "Internal Server Error",
+  503: "Service Unavailable",
 };
 
 const NOBODY = { onBody: () => {}, onEnd: () => {} };

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { Prng } from "../../../src/base/prng.ts";
 import { alarmName } from "../../../src/cluster/alarms.ts";
 import { DEFAULT_FEATURE_GATES } from "../../../src/member/config.ts";
+import { serveHash } from "../../../src/member/corruption/hash-route.ts";
 import { checkBeforeServing } from "../../../src/member/corruption/initial-check.ts";
 import { Code } from "../../../src/service/rpc.ts";
 import {
@@ -13,6 +14,7 @@ import {
   encodeLeaseRevokeRequestToBytes,
   encodeMemberRemoveRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
+import type { Exchange } from "../../../src/wire/http1/server.ts";
 import { ClusterWorld, type Machine } from "./world.ts";
 
 /** Much longer than the interval between two checks, in ms. */
@@ -164,6 +166,38 @@ test("a member with other keys than the others does not begin to serve them", ()
   );
   for (const machine of world.machines) if (machine !== damaged) world.kill(machine, "kill");
   assert.equal(restartChecked(world, damaged), null, "nobody can be asked");
+});
+
+test("members without any key are not taken for damaged, though their hashes differ", () => {
+  const world = cluster(37, { corruptCheckTimeMs: 0 });
+  const [away] = followers(world);
+  compact(world, 21);
+  const all = { key: Buffer.from("k"), rangeEnd: Buffer.from("l"), prevKv: false };
+  assert.ok(world.call(away, "DeleteRange", encodeDeleteRangeRequestToBytes(all)).ok);
+  // Wait until the change is on the disk.
+  world.clock.runFor(1000);
+  world.kill(away, "kill");
+  compact(world, 22);
+  world.clock.runFor(1000);
+  assert.equal(restartChecked(world, away), null);
+});
+
+test("members that ask for hashes faster than they are computed are refused", () => {
+  const world = cluster(38, { corruptCheckTimeMs: 0 });
+  const { hashes } = world.leader!.member!.replica.service;
+  const statuses: number[] = [];
+  const ask = (): void => {
+    const head = { line: ["GET"], fields: new Map() };
+    const exchange = { head, reply: (status: number) => statuses.push(status) };
+    const request = serveHash(exchange as unknown as Exchange, 1n, hashes);
+    request.onBody(Buffer.from("{}"), 0, 2);
+    request.onEnd();
+  };
+  for (let i = 0; i < 10; i += 1) ask();
+  world.clock.runFor(100);
+  ask();
+  world.clock.runFor(100);
+  assert.deepEqual(statuses, [503, 503, ...Array(9).fill(200)]);
 });
 
 /**
