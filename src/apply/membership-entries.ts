@@ -1,5 +1,5 @@
 import { assert } from "../base/assert.ts";
-import { decodeMemberContext, type Membership } from "../cluster/membership.ts";
+import { changedMember, decodeMemberContext, type Membership } from "../cluster/membership.ts";
 import { asV2, type ConfChange, ConfChangeType } from "../raft/conf-change.ts";
 import { decodeV1 } from "../raft/conf-change-codec.ts";
 import { type ConfState, type Entry, EntryType, NONE } from "../raft/types.ts";
@@ -52,7 +52,11 @@ export class MembershipEntries {
     const { membership, learnersMax } = this.#context;
     if (membership.isRemoved(nodeId)) return "memberNotFound";
     const present = membership.get(nodeId);
-    if (type === ConfChangeType.removeNode) return present === undefined ? "memberNotFound" : null;
+    if (type === ConfChangeType.removeNode) {
+      if (present === undefined) return "memberNotFound";
+      // Two removals may have passed their checks at once. etcd would stop here, at every start.
+      return membership.isOnlyVoter(nodeId) ? "notEnoughStarted" : null;
+    }
     const wanted = decodeMemberContext(context);
     assert(wanted !== null && wanted.id === nodeId, "a change of membership names another member");
     if (wanted.isPromote) {
@@ -77,11 +81,7 @@ export class MembershipEntries {
       removeMember(backend, nodeId, id === 0n);
       return;
     }
-    const { isPromote, ...wanted } = decodeMemberContext(context)!;
-    const present = membership.get(nodeId);
-    if (present === undefined) membership.add(wanted);
-    else if (isPromote) membership.add({ ...present, isLearner: false });
-    else membership.add({ ...present, peerUrls: wanted.peerUrls });
+    membership.add(changedMember(membership.get(nodeId), decodeMemberContext(context)!));
     writeMember(backend, membership.get(nodeId)!);
   }
 }

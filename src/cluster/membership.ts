@@ -76,6 +76,12 @@ export class Membership {
     return this.#members.get(id);
   }
 
+  /** True when the cluster would have no voter without member `id`. */
+  isOnlyVoter(id: bigint): boolean {
+    const { voters } = this.confState();
+    return voters.length === 1 && voters[0] === id;
+  }
+
   /** As the core has it: etcd changes one member at a time, so that there is no joint phase. */
   confState(): ConfState {
     const ids = (isLearner: boolean): bigint[] =>
@@ -95,6 +101,15 @@ export class Membership {
 export interface MemberContext extends ClusterMember {
   /** The learner of this id becomes a voter; all else that is said does not count. */
   readonly isPromote: boolean;
+}
+
+/** What a change makes of a member: adds it, promotes it, or gives it other peer URLs. */
+export function changedMember(
+  present: ClusterMember | undefined,
+  { isPromote, ...wanted }: MemberContext,
+): ClusterMember {
+  if (present === undefined) return wanted;
+  return isPromote ? { ...present, isLearner: false } : { ...present, peerUrls: wanted.peerUrls };
 }
 
 /**

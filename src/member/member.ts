@@ -15,7 +15,7 @@ import { joinCluster } from "./join/join.ts";
 import { registerMemberMetrics } from "./metrics/member-metrics.ts";
 import { publish } from "./publish.ts";
 import { openingReplica, type Replica, type ReplicaEvents, type ReplicaTuning } from "./replica.ts";
-import { type StartError, UnknownClusterError } from "./start-error.ts";
+import { learnersError, type StartError, UnknownClusterError } from "./start-error.ts";
 import { StartWaits } from "./start-waits.ts";
 import { prepareDirectories } from "./storage/directories.ts";
 
@@ -111,7 +111,7 @@ class RunningMember implements Member {
   #fatal: Error | null = null;
   /** A leader's state has replaced the one that was opened. */
   #isReplaced = false;
-  /** The check for corruption before serving was made. */
+  /** The state of the first start was checked. */
   #isChecked = false;
 
   constructor(config: MemberConfig, platform: Platform, tuning: ReplicaTuning) {
@@ -169,7 +169,7 @@ class RunningMember implements Member {
       // The flag is for this start only. When a leader's state is taken over later, it would remove
       // the members that have joined since, and two clusters would go on.
       this.#config = { ...this.#config, forceNewCluster: false };
-      await this.#checkCorruption();
+      if (!this.#isChecked) await this.#checkState();
       this.#replica.run();
       await this.#until(() => this.#replica.isReady);
       await this.#publish();
@@ -223,12 +223,14 @@ class RunningMember implements Member {
   }
 
   /**
-   * Compares this member's keys with the others' before it serves (etcd's gate
-   * InitialCorruptCheck).
+   * Checks the number of learners, and compares this member's keys with the others' before it
+   * serves (etcd's gate InitialCorruptCheck).
    */
-  async #checkCorruption(): Promise<void> {
-    if (this.#isChecked || !this.#config.featureGates.InitialCorruptCheck) return;
+  async #checkState(): Promise<void> {
     this.#isChecked = true;
+    const refusal = learnersError(this.#replica.membership.list(), this.#config.maxLearners);
+    if (refusal !== null) throw refusal;
+    if (!this.#config.featureGates.InitialCorruptCheck) return;
     const outcomes: (StartError | null)[] = [];
     checkBeforeServing(this.#platform, this.#config, this.#replica, (error) => {
       outcomes.push(error);

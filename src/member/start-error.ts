@@ -34,6 +34,21 @@ export class RemovedError extends StartError {
 }
 
 /**
+ * The error for a cluster with more learners than `--max-learners`, or null. Such a member would
+ * refuse changes that the others apply.
+ */
+export function learnersError(
+  members: readonly { readonly isLearner: boolean }[],
+  maxLearners: number,
+): StartError | null {
+  if (members.filter(({ isLearner }) => isLearner).length <= maxLearners) return null;
+  return new StartError(
+    "membership: too many learner members in cluster",
+    "Give --max-learners the same value on all members.",
+  );
+}
+
+/**
  * The error for a URL that cannot be listened on. `error` has a POSIX code in its text; `who`
  * decides which flags the remedy names.
  */

@@ -1,4 +1,6 @@
 import {
+  changedMember,
+  type ClusterMember,
   decodeMemberContext,
   encodeMemberContext,
   encodePromoteContext,
@@ -21,7 +23,8 @@ const FIRST_TERM = 1;
  * of the others. It keeps its id and all its data: the log counts as committed to its end, and the
  * changes that remove the others follow. (etcd drops entries that it does not know to be committed,
  * though a majority that is lost now may have acknowledged them.)
- * @throws StartError when it was removed from the cluster.
+ * The caller flushes the log.
+ * @throws StartError when it was removed from the cluster, or cannot be added to it; DiskError.
  */
 export function forcedAlone(
   start: StartState,
@@ -32,12 +35,11 @@ export function forcedAlone(
   if (start.isNew) return start;
   const { memberId, wal, hardState } = start;
   const entries = withoutOwnRemoval(start, schema?.consistentIndex ?? 0);
-  const { members } = clusterAt(schema, entries);
-  const { everybody } = clusterAt(schema, start.entries);
+  const members = membersAt(schema, entries);
   const others = [...members.keys()].filter((id) => id !== memberId);
   const changes = [
     // This member becomes a voter first: a cluster must never be without one.
-    ...votingChange(memberId, members.get(memberId), config),
+    ...votingChange(memberId, members, config),
     ...others.map((nodeId) => ({ type: ConfChangeType.removeNode, nodeId, context: NO_DATA })),
   ];
   const term = Math.max(hardState.term, FIRST_TERM);
@@ -49,18 +51,19 @@ export function forcedAlone(
     ({ type, data }, at): Entry => ({ type, term, index: keptIndex + at + 1, data }),
   );
   // The hard state that commits them is written with the next vote.
-  wal.save({ ...hardState, term }, added);
-  wal.flush();
+  if (keptIndex < start.lastIndex) wal.saveAtomically({ ...hardState, term }, added);
+  else wal.save({ ...hardState, term }, added);
   const lastIndex = keptIndex + added.length;
   logger.log("warn", "forcing a new cluster of this member alone", {
     "member-id": memberId.toString(16),
     "removed-members": others.map((id) => id.toString(16)),
     "commit-index": lastIndex,
   });
+  const known = [...(start.forsaken ?? []), ...everybodyIn(schema, start.entries)];
   return {
     ...{ ...start, entries: [...entries, ...added], lastIndex, joining: null },
     ...{ hardState: { ...hardState, term, commit: lastIndex } },
-    forsaken: new Set([...(start.forsaken ?? []), ...everybody].filter((id) => id !== memberId)),
+    forsaken: new Set(known.filter((id) => id !== memberId)),
   };
 }
 
@@ -142,41 +145,54 @@ function withoutOwnRemoval(
 }
 
 /**
- * The change that makes this member a voter, if it is none. `isLearner` is undefined when it is no
- * member at all.
+ * The change that makes this member a voter, if it is none.
+ * @throws StartError when that change would be refused.
  */
 function votingChange(
   id: bigint,
-  isLearner: boolean | undefined,
+  members: ReadonlyMap<bigint, ClusterMember>,
   { name, initialAdvertisePeerUrls }: MemberConfig,
 ): readonly Omit<ConfChange, "id">[] {
-  if (isLearner === false) return [];
+  const change = { type: ConfChangeType.addNode, nodeId: id };
+  const own = members.get(id);
+  if (own?.isLearner === false) return [];
+  if (own !== undefined) return [{ ...change, context: encodePromoteContext(id) }];
   const peerUrls = initialAdvertisePeerUrls.map(({ text }) => text);
-  const context = isLearner
-    ? encodePromoteContext(id)
-    : encodeMemberContext({ id, name, peerUrls, clientUrls: [], isLearner: false });
-  return [{ type: ConfChangeType.addNode, nodeId: id, context }];
+  const taken = [...members.values()].flatMap((member) => member.peerUrls);
+  if (peerUrls.some((url) => taken.includes(url))) {
+    throw new StartError(
+      "this member's log ends where another member still had its peer URL",
+      "It had not caught up: force another member, or restore from a snapshot.",
+    );
+  }
+  const member = { id, name, peerUrls, clientUrls: [], isLearner: false };
+  return [{ ...change, context: encodeMemberContext(member) }];
 }
 
-/**
- * The members at the end of `entries`, true for learners, and every id that was a member on the
- * way.
- */
-function clusterAt(
+/** The changes of membership among `entries` that the database does not have yet. */
+function changesIn(schema: SchemaState | null, entries: readonly Entry[]): readonly ConfChange[] {
+  const appliedIndex = schema?.consistentIndex ?? 0;
+  return entries
+    .filter(({ index, type }) => index > appliedIndex && type === EntryType.confChange)
+    .map(({ data }) => decodeV1(data));
+}
+
+/** Every id that is or was to be a member, from the database to the end of `entries`. */
+function everybodyIn(schema: SchemaState | null, entries: readonly Entry[]): readonly bigint[] {
+  const stored = schema?.members.map(({ id }) => id) ?? [];
+  return [...stored, ...changesIn(schema, entries).map(({ nodeId }) => nodeId)];
+}
+
+/** The members at the end of `entries`, by id. */
+function membersAt(
   schema: SchemaState | null,
   entries: readonly Entry[],
-): { readonly members: ReadonlyMap<bigint, boolean>; readonly everybody: ReadonlySet<bigint> } {
-  const { members: stored = [], consistentIndex = 0 } = schema ?? {};
-  const members = new Map(stored.map(({ id, isLearner }) => [id, isLearner]));
-  const everybody = new Set(members.keys());
-  for (const entry of entries) {
-    if (entry.index <= consistentIndex || entry.type !== EntryType.confChange) continue;
-    const { type, nodeId, context } = decodeV1(entry.data);
-    everybody.add(nodeId);
+): ReadonlyMap<bigint, ClusterMember> {
+  const members = new Map(schema?.members.map((member) => [member.id, member]));
+  for (const { type, nodeId, context } of changesIn(schema, entries)) {
+    const [present, wanted] = [members.get(nodeId), decodeMemberContext(context)];
     if (type === ConfChangeType.removeNode) members.delete(nodeId);
-    else if (type !== ConfChangeType.updateNode) {
-      members.set(nodeId, decodeMemberContext(context)?.isLearner === true);
-    }
+    else if (wanted !== null) members.set(nodeId, changedMember(present, wanted));
   }
-  return { members, everybody };
+  return members;
 }

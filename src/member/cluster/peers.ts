@@ -171,12 +171,11 @@ export class Peers {
   #members(): readonly ClusterMember[] {
     const { membership, start } = this.#options;
     const { memberId, joining, forsaken } = start;
-    const known = membership.list().filter(({ id }) => forsaken?.has(id) !== true);
-    if (joining === null || membership.get(memberId) !== undefined) return known;
-    const told = joining.members.filter(
+    const isJoining = joining !== null && membership.get(memberId) === undefined;
+    const told = (isJoining ? joining.members : []).filter(
       ({ id }) => membership.get(id) === undefined && !membership.isRemoved(id),
     );
-    return [...known, ...told];
+    return [...membership.list(), ...told].filter(({ id }) => forsaken?.has(id) !== true);
   }
 
   stop(): void {

@@ -9,7 +9,7 @@ import {
 } from "../../storage/schema/version.ts";
 import { walExists } from "../../storage/wal/wal.ts";
 import type { InitialMember, MemberConfig } from "../config.ts";
-import { StartError } from "../start-error.ts";
+import { learnersError, StartError } from "../start-error.ts";
 import { askInTurn } from "./ask-in-turn.ts";
 import { checkFirstStart } from "./first-start.ts";
 import { type Joining, saveJoining } from "./joining.ts";
@@ -131,13 +131,7 @@ function match({ config, told }: BothSides, resolved: Resolved | Error): Joining
   }
   const own = members.find((member) => local(member)!.name === name);
   if (own === undefined) return refuse(`the cluster has no member at the URLs of ${name}`);
-  if (members.filter(({ isLearner }) => isLearner).length > maxLearners) {
-    return new StartError(
-      "membership: too many learner members in cluster",
-      "Give --max-learners the same value on all members.",
-    );
-  }
-  return { memberId: own.id, clusterId, members };
+  return learnersError(members, maxLearners) ?? { memberId: own.id, clusterId, members };
 }
 
 /** Somebody has to know the cluster's version, and nobody may say one that is not understood. */

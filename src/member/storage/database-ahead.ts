@@ -41,7 +41,6 @@ export function joinedToDatabase(
   wal.save(inTerm, []);
   wal.saveSnapshot(snapshot);
   wal.save(hardState, []);
-  wal.flush();
   platform.logger.log("warn", "the database is ahead of the log, which begins anew behind it", {
     "consistent-index": index,
     "last-index": lastIndex,

@@ -124,7 +124,6 @@ function inTermOfLog({ wal, entries }: OpenedWal, hardState: HardState): HardSta
   if (term <= hardState.term) return hardState;
   const raised = { term, vote: 0n, commit: hardState.commit };
   wal.save(raised, []);
-  wal.flush();
   return raised;
 }
 

@@ -28,7 +28,7 @@ import { forgetJoining } from "../join/joining.ts";
 import { RemovedError, StartError } from "../start-error.ts";
 import { joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
 import { IndexFile } from "./index-file.ts";
-import { openingLog, type StartState } from "./open-log.ts";
+import { openingLog, type StartState, termAt } from "./open-log.ts";
 
 /** Log and state of a member that is about to start. */
 export interface OpenedStorage {
@@ -80,6 +80,8 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     const wasOurs = file === null || file.wasOurs;
     const log = { ...wal, commitIsDurable: wal.commitIsDurable === true && wasOurs };
     start = yield* openingLog(platform, config, log, newestSnapshot(path, config, index));
+    const end = { "last-term": termAt(start, start.lastIndex), "last-index": start.lastIndex };
+    logger.log("info", "read the log", end);
     if (schema !== null) {
       if (!wasOurs) start = joinedToDatabase(start, schema, options);
       refuseDatabaseAhead(start, schema, { path, walDir: wal.dir, wasOurs });
@@ -90,6 +92,8 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     }
     if (config.forceNewCluster) start = forcedAlone(start, schema, config, logger);
     else refuseHalfForced(start, index);
+    // Only now, in one batch: a second one would wait, and the database's commit could pass it.
+    start.wal.flush();
     const { memberId } = start;
     if (schema?.members.some(({ id }) => id === memberId)) forgetJoining(disk, config.dataDir);
     // A log without a database gets one only now, so that a refused start leaves none.

@@ -101,6 +101,8 @@ export class MemberChanges {
 
   #refusalOfRemoval(id: bigint): RequestError | null {
     const { control, membership, memberId } = this.#options;
+    // Also without strict checks: an etcd that applied this could never start again.
+    if (membership.isOnlyVoter(id)) return "notEnoughStarted";
     if (!control.isStrict || membership.get(id)?.isLearner === true) return null;
     const isDown = id !== memberId && control.activeSinceMs(id) === null;
     return refusalOfRemoval(this.#voters(), id, isDown);

@@ -91,6 +91,11 @@ export interface Wal {
    * ticket that never becomes durable).
    */
   save(hardState: HardState | null, entries: readonly Entry[]): number;
+  /**
+   * As `save`, but a crash leaves all of it or nothing: for entries that overwrite others which
+   * nobody could send again. Begins a segment. @throws DiskError when that cannot be made.
+   */
+  saveAtomically(hardState: HardState, entries: readonly Entry[]): number;
   /** Appends `hardState`, whose commit index has to be durable: always makes a new ticket. */
   saveCommit(hardState: HardState): number;
   /**

@@ -115,10 +115,19 @@ export class WalWriter implements Wal {
     assert(!this.isFull(), "save into a full log");
     if (this.#failure !== null) return Number.MAX_SAFE_INTEGER;
     const before = this.#frames.offset;
-    for (let i = 0; i < entries.length; i++) this.#frames.entry(entries[i]);
-    if (entries.length > 0) this.#lastIndex = entries[entries.length - 1].index;
-    const mustSync = this.#saveState(hardState) || entries.length > 0;
-    return this.#saved(before, mustSync);
+    return this.#saved(before, this.#frame(hardState, entries));
+  }
+
+  saveAtomically(hardState: HardState, entries: readonly Entry[]): number {
+    assert(this.#closing === null && this.#failure === null, "save after the end");
+    const index = this.#lastIndex + 1;
+    // A segment is no part of the log until it is renamed, which follows its sync.
+    this.#beginSegment(this.#preparer.take());
+    const before = this.#frames.offset;
+    this.#frame(hardState, entries);
+    this.#savedBytes += this.#frames.offset - before;
+    this.#nameSegment(index);
+    return ++this.#ticket;
   }
 
   saveCommit(hardState: HardState): number {
@@ -264,6 +273,13 @@ export class WalWriter implements Wal {
     return voted;
   }
 
+  /** Frames entries and hard state; true when they have to be synced. */
+  #frame(hardState: HardState | null, entries: readonly Entry[]): boolean {
+    for (let i = 0; i < entries.length; i++) this.#frames.entry(entries[i]);
+    if (entries.length > 0) this.#lastIndex = entries[entries.length - 1].index;
+    return this.#saveState(hardState) || entries.length > 0;
+  }
+
   #saved(before: number, mustSync: boolean): number {
     const bytes = this.#frames.offset - before;
     this.#savedBytes += bytes;
@@ -276,7 +292,6 @@ export class WalWriter implements Wal {
 
   /** Ends the segment; what follows goes to the next one, whose first records are framed here. */
   #cut(): void {
-    const { dir } = this.#options;
     let next: GrowingSegment;
     try {
       next = this.#preparer.take();
@@ -284,6 +299,11 @@ export class WalWriter implements Wal {
       this.#failSoon(error as Error);
       return;
     }
+    this.#beginSegment(next);
+    this.#nameSegment(this.#lastIndex + 1);
+  }
+
+  #beginSegment(next: GrowingSegment): void {
     this.#takeFrames();
     const old = this.#current.file;
     this.#ops.push({ op: "truncate", file: old, lengthBytes: this.#frames.offset });
@@ -293,12 +313,17 @@ export class WalWriter implements Wal {
     this.#frames.crcRecord();
     this.#frames.record(RecordType.metadata, this.#metadata);
     if (this.#state.term !== 0) this.#frames.state(this.#state);
+  }
+
+  /** Syncs the segment that was begun and gives it its name; the log before ends below `index`. */
+  #nameSegment(index: number): void {
+    const { dir } = this.#options;
+    const next = this.#current;
     this.#pendingBytes += this.#frames.offset;
     this.#gatheredBytes += this.#frames.offset;
     this.#takeFrames();
     this.#pushSync(next.file);
     const sequence = this.#segments.at(-1)!.sequence + 1;
-    const index = this.#lastIndex + 1;
     const name = segmentName(sequence, index);
     this.#ops.push({ op: "rename", from: next.path, to: `${dir}/${name}` });
     this.#ops.push({ op: "syncDir", path: dir });

@@ -4,6 +4,7 @@ import {
   encodeMemberAddRequestToBytes,
   encodeMemberRemoveRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
+import { EntryType, NO_DATA } from "../../../src/raft/types.ts";
 import { ClusterWorld, type Machine, peerUrl, putBytes } from "./world.ts";
 
 const LONG_MS = 60_000;
@@ -118,8 +119,12 @@ test("the power fails at any moment of the forced start: the next one goes on", 
   }
 });
 
-test("its own removal does not count unless known to be committed; writes behind it do", () => {
-  const world = new ClusterWorld(44, 3, { config: { strictReconfigCheck: false } });
+/**
+ * Three members without power. The log of the one that is returned ends with its own removal and an
+ * acknowledged write of `behind`, and it does not know that they are committed.
+ */
+function halfRemoved(seed: number, value: string): ReturnType<typeof survivor> {
+  const world = new ClusterWorld(seed, 3, { config: { strictReconfigCheck: false } });
   world.start();
   const leader = world.newLeader();
   const left = world.machines.find((machine) => machine !== leader)!;
@@ -133,12 +138,17 @@ test("its own removal does not count unless known to be committed; writes behind
   leader.member!.call("Cluster/MemberRemove", removal, () => {});
   assert.ok(world.clock.runUntil(() => group.lastIndex === removalIndex, LONG_MS));
   let isAcknowledged = false;
-  leader.member!.call("Put", putBytes("behind", "1"), ({ ok }) => (isAcknowledged = ok));
+  leader.member!.call("Put", putBytes("behind", value), ({ ok }) => (isAcknowledged = ok));
   world.clock.runFor(30);
   assert.deepEqual([group.commitIndex, group.lastIndex], [removalIndex - 1, removalIndex + 1]);
   world.kill(left, "power");
   assert.ok(world.clock.runUntil(() => isAcknowledged, LONG_MS));
   for (const machine of world.machines) if (machine !== left) world.kill(machine, "power");
+  return { world, left };
+}
+
+test("its own removal does not count unless known to be committed; writes behind it do", () => {
+  const { world, left } = halfRemoved(44, "1");
   force(world, left);
   assert.ok(isAlone(world, left));
   assert.equal(world.get(left, "behind"), "1");
@@ -148,6 +158,44 @@ test("its own removal does not count unless known to be committed; writes behind
   assert.ok(isAlone(world, left));
   assert.equal(world.get(left, "behind"), "1");
   assert.deepEqual(world.fatal, []);
+});
+
+test("writes behind its own removal outlast a power loss while they are written anew", () => {
+  const value = "x".repeat(20_000);
+  for (let seed = 100; seed < 140; seed += 1) {
+    const { world, left } = halfRemoved(seed, value);
+    force(world, left);
+    world.clock.runFor((seed % 20) / 2);
+    world.kill(left, "power");
+    force(world, left);
+    assert.ok(isAlone(world, left), `seed ${seed}`);
+    assert.ok(world.get(left, "behind") === value, `seed ${seed}: lost`);
+    assert.equal(left.member!.replica.store.currentRevision, 2, `seed ${seed}: written once`);
+  }
+});
+
+test("on a slow disk the database does not pass the forced changes", () => {
+  for (let ms = 0; ms <= 3000; ms += 150) {
+    const world = new ClusterWorld(47, 3);
+    world.start();
+    const leader = world.newLeader();
+    const left = world.machines.find((machine) => machine !== leader)!;
+    assert.ok(world.put(left, "a", "1").ok);
+    // An entry of a new leader without the hard state behind it: the start has to write that, too.
+    const { group, storage } = left.member!.replica;
+    const entry = { type: EntryType.normal, data: NO_DATA, index: group.lastIndex + 1 };
+    const ticket = storage.wal.save(null, [{ ...entry, term: group.term + 1 }]);
+    storage.wal.flush();
+    assert.ok(world.clock.runUntil(() => storage.wal.durableTicket() >= ticket, LONG_MS));
+    for (const machine of world.machines) world.kill(machine, "power");
+    Object.assign(left.diskMs, { min: 200, max: 200 });
+    force(world, left);
+    world.clock.runFor(ms);
+    world.kill(left, "power");
+    force(world, left);
+    assert.ok(isAlone(world, left), `after ${ms} ms`);
+    assert.equal(world.get(left, "a"), "1");
+  }
 });
 
 test("a forced start that was cut off is not left half done by one without the flag", () => {

@@ -12,6 +12,8 @@ import {
   type Member,
 } from "../../../src/proto/gen/etcdserverpb.ts";
 import { encodeClusterVersionSetRequestToBytes } from "../../../src/proto/gen/membershippb.ts";
+import { ConfChangeType } from "../../../src/raft/conf-change.ts";
+import { NO_DATA } from "../../../src/raft/types.ts";
 import { RequestField } from "../../../src/service/propose/proposer.ts";
 import type { Outcome } from "../sim-member.ts";
 import { ClusterWorld, type Machine, peerUrl } from "./world.ts";
@@ -303,6 +305,27 @@ test("changes that could cost the quorum, or cannot be, are refused", () => {
     "http://m1:2380",
     "http://also:1",
   ]);
+});
+
+test("the last voter stays, also without strict checks and when two removals race", () => {
+  const world = new ClusterWorld(18, 2, { config: { strictReconfigCheck: false } });
+  world.start();
+  const leader = world.newLeader();
+  const other = world.machines.find((machine) => machine !== leader)!;
+  assert.ok(remove(world, leader, idOf(other)).ok);
+  const { group, service } = leader.member!.replica;
+  const { lastIndex } = group;
+  assert.match(textOf(remove(world, leader, idOf(leader))), /not enough started members/);
+  assert.equal(group.lastIndex, lastIndex, "an etcd among the learners could not apply it");
+  // As if it had been checked while there were two.
+  const change = { type: ConfChangeType.removeNode, nodeId: idOf(leader), context: NO_DATA };
+  const errors: unknown[] = [];
+  service.proposer.proposeChange(change, (error) => errors.push(error));
+  world.clock.runFor(100);
+  assert.deepEqual(errors, ["notEnoughStarted"]);
+  world.kill(leader, "power");
+  world.start([leader]);
+  assert.ok(world.put(leader, "a", "1").ok);
 });
 
 test("who was not added, or names another cluster, cannot join", () => {
