@@ -10,7 +10,7 @@ import { commitBehind } from "./behind-end.ts";
 import { DAMAGED, RecordReader } from "./record-reader.ts";
 import type { Ending } from "./record-reader.ts";
 import { cutTornTail, writeAgain, zeroTail } from "./repair.ts";
-import { chooseSegment, listSegments, lockSegment } from "./segments.ts";
+import { chooseSegment, listSegments, lockSegment, requireGapless } from "./segments.ts";
 import { WalError } from "./types.ts";
 import type { OpenedWal, Wal, WalOptions, WalStart } from "./types.ts";
 import { WalWriter } from "./writer.ts";
@@ -125,7 +125,11 @@ function firstToRead(
   names: readonly SegmentName[],
   start: WalStart | StartChoice,
 ): number {
-  return chooseSegment(dir, names, "choose" in start ? (names[0]?.index ?? 0) : start.index);
+  if (!("choose" in start)) return chooseSegment(dir, names, start.index);
+  if (names.length === 0) return chooseSegment(dir, names, 0);
+  // Not by the index in its name: after entries were overwritten, later names may have lower ones.
+  requireGapless(dir, names);
+  return 0;
 }
 
 /** Opens and locks `segments`. */

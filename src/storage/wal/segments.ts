@@ -24,25 +24,28 @@ export function chooseSegment(
   segments: readonly SegmentName[],
   index: number,
 ): number {
-  const refuse = (message: string, code: "not-found" | "file-gap"): WalError =>
-    new WalError({
-      code,
-      message,
-      file: dir,
-      offset: -1,
-      remedy: "Put the missing segments back, or restore this member from a backup.",
-    });
   const chosen = segments.findLastIndex((segment) => segment.index <= index);
-  if (chosen < 0) throw refuse(`wal: file not found: no segment for index ${index}`, "not-found");
-  for (let i = chosen + 1; i < segments.length; i++) {
-    if (segments[i].sequence !== segments[i - 1].sequence + 1) {
-      throw refuse(
-        `wal: file not found: no segment between ${segments[i - 1].name} and ` + segments[i].name,
-        "file-gap",
-      );
-    }
-  }
+  if (chosen < 0) throw missing(dir, "not-found", `for index ${index}`);
+  requireGapless(dir, segments.slice(chosen));
   return chosen;
+}
+
+/** Checks that `segments` follow one another. @throws WalError. */
+export function requireGapless(dir: string, segments: readonly SegmentName[]): void {
+  for (let i = 1; i < segments.length; i++) {
+    if (segments[i].sequence === segments[i - 1].sequence + 1) continue;
+    throw missing(dir, "file-gap", `between ${segments[i - 1].name} and ${segments[i].name}`);
+  }
+}
+
+function missing(dir: string, code: "not-found" | "file-gap", which: string): WalError {
+  return new WalError({
+    code,
+    message: `wal: file not found: no segment ${which}`,
+    file: dir,
+    offset: -1,
+    remedy: "Put the missing segments back, or restore this member from a backup.",
+  });
 }
 
 /**

@@ -235,3 +235,17 @@ test("the record of the start may be in an earlier segment than its entry, in a 
   assert.deepEqual([opened.start.index, opened.repaired, opened.snapshotFound], [20, true, true]);
   rig.close();
 });
+
+test("the oldest segment is read, too, when later ones have lower indexes in their names", () => {
+  const rig = new LogRig({ wal: { segmentBytes: SEGMENT_BYTES } });
+  const uncommitted = Array.from({ length: 100 }, (_, at) => entryOf(at + 1, 1, 100));
+  rig.saveNow({ term: 1, vote: 0n, commit: 0 }, uncommitted);
+  for (let i = 1; i <= 30; i++) {
+    rig.saveNow({ term: 2, vote: 0n, commit: i - 1 }, [entryOf(i, 2, 1000)]);
+    if (i === 11) rig.wal.saveSnapshot({ index: 10, term: 2, confState: CONF });
+  }
+  rig.close();
+  rig.disk.unlinkSync(`${rig.dir}/0000000000000000-0000000000000000.wal`);
+  const opened = openWal(rig.walOptions(), { appliedIndex: 10, choose: (newest) => newest! });
+  assert.deepEqual([opened.start.index, opened.entries.length], [10, 20]);
+});

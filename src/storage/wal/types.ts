@@ -112,6 +112,8 @@ export interface Wal {
   flush(): void;
   /** The highest ticket that is durable; 0 before the first. */
   durableTicket(): number;
+  /** The highest ticket that was given; 0 before the first. */
+  lastTicket(): number;
   /** Bytes of all records that were saved since the log was opened. */
   savedBytes(): number;
   /** Bytes framed and not yet durable (commit-only records included until they are written). */

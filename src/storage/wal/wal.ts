@@ -6,7 +6,7 @@ import type { SegmentName } from "./format.ts";
 import { RecordReader } from "./record-reader.ts";
 import type { ReadableSegment } from "./record-reader.ts";
 import { writeAgain } from "./repair.ts";
-import { chooseSegment, listSegments } from "./segments.ts";
+import { chooseSegment, listSegments, requireGapless } from "./segments.ts";
 import { WalError } from "./types.ts";
 import type { WalContent, WalOptions, WalSnapshot, WalStart } from "./types.ts";
 
@@ -68,7 +68,7 @@ export function lastDurableSnapshot(place: WalPlace): WalSnapshot | undefined {
 /** All segments, oldest first. @throws WalError when one is missing between others. */
 function gaplessSegments({ disk, dir }: WalPlace): SegmentName[] {
   const segments = listSegments(disk, dir);
-  if (segments.length > 0) chooseSegment(dir, segments, segments[0].index);
+  requireGapless(dir, segments);
   return segments;
 }
 

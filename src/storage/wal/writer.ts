@@ -126,7 +126,8 @@ export class WalWriter implements Wal {
     const before = this.#frames.offset;
     this.#frame(hardState, entries);
     this.#savedBytes += this.#frames.offset - before;
-    this.#nameSegment(index);
+    // Overwriting may have shortened the log.
+    this.#nameSegment(Math.min(index, this.#lastIndex + 1));
     return ++this.#ticket;
   }
 
@@ -165,6 +166,10 @@ export class WalWriter implements Wal {
 
   durableTicket(): number {
     return this.#durable;
+  }
+
+  lastTicket(): number {
+    return this.#ticket;
   }
 
   savedBytes(): number {
@@ -315,7 +320,7 @@ export class WalWriter implements Wal {
     if (this.#state.term !== 0) this.#frames.state(this.#state);
   }
 
-  /** Syncs the segment that was begun and gives it its name; the log before ends below `index`. */
+  /** Syncs the new segment and names it: entries from `index` on are in no earlier one. */
   #nameSegment(index: number): void {
     const { dir } = this.#options;
     const next = this.#current;
