@@ -1,12 +1,16 @@
-import { assert } from "../base/assert.ts";
-import { changedMember, decodeMemberContext, type Membership } from "../cluster/membership.ts";
+import { applyChange, refusalOfChange } from "../cluster/changes.ts";
+import { decodeMemberContext, type Membership } from "../cluster/membership.ts";
 import { asV2, type ConfChange, ConfChangeType } from "../raft/conf-change.ts";
 import { decodeV1 } from "../raft/conf-change-codec.ts";
 import { type ConfState, type Entry, EntryType, NONE } from "../raft/types.ts";
 import type { Backend } from "../storage/backend/backend.ts";
 import { writeConfState } from "../storage/schema/conf-state.ts";
 import { removeMember, writeMember } from "../storage/schema/members.ts";
+import { compareVersions, parseVersion, type Version } from "../storage/schema/version.ts";
 import type { RequestError } from "./errors.ts";
+
+/** Before this version, some releases of etcd propose the promotion of any id. */
+const CHECKS_PROMOTIONS: Version = { major: 3, minor: 6 };
 
 /** What changes of membership need. */
 export interface MembershipContext {
@@ -31,15 +35,16 @@ export class MembershipEntries {
 
   /**
    * Applies the change of a configuration entry: the id of its request, and why it was refused.
-   * @throws Error for an entry that no etcd writes.
+   * @throws Error for an entry that no etcd writes, or that shows the others to have other members.
    */
   apply(entry: Entry): { readonly id: bigint; readonly error: RequestError | null } {
     if (entry.type !== EntryType.confChange) {
       throw new Error(`entry ${entry.index} of the log is a joint change, which etcd has not`);
     }
     const change = decodeV1(entry.data);
-    const { backend, membership, applyConfChange } = this.#context;
-    const error = this.#refusalOf(change);
+    const { backend, membership, learnersMax, applyConfChange } = this.#context;
+    const error = refusalOfChange(membership, change, learnersMax);
+    if (error === "memberNotFound") this.#requireKnownLearner(change);
     if (error === null) this.#take(change);
     membership.changeIndex = entry.index;
     // A node id of 0 stands for no change.
@@ -48,40 +53,28 @@ export class MembershipEntries {
     return { id: change.id, error };
   }
 
-  #refusalOf({ type, nodeId, context }: ConfChange): RequestError | null {
+  /**
+   * A leader promotes only learners that it knows. So if this member never had that one, it has
+   * refused what the others took, and from now on would count another majority than they do.
+   */
+  #requireKnownLearner({ nodeId, context }: ConfChange): void {
     const { membership, learnersMax } = this.#context;
-    if (membership.isRemoved(nodeId)) return "memberNotFound";
-    const present = membership.get(nodeId);
-    if (type === ConfChangeType.removeNode) {
-      if (present === undefined) return "memberNotFound";
-      // Two removals may have passed their checks at once. etcd would stop here, at every start.
-      return membership.isOnlyVoter(nodeId) ? "notEnoughStarted" : null;
-    }
-    const wanted = decodeMemberContext(context);
-    assert(wanted !== null && wanted.id === nodeId, "a change of membership names another member");
-    if (wanted.isPromote) {
-      if (present === undefined) return "memberNotFound";
-      return present.isLearner ? null : "memberNotLearner";
-    }
-    const isUpdate = type === ConfChangeType.updateNode;
-    if (isUpdate && present === undefined) return "memberNotFound";
-    if (!isUpdate && present !== undefined) return "memberExists";
-    const others = membership.list().filter(({ id }) => id !== nodeId);
-    const taken = new Set(others.flatMap(({ peerUrls }) => peerUrls));
-    if (wanted.peerUrls.some((url) => taken.has(url))) return "peerUrlExists";
-    const learners = others.filter(({ isLearner }) => isLearner).length;
-    return wanted.isLearner && !isUpdate && learners >= learnersMax ? "tooManyLearners" : null;
+    if (membership.isRemoved(nodeId) || decodeMemberContext(context)?.isPromote !== true) return;
+    const version = parseVersion(membership.clusterVersion ?? "");
+    if (version === null || compareVersions(version, CHECKS_PROMOTIONS) < 0) return;
+    throw new Error(
+      `the cluster promotes learner ${nodeId.toString(16)}, which this member does not know: ` +
+        `its --max-learners (${learnersMax}) is or was below that of the others. ` +
+        "Remove this member, and add it again with their value.",
+    );
   }
 
-  #take({ id, type, nodeId, context }: ConfChange): void {
+  #take(change: ConfChange): void {
     const { backend, membership } = this.#context;
-    if (type === ConfChangeType.removeNode) {
-      membership.remove(nodeId);
-      // A change without a request id was made by `--force-new-cluster`.
-      removeMember(backend, nodeId, id === 0n);
-      return;
-    }
-    membership.add(changedMember(membership.get(nodeId), decodeMemberContext(context)!));
-    writeMember(backend, membership.get(nodeId)!);
+    const { id, type, nodeId } = change;
+    applyChange(membership, change);
+    // A change without a request id was made by `--force-new-cluster`.
+    if (type === ConfChangeType.removeNode) removeMember(backend, nodeId, id === 0n);
+    else writeMember(backend, membership.get(nodeId)!);
   }
 }

@@ -103,15 +103,6 @@ export interface MemberContext extends ClusterMember {
   readonly isPromote: boolean;
 }
 
-/** What a change makes of a member: adds it, promotes it, or gives it other peer URLs. */
-export function changedMember(
-  present: ClusterMember | undefined,
-  { isPromote, ...wanted }: MemberContext,
-): ClusterMember {
-  if (present === undefined) return wanted;
-  return isPromote ? { ...present, isLearner: false } : { ...present, peerUrls: wanted.peerUrls };
-}
-
 /**
  * The context of a configuration change, as etcd writes it: what is empty is left out, but not the
  * peer URLs. Ids go beyond 2^53, so the number is written as text.

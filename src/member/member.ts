@@ -166,10 +166,12 @@ class RunningMember implements Member {
     for (;;) {
       this.#isReplaced = false;
       await this.#openReplica();
+      // A forced start leaves behind those that the checks are about.
+      if (!this.#isChecked && !this.#config.forceNewCluster) await this.#checkState();
+      this.#isChecked = true;
       // The flag is for this start only. When a leader's state is taken over later, it would remove
       // the members that have joined since, and two clusters would go on.
       this.#config = { ...this.#config, forceNewCluster: false };
-      if (!this.#isChecked) await this.#checkState();
       this.#replica.run();
       await this.#until(() => this.#replica.isReady);
       await this.#publish();
@@ -227,7 +229,6 @@ class RunningMember implements Member {
    * serves (etcd's gate InitialCorruptCheck).
    */
   async #checkState(): Promise<void> {
-    this.#isChecked = true;
     const refusal = learnersError(this.#replica.membership.list(), this.#config.maxLearners);
     if (refusal !== null) throw refusal;
     if (!this.#config.featureGates.InitialCorruptCheck) return;

@@ -68,7 +68,7 @@ export function* openingReplica(
     ...walOptions(platform, config),
     ...(walSegmentBytes === undefined ? {} : { segmentBytes: walSegmentBytes }),
     // Before there is a replica, nobody waits for what the start wrote.
-    onDurable: () => replica?.group.durable(),
+    onDurable: () => replica?.durable(),
     onFailure: (error: Error) => {
       replica?.failed();
       events.onFatal(error);
@@ -123,6 +123,8 @@ export class Replica {
   /** Null before the log is applied, and when it is off. */
   #autoCompactor: AutoCompactor | null = null;
   #isClosed = false;
+  /** `due`: `run` was called, and waits for the log. */
+  #phase: "opened" | "due" | "running" = "opened";
   /** Who waits until everything is closed; null once that is so. */
   #closers: ((error: Error | null) => void)[] | null = [];
 
@@ -149,11 +151,24 @@ export class Replica {
     this.group = this.#newGroup();
   }
 
-  /** Starts the Raft group, which applies the log. */
+  /**
+   * Starts the Raft group, which applies the log; not before what the start has added to the log is
+   * durable, or the database could come to have entries that the log has not.
+   */
   run(): void {
+    const { wal } = this.storage;
+    this.#phase = "due";
+    if (this.#isClosed || wal.durableTicket() < wal.lastTicket()) return;
+    this.#phase = "running";
     this.#peers.changed();
     this.group.start();
     this.storage.resume();
+  }
+
+  /** To be called when the log reports durability. */
+  durable(): void {
+    if (this.#phase === "due") this.run();
+    if (this.#phase === "running") this.group.durable();
   }
 
   /**

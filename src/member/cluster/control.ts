@@ -15,6 +15,7 @@ const RETRY_MS = 50;
 export interface ControlOptions {
   readonly platform: Platform;
   readonly isStrict: boolean;
+  readonly learnersMax: number;
   readonly group: () => Group;
   readonly transport: Transport;
   /** Peer URLs of the leader; empty while there is none. */
@@ -31,9 +32,10 @@ type PromoteDone = Parameters<ClusterControl["promoteRemotely"]>[1];
  * members.
  */
 export function newControl(options: ControlOptions): ClusterControl {
-  const { platform, isStrict, group, transport } = options;
+  const { platform, isStrict, learnersMax, group, transport } = options;
   return {
     isStrict,
+    learnersMax,
     newMemberId: (urls) => {
       const seconds = Math.floor(platform.clock.wallMs() / 1000);
       return memberId(platform.crypto, urls, String(seconds));

@@ -1,10 +1,5 @@
-import {
-  changedMember,
-  type ClusterMember,
-  decodeMemberContext,
-  encodeMemberContext,
-  encodePromoteContext,
-} from "../../cluster/membership.ts";
+import { applyChange, refusalOfChange } from "../../cluster/changes.ts";
+import { encodeMemberContext, encodePromoteContext, Membership } from "../../cluster/membership.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { type ConfChange, ConfChangeType } from "../../raft/conf-change.ts";
 import { decodeV1, encodeConfChange } from "../../raft/conf-change-codec.ts";
@@ -34,12 +29,14 @@ export function forcedAlone(
 ): StartState {
   if (start.isNew) return start;
   const { memberId, wal, hardState } = start;
-  const entries = withoutOwnRemoval(start, schema?.consistentIndex ?? 0);
-  const members = membersAt(schema, entries);
-  const others = [...members.keys()].filter((id) => id !== memberId);
+  const { entries, membership } = keptLog(start, schema, config);
+  const others = membership
+    .list()
+    .map(({ id }) => id)
+    .filter((id) => id !== memberId);
   const changes = [
     // This member becomes a voter first: a cluster must never be without one.
-    ...votingChange(memberId, members, config),
+    ...votingChange(memberId, membership, config),
     ...others.map((nodeId) => ({ type: ConfChangeType.removeNode, nodeId, context: NO_DATA })),
   ];
   const term = Math.max(hardState.term, FIRST_TERM);
@@ -129,19 +126,27 @@ function removesKnown(removal: Entry, { members }: Joining): boolean {
   return members.some(({ id }) => id === nodeId);
 }
 
-/** The entries up to an uncommitted removal of this member, if there is one. */
-function withoutOwnRemoval(
+/**
+ * The entries up to an uncommitted removal of this member, or all, and the membership after them.
+ * @throws RemovedError when such a removal is committed.
+ */
+function keptLog(
   { entries, hardState, memberId }: StartState,
-  appliedIndex: number,
-): readonly Entry[] {
-  const at = entries.findIndex((entry) => {
-    if (entry.index <= appliedIndex || entry.type !== EntryType.confChange) return false;
-    const { type, nodeId } = decodeV1(entry.data);
-    return type === ConfChangeType.removeNode && nodeId === memberId;
-  });
-  if (at < 0) return entries;
-  if (entries[at]!.index <= hardState.commit) throw new RemovedError();
-  return entries.slice(0, at);
+  schema: SchemaState | null,
+  { maxLearners }: MemberConfig,
+): { readonly entries: readonly Entry[]; readonly membership: Membership } {
+  const membership = new Membership();
+  if (schema !== null) membership.restore(schema);
+  for (const entry of changesIn(schema, entries)) {
+    const change = decodeV1(entry.data);
+    if (refusalOfChange(membership, change, maxLearners) !== null) continue;
+    if (change.type === ConfChangeType.removeNode && change.nodeId === memberId) {
+      if (entry.index <= hardState.commit) throw new RemovedError();
+      return { entries: entries.slice(0, entries.indexOf(entry)), membership };
+    }
+    applyChange(membership, change);
+  }
+  return { entries, membership };
 }
 
 /**
@@ -150,15 +155,15 @@ function withoutOwnRemoval(
  */
 function votingChange(
   id: bigint,
-  members: ReadonlyMap<bigint, ClusterMember>,
+  membership: Membership,
   { name, initialAdvertisePeerUrls }: MemberConfig,
 ): readonly Omit<ConfChange, "id">[] {
   const change = { type: ConfChangeType.addNode, nodeId: id };
-  const own = members.get(id);
+  const own = membership.get(id);
   if (own?.isLearner === false) return [];
   if (own !== undefined) return [{ ...change, context: encodePromoteContext(id) }];
   const peerUrls = initialAdvertisePeerUrls.map(({ text }) => text);
-  const taken = [...members.values()].flatMap((member) => member.peerUrls);
+  const taken = membership.list().flatMap((member) => member.peerUrls);
   if (peerUrls.some((url) => taken.includes(url))) {
     throw new StartError(
       "this member's log ends where another member still had its peer URL",
@@ -170,29 +175,13 @@ function votingChange(
 }
 
 /** The changes of membership among `entries` that the database does not have yet. */
-function changesIn(schema: SchemaState | null, entries: readonly Entry[]): readonly ConfChange[] {
+function changesIn(schema: SchemaState | null, entries: readonly Entry[]): readonly Entry[] {
   const appliedIndex = schema?.consistentIndex ?? 0;
-  return entries
-    .filter(({ index, type }) => index > appliedIndex && type === EntryType.confChange)
-    .map(({ data }) => decodeV1(data));
+  return entries.filter(({ index, type }) => index > appliedIndex && type === EntryType.confChange);
 }
 
 /** Every id that is or was to be a member, from the database to the end of `entries`. */
 function everybodyIn(schema: SchemaState | null, entries: readonly Entry[]): readonly bigint[] {
   const stored = schema?.members.map(({ id }) => id) ?? [];
-  return [...stored, ...changesIn(schema, entries).map(({ nodeId }) => nodeId)];
-}
-
-/** The members at the end of `entries`, by id. */
-function membersAt(
-  schema: SchemaState | null,
-  entries: readonly Entry[],
-): ReadonlyMap<bigint, ClusterMember> {
-  const members = new Map(schema?.members.map((member) => [member.id, member]));
-  for (const { type, nodeId, context } of changesIn(schema, entries)) {
-    const [present, wanted] = [members.get(nodeId), decodeMemberContext(context)];
-    if (type === ConfChangeType.removeNode) members.delete(nodeId);
-    else if (wanted !== null) members.set(nodeId, changedMember(present, wanted));
-  }
-  return members;
+  return [...stored, ...changesIn(schema, entries).map(({ data }) => decodeV1(data).nodeId)];
 }

@@ -102,6 +102,7 @@ export class Peers {
     this.control = newControl({
       platform,
       isStrict: config.strictReconfigCheck,
+      learnersMax: config.maxLearners,
       group,
       transport: this.transport,
       leaderUrls: () => membership.get(leader())?.peerUrls ?? [],

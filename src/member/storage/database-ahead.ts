@@ -37,7 +37,7 @@ export function joinedToDatabase(
   saveNow(platform.disk, `${config.dataDir}/member/snap`, file);
   const inTerm = term > before.term ? { ...before, term, vote: 0n } : before;
   const hardState = { ...inTerm, commit: index };
-  // In this order any part of it is a sound log. The database's next commit is queued behind it.
+  // In this order any part of it is a sound log.
   wal.save(inTerm, []);
   wal.saveSnapshot(snapshot);
   wal.save(hardState, []);

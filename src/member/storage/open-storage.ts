@@ -92,7 +92,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     }
     if (config.forceNewCluster) start = forcedAlone(start, schema, config, logger);
     else refuseHalfForced(start, index);
-    // Only now, in one batch: a second one would wait, and the database's commit could pass it.
+    // `Replica.run` waits for it.
     start.wal.flush();
     const { memberId } = start;
     if (schema?.members.some(({ id }) => id === memberId)) forgetJoining(disk, config.dataDir);

@@ -9,6 +9,8 @@ import type { EncodedConfChange } from "../../raft/conf-change-codec.ts";
 export interface ClusterControl {
   /** --strict-reconfig-check. */
   readonly isStrict: boolean;
+  /** --max-learners. */
+  readonly learnersMax: number;
   /** The id for a member that is added now; it depends on its URLs and the time, as in etcd. */
   newMemberId(peerUrls: readonly string[]): bigint;
   /** Listens for other members, which a single one does not do yet. May call back at once. */

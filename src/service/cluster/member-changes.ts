@@ -1,4 +1,5 @@
 import type { RequestError } from "../../apply/errors.ts";
+import { refusalOfChange } from "../../cluster/changes.ts";
 import {
   type ClusterMember,
   encodeMemberContext,
@@ -76,15 +77,25 @@ export class MemberChanges {
     const id = control.newMemberId(peerUrls);
     const member = { id, name: "", peerUrls, clientUrls: [], isLearner };
     const type = isLearner ? ConfChangeType.addLearnerNode : ConfChangeType.addNode;
-    const context = encodeMemberContext(member);
+    const change = { type, nodeId: id, context: encodeMemberContext(member) };
     const added: ChangeDone = (result) => {
       done(typeof result === "string" ? result : [member, result]);
     };
     // Once the change is in the log, this member cannot run without its peer port.
     control.openPeerPort((isOpen) => {
-      if (isOpen) this.#propose({ type, nodeId: id, context }, refusalNow, added);
+      if (isOpen) this.#propose(change, () => refusalNow() ?? this.#refusalByLimit(change), added);
       else done("unhealthyCluster");
     });
+  }
+
+  /**
+   * Keeps a learner too many out of the log: a member that reads the log later, with a higher
+   * limit, would take it.
+   */
+  #refusalByLimit(change: Omit<ConfChange, "id">): RequestError | null {
+    const { membership, control } = this.#options;
+    const refusal = refusalOfChange(membership, change, control.learnersMax);
+    return refusal === "tooManyLearners" ? refusal : null;
   }
 
   remove(id: bigint, done: ChangeDone): void {

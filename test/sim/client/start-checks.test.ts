@@ -20,6 +20,8 @@ test("--max-learners limits additions; a member with a lower limit does not star
   const again = world.start("m0", { ...flags, maxLearners: 1 });
   await assert.rejects(world.until(again), /too many learner members/);
   await world.until((await world.until(world.start("m0", flags))).close());
+  const forced = world.start("m0", { ...flags, maxLearners: 1, forceNewCluster: true });
+  await world.until((await world.until(forced)).close());
 });
 
 test("with InitialCorruptCheck a member whose keys differ does not start", async () => {

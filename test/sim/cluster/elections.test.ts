@@ -84,3 +84,18 @@ test("members that start together skip most of the first election timeout, if th
   assert.ok(Math.max(...firstLeadersMs(true)) < config.electionTimeoutMs);
   assert.ok(Math.min(...firstLeadersMs(false)) >= config.electionTimeoutMs);
 });
+
+test("a member that knows of a leader does not hasten the election", () => {
+  const world = new ClusterWorld(125, 3, { config: { preVote: false } });
+  world.start();
+  const leader = world.newLeader();
+  world.clock.runFor(1000);
+  const follower = world.machines.find((machine) => machine !== leader)!;
+  const { group } = follower.member!.replica;
+  const { term } = group;
+  world.stall(leader);
+  world.clock.runFor(100);
+  group.advanceElection(20);
+  world.clock.runFor(300);
+  assert.equal(group.term, term);
+});

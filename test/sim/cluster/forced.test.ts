@@ -4,6 +4,7 @@ import {
   encodeMemberAddRequestToBytes,
   encodeMemberRemoveRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
+import { ConfChangeType } from "../../../src/raft/conf-change.ts";
 import { EntryType, NO_DATA } from "../../../src/raft/types.ts";
 import { ClusterWorld, type Machine, peerUrl, putBytes } from "./world.ts";
 
@@ -249,4 +250,34 @@ test("a forced start that was cut off is noticed on a newcomer, too", () => {
   force(world, fresh);
   assert.ok(isAlone(world, fresh));
   assert.deepEqual(world.fatal, []);
+});
+
+test("a forced start whose log cannot be written can be repeated", () => {
+  for (const failing of ["write", "sync", "rename"] as const) {
+    const { world, left } = halfRemoved(44, "1");
+    // So slow that a commit of the database would be queued before the failure is known.
+    Object.assign(left.diskMs, { min: 120, max: 120 });
+    force(world, left);
+    left.disk.faults.add({ op: failing, path: ".tmp", code: "EIO" });
+    world.clock.runFor(5000);
+    assert.equal(world.fatal.length, 1, failing);
+    world.kill(left, "kill");
+    force(world, left);
+    assert.ok(isAlone(world, left), failing);
+    assert.equal(world.get(left, "behind"), "1");
+  }
+});
+
+test("a removal that was refused does not count for a forced start", () => {
+  const world = new ClusterWorld(48, 1, { config: { backendBatchIntervalMs: LONG_MS } });
+  world.start();
+  const only = world.newLeader();
+  world.clock.runFor(SETTLED_MS);
+  const change = { type: ConfChangeType.removeNode, nodeId: idOf(only), context: NO_DATA };
+  only.member!.replica.service.proposer.proposeChange(change, () => {});
+  for (const key of "abc") assert.ok(world.put(only, key, "1").ok);
+  world.kill(only, "power");
+  force(world, only);
+  assert.ok(isAlone(world, only));
+  assert.equal(world.get(only, "c"), "1");
 });

@@ -256,6 +256,8 @@ test("a learner serves stale reads only, until it is promoted through any member
   assert.ok(promoted.ok, textOf(promoted));
   assert.ok(list(world, follower).every(({ isLearner }) => !isLearner));
   assert.ok(world.clock.runUntil(() => world.put(learner, "a", "2").ok, 5000));
+  // Until the leader hears that it has the last entry, it is behind by a tenth of this short log.
+  world.clock.runFor(100);
   const again = "etcdserver: can only promote a learner member";
   for (const at of [leader, follower]) {
     assert.equal(textOf(promote(world, at, idOf(learner))), again);
@@ -357,4 +359,44 @@ test("leadership is handed over when asked, and by a leader that stops", () => {
   world.newLeader(third);
   assert.ok(world.clock.monotonicMs() - beginMs < 200, "nobody waits for an election");
   assert.ok(world.put(world.leader!, "a", "1").ok);
+});
+
+test("a newcomer with a lower --max-learners stops before it counts another majority", () => {
+  const world = new ClusterWorld(19, 3, { config: { maxLearners: 2 } });
+  world.start();
+  const leader = world.newLeader();
+  for (const machine of world.machines) world.publish(machine);
+  world.clock.runFor(HEALTHY_MS);
+  const learners = [grow(world, leader, true), grow(world, leader, true)];
+  for (const learner of learners) assert.ok(promote(world, leader, idOf(learner)).ok);
+  world.config = { maxLearners: 1 };
+  const newcomer = world.newMachine();
+  assert.ok(add(world, leader, newcomer.name).ok);
+  world.clock.runFor(200);
+  assert.equal(world.join(newcomer), undefined);
+  for (const life of ["first", "second"]) {
+    world.clock.runFor(HEALTHY_MS);
+    assert.match(world.fatal.pop()?.message ?? "", /its --max-learners \(1\)/, life);
+    world.kill(newcomer, "kill");
+    world.start([newcomer]);
+  }
+});
+
+test("a newcomer with a higher --max-learners does not take a learner that was refused", () => {
+  const world = new ClusterWorld(20, 2);
+  world.start();
+  const first = world.newLeader();
+  world.clock.runFor(HEALTHY_MS);
+  const learner = grow(world, first, true);
+  assert.match(textOf(add(world, first, "m3", true)), /too many learner/);
+  world.clock.runFor(HEALTHY_MS);
+  world.config = { maxLearners: 2 };
+  assert.ok(promote(world, first, idOf(learner)).ok);
+  world.clock.runFor(HEALTHY_MS);
+  const second = grow(world, first, true);
+  assert.equal(world.replaced, 0, "it has read the log from its beginning");
+  assert.deepEqual(
+    second.member!.replica.membership.confState(),
+    first.member!.replica.membership.confState(),
+  );
 });
