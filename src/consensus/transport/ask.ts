@@ -1,8 +1,9 @@
 import { copyOf, joinBytes } from "../../base/span.ts";
 import type { Clock } from "../../platform/clock.ts";
-import type { ByteSocket, Network } from "../../platform/network.ts";
+import type { Network } from "../../platform/network.ts";
 import { encodeHead, type HeadField } from "../../wire/http1/head.ts";
 import { MessageReader } from "../../wire/http1/message-reader.ts";
+import { type KeptConnections, Line } from "./kept-connections.ts";
 import { hostField, peerAddress } from "./peer-address.ts";
 
 /** Largest answer that is accepted, unless the question names another limit. */
@@ -19,6 +20,8 @@ export interface Question {
   readonly answerBytesMax?: number;
   /** Called when the connection is there and the request leaves. */
   readonly onSent?: () => void;
+  /** Where a connection is taken from and left; without this the request has one of its own. */
+  readonly kept?: KeptConnections;
 }
 
 /** What came back. */
@@ -31,25 +34,30 @@ export interface Answer {
 const NO_BODY = new Uint8Array(0);
 
 /**
- * Sends one request on a connection of its own; `done` is called once, with null when there was no
- * answer. Returns what gives the request up; then `done` is not called.
+ * Sends one request; `done` is called once, with null when there was no answer.
+ * Returns what gives the request up; then `done` is not called.
  */
 export function ask(
   { clock, network }: { readonly clock: Clock; readonly network: Network },
   question: Question,
   done: (answer: Answer | null) => void,
 ): () => void {
-  const address = peerAddress(question.url);
-  let socket: ByteSocket | null = null;
+  const { url, kept } = question;
+  const address = peerAddress(url);
+  let line: Line | null = null;
   let isOver = false;
   const cancel = (): void => {
     if (isOver) return;
     isOver = true;
     clock.cancelTimer(timer);
-    socket?.destroy();
+    line?.socket.destroy();
   };
-  const finish = (answer: Answer | null): void => {
+  const finish = (answer: Answer | null, isReusable = false): void => {
     if (isOver) return;
+    if (isReusable && kept !== undefined) {
+      kept.keep(url, line!);
+      line = null;
+    }
     cancel();
     done(answer);
   };
@@ -58,24 +66,29 @@ export function ask(
     clock.defer(() => finish(null));
     return cancel;
   }
-  const connected = (opened: ByteSocket): void => {
+  const connected = (opened: Line): void => {
     if (isOver) {
-      opened.destroy();
+      opened.socket.destroy();
       return;
     }
-    socket = opened;
+    line = opened;
     question.onSent?.();
     converse(opened, question, finish);
   };
-  network.connect(address, connected, () => finish(null));
+  const failed = (): void => finish(null);
+  const idle = kept?.take(url);
+  if (idle === undefined) network.connect(address, (socket) => connected(new Line(socket)), failed);
+  else connected(idle);
   return cancel;
 }
 
 function converse(
-  socket: ByteSocket,
-  { url, method, path, fields = [], body = NO_BODY, answerBytesMax = ANSWER_BYTES_MAX }: Question,
-  finish: (answer: Answer | null) => void,
+  connection: Line,
+  question: Question,
+  finish: (answer: Answer | null, isReusable?: boolean) => void,
 ): void {
+  const { answerBytesMax = ANSWER_BYTES_MAX } = question;
+  let isReusable = false;
   const parts: Uint8Array[] = [];
   let bytes = 0;
   let head: Pick<Answer, "status" | "fields"> | null = null;
@@ -83,27 +96,30 @@ function converse(
     {
       onHead: ({ line, fields: answered }) => {
         head = { status: Number(line[1]), fields: answered };
+        isReusable = answered.has("content-length") && !answered.has("connection");
       },
       onBody: (chunk, start, end) => {
         bytes += end - start;
         if (bytes > answerBytesMax) finish(null);
         else parts.push(copyOf(chunk, start, end));
       },
-      onEnd: () => finish(head === null ? null : { ...head, body: joinBytes(parts) }),
+      onEnd: () => finish(head === null ? null : { ...head, body: joinBytes(parts) }, isReusable),
       onMalformed: () => finish(null),
     },
     true,
   );
-  socket.attach({
-    onData: (chunk) => reader.push(chunk),
-    onDrain: () => {},
-    onEnd: () => {
-      reader.end();
-      finish(null);
-    },
-    onClose: () => finish(null),
-  });
-  const own: HeadField[] = [hostField(url), ["Connection", "close"]];
+  connection.onData = (chunk) => reader.push(chunk);
+  connection.onEnd = (isOrderly) => {
+    if (isOrderly) reader.end();
+    finish(null);
+  };
+  send(connection, question);
+}
+
+function send({ socket }: Line, question: Question): void {
+  const { url, method, path, fields = [], body = NO_BODY, kept } = question;
+  const own: HeadField[] = [hostField(url)];
+  if (kept === undefined) own.push(["Connection", "close"]);
   if (method === "POST" || body.length > 0) own.push(["Content-Length", String(body.length)]);
   socket.write(encodeHead(`${method} ${path} HTTP/1.1`, [...own, ...fields]));
   if (body.length > 0) socket.write(body);

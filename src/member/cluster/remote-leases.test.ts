@@ -18,19 +18,24 @@ function newRig(answerMs: number, ports = [1], deaf: readonly number[] = []) {
   const clock = new VirtualClock();
   let open = 0;
   let most = 0;
+  let dials = 0;
   const network: Pick<Network, "connect"> = {
     connect: (address, connected) => {
       const isDeaf = address.kind === "tcp" && deaf.includes(address.port);
       let handler: SocketHandler | null = null;
       open += 1;
+      dials += 1;
       most = Math.max(most, open);
       const socket: Partial<ByteSocket> = {
         attach: (given) => {
           handler = given;
-          if (answerMs === Infinity || isDeaf) return;
-          clock.startTimer(answerMs, () => handler?.onData(NO_LEASE));
         },
-        write: () => true,
+        write: (bytes) => {
+          const isHead = Buffer.from(bytes).includes("POST /leases");
+          if (answerMs === Infinity || isDeaf || !isHead) return true;
+          clock.startTimer(answerMs, () => handler?.onData(NO_LEASE));
+          return true;
+        },
         destroy: () => {
           if (handler !== null) open -= 1;
           handler = null;
@@ -51,13 +56,14 @@ function newRig(answerMs: number, ports = [1], deaf: readonly number[] = []) {
   const results: unknown[] = [];
   for (let i = 0; i < RENEWALS; i += 1) leases.renew(BigInt(i + 1), (one) => results.push(one));
   clock.runFor(TIMEOUT_MS + 2100);
-  return { results, most, open, leases, clock };
+  return { results, most, open, dials, leases, clock };
 }
 
 test("of a thousand renewals at once a part is asked at a time, and all are answered", () => {
-  const { results, most, open } = newRig(10);
+  const { results, most, open, dials } = newRig(10);
   assert.deepEqual(results, new Array(RENEWALS).fill("not found"));
   assert.equal(most, QUESTIONS_MAX);
+  assert.equal(dials, QUESTIONS_MAX, "connections are used again");
   assert.equal(open, 0);
 });
 

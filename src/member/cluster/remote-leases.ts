@@ -1,6 +1,7 @@
 import { Queue } from "../../base/queue.ts";
 import type { Membership } from "../../cluster/membership.ts";
 import { type Answer, ask } from "../../consensus/transport/ask.ts";
+import { KeptConnections } from "../../consensus/transport/kept-connections.ts";
 import type { Platform } from "../../platform/platform.ts";
 import {
   decodeLeaseKeepAliveResponse,
@@ -40,6 +41,7 @@ export interface RemoteLeasesOptions {
 /** Renews leases, and asks how long they have left, at the leader's peer URLs, until it answers. */
 export class RemoteLeases implements LeaseKeeper {
   readonly #options: RemoteLeasesOptions;
+  readonly #kept: KeptConnections;
   #tries = 0;
   /** The URL that answered last; empty when it does not any more. */
   #answering = "";
@@ -48,6 +50,12 @@ export class RemoteLeases implements LeaseKeeper {
 
   constructor(options: RemoteLeasesOptions) {
     this.#options = options;
+    this.#kept = new KeptConnections(options.platform.clock);
+  }
+
+  /** Closes the connections that wait for a next question. */
+  stop(): void {
+    this.#kept.clear();
   }
 
   renew(id: bigint, done: (result: number | KeeperFailure) => void): void {
@@ -111,7 +119,8 @@ export class RemoteLeases implements LeaseKeeper {
       }
       this.#underWay += 1;
       const fields = [["Content-Type", "application/protobuf"]] as const;
-      ask(platform, { url, method: "POST", path, fields, body, timeoutMs: ANSWER_MS }, (answer) => {
+      const question = { url, method: "POST", path, fields, body, timeoutMs: ANSWER_MS } as const;
+      ask(platform, { ...question, kept: this.#kept }, (answer) => {
         if (answer !== null) this.#answering = url;
         else if (this.#answering === url) this.#answering = "";
         take(answer);
