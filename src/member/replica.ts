@@ -323,6 +323,7 @@ export class Replica {
       proposalTimeoutMs: proposalTimeoutMs(electionTimeoutMs),
       send: (messages) => this.#peers.transport.send(messages),
       canReach: (id) => this.#peers.transport.canReach(id),
+      queuedBytes: (id) => this.#peers.transport.queuedBytes(id),
       onRole: (isLeader) => {
         if (!isLeader) this.#ceasedToLead();
       },

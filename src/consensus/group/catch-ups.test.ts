@@ -130,6 +130,7 @@ class Rig {
         this.burst = Math.max(this.burst, this.carried - carried);
       },
       canReach: () => true,
+      queuedBytes: () => 0,
       onRole: () => {},
       onReadable: () => {},
       onTick: () => {},

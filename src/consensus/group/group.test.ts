@@ -117,6 +117,7 @@ function newRig(learners: readonly bigint[] = [], onTick = (): void => {}): Rig 
     proposalTimeoutMs: 7000,
     send: (messages) => sent.push(...messages),
     canReach: () => true,
+    queuedBytes: () => 0,
     onRole: () => {},
     onReadable: (round) => readable.push(round),
     onTick,

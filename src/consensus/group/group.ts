@@ -122,6 +122,7 @@ export class Group {
       timeoutMs: options.proposalTimeoutMs,
       applied: () => this.#applying,
       canReach: options.canReach,
+      queuedBytes: options.queuedBytes,
     });
   }
 

@@ -27,6 +27,8 @@ export interface GroupOptions {
   readonly send: (messages: readonly Message[]) => void;
   /** False when a message to member `id` would be dropped. */
   readonly canReach: (id: bigint) => boolean;
+  /** Bytes that wait for the network in front of a proposal to member `id`. */
+  readonly queuedBytes: (id: bigint) => number;
   /** This member leads from now on, or does not any more. */
   readonly onRole: (isLeader: boolean) => void;
   /** The reads of `round`, and of all earlier rounds, can be answered now. */

@@ -48,3 +48,13 @@ test("only waits that began before the moment expire, oldest first", () => {
   assert.deepEqual(expired, [1, 3, 4]);
   assert.equal(table.waiting, 0);
 });
+
+test("the bytes of a request count while somebody waits for it, also when the table grows", () => {
+  const table = new ProposalTable(0);
+  const ids = Array.from({ length: 3000 }, (_, token) => table.add(token, 0, 10));
+  table.take(ids[0]!);
+  table.take(ids[0]!);
+  assert.equal(table.waitingBytes, 29_990);
+  table.expire(1, () => {});
+  assert.equal(table.waitingBytes, 0);
+});

@@ -19,10 +19,12 @@ export class ProposalTable {
   #ids = new Float64Array(SLOTS_INITIAL);
   #tokens = new Float64Array(SLOTS_INITIAL);
   #startedMs = new Float64Array(SLOTS_INITIAL);
+  #bytes = new Float64Array(SLOTS_INITIAL);
   #lastId: number;
   /** No waiting id is below this one. */
   #oldestId: number;
   #waiting = 0;
+  #waitingBytes = 0;
 
   /** `firstId`: the low 48 bits of the id before the first one. */
   constructor(firstId: number) {
@@ -34,8 +36,13 @@ export class ProposalTable {
     return this.#waiting;
   }
 
+  /** Size of all requests that somebody waits for. */
+  get waitingBytes(): number {
+    return this.#waitingBytes;
+  }
+
   /** Gives the next id (low 48 bits) to `token`, which must not be negative. */
-  add(token: number, nowMs: number): number {
+  add(token: number, nowMs: number, requestBytes = 0): number {
     assert(token >= 0, "proposal table: token");
     const id = this.#lastId + 1;
     this.#lastId = id;
@@ -45,7 +52,9 @@ export class ProposalTable {
     this.#ids[at] = id;
     this.#tokens[at] = token;
     this.#startedMs[at] = nowMs;
+    this.#bytes[at] = requestBytes;
     this.#waiting += 1;
+    this.#waitingBytes += requestBytes;
     return id;
   }
 
@@ -75,6 +84,7 @@ export class ProposalTable {
     if (id === 0 || this.#ids[at] !== id) return NOBODY;
     this.#ids[at] = 0;
     this.#waiting -= 1;
+    this.#waitingBytes -= this.#bytes[at]!;
     return this.#tokens[at]!;
   }
 
@@ -110,10 +120,12 @@ export class ProposalTable {
     const ids = this.#ids;
     const tokens = this.#tokens;
     const startedMs = this.#startedMs;
+    const bytes = this.#bytes;
     this.#slots *= 2;
     this.#ids = new Float64Array(this.#slots);
     this.#tokens = new Float64Array(this.#slots);
     this.#startedMs = new Float64Array(this.#slots);
+    this.#bytes = new Float64Array(this.#slots);
     for (let i = 0; i < ids.length; i += 1) {
       const id = ids[i]!;
       if (id === 0) continue;
@@ -121,6 +133,7 @@ export class ProposalTable {
       this.#ids[at] = id;
       this.#tokens[at] = tokens[i]!;
       this.#startedMs[at] = startedMs[i]!;
+      this.#bytes[at] = bytes[i]!;
     }
   }
 }

@@ -13,6 +13,16 @@ export const APPLY_BACKLOG_MAX = 5000;
 /** Payload bytes proposed and not yet applied, beyond which proposals are refused. */
 export const UNAPPLIED_BYTES_MAX = 128 * 1024 * 1024;
 /**
+ * The same, beyond which forwarded proposals are dropped. Higher, as their callers hear nothing of
+ * that, and the leader's own clients must not take all the room.
+ */
+const FORWARDED_BYTES_MAX = 2 * UNAPPLIED_BYTES_MAX;
+/**
+ * With this much queued for the leader, proposals wait. Well below the limit of that queue, which
+ * drops messages: nobody sends a proposal again.
+ */
+const FORWARDING_BYTES_MAX = 4 * 1024 * 1024;
+/**
  * A replaced leader that is still alive forwards proposals that it had not put into its log. They
  * are applied within this time after the next leader's first entry, or never.
  */
@@ -33,6 +43,8 @@ export interface ProposalsOptions {
   readonly applied: () => { readonly index: number; readonly term: number };
   /** False when a message to member `id` would be lost. */
   readonly canReach: (id: bigint) => boolean;
+  /** Bytes that wait for the network in front of a proposal to member `id`. */
+  readonly queuedBytes: (id: bigint) => number;
 }
 
 /** One leader replaced another. */
@@ -48,7 +60,7 @@ interface Succession {
 
 /**
  * Proposals on their way to the leader, wherever it is. They wait while there is none, while it
- * hands over, and while it cannot be reached.
+ * hands over, and while it cannot be reached or the line to it is full.
  */
 export class Proposals {
   readonly #options: ProposalsOptions;
@@ -101,7 +113,8 @@ export class Proposals {
    * checked whether there is room. If there is none here, they are dropped, as if lost on the way.
    */
   addForwarded(entries: readonly Entry[]): void {
-    if (this.#waiting.payloadBytes > UNAPPLIED_BYTES_MAX) return;
+    const bytes = this.#options.node.core.uncommittedBytes + this.#waiting.payloadBytes;
+    if (bytes > FORWARDED_BYTES_MAX) return;
     for (const entry of entries) this.#waiting.add(entry);
   }
 
@@ -119,8 +132,9 @@ export class Proposals {
     const waiting = this.#waiting;
     if (waiting.count === 0) return;
     const nowMs = clock.monotonicMs();
+    const keptBytes = waiting.payloadBytes - this.#roomBytes();
     while (waiting.count > 0) {
-      const entries = this.#isOpen() ? waiting.take() : null;
+      const entries = waiting.payloadBytes > keptBytes ? waiting.take() : null;
       if (entries !== null && node.proposeAll(entries) === null) {
         this.#given(nowMs);
         continue;
@@ -151,11 +165,13 @@ export class Proposals {
     return givenMs + INSTANT_MS;
   }
 
-  /** During a hand-over they wait for the next leader. */
-  #isOpen(): boolean {
-    const { core } = this.#options.node;
-    if (core.lead === NONE || core.transferee !== NONE) return false;
-    return core.lead === core.id || this.#options.canReach(core.lead);
+  /** How much the leader can be given now. During a hand-over proposals wait for the next one. */
+  #roomBytes(): number {
+    const { node, canReach, queuedBytes } = this.#options;
+    const { id, lead, transferee } = node.core;
+    if (lead === NONE || transferee !== NONE) return 0;
+    if (lead === id) return Number.POSITIVE_INFINITY;
+    return canReach(lead) ? FORWARDING_BYTES_MAX - queuedBytes(lead) : 0;
   }
 
   #given(nowMs: number): void {

@@ -121,6 +121,11 @@ export class Peer {
     return this.#message !== null || this.#takesPosts;
   }
 
+  /** Bytes that wait for the network on the stream for all messages but appends. */
+  get queuedBytes(): number {
+    return this.#message?.body.queuedBytes() ?? 0;
+  }
+
   /** The peer is a member: from now on it is counted and probed. May be called again. */
   monitor(series: PeerSeries): void {
     const { roundTrips, active } = series;

@@ -124,6 +124,11 @@ export class Transport {
     return this.#peers.get(id)?.canReach ?? false;
   }
 
+  /** See `Peer.queuedBytes`; 0 for an unknown `id`. */
+  queuedBytes(id: bigint): number {
+    return this.#peers.get(id)?.queuedBytes ?? 0;
+  }
+
   /** Since when member `id` is reached without a failure, monotonic ms; null: it is not. */
   activeSinceMs(id: bigint): number | null {
     return this.#peers.get(id)?.activeSinceMs ?? null;

@@ -1,5 +1,6 @@
 import type { RequestError } from "../../apply/errors.ts";
 import { NOBODY, ProposalTable } from "../../consensus/group/proposal-table.ts";
+import { UNAPPLIED_BYTES_MAX } from "../../consensus/group/proposals.ts";
 import { joinLeaseId } from "../../lease/lease-id.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
@@ -111,14 +112,15 @@ export class Proposer {
     token: Token,
   ): void {
     const { clock, consensus, maxRequestBytes } = this.#options;
-    const requestId = this.#table.add(token, clock.monotonicMs());
+    // On a follower only this table knows how much was forwarded and is not applied yet.
+    const isFull = this.#table.waitingBytes >= UNAPPLIED_BYTES_MAX;
+    const requestId = this.#table.add(token, clock.monotonicMs(), range.end - range.start);
     const data = this.#encoder.encode(field, bytes, range, requestId);
     if (data.length > maxRequestBytes) {
       this.#refuse(requestId, WIRE_ERRORS.requestTooLarge);
       return;
     }
-    const refusal = consensus.propose(data);
-    if (refusal === null) return;
+    if (!isFull && consensus.propose(data) === null) return;
     this.failures += 1;
     this.#refuse(requestId, WIRE_ERRORS.tooManyRequests);
   }

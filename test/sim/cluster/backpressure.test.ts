@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ClusterWorld, putBytes } from "./world.ts";
+
+const PUT = putBytes("k", "x".repeat(1024 * 1024));
+
+/** A cluster whose follower is given puts of a mebibyte. `outcomes` counts them by their text. */
+function throughFollower(seed: number) {
+  const world = new ClusterWorld(seed, 2);
+  world.start();
+  const leader = world.newLeader();
+  world.clock.runFor(2000);
+  const follower = world.machines.find((machine) => machine !== leader)!;
+  const outcomes: Record<string, number> = {};
+  const put = (count: number): void => {
+    for (let i = 0; i < count; i += 1) {
+      follower.member!.call("Put", PUT, (outcome) => {
+        const text = outcome.ok ? "ok" : outcome.text;
+        outcomes[text] = (outcomes[text] ?? 0) + 1;
+      });
+    }
+  };
+  return { world, leader, follower, put, outcomes };
+}
+
+test("a burst through a follower that is larger than the queue to the leader loses nothing", () => {
+  const { world, put, outcomes } = throughFollower(130);
+  put(40);
+  world.clock.runFor(10_000);
+  assert.deepEqual(outcomes, { ok: 40 });
+});
+
+test("while nothing is committed, a follower refuses what is beyond 128 MiB", () => {
+  const { world, leader, put, outcomes } = throughFollower(131);
+  Object.assign(leader.diskMs, { min: 1e9, max: 1e9 });
+  for (let i = 0; i < 140; i += 1) {
+    put(1);
+    world.clock.runFor(2);
+  }
+  assert.deepEqual(outcomes, { "etcdserver: too many requests": 12 });
+});
+
+test("a leader holds no more than 256 MiB of what others forward", () => {
+  const { world, leader, follower } = throughFollower(132);
+  for (const { diskMs } of world.machines) Object.assign(diskMs, { min: 1e9, max: 1e9 });
+  // Past the follower's own limit, which an etcd does not have.
+  for (let i = 0; i < 300; i += 1) {
+    follower.member!.replica.group.propose(PUT);
+    world.clock.runFor(2);
+  }
+  const { group } = leader.member!.replica;
+  assert.equal(group.lastIndex - group.commitIndex, 256);
+});
