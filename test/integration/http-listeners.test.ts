@@ -65,6 +65,8 @@ test("the peer port tells an etcd that joins the members, the versions, and of n
       const { header } = await client.maintenance.status();
       assert.equal(headers.get("x-etcd-cluster-id"), header.clusterId.toString(16));
       assert.equal((await fetch(`${url}/downgrade/enabled`, { method: "POST" })).status, 405);
+      assert.equal((await fetch(`${url}/version`, { method: "POST" })).status, 405);
+      assert.equal((await fetch(`${url}/leases`)).status, 405);
     } finally {
       client.close();
       await server.end("SIGKILL");

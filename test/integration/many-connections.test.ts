@@ -12,7 +12,7 @@ const DESCRIPTORS = 600;
 const SEGMENT_BYTES = 100_000;
 const LIMITED = `ulimit -n ${DESCRIPTORS} && exec "$0" "$@"`;
 
-test("clients with connections without end leave a member the files it needs", async (t) => {
+test("connections without end, to both ports, leave a member the files it needs", async (t) => {
   await withTempDir(async (dir) => {
     const [port, peerPort] = (await freePorts(2)) as [number, number];
     const [url, peerUrl] = [`http://127.0.0.1:${port}`, `http://127.0.0.1:${peerPort}`];
@@ -29,7 +29,11 @@ test("clients with connections without end leave a member the files it needs", a
     const client = new Client({ endpoints: [url] });
     t.after(() => client.close());
     await client.kv.put("k", "before");
-    const sockets = Array.from({ length: DESCRIPTORS }, () => net.connect(port, "127.0.0.1"));
+    // That opens the peer port.
+    await client.cluster.memberAdd(["http://127.0.0.1:1"], { isLearner: true });
+    const sockets = [port, peerPort].flatMap((to) =>
+      Array.from({ length: DESCRIPTORS }, () => net.connect(to, "127.0.0.1")),
+    );
     t.after(() => sockets.forEach((socket) => socket.destroy()));
     for (const socket of sockets) socket.on("error", () => {});
     await Promise.all(sockets.map(async (socket) => once(socket, "connect").catch(() => {})));

@@ -3,14 +3,15 @@
  * member off from the others or lets it back, and when the program ends, in whatever way, so does
  * the member.
  */
-import { NodeNetwork } from "../../platform/node/network.ts";
 import { nodePlatform } from "../../platform/node/platform.ts";
 import { runProgram } from "../server/program.ts";
 import { CuttableNetwork } from "./cuttable-network.ts";
 
-const network = new CuttableNetwork(new NodeNetwork());
-const end = (): void => void process.kill(process.pid, "SIGKILL");
-process.stdin.on("data", (bytes: Uint8Array) => bytes.forEach(() => network.toggle()));
-process.stdin.on("end", end).on("error", end).unref();
-
-await runProgram((logger) => ({ ...nodePlatform(logger), network }));
+await runProgram((logger) => {
+  const platform = nodePlatform(logger);
+  const network = new CuttableNetwork(platform.network);
+  const end = (): void => void process.kill(process.pid, "SIGKILL");
+  process.stdin.on("data", (bytes: Uint8Array) => bytes.forEach(() => network.toggle()));
+  process.stdin.on("end", end).on("error", end).unref();
+  return { ...platform, network };
+});

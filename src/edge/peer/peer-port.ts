@@ -1,5 +1,12 @@
+import type { Clock } from "../../platform/clock.ts";
 import type { Address, ByteSocket, Listener, Network } from "../../platform/network.ts";
 import { type Serve, ServerConnection } from "../../wire/http1/server.ts";
+
+/**
+ * A caller whose turn it is, and who is silent from one look to the next, is cut off, ms. etcd
+ * allows 5 s; here a leader whose disk stalls for that long need not send its state again.
+ */
+const SILENCE_MS = 15_000;
 
 /** What the handler of a request can do with its connection. */
 export interface PeerConnection {
@@ -13,14 +20,19 @@ export interface PeerConnection {
 /** The listening addresses for other members, which speak HTTP/1.1. */
 export class PeerPort {
   readonly #network: Network;
+  readonly #clock: Clock;
   readonly #serve: (connection: PeerConnection) => Serve;
   readonly #sockets = new Set<ByteSocket>();
   readonly #listeners: Listener[] = [];
   #isClosed = false;
 
   /** `serve` makes the handler of one connection's requests. */
-  constructor(network: Network, serve: (connection: PeerConnection) => Serve) {
+  constructor(
+    { network, clock }: { readonly network: Network; readonly clock: Clock },
+    serve: (connection: PeerConnection) => Serve,
+  ) {
     this.#network = network;
+    this.#clock = clock;
     this.#serve = serve;
   }
 
@@ -48,17 +60,37 @@ export class PeerPort {
 
   #accept(socket: ByteSocket): void {
     this.#sockets.add(socket);
+    let wasActive = false;
+    let isPaused = false;
     const connection: PeerConnection = {
-      pause: () => socket.pause(),
-      resume: () => socket.resume(),
+      pause: () => {
+        isPaused = true;
+        socket.pause();
+      },
+      resume: () => {
+        isPaused = false;
+        wasActive = true;
+        socket.resume();
+      },
       onClose: () => {},
     };
     const http = new ServerConnection(socket, this.#serve(connection));
+    const look = (): void => {
+      const isOurTurn = isPaused || http.isAnswering;
+      if (wasActive || isOurTurn) timer = this.#clock.startTimer(SILENCE_MS, look);
+      else socket.destroy();
+      wasActive = isOurTurn;
+    };
+    let timer = this.#clock.startTimer(SILENCE_MS, look);
     socket.attach({
-      onData: (chunk) => http.push(chunk),
+      onData: (chunk) => {
+        wasActive = true;
+        http.push(chunk);
+      },
       onDrain: () => {},
       onEnd: () => socket.end(),
       onClose: () => {
+        this.#clock.cancelTimer(timer);
         this.#sockets.delete(socket);
         connection.onClose();
       },

@@ -9,7 +9,7 @@ import type { NoLease, PeerLeases } from "../../service/lease/peer-leases.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import { wholeBody } from "../../wire/http1/whole-body.ts";
-import { plainError } from "./raft-routes.ts";
+import { plainError, wrongMethod } from "./raft-routes.ts";
 
 /** etcd's limit for a request. */
 const QUESTION_BYTES_MAX = 64 * 1024;
@@ -21,6 +21,10 @@ const PROTOBUF: readonly HeadField[] = [["Content-Type", "application/protobuf"]
  */
 export function serveLeases(exchange: Exchange, leases: PeerLeases): ReturnType<Serve> {
   return wholeBody(QUESTION_BYTES_MAX, (body) => {
+    if (exchange.head.line[0] !== "POST") {
+      exchange.reply(...wrongMethod("POST"));
+      return;
+    }
     if (body === null) {
       exchange.reply(...plainError(413, "request body too large"));
       return;

@@ -11,7 +11,7 @@ import { HASH_PATH } from "../corruption/hash-messages.ts";
 import { serveHash } from "../corruption/hash-route.ts";
 import { serveLeases } from "./lease-routes.ts";
 import { PROMOTE_PATH, servePromote } from "./promote-route.ts";
-import { plainError, RaftRoutes, type RaftRoutesOptions } from "./raft-routes.ts";
+import { RaftRoutes, type RaftRoutesOptions, wrongMethod } from "./raft-routes.ts";
 
 /** Options of `PeerRoutes`. */
 export interface PeerRoutesOptions extends RaftRoutesOptions {
@@ -83,15 +83,18 @@ export class PeerRoutes {
 
   #answerGet({ head, reply }: Exchange, type: string, body: string): void {
     if (head.line[0] !== "GET") {
-      const [status, fields, text] = plainError(405, "Method Not Allowed");
-      reply(status, [["Allow", "GET"], ...fields], text);
+      reply(...wrongMethod("GET"));
       return;
     }
     const cluster: HeadField = ["X-Etcd-Cluster-ID", this.#options.clusterId.toString(16)];
     reply(200, [cluster, ["Content-Type", type]], body);
   }
 
-  #version({ reply }: Exchange): void {
+  #version({ head, reply }: Exchange): void {
+    if (head.line[0] !== "GET") {
+      reply(...wrongMethod("GET"));
+      return;
+    }
     const { server, cluster, storage } = this.#options.versions();
     const text = `{"etcdserver":"${server}","etcdcluster":"${cluster}","storage":"${storage}"}`;
     reply(200, [["Content-Type", "application/json"]], text);

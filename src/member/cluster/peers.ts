@@ -7,13 +7,14 @@ import type { Group } from "../../consensus/group/group.ts";
 import type { Lessor } from "../../lease/lessor.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { encodeClusterVersionSetRequestToBytes } from "../../proto/gen/membershippb.ts";
+import { type Message, MessageType } from "../../raft/message.ts";
 import { EMULATED_VERSION, reportedStorageVersion } from "../../cluster/emulated-version.ts";
 import { proposalTimeoutMs, RequestField } from "../../service/propose/proposer.ts";
 import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
 import type { Service } from "../../service/service.ts";
 import type { MemberConfig, MemberUrl } from "../config.ts";
 import { CorruptionMonitor } from "../corruption/monitor.ts";
-import { listenError, RemovedError, type StartError } from "../start-error.ts";
+import { listenError, RemovedError, StartError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 import { newControl } from "./control.ts";
 import { PeerRoutes } from "./peer-routes.ts";
@@ -85,7 +86,7 @@ export class Peers {
         serverVersion: EMULATED_VERSION,
         peerUrls: config.initialAdvertisePeerUrls.map(({ text }) => text),
       },
-      onMessage: (message) => group().receive(message),
+      onMessage: (message) => this.#receive(message),
       onUnreachable: (id) => group().reportUnreachable(id),
       onSnapshotDone: (id, isDelivered) => group().reportSnapshot(id, isDelivered),
       openImage: options.openImage,
@@ -124,6 +125,17 @@ export class Peers {
         service().proposer.proposeInternal(RequestField.clusterVersionSet, request, () => {});
       },
     });
+  }
+
+  /** A heartbeat commits only what this member has acknowledged; the Raft core asserts that. */
+  #receive(message: Message): void {
+    const group = this.#options.group();
+    const { type, term, commit } = message;
+    if (type === MessageType.heartbeat && term >= group.term && commit > group.lastIndex) {
+      const text = `this member has acknowledged entry ${commit}, and its log ends before`;
+      const remedy = "Its data were lost or replaced: remove it from the cluster, and add it anew.";
+      this.#options.onFatal(new StartError(text, remedy));
+    } else group.receive(message);
   }
 
   /** To be called once a tick. */
@@ -182,6 +194,7 @@ export class Peers {
   stop(): void {
     this.#isStopped = true;
     this.transport.stop();
+    this.leases.stop();
     this.#port?.close();
   }
 
@@ -238,7 +251,7 @@ export class Peers {
         storage: reportedStorageVersion(membership.clusterVersion),
       }),
     });
-    return new PeerPort(platform.network, (connection) => routes.serve(connection));
+    return new PeerPort(platform, (connection) => routes.serve(connection));
   }
 
   #removed(): void {

@@ -3,7 +3,7 @@ import type { MemberChanges } from "../../service/cluster/member-changes.ts";
 import { WIRE_ERRORS } from "../../service/errors.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { Exchange } from "../../wire/http1/server.ts";
-import { plainError } from "./raft-routes.ts";
+import { plainError, wrongMethod } from "./raft-routes.ts";
 
 /** The path; the id follows in decimal. */
 export const PROMOTE_PATH = "/members/promote/";
@@ -13,8 +13,7 @@ const JSON_FIELD: HeadField = ["Content-Type", "application/json"];
 export function servePromote(exchange: Exchange, changes: MemberChanges): void {
   const [method, path] = exchange.head.line;
   if (method !== "POST") {
-    const [status, fields, text] = plainError(405, "Method Not Allowed");
-    exchange.reply(status, [["Allow", "POST"], ...fields], text);
+    exchange.reply(...wrongMethod("POST"));
     return;
   }
   const text = path.slice(PROMOTE_PATH.length);

@@ -46,6 +46,12 @@ export function plainError(status: number, text: string): [number, HeadField[], 
   return [status, fields, `${text}\n`];
 }
 
+/** The answer to a request with another method than the `allowed` one. */
+export function wrongMethod(allowed: string): [number, HeadField[], string] {
+  const [status, fields, text] = plainError(405, "Method Not Allowed");
+  return [status, [["Allow", allowed], ...fields], text];
+}
+
 /** Serves what members say to each other about the log: `/raft` and the streams. */
 export class RaftRoutes {
   readonly #transport: Transport;
@@ -72,8 +78,7 @@ export class RaftRoutes {
     if (!isStream && path !== "/raft" && path !== SNAPSHOT_PATH) {
       exchange.reply(...plainError(404, "404 page not found"));
     } else if (method !== allowed) {
-      const [status, fields, text] = plainError(405, "Method Not Allowed");
-      exchange.reply(status, [["Allow", allowed], ...fields], text);
+      exchange.reply(...wrongMethod(allowed));
     } else if (this.#greet(exchange)) {
       if (path === SNAPSHOT_PATH) return this.#snapshot(exchange, connection);
       if (!isStream) return this.#post(exchange);

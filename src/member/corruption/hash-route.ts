@@ -3,7 +3,7 @@ import type { KvHashes } from "../../service/maintenance/kv-hashes.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import { wholeBody } from "../../wire/http1/whole-body.ts";
-import { plainError } from "../cluster/raft-routes.ts";
+import { plainError, wrongMethod } from "../cluster/raft-routes.ts";
 import { encodeHashAnswer, readHashQuestion } from "./hash-messages.ts";
 
 /** A request holds one number. */
@@ -30,8 +30,7 @@ export function serveHash(
   return wholeBody(QUESTION_BYTES_MAX, (body) => {
     const revision = body === null ? null : readHashQuestion(body);
     if (line[0] !== "GET") {
-      const [status, plain, text] = plainError(405, "Method Not Allowed");
-      exchange.reply(status, [["Allow", "GET"], ...plain], text);
+      exchange.reply(...wrongMethod("GET"));
     } else if ((fields.get("x-etcd-cluster-id") || cluster) !== cluster) {
       exchange.reply(...plainError(412, "cluster ID mismatch"));
     } else if (revision === null) {

@@ -193,7 +193,7 @@ test("connections beyond the limit are closed; one that ends makes room", async 
 test("what clients may have leaves enough to the member", () => {
   assert.equal(clientConnectionsMax(20_000), 19_744);
   assert.equal(clientConnectionsMax(300), 150);
-  assert.equal(clientConnectionsMax(0), Infinity, "the system does not say");
+  assert.equal(clientConnectionsMax(Infinity), Infinity, "the system does not say");
 });
 
 test("connect: both ends of a stream of our own", async (t) => {

@@ -10,10 +10,15 @@ import { NodeRandom } from "./random.ts";
 import { NodeResolver } from "./resolver.ts";
 
 /**
- * Open files and sockets that clients cannot use: they are for the log, the database, other members
- * and Node itself. etcd reserves 150.
+ * Open files and sockets that clients cannot use: they are for the log, the database, calls to
+ * other members and Node itself. etcd reserves 150.
  */
 const RESERVED_DESCRIPTORS = 256;
+/**
+ * Connections to the peer port, if a quarter of all descriptors is not less. A member in Skein
+ * needs some 130, mostly for leases; one in etcd has no limit.
+ */
+const PEER_CONNECTIONS_MAX = 4096;
 
 /** The platform of a real process, with its means to close it. */
 export interface NodePlatform extends Platform {
@@ -26,11 +31,14 @@ export function nodePlatform(logger: Logger): NodePlatform {
   const disk = new NodeDisk();
   const metrics = new MetricsRegistry();
   const stopSampling = registerProcessMetrics(metrics);
+  const descriptorsMax = maxDescriptors() || Infinity;
+  const peersMax = Math.min(PEER_CONNECTIONS_MAX, Math.floor(descriptorsMax / 4));
+  const clientsMax = clientConnectionsMax(descriptorsMax - peersMax);
   return {
     clock: new NodeClock(),
     disk,
-    network: new NodeNetwork(),
-    clientNetwork: new NodeNetwork({ maxConnections: clientConnectionsMax(maxDescriptors()) }),
+    network: new NodeNetwork({ maxConnections: peersMax }),
+    clientNetwork: new NodeNetwork({ maxConnections: clientsMax }),
     resolver: new NodeResolver(),
     random: new NodeRandom(),
     crypto: nodeCrypto,
@@ -45,9 +53,8 @@ export function nodePlatform(logger: Logger): NodePlatform {
 
 /**
  * How many connections clients may have when the process may open `descriptorsMax` files and
- * sockets; 0 means unknown. A member that cannot open the next segment of its log stops.
+ * sockets for them and itself. A member that cannot open the next segment of its log stops.
  */
 export function clientConnectionsMax(descriptorsMax: number): number {
-  if (descriptorsMax === 0) return Infinity;
   return Math.max(descriptorsMax - RESERVED_DESCRIPTORS, Math.floor(descriptorsMax / 2));
 }

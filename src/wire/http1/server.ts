@@ -36,6 +36,9 @@ const REASONS: Readonly<Record<number, string>> = {
   503: "Service Unavailable",
 };
 
+/** A client that asks again with this much of its answers unread would pile them up. */
+const UNREAD_BYTES_MAX = 256 * 1024;
+
 const NOBODY = { onBody: () => {}, onEnd: () => {} };
 
 /** The server's side of one HTTP/1.1 connection: one request after the other (RFC 9112). */
@@ -45,6 +48,7 @@ export class ServerConnection {
   readonly #reader: MessageReader;
   #taker: ReturnType<Serve> = NOBODY;
   #isAnswered = true;
+  #isRequestComplete = false;
 
   constructor(wire: Wire, serve: Serve) {
     this.#wire = wire;
@@ -53,11 +57,19 @@ export class ServerConnection {
       {
         onHead: (head) => this.#begin(head),
         onBody: (bytes, start, end) => this.#taker.onBody(bytes, start, end),
-        onEnd: () => this.#taker.onEnd(),
+        onEnd: () => {
+          this.#isRequestComplete = true;
+          this.#taker.onEnd();
+        },
         onMalformed: (reason) => this.#refuse(reason),
       },
       false,
     );
+  }
+
+  /** True while the client has nothing to send: it waits for an answer, or reads a stream. */
+  get isAnswering(): boolean {
+    return this.#isRequestComplete && !this.#isAnswered;
   }
 
   /** Reads bytes from the client. */
@@ -66,8 +78,9 @@ export class ServerConnection {
   }
 
   #begin(head: Head): void {
+    this.#isRequestComplete = false;
     // Members do not send a request before they have the answer to the last one.
-    if (!this.#isAnswered) {
+    if (!this.#isAnswered || this.#wire.queuedBytes() > UNREAD_BYTES_MAX) {
       this.#refuse("a request before the answer to the last one");
       return;
     }
@@ -102,6 +115,8 @@ export class ServerConnection {
 
   #refuse(reason: string): void {
     this.#reader.stop();
+    this.#taker = NOBODY;
+    this.#isAnswered = true;
     const body = new TextEncoder().encode(`400 Bad Request: ${reason}`);
     const fields: HeadField[] = [
       ["Connection", "close"],

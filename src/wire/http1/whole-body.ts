@@ -1,4 +1,4 @@
-import { copyOf, joinBytes } from "../../base/span.ts";
+import { ByteWriter } from "../../base/byte-writer.ts";
 import type { Serve } from "./server.ts";
 
 /**
@@ -9,13 +9,14 @@ export function wholeBody(
   bytesMax: number,
   done: (body: Uint8Array | null) => void,
 ): ReturnType<Serve> {
-  const parts: Uint8Array[] = [];
+  // One buffer: a list of tiny chunks would take a hundred times their bytes.
+  const body = new ByteWriter();
   let bytes = 0;
   return {
     onBody: (chunk, start, end) => {
       bytes += end - start;
-      if (bytes <= bytesMax) parts.push(copyOf(chunk, start, end));
+      if (bytes <= bytesMax) body.raw(chunk, start, end);
     },
-    onEnd: () => done(bytes > bytesMax ? null : joinBytes(parts)),
+    onEnd: () => done(bytes > bytesMax ? null : body.bytes.slice(0, bytes)),
   };
 }

@@ -400,3 +400,15 @@ test("a newcomer with a higher --max-learners does not take a learner that was r
     first.member!.replica.membership.confState(),
   );
 });
+
+test("a member that lost its disk and joins as who it was stops, and says what to do", () => {
+  const world = new ClusterWorld(21, 3);
+  world.start();
+  const leader = world.newLeader();
+  world.clock.runFor(HEALTHY_MS);
+  const wiped = world.machines.find((machine) => machine !== leader)!;
+  world.loseDisk(wiped);
+  assert.equal(world.join(wiped), undefined);
+  world.clock.runFor(1000);
+  assert.match(world.fatal[0]!.message, /has acknowledged entry \d+, and its log ends before/);
+});
