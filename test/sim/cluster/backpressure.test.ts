@@ -18,25 +18,25 @@ function throughFollower(seed: number) {
         const text = outcome.ok ? "ok" : outcome.text;
         outcomes[text] = (outcomes[text] ?? 0) + 1;
       });
+      world.clock.runFor(2);
     }
   };
   return { world, leader, follower, put, outcomes };
 }
 
 test("a burst through a follower that is larger than the queue to the leader loses nothing", () => {
-  const { world, put, outcomes } = throughFollower(130);
+  const { world, leader, put, outcomes } = throughFollower(130);
+  world.stall(leader);
   put(40);
+  world.resume(leader);
   world.clock.runFor(10_000);
   assert.deepEqual(outcomes, { ok: 40 });
 });
 
 test("while nothing is committed, a follower refuses what is beyond 128 MiB", () => {
-  const { world, leader, put, outcomes } = throughFollower(131);
+  const { leader, put, outcomes } = throughFollower(131);
   Object.assign(leader.diskMs, { min: 1e9, max: 1e9 });
-  for (let i = 0; i < 140; i += 1) {
-    put(1);
-    world.clock.runFor(2);
-  }
+  put(140);
   assert.deepEqual(outcomes, { "etcdserver: too many requests": 12 });
 });
 
