@@ -15,7 +15,7 @@ export class WaitingProposals {
   #entries: Entry[] = [];
   #payloadBytes = 0;
   /** How many of them have waited for a leader since when, oldest first. */
-  #held: { readonly count: number; readonly sinceMs: number }[] = [];
+  #held: { count: number; readonly sinceMs: number }[] = [];
 
   get count(): number {
     return this.#entries.length;
@@ -32,8 +32,8 @@ export class WaitingProposals {
 
   /** The oldest, as many as go in one message; at least one when there are any. */
   take(): readonly Entry[] {
-    this.#held = [];
     if (this.#payloadBytes <= MESSAGE_BYTES_MAX) {
+      this.#held = [];
       const all = this.#entries;
       this.#entries = [];
       this.#payloadBytes = 0;
@@ -48,7 +48,16 @@ export class WaitingProposals {
     }
     const taken = this.#entries.splice(0, count);
     for (const { data } of taken) this.#payloadBytes -= data.length;
+    this.#release(count);
     return taken;
+  }
+
+  /** Forgets the age of the oldest `count`. The others keep theirs. */
+  #release(count: number): void {
+    const held = this.#held;
+    let left = count;
+    while (held.length > 0 && held[0]!.count <= left) left -= held.shift()!.count;
+    if (held.length > 0) held[0]!.count -= left;
   }
 
   /** Puts back entries from `take` that the Raft core refused. */
