@@ -64,8 +64,8 @@ export class MembershipEntries {
     if (version === null || compareVersions(version, CHECKS_PROMOTIONS) < 0) return;
     throw new Error(
       `the cluster promotes learner ${nodeId.toString(16)}, which this member does not know: ` +
-        `its --max-learners (${learnersMax}) is or was below that of the others. ` +
-        "Remove this member, and add it again with their value.",
+        `its --max-learners (${learnersMax}) is below what the cluster had then. ` +
+        "Remove this member, and add it again with the higher value.",
     );
   }
 

@@ -18,6 +18,8 @@ export interface Platform {
   readonly network: Network;
   /** For listeners of clients, who may not take all there is; absent: `network`. */
   readonly clientNetwork?: Network;
+  /** How many connections the peer port may have; no limit without it. */
+  readonly peerConnectionsMax?: number;
   readonly resolver: Resolver;
   readonly random: Random;
   readonly crypto: Crypto;

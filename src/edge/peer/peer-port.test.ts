@@ -9,13 +9,15 @@ const ADDRESS = { kind: "tcp", host: "member", port: 2380 } as const;
 const get = (path: string): string => `GET ${path} HTTP/1.1\r\n\r\n`;
 const post = (path: string): string => `POST ${path} HTTP/1.1\r\nContent-Length: 99\r\n\r\n`;
 
-/** A connection to a port that does what the path of a request says. */
-function dial() {
+/** A port for three connections that does what the path of a request says. */
+function newPort() {
   const clock = new VirtualClock();
   const hub = new VirtualSwitch({ clock, seed: 1 });
-  const seen = { requests: 0, isClosed: false };
-  const port = new PeerPort({ clock, network: hub.host("member") }, (connection) => {
-    connection.onClose = () => void (seen.isClosed = true);
+  const seen = { requests: 0, accepted: 0, closed: [] as number[] };
+  const platform = { clock, network: hub.host("member"), peerConnectionsMax: 3 };
+  const port = new PeerPort(platform, (connection) => {
+    const number = seen.accepted++;
+    connection.onClose = () => void seen.closed.push(number);
     return ({ head, reply, stream }) => {
       const path = head.line[1];
       seen.requests += 1;
@@ -27,10 +29,19 @@ function dial() {
   });
   port.listen(ADDRESS, () => {});
   clock.runFor(10);
-  const sockets: ByteSocket[] = [];
-  hub.host("caller").connect(ADDRESS, (socket) => sockets.push(socket), assert.ifError);
-  clock.runFor(10);
-  return { clock, seen, write: (text: string) => sockets[0]!.write(Buffer.from(text)) };
+  /** Sends `first` on a new connection; returns what sends more. */
+  const dial = (first: string) => {
+    const sockets: ByteSocket[] = [];
+    hub.host("caller").connect(ADDRESS, (socket) => sockets.push(socket), assert.ifError);
+    clock.runFor(10);
+    const write = (text: string): void => {
+      sockets[0]!.write(Buffer.from(text));
+      clock.runFor(10);
+    };
+    write(first);
+    return write;
+  };
+  return { clock, seen, dial };
 }
 
 const SILENCES = [
@@ -44,27 +55,37 @@ const SILENCES = [
 
 for (const [when, text, isClosed] of SILENCES) {
   test(`a caller that is silent ${when} ${isClosed ? "is cut off" : "stays"}`, () => {
-    const { clock, seen, write } = dial();
-    write(text);
+    const { clock, seen, dial } = newPort();
+    dial(text);
     clock.runFor(60_000);
-    assert.equal(seen.isClosed, isClosed);
+    assert.equal(seen.closed.includes(0), isClosed);
   });
 }
 
 test("a slow upload goes on", () => {
-  const { clock, seen, write } = dial();
-  write(post("/wait"));
+  const { clock, seen, dial } = newPort();
+  const write = dial(post("/wait"));
   for (let i = 0; i < 10; i += 1) {
     clock.runFor(14_000);
     write("x");
   }
-  assert.equal(seen.isClosed, false);
+  assert.equal(seen.closed.includes(0), false);
 });
 
 test("answers that nobody reads do not pile up", () => {
-  const { clock, seen, write } = dial();
-  write(get("/answer").repeat(1000));
+  const { clock, seen, dial } = newPort();
+  dial(get("/answer").repeat(1000));
   clock.runFor(60_000);
   assert.ok(seen.requests < 100, `${seen.requests} answers`);
-  assert.ok(seen.isClosed);
+  assert.ok(seen.closed.includes(0));
+});
+
+test("at the limit the longest idle connection makes room; streams and uploads stay", () => {
+  const { seen, dial } = newPort();
+  dial(get("/stream"));
+  const upload = dial(post("/wait"));
+  dial(get("/answer"));
+  upload("x");
+  dial(get("/stream"));
+  assert.deepEqual([seen.closed, seen.requests], [[2], 4]);
 });

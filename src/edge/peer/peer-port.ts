@@ -1,5 +1,6 @@
 import type { Clock } from "../../platform/clock.ts";
 import type { Address, ByteSocket, Listener, Network } from "../../platform/network.ts";
+import type { Platform } from "../../platform/platform.ts";
 import { type Serve, ServerConnection } from "../../wire/http1/server.ts";
 
 /**
@@ -22,17 +23,20 @@ export class PeerPort {
   readonly #network: Network;
   readonly #clock: Clock;
   readonly #serve: (connection: PeerConnection) => Serve;
-  readonly #sockets = new Set<ByteSocket>();
+  readonly #connectionsMax: number;
+  /** Open connections, the longest silent first; for each, whether it waits for this member. */
+  readonly #sockets = new Map<ByteSocket, () => boolean>();
   readonly #listeners: Listener[] = [];
   #isClosed = false;
 
   /** `serve` makes the handler of one connection's requests. */
   constructor(
-    { network, clock }: { readonly network: Network; readonly clock: Clock },
+    platform: Pick<Platform, "network" | "clock" | "peerConnectionsMax">,
     serve: (connection: PeerConnection) => Serve,
   ) {
-    this.#network = network;
-    this.#clock = clock;
+    this.#network = platform.network;
+    this.#clock = platform.clock;
+    this.#connectionsMax = platform.peerConnectionsMax ?? Infinity;
     this.#serve = serve;
   }
 
@@ -55,11 +59,10 @@ export class PeerPort {
   close(): void {
     this.#isClosed = true;
     for (const listener of this.#listeners) listener.close();
-    for (const socket of this.#sockets) socket.destroy();
+    for (const socket of this.#sockets.keys()) socket.destroy();
   }
 
   #accept(socket: ByteSocket): void {
-    this.#sockets.add(socket);
     let wasActive = false;
     let isPaused = false;
     const connection: PeerConnection = {
@@ -75,16 +78,17 @@ export class PeerPort {
       onClose: () => {},
     };
     const http = new ServerConnection(socket, this.#serve(connection));
+    const isOurTurn = (): boolean => isPaused || http.isAnswering;
     const look = (): void => {
-      const isOurTurn = isPaused || http.isAnswering;
-      if (wasActive || isOurTurn) timer = this.#clock.startTimer(SILENCE_MS, look);
+      if (wasActive || isOurTurn()) timer = this.#clock.startTimer(SILENCE_MS, look);
       else socket.destroy();
-      wasActive = isOurTurn;
+      wasActive = isOurTurn();
     };
     let timer = this.#clock.startTimer(SILENCE_MS, look);
     socket.attach({
       onData: (chunk) => {
         wasActive = true;
+        if (this.#sockets.delete(socket)) this.#sockets.set(socket, isOurTurn);
         http.push(chunk);
       },
       onDrain: () => {},
@@ -95,5 +99,20 @@ export class PeerPort {
         connection.onClose();
       },
     });
+    this.#sockets.set(socket, isOurTurn);
+    if (this.#sockets.size > this.#connectionsMax) this.#evict();
+  }
+
+  /**
+   * Closes the longest silent connection that waits for nothing; at worst the newest. An etcd keeps
+   * a thousand idle ones, which must not lock out other members.
+   */
+  #evict(): void {
+    for (const [socket, isOurTurn] of this.#sockets) {
+      if (isOurTurn()) continue;
+      this.#sockets.delete(socket);
+      socket.destroy();
+      return;
+    }
   }
 }

@@ -37,7 +37,8 @@ export function nodePlatform(logger: Logger): NodePlatform {
   return {
     clock: new NodeClock(),
     disk,
-    network: new NodeNetwork({ maxConnections: peersMax }),
+    network: new NodeNetwork(),
+    peerConnectionsMax: peersMax,
     clientNetwork: new NodeNetwork({ maxConnections: clientsMax }),
     resolver: new NodeResolver(),
     random: new NodeRandom(),
