@@ -8,7 +8,7 @@ import { runDisk } from "./disk/figures.ts";
 import { measureMemory } from "./disk/memory.ts";
 import { measureRestart } from "./disk/restart.ts";
 import { measureSize } from "./disk/size.ts";
-import { measureUpkeep, measureUpkeepApart } from "./disk/upkeep.ts";
+import { measureUpkeep, measureUpkeepApart } from "./disk/maintenance.ts";
 import { compareCommits } from "./recorded.ts";
 import { floorTable, missesFloor, terminalTable, writeReport } from "./report.ts";
 import { writeResults } from "./results.ts";

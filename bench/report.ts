@@ -1,7 +1,7 @@
 /** Writes results as tables, for the terminal and for `bench/RESULTS.md`. */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { checkFloors, cpu, FLOORS, speed } from "./floors.ts";
+import { checkFloors, cpu, FLOORS, speed } from "./targets.ts";
 import { ratio } from "./results.ts";
 import type { Medians, Recorded } from "./results.ts";
 import { SERVER_NAMES } from "./servers.ts";

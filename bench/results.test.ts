@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkFloors } from "./floors.ts";
+import { checkFloors } from "./targets.ts";
 import { median } from "./proc.ts";
 import { terminalTable } from "./report.ts";
 import { compareCpu, lowestCpuOf, mediansOf } from "./results.ts";

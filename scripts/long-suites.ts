@@ -25,8 +25,8 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "a Raft group in one process, broken in every way; --from N --to M: these seeds",
     inCi: true,
   },
-  "planted-raft": {
-    module: "test/raft/planted/suite.ts",
+  "mutation-raft": {
+    module: "test/raft/mutation/suite.ts",
     what: "mistakes put into copies of the Raft core: which seed finds each; --only PATTERN",
     inCi: false,
   },
@@ -35,8 +35,8 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "every state of the Raft world that is too large for npm test",
     inCi: false,
   },
-  "planted-model": {
-    module: "test/raft/planted/model-suite.ts",
+  "mutation-model": {
+    module: "test/raft/mutation/model-suite.ts",
     what: "mistakes put into copies of the Raft core, which the model check alone must find",
     inCi: false,
   },
@@ -60,8 +60,8 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "the same to clusters of three members, each request to any of them",
     inCi: true,
   },
-  planted: {
-    module: "test/compat/differential/planted/suite.ts",
+  "mutation-differential": {
+    module: "test/compat/differential/mutation/suite.ts",
     what: "faults planted in copies of the source, one at a time, until differential sees each",
     inCi: false,
   },
@@ -155,13 +155,13 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "every byte of a small log and a small database changed, every length cut",
     inCi: true,
   },
-  siege: {
-    module: "test/sim/cluster/siege/suite.ts",
+  "cluster-sim": {
+    module: "test/sim/cluster/simulation/suite.ts",
     what: "clusters of whole members in virtual time, broken in every way; --from N --to M",
     inCi: true,
   },
-  "planted-siege": {
-    module: "test/sim/planted/suite.ts",
+  "mutation-cluster": {
+    module: "test/sim/mutation/suite.ts",
     what: "mistakes put into copies of the members: which seed of siege finds each; --only PATTERN",
     inCi: false,
   },

@@ -4,9 +4,9 @@
 export { startMember } from "./member/start.ts";
 export type { StartOptions } from "./member/start.ts";
 export type { Member, MemberStatus } from "./member/member.ts";
-export type { MemberConfig } from "./member/config.ts";
-export { memberConfig } from "./member/config.ts";
-export { StartError } from "./member/start-error.ts";
+export type { MemberConfig } from "./replica/config.ts";
+export { memberConfig } from "./replica/config.ts";
+export { StartError } from "./replica/start-error.ts";
 
 // For builders: the seams, to run a member in a world of your own.
 export type { Platform } from "./platform/platform.ts";

@@ -1,8 +1,8 @@
 /** `npm run bench -- cluster`: three members of Skein and of etcd in turn under the same load. */
 import { parseArgs } from "node:util";
 import { compare } from "../compare.ts";
-import { cpu, p50, speed } from "../floors.ts";
-import type { Floor } from "../floors.ts";
+import { cpu, p50, speed } from "../targets.ts";
+import type { Floor } from "../targets.ts";
 import { figureTables, floorTable, missesFloor, terminalTable, writeSection } from "../report.ts";
 import { writeResults } from "../results.ts";
 import type { Recorded } from "../results.ts";

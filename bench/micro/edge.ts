@@ -6,14 +6,14 @@
  *   node bench/micro/edge.ts [port] [replyBytes]
  *   h2load -c16 -m8 -n 200000 -d body -H 'content-type: application/grpc' -H te:trailers URL
  */
-import { GrpcDoor } from "../../src/edge/grpc/door.ts";
+import { GrpcDoor } from "../../src/edge/grpc/server.ts";
 import { defaultGrpcLimits } from "../../src/edge/grpc/limits.ts";
 import { ClientPort } from "../../src/edge/client-port.ts";
 import { NodeClock } from "../../src/platform/node/clock.ts";
 import { NodeGzip } from "../../src/platform/node/gzip.ts";
 import { NodeNetwork } from "../../src/platform/node/network.ts";
 import type { Logger } from "../../src/platform/logger.ts";
-import type { ReplySink, RpcMethod, RpcService } from "../../src/service/rpc.ts";
+import type { ReplySink, RpcMethod, RpcService } from "../../src/rpc/rpc.ts";
 
 const METHODS: readonly RpcMethod[] = [
   { service: "etcdserverpb.KV", name: "Range", kind: "unary" },

@@ -3,11 +3,11 @@
  * key, CPU time per operation, and the longest time that one slice of background work blocks. Takes
  * CPU time and the best of several rounds, since other work on the machine disturbs that least.
  */
-import { openMemoryBackend } from "../../src/storage/backend/memory/memory-backend.ts";
-import { KeyIndex } from "../../src/mvcc/index/key-index.ts";
-import { openStore } from "../../src/mvcc/store/kv-store.ts";
-import type { FramedCopy } from "../../src/mvcc/store/store.ts";
-import { newKeyState } from "../../src/mvcc/types.ts";
+import { openMemoryBackend } from "../../src/storage/testing/memory/memory-backend.ts";
+import { KeyIndex } from "../../src/state/mvcc/index/key-index.ts";
+import { openStore } from "../../src/state/mvcc/store/kv-store.ts";
+import type { FramedCopy } from "../../src/state/mvcc/store/store.ts";
+import { newKeyState } from "../../src/state/mvcc/types.ts";
 import { newSpan } from "../../src/base/span.ts";
 
 const keyCount = Number(process.argv[2] ?? 1_000_000);

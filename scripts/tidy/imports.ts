@@ -7,10 +7,11 @@ interface Allowance {
   readonly types?: readonly string[];
 }
 
-const BELOW_MVCC = ["base", "proto", "platform", "wire", "raft", "storage"];
-const RANK_4 = ["lease", "auth", "cluster", "mvcc"];
-const BELOW_SERVICE = [...BELOW_MVCC, ...RANK_4, "consensus", "apply"];
-const BELOW_MEMBER = [...BELOW_SERVICE, "service", "edge"];
+const BELOW_STATE = ["base", "proto", "platform", "wire", "raft", "storage"];
+/** The stores of the state machine. Each may know only the types of the others. */
+const STORES = ["state/lease", "state/auth", "state/membership", "state/mvcc"];
+const BELOW_SERVICE = [...BELOW_STATE, "rpc", "state", "consensus"];
+const BELOW_MEMBER = [...BELOW_SERVICE, "service", "edge", "replica"];
 const EVERYTHING = [...BELOW_MEMBER, "member"];
 
 /** The table of ARCHITECTURE.md, "Who may import whom". Own folder always. */
@@ -21,28 +22,30 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   wire: { values: ["base", "proto", "platform"] },
   raft: { values: ["base"], types: ["proto"] },
   storage: { values: ["base", "proto", "platform"], types: ["raft"] },
-  lease: { values: BELOW_MVCC, types: RANK_4 },
-  auth: { values: BELOW_MVCC, types: RANK_4 },
-  cluster: { values: BELOW_MVCC, types: RANK_4 },
-  mvcc: { values: BELOW_MVCC, types: RANK_4 },
+  rpc: { values: ["base", "proto", "platform", "wire"] },
+  ...Object.fromEntries(STORES.map((store) => [store, { values: BELOW_STATE, types: STORES }])),
+  "state/kv": { values: [...BELOW_STATE, ...STORES] },
   consensus: {
     values: ["base", "proto", "platform", "wire", "raft", "storage/wal", "storage/snap"],
   },
-  apply: { values: [...BELOW_MVCC, ...RANK_4], types: ["consensus"] },
+  "state/apply": { values: [...BELOW_STATE, ...STORES, "state/kv"], types: ["consensus"] },
   service: { values: BELOW_SERVICE },
-  edge: { values: ["base", "proto", "platform", "wire", "service"] },
+  edge: { values: ["base", "proto", "platform", "wire", "rpc"] },
+  // The peer API is not in the method table: its routes call the transport and services directly.
+  "edge/peer": { values: [...BELOW_SERVICE, "service"] },
+  replica: { values: [...BELOW_SERVICE, "service", "edge/peer"] },
   member: { values: [...BELOW_MEMBER, "platform/node"] },
   sim: { values: EVERYTHING },
   client: { values: ["base", "proto", "wire"] },
   "cli/go": { values: ["base"] },
   // Flags, tables and exit codes in Go's manner.
-  "cli/common": { values: ["base", "cli/go"], types: ["member"] },
+  "cli/common": { values: ["base", "cli/go"], types: ["replica"] },
   "cli/server": { values: [...EVERYTHING, "platform/node", "cli/go", "cli/common"] },
   "cli/cluster": { values: ["platform/node", "cli/common", "cli/server"], types: ["platform"] },
   "cli/ctl": { values: ["client", "base", "cli/go", "cli/common"] },
   "cli/utl": {
     values: [
-      ...["storage", "mvcc", "cluster", "base", "proto", "platform", "platform/node"],
+      ...["storage", "state", "base", "proto", "platform", "platform/node"],
       ...["cli/go", "cli/common"],
     ],
   },
@@ -107,7 +110,7 @@ function rankProblem(from: string, to: string, typeOnly: boolean): string | unde
   const [own, ownSecond] = from.split("/").slice(1);
   const [other, otherSecond] = to.split("/").slice(1);
   const toNode = other === "platform" && otherSecond === "node";
-  if (own === other && !(own === "cli" && ownSecond !== otherSecond)) {
+  if (own === other && !((own === "cli" || own === "state") && ownSecond !== otherSecond)) {
     return toNode && ownSecond !== "node"
       ? "platform declares, platform/node implements"
       : undefined;

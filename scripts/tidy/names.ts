@@ -19,7 +19,7 @@ const FORBIDDEN = new Set([
 ]);
 
 /** Folders whose code never waits. */
-const PROMISE_FREE = /^src\/(raft|mvcc|lease|auth|apply)\//;
+const PROMISE_FREE = /^src\/(raft|state)\//;
 const DIGITS_ARE_FINE = /^[a-z0-9]+(-[a-z0-9]+)*(\.[a-z0-9]+)*$/;
 const LEFTOVERS = /\b(TODO|FIXME|XXX|HACK)\b/;
 
@@ -96,7 +96,7 @@ function checkPromises(source: SourceFile, report: Report): void {
     const isPromise =
       node.type === "Identifier" && node.name === "Promise" && !isLabel(node, parent);
     if (isAsync || isPromise || node.type === "AwaitExpression") {
-      report(node.start, "promises", "raft, mvcc, lease, auth and apply use no promises");
+      report(node.start, "promises", "raft and state use no promises");
     }
   });
 }

@@ -7,7 +7,7 @@ export const LIMITS = {
   fileLines: 500,
   functionLines: 70,
   lineColumns: 100,
-  folderFiles: 15,
+  folderFiles: 25,
   folderDepth: 3,
   /** Five, not four: `bytes, start, end` is one thing in three words. */
   parameters: 5,

@@ -1,5 +1,5 @@
 import { assert } from "./assert.ts";
-import type { MemoryImage } from "./memory-image.ts";
+import type { MemoryImage } from "./memory-dump.ts";
 
 /** 1 MiB: one allocation does not pause, and a thousand of them hold a gigabyte. */
 const SEGMENT_BYTES = 1 << 20;

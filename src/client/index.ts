@@ -8,7 +8,7 @@ export { Election } from "./concurrency/election.ts";
 export type { Leader, Leadership } from "./concurrency/election.ts";
 export { Mutex } from "./concurrency/mutex.ts";
 export type { Lock } from "./concurrency/mutex.ts";
-export { NotOwnerError } from "./concurrency/place.ts";
+export { NotOwnerError } from "./concurrency/ownership.ts";
 export { Session } from "./concurrency/session.ts";
 export type { SessionOptions } from "./concurrency/session.ts";
 export { transact } from "./concurrency/stm.ts";

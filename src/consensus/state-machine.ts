@@ -1,6 +1,6 @@
 import type { Entry, HardState } from "../raft/types.ts";
 
-/** The replicated state, as consensus sees it. `apply/applier.ts` implements it. */
+/** The replicated state, as consensus sees it. `state/apply/applier.ts` implements it. */
 export interface StateMachine {
   /**
    * Applies `entries[from]` and as many of those after it as fit in a slice of about two

@@ -8,7 +8,7 @@ import path from "node:path";
 import { test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import { LetterSource, paths } from "./testing/stub-service.ts";
-import { serve } from "./testing/served.ts";
+import { serve } from "./testing/test-server.ts";
 
 const plain = (bytes: Buffer): Buffer => bytes;
 

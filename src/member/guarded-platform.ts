@@ -2,7 +2,7 @@ import type { Clock } from "../platform/clock.ts";
 import { DiskError } from "../platform/disk.ts";
 import type { ByteSocket, Network, SocketHandler } from "../platform/network.ts";
 import type { Platform } from "../platform/platform.ts";
-import { BoltError } from "../storage/backend/bolt-pages/error.ts";
+import { BoltError } from "../storage/bolt/pages/error.ts";
 
 /**
  * Wraps a platform so that disk faults thrown in its callbacks go to `onFault`, once. Pages are

@@ -1,23 +1,25 @@
 import { assert } from "../base/assert.ts";
-import {
-  type PeerMetrics,
-  registerPeerMetrics,
-} from "../consensus/transport/health/peer-metrics.ts";
+import { type PeerMetrics, registerPeerMetrics } from "../consensus/transport/peer-metrics.ts";
 import type { Platform } from "../platform/platform.ts";
-import type { MemberConfig } from "./config.ts";
-import { checkBeforeServing } from "./corruption/initial-check.ts";
-import { faultFields } from "./disk-fault.ts";
-import { Doors } from "./doors.ts";
+import type { MemberConfig } from "../replica/config.ts";
+import { checkBeforeServing } from "../replica/corruption/initial-check.ts";
+import { faultFields } from "../replica/disk-fault.ts";
+import { Doors } from "./listeners.ts";
 import { guardedPlatform } from "./guarded-platform.ts";
-import { inTurns } from "./in-turns.ts";
-import { askedCluster, firstCluster } from "./join/first-cluster.ts";
-import { joinCluster } from "./join/join.ts";
-import { registerMemberMetrics } from "./metrics/member-metrics.ts";
-import { publish } from "./publish.ts";
-import { openingReplica, type Replica, type ReplicaEvents, type ReplicaTuning } from "./replica.ts";
-import { learnersError, type StartError, UnknownClusterError } from "./start-error.ts";
+import { inTurns } from "../replica/in-turns.ts";
+import { askedCluster, firstCluster } from "../replica/bootstrap/first-cluster.ts";
+import { joinCluster } from "../replica/bootstrap/join.ts";
+import { registerMemberMetrics } from "../replica/metrics/member-metrics.ts";
+import { publish } from "../replica/bootstrap/publish.ts";
+import {
+  openingReplica,
+  type Replica,
+  type ReplicaEvents,
+  type ReplicaTuning,
+} from "../replica/replica.ts";
+import { learnersError, type StartError, UnknownClusterError } from "../replica/start-error.ts";
 import { StartWaits } from "./start-waits.ts";
-import { prepareDirectories } from "./storage/directories.ts";
+import { prepareDirectories } from "../replica/storage/directories.ts";
 
 /** Time that open calls have to end when the member stops (etcd: 5 s + 2 × election timeout). */
 const STOP_BASE_MS = 5000;

@@ -1,5 +1,5 @@
 import type { Platform } from "../platform/platform.ts";
-import { Inquiry } from "./join/inquiry.ts";
+import { Inquiry } from "../replica/bootstrap/inquiry.ts";
 
 /** How often a condition is checked. */
 const POLL_MS = 5;

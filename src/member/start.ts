@@ -1,7 +1,7 @@
 import { nodePlatform } from "../platform/node/platform.ts";
 import type { Logger } from "../platform/logger.ts";
 import type { Platform } from "../platform/platform.ts";
-import type { MemberConfig } from "./config.ts";
+import type { MemberConfig } from "../replica/config.ts";
 import { type Member, startMember as startOn } from "./member.ts";
 
 /**

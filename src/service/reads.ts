@@ -1,6 +1,6 @@
 import type { Clock } from "../platform/clock.ts";
 import type { Consensus } from "./consensus.ts";
-import type { Token } from "./rpc.ts";
+import type { Token } from "../rpc/rpc.ts";
 
 interface PendingRead {
   /** null for reads that belong to no single call. */

@@ -1,5 +1,5 @@
-import { VIEW_IDLE_MAX_MS, VIEW_PROGRESS_BYTES } from "../mvcc/store/store.ts";
-import { type ByteSource, Code } from "./rpc.ts";
+import { VIEW_IDLE_MAX_MS, VIEW_PROGRESS_BYTES } from "../state/mvcc/store/store.ts";
+import { type ByteSource, Code } from "../rpc/rpc.ts";
 
 /**
  * Bytes that all large ranges together may hold, for their requests and the entries of those that

@@ -1,4 +1,4 @@
-import { surveyTxn } from "../apply/txn/long/survey.ts";
+import { surveyTxn } from "../state/kv/txn/prescan.ts";
 import { assert } from "../base/assert.ts";
 import {
   decodeAlarmRequest,
@@ -53,7 +53,7 @@ import type { SnapshotStreams } from "./maintenance/snapshot-streams.ts";
 import type { RangeService } from "./range/range-service.ts";
 import type { PendingReads } from "./reads.ts";
 import type { WatchService } from "./watch/watch-service.ts";
-import { Code, type ReplySink, type RpcMethod, type RpcService, type Token } from "./rpc.ts";
+import { Code, type ReplySink, type RpcMethod, type RpcService, type Token } from "../rpc/rpc.ts";
 import { needsLeader, type StreamCalls, type StreamMethod } from "./streams.ts";
 
 /** Requests of the unary methods that are served, by path without its first slash. */

@@ -1,11 +1,11 @@
-import type { ApplyResults } from "../apply/results.ts";
-import type { Quota, SizedBackend } from "../apply/quota.ts";
-import type { Accounts } from "../auth/accounts.ts";
+import type { ApplyResults } from "../state/apply/results.ts";
+import type { Quota, SizedBackend } from "../state/apply/quota.ts";
+import type { Accounts } from "../state/auth/auth-store.ts";
 import { assert } from "../base/assert.ts";
-import type { Alarms } from "../cluster/alarms.ts";
-import type { Membership } from "../cluster/membership.ts";
-import type { Lessor } from "../lease/lessor.ts";
-import type { KvStore } from "../mvcc/store/store.ts";
+import type { Alarms } from "../state/membership/alarms.ts";
+import type { Membership } from "../state/membership/membership.ts";
+import type { Lessor } from "../state/lease/lessor.ts";
+import type { KvStore } from "../state/mvcc/store/store.ts";
 import type { Clock } from "../platform/clock.ts";
 import type { Digest } from "../platform/crypto.ts";
 import type { Logger } from "../platform/logger.ts";
@@ -36,14 +36,14 @@ import { type DatabaseImage, SnapshotStreams } from "./maintenance/snapshot-stre
 import { KvHashes } from "./maintenance/kv-hashes.ts";
 import { MaintenanceService } from "./maintenance/maintenance-service.ts";
 import { NoSpaceAlarm } from "./maintenance/no-space-alarm.ts";
-import { OwnCalls } from "./own-calls.ts";
+import { OwnCalls } from "./in-process-calls.ts";
 import { Proposer } from "./propose/proposer.ts";
 import { timeoutReason } from "./propose/timeout-reason.ts";
 import { RangeService } from "./range/range-service.ts";
 import { ReplyMemory } from "./reply-memory.ts";
 import { PendingReads } from "./reads.ts";
 import { Router } from "./router.ts";
-import type { ReplySink } from "./rpc.ts";
+import type { ReplySink } from "../rpc/rpc.ts";
 import { StreamCalls } from "./streams.ts";
 import { WatchService } from "./watch/watch-service.ts";
 

@@ -1,6 +1,6 @@
 import { ProtoError } from "../proto/wire.ts";
 import { UNREADABLE_MESSAGE, WIRE_ERRORS } from "./errors.ts";
-import { Code, type ReplySink, type Token } from "./rpc.ts";
+import { Code, type ReplySink, type Token } from "../rpc/rpc.ts";
 
 /** A method with several requests in one call, which may have several answers. */
 export interface StreamMethod {

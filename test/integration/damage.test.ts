@@ -4,12 +4,12 @@ import os from "node:os";
 import path from "node:path";
 import { test } from "node:test";
 import { Client } from "../../src/client/index.ts";
-import { httpUrl, memberConfig } from "../../src/member/config.ts";
+import { httpUrl, memberConfig } from "../../src/replica/config.ts";
 import { type Member, startMember } from "../../src/member/member.ts";
 import type { Disk } from "../../src/platform/disk.ts";
 import type { Logger } from "../../src/platform/logger.ts";
 import { nodePlatform } from "../../src/platform/node/platform.ts";
-import { BoltError } from "../../src/storage/backend/bolt-pages/error.ts";
+import { BoltError } from "../../src/storage/bolt/pages/error.ts";
 
 const MIB = 1024 * 1024;
 /** Number of values of 1 MiB; more than the cache for large pages holds (16 MiB). */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { memberConfig, startMember } from "../../src/index.ts";
-import { httpUrl } from "../../src/member/config.ts";
+import { httpUrl } from "../../src/replica/config.ts";
 import { nodePlatform } from "../../src/platform/node/platform.ts";
 import { NodeResolver } from "../../src/platform/node/resolver.ts";
 import { SILENT } from "../sim/sim-member.ts";

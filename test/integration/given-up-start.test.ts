@@ -6,7 +6,7 @@ import net from "node:net";
 import path from "node:path";
 import { test } from "node:test";
 import { startMember } from "../../src/index.ts";
-import { httpUrl, type MemberConfig, memberConfig } from "../../src/member/config.ts";
+import { httpUrl, type MemberConfig, memberConfig } from "../../src/replica/config.ts";
 import { ROOT, withTempDir } from "./program.ts";
 import { freePorts } from "./server-process.ts";
 

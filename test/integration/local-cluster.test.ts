@@ -5,7 +5,7 @@ import net from "node:net";
 import path from "node:path";
 import { test } from "node:test";
 import { Client } from "../../src/client/index.ts";
-import { until } from "../compat/cluster/states.ts";
+import { until } from "../compat/cluster/raft-snapshots.ts";
 import { accepts, cleanEnv, Program, ROOT, withTempDir } from "./program.ts";
 import { freePorts } from "./server-process.ts";
 

@@ -5,7 +5,7 @@ import path from "node:path";
 import { test } from "node:test";
 import { Client, ops } from "../../src/client/index.ts";
 import { type Member, memberConfig, StartError, startMember } from "../../src/index.ts";
-import { httpUrl, type MemberConfig } from "../../src/member/config.ts";
+import { httpUrl, type MemberConfig } from "../../src/replica/config.ts";
 import { Proposer } from "../../src/service/propose/proposer.ts";
 
 /** A configuration with a free port and a directory that is removed after the test. */

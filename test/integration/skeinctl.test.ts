@@ -7,7 +7,7 @@ import type { Io, ProgramEnd } from "../../src/cli/ctl/io.ts";
 import { runCtl } from "../../src/cli/ctl/run.ts";
 import { Client } from "../../src/client/index.ts";
 import { memberConfig, startMember } from "../../src/index.ts";
-import { httpUrl } from "../../src/member/config.ts";
+import { httpUrl } from "../../src/replica/config.ts";
 
 const DONE: Promise<ProgramEnd> = Promise.resolve({ exitCode: 0, error: "" });
 

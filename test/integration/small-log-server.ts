@@ -4,7 +4,7 @@
  * knows only those that the suites use.
  */
 import { parseArgs } from "node:util";
-import { httpUrl, memberConfig } from "../../src/member/config.ts";
+import { httpUrl, memberConfig } from "../../src/replica/config.ts";
 import { startMember } from "../../src/member/member.ts";
 import type { Logger } from "../../src/platform/logger.ts";
 import { nodePlatform } from "../../src/platform/node/platform.ts";

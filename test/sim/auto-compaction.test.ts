@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createPutRequest, encodePutRequestToBytes } from "../../src/proto/gen/etcdserverpb.ts";
-import type { AutoCompaction } from "../../src/service/compaction/auto-compactor.ts";
+import type { AutoCompaction } from "../../src/replica/compactor/auto-compactor.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../src/sim/world/disk.ts";
 import { SimMember } from "./sim-member.ts";

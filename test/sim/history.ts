@@ -1,4 +1,4 @@
-import type { KvStore } from "../../src/mvcc/store/store.ts";
+import type { KvStore } from "../../src/state/mvcc/store/store.ts";
 import { newSpan } from "../../src/base/span.ts";
 import { decodeKeyValue } from "../../src/proto/gen/mvccpb.ts";
 

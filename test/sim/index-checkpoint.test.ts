@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../src/base/span.ts";
-import { newKeyState } from "../../src/mvcc/types.ts";
+import { newKeyState } from "../../src/state/mvcc/types.ts";
 import type { Logger } from "../../src/platform/logger.ts";
 import * as pb from "../../src/proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";

@@ -4,7 +4,7 @@ import { Prng } from "../../src/base/prng.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../src/sim/world/disk.ts";
 import type { Fault } from "../../src/sim/world/faults.ts";
-import { openBolt } from "../../src/storage/backend/bolt/bolt-backend.ts";
+import { openBolt } from "../../src/storage/bolt/tree/bolt-backend.ts";
 import { readConsistentIndex } from "../../src/storage/schema/consistent-index.ts";
 import { SnapDirectory } from "../../src/storage/snap/snap-directory.ts";
 import { validSnapshots, walExists } from "../../src/storage/wal/wal.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { AlarmType } from "../../src/cluster/alarms.ts";
+import { AlarmType } from "../../src/state/membership/alarms.ts";
 import {
   createAlarmRequest,
   createCompactionRequest,

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { KeySpace } from "../../src/mvcc/store/key-space.ts";
+import type { KeySpace } from "../../src/state/mvcc/store/key-space.ts";
 import {
   createCompactionRequest,
   createHashKVRequest,
@@ -14,7 +14,7 @@ import {
   encodeTxnRequestToBytes,
   type RangeRequest,
 } from "../../src/proto/gen/etcdserverpb.ts";
-import type { ByteSource, ReplySink, Token } from "../../src/service/rpc.ts";
+import type { ByteSource, ReplySink, Token } from "../../src/rpc/rpc.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../src/sim/world/disk.ts";
 import { SimMember } from "./sim-member.ts";

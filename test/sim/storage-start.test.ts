@@ -7,13 +7,13 @@ import {
   encodeLeaseGrantRequestToBytes,
   encodePutRequestToBytes,
 } from "../../src/proto/gen/etcdserverpb.ts";
-import type { MemberConfig } from "../../src/member/config.ts";
+import type { MemberConfig } from "../../src/replica/config.ts";
 import type { Logger } from "../../src/platform/logger.ts";
 import { EntryType, NO_DATA } from "../../src/raft/types.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../src/sim/world/disk.ts";
 import { VirtualSwitch } from "../../src/sim/world/network.ts";
-import { openBolt } from "../../src/storage/backend/bolt/bolt-backend.ts";
+import { openBolt } from "../../src/storage/bolt/tree/bolt-backend.ts";
 import { openWal, validSnapshots } from "../../src/storage/wal/wal.ts";
 import { SILENT, SimMember, type SimMemberOptions } from "./sim-member.ts";
 

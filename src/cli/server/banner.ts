@@ -1,5 +1,5 @@
-import type { MemberConfig } from "../../member/config.ts";
-import { EMULATED_VERSION } from "../../cluster/emulated-version.ts";
+import type { MemberConfig } from "../../replica/config.ts";
+import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 
 /** What the banner contains. */
 export interface BannerOptions {

@@ -1,7 +1,7 @@
-import { EMULATED_VERSION } from "../../cluster/emulated-version.ts";
-import type { MemberConfig } from "../../member/config.ts";
+import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
+import type { MemberConfig } from "../../replica/config.ts";
 import { startMember } from "../../member/member.ts";
-import { RemovedError } from "../../member/start-error.ts";
+import { RemovedError } from "../../replica/start-error.ts";
 import type { NodeLogger } from "../../platform/node/logger.ts";
 import { createNodeLogger } from "../../platform/node/logger.ts";
 import type { NodePlatform } from "../../platform/node/platform.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DiskError } from "../../platform/disk.ts";
-import { BoltError } from "../../storage/backend/bolt-pages/error.ts";
+import { BoltError } from "../../storage/bolt/pages/error.ts";
 import { explainFault, explainStartFailure } from "./start-failure.ts";
 
 test("faults of the disk are told apart, with what to do", () => {

@@ -1,7 +1,7 @@
-import { diskFault } from "../../member/disk-fault.ts";
-import { StartError } from "../../member/start-error.ts";
+import { diskFault } from "../../replica/disk-fault.ts";
+import { StartError } from "../../replica/start-error.ts";
 import { DiskError } from "../../platform/disk.ts";
-import { BoltError } from "../../storage/backend/bolt-pages/error.ts";
+import { BoltError } from "../../storage/bolt/pages/error.ts";
 
 /** Why a start has failed, and what the operator can do. */
 export interface StartFailure {

@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import path from "node:path";
-import { EMULATED_VERSION } from "../../cluster/emulated-version.ts";
+import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 
 const root = path.join(import.meta.dirname, "..", "..", "..");
 

@@ -1,8 +1,8 @@
-import { DamagedStoreError } from "../../mvcc/store/restore.ts";
+import { DamagedStoreError } from "../../state/mvcc/store/restore.ts";
 import { DiskError } from "../../platform/disk.ts";
-import { BoltError } from "../../storage/backend/bolt-pages/error.ts";
+import { BoltError } from "../../storage/bolt/pages/error.ts";
 import { DamagedDatabaseError } from "../../storage/restore/defragment.ts";
-import { ImageError } from "../../storage/restore/image.ts";
+import { ImageError } from "../../storage/restore/snapshot-file.ts";
 import { SchemaError } from "../../storage/schema/error.ts";
 import { WalError } from "../../storage/wal/wal.ts";
 

@@ -1,4 +1,4 @@
-import { clusterId, memberId } from "../../cluster/identity.ts";
+import { clusterId, memberId } from "../../state/membership/identity.ts";
 import type { Crypto } from "../../platform/crypto.ts";
 import type { RestoredCluster } from "../../storage/restore/restore.ts";
 import type { MemberRecord } from "../../storage/schema/members.ts";

@@ -1,7 +1,7 @@
 import { DiskError } from "../../platform/disk.ts";
 import type { FileId } from "../../platform/disk.ts";
-import { BoltError } from "../../storage/backend/bolt-pages/error.ts";
-import { sumsPathOf } from "../../storage/backend/bolt-sums/load-sums.ts";
+import { BoltError } from "../../storage/bolt/pages/error.ts";
+import { sumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
 import { CountedPages } from "../../storage/restore/counted-pages.ts";
 import { ToolError, Exit } from "../common/exit.ts";
 import type { World } from "./world.ts";

@@ -3,14 +3,14 @@ import type { CallOptions } from "../transport/channel.ts";
 import type { Bytes, KeyValue, ResponseHeader } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { WatchCompactedError } from "../watch.ts";
-import { FIRST, Line } from "./line.ts";
-import { Place } from "./place.ts";
-import type { PlaceKey } from "./place.ts";
+import { FIRST, Line } from "./wait-queue.ts";
+import { Place } from "./ownership.ts";
+import type { PlaceKey } from "./ownership.ts";
 import type { Session } from "./session.ts";
-import { steadyWatch } from "./steady-watch.ts";
-import type { SteadyOptions } from "./steady-watch.ts";
+import { steadyWatch } from "./resuming-watch.ts";
+import type { SteadyOptions } from "./resuming-watch.ts";
 import { within } from "../transport/within.ts";
-import { insist } from "./insist.ts";
+import { insist } from "./retry.ts";
 
 /** The leader's key; its value is what the leader proclaimed. */
 export interface Leader {

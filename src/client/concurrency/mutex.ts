@@ -1,9 +1,9 @@
 import type { Condition } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { ResponseHeader } from "../types.ts";
-import { Line } from "./line.ts";
-import type { Entry } from "./line.ts";
-import type { Place } from "./place.ts";
+import { Line } from "./wait-queue.ts";
+import type { Entry } from "./wait-queue.ts";
+import type { Place } from "./ownership.ts";
 import type { Session } from "./session.ts";
 
 /**

@@ -2,9 +2,9 @@ import { EtcdError, GrpcCode } from "../errors.ts";
 import type { KeptLease } from "../lease/kept-lease.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { ClientView } from "../view.ts";
-import { Turns } from "./turns.ts";
+import { Turns } from "./local-mutex.ts";
 import { within } from "../transport/within.ts";
-import { insist } from "./insist.ts";
+import { insist } from "./retry.ts";
 
 /** After this time a dead client's locks are free for others; etcd's default. */
 const TTL_S = 60;

@@ -3,7 +3,7 @@ import type { RaftLogger } from "../../raft/logger.ts";
 import { ProgressState } from "../../raft/tracker/progress.ts";
 import type { Entry } from "../../raft/types.ts";
 import type { LogStorage } from "../state-machine.ts";
-import type { TransferPaceOptions } from "../../platform/transfer-pace.ts";
+import type { TransferPaceOptions } from "../../platform/sched/transfer-throttle.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import type { RecentLog } from "./recent-log.ts";
 

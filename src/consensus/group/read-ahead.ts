@@ -1,7 +1,7 @@
 import { endWithin } from "../../raft/log/sizes.ts";
 import { type Entry, NO_ENTRIES } from "../../raft/types.ts";
 import type { LogReader, LogStorage } from "../state-machine.ts";
-import { TransferPace, type TransferPaceOptions } from "../../platform/transfer-pace.ts";
+import { TransferPace, type TransferPaceOptions } from "../../platform/sched/transfer-throttle.ts";
 import type { RecentLog } from "./recent-log.ts";
 
 /**

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { MetricsRegistry } from "../../base/metrics/registry.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualSwitch } from "../../sim/world/network.ts";
-import { registerPeerMetrics } from "./health/peer-metrics.ts";
+import { registerPeerMetrics } from "./peer-metrics.ts";
 import { Transport } from "./transport.ts";
 
 const QUIET = { enabled: () => false, log: () => {}, with: () => assert.fail() };

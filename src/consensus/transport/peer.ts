@@ -6,13 +6,13 @@ import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 import { AppendEncoder } from "./append-stream.ts";
 import type { Identity } from "./identity.ts";
 import { MessageEncoder, type StreamEncoder } from "./message-stream.ts";
-import type { PeerSeries } from "./health/peer-metrics.ts";
+import type { PeerSeries } from "./peer-metrics.ts";
 import { PeerUrls } from "./peer-urls.ts";
 import { Pipeline } from "./pipeline.ts";
-import { Prober } from "./health/prober.ts";
+import { Prober } from "./prober.ts";
 import { SnapshotPost, type StateImage } from "./snapshot-post.ts";
 import { StreamDialer, StreamKind } from "./stream-dialer.ts";
-import type { Writes } from "../../platform/transfer-pace.ts";
+import type { Writes } from "../../platform/sched/transfer-throttle.ts";
 
 /**
  * Time between heartbeats on a stream, ms: three of them fit into the time after which silence

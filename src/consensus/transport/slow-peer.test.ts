@@ -6,7 +6,7 @@ import { EntryType } from "../../raft/types.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualSwitch } from "../../sim/world/network.ts";
 import { ChunkedBody } from "../../wire/http1/chunked-body.ts";
-import { registerPeerMetrics } from "./health/peer-metrics.ts";
+import { registerPeerMetrics } from "./peer-metrics.ts";
 import { StreamKind } from "./stream-dialer.ts";
 import { Transport } from "./transport.ts";
 

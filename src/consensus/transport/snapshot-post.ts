@@ -9,7 +9,7 @@ import { type Identity, identityFields } from "./identity.ts";
 import { encodeMessage } from "./message-codec.ts";
 import { hostField, peerAddress } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
-import { TransferPace, type Writes } from "../../platform/transfer-pace.ts";
+import { TransferPace, type Writes } from "../../platform/sched/transfer-throttle.ts";
 
 /** Bytes that are sent in one turn of the event loop: half a millisecond. */
 const TURN_BYTES = 256 * 1024;

@@ -10,7 +10,7 @@ import { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 import { AppendEncoder } from "./append-stream.ts";
 import { MessageEncoder } from "./message-stream.ts";
 import { StreamKind } from "./stream-dialer.ts";
-import { registerPeerMetrics } from "./health/peer-metrics.ts";
+import { registerPeerMetrics } from "./peer-metrics.ts";
 import { Transport, type TransportOptions } from "./transport.ts";
 
 const QUIET = { enabled: () => false, log: () => {}, with: () => assert.fail() };

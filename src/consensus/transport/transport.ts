@@ -5,10 +5,10 @@ import { isLocalMessage, type Message, MessageType } from "../../raft/message.ts
 import type { Identity } from "./identity.ts";
 import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 import { Peer } from "./peer.ts";
-import type { PeerMetrics, Traffic } from "./health/peer-metrics.ts";
+import type { PeerMetrics, Traffic } from "./peer-metrics.ts";
 import type { StateImage } from "./snapshot-post.ts";
 import type { StreamKind } from "./stream-dialer.ts";
-import type { Writes } from "../../platform/transfer-pace.ts";
+import type { Writes } from "../../platform/sched/transfer-throttle.ts";
 
 /** Most callers that are remembered though they are no members yet; a cluster has few at a time. */
 const REMOTES_MAX = 16;

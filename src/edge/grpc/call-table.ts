@@ -1,4 +1,4 @@
-import type { Token } from "../../service/rpc.ts";
+import type { Token } from "../../rpc/rpc.ts";
 import { plainHeaderBlock } from "../../wire/grpc/reply-blocks.ts";
 import { DecodedField } from "../../wire/h2/headers/kind.ts";
 import { Call } from "./call.ts";

@@ -1,4 +1,4 @@
-import type { ByteSource, MethodKind, Token } from "../../service/rpc.ts";
+import type { ByteSource, MethodKind, Token } from "../../rpc/rpc.ts";
 import type { MessageReader } from "../../wire/grpc/message-reader.ts";
 import type { HeaderField } from "../../wire/h2/types.ts";
 import type { GrpcConnection } from "./connection.ts";

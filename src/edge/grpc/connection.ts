@@ -2,8 +2,8 @@ import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
 import { H2Connection } from "../../wire/h2/connection.ts";
 import { ErrorCode, type H2Handler, type HeaderList } from "../../wire/h2/types.ts";
 import type { DoorCore, PlainRequest } from "./core.ts";
-import type { Flushable } from "./turns/flusher.ts";
-import type { Intaking } from "./turns/intake.ts";
+import type { Flushable } from "./flusher.ts";
+import type { Intaking } from "./intake.ts";
 import {
   connectionWindowBytes,
   flushSliceBytes,

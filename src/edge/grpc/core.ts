@@ -1,7 +1,7 @@
 import type { Clock } from "../../platform/clock.ts";
 import type { Gzip } from "../../platform/gzip.ts";
 import type { Logger } from "../../platform/logger.ts";
-import type { Code, RpcService } from "../../service/rpc.ts";
+import type { Code, RpcService } from "../../rpc/rpc.ts";
 import { StatusBlocks } from "../../wire/grpc/reply-blocks.ts";
 import { codeCount } from "../../wire/grpc/status.ts";
 import { SlabPool } from "../../wire/h2/output.ts";
@@ -10,8 +10,8 @@ import type { Call } from "./call.ts";
 import { CallTable } from "./call-table.ts";
 import { GrpcCounters } from "./counters.ts";
 import { Deadlines } from "./deadlines.ts";
-import { Flusher } from "./turns/flusher.ts";
-import { Intake } from "./turns/intake.ts";
+import { Flusher } from "./flusher.ts";
+import { Intake } from "./intake.ts";
 import type { GrpcConnection } from "./connection.ts";
 import {
   callRecordBytes,

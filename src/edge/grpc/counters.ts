@@ -1,6 +1,6 @@
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";
 import type { Histogram } from "../../platform/metrics.ts";
-import type { MethodKind, RpcMethod } from "../../service/rpc.ts";
+import type { MethodKind, RpcMethod } from "../../rpc/rpc.ts";
 import { codeCount, codeNames } from "../../wire/grpc/status.ts";
 
 /**

@@ -1,4 +1,4 @@
-import type { MethodKind, RpcMethod } from "../../service/rpc.ts";
+import type { MethodKind, RpcMethod } from "../../rpc/rpc.ts";
 import { headerToText, quoteHeader } from "../../wire/grpc/quote.ts";
 
 /** Finds methods by path, and has grpc-go's error texts for unknown ones. */

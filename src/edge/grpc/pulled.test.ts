@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Code } from "../../service/rpc.ts";
+import { Code } from "../../rpc/rpc.ts";
 import { data, headers, rstStream, windowUpdate } from "../../wire/h2/testing/raw-frames.ts";
 import { grpcBlock, grpcMessage } from "../testing/raw-client.ts";
 import { DoorRig } from "../testing/rig.ts";

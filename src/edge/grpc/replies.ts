@@ -1,4 +1,4 @@
-import { type ByteSource, Code, type ReplySink, sendEach, type Token } from "../../service/rpc.ts";
+import { type ByteSource, Code, type ReplySink, sendEach, type Token } from "../../rpc/rpc.ts";
 import { TurnBudget } from "../../service/turn-budget.ts";
 import { packMaxBytes } from "../../wire/grpc/compression.ts";
 import { prefixBytes, writePrefix } from "../../wire/grpc/message-reader.ts";

@@ -1,5 +1,5 @@
 import { copyOf } from "../../base/span.ts";
-import { Code } from "../../service/rpc.ts";
+import { Code } from "../../rpc/rpc.ts";
 import {
   type MessageHandler,
   MessageReader,

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Token } from "../../service/rpc.ts";
+import type { Token } from "../../rpc/rpc.ts";
 import { data, headers, windowUpdate } from "../../wire/h2/testing/raw-frames.ts";
 import { grpcBlock, grpcMessage, type RawClient } from "../testing/raw-client.ts";
 import { DoorRig } from "../testing/rig.ts";

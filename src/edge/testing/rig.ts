@@ -4,7 +4,7 @@ import type { Logger } from "../../platform/logger.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { ClientPort } from "../client-port.ts";
 import type { PlainHandler } from "../grpc/core.ts";
-import { GrpcDoor } from "../grpc/door.ts";
+import { GrpcDoor } from "../grpc/server.ts";
 import { type GrpcLimits, grpcLimits } from "../grpc/limits.ts";
 import { RawClient } from "./raw-client.ts";
 import { StubService } from "./stub-service.ts";

@@ -1,4 +1,4 @@
-import type { ByteSource, ReplySink, RpcMethod, RpcService, Token } from "../../service/rpc.ts";
+import type { ByteSource, ReplySink, RpcMethod, RpcService, Token } from "../../rpc/rpc.ts";
 
 /** One method of each kind. */
 export const stubMethods: readonly RpcMethod[] = [

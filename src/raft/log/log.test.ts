@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { entry } from "../testing/seat.ts";
+import { entry } from "../testing/test-node.ts";
 import { EntryType, type Snapshot, UNLIMITED } from "../types.ts";
 import { QUIET } from "../logger.ts";
 import { MemoryStorage } from "./memory-storage.ts";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MessageType } from "../message.ts";
-import { AsyncSeat } from "../testing/async-seat.ts";
-import { entry, Seat } from "../testing/seat.ts";
+import { AsyncSeat } from "../testing/async-test-node.ts";
+import { entry, Seat } from "../testing/test-node.ts";
 import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, StateType } from "../types.ts";
 import { Gathered } from "./gathered.ts";
 

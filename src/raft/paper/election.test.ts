@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
 import { MessageType } from "../message.ts";
 import { Lab } from "../testing/lab.ts";
-import { Seat } from "../testing/seat.ts";
+import { Seat } from "../testing/test-node.ts";
 import { NONE, StateType } from "../types.ts";
 
 const VOTERS = [1n, 2n, 3n];

@@ -5,7 +5,7 @@ import { ConfChangeTransition, ConfChangeType, type ConfChangeV2 } from "../conf
 import { encodeConfChangeV2 } from "../conf-change-codec.ts";
 import { MessageType } from "../message.ts";
 import { Lab } from "../testing/lab.ts";
-import { Seat } from "../testing/seat.ts";
+import { Seat } from "../testing/test-node.ts";
 import { EntryType, NO_DATA, StateType } from "../types.ts";
 
 const DATA = new Uint8Array([7]);

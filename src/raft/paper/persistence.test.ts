@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MessageType } from "../message.ts";
-import { AsyncSeat } from "../testing/async-seat.ts";
-import { entry, Seat } from "../testing/seat.ts";
+import { AsyncSeat } from "../testing/async-test-node.ts";
+import { entry, Seat } from "../testing/test-node.ts";
 import { NONE, StateType } from "../types.ts";
 
 const VOTERS = [1n, 2n, 3n];

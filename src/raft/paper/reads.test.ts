@@ -6,7 +6,7 @@ import { encodeConfChangeV2 } from "../conf-change-codec.ts";
 import { ReadOnlyOption } from "../config.ts";
 import { MessageType } from "../message.ts";
 import { Lab } from "../testing/lab.ts";
-import { Seat } from "../testing/seat.ts";
+import { Seat } from "../testing/test-node.ts";
 import { NO_DATA, StateType } from "../types.ts";
 
 const DATA = new Uint8Array([7]);

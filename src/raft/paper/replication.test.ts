@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MessageType } from "../message.ts";
 import { Lab } from "../testing/lab.ts";
-import { entry, Seat } from "../testing/seat.ts";
+import { entry, Seat } from "../testing/test-node.ts";
 import { ProgressState } from "../tracker/progress.ts";
 import { StateType } from "../types.ts";
 

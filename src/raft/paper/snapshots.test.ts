@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { MessageType } from "../message.ts";
 import { ProgressState } from "../tracker/progress.ts";
 import { Lab } from "../testing/lab.ts";
-import { Seat } from "../testing/seat.ts";
+import { Seat } from "../testing/test-node.ts";
 import type { ConfState, Snapshot } from "../types.ts";
 
 const VOTERS = [1n, 2n, 3n];

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MessageType } from "../message.ts";
-import { Seat } from "../testing/seat.ts";
+import { Seat } from "../testing/test-node.ts";
 import { NONE, StateType } from "../types.ts";
 
 const VOTERS = [1n, 2n, 3n];

@@ -2,7 +2,7 @@ import { assert } from "../../base/assert.ts";
 import type { RaftConfig } from "../config.ts";
 import type { Message } from "../message.ts";
 import { StateType } from "../types.ts";
-import { Seat, type SeatOptions } from "./seat.ts";
+import { Seat, type SeatOptions } from "./test-node.ts";
 
 /** Only a group that sends messages for ever needs more rounds than this. */
 const SETTLE_ROUNDS_MAX = 1_000;

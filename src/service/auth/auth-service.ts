@@ -1,5 +1,5 @@
-import type { RequestError } from "../../apply/errors.ts";
-import type { Accounts } from "../../auth/accounts.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import type { Accounts } from "../../state/auth/auth-store.ts";
 import {
   decodeAuthRoleGetRequest,
   decodeAuthRoleListRequest,
@@ -16,7 +16,7 @@ import {
 import type { Consensus } from "../consensus.ts";
 import { WIRE_ERRORS } from "../errors.ts";
 import type { PendingReads } from "../reads.ts";
-import type { ReplySink, Token } from "../rpc.ts";
+import type { ReplySink, Token } from "../../rpc/rpc.ts";
 
 /** Options of `AuthService`. */
 export interface AuthServiceOptions {

@@ -1,10 +1,10 @@
-import type { Membership } from "../../cluster/membership.ts";
+import type { Membership } from "../../state/membership/membership.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { ResponseHeader } from "../../proto/gen/etcdserverpb.ts";
 import type { Consensus } from "../consensus.ts";
 import { type Proposer, proposalTimeoutMs } from "../propose/proposer.ts";
 import type { PendingReads } from "../reads.ts";
-import type { ReplySink } from "../rpc.ts";
+import type { ReplySink } from "../../rpc/rpc.ts";
 import type { ClusterControl } from "./cluster-control.ts";
 import { ClusterService } from "./cluster-service.ts";
 import { LeaderMoves } from "./leader-moves.ts";

@@ -1,10 +1,10 @@
-import type { RequestError } from "../../apply/errors.ts";
-import type { ClusterMember } from "../../cluster/membership.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { EncodedConfChange } from "../../raft/conf-change-codec.ts";
 
 /**
  * What changes of membership and leadership need from the Raft group and the other members.
- * Implemented in `member/cluster/control.ts`.
+ * Implemented in `replica/peers/control.ts`.
  */
 export interface ClusterControl {
   /** --strict-reconfig-check. */

@@ -1,5 +1,5 @@
-import type { RequestError } from "../../apply/errors.ts";
-import type { ClusterMember, Membership } from "../../cluster/membership.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import type { ClusterMember, Membership } from "../../state/membership/membership.ts";
 import {
   decodeMemberAddRequest,
   decodeMemberListRequest,
@@ -17,7 +17,7 @@ import {
 import type { Consensus } from "../consensus.ts";
 import { WIRE_ERRORS } from "../errors.ts";
 import type { PendingReads } from "../reads.ts";
-import type { ReplySink, Token } from "../rpc.ts";
+import type { ReplySink, Token } from "../../rpc/rpc.ts";
 import type { ChangeDone, MemberChanges } from "./member-changes.ts";
 
 /** Options of `ClusterService`. */

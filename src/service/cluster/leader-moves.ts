@@ -1,5 +1,5 @@
-import type { RequestError } from "../../apply/errors.ts";
-import type { Membership } from "../../cluster/membership.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import type { Membership } from "../../state/membership/membership.ts";
 import type { Clock } from "../../platform/clock.ts";
 import {
   decodeMoveLeaderRequest,
@@ -7,7 +7,7 @@ import {
 } from "../../proto/gen/etcdserverpb.ts";
 import type { Consensus } from "../consensus.ts";
 import { WIRE_ERRORS } from "../errors.ts";
-import type { ReplySink, Token } from "../rpc.ts";
+import type { ReplySink, Token } from "../../rpc/rpc.ts";
 import type { ClusterControl } from "./cluster-control.ts";
 
 /** How often it checks whether the other member leads, ms. */

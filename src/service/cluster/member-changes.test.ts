@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Membership } from "../../cluster/membership.ts";
+import { Membership } from "../../state/membership/membership.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import type { Consensus } from "../consensus.ts";
 import type { Proposer } from "../propose/proposer.ts";

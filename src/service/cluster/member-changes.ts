@@ -1,18 +1,18 @@
-import type { RequestError } from "../../apply/errors.ts";
-import { refusalOfChange } from "../../cluster/changes.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import { refusalOfChange } from "../../state/membership/changes.ts";
 import {
   type ClusterMember,
   encodeMemberContext,
   encodePromoteContext,
   type Membership,
-} from "../../cluster/membership.ts";
-import { readPeerUrls } from "../../cluster/peer-urls.ts";
+} from "../../state/membership/membership.ts";
+import { readPeerUrls } from "../../state/membership/peer-urls.ts";
 import {
   refusalOfAdd,
   refusalOfPromotion,
   refusalOfRemoval,
   type VoterHealth,
-} from "../../cluster/strict-checks.ts";
+} from "../../state/membership/strict-checks.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { type ConfChange, ConfChangeType } from "../../raft/conf-change.ts";
 import { NO_DATA } from "../../raft/types.ts";

@@ -5,7 +5,7 @@ import {
   encodeHealthListResponseToBytes,
   HealthCheckResponseServingStatus as ServingStatus,
 } from "../../proto/gen/grpc-health-v1.ts";
-import { Code, type ReplySink, type Token } from "../rpc.ts";
+import { Code, type ReplySink, type Token } from "../../rpc/rpc.ts";
 
 const SERVING = { status: ServingStatus.SERVING };
 const SERVICE_UNKNOWN = { status: ServingStatus.SERVICE_UNKNOWN };

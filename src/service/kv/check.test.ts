@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import type { RequestError } from "../../apply/errors.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
 import {
   createCompare,
   createDeleteRangeRequest,
@@ -11,7 +11,7 @@ import {
   type RequestOp,
   type TxnRequest,
 } from "../../proto/gen/etcdserverpb.ts";
-import { txnCost } from "../../apply/gate.ts";
+import { txnCost } from "../../state/kv/gate.ts";
 import { checkPut, checkRange, checkTxn } from "./check.ts";
 import { hasOverlap } from "./overlap.ts";
 

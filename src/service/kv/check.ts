@@ -1,5 +1,5 @@
-import type { RequestError } from "../../apply/errors.ts";
-import { TXN_NESTING_MAX } from "../../apply/gate.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import { TXN_NESTING_MAX } from "../../state/kv/gate.ts";
 import type {
   Compare,
   DeleteRangeRequest,
@@ -8,8 +8,8 @@ import type {
   RequestOp,
   TxnRequest,
 } from "../../proto/gen/etcdserverpb.ts";
-import type { Steps } from "../../apply/steps.ts";
-import type { LongTxn } from "../../apply/txn/long/long-txn.ts";
+import type { Steps } from "../../state/kv/steps.ts";
+import type { LongTxn } from "../../state/kv/txn/long-txn.ts";
 import { hasOverlap, hasOverlapInSteps } from "./overlap.ts";
 
 const SORT_ORDER_MAX = 2;

@@ -1,4 +1,4 @@
-import type { Token } from "../rpc.ts";
+import type { Token } from "../../rpc/rpc.ts";
 
 /**
  * Calls of Compact with physical = true. Each is answered, with success or an error, only when no

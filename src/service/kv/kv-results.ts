@@ -1,23 +1,23 @@
 import { NOBODY } from "../../consensus/group/proposal-table.ts";
-import type { GrantedLease } from "../../apply/lease-entries.ts";
-import type { RequestError } from "../../apply/errors.ts";
-import type { ApplyResults, DeletedResult } from "../../apply/results.ts";
+import type { GrantedLease } from "../../state/apply/lease-entries.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import type { ApplyResults, DeletedResult } from "../../state/apply/results.ts";
 import {
   NO_CHUNKS,
   writeDeleted,
   writePrevKv,
   writeTxnResult,
   type TxnResult,
-} from "../../apply/txn/result.ts";
+} from "../../state/kv/txn/result.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
-import type { Alarm } from "../../cluster/alarms.ts";
-import { newLeaseId, splitLeaseId } from "../../lease/lease-id.ts";
+import type { Alarm } from "../../state/membership/alarms.ts";
+import { newLeaseId, splitLeaseId } from "../../state/lease/lease-id.ts";
 import { encodeAlarmMemberToBytes } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../errors.ts";
 import type { HeaderWriter } from "../header.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "../lease/lease-fields.ts";
 import type { Proposer } from "../propose/proposer.ts";
-import type { ReplySink, Token } from "../rpc.ts";
+import type { ReplySink, Token } from "../../rpc/rpc.ts";
 import type { CompactionWaits } from "./compaction-waits.ts";
 import { type LargeReplies, SMALL_REPLY_BYTES } from "./large-replies.ts";
 

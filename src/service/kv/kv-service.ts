@@ -1,9 +1,9 @@
 import { copyOf } from "../../base/span.ts";
-import { hasFilter, SortOrder, SortTarget } from "../../apply/range/range-plan.ts";
-import { putCost, txnCost } from "../../apply/gate.ts";
-import type { Quota } from "../../apply/quota.ts";
-import type { RequestError } from "../../apply/errors.ts";
-import { isLongTxn } from "../../apply/txn/long/long-txn.ts";
+import { hasFilter, SortOrder, SortTarget } from "../../state/kv/range/range-plan.ts";
+import { putCost, txnCost } from "../../state/kv/gate.ts";
+import type { Quota } from "../../state/apply/quota.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import { isLongTxn } from "../../state/kv/txn/long-txn.ts";
 import {
   decodeCompactionRequest,
   decodeDeleteRangeRequest,
@@ -20,7 +20,7 @@ import { Gets, kindOfGet } from "../range/gets.ts";
 import type { RangeContext, RangeService } from "../range/range-service.ts";
 import { copyRequest } from "../range/reply-parts.ts";
 import type { PendingReads } from "../reads.ts";
-import { Code, type Token } from "../rpc.ts";
+import { Code, type Token } from "../../rpc/rpc.ts";
 import { checkDeleteRange, checkPut, checkRange, checkTxn, isReadOnly } from "./check.ts";
 import { LongTxns } from "./long-txns.ts";
 import type { ReadTimes } from "./read-times.ts";

@@ -5,7 +5,7 @@ import {
   newTxnResult,
   type OpResult,
   type TxnResult,
-} from "../../apply/txn/result.ts";
+} from "../../state/kv/txn/result.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { decodeTxnResponse } from "../../proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
@@ -13,7 +13,7 @@ import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
 import type { Proposer } from "../propose/proposer.ts";
 import { ReplyMemory } from "../reply-memory.ts";
-import type { ByteSource, ReplySink } from "../rpc.ts";
+import type { ByteSource, ReplySink } from "../../rpc/rpc.ts";
 import { CompactionWaits } from "./compaction-waits.ts";
 import { KvResults } from "./kv-results.ts";
 import { LargeReplies } from "./large-replies.ts";

@@ -1,11 +1,11 @@
-import type { Steps } from "../../apply/steps.ts";
-import { type Chunks, type TxnResult, writeTxnResultInSteps } from "../../apply/txn/result.ts";
+import type { Steps } from "../../state/kv/steps.ts";
+import { type Chunks, type TxnResult, writeTxnResultInSteps } from "../../state/kv/txn/result.ts";
 import { WIRE_ERRORS } from "../errors.ts";
 import type { JobRunner } from "../jobs.ts";
-import { PartsSource, PartsWriter } from "../parts.ts";
+import { PartsSource, PartsWriter } from "../../rpc/parts.ts";
 import { sendError } from "../range/reply-parts.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
-import type { ReplySink, Token } from "../rpc.ts";
+import type { ReplySink, Token } from "../../rpc/rpc.ts";
 
 /** Replies up to this size are made at once; larger ones are sent from where their parts are. */
 export const SMALL_REPLY_BYTES = 64 * 1024;

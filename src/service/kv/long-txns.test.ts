@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
 import fc from "fast-check";
-import { Quota } from "../../apply/quota.ts";
-import { finish } from "../../apply/steps.ts";
-import { LongTxn } from "../../apply/txn/long/long-txn.ts";
+import { Quota } from "../../state/apply/quota.ts";
+import { finish } from "../../state/kv/steps.ts";
+import { LongTxn } from "../../state/kv/txn/long-txn.ts";
 import {
   createCompare,
   createDeleteRangeRequest,

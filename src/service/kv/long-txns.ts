@@ -1,11 +1,11 @@
-import type { RequestError } from "../../apply/errors.ts";
-import type { Quota } from "../../apply/quota.ts";
-import type { Steps } from "../../apply/steps.ts";
-import { LongTxn } from "../../apply/txn/long/long-txn.ts";
-import { surveyTxn } from "../../apply/txn/long/survey.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import type { Quota } from "../../state/apply/quota.ts";
+import type { Steps } from "../../state/kv/steps.ts";
+import { LongTxn } from "../../state/kv/txn/long-txn.ts";
+import { surveyTxn } from "../../state/kv/txn/prescan.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import type { JobRunner } from "../jobs.ts";
-import type { Token } from "../rpc.ts";
+import type { Token } from "../../rpc/rpc.ts";
 import { checkLongTxn, isReadOnly } from "./check.ts";
 
 /** Options of `LongTxns`: what happens to transactions after the check. */

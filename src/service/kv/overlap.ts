@@ -1,7 +1,7 @@
 import { bytesToKeyText } from "../../base/text.ts";
-import { finish, type Steps } from "../../apply/steps.ts";
-import { LongTxn } from "../../apply/txn/long/long-txn.ts";
-import { Pace } from "../../apply/txn/long/pace.ts";
+import { finish, type Steps } from "../../state/kv/steps.ts";
+import { LongTxn } from "../../state/kv/txn/long-txn.ts";
+import { Pace } from "../../state/kv/txn/step-counter.ts";
 import type { RequestOp } from "../../proto/gen/etcdserverpb.ts";
 
 /**

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { mock, test } from "node:test";
 import { newSpan } from "../../base/span.ts";
-import { openStore } from "../../mvcc/store/kv-store.ts";
+import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import {
   createCompare,
   createRangeRequest,
@@ -13,11 +13,11 @@ import {
   type TxnResponse,
 } from "../../proto/gen/etcdserverpb.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
-import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
 import { ReplyMemory } from "../reply-memory.ts";
-import type { ReplySink } from "../rpc.ts";
+import type { ReplySink } from "../../rpc/rpc.ts";
 import { LargeReplies } from "./large-replies.ts";
 import { ReadTxns } from "./read-txns.ts";
 

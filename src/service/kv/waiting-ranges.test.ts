@@ -4,7 +4,7 @@ import { VirtualClock } from "../../sim/world/clock.ts";
 import type { Consensus } from "../consensus.ts";
 import { JobRunner } from "../jobs.ts";
 import type { PendingReads } from "../reads.ts";
-import type { Token } from "../rpc.ts";
+import type { Token } from "../../rpc/rpc.ts";
 import { WaitingRanges, type WaitingRangesOptions } from "./waiting-ranges.ts";
 
 const MIB = 1024 * 1024;

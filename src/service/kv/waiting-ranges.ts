@@ -3,7 +3,7 @@ import type { Clock } from "../../platform/clock.ts";
 import type { Consensus } from "../consensus.ts";
 import type { JobRunner } from "../jobs.ts";
 import type { PendingReads } from "../reads.ts";
-import type { Token } from "../rpc.ts";
+import type { Token } from "../../rpc/rpc.ts";
 import { TurnBudget } from "../turn-budget.ts";
 
 /** Time for answers in one turn of the event loop, ms; what is left goes on as a job. */

@@ -1,5 +1,5 @@
-import type { RequestError } from "../../apply/errors.ts";
-import type { DueCheckpoint, Lessor } from "../../lease/lessor.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import type { DueCheckpoint, Lessor } from "../../state/lease/lessor.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { encodeLeaseCheckpointRequestToBytes } from "../../proto/gen/etcdserverpb.ts";
 import type { Consensus } from "../consensus.ts";

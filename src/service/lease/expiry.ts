@@ -1,6 +1,6 @@
-import type { RequestError } from "../../apply/errors.ts";
-import { AlarmType, type Alarms } from "../../cluster/alarms.ts";
-import type { Lessor } from "../../lease/lessor.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import { AlarmType, type Alarms } from "../../state/membership/alarms.ts";
+import type { Lessor } from "../../state/lease/lessor.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { encodeLeaseRevokeRequestToBytes } from "../../proto/gen/etcdserverpb.ts";
 import type { Consensus } from "../consensus.ts";

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ownId } from "../../apply/put-entry.ts";
-import { Lessor } from "../../lease/lessor.ts";
-import { openStore } from "../../mvcc/store/kv-store.ts";
+import { ownId } from "../../state/apply/put-entry.ts";
+import { Lessor } from "../../state/lease/lessor.ts";
+import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import {
   decodeInternalRaftRequest,
   decodeLeaseKeepAliveResponse,
@@ -10,13 +10,13 @@ import {
 } from "../../proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { SeededRandom } from "../../sim/world/random.ts";
-import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import type { Consensus } from "../consensus.ts";
 import { HeaderWriter } from "../header.ts";
 import { type Job, JobRunner } from "../jobs.ts";
 import { Proposer } from "../propose/proposer.ts";
 import { PendingReads } from "../reads.ts";
-import type { Code, ReplySink, Token } from "../rpc.ts";
+import type { Code, ReplySink, Token } from "../../rpc/rpc.ts";
 import { StreamCalls } from "../streams.ts";
 import { ALL_WAITING_MAX, KeepAlives } from "./keep-alives.ts";
 import { LeadershipCheck } from "./leadership-check.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ReadRounds } from "../../consensus/group/read-rounds.ts";
-import { Lessor } from "../../lease/lessor.ts";
+import { Lessor } from "../../state/lease/lessor.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import type { Consensus } from "../consensus.ts";
 import { LeadershipCheck } from "./leadership-check.ts";

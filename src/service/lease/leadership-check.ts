@@ -1,4 +1,4 @@
-import type { Lessor } from "../../lease/lessor.ts";
+import type { Lessor } from "../../state/lease/lessor.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Consensus } from "../consensus.ts";
 

@@ -1,13 +1,13 @@
-import type { Quota } from "../../apply/quota.ts";
-import type { Alarms } from "../../cluster/alarms.ts";
-import type { Lessor } from "../../lease/lessor.ts";
+import type { Quota } from "../../state/apply/quota.ts";
+import type { Alarms } from "../../state/membership/alarms.ts";
+import type { Lessor } from "../../state/lease/lessor.ts";
 import type { Consensus } from "../consensus.ts";
 import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
 import type { Proposer } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
 import type { PendingReads } from "../reads.ts";
-import type { Token } from "../rpc.ts";
+import type { Token } from "../../rpc/rpc.ts";
 import type { StreamReplies } from "../streams.ts";
 import { Checkpoints } from "./checkpoints.ts";
 import { Expiry } from "./expiry.ts";

@@ -2,17 +2,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
-import { Lessor } from "../../lease/lessor.ts";
-import { openStore } from "../../mvcc/store/kv-store.ts";
+import { Lessor } from "../../state/lease/lessor.ts";
+import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import {
   decodeLeaseLeasesResponse,
   decodeLeaseTimeToLiveResponse,
 } from "../../proto/gen/etcdserverpb.ts";
-import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { JobRunner } from "../jobs.ts";
 import { ReplyMemory } from "../reply-memory.ts";
-import type { ByteSource, ReplySink, Token } from "../rpc.ts";
+import type { ByteSource, ReplySink, Token } from "../../rpc/rpc.ts";
 import { LeaseLists, LISTS_MAX } from "./lease-lists.ts";
 
 /** Time that passes with each look at the clock: a turn has room for a step or two. */

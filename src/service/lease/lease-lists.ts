@@ -1,11 +1,11 @@
-import type { Steps } from "../../apply/steps.ts";
+import type { Steps } from "../../state/kv/steps.ts";
 import type { ByteWriter } from "../../base/byte-writer.ts";
-import { NO_SLOT } from "../../lease/lease-table.ts";
-import type { Lessor } from "../../lease/lessor.ts";
+import { NO_SLOT } from "../../state/lease/lease-table.ts";
+import type { Lessor } from "../../state/lease/lessor.ts";
 import type { Job } from "../jobs.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
-import type { Token } from "../rpc.ts";
+import type { Token } from "../../rpc/rpc.ts";
 import { TurnBudget } from "../turn-budget.ts";
 import { type ListBody, writeKeys, writeLeases } from "./list-bodies.ts";
 import { SharedList } from "./shared-list.ts";

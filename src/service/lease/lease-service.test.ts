@@ -1,16 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Lessor } from "../../lease/lessor.ts";
-import { openStore } from "../../mvcc/store/kv-store.ts";
+import { Lessor } from "../../state/lease/lessor.ts";
+import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import {
   decodeLeaseTimeToLiveResponse,
   encodeLeaseTimeToLiveRequestToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
-import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import type { Consensus } from "../consensus.ts";
 import { HeaderWriter } from "../header.ts";
-import type { ReplySink } from "../rpc.ts";
+import type { ReplySink } from "../../rpc/rpc.ts";
 import { LeaseService, type LeaseServiceOptions } from "./lease-service.ts";
 
 test("a member that is behind asks once about a lease that the leader has no longer", () => {

@@ -1,10 +1,10 @@
-import { LEASE_GRANT_BYTES } from "../../apply/gate.ts";
-import type { Quota } from "../../apply/quota.ts";
-import type { RequestError } from "../../apply/errors.ts";
+import { LEASE_GRANT_BYTES } from "../../state/kv/gate.ts";
+import type { Quota } from "../../state/apply/quota.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
-import { newLeaseId, splitLeaseId } from "../../lease/lease-id.ts";
-import { NO_SLOT } from "../../lease/lease-table.ts";
-import type { Lessor } from "../../lease/lessor.ts";
+import { newLeaseId, splitLeaseId } from "../../state/lease/lease-id.ts";
+import { NO_SLOT } from "../../state/lease/lease-table.ts";
+import type { Lessor } from "../../state/lease/lessor.ts";
 import {
   decodeLeaseGrantRequest,
   decodeLeaseLeasesRequest,
@@ -19,7 +19,7 @@ import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { PendingReads } from "../reads.ts";
-import type { Token } from "../rpc.ts";
+import type { Token } from "../../rpc/rpc.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
 import type { LeaseLists } from "./lease-lists.ts";

@@ -1,10 +1,10 @@
-import { SlicedSort } from "../../apply/range/sliced-sort.ts";
-import type { Steps } from "../../apply/steps.ts";
+import { SlicedSort } from "../../state/kv/range/sliced-sort.ts";
+import type { Steps } from "../../state/kv/steps.ts";
 import type { ByteWriter } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
-import { newLeaseId } from "../../lease/lease-id.ts";
-import type { Lessor } from "../../lease/lessor.ts";
-import type { KvStore } from "../../mvcc/store/store.ts";
+import { newLeaseId } from "../../state/lease/lease-id.ts";
+import type { Lessor } from "../../state/lease/lessor.ts";
+import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { LeaseTag, writeIdField } from "./lease-fields.ts";
 
 /** Elements that one step looks at: a tenth of a millisecond. */

@@ -1,7 +1,7 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
-import { newLeaseId, splitLeaseId } from "../../lease/lease-id.ts";
-import { NO_SLOT } from "../../lease/lease-table.ts";
-import { type Lessor, Renewal } from "../../lease/lessor.ts";
+import { newLeaseId, splitLeaseId } from "../../state/lease/lease-id.ts";
+import { NO_SLOT } from "../../state/lease/lease-table.ts";
+import { type Lessor, Renewal } from "../../state/lease/lessor.ts";
 import type { JobRunner } from "../jobs.ts";
 import type { Proposer } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";

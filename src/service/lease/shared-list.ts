@@ -1,11 +1,11 @@
-import type { Steps } from "../../apply/steps.ts";
+import type { Steps } from "../../state/kv/steps.ts";
 import { ChunkWriter } from "../../base/chunk-writer.ts";
 import { WIRE_ERRORS, type WireError } from "../errors.ts";
 import type { Job } from "../jobs.ts";
-import { PartsSource } from "../parts.ts";
+import { PartsSource } from "../../rpc/parts.ts";
 import { sendError } from "../range/reply-parts.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
-import type { ReplySink, Token } from "../rpc.ts";
+import type { ReplySink, Token } from "../../rpc/rpc.ts";
 import type { ListBody } from "./list-bodies.ts";
 
 /** Replies that one step sends. */

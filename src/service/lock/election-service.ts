@@ -1,6 +1,6 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { copyOf, newSpan } from "../../base/span.ts";
-import { newKeyState } from "../../mvcc/types.ts";
+import { newKeyState } from "../../state/mvcc/types.ts";
 import {
   decodeCampaignRequest,
   decodeLeaderRequest,
@@ -9,13 +9,13 @@ import {
   type LeaderKey,
 } from "../../proto/gen/v3electionpb.ts";
 import { type WireError, WIRE_ERRORS } from "../errors.ts";
-import type { Token } from "../rpc.ts";
+import type { Token } from "../../rpc/rpc.ts";
 import { needsLeader } from "../streams.ts";
-import type { Claims, ClaimsOptions } from "./claims.ts";
+import type { Claims, ClaimsOptions } from "./waiters.ts";
 import { LOCK_ERRORS, withoutCode } from "./errors.ts";
 import { prefixOf } from "./key-names.ts";
 import { LeaderResponses, type LeaderResponsesOptions } from "./leader-responses.ts";
-import type { Asker, Line } from "./lines/line.ts";
+import type { Asker, Line } from "./wait-queue.ts";
 import { Observer, type ObserverContext } from "./observer.ts";
 import { deleteTxn, type OwnedKey, putTxn } from "./transactions.ts";
 

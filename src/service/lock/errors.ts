@@ -1,5 +1,5 @@
 import type { WireError } from "../errors.ts";
-import { Code } from "../rpc.ts";
+import { Code } from "../../rpc/rpc.ts";
 
 function unknown(message: string): WireError {
   return { code: Code.unknown, message };

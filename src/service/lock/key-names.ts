@@ -1,4 +1,4 @@
-import type { KeyRange } from "../../mvcc/types.ts";
+import type { KeyRange } from "../../state/mvcc/types.ts";
 import { newSpan } from "../../base/span.ts";
 
 const SLASH = 0x2f;

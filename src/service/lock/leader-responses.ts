@@ -1,11 +1,11 @@
 import { assert } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
-import type { KvStore, ReadView } from "../../mvcc/store/store.ts";
-import type { KeyState } from "../../mvcc/types.ts";
+import type { KvStore, ReadView } from "../../state/mvcc/store/store.ts";
+import type { KeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { HeaderWriter } from "../header.ts";
-import type { ReplySink, Token } from "../rpc.ts";
+import type { ReplySink, Token } from "../../rpc/rpc.ts";
 import { StoredKeyValue, TAG_KV } from "./stored-key-value.ts";
 
 /**

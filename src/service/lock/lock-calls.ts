@@ -1,14 +1,14 @@
-import type { WatchHub } from "../../mvcc/watch/hub.ts";
+import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { JobRunner } from "../jobs.ts";
 import { ReplyMemory } from "../reply-memory.ts";
-import type { Token } from "../rpc.ts";
-import { Claims, type ClaimsOptions } from "./claims.ts";
+import type { Token } from "../../rpc/rpc.ts";
+import { Claims, type ClaimsOptions } from "./waiters.ts";
 import { ElectionService } from "./election-service.ts";
-import { Lines } from "./lines/lines.ts";
+import { Lines } from "./wait-queues.ts";
 import { LockService } from "./lock-service.ts";
-import { OwnClient, type OwnClientOptions } from "./own-client.ts";
-import { ClaimedKeys } from "./claimed-keys.ts";
+import { OwnClient, type OwnClientOptions } from "./in-process-client.ts";
+import { ClaimedKeys } from "./waiter-keys.ts";
 
 /** Memory of all callers that wait or observe: some 60,000 of them. etcd has no limit. */
 export const LOCK_BYTES_MAX = 64 * 1024 * 1024;

@@ -1,8 +1,8 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { decodeLockRequest, decodeUnlockRequest } from "../../proto/gen/v3lockpb.ts";
 import type { WireError } from "../errors.ts";
-import type { Token } from "../rpc.ts";
-import type { Claims, ClaimsOptions } from "./claims.ts";
+import type { Token } from "../../rpc/rpc.ts";
+import type { Claims, ClaimsOptions } from "./waiters.ts";
 import { withoutCode } from "./errors.ts";
 
 const NO_VALUE = new Uint8Array(0);

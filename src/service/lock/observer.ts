@@ -1,23 +1,23 @@
 import { copyOf, copyOfSpan, newSpan } from "../../base/span.ts";
-import { readKeyOf } from "../../mvcc/key-value.ts";
-import type { KvStore } from "../../mvcc/store/store.ts";
-import { newKeyState } from "../../mvcc/types.ts";
-import { EventScan } from "../../mvcc/watch/event-scan.ts";
-import type { WatchHub } from "../../mvcc/watch/hub.ts";
+import { readKeyOf } from "../../state/mvcc/key-value.ts";
+import type { KvStore } from "../../state/mvcc/store/store.ts";
+import { newKeyState } from "../../state/mvcc/types.ts";
+import { EventScan } from "../../state/mvcc/watch/event-scan.ts";
+import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import {
   type Delivery,
   WatchFlag,
   Watcher,
   type WatchOwner,
   type WatchSpec,
-} from "../../mvcc/watch/watcher.ts";
+} from "../../state/mvcc/watch/watcher.ts";
 import { decodeEvent } from "../../proto/gen/mvccpb.ts";
 import { Cursor, readLength, readTag } from "../../proto/wire.ts";
-import type { Token } from "../rpc.ts";
+import type { Token } from "../../rpc/rpc.ts";
 import { endOf } from "./key-names.ts";
 import type { LeaderResponses } from "./leader-responses.ts";
-import type { Asker, Line } from "./lines/line.ts";
-import type { Lines } from "./lines/lines.ts";
+import type { Asker, Line } from "./wait-queue.ts";
+import type { Lines } from "./wait-queues.ts";
 import { TAG_KV } from "./stored-key-value.ts";
 import type { OwnedKey } from "./transactions.ts";
 

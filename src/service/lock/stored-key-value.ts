@@ -1,9 +1,9 @@
 import { copyBytes } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
-import type { KvStore, ReadView } from "../../mvcc/store/store.ts";
-import type { KeyState } from "../../mvcc/types.ts";
+import type { KvStore, ReadView } from "../../state/mvcc/store/store.ts";
+import type { KeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
-import { type ByteSource, Code } from "../rpc.ts";
+import { type ByteSource, Code } from "../../rpc/rpc.ts";
 
 /** LeaderResponse.kv, and Event.kv: the bytes of an event of a put are those of this field. */
 export const TAG_KV = 0x12;

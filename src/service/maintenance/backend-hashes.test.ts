@@ -4,9 +4,9 @@ import { crc32cUpdate } from "../../base/crc32c.ts";
 import { newSpan } from "../../base/span.ts";
 import { createResponseHeader, decodeHashResponse } from "../../proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
-import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { JobRunner } from "../jobs.ts";
-import type { ReplySink } from "../rpc.ts";
+import type { ReplySink } from "../../rpc/rpc.ts";
 import { BackendHashes } from "./backend-hashes.ts";
 import { HASHES_MAX } from "./call-queue.ts";
 

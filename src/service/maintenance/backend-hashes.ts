@@ -7,7 +7,7 @@ import {
   encodeHashResponseToBytes,
   type ResponseHeader,
 } from "../../proto/gen/etcdserverpb.ts";
-import { encodeRevision } from "../../mvcc/store/revision-key.ts";
+import { encodeRevision } from "../../state/mvcc/store/revision-key.ts";
 import {
   type BackendRoot,
   type BucketCursor,
@@ -15,7 +15,7 @@ import {
   PLAIN_BUCKETS,
 } from "../../storage/backend/backend.ts";
 import type { Job, JobRunner } from "../jobs.ts";
-import type { ReplySink, Token } from "../rpc.ts";
+import type { ReplySink, Token } from "../../rpc/rpc.ts";
 import { CallQueue, HASHES_MAX } from "./call-queue.ts";
 
 /** Pairs that one step reads: a fraction of a millisecond. */

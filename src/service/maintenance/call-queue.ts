@@ -1,4 +1,4 @@
-import type { Token } from "../rpc.ts";
+import type { Token } from "../../rpc/rpc.ts";
 
 /**
  * Hashes that clients have made at a time, of each kind: each reads all there is, keeps that from

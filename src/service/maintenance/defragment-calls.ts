@@ -3,7 +3,7 @@ import {
   decodeDefragmentRequest,
   encodeDefragmentResponseToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
-import type { ReplySink, Token } from "../rpc.ts";
+import type { ReplySink, Token } from "../../rpc/rpc.ts";
 
 /** Options of `DefragmentCalls`. */
 export interface DefragmentCallsOptions {

@@ -1,6 +1,6 @@
-import type { CompactedHash } from "../../mvcc/store/compaction-hash.ts";
-import type { HashJob, KvStore } from "../../mvcc/store/store.ts";
-import type { RevisionError } from "../../mvcc/types.ts";
+import type { CompactedHash } from "../../state/mvcc/store/compaction-hash.ts";
+import type { HashJob, KvStore } from "../../state/mvcc/store/store.ts";
+import type { RevisionError } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Histogram } from "../../platform/metrics.ts";
 import type { JobRunner } from "../jobs.ts";

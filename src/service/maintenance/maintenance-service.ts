@@ -1,7 +1,10 @@
-import { type Alarm, alarmName, AlarmType, type Alarms } from "../../cluster/alarms.ts";
-import { EMULATED_VERSION, reportedStorageVersion } from "../../cluster/emulated-version.ts";
-import type { KvStore } from "../../mvcc/store/store.ts";
-import type { RevisionError } from "../../mvcc/types.ts";
+import { type Alarm, alarmName, AlarmType, type Alarms } from "../../state/membership/alarms.ts";
+import {
+  EMULATED_VERSION,
+  reportedStorageVersion,
+} from "../../state/membership/emulated-version.ts";
+import type { KvStore } from "../../state/mvcc/store/store.ts";
+import type { RevisionError } from "../../state/mvcc/types.ts";
 import {
   createHashKVResponse,
   createStatusResponse,
@@ -16,7 +19,7 @@ import type { Consensus } from "../consensus.ts";
 import { type WireError, WIRE_ERRORS } from "../errors.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
 import { revisionError } from "../range/reply-parts.ts";
-import type { ReplySink, Token } from "../rpc.ts";
+import type { ReplySink, Token } from "../../rpc/rpc.ts";
 import { CallQueue, HASHES_MAX } from "./call-queue.ts";
 import type { KvHash, KvHashes } from "./kv-hashes.ts";
 

@@ -1,6 +1,6 @@
-import type { Quota } from "../../apply/quota.ts";
+import type { Quota } from "../../state/apply/quota.ts";
 import { humanBytes } from "../../base/units.ts";
-import { AlarmType, type Alarms } from "../../cluster/alarms.ts";
+import { AlarmType, type Alarms } from "../../state/membership/alarms.ts";
 import type { Logger } from "../../platform/logger.ts";
 import {
   AlarmRequestAlarmAction,

@@ -1,19 +1,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { VIEW_PROGRESS_BYTES } from "../../mvcc/store/store.ts";
+import { VIEW_PROGRESS_BYTES } from "../../state/mvcc/store/store.ts";
 import type { DiskError } from "../../platform/disk.ts";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
 import { decodeSnapshotResponse, type SnapshotResponse } from "../../proto/gen/etcdserverpb.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualDisk } from "../../sim/world/disk.ts";
-import { checkDatabase } from "../../storage/backend/bolt-pages/check.ts";
-import { type Meta, readMeta } from "../../storage/backend/bolt-pages/meta.ts";
-import { PageFile } from "../../storage/backend/bolt-pages/page-file.ts";
-import { openBolt } from "../../storage/backend/bolt/bolt-backend.ts";
-import { BoltReader } from "../../storage/backend/bolt/reader.ts";
-import { contentOf, RandomWriter } from "../../storage/backend/testing/random-writer.ts";
-import { Code, type ReplySink, type Token } from "../rpc.ts";
+import { checkDatabase } from "../../storage/bolt/pages/check.ts";
+import { type Meta, readMeta } from "../../storage/bolt/pages/meta.ts";
+import { PageFile } from "../../storage/bolt/pages/page-file.ts";
+import { openBolt } from "../../storage/bolt/tree/bolt-backend.ts";
+import { BoltReader } from "../../storage/bolt/tree/reader.ts";
+import { contentOf, RandomWriter } from "../../storage/testing/random-writer.ts";
+import { Code, type ReplySink, type Token } from "../../rpc/rpc.ts";
 import {
   type DatabaseImage,
   SNAPSHOT_CHUNK_BYTES,

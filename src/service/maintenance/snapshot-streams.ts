@@ -1,5 +1,5 @@
-import { TransferPace, type Writes } from "../../platform/transfer-pace.ts";
-import { VIEW_PROGRESS_BYTES } from "../../mvcc/store/store.ts";
+import { TransferPace, type Writes } from "../../platform/sched/transfer-throttle.ts";
+import { VIEW_PROGRESS_BYTES } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Digest } from "../../platform/crypto.ts";
 import { DiskError } from "../../platform/disk.ts";
@@ -10,9 +10,9 @@ import {
   encodeSnapshotResponse,
   sizeSnapshotResponse,
 } from "../../proto/gen/etcdserverpb.ts";
-import { BoltError } from "../../storage/backend/bolt-pages/error.ts";
+import { BoltError } from "../../storage/bolt/pages/error.ts";
 import { type Job, JobRunner } from "../jobs.ts";
-import { Code, type ReplySink, type Token } from "../rpc.ts";
+import { Code, type ReplySink, type Token } from "../../rpc/rpc.ts";
 
 /** Bytes of the image in one message (etcd's). */
 export const SNAPSHOT_CHUNK_BYTES = 32 * 1024;

@@ -1,14 +1,14 @@
-import type { RequestError } from "../../apply/errors.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
 import { NOBODY, ProposalTable } from "../../consensus/group/proposal-table.ts";
 import { UNAPPLIED_BYTES_MAX } from "../../consensus/group/proposals.ts";
-import { joinLeaseId } from "../../lease/lease-id.ts";
+import { joinLeaseId } from "../../state/lease/lease-id.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import type { ConfChange } from "../../raft/conf-change.ts";
 import { type EncodedConfChange, encodeConfChange } from "../../raft/conf-change-codec.ts";
 import type { Consensus } from "../consensus.ts";
 import { type WireError, WIRE_ERRORS } from "../errors.ts";
-import type { ReplySink, Token } from "../rpc.ts";
+import type { ReplySink, Token } from "../../rpc/rpc.ts";
 import { EntryEncoder } from "./entry-encoder.ts";
 import { firstRequestId, requestIdHigh, requestIdLow } from "./request-id.ts";
 

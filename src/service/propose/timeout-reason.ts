@@ -1,5 +1,5 @@
-import type { RequestError } from "../../apply/errors.ts";
-import type { Membership } from "../../cluster/membership.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import type { Membership } from "../../state/membership/membership.ts";
 import type { ClusterControl } from "../cluster/cluster-control.ts";
 import type { Consensus } from "../consensus.ts";
 

@@ -1,15 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
-import type { KeySpace } from "../../mvcc/store/key-space.ts";
-import { openStore } from "../../mvcc/store/kv-store.ts";
+import type { KeySpace } from "../../state/mvcc/store/key-space.ts";
+import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import { decodeRangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
-import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { WIRE_ERRORS } from "../errors.ts";
 import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
-import type { ReplySink, Token } from "../rpc.ts";
+import type { ReplySink, Token } from "../../rpc/rpc.ts";
 import { Gets, kindOfGet } from "./gets.ts";
 import { RangeService } from "./range-service.ts";
 

@@ -1,10 +1,10 @@
-import { TAG_KVS, writeRangeEnd } from "../../apply/range/range-reader.ts";
+import { TAG_KVS, writeRangeEnd } from "../../state/kv/range/range-reader.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
-import { type KeyLookup, LOOKUP_KEYS_MAX } from "../../mvcc/store/key-lookup.ts";
+import { type KeyLookup, LOOKUP_KEYS_MAX } from "../../state/mvcc/store/key-lookup.ts";
 import { createRangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../errors.ts";
-import type { Token } from "../rpc.ts";
+import type { Token } from "../../rpc/rpc.ts";
 import type { RangeContext, RangeService } from "./range-service.ts";
 
 /** RangeRequest.key, field 1, and .serializable, field 7. */

@@ -1,19 +1,19 @@
 import { varintSize } from "../../base/byte-writer.ts";
-import { hasFilter, planRange, type RangePlan } from "../../apply/range/range-plan.ts";
+import { hasFilter, planRange, type RangePlan } from "../../state/kv/range/range-plan.ts";
 import {
   type KeysOnly,
   keyRangeOf,
   keysOnlyOf,
   type RangeReader,
-} from "../../apply/range/range-reader.ts";
-import { StateTable } from "../../apply/range/state-table.ts";
-import type { KvStore, RangeCursor, RangeMeasure, ReadView } from "../../mvcc/store/store.ts";
-import { newKeyState } from "../../mvcc/types.ts";
+} from "../../state/kv/range/range-reader.ts";
+import { StateTable } from "../../state/kv/range/state-table.ts";
+import type { KvStore, RangeCursor, RangeMeasure, ReadView } from "../../state/mvcc/store/store.ts";
+import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { type WireError, WIRE_ERRORS } from "../errors.ts";
 import type { Job } from "../jobs.ts";
-import type { ReplySink, Token } from "../rpc.ts";
+import type { ReplySink, Token } from "../../rpc/rpc.ts";
 import {
   CursorFeed,
   type EntryFeed,

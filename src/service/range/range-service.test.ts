@@ -2,16 +2,16 @@ import assert from "node:assert/strict";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
-import { openStore } from "../../mvcc/store/kv-store.ts";
+import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import {
   createRangeRequest,
   decodeRangeResponse,
   type RangeRequest,
 } from "../../proto/gen/etcdserverpb.ts";
-import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
-import type { ByteSource, ReplySink, Token } from "../rpc.ts";
+import type { ByteSource, ReplySink, Token } from "../../rpc/rpc.ts";
 import { RangeService } from "./range-service.ts";
 
 /** What each look at the clock takes: as if between two looks half a millisecond of work lay. */

@@ -1,11 +1,11 @@
-import { planRange, SortTarget } from "../../apply/range/range-plan.ts";
+import { planRange, SortTarget } from "../../state/kv/range/range-plan.ts";
 import {
   keyRangeOf,
   keysOnlyOf,
   RangeReader,
   TAG_KVS,
   writeRangeEnd,
-} from "../../apply/range/range-reader.ts";
+} from "../../state/kv/range/range-reader.ts";
 import { ByteWriter, varintSize } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
 import type {
@@ -14,15 +14,15 @@ import type {
   RangeCursor,
   RangeMeasure,
   ReadView,
-} from "../../mvcc/store/store.ts";
-import { newKeyState } from "../../mvcc/types.ts";
+} from "../../state/mvcc/store/store.ts";
+import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { type WireError, WIRE_ERRORS } from "../errors.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { Job, JobRunner } from "../jobs.ts";
 import type { ReadTimes } from "../kv/read-times.ts";
-import { Code, type ReplySink, type Token } from "../rpc.ts";
+import { Code, type ReplySink, type Token } from "../../rpc/rpc.ts";
 import { TurnBudget } from "../turn-budget.ts";
 import { LargeRange, largeRangeBytes } from "./large-range.ts";
 import { KEPT_ENTRIES_BYTES_MAX, OneWalk, RangeSource, WrittenFeed } from "./range-source.ts";

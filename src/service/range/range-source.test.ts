@@ -2,17 +2,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
 import { collectGarbage } from "../../base/testing/collect-garbage.ts";
-import { openStore } from "../../mvcc/store/kv-store.ts";
+import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import {
   createRangeRequest,
   decodeRangeResponse,
   type RangeRequest,
 } from "../../proto/gen/etcdserverpb.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
-import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
-import type { ByteSource, ReplySink, Token } from "../rpc.ts";
+import type { ByteSource, ReplySink, Token } from "../../rpc/rpc.ts";
 import { RangeService } from "./range-service.ts";
 import { ReplyMemory } from "../reply-memory.ts";
 

@@ -1,14 +1,14 @@
-import type { StateTable } from "../../apply/range/state-table.ts";
+import type { StateTable } from "../../state/kv/range/state-table.ts";
 import {
   type EntryWriter,
   type KeysOnly,
   type RangeReader,
   TAG_KVS,
-} from "../../apply/range/range-reader.ts";
-import type { FramedCopy, KvStore, RangeCursor, ReadView } from "../../mvcc/store/store.ts";
-import { type KeyState, newKeyState } from "../../mvcc/types.ts";
+} from "../../state/kv/range/range-reader.ts";
+import type { FramedCopy, KvStore, RangeCursor, ReadView } from "../../state/mvcc/store/store.ts";
+import { type KeyState, newKeyState } from "../../state/mvcc/types.ts";
 import { WIRE_ERRORS } from "../errors.ts";
-import type { ByteSource } from "../rpc.ts";
+import type { ByteSource } from "../../rpc/rpc.ts";
 import { PartWriter } from "./part-writer.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
 

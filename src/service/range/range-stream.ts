@@ -6,14 +6,14 @@ import {
   keysOnlyOf,
   type RangeReader,
   writeRangeEnd,
-} from "../../apply/range/range-reader.ts";
-import type { KvStore, RangeCursor, RangeMeasure, ReadView } from "../../mvcc/store/store.ts";
+} from "../../state/kv/range/range-reader.ts";
+import type { KvStore, RangeCursor, RangeMeasure, ReadView } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../errors.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { Job, JobRunner } from "../jobs.ts";
-import { Code, type ReplySink, type Token } from "../rpc.ts";
+import { Code, type ReplySink, type Token } from "../../rpc/rpc.ts";
 import {
   CursorFeed,
   CursorWalk,

@@ -1,8 +1,8 @@
-import { rangeEndSize, writeRangeEnd } from "../../apply/range/range-reader.ts";
+import { rangeEndSize, writeRangeEnd } from "../../state/kv/range/range-reader.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { type WireError, WIRE_ERRORS } from "../errors.ts";
-import { Code } from "../rpc.ts";
+import { Code } from "../../rpc/rpc.ts";
 
 /** The largest message that etcd sends (its MaxSendMsgSize); a gRPC prefix has 32 bits. */
 export const MESSAGE_BYTES_MAX = 2 ** 31 - 1;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
-import { openStore } from "../../mvcc/store/kv-store.ts";
+import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import type { Random } from "../../platform/random.ts";
 import {
   createWatchCreateRequest,
@@ -9,10 +9,10 @@ import {
   type WatchRequest,
 } from "../../proto/gen/etcdserverpb.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
-import { openMemoryBackend } from "../../storage/backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { HeaderWriter } from "../header.ts";
 import { type Job, JobRunner } from "../jobs.ts";
-import type { ReplySink } from "../rpc.ts";
+import type { ReplySink } from "../../rpc/rpc.ts";
 import { StreamCalls } from "../streams.ts";
 import { WATCHER_MEMORY_MAX_BYTES, WatchService } from "./watch-service.ts";
 

@@ -1,5 +1,5 @@
-import type { EventScan } from "../../mvcc/watch/event-scan.ts";
-import { type ByteSource, Code } from "../rpc.ts";
+import type { EventScan } from "../../state/mvcc/watch/event-scan.ts";
+import { type ByteSource, Code } from "../../rpc/rpc.ts";
 
 /** Options of `EventSource`. */
 export interface EventSourceOptions {

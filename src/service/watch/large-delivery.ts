@@ -1,9 +1,9 @@
-import { EventScan } from "../../mvcc/watch/event-scan.ts";
-import type { Delivery, Watcher } from "../../mvcc/watch/watcher.ts";
-import type { KvStore, ReadView } from "../../mvcc/store/store.ts";
+import { EventScan } from "../../state/mvcc/watch/event-scan.ts";
+import type { Delivery, Watcher } from "../../state/mvcc/watch/watcher.ts";
+import type { KvStore, ReadView } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Job } from "../jobs.ts";
-import type { ByteSource } from "../rpc.ts";
+import type { ByteSource } from "../../rpc/rpc.ts";
 import { EventSource } from "./event-source.ts";
 
 /** Events sized in one step of a job: 0.2 ms. */

@@ -1,7 +1,7 @@
-import { EventScan } from "../../mvcc/watch/event-scan.ts";
-import { HELD_EVENT_BYTES_MAX } from "../../mvcc/watch/slice.ts";
-import type { Delivery, WatchSpec } from "../../mvcc/watch/watcher.ts";
-import type { KvStore } from "../../mvcc/store/store.ts";
+import { EventScan } from "../../state/mvcc/watch/event-scan.ts";
+import { HELD_EVENT_BYTES_MAX } from "../../state/mvcc/watch/slice.ts";
+import type { Delivery, WatchSpec } from "../../state/mvcc/watch/watcher.ts";
+import type { KvStore } from "../../state/mvcc/store/store.ts";
 
 /**
  * From this average size on, events are remembered when there is no room for them. Few such events

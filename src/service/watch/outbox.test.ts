@@ -6,7 +6,7 @@ import {
   encodeWatchResponseToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
 import { HeaderWriter } from "../header.ts";
-import type { ReplySink } from "../rpc.ts";
+import type { ReplySink } from "../../rpc/rpc.ts";
 import { Outbox } from "./outbox.ts";
 import { watchIdOf, WatchResponses } from "./responses.ts";
 

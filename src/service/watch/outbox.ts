@@ -1,6 +1,6 @@
 import { ByteWriter, varintSize } from "../../base/byte-writer.ts";
 import { prefixBytes, writePrefix } from "../../wire/grpc/message-reader.ts";
-import { type ReplySink, sendEach, type Token } from "../rpc.ts";
+import { type ReplySink, sendEach, type Token } from "../../rpc/rpc.ts";
 import type { WatchId, WatchResponses } from "./responses.ts";
 
 /**

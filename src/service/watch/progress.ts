@@ -1,5 +1,5 @@
-import type { WatchHub } from "../../mvcc/watch/hub.ts";
-import type { KvStore } from "../../mvcc/store/store.ts";
+import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
+import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import type { Job, JobRunner } from "../jobs.ts";

@@ -1,5 +1,5 @@
 import { compareSpans, copyOf, newSpan } from "../../base/span.ts";
-import { NO_END, WatchFlag, type WatchSpec } from "../../mvcc/watch/watcher.ts";
+import { NO_END, WatchFlag, type WatchSpec } from "../../state/mvcc/watch/watcher.ts";
 import type { WatchCreateRequest } from "../../proto/gen/etcdserverpb.ts";
 
 const FIRST_KEY = Uint8Array.of(0);

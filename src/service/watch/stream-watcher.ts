@@ -1,4 +1,4 @@
-import { Watcher, type WatchOwner, type WatchSpec } from "../../mvcc/watch/watcher.ts";
+import { Watcher, type WatchOwner, type WatchSpec } from "../../state/mvcc/watch/watcher.ts";
 import { type WatchId, watchIdOf } from "./responses.ts";
 
 /** What a client asked for beside the range. */

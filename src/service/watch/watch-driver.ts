@@ -1,4 +1,4 @@
-import type { WatchHub } from "../../mvcc/watch/hub.ts";
+import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { Clock } from "../../platform/clock.ts";
 
 /** Time in one turn of the event loop for live watchers; then sockets have their turn. */

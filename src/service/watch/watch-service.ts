@@ -1,10 +1,10 @@
-import type { KvStore } from "../../mvcc/store/store.ts";
-import { WatchHub } from "../../mvcc/watch/hub.ts";
+import type { KvStore } from "../../state/mvcc/store/store.ts";
+import { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { JobRunner } from "../jobs.ts";
-import type { ReplySink, Token } from "../rpc.ts";
+import type { ReplySink, Token } from "../../rpc/rpc.ts";
 import type { StreamMethod, StreamReplies } from "../streams.ts";
 import { Outbox } from "./outbox.ts";
 import { type ProgressTimer, WatchProgress } from "./progress.ts";

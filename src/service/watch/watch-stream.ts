@@ -1,10 +1,10 @@
-import type { KvStore } from "../../mvcc/store/store.ts";
-import type { WatchHub } from "../../mvcc/watch/hub.ts";
-import type { Delivery, Watcher, WatchOwner, WatchSpec } from "../../mvcc/watch/watcher.ts";
+import type { KvStore } from "../../state/mvcc/store/store.ts";
+import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
+import type { Delivery, Watcher, WatchOwner, WatchSpec } from "../../state/mvcc/watch/watcher.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { decodeWatchRequest, type WatchCreateRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { Job, JobRunner } from "../jobs.ts";
-import { Code, type ReplySink, type Token } from "../rpc.ts";
+import { Code, type ReplySink, type Token } from "../../rpc/rpc.ts";
 import type { StreamReplies } from "../streams.ts";
 import { LargeDelivery } from "./large-delivery.ts";
 import type { Outbox, OutboxOwner } from "./outbox.ts";

@@ -16,7 +16,7 @@ import {
   tatters,
   type Fault,
 } from "./nemeses.ts";
-import { shortReigns } from "./short-reigns.ts";
+import { shortReigns } from "./short-terms.ts";
 import { type Draw, mix } from "./timeline.ts";
 
 /**

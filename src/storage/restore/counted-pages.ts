@@ -1,8 +1,8 @@
 import type { Disk, FileId } from "../../platform/disk.ts";
-import { PageFile } from "../backend/bolt-pages/page-file.ts";
-import { loadSums, sumsPathOf } from "../backend/bolt-sums/load-sums.ts";
-import { PageSums } from "../backend/bolt-sums/page-sums.ts";
-import type { OnProgress } from "./image.ts";
+import { PageFile } from "../bolt/pages/page-file.ts";
+import { loadSums, sumsPathOf } from "../bolt/checksums/load-checksums.ts";
+import { PageSums } from "../bolt/checksums/page-checksums.ts";
+import type { OnProgress } from "./snapshot-file.ts";
 
 /** Cache size for a program that reads each page about once: more memory would gain nothing. */
 const CACHE_BYTES = 8 * 1024 * 1024;

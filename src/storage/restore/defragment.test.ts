@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DiskError } from "../../platform/disk.ts";
 import type { Disk } from "../../platform/disk.ts";
-import { checkDatabase } from "../backend/bolt-pages/check.ts";
-import { PageFile } from "../backend/bolt-pages/page-file.ts";
-import { buildDatabase, type Item } from "../backend/testing/build-database.ts";
-import { BoltReader } from "../backend/bolt/reader.ts";
+import { checkDatabase } from "../bolt/pages/check.ts";
+import { PageFile } from "../bolt/pages/page-file.ts";
+import { buildDatabase, type Item } from "../testing/build-database.ts";
+import { BoltReader } from "../bolt/tree/reader.ts";
 import { CountedPages } from "./counted-pages.ts";
 import { DamagedDatabaseError, defragment } from "./defragment.ts";
-import { imageStatus, type ImageStatus } from "./image-status.ts";
+import { imageStatus, type ImageStatus } from "./snapshot-status.ts";
 import { makeDatabase } from "./testing/make-database.ts";
 import { bytesOf, newRig, someChanges, writeFile } from "./testing/rig.ts";
 

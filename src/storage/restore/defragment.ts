@@ -1,11 +1,11 @@
 import { parentOf } from "../../base/parent-of.ts";
 import type { Disk, FileId } from "../../platform/disk.ts";
-import { checkDatabase, type CheckReport } from "../backend/bolt-pages/check.ts";
-import { NO_PAGE } from "../backend/bolt-pages/format.ts";
-import { type Meta, writeMark, writeMeta } from "../backend/bolt-pages/meta.ts";
-import { sumsPathOf } from "../backend/bolt-sums/load-sums.ts";
-import { PageSums } from "../backend/bolt-sums/page-sums.ts";
-import { encodeSumFile } from "../backend/bolt-sums/sum-records.ts";
+import { checkDatabase, type CheckReport } from "../bolt/pages/check.ts";
+import { NO_PAGE } from "../bolt/pages/format.ts";
+import { type Meta, writeMark, writeMeta } from "../bolt/pages/meta.ts";
+import { sumsPathOf } from "../bolt/checksums/load-checksums.ts";
+import { PageSums } from "../bolt/checksums/page-checksums.ts";
+import { encodeSumFile } from "../bolt/checksums/checksum-records.ts";
 import { DEFRAGMENTATION_PREFIX } from "../snap/names.ts";
 import { CountedPages } from "./counted-pages.ts";
 import { copyTree, PageOutput } from "./tree-copy.ts";

@@ -1,7 +1,7 @@
 import { assert } from "../../base/assert.ts";
 import type { Backend, BackendRoot } from "../backend/backend.ts";
-import { BucketTrees, readBuckets } from "../backend/bolt/bucket-trees.ts";
-import type { PageFile } from "../backend/bolt-pages/page-file.ts";
+import { BucketTrees, readBuckets } from "../bolt/tree/bucket-trees.ts";
+import type { PageFile } from "../bolt/pages/page-file.ts";
 
 /**
  * A database file as a Backend that can only be read, so that a key space can be opened on it. Any

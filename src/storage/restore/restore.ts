@@ -7,10 +7,10 @@ import type { Disk, DiskError, FileId } from "../../platform/disk.ts";
 import { encodeConfChangeToBytes } from "../../proto/gen/raftpb.ts";
 import type { ConfState, Entry, EntryType } from "../../raft/types.ts";
 import type { Backend } from "../backend/backend.ts";
-import { type BoltBackend, openingBolt } from "../backend/bolt/bolt-backend.ts";
-import { checkDatabase } from "../backend/bolt-pages/check.ts";
-import { REVISION_BYTES, writeRevisionKey } from "../backend/bolt-pages/revision-key.ts";
-import { sumsPathOf } from "../backend/bolt-sums/load-sums.ts";
+import { type BoltBackend, openingBolt } from "../bolt/tree/bolt-backend.ts";
+import { checkDatabase } from "../bolt/pages/check.ts";
+import { REVISION_BYTES, writeRevisionKey } from "../bolt/pages/revision-key.ts";
+import { sumsPathOf } from "../bolt/checksums/load-checksums.ts";
 import { writeConsistentIndex } from "../schema/consistent-index.ts";
 import { readEntry, writeEntry } from "../schema/entry.ts";
 import { clearMembers, type MemberRecord, writeMember } from "../schema/members.ts";
@@ -20,7 +20,7 @@ import { createWal, encodeMetadata, type Wal } from "../wal/wal.ts";
 import { BlockingDisk } from "./blocking-disk.ts";
 import { CountedPages } from "./counted-pages.ts";
 import { beginRestore, endRestore } from "./half-restored.ts";
-import { digestProblem, ImageError, imageShape, passImage } from "./image.ts";
+import { digestProblem, ImageError, imageShape, passImage } from "./snapshot-file.ts";
 import { lastMain } from "./last-revision.ts";
 
 /** Term of the entries that a restore writes, as for any new cluster. */

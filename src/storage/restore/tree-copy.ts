@@ -1,21 +1,21 @@
 import { assert } from "../../base/assert.ts";
 import { copyOfSpan } from "../../base/span.ts";
 import type { Disk, FileId } from "../../platform/disk.ts";
-import { rootOfBucket, TreeCursor, type TreeRoot } from "../backend/bolt/tree-cursor.ts";
+import { rootOfBucket, TreeCursor, type TreeRoot } from "../bolt/tree/tree-cursor.ts";
 import {
   BUCKET_HEADER_BYTES,
   ElementFlag,
   META_PAGES,
   writeU32,
   writeU64,
-} from "../backend/bolt-pages/format.ts";
+} from "../bolt/pages/format.ts";
 import {
   BranchBuilder,
   LeafBuilder,
   type LeafPair,
   type PageAllocator,
-} from "../backend/bolt-pages/page-builder.ts";
-import type { PageSource } from "../backend/bolt-pages/page.ts";
+} from "../bolt/pages/page-builder.ts";
+import type { PageSource } from "../bolt/pages/page.ts";
 
 /** Pages are gathered in memory up to this size, and written at once. */
 const PIECE_BYTES = 1024 * 1024;

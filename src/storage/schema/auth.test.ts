@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan, copyOfSpan } from "../../base/span.ts";
 import { bytesOf, textBytes } from "../../proto/testing/hex.ts";
-import { openMemoryBackend } from "../backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../testing/memory/memory-backend.ts";
 import { beginAuthRevision } from "./auth.ts";
 
 test("a database without users begins at revision 1, and one that has another keeps it", () => {

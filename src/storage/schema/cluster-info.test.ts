@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { copyOfSpan } from "../../base/span.ts";
 import { bytesOf, hexOf, textBytes } from "../../proto/testing/hex.ts";
 import type { Backend, PlainBucket } from "../backend/backend.ts";
-import { openMemoryBackend } from "../backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../testing/memory/memory-backend.ts";
 import { readAlarms, removeAlarm, writeAlarm } from "./alarms.ts";
 import {
   readClusterVersion,

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { bytesOf, hexOf, textBytes } from "../../proto/testing/hex.ts";
 import { newSpan, copyOfSpan } from "../../base/span.ts";
 import type { Backend } from "../backend/backend.ts";
-import { openMemoryBackend } from "../backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../testing/memory/memory-backend.ts";
 import { readConsistentIndex, writeConsistentIndex } from "./consistent-index.ts";
 import { SchemaError } from "./error.ts";
 

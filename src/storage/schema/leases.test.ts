@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { inOneGo } from "../../base/sliced.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
 import type { Backend } from "../backend/backend.ts";
-import { openMemoryBackend } from "../backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../testing/memory/memory-backend.ts";
 import { SchemaError } from "./error.ts";
 import { type LeaseRecord, readLeases, removeLease, writeLease } from "./leases.ts";
 

@@ -4,7 +4,7 @@ import { Prng } from "../../base/prng.ts";
 import { newSpan, copyOfSpan } from "../../base/span.ts";
 import { bytesOf, textBytes } from "../../proto/testing/hex.ts";
 import type { Backend, PlainBucket } from "../backend/backend.ts";
-import { openMemoryBackend } from "../backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../testing/memory/memory-backend.ts";
 import { SchemaError } from "./error.ts";
 import {
   clearMembers,

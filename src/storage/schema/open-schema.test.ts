@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bytesOf, textBytes } from "../../proto/testing/hex.ts";
 import type { Backend, PlainBucket } from "../backend/backend.ts";
-import { openMemoryBackend } from "../backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../testing/memory/memory-backend.ts";
 import { writeAlarm } from "./alarms.ts";
 import { requireAuthOff } from "./auth.ts";
 import { writeClusterVersion, writeDowngrade } from "./cluster-info.ts";

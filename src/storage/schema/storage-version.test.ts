@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
 import { bytesOf, textBytes } from "../../proto/testing/hex.ts";
 import type { Backend } from "../backend/backend.ts";
-import { openMemoryBackend } from "../backend/memory/memory-backend.ts";
+import { openMemoryBackend } from "../testing/memory/memory-backend.ts";
 import { writeConsistentIndex } from "./consistent-index.ts";
 import { applyWrites, decideMigration } from "./migration.ts";
 import type { MigrationFacts } from "./migration.ts";

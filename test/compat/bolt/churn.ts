@@ -6,7 +6,7 @@
 import { Prng } from "../../../src/base/prng.ts";
 import { newSpan } from "../../../src/base/span.ts";
 import { NodeDisk } from "../../../src/platform/node/disk.ts";
-import { type BoltBackend, openBolt } from "../../../src/storage/backend/bolt/bolt-backend.ts";
+import { type BoltBackend, openBolt } from "../../../src/storage/bolt/tree/bolt-backend.ts";
 
 const APPENDED = 4000;
 const BATCH = 500;

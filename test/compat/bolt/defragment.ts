@@ -4,10 +4,10 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { Prng } from "../../../src/base/prng.ts";
 import { NodeDisk } from "../../../src/platform/node/disk.ts";
-import { checkDatabase } from "../../../src/storage/backend/bolt-pages/check.ts";
-import { PageFile } from "../../../src/storage/backend/bolt-pages/page-file.ts";
-import { openBolt } from "../../../src/storage/backend/bolt/bolt-backend.ts";
-import { contentOf } from "../../../src/storage/backend/testing/random-writer.ts";
+import { checkDatabase } from "../../../src/storage/bolt/pages/check.ts";
+import { PageFile } from "../../../src/storage/bolt/pages/page-file.ts";
+import { openBolt } from "../../../src/storage/bolt/tree/bolt-backend.ts";
+import { contentOf } from "../../../src/storage/testing/random-writer.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { churn, defragment, idle } from "./churn.ts";
 

@@ -2,7 +2,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import type { Client } from "../../../src/client/index.ts";
 import type { Maker, Process, ProcessCluster } from "./processes.ts";
-import { ask as askWithin, CALL_MS, leaderOf, until } from "./states.ts";
+import { ask as askWithin, CALL_MS, leaderOf, until } from "./raft-snapshots.ts";
 
 /** The cluster of this test: one Skein and two etcds. */
 export const DAMAGE_MAKERS: readonly Maker[] = ["skein", "etcd", "etcd"];

@@ -7,7 +7,7 @@ import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { Client, EtcdError } from "../../../src/client/index.ts";
 import { DAMAGE_FLAGS, DAMAGE_MAKERS, findDamaged } from "./damage.ts";
 import { type Maker, ProcessCluster } from "./processes.ts";
-import { agree, CALL_MS, leaderOf, until } from "./states.ts";
+import { agree, CALL_MS, leaderOf, until } from "./raft-snapshots.ts";
 
 const SIZES = { ci: { kills: 3, writers: 16 }, full: { kills: 50, writers: 64 } } as const;
 const CLUSTERS: readonly (readonly Maker[])[] = [

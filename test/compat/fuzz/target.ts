@@ -3,9 +3,9 @@
  * service behind it that answers in every possible way. It talks to the suite over the channel of
  * `fork`.
  */
-import type { RpcMethod, RpcService, ReplySink, Token } from "../../../src/service/rpc.ts";
+import type { RpcMethod, RpcService, ReplySink, Token } from "../../../src/rpc/rpc.ts";
 import { LetterSource } from "../../../src/edge/testing/stub-service.ts";
-import { serveWith } from "../../../src/edge/testing/served.ts";
+import { serveWith } from "../../../src/edge/testing/test-server.ts";
 import { Inbound } from "../../../src/wire/h2/inbound.ts";
 
 /** The state that the target reports. */

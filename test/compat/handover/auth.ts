@@ -3,7 +3,7 @@ import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import type { Prng } from "../../../src/base/prng.ts";
 import { NodeDisk } from "../../../src/platform/node/disk.ts";
-import { BoltReader } from "../../../src/storage/backend/bolt/reader.ts";
+import { BoltReader } from "../../../src/storage/bolt/tree/reader.ts";
 import { readAuthRevision } from "../../../src/storage/schema/auth.ts";
 import { keysOf, readEntry } from "../../../src/storage/schema/entry.ts";
 import { databaseOf, type Programs, withServer } from "./programs.ts";

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { NodeDisk } from "../../../src/platform/node/disk.ts";
-import { BoltReader } from "../../../src/storage/backend/bolt/reader.ts";
+import { BoltReader } from "../../../src/storage/bolt/tree/reader.ts";
 import { SnapDirectory } from "../../../src/storage/snap/snap-directory.ts";
 import { decodeV2Tree } from "../../../src/storage/snap/v2-decode.ts";
 import { readWal, validSnapshots } from "../../../src/storage/wal/wal.ts";

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client, compare, EtcdError, ops } from "../../../src/client/index.ts";
-import { CALL_MS } from "../../compat/cluster/states.ts";
+import { CALL_MS } from "../../compat/cluster/raft-snapshots.ts";
 import { Ledger, NOTHING } from "./ledger.ts";
 import { Pulse } from "./pulse.ts";
 

@@ -5,7 +5,7 @@
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import type { Client } from "../../../src/client/index.ts";
 import { type Process, ProcessCluster } from "../../compat/cluster/processes.ts";
-import { agree, ask, CALL_MS, leaderOf, until } from "../../compat/cluster/states.ts";
+import { agree, ask, CALL_MS, leaderOf, until } from "../../compat/cluster/raft-snapshots.ts";
 import { Load } from "./load.ts";
 
 interface Size {

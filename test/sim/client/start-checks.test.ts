@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DEFAULT_FEATURE_GATES } from "../../../src/member/config.ts";
+import { DEFAULT_FEATURE_GATES } from "../../../src/replica/config.ts";
 import { clusterOf, NAMES, ThreeMembers, url } from "./three-members.ts";
 
 test("--max-learners limits additions; a member with a lower limit does not start", async () => {

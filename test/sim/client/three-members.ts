@@ -3,7 +3,7 @@ import { MetricsRegistry } from "../../../src/base/metrics/registry.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client } from "../../../src/client/index.ts";
 import { type Member, startMember } from "../../../src/index.ts";
-import { memberConfig, type MemberConfig, type MemberUrl } from "../../../src/member/config.ts";
+import { memberConfig, type MemberConfig, type MemberUrl } from "../../../src/replica/config.ts";
 import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { MetricsRegistry } from "../../../src/base/metrics/registry.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client, type ClientOptions, type ClientPlatform } from "../../../src/client/index.ts";
-import { httpUrl, memberConfig } from "../../../src/member/config.ts";
+import { httpUrl, memberConfig } from "../../../src/replica/config.ts";
 import { startMember } from "../../../src/index.ts";
 import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
 import type { Logger } from "../../../src/platform/logger.ts";

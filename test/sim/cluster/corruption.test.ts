@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../src/base/prng.ts";
-import { alarmName } from "../../../src/cluster/alarms.ts";
-import { DEFAULT_FEATURE_GATES } from "../../../src/member/config.ts";
-import { serveHash } from "../../../src/member/corruption/hash-route.ts";
-import { checkBeforeServing } from "../../../src/member/corruption/initial-check.ts";
-import { Code } from "../../../src/service/rpc.ts";
+import { alarmName } from "../../../src/state/membership/alarms.ts";
+import { DEFAULT_FEATURE_GATES } from "../../../src/replica/config.ts";
+import { serveHash } from "../../../src/edge/peer/hash-route.ts";
+import { checkBeforeServing } from "../../../src/replica/corruption/initial-check.ts";
+import { Code } from "../../../src/rpc/rpc.ts";
 import {
   encodeAlarmRequestToBytes,
   encodeCompactionRequestToBytes,

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
-import { PageFile } from "../../../src/storage/backend/bolt-pages/page-file.ts";
-import { writeMeta } from "../../../src/storage/backend/bolt-pages/meta.ts";
+import { PageFile } from "../../../src/storage/bolt/pages/page-file.ts";
+import { writeMeta } from "../../../src/storage/bolt/pages/meta.ts";
 import { bytesOf, writeFile } from "../../../src/storage/restore/testing/rig.ts";
 import { ClusterWorld, type Machine, putBytes } from "./world.ts";
 

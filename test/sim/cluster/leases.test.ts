@@ -9,8 +9,8 @@ import {
   encodeLeaseTimeToLiveRequestToBytes,
   encodeMemberUpdateRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
-import { CHECKPOINT_INTERVAL_MS } from "../../../src/lease/lessor.ts";
-import { DEFAULT_FEATURE_GATES } from "../../../src/member/config.ts";
+import { CHECKPOINT_INTERVAL_MS } from "../../../src/state/lease/lessor.ts";
+import { DEFAULT_FEATURE_GATES } from "../../../src/replica/config.ts";
 import type { Outcome } from "../sim-member.ts";
 import { ClusterWorld, type Machine, peerUrl } from "./world.ts";
 

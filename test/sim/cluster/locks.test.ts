@@ -10,7 +10,7 @@ import {
   encodeLockRequestToBytes,
   encodeUnlockRequestToBytes,
 } from "../../../src/proto/gen/v3lockpb.ts";
-import type { Token } from "../../../src/service/rpc.ts";
+import type { Token } from "../../../src/rpc/rpc.ts";
 import type { Outcome } from "../sim-member.ts";
 import { ClusterWorld, type Machine } from "./world.ts";
 

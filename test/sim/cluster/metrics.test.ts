@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { MetricsRegistry } from "../../../src/base/metrics/registry.ts";
-import { ask } from "../../../src/consensus/transport/ask.ts";
+import { ask } from "../../../src/consensus/transport/http-client.ts";
 import { identityFields } from "../../../src/consensus/transport/identity.ts";
-import type { MemberConfig } from "../../../src/member/config.ts";
+import type { MemberConfig } from "../../../src/replica/config.ts";
 import { startMember } from "../../../src/member/member.ts";
-import { registerMemberMetrics } from "../../../src/member/metrics/member-metrics.ts";
+import { registerMemberMetrics } from "../../../src/replica/metrics/member-metrics.ts";
 import type { Platform } from "../../../src/platform/platform.ts";
 import {
   encodeMemberAddRequestToBytes,

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { clusterId, memberId } from "../../../src/cluster/identity.ts";
+import { clusterId, memberId } from "../../../src/state/membership/identity.ts";
 import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
 import { restore } from "../../../src/storage/restore/restore.ts";
 import { newDigest, writeSnapshot } from "../../../src/storage/restore/testing/rig.ts";

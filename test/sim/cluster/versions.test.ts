@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { MemberConfig } from "../../../src/member/config.ts";
+import type { MemberConfig } from "../../../src/replica/config.ts";
 import { encodeClusterVersionSetRequestToBytes } from "../../../src/proto/gen/membershippb.ts";
 import { RequestField } from "../../../src/service/propose/proposer.ts";
 import { ClusterWorld } from "./world.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
-import { prepareDirectories } from "../../../src/member/storage/directories.ts";
-import { type MemberConfig, memberConfig } from "../../../src/member/config.ts";
-import { joinCluster } from "../../../src/member/join/join.ts";
+import { prepareDirectories } from "../../../src/replica/storage/directories.ts";
+import { type MemberConfig, memberConfig } from "../../../src/replica/config.ts";
+import { joinCluster } from "../../../src/replica/bootstrap/join.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
 import {
   createPutRequest,

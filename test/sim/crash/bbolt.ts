@@ -3,7 +3,7 @@ import { closeSync, ftruncateSync, mkdtempSync, openSync, rmSync, writeSync } fr
 import { tmpdir } from "node:os";
 import path from "node:path";
 import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
-import { META_BYTES, readMeta } from "../../../src/storage/backend/bolt-pages/meta.ts";
+import { META_BYTES, readMeta } from "../../../src/storage/bolt/pages/meta.ts";
 import { oraclePath } from "../../compat/oracles/oracles.ts";
 
 /** Path of a member's database file. */

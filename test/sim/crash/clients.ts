@@ -12,7 +12,7 @@ import {
   encodeTxnRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../../../src/service/errors.ts";
-import { Code } from "../../../src/service/rpc.ts";
+import { Code } from "../../../src/rpc/rpc.ts";
 import type { SimMember } from "../sim-member.ts";
 import type { Ledger } from "./ledger.ts";
 import type { Request } from "./model.ts";

@@ -1,6 +1,6 @@
 import { Prng } from "../../../src/base/prng.ts";
 import { encodeCompactionRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
-import { Code } from "../../../src/service/rpc.ts";
+import { Code } from "../../../src/rpc/rpc.ts";
 import type { CrashMode } from "../../../src/sim/world/disk.ts";
 import { defragment } from "../../../src/storage/restore/defragment.ts";
 import type { Outcome } from "../sim-member.ts";

@@ -1,5 +1,5 @@
 import { copyOfSpan, newSpan } from "../../../src/base/span.ts";
-import type { KvStore } from "../../../src/mvcc/store/store.ts";
+import type { KvStore } from "../../../src/state/mvcc/store/store.ts";
 import { decodeKeyValue } from "../../../src/proto/gen/mvccpb.ts";
 import { Model, type Request, type StoredChange } from "./model.ts";
 

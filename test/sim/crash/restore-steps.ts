@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { Prng } from "../../../src/base/prng.ts";
 import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
-import { PageFile } from "../../../src/storage/backend/bolt-pages/page-file.ts";
+import { PageFile } from "../../../src/storage/bolt/pages/page-file.ts";
 import { isHalfRestored } from "../../../src/storage/restore/half-restored.ts";
 import { removeRestored, restore, type Restore } from "../../../src/storage/restore/restore.ts";
 import { bytesOf, newDigest, writeFile } from "../../../src/storage/restore/testing/rig.ts";

@@ -3,7 +3,7 @@ import {
   decodeSnapshotResponse,
   encodeCompactionRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
-import { Code } from "../../../src/service/rpc.ts";
+import { Code } from "../../../src/rpc/rpc.ts";
 import { restore } from "../../../src/storage/restore/restore.ts";
 import { writeFile } from "../../../src/storage/restore/testing/rig.ts";
 import { defragmentOffline } from "../crash/every-step.ts";

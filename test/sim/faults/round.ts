@@ -1,6 +1,6 @@
 import { Prng } from "../../../src/base/prng.ts";
-import { diskFault, type DiskFaultKind } from "../../../src/member/disk-fault.ts";
-import { StartError } from "../../../src/member/start-error.ts";
+import { diskFault, type DiskFaultKind } from "../../../src/replica/disk-fault.ts";
+import { StartError } from "../../../src/replica/start-error.ts";
 import { DiskError } from "../../../src/platform/disk.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { type CrashMode, VirtualDisk } from "../../../src/sim/world/disk.ts";

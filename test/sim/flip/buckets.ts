@@ -1,8 +1,8 @@
 import { copyOfSpan } from "../../../src/base/span.ts";
 import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
-import { BoltError } from "../../../src/storage/backend/bolt-pages/error.ts";
-import { KEY_BUCKET } from "../../../src/storage/backend/bolt-pages/revision-key.ts";
-import { BoltReader } from "../../../src/storage/backend/bolt/reader.ts";
+import { BoltError } from "../../../src/storage/bolt/pages/error.ts";
+import { KEY_BUCKET } from "../../../src/storage/bolt/pages/revision-key.ts";
+import { BoltReader } from "../../../src/storage/bolt/tree/reader.ts";
 import { DB_PATH } from "../crash/bbolt.ts";
 
 /**

@@ -1,6 +1,6 @@
-import { checkDatabase } from "../../../src/storage/backend/bolt-pages/check.ts";
-import { PAGE_HEADER_BYTES } from "../../../src/storage/backend/bolt-pages/format.ts";
-import { PageFile } from "../../../src/storage/backend/bolt-pages/page-file.ts";
+import { checkDatabase } from "../../../src/storage/bolt/pages/check.ts";
+import { PAGE_HEADER_BYTES } from "../../../src/storage/bolt/pages/format.ts";
+import { PageFile } from "../../../src/storage/bolt/pages/page-file.ts";
 import { DB_PATH } from "../crash/bbolt.ts";
 import type { World } from "../crash/life.ts";
 import { type Buckets, bucketsOf, differenceOf } from "./buckets.ts";

@@ -1,5 +1,5 @@
 import { explainStartFailure } from "../../../src/cli/server/start-failure.ts";
-import { BoltError } from "../../../src/storage/backend/bolt-pages/error.ts";
+import { BoltError } from "../../../src/storage/bolt/pages/error.ts";
 import { WalError } from "../../../src/storage/wal/wal.ts";
 
 /** Faults of a log as a whole, which have no place in a segment. */

@@ -16,8 +16,8 @@ import {
   pageFlags,
   pageId,
   readU32,
-} from "../../../src/storage/backend/bolt-pages/format.ts";
-import { META_BYTES, readMeta } from "../../../src/storage/backend/bolt-pages/meta.ts";
+} from "../../../src/storage/bolt/pages/format.ts";
+import { META_BYTES, readMeta } from "../../../src/storage/bolt/pages/meta.ts";
 
 /** The purpose of a byte in a database file. */
 export type Region =

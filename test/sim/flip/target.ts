@@ -1,11 +1,11 @@
 import { Prng } from "../../../src/base/prng.ts";
-import { StartError } from "../../../src/member/start-error.ts";
-import { DamagedStoreError } from "../../../src/mvcc/store/restore.ts";
+import { StartError } from "../../../src/replica/start-error.ts";
+import { DamagedStoreError } from "../../../src/state/mvcc/store/restore.ts";
 import { encodeLeaseGrantRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
-import { BoltError } from "../../../src/storage/backend/bolt-pages/error.ts";
-import { BoltReader } from "../../../src/storage/backend/bolt/reader.ts";
+import { BoltError } from "../../../src/storage/bolt/pages/error.ts";
+import { BoltReader } from "../../../src/storage/bolt/tree/reader.ts";
 import { lastMain } from "../../../src/storage/restore/last-revision.ts";
 import { SchemaError } from "../../../src/storage/schema/error.ts";
 import { WalError } from "../../../src/storage/wal/wal.ts";

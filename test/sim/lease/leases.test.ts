@@ -8,8 +8,8 @@ import {
   encodeLeaseKeepAliveRequestToBytes,
   encodePutRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
-import { AlarmType } from "../../../src/cluster/alarms.ts";
-import { DEFAULT_FEATURE_GATES } from "../../../src/member/config.ts";
+import { AlarmType } from "../../../src/state/membership/alarms.ts";
+import { DEFAULT_FEATURE_GATES } from "../../../src/replica/config.ts";
 import { LeaseWorld, utf8 } from "./world.ts";
 
 /** Longest delay until an expired lease is revoked, in ms: a tick and some time for the disk. */

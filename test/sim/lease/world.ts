@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import type { MemberConfig } from "../../../src/member/config.ts";
+import type { MemberConfig } from "../../../src/replica/config.ts";
 import {
   createDeleteRangeRequest,
   createPutRequest,

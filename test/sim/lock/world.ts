@@ -14,7 +14,7 @@ import {
   encodeLockRequestToBytes,
   encodeUnlockRequestToBytes,
 } from "../../../src/proto/gen/v3lockpb.ts";
-import type { Token } from "../../../src/service/rpc.ts";
+import type { Token } from "../../../src/rpc/rpc.ts";
 import { LeaseWorld, utf8 } from "../lease/world.ts";
 import type { Outcome } from "../sim-member.ts";
 

@@ -5,11 +5,11 @@ import {
   decodePutResponse,
   encodePutRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
-import { StartError } from "../../../src/member/start-error.ts";
+import { StartError } from "../../../src/replica/start-error.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { type CrashMode, VirtualDisk } from "../../../src/sim/world/disk.ts";
 import type { Fault } from "../../../src/sim/world/faults.ts";
-import { BoltError } from "../../../src/storage/backend/bolt-pages/error.ts";
+import { BoltError } from "../../../src/storage/bolt/pages/error.ts";
 import { WalError } from "../../../src/storage/wal/wal.ts";
 import { History, shownByStore, type Write } from "../history.ts";
 import { SimMember } from "../sim-member.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../src/base/prng.ts";
-import type { Token } from "../../../src/service/rpc.ts";
+import type { Token } from "../../../src/rpc/rpc.ts";
 import { WatchJudge, type Watched } from "./judge.ts";
 import { type Change, WatchLedger } from "./ledger.ts";
 import { WatchWorld } from "./world.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { WatchResponse } from "../../../src/proto/gen/etcdserverpb.ts";
-import type { Token } from "../../../src/service/rpc.ts";
+import type { Token } from "../../../src/rpc/rpc.ts";
 import { WATCHER_MEMORY_MAX_BYTES } from "../../../src/service/watch/watch-service.ts";
 import { WatchWorld } from "./world.ts";
 

@@ -1,4 +1,4 @@
-import type { ByteSource, ReplySink, Token } from "../../../src/service/rpc.ts";
+import type { ByteSource, ReplySink, Token } from "../../../src/rpc/rpc.ts";
 
 /**
  * Number of bytes that the network side queues for a stream before it reports that there is no room

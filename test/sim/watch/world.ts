@@ -15,8 +15,8 @@ import {
   type WatchRequest,
   type WatchResponse,
 } from "../../../src/proto/gen/etcdserverpb.ts";
-import type { MemberConfig } from "../../../src/member/config.ts";
-import type { Token } from "../../../src/service/rpc.ts";
+import type { MemberConfig } from "../../../src/replica/config.ts";
+import type { Token } from "../../../src/rpc/rpc.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { SimMember } from "../sim-member.ts";

@@ -18,7 +18,7 @@ import { ENDPOINT } from "./endpoint.ts";
 import { GET } from "./get.ts";
 import { GLOBAL_FLAGS } from "./global-flags.ts";
 import { MEMBER } from "./member.ts";
-import { notServedGroup } from "./not-served.ts";
+import { notServedGroup } from "./unsupported.ts";
 import { PUT } from "./put.ts";
 import { TXN } from "./txn.ts";
 

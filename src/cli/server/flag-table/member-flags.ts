@@ -1,4 +1,4 @@
-import { MAX_CLUSTER_VERSIONS } from "../../../member/config.ts";
+import { MAX_CLUSTER_VERSIONS } from "../../../replica/config.ts";
 import { section } from "./flag-spec.ts";
 
 const LOCAL_PEER = "http://localhost:2380";

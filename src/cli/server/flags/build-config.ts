@@ -1,9 +1,9 @@
 import path from "node:path";
-import type { InitialMember, MemberConfig, MemberUrl } from "../../../member/config.ts";
-import { DEFAULT_QUOTA_BACKEND_BYTES } from "../../../member/config.ts";
-import { firstClusterError } from "../../../member/join/own-urls.ts";
-import { needsResolving } from "../../../member/join/resolved-urls.ts";
-import type { AutoCompaction } from "../../../service/compaction/auto-compactor.ts";
+import type { InitialMember, MemberConfig, MemberUrl } from "../../../replica/config.ts";
+import { DEFAULT_QUOTA_BACKEND_BYTES } from "../../../replica/config.ts";
+import { firstClusterError } from "../../../replica/bootstrap/own-urls.ts";
+import { needsResolving } from "../../../replica/bootstrap/resolved-urls.ts";
+import type { AutoCompaction } from "../../../replica/compactor/auto-compactor.ts";
 import type { Parsed } from "../../go/go-number.ts";
 import { parseRetention } from "./retention.ts";
 import type { Settings } from "./settings.ts";

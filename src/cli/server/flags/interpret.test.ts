@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { MemberConfig } from "../../../member/config.ts";
-import { memberConfig } from "../../../member/config.ts";
+import type { MemberConfig } from "../../../replica/config.ts";
+import { memberConfig } from "../../../replica/config.ts";
 import type { Surroundings } from "./interpret.ts";
 import { interpret } from "./interpret.ts";
 

@@ -1,4 +1,4 @@
-import type { MemberConfig } from "../../../member/config.ts";
+import type { MemberConfig } from "../../../replica/config.ts";
 import {
   advertiseClientUrls,
   bootstrapError,
@@ -10,7 +10,7 @@ import { readConfigFile } from "./config-file.ts";
 import type { Environment } from "./environment.ts";
 import { readEnvironment } from "./environment.ts";
 import { parseCommandLine } from "./go-flags.ts";
-import { exposureNotes, ignoredNotes, refusal } from "./not-served.ts";
+import { exposureNotes, ignoredNotes, refusal } from "./unsupported.ts";
 import type { Note } from "./note.ts";
 import { Settings } from "./settings.ts";
 import { validate } from "./validate.ts";

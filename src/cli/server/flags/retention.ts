@@ -1,4 +1,4 @@
-import type { AutoCompaction } from "../../../service/compaction/auto-compactor.ts";
+import type { AutoCompaction } from "../../../replica/compactor/auto-compactor.ts";
 import { parseDurationMs, type Parsed, parseInt64 } from "../../go/go-number.ts";
 import { goQuote } from "../../go/go-text.ts";
 

@@ -1,4 +1,4 @@
-import type { FeatureGates, MemberUrl } from "../../../member/config.ts";
+import type { FeatureGates, MemberUrl } from "../../../replica/config.ts";
 import { FLAGS, findFlag } from "../flag-table/flag-table.ts";
 import type { Value } from "./values.ts";
 import { defaultValue } from "./values.ts";

@@ -1,5 +1,5 @@
-import { MAX_CLUSTER_VERSIONS } from "../../../member/config.ts";
-import type { MemberUrl } from "../../../member/config.ts";
+import { MAX_CLUSTER_VERSIONS } from "../../../replica/config.ts";
+import type { MemberUrl } from "../../../replica/config.ts";
 import { goDuration } from "../../go/go-text.ts";
 import { parseRetention } from "./retention.ts";
 import type { Settings } from "./settings.ts";

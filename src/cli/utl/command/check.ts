@@ -1,6 +1,6 @@
-import { readCompactionMarks } from "../../../mvcc/store/compaction.ts";
+import { readCompactionMarks } from "../../../state/mvcc/store/compaction.ts";
 import type { BackendReader } from "../../../storage/backend/backend.ts";
-import { checkImage, type CheckStage } from "../../../storage/restore/image-check.ts";
+import { checkImage, type CheckStage } from "../../../storage/restore/snapshot-check.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { type Command, type Invocation, textFlag } from "../command-line.ts";
 import { openLocked } from "../open-database.ts";

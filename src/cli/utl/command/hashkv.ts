@@ -1,9 +1,9 @@
-import { openStore } from "../../../mvcc/store/kv-store.ts";
-import type { KvStore } from "../../../mvcc/store/store.ts";
+import { openStore } from "../../../state/mvcc/store/kv-store.ts";
+import type { KvStore } from "../../../state/mvcc/store/store.ts";
 import { crc32c } from "../../../base/crc32c.ts";
-import { checkDatabase } from "../../../storage/backend/bolt-pages/check.ts";
+import { checkDatabase } from "../../../storage/bolt/pages/check.ts";
 import { CountedPages } from "../../../storage/restore/counted-pages.ts";
-import { ImageError } from "../../../storage/restore/image.ts";
+import { ImageError } from "../../../storage/restore/snapshot-file.ts";
 import { ReadOnlyBackend } from "../../../storage/restore/read-only-backend.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { type Command, type Invocation, textFlag } from "../command-line.ts";

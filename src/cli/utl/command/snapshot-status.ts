@@ -1,7 +1,7 @@
-import { checkDatabase } from "../../../storage/backend/bolt-pages/check.ts";
+import { checkDatabase } from "../../../storage/bolt/pages/check.ts";
 import { CountedPages } from "../../../storage/restore/counted-pages.ts";
-import { ImageError } from "../../../storage/restore/image.ts";
-import { imageStatus, type ImageStatus } from "../../../storage/restore/image-status.ts";
+import { ImageError } from "../../../storage/restore/snapshot-file.ts";
+import { imageStatus, type ImageStatus } from "../../../storage/restore/snapshot-status.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { type Command, type Invocation, textFlag } from "../command-line.ts";
 import { openLocked } from "../open-database.ts";

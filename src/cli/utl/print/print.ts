@@ -1,6 +1,6 @@
 import { humanBytes } from "../../../base/units.ts";
-import type { ImageReport } from "../../../storage/restore/image-check.ts";
-import type { ImageStatus } from "../../../storage/restore/image-status.ts";
+import type { ImageReport } from "../../../storage/restore/snapshot-check.ts";
+import type { ImageStatus } from "../../../storage/restore/snapshot-status.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { renderTable } from "../../common/table.ts";
 import { fromByteString, goJsonString, goQuote } from "../../go/go-text.ts";

@@ -34,7 +34,7 @@ export interface NodeScanOptions {
  * Reads on the spot what the system has in its cache. The rest is read on another thread, and past
  * the cache (O_DIRECT) where the system can: to fill the cache costs ten times the CPU time, and
  * pushes out pages that requests need. Node cannot ask what is cached, so it goes by how long reads
- * take (docs/decisions/0019-states-past-the-cache.md).
+ * take (docs/decisions/0019-snapshots-bypass-the-cache.md).
  */
 export class NodeScan implements FileScan {
   readonly #options: NodeScanOptions;

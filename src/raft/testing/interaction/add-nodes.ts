@@ -3,7 +3,7 @@ import { type Snapshot, UNLIMITED } from "../../types.ts";
 import { CommandError, firstId, parseBool, parseNumber, parseUint } from "../arguments.ts";
 import type { Directive } from "../data-file.ts";
 import type { Environment } from "./environment.ts";
-import { TestNode, type TestNodeOptions } from "./test-node.ts";
+import { TestNode, type TestNodeOptions } from "./scenario-node.ts";
 
 /** Options of a node that a file can set. */
 type Settings = Partial<{ -readonly [Key in keyof TestNodeOptions]: TestNodeOptions[Key] }>;

@@ -3,7 +3,7 @@ import { isLocalThread } from "../../types.ts";
 import type { MessageType } from "../../message.ts";
 import { DataFileError } from "../data-file.ts";
 import { Output } from "./output.ts";
-import type { TestNode } from "./test-node.ts";
+import type { TestNode } from "./scenario-node.ts";
 
 /** Selects messages on the network. */
 export interface Selection {

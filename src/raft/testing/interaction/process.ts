@@ -6,7 +6,7 @@ import { isLocalThread } from "../../types.ts";
 import { bareIds } from "../arguments.ts";
 import type { Directive } from "../data-file.ts";
 import type { Environment } from "./environment.ts";
-import type { TestNode } from "./test-node.ts";
+import type { TestNode } from "./scenario-node.ts";
 
 /** A step that is done for one node at a time, with its heading in the output. */
 interface Step {

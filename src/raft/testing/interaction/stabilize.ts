@@ -3,7 +3,7 @@ import { DataFileError, type Directive } from "../data-file.ts";
 import { deliver } from "./deliver.ts";
 import type { Environment, Selection } from "./environment.ts";
 import { processAppend, processApply, processReady } from "./process.ts";
-import type { TestNode } from "./test-node.ts";
+import type { TestNode } from "./scenario-node.ts";
 
 /**
  * Passes after which the nodes are said to go on for ever. Twenty are many. A log that was

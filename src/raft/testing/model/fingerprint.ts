@@ -1,7 +1,7 @@
 import type { Message } from "../../message.ts";
 import type { ProgressTracker } from "../../tracker/tracker.ts";
 import { type Entry, StateType } from "../../types.ts";
-import type { AsyncSeat } from "../async-seat.ts";
+import type { AsyncSeat } from "../async-test-node.ts";
 
 /** Everything that matters about a message, as a text. */
 export function messageText(message: Message): string {

@@ -5,7 +5,7 @@ import { Message, MessageType } from "../../message.ts";
 import { NO_DATA, NONE, StateType } from "../../types.ts";
 import type { Raft } from "../../core/raft.ts";
 import { step } from "../../core/step.ts";
-import { AsyncSeat } from "../async-seat.ts";
+import { AsyncSeat } from "../async-test-node.ts";
 import { durableEntriesOf, entriesOf, entryText, memberText, messageText } from "./fingerprint.ts";
 import { Interner } from "./interner.ts";
 

@@ -3,7 +3,7 @@ import { newSpan } from "../../../base/span.ts";
 import type { Disk } from "../../../platform/disk.ts";
 import { encodeKeyValueToBytes } from "../../../proto/gen/mvccpb.ts";
 import type { Backend } from "../../backend/backend.ts";
-import { openBolt } from "../../backend/bolt/bolt-backend.ts";
+import { openBolt } from "../../bolt/tree/bolt-backend.ts";
 import { writeConsistentIndex } from "../../schema/consistent-index.ts";
 import { writeEntry } from "../../schema/entry.ts";
 import { writeMember } from "../../schema/members.ts";

@@ -1,0 +1,45 @@
+import type { Bytes } from "../types.ts";
+import type { ClientView } from "../view.ts";
+import type { WatchBatch, WatchOptions } from "../watch.ts";
+import { ATTEMPT_MS } from "./retry.ts";
+
+/** A watch from a revision on, until `signal` fires. */
+export interface SteadyOptions extends WatchOptions {
+  readonly startRevision: number;
+  readonly signal: AbortSignal;
+}
+
+/**
+ * A watch that does not rely on one member: a member that hangs is as silent as one where nothing
+ * happens, so after some silence the watch goes on at another. Throws as `Client.watch`.
+ */
+export async function* steadyWatch(
+  client: ClientView,
+  key: Bytes,
+  options: SteadyOptions,
+): AsyncGenerator<WatchBatch, void, undefined> {
+  const { platform } = client;
+  const { signal } = options;
+  let { startRevision } = options;
+  for (;;) {
+    const attempt = new AbortController();
+    const stop = (): void => attempt.abort();
+    signal.addEventListener("abort", stop, { once: true });
+    if (signal.aborted) stop();
+    const batches = client.watch(key, { ...options, startRevision, signal: attempt.signal });
+    try {
+      for (;;) {
+        const timer = platform.startTimer(ATTEMPT_MS, stop);
+        const { value } = await batches.next().finally(() => platform.cancelTimer(timer));
+        if (value === undefined) return;
+        startRevision = Math.max(startRevision, value.revision + 1);
+        yield value;
+      }
+    } catch (error) {
+      if (signal.aborted || !attempt.signal.aborted) throw error;
+    } finally {
+      signal.removeEventListener("abort", stop);
+      await batches.return();
+    }
+  }
+}

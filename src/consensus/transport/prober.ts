@@ -1,0 +1,99 @@
+import { wallMsOf } from "../../base/text.ts";
+import type { Clock, TimerHandle } from "../../platform/clock.ts";
+import type { LogFields, Logger } from "../../platform/logger.ts";
+import type { Histogram } from "../../platform/metrics.ts";
+import type { Network } from "../../platform/network.ts";
+import { type Answer, ask } from "./http-client.ts";
+import type { PeerUrls } from "./peer-urls.ts";
+
+/** Pause between two probes (etcd's). */
+const PAUSE_MS = 4000;
+/** It waits as long as a post does; an honest answer has some 60 bytes. */
+const PROBE = { path: "/raft/probing", timeoutMs: 5000, answerBytesMax: 1024 };
+/** Clocks may differ by this much without a warning (etcd's). */
+const DIFFERENCE_MS_MAX = 1000;
+/** A warning is not repeated sooner, so that a dead peer does not fill the log. */
+const REPEAT_MS = 30_000;
+
+/** Options of `Prober`. */
+export interface ProberOptions {
+  readonly clock: Clock;
+  readonly network: Network;
+  readonly logger: Logger;
+  readonly id: bigint;
+  readonly urls: PeerUrls;
+  readonly roundTrips: Histogram;
+}
+
+/**
+ * Asks a peer for its time again and again, one probe at a time. What it finds goes to the log and
+ * the metrics only: no decision depends on it.
+ */
+export class Prober {
+  readonly #options: ProberOptions;
+  /** When each warning was last given, monotonic ms. */
+  readonly #warnedMs = new Map<string, number>();
+  #timer: TimerHandle;
+  #cancel = (): void => {};
+
+  constructor(options: ProberOptions) {
+    this.#options = options;
+    this.#timer = options.clock.startTimer(PAUSE_MS, this.#probe);
+  }
+
+  /** Also gives up the probe that is under way. */
+  stop(): void {
+    this.#options.clock.cancelTimer(this.#timer);
+    this.#cancel();
+  }
+
+  readonly #probe = (): void => {
+    const { clock, urls } = this.#options;
+    const url = urls.current;
+    let sentMs = 0;
+    const onSent = (): void => {
+      sentMs = clock.monotonicMs();
+    };
+    this.#cancel = ask(this.#options, { ...PROBE, method: "GET", url, onSent }, (answer) => {
+      this.#timer = clock.startTimer(PAUSE_MS, this.#probe);
+      const time = timeOf(answer);
+      if (typeof time === "string") this.#warn("peer is unhealthy", { url, reason: time });
+      else this.#answered(time, clock.monotonicMs() - sentMs);
+    });
+  };
+
+  #answered(peerMs: number, roundTripMs: number): void {
+    const { clock, roundTrips } = this.#options;
+    roundTrips.observe(roundTripMs / 1000);
+    // The peer may have read its clock at any moment of the round trip.
+    const doubtMs = roundTripMs / 2;
+    const aheadMs = peerMs - (clock.wallMs() - doubtMs);
+    if (Math.abs(aheadMs) - doubtMs <= DIFFERENCE_MS_MAX) return;
+    this.#warn("clock of peer differs", { "ahead-ms": Math.round(aheadMs) });
+  }
+
+  #warn(text: string, fields: LogFields): void {
+    const { clock, logger, id } = this.#options;
+    const nowMs = clock.monotonicMs();
+    if (nowMs - (this.#warnedMs.get(text) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) return;
+    this.#warnedMs.set(text, nowMs);
+    logger.log("warn", text, { "peer-id": id.toString(16), ...fields });
+  }
+}
+
+/** The time of a healthy peer, ms since the Unix epoch; else what is wrong. */
+function timeOf(answer: Answer | null): number | string {
+  if (answer === null) return "no answer";
+  if (answer.status !== 200) return `answered ${answer.status}`;
+  try {
+    const said = JSON.parse(new TextDecoder().decode(answer.body)) as Record<
+      string,
+      unknown
+    > | null;
+    if (said?.["OK"] !== true) return "answered without an OK";
+    const now = said["Now"];
+    return (typeof now === "string" ? wallMsOf(now) : null) ?? "answered without a time";
+  } catch {
+    return "answered with no JSON";
+  }
+}

@@ -1,0 +1,257 @@
+import { type Identity, isCompatible } from "./identity.ts";
+import { decodeMessage } from "./message-codec.ts";
+import type { Traffic } from "./peer-metrics.ts";
+import { StreamKind } from "./stream-dialer.ts";
+import type { Transport } from "./transport.ts";
+import type { PeerConnection } from "../../edge/peer/peer-port.ts";
+import type { Clock } from "../../platform/clock.ts";
+import type { Disk } from "../../platform/disk.ts";
+import type { Logger } from "../../platform/logger.ts";
+import { ProtoError } from "../../proto/wire.ts";
+import type { Message } from "../../raft/message.ts";
+import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
+import type { Head, HeadField } from "../../wire/http1/head.ts";
+import type { Exchange, Serve } from "../../wire/http1/server.ts";
+import { wholeBody } from "../../wire/http1/whole-body.ts";
+import { type ReceivedState, SnapshotReceiver } from "./snapshot-receiver.ts";
+
+/** Largest posted message: a few times the largest request that a member takes. */
+const POST_BYTES_MAX = 64 * 1024 * 1024;
+const STREAM_PATH = "/raft/stream/";
+const SNAPSHOT_PATH = "/raft/snapshot";
+
+/** Options of `RaftRoutes`. */
+export interface RaftRoutesOptions {
+  readonly transport: Transport;
+  /** Whether member `id` was removed from the cluster, for ever. */
+  readonly isRemoved: (id: bigint) => boolean;
+  readonly clock: Clock;
+  readonly disk: Disk;
+  readonly logger: Logger;
+  /** `<data>/member/snap`. */
+  readonly snapDir: string;
+  /** A leader sent its whole state. */
+  readonly onState: (state: ReceivedState) => void;
+}
+
+type Taker = ReturnType<Serve>;
+const NOBODY: Taker = { onBody: () => {}, onEnd: () => {} };
+
+/** Go's plain error: a text with a line end that no browser may sniff. */
+export function plainError(status: number, text: string): [number, HeadField[], string] {
+  const fields: HeadField[] = [
+    ["Content-Type", "text/plain; charset=utf-8"],
+    ["X-Content-Type-Options", "nosniff"],
+  ];
+  return [status, fields, `${text}\n`];
+}
+
+/** The answer to a request with another method than the `allowed` one. */
+export function wrongMethod(allowed: string): [number, HeadField[], string] {
+  const [status, fields, text] = plainError(405, "Method Not Allowed");
+  return [status, [["Allow", allowed], ...fields], text];
+}
+
+/** Serves what members say to each other about the log: `/raft` and the streams. */
+export class RaftRoutes {
+  readonly #transport: Transport;
+  readonly #identity: Identity;
+  readonly #isRemoved: (id: bigint) => boolean;
+  readonly #options: RaftRoutesOptions;
+  /** States that leaders began to send so far; the number goes into the file's name. */
+  #states = 0;
+  /** Why the last state was refused; empty when it was not. */
+  #refusal = "";
+
+  constructor(options: RaftRoutesOptions) {
+    this.#options = options;
+    this.#transport = options.transport;
+    this.#identity = options.transport.identity;
+    this.#isRemoved = options.isRemoved;
+  }
+
+  /** Serves a request whose path begins with `/raft`. */
+  serve(exchange: Exchange, connection: PeerConnection): Taker {
+    const [method, path] = exchange.head.line;
+    const isStream = path.startsWith(STREAM_PATH);
+    const allowed = isStream ? "GET" : "POST";
+    if (!isStream && path !== "/raft" && path !== SNAPSHOT_PATH) {
+      exchange.reply(...plainError(404, "404 page not found"));
+    } else if (method !== allowed) {
+      exchange.reply(...wrongMethod(allowed));
+    } else if (this.#greet(exchange)) {
+      if (path === SNAPSHOT_PATH) return this.#snapshot(exchange, connection);
+      if (!isStream) return this.#post(exchange);
+      this.#stream(exchange, path.slice(STREAM_PATH.length), connection);
+    }
+    return NOBODY;
+  }
+
+  /** Refuses callers of another cluster or an incompatible version. */
+  #greet({ head, reply }: Exchange): boolean {
+    const { fields } = head;
+    const { serverVersion, clusterId } = this.#identity;
+    const server = fields.get("x-server-version");
+    const refuse = (text: string): boolean => {
+      const [status, answer, body] = plainError(412, text);
+      reply(status, [this.#clusterField(), ...answer], body);
+      return false;
+    };
+    if (!isCompatible(serverVersion, server, fields.get("x-min-cluster-version"))) {
+      return refuse("incompatible version");
+    }
+    const isOurs = fields.get("x-etcd-cluster-id") === clusterId.toString(16);
+    return isOurs || refuse("cluster ID mismatch");
+  }
+
+  #clusterField(): HeadField {
+    return ["X-Etcd-Cluster-ID", this.#identity.clusterId.toString(16)];
+  }
+
+  /** Accepts callers that this member does not know yet: the others may already have added them. */
+  #learnRemote(head: Head, from: bigint | null): void {
+    const urls = head.fields.get("x-peerurls") ?? "";
+    if (from === null || urls === "" || this.#isRemoved(from)) return;
+    this.#transport.addRemote(from, urls.split(","));
+  }
+
+  /** Notes who posts; returns where that is counted, if it is a member. */
+  #beginPost(head: Head): Traffic | undefined {
+    const from = callerOf(head);
+    this.#learnRemote(head, from);
+    return from === null ? undefined : this.#transport.trafficFrom(from);
+  }
+
+  #post(exchange: Exchange): Taker {
+    const traffic = this.#beginPost(exchange.head);
+    return wholeBody(POST_BYTES_MAX, (body) => {
+      const message = body === null ? null : messageOf(body);
+      traffic?.bytes.add(body?.length ?? 0);
+      if (message === null) traffic?.failures.add(1);
+      if (body === null) this.#refuse(exchange, 400, "error reading raft message");
+      else this.#take(exchange, message);
+    });
+  }
+
+  #snapshot(exchange: Exchange, connection: PeerConnection): Taker {
+    const traffic = this.#beginPost(exchange.head);
+    const { clock, disk, snapDir: dir, onState } = this.#options;
+    const beganMs = clock.monotonicMs();
+    let writtenMs = beganMs;
+    const onWritten = (): void => void (writtenMs = clock.monotonicMs());
+    traffic?.stateBegan();
+    const onDone = (result: ReceivedState | string): void => {
+      this.#noteRefusal(typeof result === "string" ? result : "");
+      const isAccepted = typeof result !== "string" && this.#accepts(exchange, result.message);
+      const nowMs = clock.monotonicMs();
+      traffic?.stateEnded(isAccepted, nowMs - beganMs);
+      if (typeof result !== "string") traffic?.stateSaved?.(nowMs - beganMs, nowMs - writtenMs);
+      if (typeof result === "string") {
+        this.#refuse(exchange, 400, `failed to decode raft message (${result})`);
+      } else if (isAccepted) {
+        exchange.reply(204, [this.#clusterField()], "");
+        onState(result);
+      } else {
+        // If that fails, the next start removes it.
+        disk.submit([{ op: "unlink", path: result.path }], () => {});
+      }
+    };
+    this.#states += 1;
+    const serial = this.#states;
+    const bodyBytes = Number(exchange.head.fields.get("content-length") ?? 0);
+    const flow = { connection, bodyBytes, onWritten, onDone };
+    const receiver = new SnapshotReceiver({ disk, dir, serial, ...flow });
+    connection.onClose = () => receiver.abort();
+    return {
+      onBody: (bytes, start, end) => {
+        traffic?.bytes.add(end - start);
+        receiver.onBody(bytes, start, end);
+      },
+      onEnd: () => receiver.onEnd(),
+    };
+  }
+
+  /**
+   * Logs why a state was refused, each reason once in a row, since the leader tries again several
+   * times a second.
+   */
+  #noteRefusal(reason: string): void {
+    if (reason !== "" && reason !== this.#refusal) {
+      const text = "could not take in the state of the leader, which tries again";
+      this.#options.logger.log("warn", text, { error: reason });
+    }
+    this.#refusal = reason;
+  }
+
+  #take(exchange: Exchange, message: Message | null): void {
+    if (message === null) {
+      this.#refuse(exchange, 400, "error unmarshalling raft message");
+    } else if (this.#accepts(exchange, message)) {
+      // A member passes on what others have proposed, also those that were removed since.
+      if (!this.#isRemoved(message.from)) this.#transport.receive(message);
+      exchange.reply(204, [this.#clusterField()], "");
+    }
+  }
+
+  /** Refuses calls of removed members, who stop when they hear it, and messages for others. */
+  #accepts(exchange: Exchange, message: Message): boolean {
+    const caller = callerOf(exchange.head);
+    if (this.#isRemoved(caller ?? message.from)) {
+      const json = '{"message":"cannot process message from removed member"}';
+      exchange.reply(403, [this.#clusterField(), ["Content-Type", "application/json"]], json);
+      return false;
+    }
+    // Not 403, as etcd answers: an etcd that is called wrongly would stop for good.
+    if (message.to !== this.#identity.memberId) {
+      this.#refuse(exchange, 412, "cannot process message to mismatch member");
+      return false;
+    }
+    return true;
+  }
+
+  #stream(exchange: Exchange, rest: string, connection: PeerConnection): void {
+    const [kind = "", id = ""] = rest.split("/");
+    const from = hexId(id);
+    const isKnown = kind === StreamKind.append || kind === StreamKind.message;
+    if (!isKnown || from === null) {
+      this.#refuse(exchange, 404, isKnown ? "invalid from" : "invalid path");
+    } else if (this.#isRemoved(from)) {
+      this.#refuse(exchange, 410, "removed member");
+    } else if (exchange.head.fields.get("x-raft-to") !== this.#identity.memberId.toString(16)) {
+      this.#refuse(exchange, 412, "to field mismatch");
+    } else if (!this.#transport.attach(from, kind, () => this.#open(exchange, from, connection))) {
+      this.#learnRemote(exchange.head, callerOf(exchange.head));
+      this.#refuse(exchange, 404, "error sender not found");
+    }
+  }
+
+  #open(exchange: Exchange, from: bigint, connection: PeerConnection): ChunkedBody {
+    const { serverVersion } = this.#identity;
+    const body = exchange.stream([["X-Server-Version", serverVersion], this.#clusterField()]);
+    connection.onClose = () => this.#transport.detach(from, body);
+    return body;
+  }
+
+  #refuse(exchange: Exchange, status: number, text: string): void {
+    const [code, fields, body] = plainError(status, text);
+    const version: HeadField = ["X-Server-Version", this.#identity.serverVersion];
+    exchange.reply(code, [version, this.#clusterField(), ...fields], body);
+  }
+}
+
+function messageOf(body: Uint8Array): ReturnType<typeof decodeMessage> {
+  try {
+    return decodeMessage(body, 0, body.length);
+  } catch (error) {
+    if (error instanceof ProtoError) return null;
+    throw error;
+  }
+}
+
+function callerOf({ fields }: Head): bigint | null {
+  return hexId(fields.get("x-server-from") ?? "");
+}
+
+function hexId(text: string): bigint | null {
+  return /^[0-9a-f]{1,16}$/u.test(text) ? BigInt(`0x${text}`) : null;
+}

@@ -1,0 +1,229 @@
+import { decodeMessage } from "./message-codec.ts";
+import { copyBytes } from "../../base/byte-writer.ts";
+import { PartReader, readUint64 } from "./frames.ts";
+import type { PeerConnection } from "../../edge/peer/peer-port.ts";
+import { type Disk, DiskError, type DiskOp, type FileId } from "../../platform/disk.ts";
+import { ProtoError } from "../../proto/wire.ts";
+import { type Message, MessageType } from "../../raft/message.ts";
+import { snapDatabaseName, TEMPORARY_PREFIX } from "../../storage/snap/names.ts";
+import { DiskReserve } from "../../replica/storage/disk-reserve.ts";
+
+/** Largest message in front of the database (etcd: 64 MiB). */
+const MESSAGE_BYTES_MAX = 64 * 1024 * 1024;
+/** Bytes of one write. */
+const PIECE_BYTES = 512 * 1024;
+/**
+ * How many pieces may be on their way to the disk; then the leader has to wait. This bounds the
+ * memory that a state takes.
+ */
+const PIECES_MAX = 16;
+/**
+ * How much is written between two syncs. To sync everything at the end would take seconds, in which
+ * nothing else on this disk is synced; this way it is a tenth of a second.
+ */
+const SYNC_BYTES = 16 * 1024 * 1024;
+const NO_ROOM = "there is no room on the disk for the whole state";
+
+/** A state that a leader sent, now on the disk. */
+export interface ReceivedState {
+  readonly message: Message;
+  /**
+   * Where the database is. No other state has this name, and the next start removes the file, so
+   * whoever refuses the state may delete it.
+   */
+  readonly path: string;
+}
+
+/** Options of `SnapshotReceiver`. */
+export interface SnapshotReceiverOptions {
+  readonly disk: Disk;
+  /** `<data>/member/snap`. */
+  readonly dir: string;
+  /**
+   * A different number for each receiver, for the file's name: two leaders may send a state of the
+   * same index at once.
+   */
+  readonly serial: number;
+  /** Length of the body; 0 when the sender does not say (etcd). */
+  readonly bodyBytes: number;
+  readonly connection: PeerConnection;
+  /** All bytes are written, and the last sync begins. */
+  readonly onWritten?: () => void;
+  /** Called once: with the state, or with why there is none. */
+  readonly onDone: (result: ReceivedState | string) => void;
+}
+
+/**
+ * Takes in the body of a posted snapshot: a message behind its length, then the bytes of a
+ * database, which go to the disk as they come.
+ */
+export class SnapshotReceiver {
+  readonly #options: SnapshotReceiverOptions;
+  readonly #head = new PartReader();
+  #headLength = -1;
+  #message: Message | null = null;
+  #file: FileId | null = null;
+  #temporary = "";
+  /** How large the file may become. */
+  #roomBytes = 0;
+  /** Where the next piece goes. */
+  #offset = 0;
+  #piece: Uint8Array;
+  #filled = 0;
+  /** Buffers of pieces that were written, to be used again. */
+  readonly #spare: Uint8Array[] = [];
+  /** Writes that the disk has not reported yet. */
+  #writing = 0;
+  #hasEnded = false;
+  #isOver = false;
+
+  constructor(options: SnapshotReceiverOptions) {
+    this.#options = options;
+    this.#piece = options.disk.sharedBuffer(PIECE_BYTES);
+  }
+
+  onBody(bytes: Uint8Array, start: number, end: number): void {
+    if (this.#isOver) return;
+    if (this.#message !== null) {
+      this.#keep(bytes, start, end);
+      return;
+    }
+    this.#head.push(bytes, start, end);
+    this.#readHead();
+  }
+
+  onEnd(): void {
+    this.#hasEnded = true;
+    if (this.#message === null) {
+      this.#finish("unexpected EOF");
+      return;
+    }
+    this.#write();
+  }
+
+  /** The connection is gone before the end. */
+  abort(): void {
+    if (!this.#hasEnded) this.#finish("the connection was closed");
+  }
+
+  #readHead(): void {
+    if (this.#headLength < 0) {
+      const length = this.#head.take(8);
+      if (length === null) return;
+      this.#headLength = readUint64(length);
+      if (this.#headLength > MESSAGE_BYTES_MAX) {
+        this.#finish("rafthttp: error limit exceeded");
+        return;
+      }
+    }
+    const frame = this.#head.take(this.#headLength);
+    if (frame === null) return;
+    const message = messageOf(frame);
+    if (message === null || message.type !== MessageType.snap || message.snapshot === null) {
+      this.#finish("wrong raft message type");
+      return;
+    }
+    if (!this.#open(message.snapshot.metadata.index)) return;
+    this.#message = message;
+    const rest = this.#head.takeRest();
+    this.#keep(rest, 0, rest.length);
+  }
+
+  /** False when there is no room or no right for a file: the leader will try again. */
+  #open(index: number): boolean {
+    const { disk, dir, serial, bodyBytes } = this.#options;
+    this.#temporary = `${dir}/${TEMPORARY_PREFIX}-${snapDatabaseName(index)}.${serial}`;
+    try {
+      this.#roomBytes = new DiskReserve(disk, [dir]).roomBytes;
+      // Refused at once, before the leader sends all of it.
+      if (bodyBytes > this.#roomBytes) {
+        this.#finish(NO_ROOM);
+        return false;
+      }
+      this.#file = disk.openSync(this.#temporary, { write: true, create: true });
+      disk.truncateSync(this.#file, 0);
+      return true;
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      this.#finish(error.code);
+      return false;
+    }
+  }
+
+  #keep(bytes: Uint8Array, start: number, end: number): void {
+    // It may end here, when a piece finds no room.
+    for (let at = start; at < end && !this.#isOver;) {
+      const taken = Math.min(end - at, PIECE_BYTES - this.#filled);
+      copyBytes(bytes, at, at + taken, this.#piece, this.#filled);
+      this.#filled += taken;
+      at += taken;
+      if (this.#filled === PIECE_BYTES) this.#write();
+    }
+  }
+
+  #write(): void {
+    if (this.#isOver) return;
+    const { disk, connection } = this.#options;
+    const file = this.#file!;
+    const [bytes, end, offset] = [this.#piece, this.#filled, this.#offset];
+    this.#offset += end;
+    if (this.#offset > this.#roomBytes) {
+      this.#finish(NO_ROOM);
+      return;
+    }
+    this.#piece = this.#spare.pop() ?? disk.sharedBuffer(PIECE_BYTES);
+    this.#filled = 0;
+    this.#writing += 1;
+    // The rest follows when earlier writes are done.
+    if (this.#writing >= PIECES_MAX) connection.pause();
+    const ops: DiskOp[] = [{ op: "write", file, bytes, start: 0, end, offset }];
+    if (this.#offset % SYNC_BYTES === 0) ops.push({ op: "sync", file });
+    disk.submit(ops, (error) => {
+      this.#spare.push(bytes);
+      this.#written(error);
+    });
+  }
+
+  #written(error: DiskError | null): void {
+    this.#writing -= 1;
+    // Also after the end: a paused connection could not report that it was closed.
+    this.#options.connection.resume();
+    if (this.#isOver) return;
+    if (error !== null) this.#finish(error.code);
+    // Only now: the disk would try the sync also if a write before it had failed.
+    else if (this.#hasEnded && this.#writing === 0) this.#complete();
+  }
+
+  /** All bytes are written: makes them durable. */
+  #complete(): void {
+    const message = this.#message!;
+    const path = this.#temporary;
+    this.#options.onWritten?.();
+    this.#options.disk.submit([{ op: "sync", file: this.#file! }], (error) => {
+      this.#finish(error === null ? { message, path } : error.code);
+    });
+  }
+
+  #finish(result: ReceivedState | string): void {
+    if (this.#isOver) return;
+    this.#isOver = true;
+    const { disk, onDone } = this.#options;
+    if (this.#file !== null) {
+      // After any write that is under way: otherwise it could end in another file that gets the
+      // same descriptor.
+      const ops: DiskOp[] = [{ op: "close", file: this.#file }];
+      if (typeof result === "string") ops.push({ op: "unlink", path: this.#temporary });
+      disk.submit(ops, () => {});
+    }
+    onDone(result);
+  }
+}
+
+function messageOf(frame: Uint8Array): Message | null {
+  try {
+    return decodeMessage(frame, 0, frame.length);
+  } catch (error) {
+    if (error instanceof ProtoError) return null;
+    throw error;
+  }
+}

@@ -1,0 +1,130 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { BusyClock } from "../../sim/world/busy-clock.ts";
+import { intakeSliceBytes, intakeTurnMs, warySliceBytes, waryTurns } from "./limits.ts";
+import { Intake } from "./intake.ts";
+import type { Intaking } from "./intake.ts";
+
+class Source implements Intaking {
+  readonly held: Uint8Array[] = [];
+  readonly name: string;
+  readonly rig: Rig;
+  /** Time that handling a slice takes, ms. */
+  readonly costMs: number;
+  /** All bytes handled, in order. */
+  readonly bytes: number[] = [];
+  isPaused = false;
+
+  constructor(rig: Rig, name: string, costMs: number) {
+    this.rig = rig;
+    this.name = name;
+    this.costMs = costMs;
+  }
+
+  process(bytes: Uint8Array): void {
+    assert.ok(bytes.length <= intakeSliceBytes, "a slice is no larger");
+    this.rig.order.push(this.name);
+    this.rig.clock.spentMs += this.costMs;
+    for (const byte of bytes) this.bytes.push(byte);
+  }
+
+  heldChanged(): void {
+    this.isPaused = this.held.length > 0;
+  }
+
+  send(slices: number, mark = 0): void {
+    const chunk = new Uint8Array(slices * intakeSliceBytes).map((_, at) => (at + mark) & 255);
+    this.rig.intake.receive(this, chunk);
+    // The bytes are only valid during the call.
+    chunk.fill(0xdb);
+  }
+}
+
+class Rig {
+  readonly clock = new BusyClock();
+  readonly intake = new Intake(this.clock);
+  readonly order: string[] = [];
+
+  source(name: string, costMs: number): Source {
+    return new Source(this, name, costMs);
+  }
+
+  /** Runs one turn; returns what happened in it. */
+  turn(): string {
+    this.order.length = 0;
+    this.intake.nextTurn();
+    return this.order.join("");
+  }
+}
+
+test("what fits into the turn is handled as it comes", () => {
+  const rig = new Rig();
+  const a = rig.source("a", 0.1);
+  const b = rig.source("b", 0.1);
+  a.send(3);
+  b.send(2);
+  assert.equal(rig.order.join(""), "aaabb");
+  assert.equal(a.isPaused, false);
+});
+
+test("beyond the turn's time all connections go on in turn, and none reads more meanwhile", () => {
+  const rig = new Rig();
+  const [a, b, c] = ["a", "b", "c"].map((name) => rig.source(name, intakeTurnMs / 2));
+  a!.send(6);
+  assert.equal(rig.order.join(""), "aa");
+  b!.send(2);
+  assert.deepEqual([a!.isPaused, b!.isPaused], [true, true]);
+  assert.equal(rig.turn(), "ab");
+  // A small piece of input waits for one round only.
+  c!.send(1);
+  assert.equal(rig.turn(), "ab");
+  assert.equal(b!.isPaused, false);
+  assert.equal(rig.turn(), "ca");
+  assert.equal(rig.turn(), "a");
+  assert.equal(a!.isPaused, false);
+  assert.equal(rig.turn(), "");
+});
+
+test("bytes stay in order when more arrives while some are held", () => {
+  const rig = new Rig();
+  const a = rig.source("a", intakeTurnMs);
+  a.send(2, 1);
+  a.send(1, 7);
+  while (a.isPaused) assert.notEqual(rig.turn(), "", "input was forgotten");
+  const chunk = (slices: number, mark: number): number[] =>
+    Array.from({ length: slices * intakeSliceBytes }, (_, at) => (at + mark) & 255);
+  assert.ok(Buffer.from(a.bytes).equals(Buffer.from([...chunk(2, 1), ...chunk(1, 7)])));
+});
+
+test("a connection that was closed meanwhile is passed over", () => {
+  const rig = new Rig();
+  const a = rig.source("a", intakeTurnMs);
+  const b = rig.source("b", intakeTurnMs);
+  a.send(3);
+  b.send(1);
+  a.held.length = 0;
+  assert.equal(rig.turn(), "b");
+  assert.equal(rig.turn(), "");
+});
+
+test("after input that cost far more than its size says, little is handled without a look", () => {
+  const rig = new Rig();
+  // As much as a few packed messages.
+  const a = rig.source("a", intakeTurnMs);
+  const chunk = (bytes: number): void => rig.intake.receive(a, new Uint8Array(bytes));
+  chunk(intakeSliceBytes);
+  assert.equal(rig.order.join(""), "a", "it was not known");
+  rig.intake.beware();
+  rig.turn();
+  rig.order.length = 0;
+  chunk(3 * warySliceBytes);
+  assert.equal(rig.order.join(""), "a");
+  assert.equal(rig.turn(), "a");
+  assert.equal(rig.turn(), "a");
+  assert.equal(a.isPaused, false);
+  for (let i = 0; i < waryTurns; i += 1) rig.turn();
+  rig.order.length = 0;
+  chunk(intakeSliceBytes);
+  assert.equal(rig.order.join(""), "a", "all of it");
+  assert.equal(a.isPaused, false);
+});

@@ -1,0 +1,54 @@
+import { HASHES_MAX } from "../../service/maintenance/call-queue.ts";
+import type { KvHashes } from "../../service/maintenance/kv-hashes.ts";
+import type { HeadField } from "../../wire/http1/head.ts";
+import type { Exchange, Serve } from "../../wire/http1/server.ts";
+import { wholeBody } from "../../wire/http1/whole-body.ts";
+import { plainError, wrongMethod } from "../../consensus/transport/raft-routes.ts";
+import { encodeHashAnswer, readHashQuestion } from "../../service/maintenance/hash-messages.ts";
+
+/** A request holds one number. */
+const QUESTION_BYTES_MAX = 4096;
+/**
+ * With so many hashes under way, more than clients can ask for, members are refused: one that gave
+ * up waiting asks again, and each walk through all keys would slow the others.
+ */
+const UNDER_WAY_MAX = 2 * HASHES_MAX;
+/** etcd's callers look for these texts. */
+const REFUSALS = {
+  compacted: "mvcc: required revision has been compacted",
+  future: "mvcc: required revision is a future revision",
+} as const;
+
+/** Answers `/members/hashkv`, which members ask to compare their keys. */
+export function serveHash(
+  exchange: Exchange,
+  clusterId: bigint,
+  hashes: KvHashes,
+): ReturnType<Serve> {
+  const { line, fields } = exchange.head;
+  const cluster = clusterId.toString(16);
+  return wholeBody(QUESTION_BYTES_MAX, (body) => {
+    const revision = body === null ? null : readHashQuestion(body);
+    if (line[0] !== "GET") {
+      exchange.reply(...wrongMethod("GET"));
+    } else if ((fields.get("x-etcd-cluster-id") || cluster) !== cluster) {
+      exchange.reply(...plainError(412, "cluster ID mismatch"));
+    } else if (revision === null) {
+      exchange.reply(...plainError(400, "error unmarshalling request"));
+    } else if (hashes.underWay >= UNDER_WAY_MAX) {
+      exchange.reply(...plainError(503, "too many hashes are being computed"));
+    } else {
+      hashes.at(revision, (result) => {
+        if (typeof result === "string") exchange.reply(...plainError(400, REFUSALS[result]));
+        else exchange.reply(200, answerFields(cluster), encodeHashAnswer(hashes.revision, result));
+      });
+    }
+  });
+}
+
+function answerFields(cluster: string): readonly HeadField[] {
+  return [
+    ["X-Etcd-Cluster-ID", cluster],
+    ["Content-Type", "application/json"],
+  ];
+}

@@ -1,0 +1,72 @@
+import { ByteWriter } from "../../base/byte-writer.ts";
+import {
+  decodeLeaseKeepAliveRequest,
+  encodeLeaseKeepAliveResponseToBytes,
+} from "../../proto/gen/etcdserverpb.ts";
+import { decodeLeaseInternalRequest } from "../../proto/gen/leasepb.ts";
+import { ProtoError } from "../../proto/wire.ts";
+import type { NoLease, PeerLeases } from "../../service/lease/peer-leases.ts";
+import type { HeadField } from "../../wire/http1/head.ts";
+import type { Exchange, Serve } from "../../wire/http1/server.ts";
+import { wholeBody } from "../../wire/http1/whole-body.ts";
+import { plainError, wrongMethod } from "../../consensus/transport/raft-routes.ts";
+
+/** etcd's limit for a request. */
+const QUESTION_BYTES_MAX = 64 * 1024;
+const PROTOBUF: readonly HeadField[] = [["Content-Type", "application/protobuf"]];
+
+/**
+ * Answers `/leases` and `/leases/internal`: other members ask the leader to renew leases, and for
+ * their remaining time.
+ */
+export function serveLeases(exchange: Exchange, leases: PeerLeases): ReturnType<Serve> {
+  return wholeBody(QUESTION_BYTES_MAX, (body) => {
+    if (exchange.head.line[0] !== "POST") {
+      exchange.reply(...wrongMethod("POST"));
+      return;
+    }
+    if (body === null) {
+      exchange.reply(...plainError(413, "request body too large"));
+      return;
+    }
+    try {
+      if (exchange.head.line[1] === "/leases") renew(exchange, leases, body);
+      else timeToLive(exchange, leases, body);
+    } catch (error) {
+      if (!(error instanceof ProtoError)) throw error;
+      exchange.reply(...plainError(400, "error unmarshalling request"));
+    }
+  });
+}
+
+function renew(exchange: Exchange, leases: PeerLeases, body: Uint8Array): void {
+  const { id } = decodeLeaseKeepAliveRequest(body, 0, body.length);
+  leases.renew(id, (ttl) => {
+    if (typeof ttl === "string") refuse(exchange, ttl, 400);
+    else {
+      const answer = encodeLeaseKeepAliveResponseToBytes({ header: undefined, id, ttl });
+      exchange.reply(200, PROTOBUF, answer);
+    }
+  });
+}
+
+function timeToLive(exchange: Exchange, leases: PeerLeases, body: Uint8Array): void {
+  const { leaseTimeToLiveRequest } = decodeLeaseInternalRequest(body, 0, body.length);
+  const { id = 0n, keys = false } = leaseTimeToLiveRequest ?? {};
+  leases.timeToLive(id, keys, (answer) => {
+    if (typeof answer === "string") {
+      refuse(exchange, answer, 500);
+      return;
+    }
+    const out = new ByteWriter();
+    out.byte(0x0a);
+    out.varint(answer.length);
+    out.raw(answer, 0, answer.length);
+    exchange.reply(200, PROTOBUF, out.bytes.slice(0, out.length));
+  });
+}
+
+function refuse(exchange: Exchange, why: NoLease, status: number): void {
+  if (why === "not found") exchange.reply(...plainError(404, "lease not found"));
+  else exchange.reply(...plainError(status, "not a primary lessor"));
+}

@@ -1,0 +1,106 @@
+import { utcText } from "../../base/text.ts";
+import type { Membership } from "../../state/membership/membership.ts";
+import type { PeerConnection } from "./peer-port.ts";
+import type { PeerLeases } from "../../service/lease/peer-leases.ts";
+import { encodeMember } from "../../storage/schema/members.ts";
+import type { HeadField } from "../../wire/http1/head.ts";
+import type { Exchange, Serve } from "../../wire/http1/server.ts";
+import type { MemberChanges } from "../../service/cluster/member-changes.ts";
+import type { KvHashes } from "../../service/maintenance/kv-hashes.ts";
+import { HASH_PATH } from "../../service/maintenance/hash-messages.ts";
+import { serveHash } from "./hash-route.ts";
+import { serveLeases } from "./lease-routes.ts";
+import { PROMOTE_PATH, servePromote } from "./promote-route.ts";
+import {
+  RaftRoutes,
+  type RaftRoutesOptions,
+  wrongMethod,
+} from "../../consensus/transport/raft-routes.ts";
+
+/** Options of `PeerRoutes`. */
+export interface PeerRoutesOptions extends RaftRoutesOptions {
+  readonly clusterId: bigint;
+  readonly membership: Membership;
+  readonly leases: () => PeerLeases;
+  readonly changes: () => MemberChanges;
+  readonly hashes: () => KvHashes;
+  readonly versions: () => {
+    readonly server: string;
+    readonly cluster: string;
+    readonly storage: string;
+  };
+}
+
+type Answer = (exchange: Exchange) => void;
+
+/** Everything that is served on the peer port. */
+export class PeerRoutes {
+  readonly #options: PeerRoutesOptions;
+  readonly #raft: RaftRoutes;
+  readonly #answers: ReadonlyMap<string, Answer>;
+
+  constructor(options: PeerRoutesOptions) {
+    this.#options = options;
+    this.#raft = new RaftRoutes(options);
+    this.#answers = new Map<string, Answer>([
+      ["/raft/probing", (exchange) => this.#probing(exchange)],
+      ["/members", (exchange) => this.#members(exchange)],
+      ["/version", (exchange) => this.#version(exchange)],
+      ["/downgrade/enabled", (exchange) => this.#downgrade(exchange)],
+    ]);
+  }
+
+  /** The handler of one connection's requests. */
+  serve(connection: PeerConnection): Serve {
+    return (exchange) => {
+      const path = exchange.head.line[1].replace(/\?.*$/u, "");
+      const answer = this.#answers.get(path);
+      if (path === "/leases" || path === "/leases/internal") {
+        return serveLeases(exchange, this.#options.leases());
+      }
+      if (path === HASH_PATH) {
+        return serveHash(exchange, this.#options.clusterId, this.#options.hashes());
+      }
+      if (path.startsWith(PROMOTE_PATH)) {
+        const { changes } = this.#options;
+        return { onBody: () => {}, onEnd: () => servePromote(exchange, changes()) };
+      }
+      if (answer === undefined) return this.#raft.serve(exchange, connection);
+      return { onBody: () => {}, onEnd: () => answer(exchange) };
+    };
+  }
+
+  #probing({ reply }: Exchange): void {
+    const now = utcText(this.#options.clock.wallMs());
+    reply(200, [["Content-Type", "application/json"]], `{"OK":true,"Now":"${now}"}\n`);
+  }
+
+  #members(exchange: Exchange): void {
+    const members = this.#options.membership.list().map(encodeMember);
+    this.#answerGet(exchange, "application/json", `[${members.join(",")}]\n`);
+  }
+
+  /** Downgrades are not served yet, so none is ever enabled. */
+  #downgrade(exchange: Exchange): void {
+    this.#answerGet(exchange, "text/plain", "false");
+  }
+
+  #answerGet({ head, reply }: Exchange, type: string, body: string): void {
+    if (head.line[0] !== "GET") {
+      reply(...wrongMethod("GET"));
+      return;
+    }
+    const cluster: HeadField = ["X-Etcd-Cluster-ID", this.#options.clusterId.toString(16)];
+    reply(200, [cluster, ["Content-Type", type]], body);
+  }
+
+  #version({ head, reply }: Exchange): void {
+    if (head.line[0] !== "GET") {
+      reply(...wrongMethod("GET"));
+      return;
+    }
+    const { server, cluster, storage } = this.#options.versions();
+    const text = `{"etcdserver":"${server}","etcdcluster":"${cluster}","storage":"${storage}"}`;
+    reply(200, [["Content-Type", "application/json"]], text);
+  }
+}

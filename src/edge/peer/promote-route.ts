@@ -1,0 +1,35 @@
+import { encodeMember } from "../../storage/schema/members.ts";
+import type { MemberChanges } from "../../service/cluster/member-changes.ts";
+import { WIRE_ERRORS } from "../../service/errors.ts";
+import type { HeadField } from "../../wire/http1/head.ts";
+import type { Exchange } from "../../wire/http1/server.ts";
+import { plainError, wrongMethod } from "../../consensus/transport/raft-routes.ts";
+
+/** The path; the id follows in decimal. */
+export const PROMOTE_PATH = "/members/promote/";
+const JSON_FIELD: HeadField = ["Content-Type", "application/json"];
+
+/** Answers `/members/promote/ID`: members that do not lead ask the leader to promote a learner. */
+export function servePromote(exchange: Exchange, changes: MemberChanges): void {
+  const [method, path] = exchange.head.line;
+  if (method !== "POST") {
+    exchange.reply(...wrongMethod("POST"));
+    return;
+  }
+  const text = path.slice(PROMOTE_PATH.length);
+  if (!/^\d{1,20}$/u.test(text)) {
+    exchange.reply(...plainError(404, `member ${text} not found in cluster`));
+    return;
+  }
+  changes.promote(BigInt(text), (result) => {
+    if (typeof result !== "string") {
+      exchange.reply(200, [JSON_FIELD], `[${result.map(encodeMember).join(",")}]\n`);
+    } else if (result === "memberNotFound") {
+      exchange.reply(...plainError(404, "membership: ID not found"));
+    } else if (result === "memberNotLearner") {
+      exchange.reply(...plainError(412, "membership: can only promote a learner member"));
+    } else if (result === "learnerNotReady") {
+      exchange.reply(...plainError(412, WIRE_ERRORS.learnerNotReady.message));
+    } else exchange.reply(500, [JSON_FIELD], '{"message":"Internal Server Error"}');
+  });
+}

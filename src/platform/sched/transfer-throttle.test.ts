@@ -1,0 +1,134 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { BusyClock } from "../../sim/world/busy-clock.ts";
+import { TransferPace, type Writes } from "./transfer-throttle.ts";
+
+/** What happens beside a transfer. */
+interface Beside {
+  readonly writesAt?: (ms: number) => Writes;
+  /** Other work in each turn of the event loop. */
+  readonly othersMs?: number;
+  readonly turnMs?: number;
+  /** How long the reader lets it wait after the turn that began at `ms`. */
+  readonly readerMsAt?: (ms: number) => number;
+}
+
+const NO_WRITES: Writes = { appliedIndex: 7, lastIndex: 7 };
+
+/** When the turns of a transfer begin within a second. */
+function turnsBeside(beside: Beside): readonly number[] {
+  const { writesAt = () => NO_WRITES, othersMs = 0, turnMs = 0.5, readerMsAt = () => 0 } = beside;
+  const clock = new BusyClock();
+  const later = clock.defer.bind(clock);
+  clock.defer = (callback) =>
+    later(() => {
+      clock.spentMs += othersMs;
+      callback();
+    });
+  const pace = new TransferPace({ clock, writes: () => writesAt(clock.monotonicMs()) });
+  const turnsMs: number[] = [];
+  const turn = (): void => {
+    const beganMs = clock.monotonicMs();
+    turnsMs.push(beganMs);
+    clock.spentMs += turnMs;
+    const readerMs = readerMsAt(beganMs);
+    if (readerMs === 0) pace.next(turn);
+    else clock.startTimer(readerMs, () => pace.next(turn));
+  };
+  pace.next(turn);
+  clock.runUntil(() => clock.monotonicMs() >= 1000);
+  return turnsMs;
+}
+
+/** How much of the time from `fromMs` to `toMs` went to turns, in percent. */
+function shareOf(turnsMs: readonly number[], fromMs = 0, toMs = 1000, turnMs = 0.5): number {
+  const { length } = turnsMs.filter((ms) => ms >= fromMs && ms < toMs);
+  return Math.round((100 * length * turnMs) / (toMs - fromMs));
+}
+
+/** A write every 2 ms that takes 1 ms, except that none ends from `fromMs` to `toMs`. */
+function stalledWrites(fromMs = 0, toMs = 0): (ms: number) => Writes {
+  return (ms) => ({
+    lastIndex: Math.floor(ms / 2) + 1,
+    appliedIndex: Math.floor(((ms >= fromMs && ms < toMs ? fromMs : ms) + 1) / 2),
+  });
+}
+
+test("a transfer has all of the time while nobody else has work", () => {
+  assert.equal(shareOf(turnsBeside({}), 100), 100);
+});
+
+test("beside other work it has its share, whoever takes the longer turns", () => {
+  for (const [othersMs, turnMs] of [
+    [0.06, 0.5],
+    [4, 0.5],
+    [0.06, 3],
+  ]) {
+    const share = shareOf(turnsBeside({ othersMs, turnMs }), 0, 1000, turnMs);
+    assert.equal(share, 30, `${turnMs} ms beside ${othersMs}`);
+  }
+});
+
+test("the gaps between writes are not filled to the brim", () => {
+  assert.equal(shareOf(turnsBeside({ writesAt: stalledWrites() })), 30);
+});
+
+test("it stands still while writes pile up, and makes up for that in short rows", () => {
+  const turnsMs = turnsBeside({ writesAt: stalledWrites(400, 500), othersMs: 0.01 });
+  assert.deepEqual([shareOf(turnsMs, 405, 500), shareOf(turnsMs)], [0, 30]);
+  const isRowOf = (count: number) =>
+    turnsMs.some((ms, at) => isAfter(turnsMs[at + count - 1], ms, (count - 1) * 0.5));
+  assert.deepEqual([isRowOf(4), isRowOf(5)], [true, false]);
+});
+
+function isAfter(ms: number, earlierMs: number, gapMs: number): boolean {
+  return Math.abs(ms - earlierMs - gapMs) < 1e-6;
+}
+
+test("writes that never end, as without a quorum, put it off for a quarter of a second", () => {
+  const single = (ms: number): Writes => ({ appliedIndex: 7, lastIndex: ms < 100 ? 7 : 8 });
+  for (const writesAt of [stalledWrites(100, Infinity), single]) {
+    const turnsMs = turnsBeside({ writesAt });
+    assert.deepEqual([shareOf(turnsMs, 105, 345), shareOf(turnsMs, 400, 1000)], [0, 30]);
+  }
+});
+
+test("a reader that lets it wait a little after each turn does not raise its share", () => {
+  const turnsMs = turnsBeside({ othersMs: 0.06, readerMsAt: () => 0.1 });
+  assert.equal(shareOf(turnsMs), 30);
+});
+
+test("a turn that stood still is not followed by a longer rest", () => {
+  const [firstMs, secondMs] = turnsBeside({ othersMs: 0.06, turnMs: 400 });
+  assert.equal(Math.round(secondMs - firstMs), 650);
+});
+
+test("the wait for a slow reader earns no right to go before writes", () => {
+  const readerMsAt = (ms: number): number => (ms < 400 ? 50 : 0);
+  const turnsMs = turnsBeside({ writesAt: stalledWrites(400, 500), readerMsAt });
+  assert.ok(turnsMs.filter((ms) => ms >= 400 && ms < 500).length <= 1);
+});
+
+test("writes that another leader has replaced are not waited for", () => {
+  const writesAt = (ms: number): Writes => ({ appliedIndex: 7, lastIndex: ms < 50 ? 9 : 7 });
+  assert.equal(shareOf(turnsBeside({ writesAt }), 100, 200), 100);
+});
+
+test("others on the core run before a turn, and a write that they send goes first", () => {
+  const clock = new BusyClock();
+  const writes = { ...NO_WRITES };
+  const events: string[] = [];
+  const stepAside = (): void => {
+    events.push("write");
+    clock.spentMs += 1;
+    writes.lastIndex += 1;
+    clock.startTimer(5, () => (writes.appliedIndex += 1));
+  };
+  const pace = new TransferPace({
+    clock: Object.assign(clock, { stepAside }),
+    writes: () => writes,
+  });
+  pace.next(() => events.push(`turn after ${writes.appliedIndex}`));
+  clock.runUntilIdle();
+  assert.deepEqual(events, ["write", "turn after 8"]);
+});

@@ -1,0 +1,191 @@
+import { applyChange, refusalOfChange } from "../../state/membership/changes.ts";
+import {
+  encodeMemberContext,
+  encodePromoteContext,
+  Membership,
+} from "../../state/membership/membership.ts";
+import type { Logger } from "../../platform/logger.ts";
+import { type ConfChange, ConfChangeType } from "../../raft/conf-change.ts";
+import { decodeV1, encodeConfChange } from "../../raft/conf-change-codec.ts";
+import { type Entry, EntryType, NO_DATA } from "../../raft/types.ts";
+import type { SchemaState } from "../../storage/schema/open-schema.ts";
+import type { MemberConfig } from "../config.ts";
+import type { Joining } from "./joining.ts";
+import { RemovedError, StartError } from "../start-error.ts";
+import type { StartState } from "../storage/open-log.ts";
+
+/** The term of a log that has no entries. */
+const FIRST_TERM = 1;
+
+/**
+ * `--force-new-cluster`: makes a member that has a log the only one of its cluster, whatever became
+ * of the others. It keeps its id and all its data: the log counts as committed to its end, and the
+ * changes that remove the others follow. (etcd drops entries that it does not know to be committed,
+ * though a majority that is lost now may have acknowledged them.)
+ * The caller flushes the log.
+ * @throws StartError when it was removed from the cluster, or cannot be added to it; DiskError.
+ */
+export function forcedAlone(
+  start: StartState,
+  schema: SchemaState | null,
+  config: MemberConfig,
+  logger: Logger,
+): StartState {
+  if (start.isNew) return start;
+  const { memberId, wal, hardState } = start;
+  const { entries, membership } = keptLog(start, schema, config);
+  const others = membership
+    .list()
+    .map(({ id }) => id)
+    .filter((id) => id !== memberId);
+  const changes = [
+    // This member becomes a voter first: a cluster must never be without one.
+    ...votingChange(memberId, membership, config),
+    ...others.map((nodeId) => ({ type: ConfChangeType.removeNode, nodeId, context: NO_DATA })),
+  ];
+  const term = Math.max(hardState.term, FIRST_TERM);
+  const keptIndex = start.lastIndex - (start.entries.length - entries.length);
+  // Writes behind its own removal may have been acknowledged. They follow the changes, so that a
+  // start that is cut off leaves a change first, which `refuseHalfForced` knows.
+  const moved = start.entries.slice(entries.length).filter(({ type }) => type === EntryType.normal);
+  const added = [...changes.map((change) => encodeConfChange({ ...change, id: 0n })), ...moved].map(
+    ({ type, data }, at): Entry => ({ type, term, index: keptIndex + at + 1, data }),
+  );
+  // The hard state that commits them is written with the next vote.
+  if (keptIndex < start.lastIndex) wal.saveAtomically({ ...hardState, term }, added);
+  else wal.save({ ...hardState, term }, added);
+  const lastIndex = keptIndex + added.length;
+  logger.log("warn", "forcing a new cluster of this member alone", {
+    "member-id": memberId.toString(16),
+    "removed-members": others.map((id) => id.toString(16)),
+    "commit-index": lastIndex,
+  });
+  const known = [...(start.forsaken ?? []), ...everybodyIn(schema, start.entries)];
+  return {
+    ...{ ...start, entries: [...entries, ...added], lastIndex, joining: null },
+    ...{ hardState: { ...hardState, term, commit: lastIndex } },
+    forsaken: new Set(known.filter((id) => id !== memberId)),
+  };
+}
+
+/**
+ * Members that an earlier forced start left behind: those in `stored`, and those that the log
+ * removes.
+ */
+export function forsakenBefore(
+  { entries, hardState }: StartState,
+  stored: ReadonlySet<bigint>,
+): ReadonlySet<bigint> {
+  const forsaken = new Set(stored);
+  for (const entry of entries) {
+    if (entry.index > hardState.commit || !isForcedRemoval(entry)) continue;
+    forsaken.add(decodeV1(entry.data).nodeId);
+  }
+  return forsaken;
+}
+
+/**
+ * Refuses a log with changes that a forced start wrote and did not get to commit. No leader made
+ * them, yet all but the last would count as committed (`impliedCommit`): this member and one other
+ * would take themselves for the whole cluster.
+ * @throws StartError.
+ */
+export function refuseHalfForced(
+  start: Pick<StartState, "entries" | "hardState" | "joining" | "memberId">,
+  appliedIndex: number,
+): void {
+  const { joining, memberId } = start;
+  const isOwn = (entry: Entry): boolean =>
+    isForcedVoting(entry, memberId) ||
+    (isForcedRemoval(entry) && (joining === null || removesKnown(entry, joining)));
+  const commit = Math.max(start.hardState.commit, appliedIndex);
+  if (!start.entries.some((entry) => entry.index > commit && isOwn(entry))) return;
+  throw new StartError(
+    "a start with --force-new-cluster was cut off",
+    "Start with that flag once more; or, if the old cluster goes on, replace this member in it.",
+  );
+}
+
+/** Removals that a client asked for have the id of its request. */
+function isForcedRemoval(entry: Entry): boolean {
+  if (entry.type !== EntryType.confChange) return false;
+  const { id, type } = decodeV1(entry.data);
+  return id === 0n && type === ConfChangeType.removeNode;
+}
+
+/** Whether `entry` is the `votingChange` of a forced start of member `memberId`. */
+function isForcedVoting(entry: Entry, memberId: bigint): boolean {
+  // The entries that begin a cluster have no id either, and one of its first members may join late.
+  if (entry.type !== EntryType.confChange || entry.term <= FIRST_TERM) return false;
+  const { id, type, nodeId } = decodeV1(entry.data);
+  return id === 0n && type === ConfChangeType.addNode && nodeId === memberId;
+}
+
+/**
+ * A newcomer may also have forced removals from its leader, where they are committed. Those are
+ * older than its joining: they remove no member that it was told of.
+ */
+function removesKnown(removal: Entry, { members }: Joining): boolean {
+  const { nodeId } = decodeV1(removal.data);
+  return members.some(({ id }) => id === nodeId);
+}
+
+/**
+ * The entries up to an uncommitted removal of this member, or all, and the membership after them.
+ * @throws RemovedError when such a removal is committed.
+ */
+function keptLog(
+  { entries, hardState, memberId }: StartState,
+  schema: SchemaState | null,
+  { maxLearners }: MemberConfig,
+): { readonly entries: readonly Entry[]; readonly membership: Membership } {
+  const membership = new Membership();
+  if (schema !== null) membership.restore(schema);
+  for (const entry of changesIn(schema, entries)) {
+    const change = decodeV1(entry.data);
+    if (refusalOfChange(membership, change, maxLearners) !== null) continue;
+    if (change.type === ConfChangeType.removeNode && change.nodeId === memberId) {
+      if (entry.index <= hardState.commit) throw new RemovedError();
+      return { entries: entries.slice(0, entries.indexOf(entry)), membership };
+    }
+    applyChange(membership, change);
+  }
+  return { entries, membership };
+}
+
+/**
+ * The change that makes this member a voter, if it is none.
+ * @throws StartError when that change would be refused.
+ */
+function votingChange(
+  id: bigint,
+  membership: Membership,
+  { name, initialAdvertisePeerUrls }: MemberConfig,
+): readonly Omit<ConfChange, "id">[] {
+  const change = { type: ConfChangeType.addNode, nodeId: id };
+  const own = membership.get(id);
+  if (own?.isLearner === false) return [];
+  if (own !== undefined) return [{ ...change, context: encodePromoteContext(id) }];
+  const peerUrls = initialAdvertisePeerUrls.map(({ text }) => text);
+  const taken = membership.list().flatMap((member) => member.peerUrls);
+  if (peerUrls.some((url) => taken.includes(url))) {
+    throw new StartError(
+      "this member's log ends where another member still had its peer URL",
+      "It had not caught up: force another member, or restore from a snapshot.",
+    );
+  }
+  const member = { id, name, peerUrls, clientUrls: [], isLearner: false };
+  return [{ ...change, context: encodeMemberContext(member) }];
+}
+
+/** The changes of membership among `entries` that the database does not have yet. */
+function changesIn(schema: SchemaState | null, entries: readonly Entry[]): readonly Entry[] {
+  const appliedIndex = schema?.consistentIndex ?? 0;
+  return entries.filter(({ index, type }) => index > appliedIndex && type === EntryType.confChange);
+}
+
+/** Every id that is or was to be a member, from the database to the end of `entries`. */
+function everybodyIn(schema: SchemaState | null, entries: readonly Entry[]): readonly bigint[] {
+  const stored = schema?.members.map(({ id }) => id) ?? [];
+  return [...stored, ...changesIn(schema, entries).map(({ data }) => decodeV1(data).nodeId)];
+}

@@ -1,0 +1,168 @@
+import type { ClusterMember } from "../../state/membership/membership.ts";
+import type { Platform } from "../../platform/platform.ts";
+import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
+import {
+  compareVersions,
+  OLDEST_VERSION,
+  parseVersion,
+  type Version,
+} from "../../storage/schema/version.ts";
+import { walExists } from "../../storage/wal/wal.ts";
+import type { InitialMember, MemberConfig } from "../config.ts";
+import { learnersError, StartError } from "../start-error.ts";
+import { askInTurn } from "./try-urls.ts";
+import { checkFirstStart } from "./first-start.ts";
+import { type Joining, saveJoining } from "./joining.ts";
+import { readMemberList } from "./member-list.ts";
+import {
+  type Asking,
+  asWritten,
+  needsResolving,
+  type Resolved,
+  resolveUrls,
+} from "./resolved-urls.ts";
+
+/** etcd's time for an answer. */
+const MEMBERS_MS = 10_000;
+const VERSION_MS = 3000;
+
+type Reach = Asking & Pick<Platform, "network" | "disk" | "crypto">;
+
+/**
+ * Runs before the first start of a member. With `--initial-cluster-state existing` it asks the
+ * cluster for this member's id, and keeps the answer for the start; otherwise it makes sure that
+ * this member did not exist before. `done` gets null (at once when there is nothing to ask), or the
+ * reason why this member cannot start.
+ */
+export function joinCluster(
+  platform: Reach,
+  config: MemberConfig,
+  done: (error: StartError | null) => void,
+): void {
+  const { disk } = platform;
+  if (walExists({ disk, dir: config.walDir })) {
+    done(null);
+    return;
+  }
+  if (config.initialClusterState !== "existing") {
+    checkFirstStart(platform, config, done);
+    return;
+  }
+  const others = config.initialCluster.filter(({ name }) => name !== config.name);
+  const urls = others.flatMap(({ peerUrls }) => peerUrls).sort();
+  const question = { urls, method: "GET", path: "/members", timeoutMs: MEMBERS_MS } as const;
+  const read = ({ fields, body }: { fields: ReadonlyMap<string, string>; body: Uint8Array }) => {
+    const clusterId = fields.get("x-etcd-cluster-id") ?? "";
+    const members = readMemberList(new TextDecoder().decode(body));
+    if (members === null || !/^[0-9a-f]{1,16}$/u.test(clusterId)) return null;
+    return { clusterId: BigInt(`0x${clusterId}`), members };
+  };
+  askInTurn(platform, question, read, (told) => {
+    if (told === null) {
+      done(unreached(urls));
+      return;
+    }
+    identify(platform, { config, told }, (joining) => {
+      if (joining instanceof StartError) {
+        done(joining);
+        return;
+      }
+      checkVersions(platform, joining, (error) => {
+        if (error === null) saveJoining(disk, config.dataDir, joining);
+        done(error);
+      });
+    });
+  });
+}
+
+function unreached(urls: readonly string[]): StartError {
+  return new StartError(
+    "cannot fetch cluster info from peer urls: " +
+      "could not retrieve cluster information from the given URLs",
+    urls.length === 0
+      ? "--initial-cluster has to name the members that are there, beside this one."
+      : `Nobody answered at ${urls.join(", ")}: check --initial-cluster, and that they run.`,
+  );
+}
+
+/** This member's configuration, and what the cluster says. */
+interface BothSides {
+  readonly config: MemberConfig;
+  readonly told: Omit<Joining, "memberId">;
+}
+
+/** Finds each member of the cluster among those that the flags name, with the help of DNS. */
+function identify(
+  platform: Asking,
+  { config, told }: BothSides,
+  done: (joining: Joining | StartError) => void,
+): void {
+  const named = config.initialCluster.flatMap(({ peerUrls }) => peerUrls).sort();
+  const known = told.members.flatMap(({ peerUrls }) => peerUrls).sort();
+  if (!needsResolving(named, known)) {
+    done(match({ config, told }, asWritten));
+    return;
+  }
+  resolveUrls(platform, [...named, ...known], (resolved) => {
+    done(match({ config, told }, resolved));
+  });
+}
+
+function match({ config, told }: BothSides, resolved: Resolved | Error): Joining | StartError {
+  const { initialCluster, name, maxLearners } = config;
+  const { clusterId, members } = told;
+  const refuse = (why: string): StartError =>
+    new StartError(
+      `error validating peerURLs: ${why}`,
+      "--initial-cluster has to name exactly the members of the cluster, this one included: " +
+        "add it first (member add), and take what that prints.",
+    );
+  if (members.length !== initialCluster.length) return refuse("member count is unequal");
+  const local = ({ peerUrls }: ClusterMember): InitialMember | undefined =>
+    initialCluster.find((each) => placesOf(each.peerUrls) === placesOf(peerUrls));
+  const place = resolved instanceof Error ? asWritten : resolved;
+  const placesOf = (urls: readonly string[]): string => urls.map(place).sort().join(",");
+  const unknown = members.find((member) => local(member) === undefined);
+  if (unknown !== undefined) {
+    const { id, peerUrls } = unknown;
+    const which = `${id.toString(16)}, [${peerUrls.join(" ")}]`;
+    const why = resolved instanceof Error ? `, last resolver error (${resolved.message})` : "";
+    return refuse(`PeerURLs: no match found for existing member (${which})${why}`);
+  }
+  const own = members.find((member) => local(member)!.name === name);
+  if (own === undefined) return refuse(`the cluster has no member at the URLs of ${name}`);
+  return learnersError(members, maxLearners) ?? { memberId: own.id, clusterId, members };
+}
+
+/** Somebody has to know the cluster's version, and nobody may say one that is not understood. */
+function checkVersions(
+  platform: Reach,
+  { members, memberId }: Joining,
+  done: (error: StartError | null) => void,
+): void {
+  const others = members.filter(({ id }) => id !== memberId);
+  const found: (Version | null)[] = [];
+  const newest = parseVersion(EMULATED_VERSION)!;
+  const isServed = (version: Version): boolean =>
+    compareVersions(version, OLDEST_VERSION) >= 0 && compareVersions(version, newest) <= 0;
+  for (const { peerUrls: urls } of others) {
+    const question = { urls, method: "GET", path: "/version", timeoutMs: VERSION_MS } as const;
+    const read = ({ body }: { body: Uint8Array }): { version: Version | null } | null => {
+      const text = /"etcdcluster":"([^"]*)"/u.exec(new TextDecoder().decode(body))?.[1];
+      return text === undefined ? null : { version: parseVersion(text) };
+    };
+    askInTurn(platform, question, read, (answer) => {
+      if (found.push(answer?.version ?? null) < others.length) return;
+      const versions = found.filter((version) => version !== null);
+      const isFine = versions.length > 0 && versions.every(isServed);
+      done(isFine ? null : incompatible());
+    });
+  }
+}
+
+function incompatible(): StartError {
+  return new StartError(
+    "incompatible with current running cluster",
+    `Its members have to speak a version up to ${EMULATED_VERSION}, and to have agreed on one.`,
+  );
+}

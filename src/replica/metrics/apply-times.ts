@@ -1,0 +1,96 @@
+import type { ApplyObserver } from "../../state/apply/results.ts";
+import type { Clock } from "../../platform/clock.ts";
+
+/** What is reported of entries of one kind and outcome that were applied together. */
+export interface AppliedEntries {
+  /** Mean time that an entry of the run took, ms, and how many of this kind there were. */
+  applied(eachMs: number, count: number): void;
+  /** `count` of them were this member's requests; the first of the run took `oldestMs`. */
+  answered(oldestMs: number, count: number): void;
+}
+
+/** Options of `ApplyTimes`. */
+export interface ApplyTimesOptions {
+  readonly clock: Clock;
+  /** When this member proposed a request, monotonic ms; Infinity when nobody waits for it. */
+  readonly proposedMs: (requestId: number) => number;
+  /** Asked once for each kind and outcome. `kind` is the field's name in InternalRaftRequest. */
+  readonly observerOf: (kind: string, isSuccess: boolean) => AppliedEntries;
+}
+
+/** Each kind has four slots: others' entries and own ones, then the same for those that failed. */
+const SLOTS_PER_KIND = 4;
+const OWN = 1;
+const FAILED = 2;
+/** More than InternalRaftRequest has fields. */
+const KINDS_MAX = 64;
+
+/**
+ * Times apply by runs of entries, for metrics: an entry costs one increment, a slice one look at
+ * the clock. A run is a slice, or several when they end inside an entry.
+ */
+export class ApplyTimes implements ApplyObserver {
+  readonly #options: ApplyTimesOptions;
+  /** The frequent ones first; others are added when they occur. */
+  readonly #kinds = ["put", "txn", "deleteRange"];
+  readonly #counts = new Int32Array(KINDS_MAX * SLOTS_PER_KIND);
+  readonly #observers: (AppliedEntries | undefined)[] = [];
+  /** Where the entry that is being applied was counted. */
+  #slot = 0;
+  #spentMs = 0;
+  #oldestMs = Number.POSITIVE_INFINITY;
+
+  constructor(options: ApplyTimesOptions) {
+    this.#options = options;
+  }
+
+  beginPut(requestId: number): void {
+    this.#count(0, requestId);
+  }
+
+  begin(kind: string, requestId: number): void {
+    const known = this.#kinds.indexOf(kind);
+    this.#count(SLOTS_PER_KIND * (known >= 0 ? known : this.#kinds.push(kind) - 1), requestId);
+  }
+
+  failed(): void {
+    this.#counts[this.#slot] -= 1;
+    this.#counts[this.#slot | FAILED] += 1;
+  }
+
+  sliceEnded(startMs: number, isWhole: boolean): void {
+    const nowMs = this.#options.clock.monotonicMs();
+    this.#spentMs += nowMs - startMs;
+    if (!isWhole) return;
+    const slots = this.#kinds.length * SLOTS_PER_KIND;
+    let entries = 0;
+    for (let slot = 0; slot < slots; slot += 1) entries += this.#counts[slot];
+    for (let slot = 0; slot < slots; slot += 1) {
+      if (this.#counts[slot] > 0) this.#report(slot, this.#spentMs / entries, nowMs);
+    }
+    this.#spentMs = 0;
+    this.#oldestMs = Number.POSITIVE_INFINITY;
+  }
+
+  #count(firstSlot: number, requestId: number): void {
+    this.#slot = requestId !== 0 && this.#hasOldest(requestId) ? firstSlot | OWN : firstSlot;
+    this.#counts[this.#slot] += 1;
+  }
+
+  /** False while nobody waits for any entry of the run, as when the log is applied at a start. */
+  #hasOldest(requestId: number): boolean {
+    if (this.#oldestMs !== Number.POSITIVE_INFINITY) return true;
+    this.#oldestMs = this.#options.proposedMs(requestId);
+    return this.#oldestMs !== Number.POSITIVE_INFINITY;
+  }
+
+  #report(slot: number, eachMs: number, nowMs: number): void {
+    const kind = this.#kinds[Math.floor(slot / SLOTS_PER_KIND)];
+    const isSuccess = (slot & FAILED) === 0;
+    const observer = (this.#observers[slot >> 1] ??= this.#options.observerOf(kind, isSuccess));
+    const count = this.#counts[slot];
+    this.#counts[slot] = 0;
+    observer.applied(eachMs, count);
+    if ((slot & OWN) !== 0) observer.answered(nowMs - this.#oldestMs, count);
+  }
+}

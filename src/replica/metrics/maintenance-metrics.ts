@@ -1,0 +1,90 @@
+import type { CompactionObserver } from "../compactor/compaction-driver.ts";
+import { type Stopwatch, stopwatch } from "../../platform/metrics.ts";
+import type { Platform } from "../../platform/platform.ts";
+import type { SnapshotTimes } from "../storage/snapshotter.ts";
+import { exponentialBuckets } from "./disk-metrics.ts";
+
+/** What times the work on log and database in the background. */
+export interface UpkeepTimes {
+  readonly compaction: CompactionObserver;
+  readonly defragmentation: Stopwatch;
+  /** From the opening of an image of the database until it is closed. */
+  readonly image: Stopwatch;
+  readonly snapshots: SnapshotTimes;
+}
+
+/** Registers the metrics of compaction, defragmentation and snapshots, under etcd's names. */
+export function upkeepMetrics(platform: Platform): UpkeepTimes {
+  const { metrics, clock } = platform;
+  const seconds = (name: string, help: string, least = 0.001, count = 14): Stopwatch =>
+    stopwatch(
+      clock,
+      metrics.histogram({ name, help, buckets: exponentialBuckets(least, 2, count) }),
+    );
+  return {
+    compaction: compactionMetrics(platform),
+    defragmentation: seconds(
+      "etcd_disk_backend_defrag_duration_seconds",
+      "Seconds that each defragmentation ran beside the calls, its pauses included.",
+      0.1,
+      13,
+    ),
+    image: seconds(
+      "etcd_disk_backend_snapshot_duration_seconds",
+      "Seconds that each image of the database was open, for a client or another member.",
+      0.01,
+      17,
+    ),
+    snapshots: {
+      whole: seconds(
+        "etcd_debugging_snap_save_total_duration_seconds",
+        "Seconds that each .snap file took, from encoding until it was durable.",
+      ),
+      encoding: seconds(
+        "etcd_debugging_snap_save_marshalling_duration_seconds",
+        "Seconds that it took to encode the members for each .snap file.",
+      ),
+      writing: seconds(
+        "etcd_snap_fsync_duration_seconds",
+        "Seconds that it took to write, sync and name each .snap file.",
+      ),
+    },
+  };
+}
+
+function compactionMetrics({ metrics, clock }: Platform): CompactionObserver {
+  const milliseconds = (name: string, help: string, least: number, count: number) =>
+    metrics.histogram({
+      name: `etcd_debugging_mvcc_${name}_duration_milliseconds`,
+      help,
+      buckets: exponentialBuckets(least, 2, count),
+    });
+  const whole = milliseconds(
+    "db_compaction_total",
+    "Milliseconds until each compaction was carried out and durable, its pauses included.",
+    100,
+    14,
+  );
+  const last = metrics.gauge({
+    name: "etcd_debugging_mvcc_db_compaction_last",
+    help: "When a compaction last ended, in seconds since 1970; 0 when none has since the start.",
+  });
+  return {
+    indexSlices: milliseconds(
+      "index_compaction_pause",
+      "Milliseconds that each slice of a compaction spent on the index, while calls waited.",
+      0.5,
+      14,
+    ),
+    databaseSlices: milliseconds(
+      "db_compaction_pause",
+      "Milliseconds that each slice of a compaction spent on the database, while calls waited.",
+      1,
+      13,
+    ),
+    finished: (durationMs) => {
+      whole.observe(durationMs);
+      last.set(Math.floor(clock.wallMs() / 1000));
+    },
+  };
+}

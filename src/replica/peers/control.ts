@@ -1,0 +1,103 @@
+import { memberId } from "../../state/membership/identity.ts";
+import type { ClusterMember } from "../../state/membership/membership.ts";
+import type { Group } from "../../consensus/group/group.ts";
+import { ask, type Answer } from "../../consensus/transport/http-client.ts";
+import type { Transport } from "../../consensus/transport/transport.ts";
+import type { Platform } from "../../platform/platform.ts";
+import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
+import { readMemberList } from "../bootstrap/member-list.ts";
+import type { StartError } from "../start-error.ts";
+
+/** Pause between two attempts, ms (etcd's). */
+const RETRY_MS = 50;
+
+/** Options of `newControl`. */
+export interface ControlOptions {
+  readonly platform: Platform;
+  readonly isStrict: boolean;
+  readonly learnersMax: number;
+  readonly group: () => Group;
+  readonly transport: Transport;
+  /** Peer URLs of the leader; empty while there is none. */
+  readonly leaderUrls: () => readonly string[];
+  /** Opens the peer port unless it is open. */
+  readonly openPort: (done: (error: StartError | null) => void) => void;
+  readonly timeoutMs: number;
+}
+
+type PromoteDone = Parameters<ClusterControl["promoteRemotely"]>[1];
+
+/**
+ * Connects changes of membership and leadership to the Raft group, the transport and the other
+ * members.
+ */
+export function newControl(options: ControlOptions): ClusterControl {
+  const { platform, isStrict, learnersMax, group, transport } = options;
+  return {
+    isStrict,
+    learnersMax,
+    newMemberId: (urls) => {
+      const seconds = Math.floor(platform.clock.wallMs() / 1000);
+      return memberId(platform.crypto, urls, String(seconds));
+    },
+    openPeerPort: (done) => openPeerPort(options, done),
+    proposeChange: (change) => group().proposeConfChange(change),
+    afterCore: (index, done) => group().afterCore(index, done),
+    matchOf: (id) => group().matchOf(id),
+    transferLeadership: (to) => group().transferLeadership(to),
+    activeSinceMs: (id) => transport.activeSinceMs(id),
+    promoteRemotely: (id, done) => promoteRemotely(options, id, done),
+  };
+}
+
+/** Clients know etcd's errors only, so the reason of a failure goes to the log. */
+function openPeerPort(options: ControlOptions, done: (isOpen: boolean) => void): void {
+  options.openPort((error) => {
+    if (error !== null) {
+      const fields = { error: error.message, remedy: error.remedy };
+      options.platform.logger.log("error", "no member can be added without the peer port", fields);
+    }
+    done(error === null);
+  });
+}
+
+/** Asks the leader to promote a learner, until it decides or the time is over. */
+function promoteRemotely(options: ControlOptions, id: bigint, done: PromoteDone): void {
+  const { platform, leaderUrls, timeoutMs } = options;
+  const { clock } = platform;
+  const endMs = clock.monotonicMs() + timeoutMs;
+  let tries = 0;
+  const attempt = (): void => {
+    const leftMs = endMs - clock.monotonicMs();
+    if (leftMs <= 0) {
+      done("timeout");
+      return;
+    }
+    const urls = leaderUrls();
+    const url = urls[tries % Math.max(urls.length, 1)];
+    tries += 1;
+    if (url === undefined) {
+      clock.startTimer(RETRY_MS, attempt);
+      return;
+    }
+    const path = `/members/promote/${id}`;
+    ask(platform, { url, method: "POST", path, timeoutMs: leftMs }, (answer) => {
+      const result = answer === null ? null : resultOf(answer);
+      if (result === null) clock.startTimer(RETRY_MS, attempt);
+      else done(result);
+    });
+  };
+  attempt();
+}
+
+/** Null: this member does not decide, so ask again. */
+function resultOf({ status, body }: Answer): readonly ClusterMember[] | PromoteRefusal | null {
+  const text = new TextDecoder().decode(body);
+  if (status === 200) return readMemberList(text);
+  if (status === 404) return "memberNotFound";
+  if (status === 408) return "appliedTimeout";
+  if (status !== 412) return null;
+  return text.includes("in sync with leader") ? "learnerNotReady" : "memberNotLearner";
+}
+
+type PromoteRefusal = "memberNotFound" | "appliedTimeout" | "learnerNotReady" | "memberNotLearner";

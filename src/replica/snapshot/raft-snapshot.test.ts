@@ -1,0 +1,306 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { lengthFramed } from "../../consensus/transport/frames.ts";
+import { encodeMessage } from "../../consensus/transport/message-codec.ts";
+import type { Disk } from "../../platform/disk.ts";
+import { Message, MessageType } from "../../raft/message.ts";
+import { NO_CONF_STATE, NO_DATA } from "../../raft/types.ts";
+import { LogRig } from "../../sim/world/log-rig.ts";
+import { snapDatabaseName } from "../../storage/snap/names.ts";
+import { validSnapshots } from "../../storage/wal/wal.ts";
+import { adoptReceivedState } from "./adopt-snapshot.ts";
+import {
+  type ReceivedState,
+  SnapshotReceiver,
+} from "../../consensus/transport/snapshot-receiver.ts";
+import { StateTransfer, type StateTransferOptions } from "./snapshot-transfer.ts";
+
+const DIR = "/data/member/snap";
+const PIECE = new Uint8Array(600_000).fill(1);
+
+const IDLE = { queuedBytes: () => 0, onClose: () => {}, pause: () => {}, resume: () => {} };
+
+/** What a sender may be told, and what it says. */
+interface Sender {
+  readonly pause?: () => void;
+  readonly resume?: () => void;
+  readonly bodyBytes?: number;
+}
+
+/** A machine that receives states: its disk takes time. */
+class Rig extends LogRig {
+  readonly results: (ReceivedState | string)[] = [];
+  #serial = 0;
+
+  constructor() {
+    super({ latencyMs: { min: 1, max: 1 } });
+    this.disk.mkdirSync(DIR);
+  }
+
+  /** Somebody begins to send a state of entry `index`. */
+  begin(index: number, { bodyBytes = 0, ...flow }: Sender = {}): SnapshotReceiver {
+    this.#serial += 1;
+    const receiver = new SnapshotReceiver({
+      disk: this.disk,
+      dir: DIR,
+      serial: this.#serial,
+      bodyBytes,
+      connection: { ...IDLE, ...flow },
+      onDone: (result) => this.results.push(result),
+    });
+    const message = new Message(MessageType.snap, 1n);
+    const metadata = { index, term: 2, confState: { ...NO_CONF_STATE, voters: [1n] } };
+    message.snapshot = { data: NO_DATA, metadata };
+    const head = lengthFramed(encodeMessage(message));
+    receiver.onBody(head, 0, head.length);
+    return receiver;
+  }
+
+  /** Where the database of the state is that came as number `at`. */
+  received(at = 0): string {
+    const result = this.results[at];
+    assert.ok(typeof result === "object");
+    return result.path;
+  }
+
+  names(): string[] {
+    return this.disk.listSync(DIR);
+  }
+
+  paths(): string[] {
+    return this.names().map((name) => `${DIR}/${name}`);
+  }
+}
+
+function writeDurably(disk: Disk, name: string, text: string): void {
+  const file = disk.openSync(`${DIR}/${name}`, { write: true, create: true });
+  disk.writeSync(file, Buffer.from(text), 0);
+  disk.syncSync(file);
+  disk.closeSync(file);
+  disk.syncDirSync(DIR);
+}
+
+function textOf(disk: Disk, name: string): string {
+  const file = disk.openSync(`${DIR}/${name}`, {});
+  const bytes = Buffer.alloc(disk.sizeSync(file));
+  disk.readSync(file, bytes, 0);
+  disk.closeSync(file);
+  return bytes.toString();
+}
+
+test("a state that breaks off while it is written leaves nothing behind", () => {
+  const rig = new Rig();
+  const receiver = rig.begin(7);
+  receiver.onBody(PIECE, 0, PIECE.length);
+  // The disk refuses writes to a file that is closed.
+  receiver.abort();
+  rig.clock.runFor(100);
+  assert.deepEqual(rig.results, ["the connection was closed"]);
+  assert.deepEqual(rig.names(), []);
+});
+
+test("two leaders may send a state of the same entry at once: none gets into the other", () => {
+  const rig = new Rig();
+  const [first, second] = [rig.begin(7), rig.begin(7)];
+  first.onBody(PIECE, 0, PIECE.length);
+  second.onBody(PIECE, 0, 1000);
+  rig.clock.runFor(100);
+  first.abort();
+  second.onEnd();
+  rig.clock.runFor(100);
+  assert.deepEqual(rig.paths(), [rig.received(1)]);
+  const file = rig.disk.openSync(rig.received(1), {});
+  assert.equal(rig.disk.sizeSync(file), 1000);
+});
+
+test("who refuses one of two states of the same entry still has the other", () => {
+  const rig = new Rig();
+  for (const receiver of [rig.begin(7), rig.begin(7)]) {
+    receiver.onBody(PIECE, 0, PIECE.length);
+    receiver.onEnd();
+  }
+  rig.clock.runFor(100);
+  rig.disk.unlinkSync(rig.received(0));
+  assert.ok(rig.disk.existsSync(rig.received(1)));
+});
+
+test("a state that is no news is removed, and it is no reason to stop if that fails", () => {
+  for (const isFailing of [false, true]) {
+    const rig = new Rig();
+    rig.begin(7).onEnd();
+    rig.clock.runFor(100);
+    if (isFailing) rig.disk.faults.add({ op: "unlink", code: "EIO" });
+    const options = {
+      platform: { disk: rig.disk },
+      storage: { snapDir: DIR },
+      group: () => ({ wantsSnapshot: () => false }),
+    };
+    const transfer = new StateTransfer(options as unknown as StateTransferOptions);
+    transfer.take(rig.results[0] as ReceivedState);
+    rig.clock.runFor(100);
+    assert.deepEqual(rig.paths(), isFailing ? [rig.received()] : []);
+  }
+});
+
+test("a state of any size takes a few buffers, and comes to the disk as it was sent", () => {
+  const rig = new Rig();
+  const { disk, clock } = rig;
+  let buffers = 0;
+  const sharedBuffer = disk.sharedBuffer.bind(disk);
+  disk.sharedBuffer = (bytes) => {
+    buffers += 1;
+    return sharedBuffer(bytes);
+  };
+  let isPaused = false;
+  const receiver = rig.begin(7, {
+    pause: () => (isPaused = true),
+    resume: () => (isPaused = false),
+  });
+  const sent = new Uint8Array(20 * 1024 * 1024 + 5);
+  for (let at = 0; at < sent.length; at += 1) sent[at] = at ^ (at >>> 9);
+  // As it comes from a socket: what is in none of the sizes that the receiver works with.
+  for (let at = 0; at < sent.length;) {
+    const end = Math.min(at + 65_521, sent.length);
+    receiver.onBody(sent, at, end);
+    at = end;
+    if (isPaused) clock.runUntil(() => !isPaused);
+  }
+  receiver.onEnd();
+  clock.runFor(100);
+  // It lies there alone.
+  assert.deepEqual(rig.paths(), [rig.received()]);
+  const file = disk.openSync(rig.received(), {});
+  const kept = new Uint8Array(sent.length + 1);
+  assert.equal(disk.readSync(file, kept, 0), sent.length);
+  assert.equal(Buffer.compare(kept.subarray(0, sent.length), sent), 0);
+  assert.ok(buffers < 20, `${buffers} buffers`);
+});
+
+test("whoever has sent all of a state is heard again: it may say that it has gone", () => {
+  const rig = new Rig();
+  let isPaused = false;
+  const receiver = rig.begin(7, {
+    pause: () => (isPaused = true),
+    resume: () => (isPaused = false),
+  });
+  for (let pieces = 0; pieces < 16; pieces += 1) receiver.onBody(PIECE, 0, PIECE.length);
+  receiver.onEnd();
+  assert.ok(isPaused);
+  rig.clock.runFor(100);
+  assert.ok(!isPaused);
+  assert.equal(typeof rig.results[0], "object");
+});
+
+test("a state with a hole, where a write or sync failed, is none", () => {
+  for (const [op, after] of [
+    ["write", 0],
+    ["write", 1],
+    ["write", 2],
+    ["sync", 0],
+  ] as const) {
+    const rig = new Rig();
+    rig.disk.faults.add({ op, code: "ENOSPC", after });
+    const receiver = rig.begin(7);
+    for (let pieces = 0; pieces < 3; pieces += 1) receiver.onBody(PIECE, 0, PIECE.length);
+    receiver.onEnd();
+    rig.clock.runFor(100);
+    assert.match(JSON.stringify(rig.results), /^\["[^"]*ENOSPC"\]$/u);
+    assert.deepEqual(rig.names(), []);
+  }
+});
+
+test("no room for a state is no reason to stop", () => {
+  const rig = new Rig();
+  rig.disk.faults.add({ op: "open", code: "ENOSPC" });
+  rig.begin(7).onEnd();
+  assert.equal(rig.results.length, 1);
+  assert.match(JSON.stringify(rig.results[0]), /ENOSPC/u);
+});
+
+test("a state leaves some room on the disk, whether its length is known or not", () => {
+  for (const bodyBytes of [0, 2 * PIECE.length]) {
+    const rig = new Rig();
+    rig.disk.freeBytesSync = () => 1_300_000;
+    const receiver = rig.begin(7, { bodyBytes });
+    for (let pieces = 0; pieces < 2; pieces += 1) {
+      assert.deepEqual(rig.names().length, bodyBytes === 0 ? 1 : 0);
+      receiver.onBody(PIECE, 0, PIECE.length);
+    }
+    receiver.onEnd();
+    rig.clock.runFor(100);
+    assert.deepEqual(rig.results, ["there is no room on the disk for the whole state"]);
+    assert.deepEqual(rig.names(), []);
+  }
+});
+
+test("room for a state that ends amid what came at a time is no reason to stand still", () => {
+  const rig = new Rig();
+  rig.disk.freeBytesSync = () => PIECE.length;
+  const receiver = rig.begin(7);
+  for (let pieces = 0; pieces < 3; pieces += 1) receiver.onBody(PIECE, 0, PIECE.length);
+  rig.clock.runFor(100);
+  assert.deepEqual(rig.results, ["there is no room on the disk for the whole state"]);
+  assert.deepEqual(rig.names(), []);
+});
+
+test("the state that the log names is adopted, though a newer one came as well", () => {
+  const rig = new Rig();
+  rig.wal.saveSnapshot({ index: 7, term: 2, confState: { ...NO_CONF_STATE, voters: [1n] } });
+  rig.saveNow({ term: 2, vote: 0n, commit: 7 }, []);
+  rig.close();
+  writeDurably(rig.disk, "db", "old");
+  writeDurably(rig.disk, snapDatabaseName(7), "adopted");
+  writeDurably(rig.disk, snapDatabaseName(9), "too late");
+  adoptReceivedState({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
+  assert.deepEqual(rig.names(), ["db"]);
+  assert.equal(textOf(rig.disk, "db"), "adopted");
+});
+
+test("a state is adopted whose record is some segments before the end of the log", () => {
+  const rig = new LogRig({ wal: { segmentBytes: 1 } });
+  rig.disk.mkdirSync(DIR);
+  const confState = { ...NO_CONF_STATE, voters: [1n] };
+  // Each record ends a segment. The second state is not committed.
+  rig.wal.saveSnapshot({ index: 7, term: 2, confState });
+  rig.saveNow({ term: 2, vote: 0n, commit: 7 }, []);
+  rig.wal.saveSnapshot({ index: 9, term: 2, confState });
+  rig.close();
+  writeDurably(rig.disk, "db", "old");
+  writeDurably(rig.disk, snapDatabaseName(7), "adopted");
+  writeDurably(rig.disk, snapDatabaseName(9), "not committed");
+  adoptReceivedState({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
+  assert.equal(textOf(rig.disk, "db"), "adopted");
+});
+
+test("a state is adopted only with a log that keeps saying so when the power goes", () => {
+  for (let seed = 1; seed <= 20; seed += 1) {
+    const rig = new LogRig({ seed, latencyMs: { min: 1, max: 1 }, writeBackChance: 0 });
+    rig.disk.mkdirSync(DIR);
+    rig.disk.syncDirSync("/data/member");
+    writeDurably(rig.disk, "db", "old");
+    writeDurably(rig.disk, snapDatabaseName(7), "new");
+    rig.wal.saveSnapshot({ index: 7, term: 2, confState: { ...NO_CONF_STATE, voters: [1n] } });
+    rig.wal.save({ term: 2, vote: 0n, commit: 7 }, []);
+    rig.wal.flush();
+    // Written, and not synced yet.
+    rig.clock.runFor(1.5);
+    rig.crash("kill");
+    const places = { dataDir: "/data", walDir: rig.dir };
+    adoptReceivedState({ disk: rig.disk, ...places });
+    const isAdopted = textOf(rig.disk, "db") === "new";
+    rig.crash("power");
+    const isNamed = validSnapshots({ disk: rig.disk, dir: rig.dir }).at(-1)?.index === 7;
+    assert.deepEqual([isAdopted, isNamed], [true, true], `seed ${seed}`);
+  }
+});
+
+test("a second process on the directory takes no state away from the first", () => {
+  const rig = new LogRig();
+  rig.disk.mkdirSync(DIR);
+  writeDurably(rig.disk, "db", "old");
+  writeDurably(rig.disk, snapDatabaseName(7), "on its way");
+  const owned = rig.disk.openSync(`${DIR}/db`, { write: true });
+  assert.ok(rig.disk.tryLockSync(owned, "flock"));
+  adoptReceivedState({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
+  assert.ok(rig.disk.existsSync(`${DIR}/${snapDatabaseName(7)}`));
+});

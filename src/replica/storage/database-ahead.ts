@@ -1,0 +1,88 @@
+import { Membership } from "../../state/membership/membership.ts";
+import type { Disk } from "../../platform/disk.ts";
+import type { Platform } from "../../platform/platform.ts";
+import { BlockingDisk } from "../../storage/restore/blocking-disk.ts";
+import type { SchemaState } from "../../storage/schema/open-schema.ts";
+import { SnapDirectory } from "../../storage/snap/snap-directory.ts";
+import type { SnapFile } from "../../storage/snap/snap-file.ts";
+import type { MemberConfig } from "../config.ts";
+import { StartError } from "../start-error.ts";
+import { type StartState, termAt } from "./open-log.ts";
+import { membershipTree } from "./snapshotter.ts";
+
+/**
+ * Lets the log begin anew behind a database that a leader sent with more entries than its message
+ * said, as an etcd does that was just restarted. What was applied is committed, so the database
+ * counts as a later snapshot (Raft paper, section 7). For a database without Skein's mark only.
+ *
+ * Returns `start` in all other cases: a log that ends with an entry may have lost later ones, and
+ * with them writes that were acknowledged.
+ * @throws DiskError.
+ */
+export function joinedToDatabase(
+  start: StartState,
+  schema: SchemaState,
+  { platform, config }: { readonly platform: Platform; readonly config: MemberConfig },
+): StartState {
+  const { consistentIndex: index, term } = schema;
+  const { wal, hardState: before, lastIndex } = start;
+  const endsWithSnapshot = lastIndex > 0 && lastIndex === start.snapshotIndex;
+  if (!endsWithSnapshot || index <= lastIndex || !isOneOfSeveral(start, schema)) return start;
+  // etcd before 3.5 did not store the term.
+  if (term === 0) return start;
+  const membership = new Membership();
+  membership.restore(schema);
+  const snapshot = { index, term, confState: membership.confState() };
+  const file = { ...snapshot, data: membershipTree(membership) };
+  saveNow(platform.disk, `${config.dataDir}/member/snap`, file);
+  const inTerm = term > before.term ? { ...before, term, vote: 0n } : before;
+  const hardState = { ...inTerm, commit: index };
+  // In this order any part of it is a sound log.
+  wal.save(inTerm, []);
+  wal.saveSnapshot(snapshot);
+  wal.save(hardState, []);
+  platform.logger.log("warn", "the database is ahead of the log, which begins anew behind it", {
+    "consistent-index": index,
+    "last-index": lastIndex,
+  });
+  const at = { snapshotIndex: index, snapshotTerm: term, lastIndex: index };
+  return { ...start, ...at, hardState, entries: [] };
+}
+
+/**
+ * Refuses a log that lacks the last entry of the database at `path`. `wasOurs`: Skein certainly
+ * wrote that last. @throws StartError.
+ */
+export function refuseDatabaseAhead(
+  start: StartState,
+  schema: SchemaState,
+  { path, walDir, wasOurs }: { path: string; walDir: string; wasOurs: boolean },
+): void {
+  const { consistentIndex: index, term } = schema;
+  const logged = termAt(start, index);
+  const isReplaced = index > start.hardState.commit && logged > 0 && logged < term;
+  if (index <= start.lastIndex && !isReplaced) return;
+  const end = isReplaced ? "has an entry of an earlier leader there" : `ends at ${start.lastIndex}`;
+  const missing = "Acknowledged writes are missing in the log: put the segments back, or restore.";
+  throw new StartError(
+    `${path} has entries up to ${index}, and the log in ${walDir} ${end}`,
+    wasOurs || !isOneOfSeveral(start, schema)
+      ? missing
+      : "An etcd that crashes while it catches up may leave that: start it, let it catch up, " +
+          `and stop it in order. Otherwise: ${missing}`,
+  );
+}
+
+function isOneOfSeveral({ memberId }: StartState, { members }: SchemaState): boolean {
+  const others = members.filter(({ id }) => id !== memberId);
+  return others.length < members.length && others.some(({ isLearner }) => !isLearner);
+}
+
+/** etcd 3.5 and 3.6 need the file of each snapshot that the log names. */
+function saveNow(disk: Disk, dir: string, file: SnapFile): void {
+  const blocking = new BlockingDisk(disk);
+  new SnapDirectory(blocking, dir).save(file, (error) => {
+    if (error !== null) throw error;
+  });
+  blocking.settle();
+}

@@ -1,0 +1,95 @@
+import type { Sliced } from "../../base/sliced.ts";
+import { readCheckpoint, readTable, writeCheckpoint } from "../../state/mvcc/store/checkpoint.ts";
+import type { RestoredIndex } from "../../state/mvcc/store/restore.ts";
+import { type Disk, DiskError, type FileId } from "../../platform/disk.ts";
+import type { Logger } from "../../platform/logger.ts";
+
+/** A smaller index, of some 40,000 keys, is built in less time than a process takes to start. */
+const INDEX_BYTES_MIN = 4 * 1024 * 1024;
+/** An index that holds this many times the memory it uses is built anew, which gives that back. */
+const SPARSE_FACTOR = 2;
+/** The file takes no more than one part in this many of the free space. */
+const FREE_PARTS = 4;
+
+/**
+ * `member/db.index`: the checkpoint of the index that a clean stop leaves for the next start.
+ * Nothing depends on it, so faults of the disk are only logged here.
+ */
+export class IndexFile {
+  readonly #disk: Disk;
+  readonly #logger: Logger;
+  readonly #dataDir: string;
+  readonly #path: string;
+
+  constructor({ disk, logger }: { disk: Disk; logger: Logger }, dataDir: string) {
+    this.#disk = disk;
+    this.#logger = logger;
+    this.#dataDir = dataDir;
+    this.#path = `${dataDir}/member/db.index`;
+  }
+
+  /** The fingerprint of the database that the file is for; null when there is no sound one. */
+  *fingerprint(): Sliced<string | null> {
+    const disk = this.#disk;
+    if (!disk.existsSync(this.#path)) return null;
+    const table = yield* this.#using(false, (file) => readTable(disk, file));
+    return table?.fingerprint ?? null;
+  }
+
+  /** The index of the database with this `fingerprint`; null when the file does not have it. */
+  *read(fingerprint: string): Sliced<RestoredIndex | null> {
+    const disk = this.#disk;
+    const restored = yield* this.#using(false, function* (file) {
+      const table = yield* readTable(disk, file);
+      return table?.fingerprint === fingerprint ? yield* readCheckpoint(disk, file, table) : null;
+    });
+    const fields = { path: this.#path };
+    if (restored !== null) this.#logger.log("info", "read the index from its checkpoint", fields);
+    else this.#logger.log("warn", "the checkpoint is damaged; building the index anew", fields);
+    return restored;
+  }
+
+  /** Leaves `restored` for the next start, if that is worth it. The database must be locked. */
+  *write(restored: RestoredIndex, fingerprint: string): Sliced<void> {
+    const disk = this.#disk;
+    const { inUseBytes, capacityBytes } = restored.index;
+    if (inUseBytes < INDEX_BYTES_MIN || capacityBytes > inUseBytes * SPARSE_FACTOR) return;
+    if (disk.freeBytesSync(this.#dataDir) < capacityBytes * FREE_PARTS) return;
+    const outcome = yield* this.#using(true, (file) =>
+      writeCheckpoint(disk, file, restored, fingerprint),
+    );
+    if (outcome === null) this.remove();
+  }
+
+  /** Removes the file, which the first commit makes useless. The database must be locked. */
+  remove(): void {
+    try {
+      if (this.#disk.existsSync(this.#path)) this.#disk.unlinkSync(this.#path);
+    } catch (error) {
+      this.#failed(error);
+    }
+  }
+
+  /** Does `work` on the file, or on a new one; null after a fault of the disk. */
+  *#using<T>(isNew: boolean, work: (file: FileId) => Sliced<T>): Sliced<T | null> {
+    try {
+      const options = { write: isNew, create: isNew, exclusive: isNew };
+      const file = this.#disk.openSync(this.#path, options);
+      try {
+        return yield* work(file);
+      } finally {
+        this.#disk.closeSync(file);
+      }
+    } catch (error) {
+      this.#failed(error);
+      return null;
+    }
+  }
+
+  #failed(error: unknown): void {
+    if (!(error instanceof DiskError)) throw error;
+    this.#logger.log("warn", "going on without a checkpoint of the index", {
+      error: error.message,
+    });
+  }
+}

@@ -1,0 +1,218 @@
+import { assert } from "../../base/assert.ts";
+import type { Sliced } from "../../base/sliced.ts";
+import { clusterId, memberId } from "../../state/membership/identity.ts";
+import { encodeMemberContext } from "../../state/membership/membership.ts";
+import type { Platform } from "../../platform/platform.ts";
+import { encodeConfChangeToBytes } from "../../proto/gen/raftpb.ts";
+import { impliedCommit } from "../../raft/log/implied-commit.ts";
+import { type Entry, EntryType, type HardState } from "../../raft/types.ts";
+import {
+  createWal,
+  decodeMetadata,
+  encodeMetadata,
+  type OpenedWal,
+  openingWal,
+  type StartChoice,
+  type Wal,
+  walExists,
+  type WalOptions,
+} from "../../storage/wal/wal.ts";
+import type { MemberConfig } from "../config.ts";
+import { forgetJoining, type Joining, readJoining } from "../bootstrap/joining.ts";
+import { StartError, UnknownClusterError } from "../start-error.ts";
+
+/** Term of the entries that begin a new cluster, one for each first member (as in etcd). */
+const BOOTSTRAP_TERM = 1;
+const NO_HARD_STATE: HardState = { term: 0, vote: 0n, commit: 0 };
+
+/** What the log says at start, new or not. */
+export interface StartState {
+  readonly wal: Wal;
+  readonly memberId: bigint;
+  readonly clusterId: bigint;
+  readonly hardState: HardState;
+  /** Entries behind the snapshot at which the log was opened: those that the state may lack. */
+  readonly entries: readonly Entry[];
+  readonly snapshotIndex: number;
+  readonly snapshotTerm: number;
+  /** Index of the last entry, or of that snapshot when there is none. */
+  readonly lastIndex: number;
+  /** A torn tail was cut off. */
+  readonly repaired: boolean;
+  /** As `OpenedWal.unread`. */
+  readonly unread?: readonly string[];
+  readonly isNew: boolean;
+  /** What the cluster told this member when it joined; null once its own state has that. */
+  readonly joining: Joining | null;
+  /** Members that were removed when this one was made the only one (`--force-new-cluster`). */
+  readonly forsaken?: ReadonlySet<bigint>;
+}
+
+/**
+ * Opens the log at `start`, or creates it with the entries of a static bootstrap.
+ * @throws StartError, WalError.
+ */
+export function* openingLog(
+  platform: Platform,
+  config: MemberConfig,
+  options: WalOptions,
+  start: StartChoice,
+): Sliced<StartState> {
+  if (!walExists(options)) return create(platform, config, options);
+  const opened = yield* openingWal(options, start);
+  try {
+    return stateOf(platform, config, opened);
+  } catch (error) {
+    opened.wal.close(() => {});
+    throw error;
+  }
+}
+
+/**
+ * The index up to which the log is committed whatever its hard state says, as `impliedCommit`. The
+ * entries that begin a cluster are committed together, not one after the other. Until a leader's
+ * entry follows they may be a torn part: a first member that joins late would take itself for the
+ * only one.
+ */
+export function impliedCommitOf({ entries }: StartState): number {
+  return entries.at(-1)?.term === BOOTSTRAP_TERM ? 0 : impliedCommit(entries);
+}
+
+/** The term of entry `index`; 0 when `start` does not reach back to it. */
+export function termAt(start: StartState, index: number): number {
+  if (index === start.snapshotIndex) return start.snapshotTerm;
+  return start.entries.find((entry) => entry.index === index)?.term ?? 0;
+}
+
+function stateOf(platform: Platform, config: MemberConfig, opened: OpenedWal): StartState {
+  const { wal, repaired, unread, entries, lastEntryIndex: lastIndex } = opened;
+  if (!opened.snapshotFound) {
+    throw new StartError(
+      `the log in ${config.walDir} does not reach back to its beginning`,
+      "It belongs to a directory with snapshots, which this version cannot read: start etcd on it.",
+    );
+  }
+  const hardState = opened.hardState ?? NO_HARD_STATE;
+  // An entry is always written before the commit index that covers it, so this is no torn tail:
+  // entries are lost.
+  if (hardState.commit > lastIndex) {
+    throw new StartError(
+      `the log in ${config.walDir} ends at entry ${lastIndex}; ` +
+        `${hardState.commit} entries were committed`,
+      "Acknowledged writes are missing: put the segments back, or restore from a backup.",
+    );
+  }
+  const { nodeId, clusterId: cluster } = decodeMetadata(opened.metadata);
+  const ids = { memberId: nodeId, clusterId: cluster };
+  const joining = readJoining(platform.disk, config.dataDir);
+  // The first start was cut off before all its entries were durable. The hard state is written
+  // behind them, so it is missing.
+  const isCutOff = joining === null && (lastIndex === 0 || opened.hardState === null);
+  if (isCutOff) return bootstrap(wal, ids, firstMembers(platform, config, nodeId));
+  const at = { snapshotIndex: opened.start.index, snapshotTerm: opened.start.term, lastIndex };
+  const log = { wal, hardState: inTermOfLog(opened, hardState), entries, repaired, unread };
+  return { ...log, ...ids, ...at, isNew: false, joining };
+}
+
+/**
+ * A crash may have kept the first entries of a new leader, and torn off the hard state behind them.
+ * Then their term is saved now, or a deposed leader would be followed again. No vote was cast in
+ * it: that waits for the disk.
+ */
+function inTermOfLog({ wal, entries }: OpenedWal, hardState: HardState): HardState {
+  const term = entries.at(-1)?.term ?? 0;
+  if (term <= hardState.term) return hardState;
+  const raised = { term, vote: 0n, commit: hardState.commit };
+  wal.save(raised, []);
+  return raised;
+}
+
+function create(platform: Platform, config: MemberConfig, options: WalOptions): StartState {
+  if (config.initialClusterState === "existing") return createEmpty(platform, config, options);
+  const members = firstMembers(platform, config, null);
+  const memberIds = members.map(({ id }) => id);
+  const own = members.find(({ name }) => name === config.name)!;
+  const ids = { memberId: own.id, clusterId: clusterId(platform.crypto, memberIds) };
+  const metadata = encodeMetadata({ nodeId: ids.memberId, clusterId: ids.clusterId });
+  // Left by an attempt to join that was given up: the next start would take it for this cluster's.
+  forgetJoining(platform.disk, config.dataDir);
+  return bootstrap(createWal(options, metadata), ids, members);
+}
+
+/** The log of a newcomer: the leader will fill it. */
+function createEmpty(platform: Platform, config: MemberConfig, options: WalOptions): StartState {
+  const joining = readJoining(platform.disk, config.dataDir);
+  assert(joining !== null, "bootstrap: joins a cluster that was not asked");
+  const ids = { memberId: joining.memberId, clusterId: joining.clusterId };
+  const wal = createWal(
+    options,
+    encodeMetadata({ nodeId: ids.memberId, clusterId: ids.clusterId }),
+  );
+  return {
+    ...{ wal, ...ids, hardState: NO_HARD_STATE, entries: [], lastIndex: 0 },
+    ...{ snapshotIndex: 0, snapshotTerm: 0, repaired: false, isNew: true, joining },
+  };
+}
+
+/** The first members of a cluster, by id. */
+type FirstMembers = readonly {
+  readonly id: bigint;
+  readonly name: string;
+  readonly peerUrls: readonly string[];
+}[];
+
+/**
+ * The members that the configuration names. @throws StartError unless this one is among them
+ * (`ownId`), UnknownClusterError when there are none.
+ */
+function firstMembers(
+  platform: Platform,
+  config: MemberConfig,
+  ownId: bigint | null,
+): FirstMembers {
+  if (config.initialCluster.length === 0) throw new UnknownClusterError();
+  const members = config.initialCluster.map(({ name, peerUrls }) => {
+    const urls = [...peerUrls].sort();
+    return {
+      name,
+      peerUrls: urls,
+      id: memberId(platform.crypto, urls, config.initialClusterToken),
+    };
+  });
+  const own = members.find(({ name }) => name === config.name);
+  if (own === undefined) {
+    throw new StartError(
+      `couldn't find local name "${config.name}" in the initial cluster configuration`,
+      "Give --initial-cluster a member of this --name.",
+    );
+  }
+  if (ownId !== null && own.id !== ownId) {
+    throw new StartError(
+      `the log in ${config.walDir} was begun for member ${ownId.toString(16)}, which is not ` +
+        "the one that these flags name",
+      "It holds nothing yet: start with the flags of the first start, or remove the directory.",
+    );
+  }
+  return members.sort((a, b) => (a.id < b.id ? -1 : 1));
+}
+
+/** Writes the first entries of a new cluster's log, one for each of its members. */
+function bootstrap(
+  wal: Wal,
+  ids: { readonly memberId: bigint; readonly clusterId: bigint },
+  members: FirstMembers,
+): StartState {
+  const entries = members.map((member, at): Entry => {
+    const context = encodeMemberContext({ ...member, clientUrls: [], isLearner: false });
+    const data = encodeConfChangeToBytes({ id: 0n, type: 0, nodeId: member.id, context });
+    return { type: EntryType.confChange, term: BOOTSTRAP_TERM, index: at + 1, data };
+  });
+  const lastIndex = entries.length;
+  const hardState: HardState = { term: BOOTSTRAP_TERM, vote: 0n, commit: lastIndex };
+  wal.save(hardState, entries);
+  wal.flush();
+  return {
+    ...{ wal, ...ids, hardState, entries, lastIndex },
+    ...{ snapshotIndex: 0, snapshotTerm: 0, repaired: false, isNew: true, joining: null },
+  };
+}

@@ -1,0 +1,213 @@
+import type { Sliced } from "../../base/sliced.ts";
+import { ttlMinSeconds } from "../../state/lease/limits.ts";
+import { Lessor } from "../../state/lease/lessor.ts";
+import { readCompactionMarks } from "../../state/mvcc/store/compaction.ts";
+import {
+  DamagedStoreError,
+  IndexBuilder,
+  reportLeases,
+  type RestoredIndex,
+} from "../../state/mvcc/store/restore.ts";
+import type { Disk } from "../../platform/disk.ts";
+import type { Platform } from "../../platform/platform.ts";
+import type { Random } from "../../platform/random.ts";
+import { type BoltBackend, openingBolt } from "../../storage/bolt/tree/bolt-backend.ts";
+import type { CommitObserver } from "../../storage/bolt/pages/page-store.ts";
+import { sumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
+import { isHalfRestored } from "../../storage/restore/half-restored.ts";
+import { beginAuthRevision, requireAuthOff } from "../../storage/schema/auth.ts";
+import { SchemaError } from "../../storage/schema/error.ts";
+import { readLeases } from "../../storage/schema/leases.ts";
+import { readForsakenMembers } from "../../storage/schema/members.ts";
+import { readSchema, type SchemaState } from "../../storage/schema/open-schema.ts";
+import { type StartChoice, walExists, type WalOptions } from "../../storage/wal/wal.ts";
+import { adoptReceivedState } from "../snapshot/adopt-snapshot.ts";
+import { forcedAlone, forsakenBefore, refuseHalfForced } from "../bootstrap/forced-cluster.ts";
+import type { MemberConfig } from "../config.ts";
+import { forgetJoining } from "../bootstrap/joining.ts";
+import { RemovedError, StartError } from "../start-error.ts";
+import { joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
+import { IndexFile } from "./index-file.ts";
+import { openingLog, type StartState, termAt } from "./open-log.ts";
+
+/** Log and state of a member that is about to start. */
+export interface OpenedStorage {
+  readonly start: StartState;
+  /** The caller closes it. */
+  readonly backend: BoltBackend;
+  /** Cluster, members and alarms as the database has them; null when there was only a log. */
+  readonly schema: SchemaState | null;
+  /** The index of the keys in the database. */
+  readonly restored: RestoredIndex;
+}
+
+/** How storage is opened. */
+export interface StorageOptions {
+  readonly platform: Platform;
+  readonly config: MemberConfig;
+  readonly wal: WalOptions;
+  /** Called for each commit, for metrics. */
+  readonly onCommit: CommitObserver;
+}
+
+/**
+ * Opens the log and the state that belongs to it, or creates both. Once begun, all steps have to be
+ * taken.
+ * @throws StartError when they contradict each other, SchemaError, BoltError, DamagedStoreError,
+ * WalError, DiskError.
+ */
+export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> {
+  const { platform, config, wal, onCommit } = options;
+  const { clock, disk, logger } = platform;
+  const path = databasePath(config);
+  refuseHalfRestored(disk, config.dataDir);
+  adoptReceivedState({ disk, dataDir: config.dataDir, walDir: config.walDir });
+  const sums = { path: sumsPathOf(path), logger };
+  // One walk proves that the database is whole, and builds the index unless a checkpoint has it.
+  const sink = new IndexBuilder(platform.random.uint32());
+  const indexFile = new IndexFile(platform, config.dataDir);
+  const known = yield* indexFile.fingerprint();
+  const bolt = { disk, clock, path, sums, sink, known, onCommit, onFailure: wal.onFailure };
+  // No log is made without the lock on the database: etcd would replace it with its own.
+  let file = disk.existsSync(path) || !walExists(wal) ? yield* openingBolt(bolt) : null;
+  let start: StartState | null = null;
+  try {
+    const schema = file === null ? null : readSchema(file);
+    if (file !== null) requireAuthOff(file);
+    const index = schema?.consistentIndex ?? 0;
+    if (!walExists(wal)) refuseWithoutLog(path, wal.dir, index);
+    // An etcd that catches up writes a commit index together with the entries that it commits.
+    const wasOurs = file === null || file.wasOurs;
+    const log = { ...wal, commitIsDurable: wal.commitIsDurable === true && wasOurs };
+    start = yield* openingLog(platform, config, log, newestSnapshot(path, config, index));
+    const end = { "last-term": termAt(start, start.lastIndex), "last-index": start.lastIndex };
+    logger.log("info", "read the log", end);
+    if (schema !== null) {
+      if (!wasOurs) start = joinedToDatabase(start, schema, options);
+      refuseDatabaseAhead(start, schema, { path, walDir: wal.dir, wasOurs });
+      refuseOtherMember(schema, start, config);
+    }
+    if (file !== null) {
+      start = { ...start, forsaken: forsakenBefore(start, readForsakenMembers(file)) };
+    }
+    if (config.forceNewCluster) start = forcedAlone(start, schema, config, logger);
+    else refuseHalfForced(start, index);
+    // `Replica.run` waits for it.
+    start.wal.flush();
+    const { memberId } = start;
+    if (schema?.members.some(({ id }) => id === memberId)) forgetJoining(disk, config.dataDir);
+    // A log without a database gets one only now, so that a refused start leaves none.
+    file ??= yield* openingBolt(bolt);
+    // Before any write: a commit would change the fingerprint for which the sink was left empty.
+    let restored: RestoredIndex | null = null;
+    if (known !== null && known === file.fingerprint) {
+      restored = yield* indexFile.read(known);
+      if (restored === null) yield* sink.addAll(file);
+    }
+    restored ??= yield* sink.finish(readCompactionMarks(file).scheduled);
+    indexFile.remove();
+    beginAuthRevision(file);
+    return { start, backend: file, schema, restored };
+  } catch (error) {
+    start?.wal.close(() => {});
+    file?.close();
+    throw error;
+  }
+}
+
+/** Makes the lessor from the stored leases and the keys attached to them, in steps. */
+export function* openingLessor(
+  platform: Platform,
+  config: MemberConfig,
+  { backend, restored }: OpenedStorage,
+): Sliced<Lessor> {
+  const lessor = new Lessor({
+    hashSeed: uint53(platform.random),
+    ttlMinSeconds: ttlMinSeconds(config.electionTimeoutMs, config.heartbeatIntervalMs),
+    hasCheckpoints: config.featureGates.LeaseCheckpoint,
+  });
+  yield* readLeases(backend, (lease) => lessor.restore(lease));
+  if (lessor.size === 0) return lessor;
+  yield* reportLeases(backend, restored.index, (change) => lessor.leaseChanged(change));
+  return lessor;
+}
+
+/**
+ * Gives an error about what the database contains the file's path and a remedy: those who read
+ * buckets do not know the file. Any other error is returned as it is.
+ */
+export function namingDatabase(error: unknown, config: MemberConfig): unknown {
+  if (!(error instanceof SchemaError || error instanceof DamagedStoreError)) return error;
+  const remedy =
+    error instanceof SchemaError
+      ? error.remedy
+      : "Restore the member from a snapshot, or remove it from the cluster and add it again.";
+  return new StartError(`${databasePath(config)}: ${error.message}`, remedy, error);
+}
+
+function databasePath({ dataDir }: MemberConfig): string {
+  return `${dataDir}/member/snap/db`;
+}
+
+function uint53(random: Random): number {
+  return random.uint32() + (random.uint32() >>> 11) * 2 ** 32;
+}
+
+function refuseHalfRestored(disk: Disk, dataDir: string): void {
+  if (!isHalfRestored(disk, dataDir)) return;
+  throw new StartError(
+    `the restore of a snapshot into ${dataDir} was cut off`,
+    "Remove the directory, and restore again.",
+  );
+}
+
+function refuseWithoutLog(path: string, walDir: string, consistentIndex: number): void {
+  if (consistentIndex === 0) return;
+  throw new StartError(
+    `${path} has entries up to ${consistentIndex}, and ${walDir} has no log`,
+    "Put the segments back (--wal-dir), or restore the member from a snapshot.",
+  );
+}
+
+/** The last snapshot that the log knows of: the one that etcd 3.7 starts from, too. */
+function newestSnapshot(
+  path: string,
+  { walDir, snapshotCatchupEntries: tailEntries, snapshotCount }: MemberConfig,
+  consistentIndex: number,
+): StartChoice {
+  return {
+    appliedIndex: consistentIndex,
+    tailEntries,
+    snapshotEntries: snapshotCount,
+    choose: (newest) => {
+      if (newest === undefined) {
+        throw new StartError(
+          `the log in ${walDir} does not reach back to its beginning, and names no snapshot`,
+          "Segments are missing: put them back, or restore the member from a snapshot.",
+        );
+      }
+      if (consistentIndex >= newest.index) return newest;
+      throw new StartError(
+        `database file (${path} index ${consistentIndex}) does not match with snapshot ` +
+          `(index ${newest.index})`,
+        "The database is older than its log: put the right one back, or restore from a snapshot.",
+      );
+    },
+  };
+}
+
+function refuseOtherMember(schema: SchemaState, start: StartState, config: MemberConfig): void {
+  const { consistentIndex, members } = schema;
+  const path = databasePath(config);
+  if (consistentIndex === 0) return;
+  if (members.some(({ id }) => id === start.memberId)) return;
+  if (schema.removed.includes(start.memberId)) throw new RemovedError();
+  // It has not applied its own joining yet.
+  if (start.joining !== null) return;
+  const ids = members.map(({ id }) => id.toString(16)).join(", ");
+  throw new StartError(
+    `${path} belongs to a cluster of the members ${ids}, ` +
+      `the log to member ${start.memberId.toString(16)}`,
+    "Put the two that belong together into one directory.",
+  );
+}

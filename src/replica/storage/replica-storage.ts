@@ -1,0 +1,310 @@
+import { Committer, MAINTAIN_BYTES } from "../../state/apply/committer.ts";
+import { CompactionDriver } from "../compactor/compaction-driver.ts";
+import { DefragmentationDriver } from "../compactor/defragmentation-driver.ts";
+import { Quota } from "../../state/apply/quota.ts";
+import type { Sliced } from "../../base/sliced.ts";
+import type { Membership } from "../../state/membership/membership.ts";
+import type { LogStart } from "../../consensus/group/recent-log.ts";
+import type { KeyIndex } from "../../state/mvcc/index/key-index.ts";
+import { openStore } from "../../state/mvcc/store/kv-store.ts";
+import type { KvStore, KvStoreOptions } from "../../state/mvcc/store/store.ts";
+import type { Platform } from "../../platform/platform.ts";
+import type { BackendRoot } from "../../storage/backend/backend.ts";
+import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
+import type { FileImage } from "../../storage/bolt/pages/file-snapshot.ts";
+import type { Wal } from "../../storage/wal/wal.ts";
+import type { MemberConfig } from "../config.ts";
+import { runInTurns } from "../in-turns.ts";
+import { upkeepMetrics, type UpkeepTimes } from "../metrics/maintenance-metrics.ts";
+import { DiskReserve } from "./disk-reserve.ts";
+import { IndexFile } from "./index-file.ts";
+import { checkingOldSegments } from "./old-segments.ts";
+import { impliedCommitOf, type StartState, termAt } from "./open-log.ts";
+import type { OpenedStorage } from "./open-storage.ts";
+import { logQuota } from "./quota-log.ts";
+import { SNAPSHOT_BYTES, Snapshotter } from "./snapshotter.ts";
+import { StorageVersionMark } from "./version-mark.ts";
+
+/**
+ * Steps of cleaning (backend, index, old segments) in one tick: 20 MB/s with ten ticks a second.
+ */
+const MAINTAIN_STEPS_PER_TICK = 8;
+
+/** How often `close` checks whether the last batch is on the disk. */
+const CLOSE_POLL_MS = 1;
+
+/** The database as the bytes of a file, at one moment. */
+export type OpenImage = Pick<FileImage, "totalBytes" | "prepare" | "read" | "close">;
+
+/** Options of `MemberStorage`. */
+export interface MemberStorageOptions {
+  readonly platform: Platform;
+  readonly config: MemberConfig;
+  readonly opened: OpenedStorage;
+  /** As the database has it; changed by entries only. */
+  readonly membership: Membership;
+  readonly onLeaseChange: NonNullable<KvStoreOptions["onLeaseChange"]>;
+  /** A new revision can be read. */
+  readonly onPublish: () => void;
+  /** All compactions so far are carried out, and durable. */
+  readonly onCompacted: () => void;
+}
+
+/**
+ * The log and the database of a running member, and all work on them in the background: commits,
+ * compaction, defragmentation, snapshots of the log. Entries are applied to `store` and `backend`
+ * by others; that work waits while one is half applied.
+ */
+export class MemberStorage {
+  readonly wal: Wal;
+  /** The database file: keys, members, alarms, leases. */
+  readonly backend: BoltBackend;
+  /** The keys in it, with all their revisions. */
+  readonly store: KvStore;
+  readonly committer: Committer;
+  readonly quota: Quota;
+  /** Directory of the database file and of snapshots. */
+  readonly snapDir: string;
+  readonly #platform: Platform;
+  readonly #times: UpkeepTimes;
+  readonly #start: StartState;
+  readonly #membership: Membership;
+  readonly #reserve: DiskReserve;
+  readonly #version: StorageVersionMark;
+  readonly #snapshotter: Snapshotter;
+  readonly #compaction: CompactionDriver;
+  readonly #defragmentation: DefragmentationDriver;
+  /** The start defragments a database with this much free space; 0: never. */
+  readonly #startDefragBytes: number;
+  readonly #index: KeyIndex;
+  readonly #indexFile: IndexFile;
+  readonly #oldSegments: Sliced<void>;
+  #isReplaced = false;
+  #isCleaningOver = false;
+
+  /** Takes over what `openingStorage` has opened, and begins no work yet. */
+  constructor(options: MemberStorageOptions) {
+    const { platform, config, opened, membership } = options;
+    const { start, backend, schema, restored } = opened;
+    const { clock, disk, logger, random } = platform;
+    this.#platform = platform;
+    this.#times = upkeepMetrics(platform);
+    this.#start = start;
+    this.#membership = membership;
+    this.#startDefragBytes = config.bootstrapDefragThresholdBytes;
+    this.wal = start.wal;
+    this.snapDir = `${config.dataDir}/member/snap`;
+    this.backend = backend;
+    this.#index = restored.index;
+    this.#indexFile = new IndexFile(platform, config.dataDir);
+    this.#oldSegments = checkingOldSegments(platform, config.walDir, start.unread ?? []);
+    this.#reserve = new DiskReserve(disk, [config.dataDir, config.walDir]);
+    this.quota = new Quota(backend, config.quotaBackendBytes, this.#reserve);
+    logQuota(logger, config.quotaBackendBytes);
+    this.#version = new StorageVersionMark(backend, membership);
+    const { onLeaseChange, onPublish, onCompacted: onFinished } = options;
+    const hashSeed = random.uint32();
+    this.store = openStore({ backend, hashSeed, restored, onLeaseChange, onPublish });
+    const index = schema?.consistentIndex ?? 0;
+    // etcd before 3.5 does not store the term, nor renew one that a later version has left.
+    const applied = { index, term: termAt(start, index) || (schema?.term ?? 0) };
+    this.committer = new Committer(backend, applied, {
+      intervalMs: config.backendBatchIntervalMs,
+      ops: config.backendBatchLimitOps,
+    });
+    const { store, committer } = this;
+    this.#snapshotter = new Snapshotter({
+      ...{ disk, logger, wal: start.wal, committer, membership },
+      dir: this.snapDir,
+      startIndex: start.snapshotIndex,
+      entries: config.snapshotCount,
+      bytes: SNAPSHOT_BYTES,
+      snapshotsMax: config.maxSnapshots,
+      segmentsMax: config.maxWals,
+      times: this.#times.snapshots,
+    });
+    this.#compaction = new CompactionDriver({
+      ...{ clock, store, committer, onFinished },
+      batchRevisions: config.compactionBatchLimitRevisions,
+      sleepMs: config.compactionSleepIntervalMs,
+      observer: this.#times.compaction,
+    });
+    this.#defragmentation = new DefragmentationDriver({
+      ...{ clock, store, committer, backend },
+      stopwatch: this.#times.defragmentation,
+    });
+  }
+
+  /** Where the Raft core goes on: after the last entry that the database has. */
+  logStart(): LogStart {
+    const { hardState, entries } = this.#start;
+    const { applied } = this.committer;
+    // The commit index reaches the disk after the entries, and may be behind what they show.
+    const commit = Math.max(hardState.commit, applied.index, impliedCommitOf(this.#start));
+    return {
+      hardState: { ...hardState, commit },
+      confState: this.#membership.confState(),
+      applied,
+      entries,
+    };
+  }
+
+  /** Everything is applied that was in the log at the start. */
+  get isReplayed(): boolean {
+    return this.committer.consistentIndex >= this.#start.lastIndex;
+  }
+
+  /** Begins the work that the last process left, and what is configured for the start. */
+  resume(): void {
+    if (this.store.finishedCompactRevision !== this.store.compactRevision) this.#compaction.wake();
+    // --bootstrap-defrag-threshold-megabytes; nobody waits for it, unlike in etcd.
+    const freeBytes = this.backend.sizeBytes - this.backend.sizeInUseBytes;
+    if (this.#startDefragBytes === 0 || freeBytes < this.#startDefragBytes) return;
+    const { logger } = this.#platform;
+    logger.log("info", "defragmenting at the start", { "free-bytes": freeBytes });
+    this.#defragmentation.request(() => {});
+  }
+
+  /** To be called once a tick, before anything that writes: asks how much room the disk has. */
+  measureRoom(): void {
+    this.#reserve.look();
+  }
+
+  /** To be called once a tick: does the work that is due, unless an entry is half applied. */
+  tick(): void {
+    if (this.store.pendingChanges > 0) return;
+    const { clock } = this.#platform;
+    this.#version.tick(clock.monotonicMs());
+    this.#snapshotter.tick();
+    this.committer.tick(clock.monotonicMs());
+    this.#defragmentation.tick();
+    this.#clean(MAINTAIN_STEPS_PER_TICK);
+  }
+
+  /** Does one step of cleaning now, the others in later turns. */
+  #clean(steps: number): void {
+    if (steps === 0 || this.#isCleaningOver || this.store.pendingChanges > 0) return;
+    const isBackendClean = !this.committer.maintain();
+    const isIndexClean = !this.store.maintain(MAINTAIN_BYTES);
+    const isLogChecked = this.#oldSegments.next().done === true;
+    if (isBackendClean && isIndexClean && isLogChecked) return;
+    this.#platform.clock.defer(() => this.#clean(steps - 1));
+  }
+
+  /** To be called when an entry has changed the members or the cluster's version. */
+  clusterChanged(): void {
+    this.#version.changed();
+  }
+
+  /** The storage version of the database; empty when it has none. */
+  get versionText(): string {
+    return this.#version.text;
+  }
+
+  /** To be called when a compaction was accepted: carries it out in the background. */
+  compact(): void {
+    this.#compaction.wake();
+  }
+
+  /** True while an accepted compaction is not finished. */
+  get isCompacting(): boolean {
+    return this.#compaction.isWorking;
+  }
+
+  /** Makes the database file as short as possible; calls `done` at the end. */
+  defragment(done: () => void): void {
+    this.#defragmentation.request(done);
+  }
+
+  /** True while the database file is being made shorter. */
+  get isDefragmenting(): boolean {
+    return this.#defragmentation.isWorking;
+  }
+
+  /** Opens the database as it is now; null while an entry is half applied. */
+  openRoot(): BackendRoot | null {
+    return this.store.pendingChanges > 0 ? null : this.backend.openRoot();
+  }
+
+  /** Commits, and opens an image of the file; null while an entry is half applied. */
+  openImage(): OpenImage | null {
+    if (this.store.pendingChanges > 0) return null;
+    this.committer.commit();
+    return timedImage(this.backend.openImage(), this.#times.image());
+  }
+
+  /** After a fatal fault: commits nothing more, as an entry may be half applied. */
+  seal(): void {
+    this.committer.seal();
+    this.#defragmentation.stop();
+  }
+
+  /** Leaves cleaning to the next start, as this member is about to stop. */
+  stopCleaning(): void {
+    this.#isCleaningOver = true;
+  }
+
+  /** A leader's state will take the place of this one: no more snapshots of it are made. */
+  toBeReplaced(): void {
+    this.#isReplaced = true;
+    this.#snapshotter.stop();
+  }
+
+  /** Ends all work in the background. */
+  stop(): void {
+    this.#oldSegments.return();
+    this.#compaction.stop();
+    this.#defragmentation.stop();
+    this.#snapshotter.stop();
+  }
+
+  /** After `stop`: makes everything durable, and closes log and database. */
+  close(done: (error: Error | null) => void): void {
+    this.wal.close((error) => this.#closeDatabase(error, done));
+  }
+
+  /** The log has everything: the last batch only spares the next start some work. */
+  #closeDatabase(error: Error | null, done: (error: Error | null) => void): void {
+    const { backend, committer, store } = this;
+    // Never inside an entry; after a failure nothing is written any more.
+    const isWhole = error === null && !committer.isSealed && store.pendingChanges === 0;
+    if (isWhole) committer.commit();
+    const wait = (): void => {
+      if (!backend.isIdle) {
+        this.#platform.clock.startTimer(CLOSE_POLL_MS, wait);
+        return;
+      }
+      runInTurns(this.#platform.clock, this.#leaveIndex(isWhole), () => {
+        backend.close();
+        done(error);
+      });
+    };
+    wait();
+  }
+
+  /** Writes a checkpoint, if the index is just what a start would make of the database. */
+  *#leaveIndex(isWhole: boolean): Sliced<void> {
+    const { backend, committer, store } = this;
+    const { fingerprint } = backend;
+    const isCompacted = store.finishedCompactRevision === store.compactRevision;
+    if (!isWhole || !committer.isFree || !isCompacted || fingerprint === null) return;
+    if (this.#isReplaced) return;
+    const restored = { index: this.#index, lastMain: store.currentRevision };
+    yield* this.#indexFile.write(restored, fingerprint);
+  }
+}
+
+/** `image`, which calls `onClosed` when it is closed for the first time. */
+function timedImage(image: OpenImage, onClosed: () => void): OpenImage {
+  let isOpen = true;
+  return {
+    totalBytes: image.totalBytes,
+    prepare: (bytes, onReady) => image.prepare(bytes, onReady),
+    read: (into) => image.read(into),
+    close: () => {
+      if (isOpen) onClosed();
+      isOpen = false;
+      image.close();
+    },
+  };
+}

@@ -1,0 +1,168 @@
+import type { Committer } from "../../state/apply/committer.ts";
+import type { Membership } from "../../state/membership/membership.ts";
+import type { Disk } from "../../platform/disk.ts";
+import type { Logger } from "../../platform/logger.ts";
+import type { Stopwatch } from "../../platform/metrics.ts";
+import { SnapDirectory } from "../../storage/snap/snap-directory.ts";
+import type { SnapFile } from "../../storage/snap/snap-file.ts";
+import { encodeV2Tree } from "../../storage/snap/v2-tree.ts";
+import type { Wal, WalSnapshot } from "../../storage/wal/wal.ts";
+
+/**
+ * Bytes of log between two snapshots, however few entries that is: as many as a member holds in
+ * memory. Ten thousand of the largest entries would be 15 GB, kept and read at each start.
+ */
+export const SNAPSHOT_BYTES = 128 * 1024 * 1024;
+
+/** Times a `.snap` file and its two parts, for metrics. */
+export type SnapshotTimes = Readonly<Record<"whole" | "encoding" | "writing", Stopwatch>>;
+
+/** Options of `Snapshotter`. */
+export interface SnapshotterOptions {
+  readonly disk: Disk;
+  readonly logger: Logger;
+  /** `<data>/member/snap`. */
+  readonly dir: string;
+  readonly wal: Wal;
+  readonly committer: Committer;
+  readonly membership: Membership;
+  /** Index of the snapshot that the member was started from. */
+  readonly startIndex: number;
+  /** Entries between two snapshots (etcd: --snapshot-count). */
+  readonly entries: number;
+  /** Bytes of log after which a snapshot is due, too. */
+  readonly bytes: number;
+  /** Files kept of each kind; 0 is all (etcd: --max-snapshots, --max-wals). */
+  readonly snapshotsMax: number;
+  readonly segmentsMax: number;
+  readonly times?: SnapshotTimes;
+}
+
+/**
+ * Lets the log begin later: now and then a `.snap` file and a record of it in the log say that
+ * everything up to an index is in the database, and segments before it are removed. The database is
+ * the snapshot; the file holds only the members, for etcd 3.5, 3.6 and a downgrade. Only what is
+ * durable in the database counts.
+ */
+export class Snapshotter {
+  readonly #options: SnapshotterOptions;
+  readonly #files: SnapDirectory;
+  /** The last snapshot that was tried, and the log's `savedBytes` then. */
+  #tried: { readonly index: number; readonly term: number; readonly savedBytes: number };
+  /** Index of the last snapshot that the log knows of. */
+  #recordedIndex: number;
+  /**
+   * The snapshot before: the log is kept from there, as the newest one may not be valid yet at a
+   * restart.
+   */
+  #previousIndex: number;
+  #isBusy = false;
+  #isStopped = false;
+  /** The log's ticket with which the snapshot's record is durable; -1: none is on its way. */
+  #ticket = -1;
+  #recordedTerm = 0;
+
+  constructor(options: SnapshotterOptions) {
+    this.#options = options;
+    this.#files = new SnapDirectory(options.disk, options.dir);
+    for (const { message } of this.#files.removeTemporaries()) {
+      options.logger.log("warn", "failed to remove temp file(s) in snapshot directory", {
+        error: message,
+        remedy: "The member does not use it: remove it by hand.",
+      });
+    }
+    this.#tried = {
+      index: options.startIndex,
+      term: options.committer.durable.term,
+      savedBytes: 0,
+    };
+    this.#recordedIndex = options.startIndex;
+    this.#previousIndex = options.startIndex;
+  }
+
+  /** To be called now and then. */
+  tick(): void {
+    const { committer, membership, wal } = this.#options;
+    if (this.#ticket >= 0 && wal.durableTicket() >= this.#ticket) this.#recorded();
+    if (this.#isBusy || this.#isStopped) return;
+    const { index, term } = committer.durable;
+    if (!this.#isDue(index, term)) return;
+    // The membership is only known as it is now, not as it was at `index`.
+    if (membership.changeIndex > index) return;
+    this.#isBusy = true;
+    this.#tried = { index, term, savedBytes: wal.savedBytes() };
+    this.#save(index, term);
+  }
+
+  /** Makes no further snapshots. */
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  /** After many entries, after many bytes, and once the database has an entry of a new leader. */
+  #isDue(index: number, term: number): boolean {
+    const { entries, bytes, membership, wal } = this.#options;
+    const tried = this.#tried;
+    if (index <= tried.index) return false;
+    if (index - tried.index >= entries || wal.savedBytes() - tried.savedBytes >= bytes) return true;
+    // A single member begins a term at each start, which changes no leadership.
+    return term > tried.term && membership.list().length > 1;
+  }
+
+  #save(index: number, term: number): void {
+    const { membership, logger, times } = this.#options;
+    const saved = times?.whole();
+    const encoded = times?.encoding();
+    const confState = membership.confState();
+    const data = membershipTree(membership);
+    const snapshot: SnapFile = { index, term, confState, data };
+    encoded?.();
+    const written = times?.writing();
+    this.#files.save(snapshot, (error) => {
+      if (error === null) {
+        written?.();
+        saved?.();
+        this.#record(snapshot);
+        return;
+      }
+      // Nothing is lost, the log only stays longer. The next try comes after as many entries again.
+      logger.log("warn", "failed to write a snapshot of the log", { error: error.message });
+      this.#isBusy = false;
+    });
+  }
+
+  #record(snapshot: WalSnapshot): void {
+    if (this.#isStopped) return;
+    const { wal } = this.#options;
+    const { index, term, confState } = snapshot;
+    // A start ignores snapshots beyond the log's commit index, and an idle follower writes that
+    // late; older snapshots may be gone by then. So the commit index is noted now.
+    wal.noteCommit(index);
+    this.#ticket = wal.saveSnapshot({ index, term, confState });
+    wal.flush();
+    this.#previousIndex = this.#recordedIndex;
+    this.#recordedIndex = index;
+    this.#recordedTerm = term;
+  }
+
+  #recorded(): void {
+    const { disk, wal, segmentsMax, snapshotsMax } = this.#options;
+    this.#ticket = -1;
+    this.#isBusy = false;
+    wal.release(this.#previousIndex);
+    wal.purge(segmentsMax);
+    // States that were not taken over completely leave newer files, from which no start begins.
+    const inUse = { term: this.#recordedTerm, index: this.#recordedIndex };
+    // What cannot be removed now is tried again with the next snapshot.
+    disk.submit(this.#files.purgeOps(inUse, snapshotsMax), () => {});
+  }
+}
+
+/** The members in the form that etcd 3.5 and 3.6 expect in a `.snap` file. */
+export function membershipTree(membership: Membership): Uint8Array {
+  return encodeV2Tree({
+    members: membership.list(),
+    removed: membership.removed,
+    clusterVersion: membership.clusterVersion,
+  });
+}

@@ -1,0 +1,47 @@
+import type { Membership } from "../../state/membership/membership.ts";
+import type { Backend } from "../../storage/backend/backend.ts";
+import { applyWrites, decideMigration } from "../../storage/schema/migration.ts";
+import { readStorageVersion } from "../../storage/schema/storage-version.ts";
+import { parseVersion, versionText } from "../../storage/schema/version.ts";
+
+/** How often the storage version is checked, ms (etcd's). */
+const INTERVAL_MS = 4000;
+
+/**
+ * Writes the cluster's version into the database, as its storage version; each member does so by
+ * itself, outside of the log. It never raises the cluster's version itself.
+ */
+export class StorageVersionMark {
+  readonly #backend: Backend;
+  readonly #membership: Membership;
+  #nextMs = 0;
+
+  constructor(backend: Backend, membership: Membership) {
+    this.#backend = backend;
+    this.#membership = membership;
+  }
+
+  /** The storage version of the database; empty when it has none. */
+  get text(): string {
+    const { version } = readStorageVersion(this.#backend);
+    return version === null ? "" : versionText(version);
+  }
+
+  /** To be called when the cluster's version may have changed. */
+  changed(): void {
+    this.#nextMs = 0;
+  }
+
+  /** To be called now and then, between entries. */
+  tick(nowMs: number): void {
+    if (nowMs < this.#nextMs) return;
+    this.#nextMs = nowMs + INTERVAL_MS;
+    const { clusterVersion } = this.#membership;
+    const cluster = clusterVersion === null ? null : parseVersion(clusterVersion);
+    const { version: storage } = readStorageVersion(this.#backend);
+    const decision = decideMigration({ storage, cluster, logNeeds: null });
+    if (decision.kind === "migrate") applyWrites(this.#backend, decision.writes);
+    // A new database gets its version with its first commit: check again soon.
+    if (decision.kind === "stay" && decision.reason === "unknown") this.#nextMs = nowMs;
+  }
+}

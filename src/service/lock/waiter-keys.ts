@@ -1,0 +1,271 @@
+import { Queue } from "../../base/queue.ts";
+import { newSpan } from "../../base/span.ts";
+import type { KvStore } from "../../state/mvcc/store/store.ts";
+import { newKeyState } from "../../state/mvcc/types.ts";
+import type { Consensus } from "../consensus.ts";
+import type { Job, JobRunner } from "../jobs.ts";
+import { keyOf } from "./key-names.ts";
+import type { Lines } from "./wait-queues.ts";
+import type { OwnClient } from "./in-process-client.ts";
+import { deleteUntouchedTxn, idOf, type OwnedKey } from "./transactions.ts";
+
+/** Deletions under way at a time: a thousand callers that give up at once must not delay others. */
+const UNDER_WAY_MAX = 64;
+
+/**
+ * A key that calls on this member want, and everything that this member knows of it.
+ * `createRevision` tells it from an earlier key of the same name.
+ */
+export interface ClaimedKey extends OwnedKey {
+  readonly id: string;
+  /** The prefix of all keys of the same lock or election. */
+  readonly prefix: Uint8Array;
+  /** Number of calls on this member that want it and have no answer yet. */
+  calls: number;
+  /** True when one of them was told that it has the lock or leads. */
+  isHeld: boolean;
+  /** Revision of the last put of the key by this member; 0: there was none. */
+  modRevision: number;
+  /** The last revision at which nobody had the lock or led, as far as was seen; 0: never. */
+  freeRevision: number;
+  /** Null: the key is not to be deleted. */
+  deletion: Deletion | null;
+}
+
+interface Deletion {
+  /** Called when the key is gone, wanted again, or may be held. */
+  readonly ends: (() => void)[];
+  isUnderWay: boolean;
+}
+
+/** Options of `ClaimedKeys`. */
+export interface ClaimedKeysOptions {
+  readonly store: KvStore;
+  readonly consensus: Consensus;
+  readonly client: OwnClient;
+  readonly lines: Lines;
+  readonly jobs: JobRunner;
+}
+
+/**
+ * The keys that calls on this member want. Calls with the same lease and name want the same key,
+ * for example those of a client that heard nothing and asked again. The key stays when one of them
+ * has won. Otherwise it is deleted when the last of them gives up, so that nobody waits behind it.
+ *
+ * Members do not know each other's calls. So **the member that last put a key is responsible for
+ * it**: only that member tells a call that it has won, and only that member deletes the key. When a
+ * call comes to another member, that one puts the key once more, unchanged.
+ */
+export class ClaimedKeys implements Job {
+  readonly #options: ClaimedKeysOptions;
+  /** By key and create revision. */
+  readonly #all = new Map<string, ClaimedKey>();
+  /** Keys whose deletion has to begin, and some that are wanted again meanwhile. */
+  readonly #waiting = new Queue<ClaimedKey>();
+  readonly #state = newKeyState();
+  #underWay = 0;
+  #isScheduled = false;
+  /** A deletion was refused: the next try is at the next tick. */
+  #isPaused = false;
+  #isStopped = false;
+
+  constructor(options: ClaimedKeysOptions) {
+    this.#options = options;
+  }
+
+  /** Number of keys that are wanted, or still have to be deleted. */
+  get size(): number {
+    return this.#all.size;
+  }
+
+  /** One more call wants the key of this lease that was created at `createRevision`. */
+  join(prefix: Uint8Array, lease: bigint, createRevision: number): ClaimedKey {
+    const key = keyOf(prefix, lease);
+    const id = idOf({ key, createRevision });
+    let one = this.#all.get(id);
+    if (one === undefined) {
+      one = {
+        ...{ id, key, prefix: key.subarray(0, prefix.length), createRevision },
+        ...{ modRevision: 0, freeRevision: 0, calls: 0, isHeld: false, deletion: null },
+      };
+      this.#all.set(id, one);
+    }
+    one.calls += 1;
+    return one;
+  }
+
+  /** Notes that nobody had the lock or led at `revision`. */
+  sawFree(one: ClaimedKey, revision: number): void {
+    one.freeRevision = Math.max(one.freeRevision, revision);
+  }
+
+  /** True when this member is responsible for the key, which was found with this modRevision. */
+  isOurs(one: ClaimedKey, modRevision: number): boolean {
+    // A single member has all calls there are.
+    return modRevision === one.modRevision || this.#options.consensus.readNow();
+  }
+
+  /** Makes this member responsible for the key, which was found with this modRevision. */
+  adopt(one: ClaimedKey, modRevision: number): void {
+    if (modRevision === one.modRevision) return;
+    one.modRevision = modRevision;
+    // The member that put it may have told a call since that it has won.
+    one.freeRevision = 0;
+  }
+
+  /** One of its calls was answered. */
+  leave(one: ClaimedKey): void {
+    one.calls -= 1;
+    this.#forget(one);
+  }
+
+  /**
+   * One of its calls is dead, and the key must not hold up others. `end` is called when the key is
+   * gone, wanted by another call, or may be held.
+   */
+  giveUp(one: ClaimedKey, end: () => void): void {
+    this.leave(one);
+    if (one.calls > 0 || one.isHeld) end();
+    else this.#delete(one, end);
+  }
+
+  /**
+   * A candidate could not write its value, so it gives up the key as it was at `modRevision`,
+   * whoever else wants it. `end` follows as for `giveUp`.
+   */
+  resign(one: ClaimedKey, modRevision: number, end: () => void): void {
+    one.modRevision = modRevision;
+    one.freeRevision = modRevision;
+    this.#delete(one, end);
+  }
+
+  /**
+   * Somebody has found the key, and wants to keep it. False when it is too late for that: `settled`
+   * follows, mostly when it is gone.
+   */
+  keep(owned: OwnedKey, settled: () => void): boolean {
+    const one = this.#all.get(idOf(owned));
+    if (!one?.deletion) return true;
+    if (one.deletion.isUnderWay) {
+      one.deletion.ends.push(settled);
+      return false;
+    }
+    this.#end(one);
+    return true;
+  }
+
+  /** Tries again what was refused. */
+  tick(): void {
+    this.#isPaused = false;
+    this.#schedule();
+  }
+
+  /** Deletes nothing more: the remaining keys end with their leases. */
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  /** Begins with one deletion. */
+  step(): boolean {
+    const isReady = !this.#isStopped && !this.#isPaused && this.#underWay < UNDER_WAY_MAX;
+    const next = isReady ? this.#waiting.shift() : undefined;
+    if (next === undefined) {
+      this.#isScheduled = false;
+      return true;
+    }
+    if (next.deletion?.isUnderWay === false) this.#begin(next, next.deletion);
+    return false;
+  }
+
+  #delete(one: ClaimedKey, end: () => void): void {
+    if (one.deletion !== null) {
+      one.deletion.ends.push(end);
+      return;
+    }
+    one.deletion = { ends: [end], isUnderWay: false };
+    this.#all.set(one.id, one);
+    this.#waiting.push(one);
+    this.#schedule();
+  }
+
+  #begin(one: ClaimedKey, deletion: Deletion): void {
+    if (!this.#isThere(one)) {
+      this.#end(one);
+      return;
+    }
+    this.#underWay += 1;
+    deletion.isUnderWay = true;
+    const { freeRevision, modRevision } = one;
+    if (freeRevision > 0 && freeRevision >= modRevision) this.#send(one);
+    else this.#options.lines.ask(one.prefix, { oldest: (...found) => this.#judge(one, ...found) });
+  }
+
+  /** Decides whether a key may be held: the oldest one may, those behind it are not. */
+  #judge(one: ClaimedKey, oldest: OwnedKey | null, revision: number): void {
+    if (oldest === null || oldest.createRevision >= one.createRevision) {
+      this.#settled(one);
+      return;
+    }
+    this.sawFree(one, revision);
+    this.#send(one);
+  }
+
+  #send(one: ClaimedKey): void {
+    const done = (isDeleted: boolean): void => {
+      if (isDeleted || !this.#isThere(one)) this.#settled(one);
+      else this.#putByAnother(one, this.#state.modRevision);
+    };
+    const failed = (): void => {
+      this.#isPaused = true;
+      this.#later(one);
+    };
+    this.#options.client.txn(deleteUntouchedTxn(one.key, one.modRevision), done, failed);
+  }
+
+  /**
+   * Another member is responsible for the key now. If that member is gone, all calls are here; but
+   * one may have won there before, so it is checked once more whether the key may be held.
+   */
+  #putByAnother(one: ClaimedKey, modRevision: number): void {
+    if (this.#options.consensus.readNow()) {
+      this.adopt(one, modRevision);
+      this.#later(one);
+    } else this.#settled(one);
+  }
+
+  #settled(one: ClaimedKey): void {
+    this.#underWay -= 1;
+    this.#end(one);
+    this.#schedule();
+  }
+
+  #later(one: ClaimedKey): void {
+    this.#underWay -= 1;
+    one.deletion!.isUnderWay = false;
+    this.#waiting.push(one);
+    this.#schedule();
+  }
+
+  #end(one: ClaimedKey): void {
+    const { ends } = one.deletion!;
+    one.deletion = null;
+    this.#forget(one);
+    for (const end of ends) end();
+  }
+
+  #forget({ id, calls, deletion }: ClaimedKey): void {
+    if (calls === 0 && deletion === null) this.#all.delete(id);
+  }
+
+  #isThere({ key, createRevision }: OwnedKey): boolean {
+    const { store } = this.#options;
+    const isThere = store.find(newSpan(key), store.currentRevision, this.#state);
+    return isThere && this.#state.createRevision === createRevision;
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || this.#isStopped || this.#isPaused || this.#waiting.size === 0) return;
+    this.#isScheduled = true;
+    this.#options.jobs.add(this);
+  }
+}

@@ -1,0 +1,421 @@
+import type { Accounts } from "../auth/auth-store.ts";
+import { ChunkWriter } from "../../base/chunk-writer.ts";
+import { newSpan } from "../../base/span.ts";
+import { AlarmType, type Alarms } from "../membership/alarms.ts";
+import type { Membership } from "../membership/membership.ts";
+import type { StateMachine } from "../../consensus/state-machine.ts";
+import type { Lessor } from "../lease/lessor.ts";
+import type { Prefetch } from "../mvcc/index/prefetch.ts";
+import type { KvStore } from "../mvcc/store/store.ts";
+import type { Clock } from "../../platform/clock.ts";
+import {
+  type AlarmRequest,
+  decodeInternalRaftRequest,
+  type DeleteRangeRequest,
+  type InternalRaftRequest,
+  type LeaseGrantRequest,
+  type PutRequest,
+  type TxnRequest,
+} from "../../proto/gen/etcdserverpb.ts";
+import { peekV2Method } from "../../proto/v2-request.ts";
+import type { ConfChangeV2 } from "../../raft/conf-change.ts";
+import { type ConfState, type Entry, EntryType } from "../../raft/types.ts";
+import type { Backend } from "../../storage/backend/backend.ts";
+import { removeAlarm, writeAlarm } from "../../storage/schema/alarms.ts";
+import { writeClusterVersion } from "../../storage/schema/cluster-info.ts";
+import { writeMember } from "../../storage/schema/members.ts";
+import { applyAuth, type AuthRequest, isAuthRequest } from "./auth-entries.ts";
+import type { Committer } from "./committer.ts";
+import { putCost, refusedByAlarm, requestCost } from "../kv/gate.ts";
+import type { RequestError } from "../kv/errors.ts";
+import { LeaseEntries } from "./lease-entries.ts";
+import { MembershipEntries } from "./membership-entries.ts";
+import { newPutEntry, ownId, peekPutKey, PutEntryReader } from "./put-entry.ts";
+import type { Quota } from "./quota.ts";
+import type { ApplyEvents, ApplyObserver, ApplyResults } from "./results.ts";
+import { STEP_BYTES, type Steps } from "../kv/steps.ts";
+import { Comparer } from "../kv/txn/compare.ts";
+import { Executor, hasSeveralOperations, readsFirst } from "../kv/txn/execute.ts";
+import { type LongTxnEntry, readLongTxnEntry } from "../kv/txn/long-entry.ts";
+import { LongTxn } from "../kv/txn/long-txn.ts";
+import { surveyTxn } from "../kv/txn/prescan.ts";
+import { PlanChecker, planTxn } from "../kv/txn/plan.ts";
+import { chunksOf, NO_CHUNKS } from "../kv/txn/result.ts";
+import { RangeReader } from "../kv/range/range-reader.ts";
+import { readV2Put, type V2Entry } from "./v2-entry.ts";
+
+/** Length of a slice: short enough for ticks, reads and sockets in between. */
+const SLICE_MS = 1;
+/** Small entries between two looks at the clock. */
+const CLOCK_EVERY_ENTRIES = 16;
+/** Entries whose keys are fetched together: alone, a put waits for memory six times in a row. */
+const PREFETCH_ENTRIES = 32;
+const AlarmAction = { get: 0, activate: 1, deactivate: 2 } as const;
+
+/** Kinds of entries that change nothing here: reads, and what a member without peers ignores. */
+const WITHOUT_EFFECT: ReadonlySet<string> = new Set([
+  "range",
+  "downgradeInfoSet",
+  "downgradeVersionTest",
+]);
+
+/** Options of `Applier`. */
+export interface ApplierOptions {
+  /** Gets the results, for calls that wait on this member. */
+  readonly memberId: bigint;
+  readonly clock: Clock;
+  readonly store: KvStore;
+  /** The database below the store, for everything that is not a key. */
+  readonly backend: Backend;
+  readonly committer: Committer;
+  readonly membership: Membership;
+  readonly alarms: Alarms;
+  readonly lessor: Lessor;
+  readonly accounts: Accounts;
+  readonly results: ApplyResults;
+  readonly events: ApplyEvents;
+  readonly quota: Quota;
+  /** For metrics. */
+  readonly times?: ApplyObserver;
+  /** Most learners that a cluster may have. */
+  readonly learnersMax: number;
+  /** Reports a change of membership to the Raft core; returns the configuration after it. */
+  readonly applyConfChange: (change: ConfChangeV2) => ConfState;
+}
+
+/**
+ * Turns committed entries into changes of the state. Deterministic: what it does depends only on
+ * the entries and the state that they met. Readers see an entry's changes completely or not at all.
+ */
+export class Applier implements StateMachine {
+  readonly #options: ApplierOptions;
+  readonly #store: KvStore;
+  readonly #results: ApplyResults;
+  readonly #times: ApplyObserver | undefined;
+  readonly #comparer: Comparer;
+  readonly #checker: PlanChecker;
+  readonly #executor: Executor;
+  readonly #leases: LeaseEntries;
+  readonly #members: MembershipEntries;
+  readonly #putReader: PutEntryReader;
+  readonly #putEntry = newPutEntry();
+  readonly #prefetch: Prefetch;
+  readonly #key = newSpan();
+  /** A deletion or transaction that takes longer than a slice, and goes on in the next one. */
+  #long: Steps<void> | null = null;
+  /** The entry is a put that has read the earlier value, which may have a megabyte. */
+  #hasReadValue = false;
+
+  constructor(options: ApplierOptions) {
+    this.#options = options;
+    this.#store = options.store;
+    this.#results = options.results;
+    this.#times = options.times;
+    this.#comparer = new Comparer(options.store);
+    this.#checker = new PlanChecker(options.store, options.lessor);
+    this.#executor = new Executor(options.store, new RangeReader(options.store), false);
+    this.#leases = new LeaseEntries(options);
+    this.#members = new MembershipEntries(options);
+    this.#putReader = new PutEntryReader(options.memberId);
+    this.#prefetch = options.store.newPrefetch();
+  }
+
+  get isBlocked(): boolean {
+    return this.#options.committer.isBehind;
+  }
+
+  apply(entries: readonly Entry[], from: number): number {
+    const { clock, committer } = this.#options;
+    const startMs = clock.monotonicMs();
+    const deadlineMs = startMs + SLICE_MS;
+    let at = from;
+    while (at < entries.length && !committer.isBehind) {
+      const entry = entries[at]!;
+      if ((at - from) % PREFETCH_ENTRIES === 0) this.#prefetchKeys(entries, at);
+      if (this.#long === null) this.#start(entry);
+      if (this.#long !== null && !this.#goOn(this.#long, deadlineMs)) break;
+      committer.advance(entry.index, entry.term);
+      at += 1;
+      const isLarge = this.#hasReadValue || entry.data.length >= STEP_BYTES;
+      this.#hasReadValue = false;
+      const isDue = isLarge || (at - from) % CLOCK_EVERY_ENTRIES === 0;
+      if (isDue && clock.monotonicMs() >= deadlineMs) break;
+    }
+    this.#times?.sliceEnded(startMs, this.#long === null);
+    return at - from;
+  }
+
+  #prefetchKeys(entries: readonly Entry[], from: number): void {
+    const to = Math.min(entries.length, from + PREFETCH_ENTRIES);
+    if (to - from < 2) return;
+    for (let at = from; at < to; at++) {
+      if (peekPutKey(entries[at]!.data, this.#key)) this.#prefetch.add(this.#key);
+    }
+    this.#prefetch.forWrites();
+  }
+
+  #start(entry: Entry): void {
+    // What the backend already has is not applied twice.
+    if (entry.index <= this.#options.committer.consistentIndex) return;
+    if (entry.type !== EntryType.normal) {
+      this.#applyConfChange(entry);
+      return;
+    }
+    if (entry.data.length === 0) {
+      this.#options.events.onTermBegun(entry.term);
+      return;
+    }
+    if (this.#putReader.read(entry.data, this.#putEntry)) {
+      this.#times?.beginPut(this.#putEntry.requestId);
+      this.#applyPut(this.#putEntry.requestId, this.#putEntry.request);
+      return;
+    }
+    const v2Method = peekV2Method(entry.data, 0, entry.data.length);
+    if (v2Method !== undefined) {
+      if (v2Method === "PUT") this.#applyV2(readV2Put(entry.data));
+      return;
+    }
+    const long = readLongTxnEntry(entry.data);
+    if (long !== null) this.#long = this.#applyLongTxn(entry.data, long);
+    else this.#applyRequest(entry, decodeInternalRaftRequest(entry.data, 0, entry.data.length));
+  }
+
+  #applyRequest(entry: Entry, request: InternalRaftRequest): void {
+    const requestId = ownId(this.#options.memberId, request.header?.id ?? request.id);
+    const inner = request.request;
+    if (inner === undefined) return;
+    this.#times?.begin(inner.case, requestId);
+    if (inner.case === "put") {
+      this.#applyPut(requestId, inner.value);
+      return;
+    }
+    const { alarms } = this.#options;
+    const cost = requestCost(inner);
+    const refused = refusedByAlarm(alarms, inner.case, cost);
+    if (refused !== null) {
+      this.#fail(requestId, refused);
+      return;
+    }
+    switch (inner.case) {
+      case "deleteRange":
+        this.#long = this.#applyDelete(requestId, inner.value);
+        return;
+      case "txn":
+        this.#long = this.#applyTxn(requestId, inner.value, cost);
+        return;
+      case "compaction":
+        this.#applyCompaction(requestId, inner.value.revision);
+        return;
+      case "alarm":
+        this.#applyAlarm(requestId, inner.value);
+        return;
+      case "leaseGrant":
+        this.#applyGrant(requestId, inner.value, cost);
+        return;
+      case "leaseRevoke":
+        this.#long = this.#applyRevoke(requestId, inner.value.id);
+        return;
+      case "leaseCheckpoint":
+        this.#leases.checkpoint(inner.value);
+        this.#results.done(requestId);
+        return;
+      default:
+        if (isAuthRequest(inner)) this.#applyAuth(entry, requestId, inner);
+        else this.#applyCluster(entry, requestId, inner);
+    }
+  }
+
+  #applyPut(requestId: number, request: PutRequest): void {
+    const { alarms, quota } = this.#options;
+    const cost = putCost(request.key.length, request.value.length);
+    const error = refusedByAlarm(alarms, "put", cost) ?? this.#checker.checkPut(request);
+    if (error !== null) {
+      this.#fail(requestId, error);
+      return;
+    }
+    const hasRoom = quota.hasRoom(cost);
+    this.#store.begin();
+    const prevKv = this.#executor.put(request, true);
+    if (readsFirst(request)) this.#store.counts.txns += 1;
+    this.#hasReadValue = prevKv !== null || request.ignoreValue || request.ignoreLease;
+    const revision = this.#store.end();
+    if (hasRoom) this.#results.put(requestId, revision, prevKv);
+    else this.#overQuota(requestId);
+  }
+
+  /** Goes on with a long entry; false when the slice is over before it is done. */
+  #goOn(long: Steps<void>, deadlineMs: number): boolean {
+    const { clock } = this.#options;
+    do {
+      if (long.next().done === true) {
+        this.#long = null;
+        return true;
+      }
+    } while (clock.monotonicMs() < deadlineMs);
+    return false;
+  }
+
+  *#applyTxn(requestId: number, request: TxnRequest, cost: number): Steps<void> {
+    const store = this.#store;
+    const plan = yield* planTxn(request, this.#comparer, store.currentRevision);
+    // etcd reads for the compares in one transaction of its store, and writes in another.
+    if (request.compare.length > 1) store.counts.txns += 1;
+    const isLong = request instanceof LongTxn;
+    const error = isLong ? yield* this.#checker.checkInSteps(plan) : this.#checker.check(plan);
+    if (error !== null) {
+      this.#fail(requestId, error);
+      return;
+    }
+    const hasRoom = this.#options.quota.hasRoom(cost);
+    store.begin();
+    const run = this.#executor.newRun(this.#results.wants(requestId));
+    const result = yield* this.#executor.runInSteps(plan, run);
+    const revision = store.end();
+    if (hasSeveralOperations(plan)) store.counts.txns += 1;
+    if (!hasRoom) this.#overQuota(requestId);
+    else if (typeof result === "string") this.#fail(requestId, result);
+    else this.#results.txn(requestId, revision, result);
+  }
+
+  *#applyLongTxn(data: Uint8Array, { rest, start, end }: LongTxnEntry): Steps<void> {
+    const requestId = ownId(this.#options.memberId, rest.header?.id ?? rest.id);
+    this.#times?.begin("txn", requestId);
+    const cost = yield* surveyTxn(data, start, end);
+    const refused = refusedByAlarm(this.#options.alarms, "txn", cost);
+    if (refused !== null) this.#fail(requestId, refused);
+    else yield* this.#applyTxn(requestId, new LongTxn(data, start, end), cost);
+  }
+
+  *#applyDelete(requestId: number, request: DeleteRangeRequest): Steps<void> {
+    const prevKvs = request.prevKv && this.#results.wants(requestId) ? new ChunkWriter() : null;
+    this.#store.begin();
+    const deleted = yield* this.#executor.deleteInSteps(request, prevKvs);
+    const revision = this.#store.end();
+    if (request.prevKv) this.#store.counts.txns += 1;
+    this.#results.deleted(requestId, revision, {
+      deleted,
+      prevKvs: prevKvs === null ? NO_CHUNKS : chunksOf(prevKvs),
+    });
+  }
+
+  #applyGrant(requestId: number, request: LeaseGrantRequest, cost: number): void {
+    const hasRoom = this.#options.quota.hasRoom(cost);
+    const granted = this.#leases.grant(request);
+    if (typeof granted === "string") this.#fail(requestId, granted);
+    else if (!hasRoom) this.#overQuota(requestId);
+    else this.#results.leaseGranted(requestId, this.#store.currentRevision, granted);
+  }
+
+  *#applyRevoke(requestId: number, id: bigint): Steps<void> {
+    const revision = yield* this.#leases.revokeInSteps(id);
+    if (typeof revision === "string") this.#fail(requestId, revision);
+    else this.#results.leaseRevoked(requestId, revision);
+  }
+
+  #applyCompaction(requestId: number, revision: number): void {
+    const error = this.#store.compact(revision);
+    if (error !== null) {
+      this.#fail(requestId, error === "future" ? "futureRevision" : "compacted");
+      return;
+    }
+    this.#options.events.onCompaction();
+    this.#results.compacted(requestId, this.#store.currentRevision);
+  }
+
+  #applyAlarm(requestId: number, request: AlarmRequest): void {
+    const { alarms, backend } = this.#options;
+    const { action, memberID, alarm } = request;
+    const revision = this.#store.currentRevision;
+    if (action === AlarmAction.get) {
+      this.#results.alarms(requestId, revision, alarms.list(alarm));
+    } else if (action === AlarmAction.activate) {
+      const raised = alarm === AlarmType.none ? [] : [alarms.activate(memberID, alarm)];
+      // Other numbers are no alarms in any version, and are ignored.
+      for (const each of raised) if (each.type > 0) writeAlarm(backend, each);
+      this.#results.alarms(requestId, revision, raised);
+    } else if (action === AlarmAction.deactivate) {
+      const cleared = alarms.deactivate(memberID, alarm);
+      if (cleared !== undefined && cleared.type > 0) removeAlarm(backend, cleared);
+      this.#results.alarms(requestId, revision, cleared === undefined ? [] : [cleared]);
+    } else {
+      this.#results.alarms(requestId, revision, []);
+    }
+  }
+
+  #applyAuth(entry: Entry, requestId: number, request: AuthRequest): void {
+    const error = applyAuth(this.#options.accounts, entry.index, request);
+    if (error === null) this.#results.done(requestId);
+    else this.#fail(requestId, error);
+  }
+
+  /**
+   * Applies entries about the cluster.
+   * @throws Error for entries that this version does not know.
+   */
+  #applyCluster(
+    entry: Entry,
+    requestId: number,
+    request: NonNullable<InternalRaftRequest["request"]>,
+  ): void {
+    if (request.case === "clusterVersionSet") {
+      this.#setClusterVersion(request.value.ver);
+    } else if (request.case === "clusterMemberAttrSet") {
+      const { memberID, memberAttributes } = request.value;
+      const { name = "", clientUrls = [] } = memberAttributes ?? {};
+      this.#publish(memberID, name, clientUrls);
+    } else if (!WITHOUT_EFFECT.has(request.case)) {
+      throw new Error(
+        `entry ${entry.index} of the log is a ${request.case} request, which this version does ` +
+          "not have: to skip it would lose what was acknowledged",
+      );
+    }
+    this.#results.done(requestId);
+  }
+
+  #applyV2(entry: V2Entry): void {
+    if (entry.kind === "clusterVersion") this.#setClusterVersion(entry.version);
+    else if (entry.kind === "publish") this.#publish(entry.memberId, entry.name, entry.clientUrls);
+  }
+
+  #setClusterVersion(version: string): void {
+    const { membership, backend, events } = this.#options;
+    membership.clusterVersion = version;
+    writeClusterVersion(backend, version);
+    events.onClusterChange();
+  }
+
+  #publish(id: bigint, name: string, clientUrls: readonly string[]): void {
+    const { membership, events } = this.#options;
+    membership.publish(id, name, clientUrls);
+    this.#storeMember(id);
+    events.onClusterChange();
+  }
+
+  #applyConfChange(entry: Entry): void {
+    const { id, error } = this.#members.apply(entry);
+    const requestId = ownId(this.#options.memberId, id);
+    this.#options.events.onClusterChange();
+    if (error === null) this.#results.done(requestId);
+    else this.#results.failed(requestId, error);
+  }
+
+  #storeMember(id: bigint): void {
+    const member = this.#options.membership.get(id);
+    if (member !== undefined) writeMember(this.#options.backend, member);
+  }
+
+  #fail(requestId: number, error: RequestError): void {
+    this.#times?.failed();
+    this.#results.failed(requestId, error);
+  }
+
+  /**
+   * The write was applied all the same: the size of the database differs between members, their
+   * keys must not.
+   */
+  #overQuota(requestId: number): void {
+    this.#times?.failed();
+    this.#options.events.onOverQuota();
+    this.#results.overQuota(requestId);
+  }
+}

@@ -1,0 +1,83 @@
+import type { Accounts } from "../auth/auth-store.ts";
+import type { AuthError } from "../auth/errors.ts";
+import type { InternalRaftRequest } from "../../proto/gen/etcdserverpb.ts";
+import { fromBase64 } from "../../proto/json/base64.ts";
+import { AUTH_ON_REMEDY } from "../../storage/schema/auth.ts";
+
+type Request = NonNullable<InternalRaftRequest["request"]>;
+
+/** An entry about users, roles or authentication. So far only etcd proposes them. */
+export type AuthRequest = Extract<Request, { case: `auth${string}` }>;
+
+/** True for the entries that `applyAuth` takes. */
+export function isAuthRequest(request: Request): request is AuthRequest {
+  return request.case.startsWith("auth");
+}
+
+/**
+ * Applies entry number `index` as etcd does while authentication is off. Neither alarms nor the
+ * quota hold it back. Returns why a change failed, or null.
+ * @throws Error, with nothing changed, when the entry switches authentication on or needs a
+ * password to be hashed. The member has to stop then; etcd can go on from its directory.
+ */
+export function applyAuth(
+  accounts: Accounts,
+  index: number,
+  request: AuthRequest,
+): AuthError | null {
+  const { case: kind, value } = request;
+  switch (kind) {
+    case "authUserAdd":
+      return accounts.addUser(value.name, () => hashIn(index, value), value.options);
+    case "authUserChangePassword":
+      return accounts.changePassword(value.name, () => hashIn(index, value));
+    case "authUserDelete":
+      return accounts.deleteUser(value.name);
+    case "authUserGrantRole":
+      return accounts.grantRole(value.user, value.role);
+    case "authUserRevokeRole":
+      return accounts.revokeRole(value.name, value.role);
+    case "authRoleAdd":
+      return accounts.addRole(value.name);
+    case "authRoleDelete":
+      return accounts.deleteRole(value.role);
+    case "authRoleGrantPermission":
+      return accounts.grantPermission(value.name, value.perm);
+    case "authRoleRevokePermission":
+      return accounts.revokePermission(value.role, value);
+    case "authEnable":
+      return accounts.checkEnable() ?? refuseEnabling(index);
+    // Reads, and requests that do nothing while authentication is off.
+    case "authStatus":
+    case "authUserGet":
+    case "authUserList":
+    case "authRoleGet":
+    case "authRoleList":
+    case "authDisable":
+    case "authenticate":
+      return null;
+  }
+}
+
+function refuseEnabling(index: number): never {
+  throw new Error(
+    `entry ${index} of the log is an authEnable request: from there on authentication is on, ` +
+      `and this server cannot enforce it. ${AUTH_ON_REMEDY}`,
+  );
+}
+
+/** Since etcd 3.5 the proposer hashes a password, and the entry has that hash in base64. */
+function hashIn(
+  index: number,
+  { password, hashedPassword }: { password: string; hashedPassword: string },
+): Uint8Array | null {
+  if (hashedPassword === "" && password !== "") {
+    throw new Error(
+      `entry ${index} of the log has a password in plain text, which this server cannot hash. ` +
+        "Start the directory with etcd, stop that in order once it serves, and try again.",
+    );
+  }
+  // Stricter than base64 in JSON: only the standard alphabet, and always with padding.
+  const text = hashedPassword.replaceAll(/[\r\n]/gu, "");
+  return text.length % 4 !== 0 || /[-_]/u.test(text) ? null : (fromBase64(text) ?? null);
+}

@@ -1,0 +1,187 @@
+import { compareBytes } from "../../base/text.ts";
+import {
+  type Permission,
+  PermissionType,
+  type Role,
+  type User,
+  type UserAddOptions,
+} from "../../proto/gen/authpb.ts";
+import type { Backend } from "../../storage/backend/backend.ts";
+import { KEY_BYTES_MAX } from "../../storage/bolt/pages/format.ts";
+import {
+  raiseAuthRevision,
+  readAuthRevision,
+  readNames,
+  readRole,
+  readUser,
+  removeRole,
+  removeUser,
+  writeRole,
+  writeUser,
+} from "../../storage/schema/auth.ts";
+import type { AuthError } from "./errors.ts";
+import { isValidRange, type KeyRange, withoutRange, withPermission } from "./permissions.ts";
+
+/** The name of the role that may do everything, and of the user who has to hold it. */
+const ROOT = "root";
+const NO_BYTES = new Uint8Array(0);
+const EVERYTHING: Permission = {
+  permType: PermissionType.READWRITE,
+  key: NO_BYTES,
+  rangeEnd: Uint8Array.of(0),
+};
+
+/**
+ * Gives the hash of a password, or null when the request has a malformed one. It is called only
+ * when the hash is needed, and before anything is changed, so it may throw.
+ */
+export type HashSource = () => Uint8Array | null;
+
+/**
+ * Users and roles, by etcd's rules for a cluster whose authentication is off. All state is in the
+ * database. A change goes into its open batch, raises the revision by one and returns null; one
+ * that fails returns the reason and changes nothing. Damaged records throw SchemaError.
+ */
+export class Accounts {
+  readonly #backend: Backend;
+
+  constructor(backend: Backend) {
+    this.#backend = backend;
+  }
+
+  /** Counts the changes of users and roles; it is independent of the revision of keys. */
+  get revision(): number {
+    return readAuthRevision(this.#backend);
+  }
+
+  /** Names of all users, in bytewise order. */
+  users(): string[] {
+    return readNames(this.#backend, "authUsers");
+  }
+
+  /** Names of all roles, in bytewise order. */
+  roles(): string[] {
+    return readNames(this.#backend, "authRoles");
+  }
+
+  /** The roles that a user holds, in bytewise order. */
+  rolesOf(name: string): string[] | AuthError {
+    return readUser(this.#backend, name)?.roles ?? "userNotFound";
+  }
+
+  /** The permissions of a role, by key. For root that is everything, whatever it was granted. */
+  permissionsOf(name: string): Permission[] | AuthError {
+    const role = readRole(this.#backend, name);
+    if (role === null) return "roleNotFound";
+    return name === ROOT ? [EVERYTHING] : role.keyPermission;
+  }
+
+  /** Why authentication could not be switched on now; null when it could. */
+  checkEnable(): AuthError | null {
+    const root = readUser(this.#backend, ROOT);
+    if (root === null) return "rootUserMissing";
+    return root.roles.includes(ROOT) ? null : "rootRoleMissing";
+  }
+
+  /** The options are stored even when the request has none. */
+  addUser(
+    name: string,
+    hash: HashSource,
+    options: UserAddOptions = { noPassword: false },
+  ): AuthError | null {
+    if (name === "") return "userEmpty";
+    if (utf8(name).length > KEY_BYTES_MAX) return "nameTooLong";
+    if (readUser(this.#backend, name) !== null) return "userExists";
+    return this.#saveWithPassword({ name: utf8(name), roles: [], options }, hash);
+  }
+
+  /** For a user without a password it stores none, and still counts as a change. */
+  changePassword(name: string, hash: HashSource): AuthError | null {
+    const user = readUser(this.#backend, name);
+    return user === null ? "userNotFound" : this.#saveWithPassword(user, hash);
+  }
+
+  deleteUser(name: string): AuthError | null {
+    return removeUser(this.#backend, name) ? this.#changed() : "userNotFound";
+  }
+
+  /** The role root need not exist. To grant a role again succeeds, and is no change. */
+  grantRole(name: string, role: string): AuthError | null {
+    const user = readUser(this.#backend, name);
+    if (user === null) return "userNotFound";
+    if (role !== ROOT && readRole(this.#backend, role) === null) return "roleNotFound";
+    if (user.roles.includes(role)) return null;
+    const roles = [...user.roles, role].toSorted((a, b) => compareBytes(utf8(a), utf8(b)));
+    return this.#saveUser({ ...user, roles });
+  }
+
+  revokeRole(name: string, role: string): AuthError | null {
+    const user = readUser(this.#backend, name);
+    if (user === null) return "userNotFound";
+    return user.roles.includes(role) ? this.#saveUser(withoutRole(user, role)) : "roleNotGranted";
+  }
+
+  addRole(name: string): AuthError | null {
+    if (name === "") return "roleEmpty";
+    if (utf8(name).length > KEY_BYTES_MAX) return "nameTooLong";
+    if (readRole(this.#backend, name) !== null) return "roleExists";
+    return this.#saveRole({ name: utf8(name), keyPermission: [] });
+  }
+
+  /** Also takes the role from all who hold it, as one change. */
+  deleteRole(role: string): AuthError | null {
+    const backend = this.#backend;
+    if (!removeRole(backend, role)) return "roleNotFound";
+    for (const name of this.users()) {
+      const user = readUser(backend, name)!;
+      if (user.roles.includes(role)) writeUser(backend, withoutRole(user, role));
+    }
+    return this.#changed();
+  }
+
+  /** Counts as a change even when the role has this permission already. */
+  grantPermission(name: string, granted: Permission | undefined): AuthError | null {
+    if (granted === undefined) return "permissionNotGiven";
+    if (!isValidRange(granted)) return "invalidAuthManagement";
+    const role = readRole(this.#backend, name);
+    if (role === null) return "roleNotFound";
+    return this.#saveRole({ ...role, keyPermission: withPermission(role.keyPermission, granted) });
+  }
+
+  revokePermission(name: string, range: KeyRange): AuthError | null {
+    const role = readRole(this.#backend, name);
+    if (role === null) return "roleNotFound";
+    const keyPermission = withoutRange(role.keyPermission, range);
+    if (keyPermission.length === role.keyPermission.length) return "permissionNotGranted";
+    return this.#saveRole({ ...role, keyPermission });
+  }
+
+  #saveWithPassword(user: Omit<User, "password">, hash: HashSource): AuthError | null {
+    const password = user.options?.noPassword === true ? NO_BYTES : hash();
+    // etcd has no error of its own for a malformed hash, and answers with this one.
+    return password === null ? "noPasswordUser" : this.#saveUser({ ...user, password });
+  }
+
+  #saveUser(user: User): null {
+    writeUser(this.#backend, user);
+    return this.#changed();
+  }
+
+  #saveRole(role: Role): null {
+    writeRole(this.#backend, role);
+    return this.#changed();
+  }
+
+  #changed(): null {
+    raiseAuthRevision(this.#backend);
+    return null;
+  }
+}
+
+function withoutRole(user: User, role: string): User {
+  return { ...user, roles: user.roles.filter((each) => each !== role) };
+}
+
+function utf8(text: string): Uint8Array {
+  return new TextEncoder().encode(text);
+}

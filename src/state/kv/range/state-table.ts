@@ -1,0 +1,178 @@
+import { newSpan } from "../../../base/span.ts";
+import type { KvStore } from "../../mvcc/store/store.ts";
+import { type KeyState, newKeyState } from "../../mvcc/types.ts";
+import { type RangePlan, SortOrder, SortTarget } from "./range-plan.ts";
+import type { RangeRequest } from "../../../proto/gen/etcdserverpb.ts";
+import { valueOf } from "./key-value.ts";
+import { SlicedSort } from "./sliced-sort.ts";
+
+/** Rows are kept in pages: an array that doubles takes up to twice what `memoryBytes` says. */
+const PAGE_SHIFT = 8;
+const PAGE_ROWS = 1 << PAGE_SHIFT;
+const COLUMNS = 5;
+/** Bytes of a row, including what sorting needs: two indexes and the beginning of its value. */
+const ROW_BYTES = COLUMNS * 8 + 4 + 4 + 8;
+/** Number of comparisons of numbers between two looks at what is left of a step. */
+const MOVES_PER_LOOK = 8;
+/** Reading this many bytes of values takes as long as one comparison of numbers. */
+const BYTES_PER_MOVE = 1024;
+/** How many bytes of a value fit exactly into a number. */
+const PREFIX_BYTES = 6;
+
+/**
+ * Entries of a range that is sorted or filtered: 40 bytes each instead of an object, since the
+ * whole range has to be in memory before the first entry of the reply is known.
+ */
+export class StateTable {
+  readonly #request: RangeRequest;
+  readonly #plan: RangePlan;
+  readonly #pages: Float64Array[] = [];
+  #count = 0;
+  #order: Uint32Array | null = null;
+  #sort: SlicedSort | null = null;
+  /** Beginnings of the values while they are sorted; -1: not read yet. */
+  #prefixes: Float64Array | null = null;
+  /** Bytes of values read since they were last counted. */
+  #comparedBytes = 0;
+  readonly #a = newKeyState();
+  readonly #b = newKeyState();
+  readonly #valueA = newSpan();
+  readonly #valueB = newSpan();
+
+  constructor(request: RangeRequest, plan: RangePlan) {
+    this.#request = request;
+    this.#plan = plan;
+  }
+
+  /** Adds an entry, unless a filter drops it. */
+  add(state: KeyState): void {
+    if (!this.#passes(state)) return;
+    const at = placeOf(this.#count);
+    if (at === 0) this.#pages.push(new Float64Array(PAGE_ROWS * COLUMNS));
+    const columns = this.#pages[this.#count >> PAGE_SHIFT]!;
+    columns[at] = state.modRevision;
+    columns[at + 1] = state.sub;
+    columns[at + 2] = state.createRevision;
+    columns[at + 3] = state.version;
+    columns[at + 4] = state.hasLease ? -state.sizeBytes : state.sizeBytes;
+    this.#count += 1;
+  }
+
+  /** Entries of the reply, once all were added. */
+  get length(): number {
+    return Math.min(this.#count, this.#plan.limit);
+  }
+
+  /** There is at least one more match than the limit allows. */
+  get hasMore(): boolean {
+    return this.#count > this.#plan.limit;
+  }
+
+  /** Bytes that the rows take, those for sorting included; not the rest of the last page. */
+  get memoryBytes(): number {
+    return this.#count * ROW_BYTES;
+  }
+
+  /** Puts the entries into the order of the reply. Ties keep key order. */
+  sort(store: KvStore): void {
+    while (!this.stepSort(store, Number.POSITIVE_INFINITY));
+  }
+
+  /** As `sort`, in steps of at most `movesMax` comparisons; true when it is finished. */
+  stepSort(store: KvStore, movesMax: number): boolean {
+    this.#sort ??= this.#newSort(store);
+    // One comparison of values may read some megabytes.
+    const moves = this.#prefixes === null ? MOVES_PER_LOOK : 1;
+    for (let left = movesMax; !this.#sort.step(moves);) {
+      left -= moves + this.#comparedBytes / BYTES_PER_MOVE;
+      this.#comparedBytes = 0;
+      if (left <= 0) return false;
+    }
+    this.#order = this.#sort.order;
+    this.#sort = null;
+    this.#prefixes = null;
+    return true;
+  }
+
+  #newSort(store: KvStore): SlicedSort {
+    const { sortOrder, sortTarget } = this.#request;
+    const sign = sortOrder === SortOrder.descend ? -1 : 1;
+    const count = this.#count;
+    // Entries come in key order, each key once.
+    if (sortTarget === SortTarget.key) return new SlicedSort(count, (x, y) => sign * (x - y));
+    if (sortTarget === SortTarget.value) {
+      const prefixes = new Float64Array(count).fill(-1);
+      this.#prefixes = prefixes;
+      return new SlicedSort(count, (x, y) => {
+        const difference = this.#prefix(store, x) - this.#prefix(store, y);
+        return sign * (difference === 0 ? this.#compareValues(store, x, y) : difference);
+      });
+    }
+    const column = { 1: 3, 2: 2, 3: 0 }[sortTarget as 1 | 2 | 3];
+    const pages = this.#pages;
+    const cell = (row: number): number => pages[row >> PAGE_SHIFT]![placeOf(row) + column]!;
+    return new SlicedSort(count, (x, y) => sign * (cell(x) - cell(y)));
+  }
+
+  /** The first bytes of a row's value, as a number with the same order. */
+  #prefix(store: KvStore, row: number): number {
+    const prefixes = this.#prefixes!;
+    const known = prefixes[row]!;
+    if (known >= 0) return known;
+    this.#fill(row, this.#a);
+    store.readKeyValue(this.#a, this.#valueA);
+    const { bytes, start, end } = valueOf(this.#valueA);
+    this.#comparedBytes += end - start;
+    let prefix = 0;
+    for (let i = 0; i < PREFIX_BYTES; i += 1) {
+      prefix = prefix * 256 + (start + i < end ? bytes[start + i]! : 0);
+    }
+    prefixes[row] = prefix;
+    return prefix;
+  }
+
+  /** Fills `out` with entry `place` of the reply. */
+  read(place: number, out: KeyState): void {
+    this.#fill(this.#order === null ? place : this.#order[place]!, out);
+  }
+
+  #fill(row: number, out: KeyState): void {
+    const at = placeOf(row);
+    const columns = this.#pages[row >> PAGE_SHIFT]!;
+    const size = columns[at + 4]!;
+    out.modRevision = columns[at]!;
+    out.sub = columns[at + 1]!;
+    out.createRevision = columns[at + 2]!;
+    out.version = columns[at + 3]!;
+    out.sizeBytes = Math.abs(size);
+    out.hasLease = size < 0;
+  }
+
+  #passes(state: KeyState): boolean {
+    const request = this.#request;
+    const { modRevision, createRevision } = state;
+    if (request.maxModRevision !== 0 && modRevision > request.maxModRevision) return false;
+    if (request.minModRevision !== 0 && modRevision < request.minModRevision) return false;
+    if (request.maxCreateRevision !== 0 && createRevision > request.maxCreateRevision) return false;
+    return request.minCreateRevision === 0 || createRevision >= request.minCreateRevision;
+  }
+
+  #compareValues(store: KvStore, x: number, y: number): number {
+    this.#fill(x, this.#a);
+    this.#fill(y, this.#b);
+    store.readKeyValue(this.#a, this.#valueA);
+    const a = valueOf(this.#valueA);
+    store.readKeyValue(this.#b, this.#valueB);
+    const b = valueOf(this.#valueB);
+    this.#comparedBytes += a.end - a.start + b.end - b.start;
+    return compare.call(a.bytes, b.bytes, b.start, b.end, a.start, a.end);
+  }
+}
+
+/** Where a row begins in its page. */
+function placeOf(row: number): number {
+  return (row & (PAGE_ROWS - 1)) * COLUMNS;
+}
+
+/** As `compareSpans`, at the speed of memory: it works on any byte array. */
+const { compare } = Buffer.prototype;

@@ -1,0 +1,283 @@
+import { ByteWriter } from "../../../base/byte-writer.ts";
+import { ChunkWriter } from "../../../base/chunk-writer.ts";
+import { copyOf, copyOfSpan, newSpan } from "../../../base/span.ts";
+import type { FramedCopy, KvStore, RangeCursor } from "../../mvcc/store/store.ts";
+import type {
+  DeleteRangeRequest,
+  PutRequest,
+  RangeRequest,
+  RequestOp,
+} from "../../../proto/gen/etcdserverpb.ts";
+import { keyRangeOf, RangeReader } from "../range/range-reader.ts";
+import { finish, STEP_BYTES, STEP_KEYS, type Steps } from "../steps.ts";
+import type { TxnPlan, TxnStep } from "./plan.ts";
+import { chunksOf, newTxnResult, NO_CHUNKS, type OpResult, type TxnResult } from "./result.ts";
+
+/** DeleteRangeResponse.prev_kvs, field 3, length delimited. */
+const TAG_PREV_KVS = 0x1a;
+/** Operations on one key in one step. */
+const OPS_PER_STEP = 64;
+
+/**
+ * Limit for the ranges and earlier values in the reply of one transaction, if more than one
+ * operation has any: otherwise 128 ranges of everything would take 128 times the store.
+ */
+const TXN_REPLY_BYTES_MAX = 256 * 1024 * 1024;
+
+/** Why a transaction has no reply: it would be too large, or what it reads was compacted away. */
+export type TxnFailure = "replyTooLarge" | "compacted";
+
+/** A transaction under way. */
+export interface TxnRun {
+  readonly wanted: boolean;
+  /** The revision that it reads if it writes nothing. */
+  readonly revision: number;
+  /** Bytes of its reply so far. */
+  replyBytes: number;
+  failure: TxnFailure | null;
+  ops: number;
+}
+
+/** Carries out operations that were checked, inside an open write; ranges also outside of one. */
+export class Executor {
+  readonly #store: KvStore;
+  readonly #reader: RangeReader;
+  readonly #cursor: RangeCursor;
+  readonly #out = new ByteWriter();
+  readonly #key = newSpan();
+  readonly #value = newSpan();
+  readonly #prev = newSpan();
+  readonly #isReadOnly: boolean;
+  readonly #replyBytesMax: number;
+
+  /**
+   * `isReadOnly`: it runs outside of writes, on the published state, even while apply is in the
+   * middle of an entry. `replyBytesMax`: for tests.
+   */
+  constructor(
+    store: KvStore,
+    reader: RangeReader,
+    isReadOnly: boolean,
+    replyBytesMax = TXN_REPLY_BYTES_MAX,
+  ) {
+    this.#replyBytesMax = replyBytesMax;
+    this.#isReadOnly = isReadOnly;
+    this.#store = store;
+    this.#reader = reader;
+    this.#cursor = store.newCursor();
+  }
+
+  /** Runs the steps in order, depth first, all at once. */
+  run(plan: TxnPlan, wanted: boolean): TxnResult | TxnFailure {
+    return finish(this.runInSteps(plan, this.newRun(wanted)));
+  }
+
+  /** `wanted`: somebody reads the result; `revision`: what it reads when nothing is written. */
+  newRun(wanted: boolean, revision = this.#store.currentRevision): TxnRun {
+    return { wanted, revision, replyBytes: 0, failure: null, ops: 0 };
+  }
+
+  /** As `run`, in steps. If the reply fails, all writes are made nevertheless. */
+  *runInSteps(plan: TxnPlan, run: TxnRun): Steps<TxnResult | TxnFailure> {
+    const result = yield* this.#runPlan(plan, run);
+    return run.failure ?? result;
+  }
+
+  *#runPlan(plan: TxnPlan, run: TxnRun): Steps<TxnResult> {
+    const responses: OpResult[] = [];
+    let stepFromBytes = run.replyBytes;
+    for (const step of plan.steps) {
+      const quick = step.nested === null ? this.#runQuick(step.op, run) : undefined;
+      const result = quick ?? (yield* this.#runOther(step, run));
+      if (run.wanted) responses.push(result);
+      run.ops += 1;
+      const isLarge = copiesValue(step.op) || run.replyBytes - stepFromBytes >= STEP_BYTES;
+      // A range may have a thousand keys, so it is a step of its own.
+      if (quick !== undefined && !isLarge && run.ops % OPS_PER_STEP !== 0) continue;
+      stepFromBytes = run.replyBytes;
+      yield;
+    }
+    return newTxnResult(plan.succeeded, responses);
+  }
+
+  /** False when earlier operations have used up the limit. A single operation has none. */
+  #hasRoom(run: TxnRun): boolean {
+    if (run.replyBytes > this.#replyBytesMax) run.failure = "replyTooLarge";
+    return run.failure === null;
+  }
+
+  /** Puts one key; returns the encoded earlier KeyValue when it was asked for and there was one. */
+  put(request: PutRequest, wanted: boolean): Uint8Array | null {
+    const key = this.#key;
+    key.bytes = request.key;
+    key.start = 0;
+    key.end = request.key.length;
+    const prev = wanted && request.prevKv ? this.#readPrev() : null;
+    const value = this.#value;
+    value.bytes = request.value;
+    value.start = 0;
+    value.end = request.value.length;
+    const { counts } = this.#store;
+    counts.puts += 1;
+    counts.putBytes += key.end + value.end;
+    if (readsFirst(request)) counts.ranges += 1;
+    if (!request.ignoreValue && !request.ignoreLease) {
+      this.#store.put(key, value, request.lease);
+      return prev;
+    }
+    const again = {
+      ...(request.ignoreValue ? {} : { value }),
+      ...(request.ignoreLease ? {} : { lease: request.lease }),
+    };
+    // Only a delete earlier in the same transaction can have removed the key. etcd panics there;
+    // here the key comes back with what the request itself has.
+    if (!this.#store.putAgain(key, again)) this.#store.put(key, value, request.lease);
+    return prev;
+  }
+
+  /** Deletes all of a range; appends their earlier KeyValues to `prevKvs` unless it is null. */
+  *deleteInSteps(request: DeleteRangeRequest, prevKvs: ByteWriter | null): Steps<number> {
+    this.#store.counts.deletes += 1;
+    if (request.prevKv) this.#store.counts.ranges += 1;
+    for (let deleted = 0; ;) {
+      const step = this.deleteRange(request, STEP_KEYS, prevKvs);
+      deleted += step;
+      if (step === 0 || (prevKvs === null && step < STEP_KEYS)) return deleted;
+      yield;
+    }
+  }
+
+  /**
+   * Deletes up to `keysMax` keys; appends their earlier KeyValues to `prevKvs` unless it is null:
+   * then fewer where those are large, and 0 when none is left.
+   */
+  deleteRange(request: DeleteRangeRequest, keysMax: number, prevKvs: ByteWriter | null): number {
+    const keys = prevKvs === null ? keysMax : this.#copyPrevKvs(request, keysMax, prevKvs);
+    return this.#store.deleteRange(keyRangeOf(request), keys);
+  }
+
+  /** Operations on one key; undefined for others. */
+  #runQuick({ request }: RequestOp, run: TxnRun): OpResult | undefined {
+    switch (request?.case) {
+      case "requestPut": {
+        const prevKv = this.put(request.value, run.wanted);
+        run.replyBytes += prevKv?.length ?? 0;
+        return { op: "put", revision: this.#store.readRevision, prevKv };
+      }
+      case "requestRange":
+        if (request.value.rangeEnd.length > 0) return undefined;
+        return this.#rangeOfKey(request.value, run);
+      case "requestDeleteRange":
+        return undefined;
+      default:
+        // Operations without a request were refused before, and nested transactions are in the
+        // plan.
+        return { op: "range", revision: this.#revisionSoFar(run), body: NO_CHUNKS };
+    }
+  }
+
+  *#runOther({ op, nested }: TxnStep, run: TxnRun): Steps<OpResult> {
+    if (nested !== null) return { op: "txn", result: yield* this.#runPlan(nested, run) };
+    const { request } = op;
+    if (request?.case === "requestDeleteRange") return yield* this.#delete(request.value, run);
+    if (request?.case === "requestRange") return yield* this.#range(request.value, run);
+    return { op: "range", revision: 0, body: NO_CHUNKS };
+  }
+
+  #rangeOfKey(request: RangeRequest, run: TxnRun): OpResult {
+    if (!run.wanted || !this.#hasRoom(run)) return { op: "range", revision: 0, body: NO_CHUNKS };
+    this.#store.counts.ranges += 1;
+    const out = this.#out;
+    out.reset();
+    this.#reader.write(request, this.#rangeRevision(request, run), out);
+    run.replyBytes += out.length;
+    const body = { parts: [copyOf(out.bytes, 0, out.length)], bytes: out.length };
+    return { op: "range", revision: this.#revisionSoFar(run), body };
+  }
+
+  *#range(request: RangeRequest, run: TxnRun): Steps<OpResult> {
+    if (!run.wanted || !this.#hasRoom(run)) return { op: "range", revision: 0, body: NO_CHUNKS };
+    this.#store.counts.ranges += 1;
+    const out = new ChunkWriter();
+    const reader = new RangeReader(this.#store);
+    const at = this.#rangeRevision(request, run);
+    if (!(yield* reader.writeInSteps(request, at, out))) run.failure = "compacted";
+    run.replyBytes += out.totalBytes;
+    return { op: "range", revision: this.#revisionSoFar(run), body: chunksOf(out) };
+  }
+
+  #rangeRevision(request: RangeRequest, run: TxnRun): number {
+    if (request.revision > 0) return request.revision;
+    return this.#isReadOnly ? run.revision : this.#store.readRevision;
+  }
+
+  *#delete(request: DeleteRangeRequest, run: TxnRun): Steps<OpResult> {
+    const prevKvs = run.wanted && request.prevKv && this.#hasRoom(run) ? new ChunkWriter() : null;
+    const deleted = yield* this.deleteInSteps(request, prevKvs);
+    const chunks = prevKvs === null ? NO_CHUNKS : chunksOf(prevKvs);
+    run.replyBytes += chunks.bytes;
+    return { op: "deleteRange", revision: this.#revisionSoFar(run), deleted, prevKvs: chunks };
+  }
+
+  /** The revision in headers inside the transaction: rev + 1 once anything changed, rev before. */
+  #revisionSoFar(run: TxnRun): number {
+    if (this.#isReadOnly) return run.revision;
+    const { currentRevision, pendingChanges } = this.#store;
+    return pendingChanges > 0 ? currentRevision + 1 : currentRevision;
+  }
+
+  #readPrev(): Uint8Array | null {
+    const prev = this.#prev;
+    if (!this.#reader.readOne(this.#key, this.#store.readRevision, prev)) return null;
+    return copyOfSpan(prev);
+  }
+
+  /** Returns how many were copied. */
+  #copyPrevKvs(request: DeleteRangeRequest, keysMax: number, out: ByteWriter): number {
+    const cursor = this.#cursor;
+    cursor.open(keyRangeOf(request), this.#store.readRevision);
+    const copy: FramedCopy = {
+      target: out.bytes,
+      offset: out.length,
+      limit: out.bytes.length,
+      tag: TAG_PREV_KVS,
+      kvsMax: keysMax,
+      kvs: 0,
+      isAtEnd: false,
+    };
+    let copied = 0;
+    let bytes = 0;
+    for (;;) {
+      copy.kvsMax = keysMax - copied;
+      cursor.copyFramed(copy);
+      copied += copy.kvs;
+      bytes += copy.offset - out.length;
+      out.length = copy.offset;
+      if (copy.isAtEnd || copied >= keysMax || bytes >= STEP_BYTES) return copied;
+      // Asks for more room than is left, as the next entry may need all of it.
+      out.reserve(out.bytes.length - out.length + 1);
+      copy.target = out.bytes;
+      copy.offset = out.length;
+      copy.limit = out.bytes.length;
+    }
+  }
+}
+
+/** True when it writes the value that the key has already, which may be large. */
+function copiesValue(op: RequestOp | null): boolean {
+  return op?.request?.case === "requestPut" && op.request.value.ignoreValue;
+}
+
+/** True when a put needs the key as it was, which the metrics count as an operation of its own. */
+export function readsFirst(request: PutRequest): boolean {
+  return request.prevKv || request.ignoreValue || request.ignoreLease;
+}
+
+/** True when the metrics count more than one operation for `plan`, its compares aside. */
+export function hasSeveralOperations({ steps }: TxnPlan): boolean {
+  if (steps.length !== 1) return steps.length > 1;
+  const { op, nested } = steps[0];
+  if (nested !== null) return hasSeveralOperations(nested);
+  if (op.request?.case === "requestPut") return readsFirst(op.request.value);
+  return op.request?.case === "requestDeleteRange" && op.request.value.prevKv;
+}

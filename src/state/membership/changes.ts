@@ -1,0 +1,58 @@
+import { assert } from "../../base/assert.ts";
+import { type ConfChange, ConfChangeType } from "../../raft/conf-change.ts";
+import { decodeMemberContext, type Membership } from "./membership.ts";
+
+type Change = Omit<ConfChange, "id">;
+
+type Refusal =
+  | "memberNotFound"
+  | "memberExists"
+  | "memberNotLearner"
+  | "notEnoughStarted"
+  | "peerUrlExists"
+  | "tooManyLearners";
+
+/**
+ * Why a change of the log has no effect on `membership`, or null (etcd:
+ * ValidateConfigurationChange). `learnersMax`: most learners that the cluster may have.
+ */
+export function refusalOfChange(
+  membership: Membership,
+  { type, nodeId, context }: Change,
+  learnersMax: number,
+): Refusal | null {
+  if (membership.isRemoved(nodeId)) return "memberNotFound";
+  const present = membership.get(nodeId);
+  if (type === ConfChangeType.removeNode) {
+    if (present === undefined) return "memberNotFound";
+    // Two removals may have passed their checks at once. etcd would stop here, at every start.
+    return membership.isOnlyVoter(nodeId) ? "notEnoughStarted" : null;
+  }
+  const wanted = decodeMemberContext(context);
+  assert(wanted !== null && wanted.id === nodeId, "a change of membership names another member");
+  if (wanted.isPromote) {
+    if (present === undefined) return "memberNotFound";
+    return present.isLearner ? null : "memberNotLearner";
+  }
+  const isUpdate = type === ConfChangeType.updateNode;
+  if (isUpdate && present === undefined) return "memberNotFound";
+  if (!isUpdate && present !== undefined) return "memberExists";
+  const others = membership.list().filter(({ id }) => id !== nodeId);
+  const taken = new Set(others.flatMap(({ peerUrls }) => peerUrls));
+  if (wanted.peerUrls.some((url) => taken.has(url))) return "peerUrlExists";
+  const learners = others.filter(({ isLearner }) => isLearner).length;
+  return wanted.isLearner && !isUpdate && learners >= learnersMax ? "tooManyLearners" : null;
+}
+
+/** Carries out a change that is not refused. */
+export function applyChange(membership: Membership, { type, nodeId, context }: Change): void {
+  if (type === ConfChangeType.removeNode) {
+    membership.remove(nodeId);
+    return;
+  }
+  const { isPromote, ...wanted } = decodeMemberContext(context)!;
+  const present = membership.get(nodeId);
+  if (present === undefined) membership.add(wanted);
+  else if (isPromote) membership.add({ ...present, isLearner: false });
+  else membership.add({ ...present, peerUrls: wanted.peerUrls });
+}

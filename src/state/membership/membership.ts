@@ -1,0 +1,154 @@
+import { type ConfState, NO_CONF_STATE } from "../../raft/types.ts";
+
+/** One member of the cluster as every member knows it. */
+export interface ClusterMember {
+  readonly id: bigint;
+  readonly name: string;
+  /** In the order of the log: sorted when the member was added, but not when they were changed. */
+  readonly peerUrls: readonly string[];
+  /** Empty until the member published itself. */
+  readonly clientUrls: readonly string[];
+  readonly isLearner: boolean;
+}
+
+/** What a database keeps of the membership. */
+export interface StoredMembership {
+  readonly members: readonly ClusterMember[];
+  readonly removed: readonly bigint[];
+  readonly clusterVersion: string | null;
+}
+
+/** The replicated membership: changed by applied entries only. */
+export class Membership {
+  readonly #members = new Map<bigint, ClusterMember>();
+  readonly #removed = new Set<bigint>();
+  /** Major and minor with patch 0, as `3.7.0`; null before it is decided. */
+  clusterVersion: string | null = null;
+  /** Index of the last entry that changed the membership; 0 when there was none since the start. */
+  changeIndex = 0;
+  #hasLearners = false;
+
+  /** Some member is no voter yet: what every request may ask, as ids are slow to look up. */
+  get hasLearners(): boolean {
+    return this.#hasLearners;
+  }
+
+  /** Takes what a database says, at the start. */
+  restore({ members, removed, clusterVersion }: StoredMembership): void {
+    for (const id of removed) this.remove(id);
+    for (const member of members) this.add(member);
+    this.clusterVersion = clusterVersion;
+  }
+
+  /** Puts `member` in place of what was known under its id. */
+  add(member: ClusterMember): void {
+    this.#members.set(member.id, member);
+    this.#lookForLearners();
+  }
+
+  /** The id never comes back. */
+  remove(id: bigint): void {
+    this.#members.delete(id);
+    this.#removed.add(id);
+    this.#lookForLearners();
+  }
+
+  #lookForLearners(): void {
+    this.#hasLearners = [...this.#members.values()].some(({ isLearner }) => isLearner);
+  }
+
+  isRemoved(id: bigint): boolean {
+    return this.#removed.has(id);
+  }
+
+  /** Ids of removed members, ascending. */
+  get removed(): readonly bigint[] {
+    return [...this.#removed].sort((a, b) => (a < b ? -1 : 1));
+  }
+
+  /** Sets the attributes that a member has published; unknown ids are ignored. */
+  publish(id: bigint, name: string, clientUrls: readonly string[]): void {
+    const member = this.#members.get(id);
+    if (member !== undefined) this.#members.set(id, { ...member, name, clientUrls });
+  }
+
+  get(id: bigint): ClusterMember | undefined {
+    return this.#members.get(id);
+  }
+
+  /** True when the cluster would have no voter without member `id`. */
+  isOnlyVoter(id: bigint): boolean {
+    const { voters } = this.confState();
+    return voters.length === 1 && voters[0] === id;
+  }
+
+  /** As the core has it: etcd changes one member at a time, so that there is no joint phase. */
+  confState(): ConfState {
+    const ids = (isLearner: boolean): bigint[] =>
+      this.list()
+        .filter((member) => member.isLearner === isLearner)
+        .map(({ id }) => id);
+    return { ...NO_CONF_STATE, voters: ids(false), learners: ids(true) };
+  }
+
+  /** All members, by id ascending. */
+  list(): ClusterMember[] {
+    return [...this.#members.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
+  }
+}
+
+/** The member, as the entry of a configuration change describes it. */
+export interface MemberContext extends ClusterMember {
+  /** The learner of this id becomes a voter; all else that is said does not count. */
+  readonly isPromote: boolean;
+}
+
+/**
+ * The context of a configuration change, as etcd writes it: what is empty is left out, but not the
+ * peer URLs. Ids go beyond 2^53, so the number is written as text.
+ */
+export function encodeMemberContext(member: ClusterMember): Uint8Array {
+  const rest = JSON.stringify({
+    peerURLs: member.peerUrls,
+    isLearner: member.isLearner || undefined,
+    name: member.name || undefined,
+    clientURLs: member.clientUrls.length > 0 ? member.clientUrls : undefined,
+  });
+  return new TextEncoder().encode(`{"id":${member.id},${escapeAsGo(rest.slice(1))}`);
+}
+
+/** The context of the change that makes the learner `id` a voter. */
+export function encodePromoteContext(id: bigint): Uint8Array {
+  return new TextEncoder().encode(`{"id":${id},"peerURLs":null,"isPromote":true}`);
+}
+
+/** Go's JSON encoder escapes these three in strings, and they occur nowhere else. */
+function escapeAsGo(json: string): string {
+  return json.replace(/[<>&]/gu, (c) => `\\u00${c.charCodeAt(0).toString(16)}`);
+}
+
+/** Reads a member context; null when it is not one. */
+export function decodeMemberContext(context: Uint8Array): MemberContext | null {
+  const text = new TextDecoder().decode(context);
+  const id = /"id"\s*:\s*(\d+)/u.exec(text)?.[1];
+  if (id === undefined) return null;
+  try {
+    const parsed = JSON.parse(text.replace(/("id"\s*:\s*)\d+/u, "$10")) as {
+      peerURLs?: string[] | null;
+      name?: string;
+      isLearner?: boolean;
+      clientURLs?: string[];
+      isPromote?: boolean;
+    };
+    return {
+      id: BigInt(id),
+      name: parsed.name ?? "",
+      peerUrls: parsed.peerURLs ?? [],
+      clientUrls: parsed.clientURLs ?? [],
+      isLearner: parsed.isLearner ?? false,
+      isPromote: parsed.isPromote ?? false,
+    };
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,102 @@
+/**
+ * The index as a file, so that a start need not build it. The file has the index's memory, piece
+ * after piece, then a `Table` in JSON, then the table's length and CRC-32C, four bytes each. It is
+ * never synced: what is not whole fails a checksum. See docs/decisions/0014-index-checkpoint.md.
+ */
+import { crc32c, crc32cUpdate } from "../../../base/crc32c.ts";
+import { MemoryImage } from "../../../base/memory-dump.ts";
+import type { Sliced } from "../../../base/sliced.ts";
+import type { Disk, FileId } from "../../../platform/disk.ts";
+import { sectorSum } from "../../../storage/bolt/checksums/page-checksum.ts";
+import { KeyIndex } from "../index/key-index.ts";
+import type { RestoredIndex } from "./restore.ts";
+
+/** To be raised with every change of the index's memory or of its hash; a test insists on it. */
+export const CHECKPOINT_VERSION = 2;
+const FOOT_BYTES = 8;
+/** Enough for an index of 100 GiB; a damaged length must not take all memory. */
+const TABLE_BYTES_MAX = 64 * 1024 * 1024;
+
+/** What a checkpoint says about itself. */
+export interface Table {
+  readonly version: number;
+  /** The `fingerprint` of the database whose index it is. */
+  readonly fingerprint: string;
+  readonly lastMain: number;
+  readonly numbers: readonly number[];
+  /** A checksum for each piece. */
+  readonly sums: readonly number[];
+}
+
+/** Writes an index, which must not change meanwhile, to the empty `file`. @throws DiskError. */
+export function* writeCheckpoint(
+  disk: Disk,
+  file: FileId,
+  { index, lastMain }: RestoredIndex,
+  fingerprint: string,
+): Sliced<void> {
+  const image = new MemoryImage();
+  index.mirror(image);
+  const sums: number[] = [];
+  let offset = 0;
+  for (const piece of image.pieces) {
+    sums.push(sumOf(piece));
+    disk.writeSync(file, bytesOf(piece), offset);
+    offset += piece.byteLength;
+    yield;
+  }
+  const { numbers } = image;
+  const table: Table = { version: CHECKPOINT_VERSION, fingerprint, lastMain, numbers, sums };
+  const text = Buffer.from(JSON.stringify(table));
+  const foot = Uint32Array.of(text.length, crc32c(text));
+  disk.writeSync(file, Buffer.concat([text, bytesOf(foot)]), offset);
+}
+
+/** The table of a checkpoint; null when it is damaged, or of another version. @throws DiskError. */
+export function* readTable(disk: Disk, file: FileId): Sliced<Table | null> {
+  const footOffset = disk.sizeSync(file) - FOOT_BYTES;
+  if (footOffset < 0) return null;
+  const foot = new Uint32Array(FOOT_BYTES / 4);
+  disk.readSync(file, bytesOf(foot), footOffset);
+  const [length, crc] = foot;
+  if (length === 0 || length > Math.min(footOffset, TABLE_BYTES_MAX)) return null;
+  const text = Buffer.alloc(length);
+  disk.readSync(file, text, footOffset - length);
+  if (crc32c(text) !== crc) return null;
+  yield;
+  try {
+    const table = JSON.parse(text.toString()) as Table;
+    return table.version === CHECKPOINT_VERSION ? table : null;
+  } catch {
+    return null;
+  }
+}
+
+/** The index in a checkpoint with this `table`; null when it is damaged. @throws DiskError. */
+export function* readCheckpoint(
+  disk: Disk,
+  file: FileId,
+  { lastMain, numbers, sums }: Table,
+): Sliced<RestoredIndex | null> {
+  const index = new KeyIndex(0);
+  const image = new MemoryImage(numbers);
+  index.mirror(image);
+  let offset = 0;
+  for (const [at, piece] of image.pieces.entries()) {
+    offset += disk.readSync(file, bytesOf(piece), offset);
+    if (sumOf(piece) !== sums[at]) return null;
+    yield;
+  }
+  return { index, lastMain };
+}
+
+function bytesOf({ buffer, byteOffset, byteLength }: Uint32Array): Uint8Array {
+  return new Uint8Array(buffer, byteOffset, byteLength);
+}
+
+/** The fast sum of pages takes four words at a time; a CRC goes on over the rest. */
+function sumOf(piece: Uint32Array): number {
+  const whole = piece.length - (piece.length % 4);
+  const sum = sectorSum(new Int32Array(piece.buffer, piece.byteOffset, whole), 0, whole);
+  return crc32cUpdate(sum, bytesOf(piece), whole * 4, piece.byteLength);
+}

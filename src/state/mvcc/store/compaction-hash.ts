@@ -1,0 +1,81 @@
+import { crc32cUpdate } from "../../../base/crc32c.ts";
+import type { ChangeCursor } from "../../../storage/backend/backend.ts";
+import { encodeRevision, KEY_BUCKET_NAME } from "./revision-key.ts";
+
+/** How many hashes are remembered (as in etcd). */
+const HASHES_MAX = 10;
+
+/** HashKV at the revision of a compaction, from just before it. */
+export interface CompactedHash {
+  readonly hash: number;
+  readonly hashRevision: number;
+  /** Revision of the compaction before. */
+  readonly compactRevision: number;
+  /**
+   * False when no key existed at the revision. Then etcd's hash, and so this one, depends on
+   * whether a compaction or a request computed it: healthy members may differ.
+   */
+  readonly hasKeys: boolean;
+}
+
+/**
+ * Computes HashKV while a compaction visits the stored changes. Changes that the compaction before
+ * has left count if this one keeps them, or if it keeps nothing at all. Which of the two it is
+ * shows only later, so there are two sums until something is kept.
+ */
+export class CompactionHash {
+  readonly #compactRevision: number;
+  #kept = crc32cUpdate(0, KEY_BUCKET_NAME, 0, KEY_BUCKET_NAME.length);
+  #all = this.#kept;
+  #hasKept = false;
+  #hasKeys = false;
+
+  /** `compactRevision`: that of the compaction before. */
+  constructor(compactRevision: number) {
+    this.#compactRevision = compactRevision;
+  }
+
+  /** Takes the change that the cursor is on. `isKept`: it stays. */
+  add(change: ChangeCursor, isKept: boolean): void {
+    this.#hasKept ||= isKept;
+    const { main, sub, isTombstone } = change;
+    this.#hasKeys ||= isKept && !isTombstone;
+    if (main === this.#compactRevision && isTombstone) return;
+    const key = encodeRevision(main, sub, isTombstone);
+    if (!this.#hasKept) this.#all = extend(this.#all, key, change);
+    if (isKept || main > this.#compactRevision) this.#kept = extend(this.#kept, key, change);
+  }
+
+  finish(hashRevision: number): CompactedHash {
+    const hash = this.#hasKept ? this.#kept : this.#all;
+    return { hash, hashRevision, compactRevision: this.#compactRevision, hasKeys: this.#hasKeys };
+  }
+}
+
+/**
+ * The hashes of the last compactions. They are the same on all members, whatever was compacted
+ * since.
+ */
+export class CompactedHashes {
+  readonly #hashes: CompactedHash[] = [];
+
+  /** The oldest first. */
+  get all(): readonly CompactedHash[] {
+    return this.#hashes;
+  }
+
+  /** Adds a hash; it has a later revision than all before. */
+  add(hash: CompactedHash): void {
+    this.#hashes.push(hash);
+    if (this.#hashes.length > HASHES_MAX) this.#hashes.shift();
+  }
+
+  /** Null when no compaction of that revision is remembered. */
+  at(revision: number): CompactedHash | null {
+    return this.#hashes.find(({ hashRevision }) => hashRevision === revision) ?? null;
+  }
+}
+
+function extend(sum: number, key: Uint8Array, { value }: ChangeCursor): number {
+  return crc32cUpdate(crc32cUpdate(sum, key, 0, key.length), value.bytes, value.start, value.end);
+}

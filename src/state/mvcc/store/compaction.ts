@@ -1,0 +1,173 @@
+import { newSpan } from "../../../base/span.ts";
+import type { Backend, BackendReader, ChangeCursor } from "../../../storage/backend/backend.ts";
+import type { KeyIndex } from "../index/key-index.ts";
+import { readKeyOf } from "../key-value.ts";
+import { NEVER_COMPACTED } from "../types.ts";
+import { decodeMain, encodeRevision, workOf } from "./revision-key.ts";
+import { CompactedHashes, CompactionHash } from "./compaction-hash.ts";
+import type { Views } from "./views.ts";
+
+const META_SCHEDULED = asciiBytes("scheduledCompactRev");
+const META_FINISHED = asciiBytes("finishedCompactRev");
+
+function asciiBytes(text: string): Uint8Array {
+  return Uint8Array.from(text, (letter) => letter.charCodeAt(0));
+}
+
+/** How far a key space was compacted; −1 when it never was. */
+export interface CompactionMarks {
+  /** Reads below this revision fail. */
+  readonly scheduled: number;
+  /** Everything up to this revision is removed. */
+  readonly finished: number;
+}
+
+/** Reads the marks from a backend. */
+export function readCompactionMarks(backend: BackendReader): CompactionMarks {
+  const found = newSpan();
+  const mark = (name: Uint8Array): number =>
+    backend.get("meta", name, found) ? decodeMain(found) : NEVER_COMPACTED;
+  const finished = mark(META_FINISHED);
+  return { scheduled: Math.max(mark(META_SCHEDULED), finished), finished };
+}
+
+type Phase = "idle" | "index" | "storage";
+
+/**
+ * How much work it is to check a key in the index, counted in stored changes; and to pass the place
+ * of a deleted key. Once there were millions of keys, that many places stay. If they cost more, a
+ * compaction would still take as long as then, for its steps have pauses in between.
+ */
+const KEY_COST = 1 / 4;
+const GONE_COST = 1 / 64;
+
+/**
+ * Compaction: a target that counts at once and work that follows in slices. First the index drops
+ * changes, then the stored changes that it has no longer are deleted, in revision order. There is
+ * no set of kept revisions: the index is asked. Both passes are idempotent, so that a restart,
+ * which rebuilds the index from what is stored, may begin anew.
+ *
+ * Invariant C1: nothing is removed that a view open below the target's revision can see.
+ * Invariant C2: `finishedCompactRev` is written after everything it speaks of was deleted, in the
+ * same batch or a later one.
+ */
+export class Compaction {
+  readonly #backend: Backend;
+  readonly #index: KeyIndex;
+  readonly #views: Views;
+  readonly #changes: ChangeCursor;
+  readonly #key = newSpan();
+  #phase: Phase = "idle";
+  #scheduled: number;
+  #finished: number;
+  /** The revision at which the present work compacts; `#scheduled` may already be higher. */
+  #target = NEVER_COMPACTED;
+  #removedBelow: number;
+  #record = 0;
+  /** The hash that is computed on the way to `#hashedTarget`, if any. */
+  #hash: CompactionHash | null = null;
+  #hashedTarget = NEVER_COMPACTED;
+  /** As in etcd, only of compactions that were scheduled when none was under way. */
+  readonly hashes = new CompactedHashes();
+  /** Stored changes that were deleted. */
+  removedChanges = 0;
+
+  /** `marks`: what the last process left; unfinished work goes on with `step`. */
+  constructor(backend: Backend, index: KeyIndex, views: Views, marks: CompactionMarks) {
+    this.#backend = backend;
+    this.#index = index;
+    this.#views = views;
+    this.#changes = backend.changes();
+    this.#finished = marks.finished;
+    this.#scheduled = marks.scheduled;
+    this.#removedBelow = marks.scheduled;
+  }
+
+  get scheduled(): number {
+    return this.#scheduled;
+  }
+
+  get finished(): number {
+    return this.#finished;
+  }
+
+  get isRemovingChanges(): boolean {
+    return this.#phase === "storage";
+  }
+
+  /** The removal of changes below this revision has begun. */
+  get removedBelow(): number {
+    return this.#removedBelow;
+  }
+
+  /**
+   * Schedules a compaction, which takes effect for reads at once. `revision` is above every earlier
+   * one.
+   */
+  schedule(revision: number): void {
+    if (this.#scheduled === this.#finished) {
+      this.#hash = new CompactionHash(this.#finished);
+      this.#hashedTarget = revision;
+    }
+    this.#scheduled = revision;
+    this.#backend.put("meta", META_SCHEDULED, encodeRevision(revision, 0, false));
+  }
+
+  step(keysMax: number): "idle" | "working" | "waiting" {
+    if (this.#phase === "idle") {
+      if (this.#scheduled === this.#finished) return "idle";
+      // Later compactions may be scheduled already, but the one whose hash is wanted is done by
+      // itself.
+      const target = this.#hash === null ? this.#scheduled : this.#hashedTarget;
+      if (this.#views.hasBelow(target)) return "waiting";
+      this.#begin(target);
+    }
+    if (this.#phase === "index") this.#compactIndex(keysMax);
+    else this.#deleteStored(keysMax);
+    return this.#phase === "idle" && this.#scheduled === this.#finished ? "idle" : "working";
+  }
+
+  #begin(target: number): void {
+    this.#target = target;
+    this.#removedBelow = this.#target;
+    this.#phase = "index";
+    this.#record = 1;
+  }
+
+  #compactIndex(keysMax: number): void {
+    const { records } = this.#index;
+    for (let left = keysMax; left > 0 && this.#record < records.top; this.#record++) {
+      const isGone = records.keyLocation(this.#record) === 0;
+      if (!isGone) this.#index.compact(this.#record, this.#target);
+      left -= isGone ? GONE_COST : KEY_COST;
+    }
+    // Records that were added meanwhile have no changes as old as the target.
+    if (this.#record < records.top) return;
+    this.#phase = "storage";
+    this.#changes.seek(0, 0);
+  }
+
+  #deleteStored(changesMax: number): void {
+    const changes = this.#changes;
+    for (let left = changesMax; left > 0; left -= workOf(changes)) {
+      if (!changes.next() || changes.main > this.#target) {
+        this.#finish();
+        return;
+      }
+      readKeyOf(changes.value, this.#key);
+      const isKept = this.#index.has(this.#key, changes.main, changes.sub);
+      this.#hash?.add(changes, isKept);
+      if (isKept) continue;
+      this.#backend.deleteChange(changes.main, changes.sub);
+      this.removedChanges += 1;
+    }
+  }
+
+  #finish(): void {
+    this.#phase = "idle";
+    this.#finished = this.#target;
+    if (this.#hash !== null) this.hashes.add(this.#hash.finish(this.#target));
+    this.#hash = null;
+    this.#backend.put("meta", META_FINISHED, encodeRevision(this.#target, 0, false));
+  }
+}

@@ -1,0 +1,130 @@
+import { crc32cUpdate } from "../../../base/crc32c.ts";
+import { newSpan } from "../../../base/span.ts";
+import type { BackendRoot, ChangeCursor } from "../../../storage/backend/backend.ts";
+import type { KeyIndex } from "../index/key-index.ts";
+import { readKeyOf } from "../key-value.ts";
+import { encodeRevision, KEY_BUCKET_NAME, workOf } from "./revision-key.ts";
+import type { HashJob, RangeCursor, ReadView } from "./store.ts";
+
+/** Parts of a hash job, which closes root and view. */
+export interface HashJobParts {
+  readonly index: KeyIndex;
+  readonly root: BackendRoot;
+  /** A view at the compact revision: the hash has to know what the compaction left there. */
+  readonly view: ReadView;
+  readonly hashRevision: number;
+  /** Open over all keys at the revision of the hash. */
+  readonly live: RangeCursor;
+  readonly compactRevision: number;
+}
+
+/**
+ * HashKV over a root of the backend: CRC-32C over the stored changes up to a revision, in order,
+ * without those that a compaction there would drop. So members that were compacted at different
+ * times still agree.
+ */
+export class RootHashJob implements HashJob {
+  readonly compactRevision: number;
+  readonly hashRevision: number;
+  readonly #parts: HashJobParts;
+  readonly #changes: ChangeCursor;
+  #view: ReadView;
+  readonly #key = newSpan();
+  #hash = crc32cUpdate(0, KEY_BUCKET_NAME, 0, KEY_BUCKET_NAME.length);
+  #state: "looking" | "hashing" = "looking";
+  /** True while it is unknown whether a compaction at the revision would keep anything. */
+  #isKeepSetEmpty = true;
+  #isClosed = false;
+
+  constructor(parts: HashJobParts) {
+    this.#parts = parts;
+    this.compactRevision = parts.compactRevision;
+    this.hashRevision = parts.hashRevision;
+    this.#view = parts.view;
+    this.#changes = parts.root.changes();
+  }
+
+  get hash(): number {
+    return this.#hash;
+  }
+
+  get hasKeys(): boolean {
+    return !this.#isKeepSetEmpty;
+  }
+
+  get isCompacted(): boolean {
+    return this.#view.isCancelled;
+  }
+
+  step(changesMax: number, nowMs: number): boolean {
+    if (this.#isClosed || this.isCompacted) return true;
+    this.#view.touch(nowMs);
+    if (this.#state === "looking") {
+      this.#look(changesMax, nowMs);
+      return false;
+    }
+    for (let left = changesMax; left > 0; left -= workOf(this.#changes)) {
+      if (this.#next()) continue;
+      this.close();
+      return true;
+    }
+    return false;
+  }
+
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#view.close();
+    this.#parts.root.close();
+  }
+
+  /**
+   * Finds out whether a compaction at the revision would keep anything. It keeps the first existing
+   * key, unless the very transaction of the revision deleted that key and put it again: then only
+   * the tombstone counts.
+   */
+  #look(keysMax: number, nowMs: number): void {
+    const { live, index } = this.#parts;
+    live.skipsLeft = keysMax;
+    for (let i = 0; i < keysMax; i++) {
+      if (!live.next()) {
+        if (live.isPaused) return;
+        this.#state = "hashing";
+        return;
+      }
+      live.readKey(this.#key);
+      const change = { main: live.modRevision, sub: live.sub };
+      if (!index.isInHashSet(this.#key, this.hashRevision, change)) continue;
+      this.#isKeepSetEmpty = false;
+      this.#state = "hashing";
+      // Compactions up to the revision itself need not wait for this job.
+      const view = this.#view;
+      this.#view = view.another(this.hashRevision, nowMs);
+      view.close();
+      return;
+    }
+  }
+
+  #next(): boolean {
+    const changes = this.#changes;
+    if (!changes.next() || changes.main > this.hashRevision) return false;
+    if (!this.#isIncluded()) return true;
+    const key = encodeRevision(changes.main, changes.sub, changes.isTombstone);
+    const { bytes, start, end } = changes.value;
+    this.#hash = crc32cUpdate(crc32cUpdate(this.#hash, key, 0, key.length), bytes, start, end);
+    return true;
+  }
+
+  #isIncluded(): boolean {
+    const changes = this.#changes;
+    const compacted = this.compactRevision;
+    if (changes.main > compacted) return true;
+    if (changes.main === compacted && changes.isTombstone) return false;
+    readKeyOf(changes.value, this.#key);
+    // If nothing would be kept, etcd hashes everything that is stored, and the result depends on
+    // how far its compaction is. Members with the same history must not differ, so here the result
+    // is always that after a finished compaction.
+    const revision = this.#isKeepSetEmpty ? compacted : this.hashRevision;
+    return this.#parts.index.isInHashSet(this.#key, revision, changes);
+  }
+}

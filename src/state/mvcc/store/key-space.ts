@@ -1,0 +1,12 @@
+import type { Backend, ChangeBatch } from "../../../storage/backend/backend.ts";
+import type { KeyIndex } from "../index/key-index.ts";
+
+/** What cursors, measures and jobs need from the store that made them. */
+export interface KeySpace {
+  readonly backend: Backend;
+  readonly index: KeyIndex;
+  /** For all cursors, each within one call. The larger, the more pages are read at a time. */
+  readonly batch: ChangeBatch;
+  /** Below this revision reads may miss changes that were compacted away. */
+  readonly removedBelow: number;
+}

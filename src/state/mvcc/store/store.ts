@@ -1,0 +1,334 @@
+import type { ByteSpan } from "../../../base/span.ts";
+import type { Backend, ChangeCursor } from "../../../storage/backend/backend.ts";
+import type { RestoredIndex } from "./restore.ts";
+import type { CompactedHash } from "./compaction-hash.ts";
+import type { KeyLookup } from "./key-lookup.ts";
+import type { Prefetch } from "../index/prefetch.ts";
+import type { KeyRange, KeyState, LeaseChange, RevisionError } from "../types.ts";
+
+/** A view that nobody used for this long is cancelled, so that compaction cannot be held up. */
+export const VIEW_IDLE_MAX_MS = 30_000;
+/**
+ * Bytes of a reply that a reader has to take to count as using its view. Together with
+ * VIEW_IDLE_MAX_MS this is 35 kB/s, slower than any network on which etcd runs. Without it, one
+ * byte every few seconds would hold up compaction for ever.
+ */
+export const VIEW_PROGRESS_BYTES = 1024 * 1024;
+
+/** Options of `openStore`. */
+export interface KvStoreOptions {
+  /** The store is rebuilt from its contents; nobody else may write its `key` bucket. */
+  readonly backend: Backend;
+  /** Any number; random in production, so that clients cannot fill a single hash bucket. */
+  readonly hashSeed: number;
+  /** The index of exactly this backend, if it is built already. */
+  readonly restored?: RestoredIndex;
+  /**
+   * Called once per published revision with the number of its changes (subs 0 to changes − 1), to
+   * be read with `readChange`. Must not write to the store.
+   */
+  readonly onPublish?: (revision: number, changes: number) => void;
+  /**
+   * Called inside put and delete for keys that have a lease before or after it. For leases that
+   * exist when the store is opened, see `reportLeases`.
+   */
+  readonly onLeaseChange?: (change: LeaseChange) => void;
+}
+
+/**
+ * The keys with all their revisions: what etcd calls mvcc. They are stored in a Backend, with an
+ * index in packed memory. Everything is synchronous; nothing here waits or knows the time.
+ *
+ * Reading: `find` for one key, RangeCursor and RangeMeasure for ranges; all take the revision to
+ * read at, which `checkRevision` must have passed. Reads over several turns hold a ReadView.
+ *
+ * Writing: begin, any number of put/delete, end. Changes go to revision currentRevision + 1 and are
+ * seen by reads at `readRevision` at once; nobody else sees them before `end`.
+ */
+export interface KvStore {
+  /** The newest published revision; 1 for an empty store. */
+  readonly currentRevision: number;
+  /** Reads below it fail; −1 when never compacted. */
+  readonly compactRevision: number;
+  /**
+   * The revision for reads of the newest state: inside a write the one being written, else the
+   * current one.
+   */
+  readonly readRevision: number;
+
+  /**
+   * Whether a client may read at `revision` > 0: future above currentRevision, compacted below
+   * compactRevision, which itself is readable.
+   */
+  checkRevision(revision: number): RevisionError | null;
+
+  /** The state of one key at `atRevision`; false, and `out` untouched, when it is absent there. */
+  find(key: ByteSpan, atRevision: number, out: KeyState): boolean;
+  /**
+   * The encoded mvccpb.KeyValue of a state that `find` or a cursor gave; fills `out`, valid until
+   * the next call that writes or compacts. False only if compaction removed it since.
+   */
+  readKeyValue(state: KeyState, out: ByteSpan): boolean;
+  /**
+   * The stored bytes of one change: a KeyValue or, for a tombstone, a KeyValue with the key only.
+   */
+  readChange(revision: number, sub: number, out: ByteSpan): "put" | "tombstone" | null;
+
+  /**
+   * Fills `out` with the key that `onLeaseChange` gave this id, which must be live; valid until the
+   * next write or compaction step.
+   */
+  keyOf(keyId: number, out: ByteSpan): void;
+
+  /**
+   * A cursor over the stored changes, including those of an open write. Compaction may remove any
+   * that no ReadView protects.
+   */
+  newChangeCursor(): ChangeCursor;
+
+  /** A reusable cursor; make few and keep them. */
+  newCursor(): RangeCursor;
+  newMeasure(): RangeMeasure;
+  /** A reusable reader of many single keys. */
+  newLookup(): KeyLookup;
+  /** A reusable means to have keys at hand that are about to be written. */
+  newPrefetch(): Prefetch;
+
+  /** Pins a revision, so that reads at it go on whatever is compacted meanwhile. */
+  openView(revision: number, nowMs: number): ReadView | RevisionError;
+  /** Cancels views idle for longer than VIEW_IDLE_MAX_MS; returns how many. */
+  expireViews(nowMs: number): number;
+
+  /** Opens a write; returns the revision its changes will have. Asserts that none is open. */
+  begin(): number;
+  /**
+   * Puts one key; neither span is kept. `lease` is the whole id as the client sent it (signed 64
+   * bits), 0n for none. The key must not be empty (asserted).
+   */
+  put(key: ByteSpan, value: ByteSpan, lease: bigint): void;
+  /**
+   * As `put`, with the value and/or lease that the key has now (`ignore_value`, `ignore_lease`);
+   * false when the key is absent.
+   */
+  putAgain(key: ByteSpan, again: PutAgain): boolean;
+  /** Deletes one key; false, and no change, when absent. */
+  delete(key: ByteSpan): boolean;
+  /**
+   * Deletes up to `keysMax` keys of the range in key order; returns how many. Fewer than `keysMax`
+   * means that the range is now empty, so a long deletion is a loop over ticks.
+   */
+  deleteRange(range: KeyRange, keysMax: number): number;
+  /** Changes written since `begin`; 0 outside a write. */
+  readonly pendingChanges: number;
+  /** Publishes; returns currentRevision, which grew by one if anything was written. */
+  end(): number;
+
+  /**
+   * Starts a compaction: it takes effect for reads at once, is recorded in the backend's open batch
+   * (the caller commits it), and is carried out by `compactStep`. Outside of writes only.
+   */
+  compact(revision: number): RevisionError | null;
+  /**
+   * Does a slice of the compaction work: about as much as `keysMax` stored revisions take (1,000 of
+   * them take well below 1 ms). It writes to the backend's open batch, which the caller commits.
+   * Returns what is left to do; "waiting" means that older views are still open: call again later.
+   */
+  compactStep(keysMax: number): "idle" | "working" | "waiting";
+  /**
+   * The last compaction whose work is finished, −1 when none is. The mark is then in the open
+   * batch; for physical=true the caller commits it and waits until it is durable.
+   */
+  readonly finishedCompactRevision: number;
+
+  /**
+   * HashKV at the revision of one of the last compactions, from just before it; null when none is
+   * remembered. Unlike other hashes it stays available, whatever is compacted later.
+   */
+  compactedHash(revision: number): CompactedHash | null;
+  /** All remembered hashes of compactions, the oldest first. */
+  compactedHashes(): readonly CompactedHash[];
+
+  /** Computes HashKV at `revision` (checked by the caller; > 0) in slices. */
+  newHash(revision: number, nowMs: number): HashJob;
+
+  /**
+   * Background work that makes the memory of removed keys usable again; moves about `maxBytes`.
+   * True while there is more to do. The backend has a `maintain` of its own.
+   */
+  maintain(maxBytes: number): boolean;
+
+  /** For metrics. Those who carry out requests count here: the store sees only their pieces. */
+  readonly counts: OperationCounts;
+  /** Views that are open. */
+  readonly openViews: number;
+  /** Stored changes that compactions have removed since the store was opened. */
+  readonly removedChanges: number;
+  /** True when the next `compactStep` works on the backend, false when on the index. */
+  readonly isRemovingChanges: boolean;
+
+  /** Live keys at the published revision. */
+  readonly keyCount: number;
+  /** Memory of the index in bytes: allocated, and how much of that is in use. */
+  readonly indexBytes: number;
+  readonly indexBytesInUse: number;
+}
+
+/** Operations since the store was opened, counted as etcd does: see docs/metrics.md. */
+export interface OperationCounts {
+  puts: number;
+  /** Of keys and values. */
+  putBytes: number;
+  deletes: number;
+  ranges: number;
+  /** Reads and writes of more than one operation. */
+  txns: number;
+}
+
+/** What `putAgain` takes from the request; the rest stays as the key has it. */
+export interface PutAgain {
+  /** undefined: keep the value (ignore_value). */
+  readonly value?: ByteSpan;
+  /** undefined: keep the lease (ignore_lease). */
+  readonly lease?: bigint;
+}
+
+/**
+ * Walks a range in key order at one revision. It remembers its place by key, so puts, deletes and
+ * compaction between two calls do not change what it yields. After `next` has returned true, its
+ * KeyState fields describe the entry. Pass the cursor itself to `readKeyValue`.
+ */
+export interface RangeCursor extends KeyState {
+  /**
+   * Goes before the first key. The bytes of `range` are not copied: they must stay as they are
+   * while the cursor is used. `atRevision` as for `find`.
+   */
+  open(range: KeyRange, atRevision: number): void;
+  /** As `open`, going on after `key`, the last one that was read. */
+  openAfter(range: KeyRange, atRevision: number, key: ByteSpan): void;
+  /**
+   * False at the end, when it pauses (`isPaused`), or when the revision is no longer there: then
+   * `isCompacted` is true.
+   */
+  next(): boolean;
+  /**
+   * As up to `kvsMax` calls of `next`, but faster; adds the entries, and the bytes that
+   * `copyFramed` would make of them, to `passed`. Returns what the last call would.
+   */
+  pass(kvsMax: number, passed: Passed): boolean;
+  readonly isCompacted: boolean;
+  /**
+   * How many keys that do not exist at the revision (or leaves) it may still pass over before it
+   * pauses; Infinity after `open`. To be set before each slice of work: a million such keys take 50
+   * ms. Keys that exist do not count, as the caller sees them.
+   */
+  skipsLeft: number;
+  /** True when the last call ended early, neither at the end nor full: call again to go on. */
+  readonly isPaused: boolean;
+  /** Fills `out` with the key, valid until the next write or compaction step. */
+  readKey(out: ByteSpan): void;
+  /**
+   * Copies entries as elements of a repeated field, tag byte, length, KeyValue, into
+   * `target[offset, limit)`: at most `kvsMax`, and whole ones only. Stops early at the end of the
+   * range. The result of `open` is as if `next` had yielded them.
+   */
+  copyFramed(copy: FramedCopy): void;
+  /** As `copyFramed`, each KeyValue without value and lease, made from the index alone. */
+  copyFramedKeys(copy: FramedCopy): void;
+}
+
+/** What a cursor has passed over. */
+export interface Passed {
+  keys: number;
+  framedBytes: number;
+}
+
+/** Input and output of a copy; reuse it. */
+export interface FramedCopy {
+  target: Uint8Array;
+  /** In: where to begin. Out: behind the last entry copied. */
+  offset: number;
+  /** Exclusive. */
+  limit: number;
+  /** One-byte protobuf tag of the repeated field. */
+  tag: number;
+  /** In: how many at most. */
+  kvsMax: number;
+  /** Out: how many were copied. */
+  kvs: number;
+  /**
+   * Out: the range is exhausted (or `isCompacted`). When false and kvs is 0, the next does not fit,
+   * or the cursor `isPaused`.
+   */
+  isAtEnd: boolean;
+}
+
+/**
+ * Counts the keys of a range and the size of its reply, from the index alone: whole leaves at a
+ * time for recent revisions. It remembers its place by key, as RangeCursor does.
+ */
+export interface RangeMeasure {
+  /**
+   * `kvsMax`: how many entries to add to the sizes, Infinity for all; the count always covers the
+   * whole range. The bytes of `range` must stay as they are until it is finished.
+   */
+  open(range: KeyRange, atRevision: number, kvsMax: number): void;
+  /**
+   * Looks at no more than about `keysMax` keys or leaves; true when finished (or `isCompacted`).
+   */
+  step(keysMax: number): boolean;
+  readonly isCompacted: boolean;
+  /** Keys in the range. */
+  readonly count: number;
+  /** Entries added to the sizes: min(count, kvsMax). */
+  readonly kvs: number;
+  /**
+   * Bytes of those as elements of a repeated field with a one-byte tag: what `copyFramed` writes.
+   */
+  readonly framedBytes: number;
+  /** The same for `copyFramedKeys`. */
+  readonly framedKeysBytes: number;
+}
+
+/**
+ * Protects a revision from compaction. A compaction takes effect for new readers at once
+ * (checkRevision fails), but removes nothing that this view can see before it is closed or
+ * cancelled.
+ */
+export interface ReadView {
+  readonly revision: number;
+  /**
+   * True when it was cancelled because nobody used it. Cursors at its revision then report
+   * `isCompacted` once the changes are removed.
+   */
+  readonly isCancelled: boolean;
+  /** Marks it as in use. For work that ends by itself, not while waiting for a reader. */
+  touch(nowMs: number): void;
+  /** A reader took so many bytes; each VIEW_PROGRESS_BYTES of them count as a touch. */
+  taken(bytes: number, nowMs: number): void;
+  /**
+   * Opens another view, at this revision or a later one. If this view is cancelled, so is the new
+   * one.
+   */
+  another(revision: number, nowMs: number): ReadView;
+  /** Idempotent. */
+  close(): void;
+}
+
+/**
+ * Computes HashKV in slices, over one state of the backend. It protects that, with a view of its
+ * own, until it is finished, closed, or cancelled because nobody used it.
+ */
+export interface HashJob {
+  /** Looks at about `changesMax` stored changes; true when finished, or `isCompacted`. */
+  step(changesMax: number, nowMs: number): boolean;
+  /** The CRC-32C, once finished. */
+  readonly hash: number;
+  readonly hashRevision: number;
+  readonly compactRevision: number;
+  /** Once finished: see `CompactedHash`. */
+  readonly hasKeys: boolean;
+  /** True when it paused for too long: start again. */
+  readonly isCompacted: boolean;
+  /** Idempotent. */
+  close(): void;
+}

@@ -1,0 +1,238 @@
+import { assert } from "../../../base/assert.ts";
+import { Queue } from "../../../base/queue.ts";
+import type { KvStore } from "../store/store.ts";
+import { CatchUp } from "./catch-up.ts";
+import { Pass } from "./watcher-group.ts";
+import type { Watcher, WatcherState } from "./watcher.ts";
+
+/** Watchers that are added or removed in one step: 0.1 ms. */
+const WATCHERS_PER_STEP = 64;
+/** Number of kinds of work besides that for live watchers; they take turns. */
+const OTHER_WORK = 4;
+
+/** Options of `WatchHub`. */
+export interface WatchHubOptions {
+  readonly store: KvStore;
+  /** Any number, which clients cannot know. */
+  readonly hashSeed: number;
+  /** Called whenever there is work for `stepLive` or `stepOthers`. */
+  readonly onWork: () => void;
+}
+
+/**
+ * All watchers of a key space. Live ones get new changes, in order. Those that are behind first get
+ * the stored history, and then become live, without gap or duplicate.
+ */
+export class WatchHub {
+  readonly #store: KvStore;
+  readonly #onWork: () => void;
+  readonly #live: Pass;
+  readonly #catchUp: CatchUp;
+  /** Watchers that still have to be sorted in. */
+  readonly #arrivals = new Set<Watcher>();
+  /** Owners that have gone; their watchers are removed in steps. */
+  readonly #leaving = new Queue<Iterator<Watcher>>();
+  /** Watchers whose owner has room again; they go on in steps, too. */
+  readonly #resuming = new Queue<Iterator<Watcher>>();
+  readonly #removeOne = (watcher: Watcher): void => this.remove(watcher);
+  readonly #resumeOne = (watcher: Watcher): void => {
+    if (watcher.state === "parked") this.#arrive(watcher);
+  };
+  #nextWork = 0;
+  #watchers = 0;
+  #slow = 0;
+
+  constructor({ store, hashSeed, onWork }: WatchHubOptions) {
+    this.#store = store;
+    this.#onWork = onWork;
+    const passes = {
+      store,
+      hashSeed,
+      onScheduled: (watcher: Watcher) => this.#setState(watcher, "scheduled"),
+      onRefused: (watcher: Watcher) => this.#setState(watcher, "parked"),
+    };
+    const onJoined = (watcher: Watcher): void => this.#setState(watcher, "live");
+    this.#live = new Pass({ ...passes, isLive: true, onJoined }, store.currentRevision);
+    this.#catchUp = new CatchUp({
+      ...passes,
+      live: this.#live,
+      onJoined: (watcher) => this.#setState(watcher, "behind"),
+      onCaughtUp: (watcher) => this.#live.join(watcher),
+      onLost: (watcher) => this.#arrive(watcher),
+    });
+  }
+
+  /** Watchers that were added and not removed. */
+  get watchers(): number {
+    return this.#watchers;
+  }
+
+  /** Number of watchers that catch up or wait for room. */
+  get slowWatchers(): number {
+    return this.#slow;
+  }
+
+  /** Live watchers have had all events up to this revision. */
+  get position(): number {
+    return this.#live.isEmpty ? this.#store.currentRevision : this.#live.position;
+  }
+
+  /** True when some live watchers may have had later events than `position`. */
+  get isTelling(): boolean {
+    return this.#live.isFlushing;
+  }
+
+  /** The store has a new revision. */
+  published(nowMs: number): void {
+    if (this.#live.isEmpty) return;
+    this.#live.pin(nowMs);
+    this.#onWork();
+  }
+
+  /** Adds a watcher, which will get all events from revision `from` > 0 on. */
+  add(watcher: Watcher, from: number): void {
+    watcher.from = from;
+    this.#watchers += 1;
+    if (from > this.#store.currentRevision) this.#joinLive(watcher);
+    else this.#arrive(watcher);
+  }
+
+  /** Removes a watcher; it gets nothing more. */
+  remove(watcher: Watcher): void {
+    if (watcher.state === "gone") return;
+    this.#takeOut(watcher);
+    this.#setState(watcher, "gone");
+    this.#watchers -= 1;
+    // Without live watchers nobody needs the history that is protected for them.
+    if (this.#live.isEmpty) this.#onWork();
+  }
+
+  /**
+   * Removes many watchers, in steps. Until then their owner has to accept events and ignore them.
+   */
+  removeAll(watchers: Iterator<Watcher>): void {
+    this.#leaving.push(watchers);
+    this.#onWork();
+  }
+
+  /** The owner of parked watchers has room again: they go on, in steps. */
+  resumeAll(watchers: Iterator<Watcher>): void {
+    this.#resuming.push(watchers);
+    this.#onWork();
+  }
+
+  /** The owner of a parked watcher has sent it all events up to `revision`. */
+  wasTold(watcher: Watcher, revision: number): void {
+    assert(watcher.state === "parked", "watch: only who is parked can be told by others");
+    watcher.from = revision + 1;
+  }
+
+  /** Sends events to live watchers for well below a millisecond; false when there are no more. */
+  stepLive(nowMs: number): boolean {
+    const live = this.#live;
+    if (live.loses()) this.#evictLive();
+    if (live.isEmpty && live.isIdle) {
+      live.close();
+      return false;
+    }
+    return live.step(this.#store.currentRevision, nowMs);
+  }
+
+  /** Does a piece of the other work, as short; false when there is none now. */
+  stepOthers(nowMs: number): boolean {
+    for (let tried = 0; tried < OTHER_WORK; tried += 1) {
+      this.#nextWork = (this.#nextWork + 1) % OTHER_WORK;
+      if (this.#stepOther(this.#nextWork, nowMs)) return true;
+    }
+    return false;
+  }
+
+  #stepOther(work: number, nowMs: number): boolean {
+    switch (work) {
+      case 0:
+        return this.#sortIn();
+      case 1:
+        return this.#catchUp.step(nowMs);
+      case 2:
+        return this.#forSome(this.#resuming, this.#resumeOne);
+      default:
+        return this.#forSome(this.#leaving, this.#removeOne);
+    }
+  }
+
+  /** False when nobody waits. */
+  #sortIn(): boolean {
+    let left = WATCHERS_PER_STEP;
+    for (const watcher of this.#arrivals) {
+      if (left === 0) break;
+      left -= 1;
+      this.#arrivals.delete(watcher);
+      const { compactRevision, currentRevision } = this.#store;
+      if (watcher.from < compactRevision) {
+        this.#setState(watcher, "compacted");
+        watcher.owner.compacted(watcher, compactRevision);
+      } else if (watcher.from > currentRevision) this.#joinLive(watcher);
+      else this.#catchUp.add(watcher);
+    }
+    return left < WATCHERS_PER_STEP;
+  }
+
+  /** False when there is nobody. */
+  #forSome(iterators: Queue<Iterator<Watcher>>, act: (watcher: Watcher) => void): boolean {
+    const iterator = iterators.peek();
+    if (iterator === undefined) return false;
+    for (let left = WATCHERS_PER_STEP; left > 0; left -= 1) {
+      const { value, done } = iterator.next();
+      if (done === true) {
+        iterators.shift();
+        return true;
+      }
+      act(value);
+    }
+    return true;
+  }
+
+  /** It paused for too long, so its history may be compacted away. */
+  #evictLive(): void {
+    for (let watcher = this.#live.first; watcher !== null; watcher = this.#live.first) {
+      if (watcher.interest !== null) watcher.from = this.#live.position + 1;
+      // Watchers that wait for a future revision are not behind.
+      else if (watcher.from > this.#store.currentRevision) break;
+      this.#live.leave(watcher);
+      this.#arrive(watcher);
+    }
+  }
+
+  #joinLive(watcher: Watcher): void {
+    const live = this.#live;
+    if (live.isEmpty && live.isIdle) live.restart(this.#store.currentRevision);
+    live.join(watcher);
+  }
+
+  #arrive(watcher: Watcher): void {
+    this.#setState(watcher, "waiting");
+    this.#arrivals.add(watcher);
+    this.#onWork();
+  }
+
+  #takeOut(watcher: Watcher): void {
+    if (watcher.home !== null) watcher.home.leave(watcher);
+    else if (watcher.state === "waiting") {
+      this.#arrivals.delete(watcher);
+      this.#catchUp.forget(watcher);
+    }
+  }
+
+  #setState(watcher: Watcher, state: WatcherState): void {
+    const { owner } = watcher;
+    if (watcher.state === "live") owner.liveWatchers -= 1;
+    if (isSlow(watcher.state)) this.#slow -= 1;
+    if (state === "live") owner.liveWatchers += 1;
+    if (isSlow(state)) this.#slow += 1;
+    watcher.state = state;
+  }
+}
+
+function isSlow(state: WatcherState): boolean {
+  return state === "behind" || state === "waiting" || state === "parked";
+}

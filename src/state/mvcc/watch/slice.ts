@@ -1,0 +1,211 @@
+import { ByteWriter } from "../../../base/byte-writer.ts";
+import type { KvStore, ReadView } from "../store/store.ts";
+import { EventEncoder } from "./event-encoder.ts";
+import type { Interests } from "./subscriptions.ts";
+import { type Delivery, type Interest, WatchFlag, type Watcher } from "./watcher.ts";
+import type { ChangeCursor } from "../../../storage/backend/backend.ts";
+
+/**
+ * Bytes of events that are kept in memory for one watcher in one slice. If there are more, they are
+ * read again from the store while their reader takes them, so that a deletion of a million keys
+ * costs no memory per reader.
+ */
+export const HELD_EVENT_BYTES_MAX = 128 * 1024;
+/**
+ * The same limit for all watchers of a pass together. A revision is always one slice, however
+ * large, and may have a different large event for each watcher. Letting the buffer grow further
+ * would also take milliseconds.
+ */
+const SLICE_HELD_BYTES_MAX = 4 * 1024 * 1024;
+
+/** Copying 4 KiB takes as long as a small delivery, some 0.5 µs. */
+const COPY_BYTES_LOG2 = 12;
+/** To begin reading events again from the store takes as long as this many deliveries. */
+const LARGE_COST = 64;
+
+/** The forms of an event: with and without prev_kv. */
+const FORMS = 2;
+
+/**
+ * Some whole revisions on their way to the watchers of a pass. First the changes are added: each
+ * event is encoded once per form, and linked to the interests that want it. Then the watchers of
+ * those interests get their events.
+ */
+export class Slice implements Delivery {
+  first = 0;
+  last = 0;
+  isLive = false;
+  eventMain = 0;
+  eventSub = 0;
+  events = 0;
+  eventBytes = 0;
+  body: Uint8Array | null = null;
+  view!: ReadView;
+  /** Number of revisions that have an event for some watcher. */
+  revisions = 0;
+  /** Bytes of all events, kept in memory or not, each form counted once. */
+  bytes = 0;
+  readonly encoder: EventEncoder;
+  readonly #interests: Interests;
+  readonly #touched: Interest[] = [];
+  readonly #found: Interest[] = [];
+  /** Encoded events, one behind the other. */
+  readonly #arena = new ByteWriter();
+  readonly #starts: number[] = [];
+  readonly #ends: number[] = [];
+  /** Linked lists of encoded events: the event's number, and the next link. */
+  readonly #linkEvents: number[] = [];
+  readonly #nextLinks: number[] = [];
+  /** The present event's number without and with prev_kv; −1: not encoded. */
+  readonly #forms: number[] = [-1, -1];
+  readonly #sizes: number[] = [0, 0];
+  readonly #joined = new ByteWriter();
+  #interestAt = 0;
+  #watcherAt = 0;
+  #lastRevision = 0;
+
+  constructor(store: KvStore, interests: Interests) {
+    this.encoder = new EventEncoder(store);
+    this.#interests = interests;
+  }
+
+  get isEmpty(): boolean {
+    return this.#touched.length === 0;
+  }
+
+  /** Begins a new slice at revision `first`; `view` protects what it needs. */
+  begin(first: number, view: ReadView): void {
+    this.first = first;
+    this.view = view;
+    this.encoder.prevFrom = view.revision;
+    this.last = 0;
+    this.revisions = this.bytes = 0;
+    this.#lastRevision = 0;
+    this.#interestAt = this.#watcherAt = 0;
+    this.#arena.reset();
+    this.#starts.length = this.#ends.length = 0;
+    this.#linkEvents.length = this.#nextLinks.length = 0;
+  }
+
+  /** Adds the change that `cursor` is on. */
+  add(cursor: ChangeCursor): void {
+    const { encoder } = this;
+    encoder.load(cursor);
+    const found = this.#found;
+    this.#interests.match(encoder.key, found);
+    if (found.length === 0) return;
+    const unwanted = encoder.isDelete ? WatchFlag.noDelete : WatchFlag.noPut;
+    for (let form = 0; form < FORMS; form += 1) {
+      this.#forms[form] = -1;
+      this.#sizes[form] = 0;
+    }
+    for (const interest of found) {
+      const { flags } = interest.spec;
+      if ((flags & unwanted) === 0) this.#link(interest, (flags & WatchFlag.prevKv) === 0 ? 0 : 1);
+    }
+  }
+
+  #link(interest: Interest, form: number): void {
+    const { encoder } = this;
+    if (this.#sizes[form] === 0) {
+      this.#sizes[form] = encoder.size(form === 1);
+      this.bytes += this.#sizes[form]!;
+    }
+    if (interest.events === 0) {
+      this.#touched.push(interest);
+      interest.eventMain = encoder.main;
+      interest.eventSub = encoder.sub;
+    }
+    interest.events += 1;
+    interest.eventBytes += this.#sizes[form]!;
+    if (encoder.main !== this.#lastRevision) {
+      this.#lastRevision = encoder.main;
+      this.revisions += 1;
+    }
+    interest.isHeld &&= interest.eventBytes <= HELD_EVENT_BYTES_MAX && this.#hasRoom(form);
+    if (!interest.isHeld) return;
+    if (this.#forms[form] === -1) {
+      this.#forms[form] = this.#starts.push(this.#arena.length) - 1;
+      encoder.write(form === 1, this.#arena);
+      this.#ends.push(this.#arena.length);
+    }
+    const link = this.#linkEvents.push(this.#forms[form]!) - 1;
+    this.#nextLinks.push(-1);
+    if (interest.lastLink === -1) interest.firstLink = link;
+    else this.#nextLinks[interest.lastLink] = link;
+    interest.lastLink = link;
+  }
+
+  #hasRoom(form: number): boolean {
+    if (this.#forms[form] !== -1) return true;
+    return this.#arena.length + this.#sizes[form]! <= SLICE_HELD_BYTES_MAX;
+  }
+
+  /**
+   * Gives up to `deliveriesMax` watchers their events; true when all have them. `refused` is called
+   * for each watcher that did not take them.
+   */
+  flush(deliveriesMax: number, refused: (watcher: Watcher) => void): boolean {
+    let left = deliveriesMax;
+    while (this.#interestAt < this.#touched.length) {
+      const interest = this.#touched[this.#interestAt]!;
+      const { watchers } = interest;
+      if (this.#watcherAt === 0 || this.body === null) this.#putTogether(interest);
+      const cost = this.#costOfDelivery();
+      for (; this.#watcherAt < watchers.length; this.#watcherAt += 1) {
+        if (left === 0) return false;
+        const watcher = watchers[this.#watcherAt]!;
+        if (watcher === null) continue;
+        left = Math.max(0, left - cost);
+        if (!watcher.owner.deliver(watcher, this)) refused(watcher);
+      }
+      this.#done(interest);
+      this.#interestAt += 1;
+      this.#watcherAt = 0;
+    }
+    this.#touched.length = 0;
+    return true;
+  }
+
+  /** The work of the present delivery, counted in small deliveries. */
+  #costOfDelivery(): number {
+    return this.body === null ? LARGE_COST : 1 + (this.eventBytes >>> COPY_BYTES_LOG2);
+  }
+
+  /** Drops everything that was added. */
+  abandon(): void {
+    for (const interest of this.#touched) this.#done(interest);
+    this.#touched.length = 0;
+  }
+
+  #done(interest: Interest): void {
+    interest.firstLink = interest.lastLink = -1;
+    interest.events = interest.eventBytes = 0;
+    interest.isHeld = true;
+    this.#interests.closeUp(interest);
+  }
+
+  /** Fills in the fields of Delivery for the watchers of an interest. */
+  #putTogether(interest: Interest): void {
+    this.eventMain = interest.eventMain;
+    this.eventSub = interest.eventSub;
+    this.events = interest.events;
+    this.eventBytes = interest.eventBytes;
+    this.body = null;
+    if (!interest.isHeld) return;
+    const arena = this.#arena.bytes;
+    const { firstLink } = interest;
+    if (this.#nextLinks[firstLink] === -1) {
+      const event = this.#linkEvents[firstLink]!;
+      this.body = arena.subarray(this.#starts[event]!, this.#ends[event]!);
+      return;
+    }
+    const joined = this.#joined;
+    joined.reset();
+    for (let link = firstLink; link !== -1; link = this.#nextLinks[link]!) {
+      const event = this.#linkEvents[link]!;
+      joined.raw(arena, this.#starts[event]!, this.#ends[event]!);
+    }
+    this.body = joined.bytes.subarray(0, joined.length);
+  }
+}

@@ -1,0 +1,260 @@
+import { assert } from "../../../base/assert.ts";
+import type { ChangeCursor } from "../../../storage/backend/backend.ts";
+import type { KvStore, ReadView } from "../store/store.ts";
+import { Interests } from "./subscriptions.ts";
+import { Slice } from "./slice.ts";
+import { StartHeap } from "./start-heap.ts";
+import type { Interest, Watcher, WatcherHome } from "./watcher.ts";
+
+/** Stored changes looked at in one step: 0.1 to 0.3 ms. */
+const CHANGES_PER_STEP = 128;
+/** Deliveries in one step: 0.1 ms. */
+const DELIVERIES_PER_STEP = 128;
+/** Revisions in one response of a watcher that catches up, at most: etcd's number. */
+const REVISIONS_PER_SLICE = 1000;
+/** Bytes of events after which a slice ends with its revision: half of what a stream queues. */
+const SLICE_BYTES = 32 * 1024;
+/**
+ * A watcher that is at most this many revisions behind gets a response for each revision, as one
+ * that is not behind at all. One that cannot keep up with that gets several in one response, as
+ * when catching up.
+ */
+const SINGLE_REVISIONS_MAX = 16;
+
+/** Options of `Pass`. */
+export interface PassOptions {
+  readonly store: KvStore;
+  readonly hashSeed: number;
+  /** True for the pass of live watchers. */
+  readonly isLive: boolean;
+  /** A watcher has joined, but begins at a later revision … */
+  readonly onScheduled: (watcher: Watcher) => void;
+  /** … and now the pass has reached that revision. */
+  readonly onJoined: (watcher: Watcher) => void;
+  /** A watcher had no room for its events and has left the pass; it goes on at its `from`. */
+  readonly onRefused: (watcher: Watcher) => void;
+}
+
+/**
+ * Goes through the stored changes in the order of their revisions, and gives each watcher that has
+ * joined its events, in slices of whole revisions. There is one pass for new changes, and some for
+ * watchers that catch up.
+ *
+ * Invariant: all watchers in `#interests` have had every event up to `position`, and of later ones
+ * only those of the slice under way.
+ */
+export class Pass implements WatcherHome {
+  /** All events up to this revision were sent. */
+  position: number;
+  readonly #options: PassOptions;
+  readonly #interests: Interests;
+  readonly #scheduled = new StartHeap<Watcher>();
+  readonly #slice: Slice;
+  readonly #cursor: ChangeCursor;
+  #state: "idle" | "gathering" | "flushing" = "idle";
+  /** The slice under way goes no further. */
+  #limit = 0;
+  /** True when each revision with events is a slice of its own. */
+  #isSingle = false;
+  /** The revision of the change that was added last. */
+  #revision = 0;
+  /** The next revision that the cursor will yield; −1: it has to be placed first. */
+  #cursorAt = -1;
+  #view: ReadView | null = null;
+
+  constructor(options: PassOptions, position: number) {
+    const { store, hashSeed } = options;
+    this.#options = options;
+    this.position = position;
+    this.#interests = new Interests(hashSeed);
+    this.#slice = new Slice(store, this.#interests);
+    this.#cursor = store.newChangeCursor();
+  }
+
+  /** Changes up to here are matched to watchers; a watcher that joins gets only later ones. */
+  get reached(): number {
+    return this.#state === "flushing" ? this.#slice.last : this.position;
+  }
+
+  /** True while changes after `reached` are being matched. */
+  get isGathering(): boolean {
+    return this.#state === "gathering";
+  }
+
+  /** True when some watchers may have had events after `position`, and others not yet. */
+  get isFlushing(): boolean {
+    return this.#state === "flushing";
+  }
+
+  get isIdle(): boolean {
+    return this.#state === "idle";
+  }
+
+  /** True when no watcher is in it or waits for it. */
+  get isEmpty(): boolean {
+    return this.#interests.watchers === 0 && this.#scheduled.size === 0;
+  }
+
+  /** One of the watchers in it or waiting for it; null when there are none. Only between slices. */
+  get first(): Watcher | null {
+    const interest: Interest | null = this.#interests.first;
+    if (interest === null) return this.#scheduled.peek() ?? null;
+    return interest.watchers[interest.watchers.length - 1]!;
+  }
+
+  /** Adds a watcher for which `canTake` is true: it gets all events from `watcher.from` on. */
+  join(watcher: Watcher): void {
+    assert(this.canTake(watcher.from), "watch: a watcher joins a pass that is beyond it");
+    watcher.home = this;
+    if (this.#state === "idle" && watcher.from === this.position + 1) {
+      this.#interests.join(watcher);
+      this.#options.onJoined(watcher);
+      return;
+    }
+    this.#scheduled.push(watcher);
+    this.#options.onScheduled(watcher);
+  }
+
+  /** True when a watcher can join that needs events from revision `from` on. */
+  canTake(from: number): boolean {
+    return from > (this.#state === "gathering" ? this.#limit : this.reached);
+  }
+
+  leave(watcher: Watcher): void {
+    watcher.home = null;
+    if (watcher.interest === null) this.#scheduled.remove(watcher);
+    else this.#interests.leave(watcher);
+  }
+
+  /** Sets the position; only while the pass is empty. */
+  restart(position: number): void {
+    assert(this.isEmpty && this.#state === "idle", "watch: a pass in use is moved");
+    this.position = position;
+  }
+
+  /** Works for well below a millisecond; false when all events up to `target` are sent. */
+  step(target: number, nowMs: number): boolean {
+    if (this.#state === "flushing") {
+      this.#view?.touch(nowMs);
+      if (this.#slice.flush(DELIVERIES_PER_STEP, this.#refused)) this.#end();
+      return true;
+    }
+    if (this.#state === "idle" && this.position >= target) {
+      this.close();
+      return false;
+    }
+    this.pin(nowMs);
+    if (this.#state === "idle") this.#begin(target);
+    else this.#gather();
+    return true;
+  }
+
+  /**
+   * True when the history after `position` may have been compacted away, as the pass paused for too
+   * long: all watchers have to leave. Changes that were being matched are dropped.
+   */
+  loses(): boolean {
+    if (this.#view === null || !this.#view.isCancelled || this.#state === "flushing") return false;
+    if (this.#state === "gathering") this.#slice.abandon();
+    this.#state = "idle";
+    this.#cursorAt = -1;
+    this.#view = null;
+    return this.position + 1 < this.#options.store.compactRevision;
+  }
+
+  /** Protects the history after `position` from compaction, until all of it is sent. */
+  pin(nowMs: number): void {
+    if (this.#view !== null) {
+      this.#view.touch(nowMs);
+      return;
+    }
+    const { store } = this.#options;
+    const view = store.openView(Math.max(this.position, store.compactRevision), nowMs);
+    assert(typeof view !== "string", "watch: history cannot be read");
+    this.#view = view;
+  }
+
+  /** Stops protecting the history. */
+  close(): void {
+    this.#view?.close();
+    this.#view = null;
+  }
+
+  readonly #refused = (watcher: Watcher): void => {
+    watcher.from = this.#slice.first;
+    this.leave(watcher);
+    this.#options.onRefused(watcher);
+  };
+
+  #begin(target: number): void {
+    const first = this.position + 1;
+    const next = this.#scheduled.peek();
+    this.#limit = next === undefined ? target : Math.min(target, next.from - 1);
+    this.#isSingle = this.#options.isLive && target - this.position <= SINGLE_REVISIONS_MAX;
+    // No watcher is in it: skip to the revision where the next one joins.
+    if (this.#interests.watchers === 0) {
+      this.#advance(this.#limit);
+      return;
+    }
+    if (this.#cursorAt !== first) this.#cursor.seek(first, 0);
+    this.#slice.begin(first, this.#view!);
+    this.#revision = this.position;
+    this.#state = "gathering";
+  }
+
+  #gather(): void {
+    const slice = this.#slice;
+    const cursor = this.#cursor;
+    for (let left = CHANGES_PER_STEP; left > 0; left -= 1) {
+      if (!cursor.next()) {
+        this.#gathered(this.#limit);
+        this.#cursorAt = this.#limit + 1;
+        return;
+      }
+      const { main } = cursor;
+      if (main > this.#limit || (main !== this.#revision && this.#isFull())) {
+        this.#gathered(Math.min(this.#limit, main - 1));
+        return;
+      }
+      this.#revision = main;
+      const before = slice.bytes;
+      slice.add(cursor);
+      // A value of a megabyte is as much work as a thousand small ones, as it has to be read.
+      left -= (slice.bytes - before) >>> 10;
+    }
+  }
+
+  /** True when no further revision fits into the slice. */
+  #isFull(): boolean {
+    const { isEmpty, bytes, revisions } = this.#slice;
+    if (this.#isSingle) return !isEmpty;
+    return bytes >= SLICE_BYTES || revisions >= REVISIONS_PER_SLICE;
+  }
+
+  #gathered(last: number): void {
+    const slice = this.#slice;
+    // The cursor has read too far, unless it is at the end.
+    this.#cursorAt = -1;
+    slice.last = last;
+    slice.isLive = this.#isSingle && slice.revisions === 1;
+    if (slice.isEmpty) {
+      this.#state = "idle";
+      this.#advance(last);
+    } else this.#state = "flushing";
+  }
+
+  #end(): void {
+    this.#state = "idle";
+    this.#advance(this.#slice.last);
+  }
+
+  #advance(position: number): void {
+    this.position = position;
+    for (let next = this.#scheduled.peek(); next !== undefined; next = this.#scheduled.peek()) {
+      if (next.from > position + 1) return;
+      this.#scheduled.remove(next);
+      this.#interests.join(next);
+      this.#options.onJoined(next);
+    }
+  }
+}

@@ -1,0 +1,122 @@
+import { type Disk, DiskError, type FileId } from "../../../platform/disk.ts";
+import type { PageSums } from "./page-checksums.ts";
+import {
+  crcOf,
+  HEAD_BYTES,
+  isHead,
+  readRecord,
+  readRuns,
+  RecordKind,
+  type SumRecord,
+} from "./checksum-records.ts";
+
+/**
+ * A file longer than this many bytes for each page of the database, and CUT_BYTES_MAX, is not one
+ * of ours. The second part is for a database that was made shorter: for a while the file still has
+ * the checksums of up to 16 GiB (16 bytes per page).
+ */
+const PAGE_BYTES_MAX = 64;
+const CUT_BYTES_MAX = 64 * 1024 * 1024;
+
+/** Which commit a database file holds. */
+export interface CommitId {
+  readonly txid: number;
+  /** The mark on the meta page; 0 when a program that keeps no checksums (etcd) wrote it. */
+  readonly mark: number;
+  readonly endPage: number;
+  readonly pageBytes: number;
+}
+
+/** Where checksums are loaded from, and what they are loaded into. */
+export interface SumSource {
+  readonly disk: Disk;
+  readonly path: string;
+  /** Empty; filled when the file can be used. */
+  readonly sums: PageSums;
+  /** True for a program that will not add to the file. */
+  readonly isReadOnly?: boolean;
+}
+
+/** Why a file of checksums cannot be used. */
+export interface UselessSums {
+  readonly reason: string;
+  /**
+   * True when nothing is wrong: another program wrote the database last, as at each change from
+   * etcd.
+   */
+  readonly isExpected: boolean;
+}
+
+/** A file that has the checksums of the wanted commit. There may be more behind `endBytes`. */
+export interface LoadedSums {
+  /** Still open; for writing, unless `isReadOnly`. */
+  readonly file: FileId;
+  readonly endBytes: number;
+  /** Checksum of the last record that is used. */
+  readonly crc: number;
+}
+
+/** Where the checksums of the database `member/snap/db` are: `member/db.sums`. */
+export function sumsPathOf(database: string): string {
+  const dir = database.slice(0, database.lastIndexOf("/") + 1);
+  return dir.endsWith("/snap/") ? `${dir.slice(0, -"snap/".length)}db.sums` : `${dir}../db.sums`;
+}
+
+/**
+ * Loads the checksums of all pages as of the commit `last`; ignores records written after it.
+ * Returns why the file cannot be used, or null when there is none and none is expected. Blocks.
+ */
+export function loadSums(source: SumSource, last: CommitId): LoadedSums | UselessSums | null {
+  const { disk, path } = source;
+  try {
+    if (!disk.existsSync(path)) return last.mark === 0 ? null : useless("there are none");
+    if (last.mark === 0) {
+      return {
+        ...useless("the database was written by somebody who keeps none"),
+        isExpected: true,
+      };
+    }
+    const file = disk.openSync(path, { write: source.isReadOnly !== true });
+    const loaded = loadFrom(file, source, last);
+    if (typeof loaded !== "string") return loaded;
+    disk.closeSync(file);
+    return useless(loaded);
+  } catch (error) {
+    if (!(error instanceof DiskError)) throw error;
+    return useless(error.message);
+  }
+}
+
+function useless(reason: string): UselessSums {
+  return { reason, isExpected: false };
+}
+
+function loadFrom(file: FileId, source: SumSource, last: CommitId): LoadedSums | string {
+  const { disk, sums } = source;
+  const size = disk.sizeSync(file);
+  if (size > CUT_BYTES_MAX + last.endPage * PAGE_BYTES_MAX) return `the file has ${size} bytes`;
+  const bytes = new Uint8Array(size);
+  const read = disk.readSync(file, bytes, 0);
+  if (read < size || !isHead(bytes, last.pageBytes)) return "the file begins with something else";
+  const records: SumRecord[] = [];
+  let found = 0;
+  let [at, crc] = [HEAD_BYTES, crcOf(bytes.subarray(0, HEAD_BYTES))];
+  for (;;) {
+    const record = readRecord(bytes, at, crc);
+    if (record === null) break;
+    records.push(record);
+    if (isOf(record, last)) found = records.length;
+    at = record.end;
+    crc = record.crc;
+  }
+  if (found === 0) {
+    return at < size ? `the file is damaged at byte ${at}` : "they are those of another database";
+  }
+  for (const record of records.slice(0, found)) readRuns(bytes, record, sums);
+  const { end, crc: lastCrc } = records[found - 1]!;
+  return { file, endBytes: end, crc: lastCrc };
+}
+
+function isOf(record: SumRecord, { txid, mark }: CommitId): boolean {
+  return record.kind === RecordKind.commit && record.txid === txid && record.mark === mark;
+}

@@ -1,0 +1,447 @@
+import { copyBytes } from "../../../base/byte-writer.ts";
+import { type ByteSpan, copyOf, copyOfSpan, newSpan } from "../../../base/span.ts";
+import { DiskError } from "../../../platform/disk.ts";
+import type { Disk, FileId } from "../../../platform/disk.ts";
+import { LeafPlaces } from "../cache/leaf-places.ts";
+import { PageCache } from "../cache/page-cache.ts";
+import { FRAME_LOADS_MIN, PageFrames } from "../cache/page-frames.ts";
+import { PartReads } from "../cache/part-reads.ts";
+import { pageSum, wordsSum } from "../checksums/page-checksum.ts";
+import { type PageSums, UNKNOWN_SUM } from "../checksums/page-checksums.ts";
+import { BoltError } from "./error.ts";
+import {
+  elementAt,
+  leafKeyBytes,
+  leafKeyStart,
+  META_PAGES,
+  PAGE_HEADER_BYTES,
+  pageCount,
+  PageFlag,
+  pageFlags,
+  pageOverflow,
+  readU32,
+} from "./format.ts";
+import { META_PAGE_BYTES, readMark, readMeta } from "./meta.ts";
+import type { Meta, MetaProblem } from "./meta.ts";
+import { pageProblem } from "./page.ts";
+import type { PageSource } from "./page.ts";
+import { ReadAhead } from "./read-ahead.ts";
+import { isRevisionKey } from "./revision-key.ts";
+
+/**
+ * The first meta page tells where the second begins. When it is damaged, the second is looked for
+ * at powers of two from 1 KiB to 16 MiB.
+ */
+const SECOND_META_FIRST = 1024;
+const SECOND_META_TRIES = 15;
+/**
+ * Memory for pages whose bytes must not change while somebody has them: branches, and leaves that
+ * cursors walk over.
+ */
+const CACHE_BYTES = 16 * 1024 * 1024;
+/**
+ * The same for leaves of the `key` bucket, of which a compaction or a hash walks over all, once.
+ * So few die young. In the larger cache they would grow old, and only full collections free them.
+ */
+const WALKED_BYTES = 512 * 1024;
+/**
+ * Memory for whole pages that single lookups read. With the index of a million keys (84 MiB) and
+ * Node itself this stays below the 400 MiB that such a member may take.
+ */
+const FRAME_BYTES = 48 * 1024 * 1024;
+
+/**
+ * Most bytes of neighbouring leaves that are read with one call; they stay in the processor's
+ * cache.
+ */
+const RUN_BYTES_MAX = 64 * 1024;
+
+type PageSet = Pick<ReadonlySet<number>, "has">;
+const NO_PAGES: PageSet = { has: () => false };
+
+/** The error for a page that is not as it was written. */
+const WRONG_SUM = "page does not match its checksum";
+
+/**
+ * The pages of a database file, read through Disk, checked when they are read, and kept in memory
+ * of bounded size.
+ */
+export class PageFile implements PageSource {
+  readonly pageBytes: number;
+  /** The newer of the two meta pages that is valid, as it was at the opening. */
+  readonly meta: Meta;
+  /** The mark on that meta page; see `readMark`. */
+  readonly mark: number;
+  /** First page number that was never allocated; a writer raises it. */
+  endPage: number;
+  readonly path: string;
+  readonly #disk: Disk;
+  readonly #file: FileId;
+  readonly #fileBytes: number;
+  readonly #metaOffset: number;
+  readonly #cache: PageCache;
+  readonly #walked: PageCache;
+  readonly #frames: PageFrames;
+  readonly #places = new LeafPlaces();
+  readonly #parts: PartReads;
+  readonly #framed = newSpan();
+  readonly #ahead: ReadAhead;
+  #sums: PageSums | null = null;
+  #runWords: Int32Array | null = null;
+  /** What was read only to have it in the processor's cache; kept, or it would not be read. */
+  touched = 0;
+
+  /**
+   * Looks for the meta pages of an open file.
+   * @throws BoltError when neither is valid, or the file is shorter than they say.
+   */
+  constructor(disk: Disk, file: FileId, path: string, frameBytesMax = FRAME_BYTES) {
+    this.#disk = disk;
+    this.#file = file;
+    this.path = path;
+    this.#cache = new PageCache(Math.min(CACHE_BYTES, frameBytesMax));
+    this.#walked = new PageCache(Math.min(WALKED_BYTES, frameBytesMax));
+    this.#fileBytes = disk.sizeSync(file);
+    const { meta, mark, offset } = this.#newestMeta();
+    this.meta = meta;
+    this.mark = mark;
+    this.#metaOffset = offset;
+    this.pageBytes = this.meta.pageBytes;
+    this.#frames = new PageFrames(this.pageBytes, frameBytesMax);
+    this.#parts = new PartReads(this.#places, (target, at) => this.#readAt(target, at));
+    this.#ahead = new ReadAhead(this.pageBytes, (target, id) => this.#read(target, id));
+    this.endPage = this.meta.endPage;
+    const wanted = this.meta.endPage * this.pageBytes;
+    if (this.#fileBytes < wanted) {
+      throw new BoltError({
+        code: "truncated",
+        message: `database has ${this.#fileBytes} bytes of ${wanted}`,
+        file: path,
+      });
+    }
+  }
+
+  get loads(): number {
+    return this.#frames.loads;
+  }
+
+  /** Writes the newest meta page again, unchanged. */
+  rewriteMeta(): void {
+    const bytes = new Uint8Array(META_PAGE_BYTES);
+    this.#disk.readSync(this.#file, bytes, this.#metaOffset);
+    this.#disk.writeSync(this.#file, bytes, this.#metaOffset);
+  }
+
+  page(id: number): Uint8Array {
+    const cached = this.#cache.get(id) ?? this.#walked.get(id);
+    if (cached !== null) return cached;
+    const bytes = this.#copyOfFrame(id) ?? this.#readSound(id);
+    const isWalked = bytes.length === this.pageBytes && isLeafOfChanges(bytes);
+    (isWalked ? this.#walked : this.#cache).set(id, bytes);
+    return bytes;
+  }
+
+  brief(id: number, out: ByteSpan): void {
+    if (this.#frames.find(id, out)) return;
+    const cached = this.#cache.get(id);
+    if (cached !== null) {
+      nameAll(cached, out);
+      return;
+    }
+    if (id >= this.endPage) throw this.damaged(id, "page is behind the end");
+    this.#frames.load(id, out);
+    try {
+      this.#readAt(out, id * this.pageBytes);
+      if (pageOverflow(out.bytes, out.start) === 0) {
+        this.#checkFrame(out, id);
+        return;
+      }
+    } catch (error) {
+      this.#frames.delete(id);
+      throw error;
+    }
+    // The value is larger than a page, and frames only have room for one.
+    this.#frames.delete(id);
+    nameAll(this.page(id), out);
+  }
+
+  glimpse(id: number, main: number, sub: number, out: ByteSpan): boolean {
+    if (this.#sums === null) return false;
+    if (this.#frames.find(id, this.#framed))
+      return this.#parts.pick(this.#framed, id, main, sub, out);
+    if (this.#cache.has(id)) return false;
+    const found = this.#parts.read(id, main, sub, out);
+    if (found === "damaged") throw this.damaged(id, WRONG_SUM);
+    return found === "found";
+  }
+
+  /** As in `PageSource`. `unwritten`: pages that the file does not have yet. */
+  prefetch(leaves: readonly number[], count: number, unwritten: PageSet = NO_PAGES): void {
+    let touched = 0;
+    // A run of neighbours that will be read whole, as several values are wanted from each.
+    let first = 0;
+    let end = 0;
+    for (let i = 0; i < count; i++) {
+      const id = leaves[i]!;
+      if (id < 0 || (i > 0 && leaves[i - 1] === id)) continue;
+      if (i + 1 === count || leaves[i + 1] !== id) {
+        touched |= this.#places.prefetch(id) | this.#frames.prefetch(id);
+      } else if (this.#isOnDiskOnly(id, unwritten)) {
+        if (id !== end || (end + 1 - first) * this.pageBytes > RUN_BYTES_MAX) {
+          this.#loadRun(first, end);
+          first = id;
+        }
+        end = id + 1;
+      }
+    }
+    // Only where the file is read anyway: then the next batches need not.
+    for (let i = count; i < leaves.length && leaves[i] === end && end > first; i++) {
+      const isFull = (end + 1 - first) * this.pageBytes > RUN_BYTES_MAX;
+      if (isFull || !this.#isOnDiskOnly(end, unwritten)) break;
+      end += 1;
+    }
+    this.#loadRun(first, end);
+    this.touched = touched;
+  }
+
+  /**
+   * As `page`, but does not put the page into the cache: for pages that are not needed again. A
+   * single page is valid until the next call only.
+   */
+  once(id: number): Uint8Array {
+    const framed = this.#framed;
+    if (this.#frames.find(id, framed)) {
+      const at = framed.bytes.byteOffset + framed.start;
+      return new Uint8Array(framed.bytes.buffer, at, framed.end - framed.start);
+    }
+    const cached = this.#cache.get(id);
+    if (cached !== null) return cached;
+    const bytes = this.glance(id);
+    this.#check(bytes, id);
+    return bytes;
+  }
+
+  /**
+   * Caches a copy of `bytes`, which is page `id` as it is on the disk now. It is a copy because the
+   * bytes are part of a large piece of memory that could not be released otherwise.
+   */
+  keep(id: number, bytes: Uint8Array): void {
+    this.forget(id);
+    if (bytes.length !== this.pageBytes) {
+      this.#cache.set(id, copyOf(bytes));
+      return;
+    }
+    const framed = this.#framed;
+    this.#frames.load(id, framed);
+    framed.bytes.set(bytes, framed.start);
+  }
+
+  /** Counts bytes that `brief` returned before as changed. */
+  outlive(): void {
+    this.#frames.loads += FRAME_LOADS_MIN;
+  }
+
+  /**
+   * Notes that page `id` is about to be written as it is in `bytes`; `pageSum` must have been
+   * called for them last. To be called for every page that is written, before it is read from the
+   * disk.
+   */
+  note(id: number, bytes: Uint8Array): void {
+    if (bytes.length === this.pageBytes) this.#places.note(id, bytes, 0, this.pageBytes);
+    else this.#places.forget(id);
+  }
+
+  /** Forgets page `id`, which is about to be written anew. */
+  forget(id: number): void {
+    this.#cache.delete(id);
+    this.#walked.delete(id);
+    this.#frames.delete(id);
+    this.#ahead.forget(id);
+  }
+
+  /**
+   * A copy of page `id` with its overflow pages, read without the cache; only its length is
+   * checked.
+   * @throws BoltError when it reaches beyond the last page.
+   */
+  readRaw(id: number): Uint8Array {
+    const bytes = this.glance(id);
+    return bytes.length === this.pageBytes ? copyOf(bytes) : bytes;
+  }
+
+  /** As `readRaw`, but the next call may change the bytes. Fast for pages in ascending order. */
+  glance(id: number): Uint8Array {
+    const { pageBytes } = this;
+    if (id >= this.endPage) throw this.damaged(id, "page is behind the end");
+    const first = this.#ahead.view(id, this.endPage);
+    const pages = 1 + pageOverflow(first, 0);
+    if (pages === 1) return first;
+    if (id + pages > this.endPage) throw this.damaged(id, `page claims ${pages} pages`);
+    const all = new Uint8Array(pages * pageBytes);
+    this.#read(all, id);
+    return all;
+  }
+
+  /**
+   * From now on every page that is read must have the checksum that `sums` has for it. For a page
+   * without one, the checksum of what was read is added.
+   */
+  verifyWith(sums: PageSums): void {
+    this.#sums = sums;
+  }
+
+  /** What is wrong with page `id`, of which `bytes` were read; null when nothing is. */
+  problem(id: number, bytes: Uint8Array): string | null {
+    const sums = this.#sums;
+    const sum = sums === null ? UNKNOWN_SUM : pageSum(bytes);
+    const known = sums === null ? UNKNOWN_SUM : sums.get(id);
+    if (known !== UNKNOWN_SUM && known !== sum) return WRONG_SUM;
+    const problem = pageProblem(bytes, 0, bytes.length, { id, endPage: this.endPage });
+    if (problem !== null || sums === null) return problem;
+    sums.set(id, sum);
+    this.note(id, bytes);
+    return null;
+  }
+
+  /** An error about page `id`. */
+  damaged(id: number, message: string): BoltError {
+    return new BoltError({
+      code: "damaged",
+      message,
+      file: this.path,
+      page: id,
+      pageBytes: this.pageBytes,
+    });
+  }
+
+  #isOnDiskOnly(id: number, unwritten: PageSet): boolean {
+    return !this.#frames.has(id) && !this.#cache.has(id) && !unwritten.has(id);
+  }
+
+  /** Reads the pages [first, end) with one call, and keeps those that have their checksums. */
+  #loadRun(first: number, end: number): void {
+    const { pageBytes } = this;
+    if (end - first < 2 || end > this.endPage || this.#sums === null) return;
+    const words = (this.#runWords ??= new Int32Array(RUN_BYTES_MAX / 4));
+    const run = new Uint8Array(words.buffer, 0, (end - first) * pageBytes);
+    this.#read(run, first);
+    for (let id = first, at = 0; id < end; id++, at += pageBytes) {
+      if (pageOverflow(run, at) !== 0) continue;
+      if (this.#sums.get(id) !== wordsSum(words, at >> 2, (at + pageBytes) >> 2)) continue;
+      this.#frames.load(id, this.#framed);
+      copyBytes(run, at, at + pageBytes, this.#framed.bytes, this.#framed.start);
+    }
+  }
+
+  #readSound(id: number): Uint8Array {
+    const bytes = this.readRaw(id);
+    this.#check(bytes, id);
+    return bytes;
+  }
+
+  #check(bytes: Uint8Array, id: number): void {
+    // When the checksum is known and right, the page was checked before.
+    if (this.#sums !== null && this.#sums.get(id) === pageSum(bytes)) return;
+    const problem = this.problem(id, bytes);
+    if (problem !== null) throw this.damaged(id, problem);
+  }
+
+  #checkFrame({ bytes, start, end }: ByteSpan, id: number): void {
+    const sums = this.#sums;
+    if (sums !== null) {
+      const words = this.#frames.wordsOf(id);
+      if (sums.get(id) === wordsSum(words, start >> 2, end >> 2)) return;
+    }
+    const problem = this.problem(id, copyOf(bytes, start, end));
+    if (problem !== null) throw this.damaged(id, problem);
+  }
+
+  #copyOfFrame(id: number): Uint8Array | null {
+    const framed = this.#framed;
+    return this.#frames.find(id, framed) ? copyOfSpan(framed) : null;
+  }
+
+  #read(target: Uint8Array, id: number): void {
+    this.#readAt(newSpan(target), id * this.pageBytes);
+  }
+
+  #readAt(target: ByteSpan, offset: number): void {
+    const read = this.#disk.readSync(this.#file, target.bytes, offset, target.start, target.end);
+    if (read < target.end - target.start) throw new DiskError("EIO", this.path, "read");
+  }
+
+  #newestMeta(): MarkedMeta {
+    const first = this.#metaAt(0);
+    const found: MarkedMeta[] = [];
+    let problem: MetaProblem = "invalid database";
+    if (typeof first === "string") problem = first;
+    else found.push(first);
+    const second =
+      typeof first === "string" ? this.#searchSecond() : this.#metaAt(first.meta.pageBytes);
+    if (typeof second !== "string") found.push(second);
+    found.sort((a, b) => b.meta.txid - a.meta.txid);
+    const newest = found[0];
+    if (newest !== undefined) return newest;
+    throw new BoltError({
+      code: problem === "version mismatch" ? "version" : "invalid",
+      message: problem,
+      file: this.path,
+    });
+  }
+
+  #searchSecond(): MarkedMeta | MetaProblem {
+    for (let i = 0; i < SECOND_META_TRIES; i++) {
+      const at = SECOND_META_FIRST * 2 ** i;
+      const found = this.#metaAt(at);
+      if (typeof found !== "string" && found.meta.pageBytes === at) return found;
+    }
+    return "invalid database";
+  }
+
+  #metaAt(offset: number): MarkedMeta | MetaProblem {
+    const bytes = new Uint8Array(META_PAGE_BYTES);
+    if (offset + META_PAGE_BYTES > this.#fileBytes) return "invalid database";
+    this.#disk.readSync(this.#file, bytes, offset);
+    const meta = readMeta(bytes, 0);
+    return typeof meta === "string" ? meta : { meta, mark: readMark(bytes, 0), offset };
+  }
+}
+
+function isLeafOfChanges(page: Uint8Array): boolean {
+  if (pageFlags(page, 0) !== PageFlag.leaf || pageCount(page, 0) === 0) return false;
+  const first = elementAt(0, 0);
+  const key = leafKeyStart(page, first);
+  return isRevisionKey(page, key, key + leafKeyBytes(page, first));
+}
+
+function nameAll(bytes: Uint8Array, out: ByteSpan): void {
+  out.bytes = bytes;
+  out.start = 0;
+  out.end = bytes.length;
+}
+
+interface MarkedMeta {
+  readonly meta: Meta;
+  readonly mark: number;
+  /** Offset of the meta page in the file. */
+  readonly offset: number;
+}
+
+/**
+ * Page numbers in a stored list of free pages, ascending; null when the page is not such a list.
+ */
+export function readFreeList(page: Uint8Array): Float64Array | null {
+  let count = page[10]! | (page[11]! << 8);
+  let at = PAGE_HEADER_BYTES;
+  if (count === 0xffff) {
+    count = readU32(page, at);
+    at += 8;
+  }
+  if (at + count * 8 > page.length) return null;
+  const free = new Float64Array(count);
+  for (let i = 0; i < count; i++, at += 8) {
+    free[i] = readU32(page, at + 4) * 2 ** 32 + readU32(page, at);
+    if (free[i]! < META_PAGES || (i > 0 && free[i]! <= free[i - 1]!)) return null;
+  }
+  return free;
+}

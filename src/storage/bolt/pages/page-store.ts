@@ -1,0 +1,468 @@
+import { assert } from "../../../base/assert.ts";
+import { type ByteSpan, copyOf } from "../../../base/span.ts";
+import type { Sliced } from "../../../base/sliced.ts";
+import type { Clock } from "../../../platform/clock.ts";
+import type { Disk, DiskError, DiskOp, FileId } from "../../../platform/disk.ts";
+import { ARENA_BYTES, PageArenas } from "../cache/page-arenas.ts";
+import { PageScan } from "../cache/page-scan.ts";
+import { pageSum } from "../checksums/page-checksum.ts";
+import type { PageSums } from "../checksums/page-checksums.ts";
+import type { SumFile } from "../checksums/checksum-file.ts";
+import { NO_PAGE, PAGE_HEADER_BYTES, writeU32, writeU64 } from "./format.ts";
+import { FileLength } from "./file-length.ts";
+import { FileImage } from "./file-snapshot.ts";
+import { FreedPages, type FreedRun, FreePages } from "./free-pages.ts";
+import { writeMark, writeMeta } from "./meta.ts";
+import type { PageFile } from "./page-file.ts";
+import type { TreePages } from "./page-builder.ts";
+import type { PageSource } from "./page.ts";
+
+/** A staging buffer larger than this, as needed after the disk was slow, is released after use. */
+const STAGING_KEPT_BYTES = 16 * 1024 * 1024;
+
+/**
+ * Freed runs that are looked at after each commit, in about 2 ms. Nearly all commits free fewer.
+ */
+const RELEASE_RUNS_MAX = 16 * 1024;
+/** Freed runs that are looked at in one step of `release`, for those that are left over. */
+const RELEASE_STEP_RUNS = 2048;
+
+/**
+ * Bytes of pages whose checksums are computed, and that are copied, in one turn of the event loop:
+ * about half a millisecond.
+ */
+const TURN_BYTES = 512 * 1024;
+
+/**
+ * Called when a commit is durable. `spillMs`: how long merging the batch into the trees took;
+ * `writeMs`: how long the disk took.
+ */
+export type CommitObserver = (spillMs: number, writeMs: number) => void;
+
+/** A commit on its way to the disk. */
+interface Commit {
+  batch: number;
+  readonly txid: number;
+  readonly pages: Map<number, Uint8Array>;
+  rootPage: number;
+  endPage: number;
+  spillMs: number;
+  beganMs: number;
+}
+
+/** Options of `PageStore`. */
+export interface PageStoreOptions {
+  readonly disk: Disk;
+  readonly file: FileId;
+  readonly pages: PageFile;
+  /** True for pages below the end that belong to no tree. */
+  readonly isFree: (id: number) => boolean;
+  /** Called when page `id` is allocated: it gets other contents. */
+  readonly onNewPage: (id: number) => void;
+  /** Gets the checksums of all pages that are written. */
+  readonly sums: PageSums;
+  /** Makes the checksums durable with each commit; null: they are only in memory. */
+  readonly sumFile: SumFile | null;
+  /**
+   * Lets long work pause between turns of the event loop; without it, each commit is prepared in
+   * one go.
+   */
+  readonly clock?: Clock | undefined;
+  readonly onCommit?: CommitObserver | undefined;
+  /** Called once, when nothing can be made durable any more. */
+  readonly onFailure: (error: DiskError) => void;
+}
+
+/**
+ * Pages of one file for one writer: new pages are in memory until they are written, old ones are
+ * read from the file. A commit writes its new pages, syncs, writes the meta page, and syncs again.
+ * While it does, later commits wait, and are joined into one. A page is never overwritten while the
+ * last durable tree or an open root has it.
+ */
+export class PageStore implements TreePages, PageSource {
+  readonly pageBytes: number;
+  /** Batch number of the last commit that is on the disk. */
+  durableBatch = 0;
+  readonly #options: PageStoreOptions;
+  readonly #file: PageFile;
+  readonly #free = new FreePages();
+  /**
+   * All new pages that are not on the disk yet, also those that were given up again and are not
+   * free.
+   */
+  readonly #unwritten = new Map<number, Uint8Array>();
+  /** New pages that the next commit has to write. */
+  #dirty = new Map<number, Uint8Array>();
+  readonly #freed = new FreedPages();
+  #version = 0;
+  #batch = 0;
+  #txid: number;
+  readonly #length: FileLength;
+  #inFlight: Commit | null = null;
+  #waiting: Commit | null = null;
+  #failed = false;
+  readonly #arenas = new PageArenas(() => this.#file.outlive());
+  /** Holds the bytes that the disk thread writes; only one commit at a time uses it. */
+  #staging: Uint8Array;
+
+  constructor(options: PageStoreOptions) {
+    const { disk, file, pages, isFree } = options;
+    this.#options = options;
+    this.#file = pages;
+    this.pageBytes = pages.pageBytes;
+    this.#txid = pages.meta.txid;
+    this.#length = new FileLength(disk.sizeSync(file), pages.pageBytes);
+    this.#staging = disk.sharedBuffer(ARENA_BYTES);
+    for (let id = 0; id < pages.endPage; id++) if (isFree(id)) this.#free.add(id, 1);
+  }
+
+  /** Bytes of the file. */
+  get fileBytes(): number {
+    return Math.max(this.#length.bytes, this.#file.endPage * this.pageBytes);
+  }
+
+  /** First page number that does not exist, so the size of the database in pages. */
+  get endPage(): number {
+    return this.#file.endPage;
+  }
+
+  /** Number of pages that the newest trees have, with the two meta pages. */
+  get usedPages(): number {
+    return this.#file.endPage - this.#free.count - this.#freed.count;
+  }
+
+  /** Bytes of the pages that the newest tree has. */
+  get usedBytes(): number {
+    return this.usedPages * this.pageBytes;
+  }
+
+  /** Memory that is kept because of pages that are not on the disk, bytes. */
+  get unwrittenBytes(): number {
+    const buffers = new Set([...this.#unwritten.values()].map(({ buffer }) => buffer));
+    return [...buffers].reduce((sum, { byteLength }) => sum + byteLength, 0);
+  }
+
+  /** True when no commit is on its way to the disk, or when commits have failed for good. */
+  get isIdle(): boolean {
+    return this.#failed || (this.#inFlight === null && this.#waiting === null);
+  }
+
+  get loads(): number {
+    return this.#file.loads;
+  }
+
+  page(id: number): Uint8Array {
+    const page = this.#unwritten.get(id);
+    if (page === undefined) return this.#file.page(id);
+    // Memory that a page shares with others is used again some time after the page was written.
+    return page.length < page.buffer.byteLength ? copyOf(page) : page;
+  }
+
+  brief(id: number, out: ByteSpan): void {
+    const page = this.#unwritten.size === 0 ? undefined : this.#unwritten.get(id);
+    if (page === undefined) {
+      this.#file.brief(id, out);
+      return;
+    }
+    out.bytes = page;
+    out.start = 0;
+    out.end = page.length;
+  }
+
+  glimpse(id: number, main: number, sub: number, out: ByteSpan): boolean {
+    if (this.#unwritten.size > 0 && this.#unwritten.has(id)) return false;
+    return this.#file.glimpse(id, main, sub, out);
+  }
+
+  prefetch(leaves: readonly number[], count: number): void {
+    this.#file.prefetch(leaves, count, this.#unwritten);
+  }
+
+  /**
+   * As `page`, but does not cache the page: for pages that are not needed again. A single page is
+   * valid until the next call only; one with overflow pages stays as it is.
+   */
+  once(id: number): Uint8Array {
+    const page = this.#unwritten.get(id);
+    if (page === undefined) return this.#file.once(id);
+    return page.length > this.pageBytes ? this.page(id) : page;
+  }
+
+  damaged(id: number, message: string): Error {
+    return this.#file.damaged(id, message);
+  }
+
+  newPage(bytes: number): { readonly id: number; readonly page: Uint8Array } {
+    assert(bytes >= PAGE_HEADER_BYTES, "bolt: a page without a header");
+    const count = Math.ceil(bytes / this.pageBytes);
+    let id = this.#free.take(count);
+    if (id < 0) {
+      id = this.#file.endPage;
+      this.#file.endPage = id + count;
+    }
+    const page = this.#arenas.take(count * this.pageBytes);
+    writeU64(page, 0, id);
+    writeU32(page, 12, count - 1);
+    this.#unwritten.set(id, page);
+    this.#dirty.set(id, page);
+    this.#freed.made(id, this.#version + 1);
+    this.#options.onNewPage(id);
+    return { id, page };
+  }
+
+  free(id: number, count: number): void {
+    // A page that is in no commit can be used again at once, as no crash brings it back.
+    const batch = this.#dirty.delete(id) ? 0 : this.#batch + 1;
+    this.#freed.add({ id, count, version: this.#version + 1, batch });
+  }
+
+  /**
+   * To be called when the trees were written anew: roots that are opened from now on do not need
+   * the pages freed before.
+   */
+  nextVersion(): void {
+    this.#version += 1;
+  }
+
+  /** Keeps the present trees readable until `unpin` is called with the returned number. */
+  pin(): number {
+    this.#freed.pin(this.#version);
+    return this.#version;
+  }
+
+  unpin(version: number): void {
+    this.#freed.unpin(version);
+    this.release();
+  }
+
+  /**
+   * Makes given-up pages free again once neither a crash nor a root can need them. Returns true
+   * when there are more to look at.
+   */
+  release(runsMax = RELEASE_STEP_RUNS): boolean {
+    return this.#freed.release(this.durableBatch, runsMax, this.#onRelease);
+  }
+
+  readonly #onRelease = {
+    free: ({ id, count }: FreedRun): void => {
+      this.#free.add(id, count);
+      this.#written(id);
+      this.#file.forget(id);
+    },
+    // A page that was never committed exists only in memory. It is copied, so that the large piece
+    // of memory it was cut from can be used again.
+    hold: ({ id }: FreedRun): void => {
+      const page = this.#unwritten.get(id);
+      const isCut = page !== undefined && page.length < page.buffer.byteLength;
+      if (!isCut) return;
+      this.#unwritten.set(id, copyOf(page));
+      this.#arenas.give(page);
+    },
+  };
+
+  /** Drops the new page `id` from memory: it is on the disk, or not needed any more. */
+  #written(id: number): void {
+    const page = this.#unwritten.get(id);
+    if (page === undefined) return;
+    this.#unwritten.delete(id);
+    this.#arenas.give(page);
+  }
+
+  /** True to allocate single pages near the front of the file, so that its end becomes free. */
+  set isFrontFirst(value: boolean) {
+    this.#free.isFrontFirst = value;
+  }
+
+  /** Number of free pages below `end`; counts no further than `enough`. */
+  freeBelow(end: number, enough: number): number {
+    return this.#free.countBelow(end, enough);
+  }
+
+  /** Whether the next new page that takes `count` pages, more than one, will be below `end`. */
+  aimBelow(count: number, end: number): boolean {
+    return this.#free.aimBelow(count, end);
+  }
+
+  /** Whether a page from `id` on was given up but cannot be used again yet. */
+  isHeldFrom(id: number): boolean {
+    return this.#freed.reaches(id);
+  }
+
+  /** True to shorten the file to its last page with each commit, a part at a time. */
+  set isTight(value: boolean) {
+    this.#length.isTight = value;
+  }
+
+  /** The whole file at the last commit, whose newest tree is at `rootPage`. */
+  image(rootPage: number): FileImage {
+    const unused = this.#free.copy();
+    this.#freed.forEach(({ id, count }) => unused.add(id, count));
+    const { endPage } = this.#file;
+    const { pageBytes } = this;
+    const pin = this.pin();
+    const { disk, file, sums } = this.#options;
+    const unwritten = new Set(this.#unwritten.keys());
+    const scan = { pageBytes, sums, unwritten, openScan: () => disk.scan(file) };
+    return new FileImage({
+      source: new PageScan({ ...scan, once: (id) => this.once(id) }),
+      meta: { pageBytes, rootPage, freeListPage: NO_PAGE, endPage, txid: this.#txid },
+      isUsed: (id) => !unused.has(id),
+      onClose: () => this.unpin(pin),
+    });
+  }
+
+  /**
+   * Commits the tree at `rootPage`; returns the number of the batch. `spillMs`: how long it took to
+   * write the tree in memory.
+   */
+  commit(rootPage: number, spillMs = 0): number {
+    const batch = (this.#batch += 1);
+    const endPage = this.#free.trim(this.#file.endPage);
+    this.#file.endPage = endPage;
+    const pages = this.#dirty;
+    this.#dirty = new Map();
+    if (this.#waiting === null) {
+      this.#txid += 1;
+      const txid = this.#txid;
+      this.#waiting = { batch, txid, pages, rootPage, endPage, spillMs, beganMs: 0 };
+    } else {
+      // The waiting commit has not begun, so this one joins it, and both become durable together.
+      // The transaction number stays: with the next one the commit would overwrite the meta page
+      // that is the last durable one.
+      for (const [id, page] of pages) this.#waiting.pages.set(id, page);
+      Object.assign(this.#waiting, { batch, rootPage, endPage });
+      this.#waiting.spillMs += spillMs;
+    }
+    this.#start();
+    return batch;
+  }
+
+  /** Commits a batch without changes: it is durable as soon as those before it are. */
+  commitNothing(): number {
+    const batch = (this.#batch += 1);
+    const last = this.#waiting ?? this.#inFlight;
+    if (last === null) this.durableBatch = batch;
+    else last.batch = batch;
+    return batch;
+  }
+
+  #start(): void {
+    const commit = this.#waiting;
+    if (commit === null || this.#inFlight !== null || this.#failed) return;
+    this.#waiting = null;
+    this.#inFlight = commit;
+    commit.beganMs = this.#nowMs();
+    this.#inTurns(this.#submitting(commit));
+  }
+
+  /** Runs `work`, with a pause in each turn of the event loop where it asks for one. */
+  #inTurns(work: Sliced<void>): void {
+    const { clock } = this.#options;
+    while (work.next().done !== true) {
+      if (clock === undefined) continue;
+      clock.defer(() => this.#inTurns(work));
+      return;
+    }
+  }
+
+  #nowMs(): number {
+    return this.#options.clock?.monotonicMs() ?? 0;
+  }
+
+  *#submitting(commit: Commit): Sliced<void> {
+    const ops = yield* this.#opsOf(commit);
+    this.#options.disk.submit(ops, (error) => this.#done(commit, error));
+  }
+
+  #done(commit: Commit, error: DiskError | null): void {
+    if (error !== null) {
+      this.#failed = true;
+      this.#options.onFailure(error);
+      return;
+    }
+    if (this.#staging.length > STAGING_KEPT_BYTES) {
+      this.#staging = this.#options.disk.sharedBuffer(ARENA_BYTES);
+    }
+    this.#options.onCommit?.(commit.spillMs, this.#nowMs() - commit.beganMs);
+    this.durableBatch = commit.batch;
+    this.#length.committed(commit.txid, commit.endPage);
+    this.#options.sumFile?.committed(commit);
+    this.#inTurns(this.#finishing(commit));
+  }
+
+  /** Ends a commit: its pages are now read from the disk. Then starts the next commit. */
+  *#finishing(commit: Commit): Sliced<void> {
+    let bytes = 0;
+    for (const [id, page] of commit.pages) {
+      if (this.#unwritten.get(id) !== page) continue;
+      this.#file.keep(id, page);
+      this.#written(id);
+      bytes += page.length;
+      if (bytes < TURN_BYTES) continue;
+      bytes = 0;
+      yield;
+    }
+    this.release(RELEASE_RUNS_MAX);
+    // It may have risen: a batch without changes that came meanwhile belongs to this commit.
+    this.durableBatch = commit.batch;
+    this.#inFlight = null;
+    this.#start();
+  }
+
+  /**
+   * Computes checksums and submits their writes, which go first; returns the operations of the
+   * commit.
+   */
+  *#opsOf(commit: Commit): Sliced<DiskOp[]> {
+    const { file, sums, sumFile } = this.#options;
+    const { pageBytes } = this;
+    const ops: DiskOp[] = [];
+    const before = this.#length.bytes;
+    const lengthBytes = this.#length.change(commit.endPage);
+    if (lengthBytes !== null) ops.push({ op: "truncate", file, lengthBytes });
+    // No sync is needed after cutting off pages: nothing needs them, whenever the cut becomes
+    // durable.
+    if (lengthBytes !== null && lengthBytes > before) ops.push({ op: "sync", file });
+    const ids = [...commit.pages.keys()].sort((a, b) => a - b);
+    let bytes = pageBytes;
+    for (const page of commit.pages.values()) bytes += page.length;
+    const staging = this.#stage(bytes);
+    let at = 0;
+    let turnEnd = TURN_BYTES;
+    for (let i = 0; i < ids.length;) {
+      const start = at;
+      const first = ids[i]!;
+      // Pages that lie side by side are written with one operation.
+      do {
+        const page = commit.pages.get(ids[i]!)!;
+        staging.set(page, at);
+        sums.set(ids[i]!, pageSum(page));
+        this.#file.note(ids[i]!, page);
+        at += page.length;
+        i += 1;
+        if (at >= turnEnd) {
+          turnEnd = at + TURN_BYTES;
+          yield;
+        }
+      } while (i < ids.length && ids[i] === first + (at - start) / pageBytes);
+      const offset = first * pageBytes;
+      ops.push({ op: "write", file, bytes: staging, start, end: at, offset });
+    }
+    ops.push({ op: "sync", file });
+    const { txid, rootPage, endPage } = commit;
+    const end = at + pageBytes;
+    const meta = { pageBytes, rootPage, freeListPage: NO_PAGE, endPage, txid };
+    writeMeta(staging.subarray(at, end), txid % 2, meta);
+    writeMark(staging.subarray(at, end), sumFile?.commit({ txid, endPage, ids }) ?? 0);
+    const offset = (txid % 2) * pageBytes;
+    ops.push({ op: "write", file, bytes: staging, start: at, end, offset }, { op: "sync", file });
+    return ops;
+  }
+
+  #stage(bytes: number): Uint8Array {
+    if (this.#staging.length < bytes) {
+      this.#staging = this.#options.disk.sharedBuffer(Math.max(bytes, this.#staging.length * 2));
+    }
+    return this.#staging;
+  }
+}

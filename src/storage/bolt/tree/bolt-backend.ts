@@ -1,0 +1,491 @@
+import { assert } from "../../../base/assert.ts";
+import { inOneGo, type Sliced } from "../../../base/sliced.ts";
+import { newSpan } from "../../../base/span.ts";
+import type { ByteSpan } from "../../../base/span.ts";
+import type { Clock } from "../../../platform/clock.ts";
+import type { Disk, DiskError, FileId } from "../../../platform/disk.ts";
+import { PLAIN_BUCKETS } from "../../backend/backend.ts";
+import type {
+  Backend,
+  BackendRoot,
+  BucketCursor,
+  ChangeBatch,
+  ChangeCursor,
+  ChangeId,
+  ChangeSink,
+  PlainBucket,
+} from "../../backend/backend.ts";
+import { BucketTrees, getEach, KNOWN_BUCKETS, NO_TREE, readBuckets } from "./bucket-trees.ts";
+import { inlineBucket, pagedBucket } from "./bucket-trees.ts";
+import { ChangeOverlay } from "./change-overlay.ts";
+import { Defragmentation, type MovableTrees } from "./defragmentation.ts";
+import { FileRoot } from "./file-root.ts";
+import { ChangeLeaves } from "./change-leaves.ts";
+import { type CheckReport, checkingDatabase } from "../pages/check.ts";
+import { BoltError } from "../pages/error.ts";
+import { NO_PAGE, pageOverflow } from "../pages/format.ts";
+import { MergedBucketCursor, MergedChangeCursor } from "./merged-cursors.ts";
+import type { BatchView } from "./merged-cursors.ts";
+import type { FileImage } from "../pages/file-snapshot.ts";
+import { fillDatabase, newDatabase } from "../pages/new-database.ts";
+import { PageFile } from "../pages/page-file.ts";
+import { type CommitObserver, PageStore } from "../pages/page-store.ts";
+import { PageSums } from "../checksums/page-checksums.ts";
+import { SumFile, type SumFileOptions } from "../checksums/checksum-file.ts";
+import { PlainOverlay } from "./plain-overlay.ts";
+import { RevisionBranches } from "./revision-branches.ts";
+import { KEY_BUCKET, readRevisionKey, REVISION_BYTES } from "../pages/revision-key.ts";
+import { lastKey } from "./tree-cursor.ts";
+import type { TreeRoot } from "./tree-cursor.ts";
+import { type Rework, reworkTree, writeTree } from "./tree-writer.ts";
+import type { TreePages } from "../pages/page-builder.ts";
+
+/**
+ * How much work is gathered before writes are merged into the trees in memory, counted in small
+ * writes: about a millisecond. Merging a whole batch when it is committed would block the event
+ * loop for ten.
+ */
+const FOLD_WORK = 1000;
+/** Copying this many bytes counts as one more small write. */
+const WORK_BYTES = 1024;
+/** Deleting a stored change counts as this many small writes, as its leaf is written anew. */
+const DELETE_WORK = 8;
+
+/** Name for the tree that holds the buckets, beside the names of buckets, which are never empty. */
+const TOP_TREE = "";
+
+/** Options of `openBolt`. */
+export interface BoltOptions {
+  readonly disk: Disk;
+  /** The file, e.g. `<data>/member/snap/db`; made when it is not there. */
+  readonly path: string;
+  /**
+   * Called once, when nothing can be made durable any more. The caller must stop the member: a sync
+   * that failed may have dropped pages.
+   */
+  readonly onFailure: (error: DiskError) => void;
+  /**
+   * Where the checksums of pages are kept between starts. Without that file they are only known for
+   * pages that were read or written since the opening.
+   */
+  readonly sums?: Omit<SumFileOptions, "disk">;
+  /** Gets all stored changes while the opening reads them. */
+  readonly sink?: ChangeSink;
+  /** The sink gets nothing if the database has this `fingerprint`. */
+  readonly known?: string | null;
+  /**
+   * Lets commits pause between turns of the event loop, and measures them. Absent: each in one go.
+   */
+  readonly clock?: Clock;
+  /** Called after each commit. */
+  readonly onCommit?: CommitObserver;
+  /** Memory for whole pages that lookups read; default FRAME_BYTES of page-file.ts. */
+  readonly frameBytesMax?: number;
+}
+
+/** A Backend in a file of bbolt's format. */
+export interface BoltBackend extends Backend {
+  /**
+   * True when this backend certainly made the last commit before the opening, and not etcd. A
+   * commit without checksums does not tell.
+   */
+  readonly wasOurs: boolean;
+  /**
+   * Names the contents at the last commit, by the checksums of its pages; null without those. Valid
+   * while `isIdle`.
+   */
+  readonly fingerprint: string | null;
+  /** True when nothing waits to become durable. */
+  readonly isIdle: boolean;
+  /** Memory that is kept because of pages that are not on the disk, bytes. */
+  readonly unwrittenBytes: number;
+  /** Length of the file. More than `sizeBytes` where its end is not in use yet, or not any more. */
+  readonly fileBytes: number;
+  /** Starts to make the file shorter; only one at a time. */
+  newDefragmentation(): Defragmentation;
+  /**
+   * The bytes of the whole file at the last commit, to be called right after `commit` (asserted).
+   * The image stays readable until it is closed.
+   */
+  openImage(): FileImage;
+  /** Closes the file; what was not committed is lost. Call it only when `isIdle`. */
+  close(): void;
+}
+
+/**
+ * Opens or makes the database, and locks the file as etcd does, but does not wait for the lock. The
+ * whole file is read once, to find its free pages and any damage.
+ * @throws BoltError when it is damaged or another process has it, DiskError.
+ */
+export function openBolt(options: BoltOptions): BoltBackend {
+  return inOneGo(openingBolt(options));
+}
+
+/** `openBolt` with pauses; the caller must run it to its end. */
+export function* openingBolt(options: BoltOptions): Sliced<BoltBackend> {
+  const { disk, path, sink } = options;
+  if (!disk.existsSync(path)) newDatabase(disk, path);
+  const file = disk.openSync(path, { write: true });
+  let sumFile: SumFile | null = null;
+  try {
+    if (!disk.tryLockSync(file, "flock")) throw lockedError(path);
+    if (disk.sizeSync(file) === 0) fillDatabase(disk, file);
+    const pages = new PageFile(disk, file, path, options.frameBytesMax);
+    makeDurable(disk, path, file, pages);
+    const sums = new PageSums();
+    pages.verifyWith(sums);
+    const last = { ...pages.meta, mark: pages.mark };
+    sumFile =
+      options.sums === undefined ? null : new SumFile({ disk, ...options.sums }, last, sums);
+    const isKnown = typeof options.known === "string" && options.known === sumFile?.fingerprint;
+    const visitor = sink === undefined || isKnown ? null : new ChangeLeaves(sink);
+    const report = yield* checkingDatabase(pages, visitor);
+    return new FileBackend(options, { file, pages, sums, sumFile, report });
+  } catch (error) {
+    sumFile?.close();
+    disk.closeSync(file);
+    throw error;
+  }
+}
+
+/**
+ * Makes everything durable that was read at the opening. The last process may have been killed
+ * between writing its meta page (or renaming a new file) and the sync after it. Later commits would
+ * then overwrite pages of an older commit, which a power loss could bring back. (bbolt has this
+ * gap.)
+ *
+ * If that sync failed, the kernel may count the meta page as written though it is not, so it is
+ * written again. The pages that it refers to are on the disk: they were synced before it.
+ */
+function makeDurable(disk: Disk, path: string, file: FileId, pages: PageFile): void {
+  pages.rewriteMeta();
+  disk.syncSync(file);
+  disk.syncDirSync(path.slice(0, path.lastIndexOf("/")) || "/");
+}
+
+function lockedError(file: string): BoltError {
+  return new BoltError({
+    code: "locked",
+    message: "the database is locked by another process",
+    file,
+    remedy: "Stop the other member, etcd or Skein, that uses this data directory.",
+  });
+}
+
+/** What `openingBolt` hands to the backend. */
+interface Opened {
+  readonly file: FileId;
+  readonly pages: PageFile;
+  readonly sums: PageSums;
+  readonly sumFile: SumFile | null;
+  readonly report: CheckReport;
+}
+
+class FileBackend implements BoltBackend, BatchView {
+  readonly #disk: Disk;
+  readonly #file: FileId;
+  readonly #store: PageStore;
+  readonly #branches = new RevisionBranches();
+  readonly #sumFile: SumFile | null;
+  readonly #clock: Clock | null;
+  readonly #overlays = new Map<PlainBucket, PlainOverlay>();
+  readonly appended = new ChangeOverlay();
+  readonly wasOurs: boolean;
+  /** The roots of all buckets' trees, and the root page of the tree that holds the buckets. */
+  #trees: Map<string, TreeRoot>;
+  #topPage: number;
+  stored: BucketTrees;
+  /** Rises whenever `stored` is replaced; cursors notice it. */
+  generation = 0;
+  #lastMain = -1;
+  #lastSub = -1;
+  #pendingOps = 0;
+  #pendingBytes = 0;
+  #workSinceFold = 0;
+  /** True when the trees differ from those of the last commit. */
+  #isChanged = false;
+
+  constructor(options: BoltOptions, opened: Opened) {
+    const { disk, onFailure, clock, onCommit } = options;
+    const { file, pages, sumFile } = opened;
+    this.#disk = disk;
+    this.#file = file;
+    this.#sumFile = sumFile;
+    this.wasOurs = pages.mark !== 0;
+    const { rootPage, freeListPage } = pages.meta;
+    const { problems, problemPage, isTreePage } = opened.report;
+    const [problem] = problems;
+    if (problem !== undefined) throw pages.damaged(problemPage, problem);
+    const listPages =
+      freeListPage === NO_PAGE ? 0 : 1 + pageOverflow(pages.readRaw(freeListPage), 0);
+    const isList = (id: number): boolean => id >= freeListPage && id < freeListPage + listPages;
+    const isFree = (id: number): boolean => id > 1 && !isTreePage(id) && !isList(id);
+    const onNewPage = (id: number): void => this.#branches.drop(id);
+    this.#clock = clock ?? null;
+    const told = { onNewPage, onFailure, onCommit };
+    this.#store = new PageStore({ ...opened, disk, clock, isFree, ...told });
+    if (listPages > 0) this.#store.free(freeListPage, listPages);
+    this.#trees = readBuckets(this.#store, rootPage);
+    this.#topPage = rootPage;
+    this.stored = new BucketTrees(this.#store, this.#trees, this.#branches);
+    for (const name of PLAIN_BUCKETS) this.#overlays.set(name, new PlainOverlay());
+    // The pages of a stored free list are used again, so the first commit has to say that there is
+    // none.
+    const hasAll = KNOWN_BUCKETS.every((name) => this.#trees.has(name));
+    this.#isChanged = listPages > 0 || !hasAll;
+    this.#readLastRevision();
+  }
+
+  get durableBatch(): number {
+    return this.#store.durableBatch;
+  }
+
+  get pendingOps(): number {
+    return this.#pendingOps;
+  }
+
+  get pendingBytes(): number {
+    return this.#pendingBytes;
+  }
+
+  /** As etcd counts it: up to the last page. The file may be longer, as it grows in steps. */
+  get sizeBytes(): number {
+    const { endPage, pageBytes } = this.#store;
+    return endPage * pageBytes + this.#overlayBytes();
+  }
+
+  get sizeInUseBytes(): number {
+    return this.#store.usedBytes + this.#overlayBytes();
+  }
+
+  get fileBytes(): number {
+    return this.#store.fileBytes;
+  }
+
+  get unwrittenBytes(): number {
+    return this.#store.unwrittenBytes;
+  }
+
+  get fingerprint(): string | null {
+    return this.#sumFile?.fingerprint ?? null;
+  }
+
+  get isIdle(): boolean {
+    return this.#store.isIdle && (this.#sumFile?.isIdle ?? true);
+  }
+
+  get(bucket: PlainBucket, key: Uint8Array, out: ByteSpan): boolean {
+    const found = this.overlay(bucket).get(key, out);
+    return found === "absent" ? this.stored.get(bucket, key, out) : found === "present";
+  }
+
+  cursor(bucket: PlainBucket): BucketCursor {
+    return new MergedBucketCursor(this, bucket);
+  }
+
+  getChange(main: number, sub: number, out: ByteSpan): boolean {
+    const { appended } = this;
+    if (!appended.isEmpty) {
+      if (appended.get(main, sub, out)) return true;
+      if (appended.isRemoved(main, sub)) return false;
+    }
+    return this.stored.getChange(main, sub, out);
+  }
+
+  getChanges(batch: ChangeBatch): number {
+    if (this.appended.concerns(batch)) return getEach(this, batch, newSpan());
+    return this.stored.getChanges(batch);
+  }
+
+  changes(): ChangeCursor {
+    return new MergedChangeCursor(this);
+  }
+
+  put(bucket: PlainBucket, key: Uint8Array, value: Uint8Array): void {
+    this.#foldIfDue();
+    this.overlay(bucket).put(key, value);
+    this.#wrote(key.length + value.length);
+  }
+
+  delete(bucket: PlainBucket, key: Uint8Array): boolean {
+    this.#foldIfDue();
+    if (!this.get(bucket, key, newSpan())) return false;
+    this.overlay(bucket).delete(key);
+    this.#wrote(key.length);
+    return true;
+  }
+
+  appendChange(change: ChangeId, valueBytes: number, out: ByteSpan): void {
+    // Not after it: the caller fills the value only when this has returned.
+    this.#foldIfDue();
+    const { main, sub } = change;
+    const isAbove = main > this.#lastMain || (main === this.#lastMain && sub > this.#lastSub);
+    assert(isAbove, "backend: revisions must rise");
+    this.#lastMain = main;
+    this.#lastSub = sub;
+    this.appended.append(change, valueBytes, out);
+    this.#wrote(REVISION_BYTES + valueBytes);
+  }
+
+  deleteChange(main: number, sub: number): boolean {
+    this.#foldIfDue();
+    if (!this.#removeChange(main, sub)) return false;
+    this.#wrote(REVISION_BYTES);
+    return true;
+  }
+
+  commit(): number {
+    const beganMs = this.#clock?.monotonicMs() ?? 0;
+    this.#fold();
+    this.#pendingOps = 0;
+    this.#pendingBytes = 0;
+    if (!this.#isChanged) return this.#store.commitNothing();
+    this.#isChanged = false;
+    const top = { page: this.#topPage };
+    this.#topPage = writeTree(this.#store, top, this.#bucketHeaders(), false);
+    this.#store.nextVersion();
+    return this.#store.commit(this.#topPage, (this.#clock?.monotonicMs() ?? 0) - beganMs);
+  }
+
+  openRoot(): BackendRoot {
+    this.#fold();
+    return new FileRoot(this.#store, this.#trees, this.#branches);
+  }
+
+  /**
+   * Freed pages can be reused at once, but deleted changes free theirs only when they are merged.
+   */
+  maintain(): boolean {
+    if (this.appended.hasRemoved) this.#fold();
+    return this.#store.release();
+  }
+
+  openImage(): FileImage {
+    assert(!this.#isChanged && this.#pendingOps === 0, "bolt: an image of what is not committed");
+    return this.#store.image(this.#topPage);
+  }
+
+  newDefragmentation(): Defragmentation {
+    const trees: MovableTrees = {
+      names: [...KNOWN_BUCKETS, TOP_TREE],
+      rootPage: (name) => this.#rootPage(name),
+      isRising: (name) => name === KEY_BUCKET,
+      rework: (name, rework, pages) => this.#rework(name, rework, pages),
+      touch: () => {
+        this.#isChanged = true;
+      },
+    };
+    return new Defragmentation(this.#store, trees);
+  }
+
+  close(): void {
+    assert(this.isIdle, "bolt: closed while a commit is under way");
+    this.#sumFile?.close();
+    this.#disk.closeSync(this.#file);
+  }
+
+  overlay(bucket: PlainBucket): PlainOverlay {
+    const overlay = this.#overlays.get(bucket);
+    assert(overlay !== undefined, "backend: unknown bucket");
+    return overlay;
+  }
+
+  #foldIfDue(): void {
+    if (this.#workSinceFold >= FOLD_WORK) this.#fold();
+  }
+
+  /** Merges the open batch into the trees, in memory. */
+  #fold(): void {
+    this.#workSinceFold = 0;
+    let isChanged = false;
+    for (const [name, overlay] of this.#overlays) {
+      if (overlay.count === 0) continue;
+      this.#write(name, overlay, false);
+      overlay.clear();
+      isChanged = true;
+    }
+    if (!this.appended.isEmpty) {
+      this.#write(KEY_BUCKET, this.appended, true);
+      this.appended.clear();
+      isChanged = true;
+    }
+    if (isChanged) this.#changed();
+  }
+
+  /** To be called when the trees have changed. */
+  #changed(): void {
+    this.#isChanged = true;
+    this.#store.nextVersion();
+    this.stored = new BucketTrees(this.#store, this.#trees, this.#branches);
+    this.generation += 1;
+  }
+
+  #rootPage(name: string): number | null {
+    if (name === TOP_TREE) return this.#topPage;
+    const root = this.#trees.get(name) ?? NO_TREE;
+    return "page" in root ? root.page : null;
+  }
+
+  #rework(name: string, rework: Rework, pages: TreePages): void {
+    const root = this.#rootPage(name);
+    assert(root !== null, "bolt: a tree without pages");
+    const page = reworkTree(pages, root, rework, name === KEY_BUCKET);
+    if (name === TOP_TREE) {
+      this.#topPage = page;
+    } else {
+      this.#trees = new Map(this.#trees);
+      this.#trees.set(name, { page });
+    }
+    this.#changed();
+  }
+
+  #write(name: string, changes: PlainOverlay | ChangeOverlay, isRising: boolean): void {
+    if (changes.count === 0) return;
+    const root = this.#trees.get(name) ?? NO_TREE;
+    // Open roots keep the map that they were given, so it is copied.
+    this.#trees = new Map(this.#trees);
+    this.#trees.set(name, { page: writeTree(this.#store, root, changes, isRising) });
+  }
+
+  /** The roots of all buckets' trees, also of buckets that did not exist before. */
+  #bucketHeaders(): PlainOverlay {
+    const headers = new PlainOverlay(true);
+    for (const name of KNOWN_BUCKETS) {
+      const root = this.#trees.get(name) ?? NO_TREE;
+      // A bucket that is stored within its parent's page stays there until it is written to.
+      if ("page" in root) headers.put(Buffer.from(name), pagedBucket(root.page));
+      else if (!this.#trees.has(name)) headers.put(Buffer.from(name), inlineBucket(root.bytes));
+    }
+    return headers;
+  }
+
+  #removeChange(main: number, sub: number): boolean {
+    if (this.appended.removeAppended(main, sub) >= 0) return true;
+    if (this.appended.isRemoved(main, sub)) return false;
+    const found = this.stored.copyChangeKey(main, sub);
+    if (found === null) return false;
+    this.appended.removeStored(main, sub, found.key);
+    this.#workSinceFold += DELETE_WORK + Math.floor(found.leafBytes / WORK_BYTES);
+    return true;
+  }
+
+  #readLastRevision(): void {
+    const key = lastKey(this.#store, this.#trees.get(KEY_BUCKET) ?? NO_TREE);
+    const last = key === null ? null : readRevisionKey(key);
+    if (last === null) return;
+    this.#lastMain = last.main;
+    this.#lastSub = last.sub;
+  }
+
+  #overlayBytes(): number {
+    let bytes = this.appended.liveBytes;
+    for (const overlay of this.#overlays.values()) bytes += overlay.liveBytes;
+    return bytes;
+  }
+
+  #wrote(bytes: number): void {
+    this.#pendingOps += 1;
+    this.#workSinceFold += 1 + Math.floor(bytes / WORK_BYTES);
+    this.#pendingBytes += bytes;
+  }
+}

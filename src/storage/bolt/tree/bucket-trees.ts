@@ -1,0 +1,196 @@
+import { type ByteSpan, copyOfSpan, newSpan } from "../../../base/span.ts";
+import type {
+  BackendReader,
+  BucketCursor,
+  ChangeBatch,
+  PlainBucket,
+} from "../../backend/backend.ts";
+import { PLAIN_BUCKETS, putFound } from "../../backend/backend.ts";
+import { BUCKET_HEADER_BYTES, writeU64 } from "../pages/format.ts";
+import type { PageSource } from "../pages/page.ts";
+import { KEY_BUCKET, REVISION_BYTES, writeRevisionKey } from "../pages/revision-key.ts";
+import { RevisionCursor } from "./revision-cursor.ts";
+import { RevisionBranches } from "./revision-branches.ts";
+import { RevisionLookup } from "./revision-lookup.ts";
+import { rootOfBucket, TreeCursor } from "./tree-cursor.ts";
+import type { TreeRoot } from "./tree-cursor.ts";
+
+/** The buckets that every file gets. */
+export const KNOWN_BUCKETS: readonly string[] = [...PLAIN_BUCKETS, KEY_BUCKET];
+/** An empty leaf (flags 2, no elements), for buckets that do not exist. */
+const EMPTY_LEAF = new Uint8Array([0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]);
+/** The tree of a bucket that is empty or does not exist. */
+export const NO_TREE: TreeRoot = { bytes: EMPTY_LEAF, start: 0 };
+
+/**
+ * The buckets in the tree at page `root`, by name in order.
+ * @throws BoltError when that tree holds anything but buckets, or a name is damaged.
+ */
+export function readBuckets(source: PageSource, root: number): Map<string, TreeRoot> {
+  const found = new Map<string, TreeRoot>();
+  const cursor = new TreeCursor(source, { page: root });
+  cursor.rewind();
+  while (cursor.next()) {
+    if (!cursor.isBucket) throw source.damaged(cursor.page, "a pair among the buckets");
+    const { bytes, start, end } = cursor.key;
+    found.set(String.fromCharCode(...bytes.subarray(start, end)), rootOfBucket(cursor.value));
+  }
+  // Buckets may be missing, and others may be there. But both at once, with nearly one name, is
+  // what damage looks like: the bucket would read as empty.
+  const missing = KNOWN_BUCKETS.filter((name) => !found.has(name));
+  for (const name of found.keys()) {
+    const meant = missing.find((each) => isOneByteOff(each, name));
+    if (meant === undefined) continue;
+    throw source.damaged(root, `the bucket "${meant}" has the name ${JSON.stringify(name)}`);
+  }
+  return found;
+}
+
+function isOneByteOff(name: string, other: string): boolean {
+  if (name.length !== other.length) return false;
+  return name.split("").filter((letter, at) => letter !== other[at]).length === 1;
+}
+
+/** A stored change. */
+export interface FoundChange {
+  /** A copy of its key. */
+  readonly key: Uint8Array;
+  /** Bytes of the page that it is on, with overflow pages. */
+  readonly leafBytes: number;
+}
+
+/**
+ * Reads trees that do not change. Buckets that are missing read as empty ones (etcd creates them at
+ * its start).
+ */
+export class BucketTrees implements BackendReader {
+  readonly #source: PageSource;
+  readonly #trees: ReadonlyMap<string, TreeRoot>;
+  readonly #cursors = new Map<string, TreeCursor>();
+  readonly #lookup: RevisionLookup;
+
+  /** `branches` caches branch pages of `source`; code that rewrites a page removes it there. */
+  constructor(
+    source: PageSource,
+    trees: ReadonlyMap<string, TreeRoot>,
+    branches = new RevisionBranches(),
+  ) {
+    this.#source = source;
+    this.#trees = trees;
+    this.#lookup = new RevisionLookup(source, trees.get(KEY_BUCKET) ?? NO_TREE, branches);
+  }
+
+  /** A cursor over any bucket, before its first key. */
+  tree(bucket: string): TreeCursor {
+    const cursor = new TreeCursor(this.#source, this.#trees.get(bucket) ?? NO_TREE);
+    cursor.rewind();
+    return cursor;
+  }
+
+  get(bucket: PlainBucket, key: Uint8Array, out: ByteSpan): boolean {
+    const cursor = this.#cursor(bucket);
+    if (!cursor.find(newSpan(key))) return false;
+    copySpan(cursor.value, out);
+    return true;
+  }
+
+  cursor(bucket: PlainBucket): BucketCursor {
+    return new PlainCursor(this.tree(bucket));
+  }
+
+  getChange(main: number, sub: number, out: ByteSpan): boolean {
+    return this.#lookup.find(main, sub, out);
+  }
+
+  getChanges(batch: ChangeBatch): number {
+    return this.#lookup.findMany(batch);
+  }
+
+  changes(): RevisionCursor {
+    return new RevisionCursor(this.tree(KEY_BUCKET), this.#source);
+  }
+
+  /**
+   * The stored key of a change, tombstone or not, and the size of its page; null when there is
+   * none.
+   */
+  copyChangeKey(main: number, sub: number): FoundChange | null {
+    const wanted = newSpan(new Uint8Array(REVISION_BYTES));
+    const cursor = this.#cursor(KEY_BUCKET);
+    writeRevisionKey(wanted.bytes, main, sub);
+    // A tombstone's key is longer, but it is still the first key that is not below the revision.
+    // A compaction deletes in order, so the key is mostly on the page of the one before.
+    cursor.seekNear(wanted);
+    if (!cursor.next() || !startsWith(cursor.key, wanted)) return null;
+    return { key: copyOfSpan(cursor.key), leafBytes: cursor.key.bytes.length };
+  }
+
+  /** The cursor for single lookups in a bucket; it is kept, so that a lookup makes none. */
+  #cursor(bucket: string): TreeCursor {
+    let cursor = this.#cursors.get(bucket);
+    if (cursor === undefined) {
+      cursor = this.tree(bucket);
+      this.#cursors.set(bucket, cursor);
+    }
+    return cursor;
+  }
+}
+
+class PlainCursor implements BucketCursor {
+  readonly #tree: TreeCursor;
+  readonly key: ByteSpan;
+  readonly value: ByteSpan;
+
+  constructor(tree: TreeCursor) {
+    this.#tree = tree;
+    this.key = tree.key;
+    this.value = tree.value;
+  }
+
+  seek(key: Uint8Array): void {
+    this.#tree.seek(newSpan(key));
+  }
+
+  next(): boolean {
+    return this.#tree.next();
+  }
+}
+
+/** `getChanges` by one `getChange` after the other; `found` is scratch space. */
+export function getEach(reader: BackendReader, batch: ChangeBatch, found: ByteSpan): number {
+  for (let i = 0; i < batch.count; i++) {
+    if (!reader.getChange(batch.mains[i]!, batch.subs[i]!, found)) return i;
+    putFound(batch, i, found);
+  }
+  return batch.count;
+}
+
+/** Makes `to` refer to the same bytes as `from`. */
+export function copySpan(from: ByteSpan, to: ByteSpan): void {
+  to.bytes = from.bytes;
+  to.start = from.start;
+  to.end = from.end;
+}
+
+function startsWith(key: ByteSpan, prefix: ByteSpan): boolean {
+  const length = prefix.end - prefix.start;
+  if (key.end - key.start < length) return false;
+  for (let i = 0; i < length; i++) {
+    if (key.bytes[key.start + i] !== prefix.bytes[prefix.start + i]) return false;
+  }
+  return true;
+}
+
+/** The value of a bucket whose root is at `page`. */
+export function pagedBucket(page: number): Uint8Array {
+  const bytes = new Uint8Array(BUCKET_HEADER_BYTES);
+  writeU64(bytes, 0, page);
+  return bytes;
+}
+
+/** The value of a bucket that has its only leaf with it. */
+export function inlineBucket(leaf: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(BUCKET_HEADER_BYTES + leaf.length);
+  bytes.set(leaf, BUCKET_HEADER_BYTES);
+  return bytes;
+}

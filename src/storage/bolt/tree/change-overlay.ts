@@ -1,0 +1,257 @@
+import type { ByteSpan } from "../../../base/span.ts";
+import type { ChangeBatch, ChangeId } from "../../backend/backend.ts";
+import { ElementFlag, ELEMENT_BYTES } from "../pages/format.ts";
+import { REVISION_BYTES, writeRevisionKey } from "../pages/revision-key.ts";
+import type { TreeChange, TreeChanges } from "./tree-writer.ts";
+
+const CHUNK_BYTES = 1024 * 1024;
+const TOMBSTONE_MARK = 0x74;
+const NO_BYTES = new Uint8Array(0);
+
+/** A change in the tree of the `key` bucket that the open batch removes. */
+interface Removed {
+  readonly main: number;
+  readonly sub: number;
+  readonly key: Uint8Array;
+}
+
+/**
+ * The open batch's changes to the `key` bucket: those appended, each with its key in front as in
+ * the file, and those deleted from the tree. Uses arrays and chunks instead of an object per
+ * change.
+ */
+export class ChangeOverlay implements TreeChanges {
+  /** Number of changes that were appended and not deleted again. */
+  liveCount = 0;
+  /** Bytes that they will take in pages. */
+  liveBytes = 0;
+  #appended = 0;
+  #mains = new Float64Array(1024);
+  #subs = new Uint32Array(1024);
+  /** Bytes of the key; 0 when the change was deleted again. */
+  #keyBytes = new Uint8Array(1024);
+  #starts = new Uint32Array(1024);
+  #ends = new Uint32Array(1024);
+  readonly #chunks: Uint8Array[] = [];
+  /** Allocated when it is needed: many backends are opened only to be read. */
+  #chunk = NO_BYTES;
+  /** The last chunk of the batch before; its bytes stay unchanged until the next `clear`. */
+  #chunkBefore = NO_BYTES;
+  #at = 0;
+  /**
+   * In the order of revisions. Not a Set: V8 makes the tables of one that lives long in its old
+   * generation, and a compaction would fill that every few seconds.
+   */
+  #removed: Removed[] = [];
+  /** Positions of live appended changes in order; null after a change, until it is needed. */
+  #order: number[] | null = null;
+
+  /** True when there is nothing to write. */
+  get isEmpty(): boolean {
+    return this.#appended === 0 && this.#removed.length === 0;
+  }
+
+  /** True when changes have to be deleted from the tree. */
+  get hasRemoved(): boolean {
+    return this.#removed.length > 0;
+  }
+
+  append({ main, sub, isTombstone }: ChangeId, valueBytes: number, out: ByteSpan): void {
+    const keyBytes = REVISION_BYTES + (isTombstone ? 1 : 0);
+    const start = this.#room(keyBytes + valueBytes);
+    const chunk = this.#chunk;
+    writeRevisionKey(start === 0 ? chunk : chunk.subarray(start), main, sub);
+    if (isTombstone) chunk[start + REVISION_BYTES] = TOMBSTONE_MARK;
+    const place = this.#appended;
+    if (place === this.#mains.length) this.#grow();
+    this.#mains[place] = main;
+    this.#subs[place] = sub;
+    this.#keyBytes[place] = keyBytes;
+    this.#starts[place] = start;
+    this.#ends[place] = start + keyBytes + valueBytes;
+    this.#chunks[place] = chunk;
+    this.#appended = place + 1;
+    this.#order = null;
+    this.liveCount += 1;
+    this.liveBytes += ELEMENT_BYTES + keyBytes + valueBytes;
+    out.bytes = chunk;
+    out.start = start + keyBytes;
+    out.end = this.#ends[place]!;
+  }
+
+  /**
+   * Deletes a change that was appended in this batch. Returns the bytes of its value, or -1 when
+   * there is no such change.
+   */
+  removeAppended(main: number, sub: number): number {
+    const place = this.#find(main, sub);
+    if (place < 0) return -1;
+    const bytes = this.#ends[place]! - this.#starts[place]!;
+    const valueBytes = bytes - this.#keyBytes[place]!;
+    this.#keyBytes[place] = 0;
+    this.#order = null;
+    this.liveCount -= 1;
+    this.liveBytes -= ELEMENT_BYTES + bytes;
+    return valueBytes;
+  }
+
+  /**
+   * Notes that a change in the tree, stored under `key`, is deleted. It must not be noted twice.
+   */
+  removeStored(main: number, sub: number, key: Uint8Array): void {
+    this.#removed.splice(this.#removedBelow(main, sub), 0, { main, sub, key });
+  }
+
+  isRemoved(main: number, sub: number): boolean {
+    const place = this.#removedBelow(main, sub);
+    if (place === this.#removed.length) return false;
+    const there = this.#removed[place]!;
+    return there.main === main && there.sub === sub;
+  }
+
+  /** False when the tree alone knows about all revisions of `batch`. */
+  concerns({ mains, subs, count }: ChangeBatch): boolean {
+    if (this.isEmpty) return false;
+    const appendedFrom = this.#appended === 0 ? Number.POSITIVE_INFINITY : this.#mains[0]!;
+    for (let i = 0; i < count; i++) {
+      if (mains[i]! >= appendedFrom || this.isRemoved(mains[i]!, subs[i]!)) return true;
+    }
+    return false;
+  }
+
+  /** Sets `out` to the value of an appended change; false when there is none. */
+  get(main: number, sub: number, out: ByteSpan): boolean {
+    const place = this.#find(main, sub);
+    if (place < 0) return false;
+    this.#value(place, out);
+    return true;
+  }
+
+  /** Position of the first live appended change ≥ (main, sub); -1 when there is none. */
+  seek(main: number, sub: number): number {
+    let place = this.#lowerBound(main, sub);
+    while (place < this.#appended && this.#keyBytes[place] === 0) place += 1;
+    return place < this.#appended ? place : -1;
+  }
+
+  /** Sets `id` and `out` to the revision and the value of the change at `place`. */
+  readAt(
+    place: number,
+    id: { main: number; sub: number; isTombstone: boolean },
+    out: ByteSpan,
+  ): void {
+    id.main = this.#mains[place]!;
+    id.sub = this.#subs[place]!;
+    id.isTombstone = this.#keyBytes[place]! > REVISION_BYTES;
+    this.#value(place, out);
+  }
+
+  /**
+   * Forgets all changes; memory is kept. Values that were read before this call stay unchanged
+   * until the next one: an operation may read a value, cause this call, and then write the value
+   * again.
+   */
+  clear(): void {
+    const chunk = this.#chunk;
+    this.#chunk = this.#chunkBefore;
+    this.#chunkBefore = chunk;
+    this.liveCount = 0;
+    this.liveBytes = 0;
+    this.#appended = 0;
+    this.#chunks.length = 0;
+    this.#at = 0;
+    this.#removed = [];
+    this.#order = null;
+  }
+
+  /**
+   * Number of changes for the tree. Deletions come first: their revisions are below all appended
+   * ones.
+   */
+  get count(): number {
+    if (this.#order === null) {
+      this.#order = [];
+      for (let i = 0; i < this.#appended; i++) if (this.#keyBytes[i] !== 0) this.#order.push(i);
+    }
+    return this.#removed.length + this.#order.length;
+  }
+
+  read(place: number, into: TreeChange): void {
+    const removed = this.#removed[place];
+    into.flags = ElementFlag.pair;
+    into.isDelete = removed !== undefined;
+    if (removed !== undefined) {
+      into.bytes = removed.key;
+      into.keyStart = 0;
+      into.keyEnd = removed.key.length;
+      into.end = removed.key.length;
+      return;
+    }
+    const at = this.#order![place - this.#removed.length]!;
+    into.bytes = this.#chunks[at]!;
+    into.keyStart = this.#starts[at]!;
+    into.keyEnd = into.keyStart + this.#keyBytes[at]!;
+    into.end = this.#ends[at]!;
+  }
+
+  #value(place: number, out: ByteSpan): void {
+    out.bytes = this.#chunks[place]!;
+    out.start = this.#starts[place]! + this.#keyBytes[place]!;
+    out.end = this.#ends[place]!;
+  }
+
+  #find(main: number, sub: number): number {
+    const place = this.#lowerBound(main, sub);
+    if (place >= this.#appended || this.#keyBytes[place] === 0) return -1;
+    return this.#mains[place] === main && this.#subs[place] === sub ? place : -1;
+  }
+
+  #lowerBound(main: number, sub: number): number {
+    let low = 0;
+    let high = this.#appended;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const there = this.#mains[middle]!;
+      if (there < main || (there === main && this.#subs[middle]! < sub)) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  /** How many of the removed changes are below (main, sub). */
+  #removedBelow(main: number, sub: number): number {
+    let low = 0;
+    let high = this.#removed.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const there = this.#removed[middle]!;
+      if (there.main < main || (there.main === main && there.sub < sub)) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  /** Returns where `bytes` fit into the current chunk; begins a new one if necessary. */
+  #room(bytes: number): number {
+    if (this.#at + bytes > this.#chunk.length) {
+      this.#chunk = new Uint8Array(Math.max(CHUNK_BYTES, bytes));
+      this.#at = 0;
+    }
+    const start = this.#at;
+    this.#at += bytes;
+    return start;
+  }
+
+  #grow(): void {
+    const length = this.#mains.length * 2;
+    const copy = <T extends Float64Array | Uint32Array | Uint8Array>(from: T, to: T): T => {
+      to.set(from);
+      return to;
+    };
+    this.#mains = copy(this.#mains, new Float64Array(length));
+    this.#subs = copy(this.#subs, new Uint32Array(length));
+    this.#keyBytes = copy(this.#keyBytes, new Uint8Array(length));
+    this.#starts = copy(this.#starts, new Uint32Array(length));
+    this.#ends = copy(this.#ends, new Uint32Array(length));
+  }
+}

@@ -1,0 +1,229 @@
+import { assert } from "../../../base/assert.ts";
+import { type ByteSpan, newSpan } from "../../../base/span.ts";
+import {
+  branchChild,
+  branchKeyBytes,
+  branchKeyStart,
+  BUCKET_HEADER_BYTES,
+  compareAt,
+  ElementFlag,
+  elementAt,
+  leafKeyBytes,
+  leafKeyStart,
+  leafValueBytes,
+  pageCount,
+  PageFlag,
+  pageFlags,
+  pageId,
+  readU32,
+} from "../pages/format.ts";
+import type { PageSource } from "../pages/page.ts";
+
+/** Most levels of a tree: four with 100 children each already hold 100 million pages. */
+export const DEPTH_MAX = 32;
+/** The error for a tree that is deeper than that. */
+export const ENDLESS = "the tree is endless";
+
+/** Where a bucket's tree begins: at a page, or at a leaf inside `bytes`. */
+export type TreeRoot =
+  | { readonly page: number }
+  | { readonly bytes: Uint8Array; readonly start: number };
+
+/** One level of the way down: the page that begins at `start` of `bytes`, and an element in it. */
+interface Level {
+  bytes: Uint8Array;
+  start: number;
+  count: number;
+  place: number;
+}
+
+/**
+ * Walks one tree in key order. Each page was checked when it was read; the cursor only makes sure
+ * that no page leads back to itself.
+ */
+export class TreeCursor {
+  readonly key: ByteSpan = newSpan();
+  readonly value: ByteSpan = newSpan();
+  /** True when the element is a bucket; `value` is then its header. */
+  isBucket = false;
+  readonly #source: PageSource;
+  readonly #root: TreeRoot;
+  readonly #levels: Level[] = [];
+  #depth = 0;
+
+  constructor(source: PageSource, root: TreeRoot) {
+    this.#source = source;
+    this.#root = root;
+  }
+
+  /** Number of the page that the cursor is on; 0 when the bucket is stored in its parent's page. */
+  get page(): number {
+    const { bytes, start } = this.#top();
+    return pageId(bytes, start);
+  }
+
+  /** Makes `next` go to the first key ≥ `key`. */
+  seek(key: ByteSpan): void {
+    this.#descend(key);
+    const leaf = this.#top();
+    leaf.place = lowerBound(leaf, key) - 1;
+  }
+
+  /** As `seek`. Does not start at the root if the key is on the page where the cursor is. */
+  seekNear(key: ByteSpan): void {
+    const leaf = this.#depth > 0 ? this.#top() : null;
+    const place = leaf === null ? 0 : lowerBound(leaf, key);
+    // A key between two keys of a page can be on no other page.
+    if (leaf !== null && place > 0 && place < leaf.count) leaf.place = place - 1;
+    else this.seek(key);
+  }
+
+  /** Makes `next` go to the first key of all. */
+  rewind(): void {
+    this.#descend(null);
+    this.#top().place = -1;
+  }
+
+  /** Moves to the next key and sets the fields; false at the end. Call `seek` or `rewind` first. */
+  next(): boolean {
+    assert(this.#depth > 0, "bolt cursor: moved before it was placed");
+    const leaf = this.#top();
+    leaf.place += 1;
+    if (leaf.place >= leaf.count && !this.#nextLeaf()) {
+      leaf.place = leaf.count;
+      return false;
+    }
+    this.#fill();
+    return true;
+  }
+
+  /** Moves to `key`; true, with the fields set, when it exists. */
+  find(key: ByteSpan): boolean {
+    this.#descend(key);
+    const leaf = this.#top();
+    leaf.place = lowerBound(leaf, key);
+    if (leaf.place >= leaf.count) return false;
+    const element = elementAt(leaf.start, leaf.place);
+    const keyStart = leafKeyStart(leaf.bytes, element);
+    if (compareAt(leaf.bytes, keyStart, leafKeyBytes(leaf.bytes, element), key) !== 0) return false;
+    this.#fill();
+    return true;
+  }
+
+  /** Goes from the root down to the leaf where `key` belongs, or to the first leaf. */
+  #descend(key: ByteSpan | null): void {
+    this.#depth = 0;
+    const root = this.#root;
+    if ("page" in root) this.#push(this.#source.page(root.page), 0);
+    else this.#push(root.bytes, root.start);
+    for (;;) {
+      const level = this.#top();
+      if (pageFlags(level.bytes, level.start) === PageFlag.leaf) return;
+      level.place = key === null ? 0 : childFor(level, key);
+      this.#pushChild(level);
+    }
+  }
+
+  /** Moves to the first element of the next leaf that is not empty; false when there is none. */
+  #nextLeaf(): boolean {
+    for (let up = this.#depth - 2; up >= 0; up--) {
+      const level = this.#levels[up]!;
+      if (level.place + 1 >= level.count) continue;
+      level.place += 1;
+      this.#depth = up + 1;
+      this.#pushChild(level);
+      while (pageFlags(this.#top().bytes, 0) === PageFlag.branch) this.#pushChild(this.#top());
+      if (this.#top().count > 0) return true;
+      up = this.#depth - 1;
+    }
+    return false;
+  }
+
+  #pushChild(level: Level): void {
+    const id = branchChild(level.bytes, elementAt(level.start, level.place));
+    if (this.#depth === DEPTH_MAX) throw this.#source.damaged(id, ENDLESS);
+    this.#push(this.#source.page(id), 0);
+  }
+
+  #push(bytes: Uint8Array, start: number): void {
+    const level = (this.#levels[this.#depth] ??= { bytes, start, count: 0, place: 0 });
+    level.bytes = bytes;
+    level.start = start;
+    level.count = pageCount(bytes, start);
+    level.place = 0;
+    this.#depth += 1;
+  }
+
+  #top(): Level {
+    return this.#levels[this.#depth - 1]!;
+  }
+
+  #fill(): void {
+    const { bytes, start, place } = this.#top();
+    const element = elementAt(start, place);
+    const keyStart = leafKeyStart(bytes, element);
+    const keyEnd = keyStart + leafKeyBytes(bytes, element);
+    this.key.bytes = bytes;
+    this.key.start = keyStart;
+    this.key.end = keyEnd;
+    this.value.bytes = bytes;
+    this.value.start = keyEnd;
+    this.value.end = keyEnd + leafValueBytes(bytes, element);
+    this.isBucket = readU32(bytes, element) === ElementFlag.bucket;
+  }
+}
+
+/** The tree of the bucket whose header is `value`; the bytes must not change while it is used. */
+export function rootOfBucket(value: ByteSpan): TreeRoot {
+  const page = pageId(value.bytes, value.start);
+  return page === 0 ? { bytes: value.bytes, start: value.start + BUCKET_HEADER_BYTES } : { page };
+}
+
+/** The last key of a tree; null when it is empty. */
+export function lastKey(source: PageSource, root: TreeRoot, depth = 0): ByteSpan | null {
+  const bytes = "page" in root ? source.page(root.page) : root.bytes;
+  const start = "page" in root ? 0 : root.start;
+  // If the last leaf is empty the key is in one before it.
+  for (let place = pageCount(bytes, start) - 1; place >= 0; place--) {
+    const element = elementAt(start, place);
+    if (pageFlags(bytes, start) === PageFlag.leaf) {
+      const keyStart = leafKeyStart(bytes, element);
+      return { bytes, start: keyStart, end: keyStart + leafKeyBytes(bytes, element) };
+    }
+    const page = branchChild(bytes, element);
+    if (depth === DEPTH_MAX) throw source.damaged(page, ENDLESS);
+    const found = lastKey(source, { page }, depth + 1);
+    if (found !== null) return found;
+  }
+  return null;
+}
+
+/** Position of the first element ≥ `key` in a leaf; `count` when all are below. */
+function lowerBound(leaf: Level, key: ByteSpan): number {
+  const { bytes, start } = leaf;
+  let low = 0;
+  let high = leaf.count;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    const element = elementAt(start, middle);
+    const order = compareAt(bytes, leafKeyStart(bytes, element), leafKeyBytes(bytes, element), key);
+    if (order < 0) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** Position of the last element ≤ `key` in a branch; 0 when all are above. */
+function childFor(branch: Level, key: ByteSpan): number {
+  const { bytes, start } = branch;
+  let low = 0;
+  let high = branch.count;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    const element = elementAt(start, middle);
+    const keyStart = branchKeyStart(bytes, element);
+    if (compareAt(bytes, keyStart, branchKeyBytes(bytes, element), key) <= 0) low = middle + 1;
+    else high = middle;
+  }
+  return low > 0 ? low - 1 : 0;
+}

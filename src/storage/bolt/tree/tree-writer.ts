@@ -1,0 +1,372 @@
+import { newSpan } from "../../../base/span.ts";
+import {
+  branchChild,
+  branchKeyBytes,
+  branchKeyStart,
+  compareAt,
+  ElementFlag,
+  elementAt,
+  leafKeyBytes,
+  leafKeyStart,
+  leafValueBytes,
+  PAGE_HEADER_BYTES,
+  pageCount,
+  PageFlag,
+  pageFlags,
+  pageOverflow,
+  readU32,
+} from "../pages/format.ts";
+import { BranchBuilder, LeafBuilder } from "../pages/page-builder.ts";
+import type { BranchChild, LeafPair, TreePages } from "../pages/page-builder.ts";
+import type { TreeRoot } from "./tree-cursor.ts";
+
+/** Changes of one bucket in ascending order of their keys, each key once. */
+export interface TreeChanges {
+  readonly count: number;
+  /**
+   * Sets `into` to change `place`; its value follows its key. The bytes must not change until the
+   * tree is written.
+   */
+  read(place: number, into: TreeChange): void;
+}
+
+/** One change; a deletion has a key only. */
+export interface TreeChange extends LeafPair {
+  bytes: Uint8Array;
+  isDelete: boolean;
+}
+
+/** Pages that are written anew though no key in them changes. */
+export interface Rework {
+  /** Branches, and leaves whose pairs are joined with those of their neighbours in this set. */
+  readonly opens: ReadonlySet<number>;
+  /** Leaves that are copied to another place unchanged. */
+  readonly moves: ReadonlySet<number>;
+}
+
+const NO_REWORK: Rework = { opens: new Set(), moves: new Set() };
+const NO_CHANGES: TreeChanges = { count: 0, read: () => {} };
+
+/**
+ * A page filled to less than one part in this many is joined with its right neighbour if there is
+ * room, as in bbolt.
+ */
+const SPARSE_PART = 4;
+/**
+ * How full a leaf gets in a tree whose new keys are always the highest. Its leaves are written
+ * again only when something in them is deleted.
+ */
+const FILL_RISING = 0.9;
+
+/**
+ * Writes the tree at `root` anew with `changes` merged in, and returns the new root page. Only the
+ * pages on the way to a change are copied; the old ones are given up. Pages that have become nearly
+ * empty are joined with their right neighbours. No branch is left with a single child.
+ */
+export function writeTree(
+  pages: TreePages,
+  root: TreeRoot,
+  changes: TreeChanges,
+  isRising: boolean,
+): number {
+  return new TreeWriter(pages, changes, fillOf(isRising), NO_REWORK).write(root);
+}
+
+/** Writes the pages of `rework`, and those on the way to them, anew. Returns the new root page. */
+export function reworkTree(
+  pages: TreePages,
+  root: number,
+  rework: Rework,
+  isRising: boolean,
+): number {
+  if (rework.moves.has(root)) return movePage(pages, root);
+  return new TreeWriter(pages, NO_CHANGES, fillOf(isRising), rework).write({ page: root });
+}
+
+/** The part of a page up to which leaves are filled. */
+export function fillOf(isRising: boolean): number {
+  return isRising ? FILL_RISING : 1;
+}
+
+/** Copies a page to another place; returns its new number. */
+function movePage(pages: TreePages, id: number): number {
+  const from = pages.page(id);
+  const { id: to, page } = pages.newPage(from.length);
+  // Only the number in the header changes.
+  page.set(from.subarray(8), 8);
+  pages.free(id, 1 + pageOverflow(from, 0));
+  return to;
+}
+
+class TreeWriter {
+  readonly #pages: TreePages;
+  readonly #changes: TreeChanges;
+  readonly #rework: Rework;
+  readonly #fillBytes: number;
+  readonly #sparseBytes: number;
+  readonly #leaf = new LeafBuilder();
+  /** By height, from 1 on. Branches of height h have children of height h - 1. */
+  readonly #branches: BranchBuilder[] = [];
+  readonly #pair: LeafPair = { keyStart: 0, keyEnd: 0, end: 0, flags: ElementFlag.pair };
+  /** The change at #next; meaningless when that is the end. */
+  readonly #change: TreeChange;
+  readonly #changeKey = newSpan();
+  #next = 0;
+
+  constructor(pages: TreePages, changes: TreeChanges, fill: number, rework: Rework) {
+    this.#pages = pages;
+    this.#changes = changes;
+    this.#rework = rework;
+    this.#fillBytes = Math.floor(pages.pageBytes * fill);
+    this.#sparseBytes = Math.floor(pages.pageBytes / SPARSE_PART);
+    const none = new Uint8Array(0);
+    this.#change = { ...this.#pair, bytes: none, isDelete: false };
+  }
+
+  write(root: TreeRoot): number {
+    this.#load();
+    if ("page" in root) {
+      this.#node(root.page, this.#height(root.page), null);
+    } else {
+      this.#mergeLeaf(root.bytes, root.start, null);
+    }
+    return this.#finish();
+  }
+
+  /** Levels of branches above the leaves. */
+  #height(root: number): number {
+    let height = 0;
+    for (let page = this.#pages.page(root); pageFlags(page, 0) === PageFlag.branch; height++) {
+      page = this.#pages.page(branchChild(page, elementAt(0, 0)));
+    }
+    return height;
+  }
+
+  /**
+   * Merges the changes below `limit` into the node at page `id`; null: all changes that are left.
+   */
+  #node(id: number, height: number, limit: Limit | null): void {
+    const page = this.#pages.page(id);
+    this.#pages.free(id, 1 + pageOverflow(page, 0));
+    if (height === 0) {
+      this.#mergeLeaf(page, 0, limit);
+      return;
+    }
+    const { opens, moves } = this.#rework;
+    const count = pageCount(page, 0);
+    for (let i = 0; i < count; i++) {
+      const element = elementAt(0, i);
+      const start = branchKeyStart(page, element);
+      const end = start + branchKeyBytes(page, element);
+      const below = i + 1 < count ? limitAt(page, i + 1) : limit;
+      const old = branchChild(page, element);
+      if (this.#hasChange(below) || opens.has(old)) {
+        this.#node(old, height - 1, below);
+        continue;
+      }
+      const child = moves.has(old) ? movePage(this.#pages, old) : old;
+      this.#keep(page, { start, end, child, height: height - 1 });
+    }
+  }
+
+  #mergeLeaf(page: Uint8Array, start: number, limit: Limit | null): void {
+    const count = pageCount(page, start);
+    for (let i = 0; i < count; i++) {
+      const element = elementAt(start, i);
+      const keyStart = leafKeyStart(page, element);
+      const keyBytes = leafKeyBytes(page, element);
+      let order = 1;
+      while (this.#next < this.#changes.count) {
+        order = compareAt(page, keyStart, keyBytes, this.#changeKey);
+        if (order <= 0) break;
+        this.#takeChange();
+      }
+      if (order === 0 && this.#next < this.#changes.count) {
+        this.#takeChange();
+        continue;
+      }
+      this.#old(page, element, keyStart, keyBytes);
+    }
+    while (this.#hasChange(limit)) this.#takeChange();
+  }
+
+  /** Adds a pair that stays as it is. */
+  #old(page: Uint8Array, element: number, keyStart: number, keyBytes: number): void {
+    const pair = this.#pair;
+    pair.keyStart = keyStart;
+    pair.keyEnd = keyStart + keyBytes;
+    pair.end = pair.keyEnd + leafValueBytes(page, element);
+    pair.flags = readU32(page, element);
+    this.#add(page, pair);
+  }
+
+  #takeChange(): void {
+    if (!this.#change.isDelete) this.#add(this.#change.bytes, this.#change);
+    this.#next += 1;
+    this.#load();
+  }
+
+  #load(): void {
+    if (this.#next >= this.#changes.count) return;
+    const change = this.#change;
+    this.#changes.read(this.#next, change);
+    this.#changeKey.bytes = change.bytes;
+    this.#changeKey.start = change.keyStart;
+    this.#changeKey.end = change.keyEnd;
+  }
+
+  #hasChange(limit: Limit | null): boolean {
+    if (this.#next >= this.#changes.count) return false;
+    if (limit === null) return true;
+    return compareAt(limit.page, limit.start, limit.bytes, this.#changeKey) > 0;
+  }
+
+  #add(bytes: Uint8Array, pair: LeafPair): void {
+    const leaf = this.#leaf;
+    const size = LeafBuilder.elementBytes(pair.end - pair.keyStart);
+    if (leaf.count > 0 && leaf.isFull(size, this.#fillBytes)) this.#flush(0);
+    leaf.add(bytes, pair);
+  }
+
+  /**
+   * Keeps a node without changes as it is, unless the elements collected before it are too few for
+   * a page of their own: then its content is joined with them.
+   */
+  #keep(page: Uint8Array, kept: KeptNode): void {
+    for (let height = 0; height < kept.height; height++) {
+      if (this.#isSparse(height)) {
+        this.#open(kept, false);
+        return;
+      }
+      this.#flush(height);
+    }
+    const isJoining =
+      this.#isLone(kept.height) || (this.#isSparse(kept.height) && this.#fits(kept));
+    if (isJoining) {
+      this.#open(kept, true);
+      return;
+    }
+    this.#flush(kept.height);
+    this.#addChild(kept.height + 1, { bytes: page, ...kept });
+  }
+
+  #isSparse(height: number): boolean {
+    const collected = height === 0 ? this.#leaf : this.#branch(height);
+    return this.#isLone(height) || (collected.count > 0 && collected.sizeBytes < this.#sparseBytes);
+  }
+
+  /** True when the children collected at `height` would make a branch of one. */
+  #isLone(height: number): boolean {
+    return height > 0 && this.#branch(height).count === 1;
+  }
+
+  /** Whether the content of `kept` fits behind the elements collected at its height. */
+  #fits({ child, height }: KeptNode): boolean {
+    const page = this.#pages.page(child);
+    const limitBytes = height === 0 ? this.#fillBytes : this.#pages.pageBytes;
+    const collected = height === 0 ? this.#leaf : this.#branch(height);
+    return collected.sizeBytes + usedBytes(page) - PAGE_HEADER_BYTES <= limitBytes;
+  }
+
+  /**
+   * Adds the content of `kept` to the collected elements: as a whole at its own height if
+   * `isJoining`, otherwise child by child at the heights below.
+   */
+  #open({ child, height }: Pick<KeptNode, "child" | "height">, isJoining: boolean): void {
+    const page = this.#pages.page(child);
+    this.#pages.free(child, 1 + pageOverflow(page, 0));
+    const count = pageCount(page, 0);
+    for (let i = 0; i < count; i++) {
+      const element = elementAt(0, i);
+      if (height === 0) {
+        this.#old(page, element, leafKeyStart(page, element), leafKeyBytes(page, element));
+        continue;
+      }
+      const start = branchKeyStart(page, element);
+      const end = start + branchKeyBytes(page, element);
+      const inner = { start, end, child: branchChild(page, element) };
+      if (isJoining) this.#addChild(height, { bytes: page, ...inner });
+      else this.#keep(page, { ...inner, height: height - 1 });
+    }
+  }
+
+  /** Makes a page of the elements collected at `height`, and adds it to the level above. */
+  #flush(height: number): void {
+    const builder = height === 0 ? this.#leaf : this.#branch(height);
+    if (builder.count === 0) return;
+    const key = builder.firstKey();
+    const child = builder.finish(this.#pages);
+    this.#addChild(height + 1, { ...key, child });
+  }
+
+  #addChild(height: number, child: BranchChild): void {
+    const branch = this.#branch(height);
+    if (branch.mustSplit(child, this.#pages.pageBytes)) {
+      const last = branch.pop();
+      this.#flush(height);
+      branch.add(last);
+    }
+    branch.add(child);
+  }
+
+  /** Collects the children of the last branch of this height again; nothing is collected there. */
+  #reopen(height: number): void {
+    const above = this.#branch(height + 1);
+    if (above.count === 0) this.#reopen(height + 1);
+    this.#open({ child: above.pop().child, height }, true);
+  }
+
+  #branch(height: number): BranchBuilder {
+    return (this.#branches[height] ??= new BranchBuilder());
+  }
+
+  #finish(): number {
+    if (this.#leaf.count === 0 && this.#branches.every((each) => (each?.count ?? 0) === 0)) {
+      return this.#leaf.finish(this.#pages);
+    }
+    for (let height = 0; ; height++) {
+      if (this.#isLone(height)) {
+        const lone = this.#branch(height).pop();
+        if (this.#branches.every((each) => (each?.count ?? 0) === 0)) return lone.child;
+        // It has no neighbour on the right, so it joins the one on the left.
+        this.#reopen(height);
+        this.#addChild(height, lone);
+      }
+      this.#flush(height);
+    }
+  }
+}
+
+/** The first key that belongs to the next node. */
+interface Limit {
+  readonly page: Uint8Array;
+  readonly start: number;
+  readonly bytes: number;
+}
+
+interface KeptNode {
+  /** Where its key is in the parent page. */
+  readonly start: number;
+  readonly end: number;
+  readonly child: number;
+  readonly height: number;
+}
+
+/** Bytes from the page's header to the end of its last element. */
+function usedBytes(page: Uint8Array): number {
+  const count = pageCount(page, 0);
+  if (count === 0) return PAGE_HEADER_BYTES;
+  const element = elementAt(0, count - 1);
+  return pageFlags(page, 0) === PageFlag.leaf
+    ? leafKeyStart(page, element) + leafKeyBytes(page, element) + leafValueBytes(page, element)
+    : branchKeyStart(page, element) + branchKeyBytes(page, element);
+}
+
+function limitAt(page: Uint8Array, place: number): Limit {
+  const element = elementAt(0, place);
+  return {
+    page,
+    start: branchKeyStart(page, element),
+    bytes: branchKeyBytes(page, element),
+  };
+}

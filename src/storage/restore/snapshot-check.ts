@@ -1,0 +1,163 @@
+import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
+import { ProtoError } from "../../proto/wire.ts";
+import type { BackendReader, ChangeId } from "../backend/backend.ts";
+import { checkDatabase } from "../bolt/pages/check.ts";
+import { BoltError } from "../bolt/pages/error.ts";
+import type { PageFile } from "../bolt/pages/page-file.ts";
+import { readBuckets } from "../bolt/tree/bucket-trees.ts";
+import { KEY_BUCKET, readRevisionKey } from "../bolt/pages/revision-key.ts";
+import { TreeCursor } from "../bolt/tree/tree-cursor.ts";
+import { SchemaError } from "../schema/error.ts";
+import { readSchema } from "../schema/open-schema.ts";
+import { CountedPages } from "./counted-pages.ts";
+import {
+  digestProblem,
+  type ImagePass,
+  imageShape,
+  lengthProblem,
+  type OnProgress,
+  passImage,
+} from "./snapshot-file.ts";
+import { ReadOnlyBackend } from "./read-only-backend.ts";
+
+/** Most problems with contents that one check lists; more lines would help nobody. */
+const CONTENT_PROBLEMS_MAX = 100;
+
+/** What a check found. */
+export interface ImageReport {
+  /** One line each, with page and byte where it is about one; empty when the file is sound. */
+  readonly problems: readonly string[];
+  /** "absent" when the file has no digest, as a database file has none. */
+  readonly digest: "absent" | "right" | "wrong";
+  readonly pages: number;
+  readonly freePages: number;
+  /** Key-value pairs in all buckets. */
+  readonly pairs: number;
+  /** Changes in the `key` bucket. */
+  readonly changes: number;
+  /** Main revision of the last change; 0 when there is none. */
+  readonly revision: number;
+}
+
+/** The stages of a check, in this order; progress is reported for each. */
+export type CheckStage = "digest" | "pages" | "contents";
+
+/** How a file is checked. */
+export interface ImageCheck extends Omit<ImagePass, "onProgress"> {
+  readonly onProgress: (stage: CheckStage, done: number, total: number) => void;
+  /** The revision of a database's last compaction, up to which changes may be missing; −1: none. */
+  readonly compactedOf: (reader: BackendReader) => number;
+}
+
+/**
+ * Looks at everything in a snapshot or database file: the digest behind it when it has one, every
+ * page that is reached, every change of the `key` bucket, and what a member reads at its start.
+ * Contents only when the pages are sound. Changes nothing. @throws DiskError.
+ */
+export function checkImage(check: ImageCheck): ImageReport {
+  const { disk, file, path } = check;
+  const at =
+    (stage: CheckStage): OnProgress =>
+    (done, total) =>
+      check.onProgress(stage, done, total);
+  const problems: string[] = [];
+  const shape = imageShape(disk, file);
+  const { imageBytes, digest } = shape;
+  const wrongLength = lengthProblem(shape);
+  if (wrongLength !== null) problems.push(wrongLength);
+  if (digest !== null) {
+    const found = passImage({ ...check, onProgress: at("digest") }, imageBytes, null);
+    const problem = digestProblem(digest, found);
+    if (problem !== null) problems.push(`digest at byte ${imageBytes}: ${problem}`);
+  }
+  const state = digest === null ? "absent" : problems.length === 0 ? "right" : "wrong";
+  const none = { pages: 0, freePages: 0, pairs: 0, changes: 0, revision: 0 };
+  try {
+    const found = checkDatabase(new CountedPages(disk, file, path, at("pages")));
+    problems.push(...found.problems);
+    const contents = new Contents(new CountedPages(disk, file, path, at("contents")));
+    if (found.problems.length === 0) contents.read(check.compactedOf);
+    problems.push(...contents.problems);
+    const { pages, freePages, pairs } = found;
+    const { changes, revision } = contents;
+    return { problems, digest: state, pages, freePages, pairs, changes, revision };
+  } catch (error) {
+    if (!(error instanceof BoltError)) throw error;
+    problems.push(withoutRemedy(error));
+    return { problems, digest: state, ...none };
+  }
+}
+
+/** The message without its remedy, which is meant for members and not for files. */
+function withoutRemedy({ message, remedy }: BoltError): string {
+  return message.slice(0, -remedy.length).trimEnd();
+}
+
+/** Checks the contents of pages that are well-formed. */
+class Contents {
+  readonly problems: string[] = [];
+  changes = 0;
+  revision = 0;
+  readonly #pages: PageFile;
+  /** The revision of an empty store has no change. */
+  #last: Omit<ChangeId, "isTombstone"> = { main: 1, sub: -1 };
+  #compacted = -1;
+
+  constructor(pages: PageFile) {
+    this.#pages = pages;
+  }
+
+  read(compactedOf: ImageCheck["compactedOf"]): void {
+    try {
+      const backend = new ReadOnlyBackend(this.#pages);
+      this.#compacted = compactedOf(backend);
+      const root = readBuckets(this.#pages, this.#pages.meta.rootPage).get(KEY_BUCKET);
+      if (root !== undefined) this.#readChanges(new TreeCursor(this.#pages, root));
+      readSchema(backend);
+    } catch (error) {
+      if (error instanceof SchemaError) {
+        const where = error.key === "" ? error.bucket : `${error.bucket}, key ${error.key}`;
+        this.problems.push(`bucket ${where}: ${error.problem}`);
+      } else if (error instanceof BoltError) this.problems.push(withoutRemedy(error));
+      else throw error;
+    }
+  }
+
+  #readChanges(tree: TreeCursor): void {
+    tree.rewind();
+    while (tree.next() && this.problems.length < CONTENT_PROBLEMS_MAX) {
+      const problem = this.#change(tree);
+      if (problem === null) continue;
+      const { page } = tree;
+      const at = page === 0 ? "" : `page ${page} at byte ${page * this.#pages.pageBytes}: `;
+      this.problems.push(`${at}${problem}`);
+    }
+  }
+
+  /** What is wrong with the change that the cursor is at; null when nothing is. */
+  #change(tree: TreeCursor): string | null {
+    this.changes += 1;
+    const id = tree.isBucket ? null : readRevisionKey(tree.key);
+    if (id === null) return "a key of the bucket `key` is no revision";
+    const { main, sub } = id;
+    const last = this.#last;
+    this.#last = id;
+    this.revision = main;
+    if (main === last.main && sub === last.sub) return `revision ${main}.${sub} is there twice`;
+    const lacksMain = main - 1 > Math.max(last.main, this.#compacted);
+    const lacksSub = main > this.#compacted && sub !== (main === last.main ? last.sub + 1 : 0);
+    if (lacksMain || lacksSub) return `changes are missing before revision ${main}.${sub}`;
+    const { bytes, start, end } = tree.value;
+    // A restored snapshot raises the revision by a change without any field.
+    if (start === end) return null;
+    try {
+      const { key, modRevision } = decodeKeyValue(bytes, start, end);
+      if (key.length === 0) return `revision ${main}.${sub} has no user key`;
+      if (id.isTombstone || modRevision === main) return null;
+      return `revision ${main}.${sub} has the value of revision ${modRevision}`;
+    } catch (error) {
+      if (!(error instanceof ProtoError)) throw error;
+      return `revision ${main}.${sub} is no KeyValue: ${error.message}`;
+    }
+  }
+}

@@ -1,0 +1,179 @@
+import type { Prng } from "../../../../src/base/prng.ts";
+import { victimOf } from "../../../../src/sim/cluster/arena.ts";
+import {
+  blackout,
+  bridge,
+  crash,
+  type Fault,
+  fault,
+  hangingDisk,
+  isolate,
+  oneWay,
+  partition,
+  skew,
+  slowDisk,
+  slowLink,
+  stall,
+  tatters,
+} from "../../../../src/sim/workload/nemeses.ts";
+import { shortReigns } from "../../../../src/sim/workload/short-terms.ts";
+import { type Draw, mix } from "../../../../src/sim/workload/timeline.ts";
+import type { SimMember } from "../../sim-member.ts";
+import { DISK_MS, type Field, type Host } from "./field.ts";
+
+/** Interval in ms between checks of whether the event that a fault waits for has happened. */
+const LOOK_MS = 1;
+/** Number of checks of whether a started member begins to catch up. */
+const RELAPSE_LOOKS = 1500;
+const DISK_ERRORS = ["EIO", "ENOSPC", "EROFS"] as const;
+
+/** All writes of a disk fail for a while. If the member writes meanwhile, it must stop. */
+function diskError(field: Field): Draw<Fault<SimMember>> {
+  return fault("disk error", (_arena, prng) => {
+    const host = victimOn(field, prng);
+    if (host.running === null) return null;
+    host.breakDisk(DISK_ERRORS[prng.below(DISK_ERRORS.length)]!, prng.below(60));
+    return () => host.mendDisk();
+  });
+}
+
+/**
+ * The leader stands still for so long that another one is elected and leases end. Then it goes on.
+ */
+function longStall(field: Field): Draw<Fault<SimMember>> {
+  const draw = fault<SimMember>("long stall", () => {
+    const host = field.leader();
+    if (host === null || host.isStalled) return null;
+    host.stall();
+    return () => host.resume();
+  });
+  return (prng) => ({ ...draw(prng), forMs: prng.between(3000, 7000) });
+}
+
+/** A member loses power, and loses it again while its disk writes what it has missed. */
+function relapse(field: Field): Draw<Fault<SimMember>> {
+  const { clock } = field;
+  const again = (host: Host, lastIndex: number, looks: number, afterMs: number): void => {
+    const { running } = host;
+    if (running === null || looks === 0) return;
+    if (running.replica.group.lastIndex === lastIndex) {
+      clock.startTimer(LOOK_MS, () => again(host, lastIndex, looks - 1, afterMs));
+      return;
+    }
+    clock.startTimer(afterMs, () => {
+      if (host.running === null) return;
+      host.crash("power");
+      host.start();
+    });
+  };
+  return fault("relapse", (_arena, prng) => {
+    const host = victimOn(field, prng);
+    if (host.running === null) return null;
+    host.crash("power");
+    const afterMs = prng.float() * 2 * DISK_MS.max;
+    return () => {
+      host.start();
+      const lastIndex = host.running?.replica.group.lastIndex ?? 0;
+      again(host, lastIndex, RELAPSE_LOOKS, afterMs);
+    };
+  });
+}
+
+/**
+ * A follower is cut off while a new leader is elected. Then the new leader is cut off instead, and
+ * the members that voted lose power. Their votes must have survived that.
+ */
+function changePlaces(field: Field): Draw<Fault<SimMember>> {
+  const draw = fault<SimMember>("changed places", (_arena, prng) => {
+    const leader = field.leader();
+    const followers = field.machines.filter((host) => host !== leader && host.running !== null);
+    if (leader === null || leader.running === null || followers.length === 0) return null;
+    const { term } = leader.running.replica.group;
+    const afterMs = prng.chance(0.5) ? 0 : prng.float() * DISK_MS.max;
+    const away = followers[prng.below(followers.length)]!;
+    let heal = cutOff(field, away);
+    let isOver = false;
+    losePower([leader]);
+    const change = (next: Host): void => {
+      heal();
+      heal = cutOff(field, next);
+      losePower(field.machines.filter((host) => host !== away && host !== next));
+    };
+    const look = (): void => {
+      if (isOver || field.isCalm) return;
+      const next = field.machines.find(({ running }) => {
+        return running?.replica.group.isLeader === true && running.replica.group.term > term;
+      });
+      field.clock.startTimer(next === undefined ? LOOK_MS : afterMs, () => {
+        if (next === undefined) look();
+        else if (!isOver && !field.isCalm) change(next);
+      });
+    };
+    look();
+    return () => {
+      isOver = true;
+      heal();
+    };
+  });
+  return (prng) => ({ ...draw(prng), forMs: prng.between(3000, 7000) });
+}
+
+/** Crashes machines with a loss of power and starts them again at once. */
+function losePower(hosts: readonly Host[]): void {
+  const running = hosts.filter((host) => host.running !== null);
+  for (const host of running) host.crash("power");
+  for (const host of running) host.start();
+}
+
+/** Cuts a machine off from all others. Returns a function that restores its connections. */
+function cutOff(field: Field, { name }: Host): () => void {
+  const others = field.machines.map((host) => host.name).filter((other) => other !== name);
+  const ways = others.flatMap((other) => [[name, other] as const, [other, name] as const]);
+  for (const [from, to] of ways) field.hub.block(from, to);
+  return () => {
+    for (const [from, to] of ways) field.hub.unblock(from, to);
+  };
+}
+
+/** Breaks all connections of a machine. */
+function reset(field: Field): Draw<Fault<SimMember>> {
+  return fault("reset", (_arena, prng) => {
+    const { name } = victimOn(field, prng);
+    for (const other of field.machines) field.hub.reset(name, other.name);
+    return () => {};
+  });
+}
+
+function victimOn(field: Field, prng: Prng): Host {
+  const { name } = victimOf(field, prng);
+  return field.machines.find((host) => host.name === name)!;
+}
+
+/** The kinds of faults in a siege. */
+export const SIEGE_FAULTS: readonly string[] = [
+  ...["kill", "power", "relapse", "changed places", "blackout", "stall", "long stall", "skew"],
+  ...["isolation", "partition", "one-way cut", "bridge", "tatters", "slow link", "reset"],
+  ...["disk error", "slow disk", "hanging disk", "short reigns"],
+];
+
+/**
+ * Draws a fault. Crashed, stalled and isolated machines are more frequent than other faults.
+ * `isSkewed`: clocks may run at other speeds; as few runs allow that, such faults come often there.
+ */
+export function siegeFaults(field: Field, isSkewed: boolean): Draw<Fault<SimMember>> {
+  const often = [crash<SimMember>("kill"), crash<SimMember>("power"), stall<SimMember>()];
+  often.push(longStall(field), relapse(field), changePlaces(field), isolate(), diskError(field));
+  const rarely = [
+    blackout<SimMember>(),
+    slowDisk<SimMember>(),
+    hangingDisk<SimMember>(),
+    reset(field),
+  ];
+  rarely.push(partition(), oneWay(), bridge(), tatters(), slowLink());
+  const hurried = isSkewed ? [skew<SimMember>(), shortReigns<SimMember>()] : [];
+  return mix(
+    ...hurried.map((draw) => [6, draw] as const),
+    ...often.map((draw) => [2, draw] as const),
+    ...rarely.map((draw) => [1, draw] as const),
+  );
+}

@@ -1,0 +1,313 @@
+import { Prng } from "../../../../src/base/prng.ts";
+import { DEFAULT_FEATURE_GATES } from "../../../../src/replica/config.ts";
+import { calm } from "../../../../src/sim/cluster/arena.ts";
+import type { Fault } from "../../../../src/sim/workload/nemeses.ts";
+import { every, type Timeline } from "../../../../src/sim/workload/timeline.ts";
+import type { Outcome, Plan } from "../../seeds/plan.ts";
+import { Tally } from "../../seeds/tally.ts";
+import { Violation, type Wrong } from "../../seeds/violation.ts";
+import type { SimMember } from "../../sim-member.ts";
+import { ClusterWorld } from "../world.ts";
+import { Calls } from "./calls.ts";
+import { Chronicle } from "./chronicle.ts";
+import { Clients } from "./clients.ts";
+import { siegeFaults } from "./faults.ts";
+import { DISK_MS, Field, type Host } from "./field.ts";
+import { Holders } from "./holders.ts";
+import { LeaseBook } from "./lease-book.ts";
+import { Operator } from "./operator.ts";
+import { callUp } from "./roll-call.ts";
+import { Watchers } from "./watchers.ts";
+
+/** How long faults happen, in virtual ms. */
+export const TROUBLE_MS = 12_000;
+const FAULT_GAP_MS = { minMs: 200, maxMs: 2200 } as const;
+const LOOK_MS = 0.2;
+const COUNT_MS = 20;
+/**
+ * Network delay between members that are far from each other, in ms. More entries are then under
+ * way at a time.
+ */
+const FAR_MS = { min: 1, max: 80 } as const;
+const CLIENTS = 4;
+const HOLDERS = 6;
+const WATCHERS = 3;
+const RUSHES = 2;
+/**
+ * Time limit for the cluster to reach one state after the faults, in ms. It may need elections and
+ * transfers of the whole state.
+ */
+const CONVERGENCE_MS = 30_000;
+/**
+ * Time for requests that clients have given up to arrive or get lost. A lost message to a peer can
+ * delay those behind it for 5 s (`transport/pipeline.ts`).
+ */
+const STRAGGLERS_MS = 6000;
+/**
+ * Time limit for the end of all leases, in ms: the longest time to live, an election, and some time
+ * for the disk.
+ */
+const LEASES_MS = 12_000;
+const CALL_MS = 10_000;
+/**
+ * Without requests, members only send heartbeats and look at the clock. In `REST_MS`, the world may
+ * take at most `REST_STEPS_MAX` steps.
+ */
+const REST_MS = 500;
+const REST_STEPS_MAX = 2000;
+const PROBLEMS_SHOWN = 5;
+
+/** One siege: a cluster of whole members under load, with one fault after another. */
+class Siege {
+  readonly #plan: Plan;
+  readonly #prng: Prng;
+  readonly #tally = new Tally();
+  readonly #world: ClusterWorld;
+  readonly #field: Field;
+  readonly #chronicle = new Chronicle(new LeaseBook());
+  readonly #calls: Calls;
+  readonly #clients: Clients;
+  readonly #holders: Holders;
+  readonly #watchers: Watchers;
+  readonly #operator: Operator;
+  /**
+   * True when clocks may run at different speeds. Leases cannot be kept exactly then, so nobody
+   * holds any.
+   */
+  readonly #isSkewed: boolean;
+  /** Ends each of the faults that are under way. */
+  readonly #ends = new Set<() => void>();
+  #hash = 0;
+  /** Number of steps that the world has taken. */
+  #steps = 0;
+
+  constructor(plan: Plan) {
+    this.#plan = plan;
+    this.#prng = new Prng(plan.seed);
+    const prng = this.#prng;
+    this.#isSkewed = prng.chance(0.2);
+    this.#world = newWorld(prng);
+    if (prng.chance(0.25)) this.#world.network.latencyMs = FAR_MS;
+    this.#world.tuning = {
+      walSegmentBytes: 64 * 1024,
+      // In half of the runs, code takes time, so that long work is done in slices.
+      ...(prng.chance(0.5) ? { lookMs: LOOK_MS } : {}),
+      beforeRun: (replica, _surroundings, run) => {
+        const { watch } = replica.service;
+        const published = watch.published.bind(watch);
+        const name = replica.start.memberId.toString(16);
+        watch.published = () => {
+          this.#chronicle.published(name, replica.store, this.#world.clock.monotonicMs());
+          published();
+        };
+        run();
+      },
+    };
+    this.#field = new Field(this.#world, this.#tally);
+    this.#chronicle.leases.keptUntilMs = (id) => this.#field.leaseEndMs(id);
+    this.#calls = new Calls(this.#world, prng.fork());
+    const { clock } = this.#world;
+    const shared = { clock, calls: this.#calls, chronicle: this.#chronicle, tally: this.#tally };
+    this.#clients = new Clients({ ...shared, prng: prng.fork() });
+    this.#holders = new Holders({ ...shared, prng: prng.fork() });
+    this.#watchers = new Watchers({ ...shared, prng: prng.fork() });
+    this.#operator = new Operator(this.#field, { ...shared, prng: prng.fork() });
+  }
+
+  run(): Outcome {
+    let wrong: Wrong | null = null;
+    let message = "";
+    try {
+      this.#live();
+    } catch (error) {
+      wrong = error instanceof Violation ? error.wrong : "crash";
+      message = error instanceof Violation ? error.message : String((error as Error).stack);
+    }
+    const atMs = this.#world.clock.monotonicMs();
+    return { wrong, message, atMs, counts: [...this.#tally.counts], hash: this.#hash };
+  }
+
+  #live(): void {
+    const prng = this.#prng;
+    for (const host of this.#field.machines) host.start();
+    this.#count();
+    this.#until("a first leader", CONVERGENCE_MS, () => this.#field.leader() !== null);
+    this.#clients.start(CLIENTS);
+    if (!this.#isSkewed) this.#holders.start(HOLDERS);
+    for (let at = 0; at < WATCHERS; at += 1) {
+      this.#world.clock.startTimer(prng.below(TROUBLE_MS), () => this.#watchers.add());
+    }
+    for (let at = 0; at < RUSHES; at += 1) {
+      this.#world.clock.startTimer(prng.below(TROUBLE_MS), () => this.#clients.rush());
+    }
+    if (!this.#plan.without.includes("operator")) this.#operator.start();
+    this.#play(every(prng.fork(), FAULT_GAP_MS, siegeFaults(this.#field, this.#isSkewed)));
+    this.#runFor(Math.min(TROUBLE_MS, this.#plan.troubleMsMax));
+    this.#field.isCalm = true;
+    for (const end of this.#ends) end();
+    this.#ends.clear();
+    calm(this.#field);
+    for (const host of this.#field.machines) host.mendDisk();
+    this.#converge();
+    this.#judge();
+  }
+
+  #count(): void {
+    this.#field.countLeaders();
+    this.#world.clock.startTimer(COUNT_MS, () => this.#count());
+  }
+
+  /** Begins faults one after another until the time of faults is over. */
+  #play(timeline: Timeline<Fault<SimMember>>): void {
+    const { atMs, what } = timeline.next().value!;
+    const { clock } = this.#world;
+    clock.startTimer(Math.max(0, atMs - clock.monotonicMs()), () => {
+      if (this.#field.isCalm) return;
+      this.#fault(what);
+      this.#play(timeline);
+    });
+  }
+
+  #fault({ kind, forMs, begin }: Fault<SimMember>): void {
+    if (this.#plan.without.includes(kind)) return;
+    const end = begin(this.#field);
+    if (end === null) return;
+    this.#tally.count(kind);
+    this.#ends.add(end);
+    this.#world.clock.startTimer(forMs, () => {
+      if (this.#ends.delete(end)) end();
+    });
+  }
+
+  /**
+   * Checks that everything works again: requests are answered, and all members reach the same
+   * state.
+   */
+  #converge(): void {
+    this.#operator.stop();
+    const before = this.#chronicle.shown;
+    this.#until("new writes", CONVERGENCE_MS, () => this.#chronicle.shown > before);
+    this.#until("an idle operator", CONVERGENCE_MS, () => this.#operator.isIdle);
+    this.#holders.stop();
+    this.#clients.stop();
+    this.#until("answers to all", CONVERGENCE_MS, () => this.#clients.busy === 0);
+    this.#runFor(STRAGGLERS_MS);
+    this.#until("one state", CONVERGENCE_MS, () => this.#isOne());
+    this.#until("the end of all leases", LEASES_MS, () =>
+      this.#field.machines.every(({ running }) => running?.replica.lessor.size === 0),
+    );
+    this.#until("one state without leases", CONVERGENCE_MS, () => this.#isOne());
+    this.#until("watchers that know all", CONVERGENCE_MS, () => this.#watchers.areThrough);
+    this.#rest();
+  }
+
+  /** Checks that the members come to rest when there is nothing to do. */
+  #rest(): void {
+    const before = this.#steps;
+    this.#runFor(REST_MS);
+    const steps = this.#steps - before;
+    if (steps <= REST_STEPS_MAX) return;
+    throw new Violation("liveness", `no rest: ${steps} steps in ${REST_MS} ms`);
+  }
+
+  #judge(): void {
+    const members = this.#field.machines.map(({ running }) => running!);
+    const { alarms } = members[0]!.replica;
+    const problems = [...this.#chronicle.check(), ...this.#watchers.check()];
+    if (alarms.list(0).length > 0) problems.push("a member was taken for damaged");
+    const answers = members.map(callUp);
+    const isComplete = (): boolean =>
+      answers.every(({ hash, ttl }) => hash !== null && ttl !== null);
+    this.#until("answer of each member", CALL_MS, isComplete);
+    const hashes = answers.map(({ hash }) => hash);
+    if (new Set(hashes).size > 1) problems.push(`hashes differ: ${hashes.join(", ")}`);
+    if (answers.some(({ ttl }) => ttl !== 0)) problems.push("a lease that nobody has was renewed");
+    this.#tally.count("lease expired", this.#chronicle.leases.expired);
+    this.#tally.count("whole state", this.#world.replaced);
+    this.#tally.count("in doubt", this.#calls.inDoubt);
+    this.#tally.count("refused", this.#calls.refused);
+    if (problems.length === 0) return;
+    throw new Violation("answer", problems.slice(0, PROBLEMS_SHOWN).join("\n"));
+  }
+
+  #isOne(): boolean {
+    const leader = this.#field.leader()?.running ?? null;
+    if (leader === null) return false;
+    const { commitIndex } = leader.replica.group;
+    const { finishedCompactRevision } = leader.replica.store;
+    return this.#field.machines.every(({ running }) => {
+      if (running?.replica.group.appliedIndex !== commitIndex) return false;
+      const { store } = running.replica;
+      return (
+        store.finishedCompactRevision === finishedCompactRevision &&
+        store.compactRevision === finishedCompactRevision
+      );
+    });
+  }
+
+  #until(what: string, limitMs: number, isDone: () => boolean): void {
+    if (this.#run(limitMs, isDone)) return;
+    const states = this.#field.machines.map(show).join("\n");
+    throw new Violation("liveness", `no ${what} within ${limitMs} ms\n${states}`);
+  }
+
+  #runFor(ms: number): void {
+    this.#run(ms, () => false);
+  }
+
+  /**
+   * Runs the world step by step until `isDone`, at most for `limitMs`. Returns false when that was
+   * not reached.
+   */
+  #run(limitMs: number, isDone: () => boolean): boolean {
+    const { clock } = this.#world;
+    const untilMs = clock.monotonicMs() + limitMs;
+    const { problems } = this.#field;
+    const answers = this.#chronicle.problems;
+    while (!isDone()) {
+      if (!clock.step(untilMs)) return false;
+      this.#steps += 1;
+      const whenUs = Math.round(clock.monotonicMs() * 1000);
+      this.#hash = (Math.imul(this.#hash, 31) + whenUs + clock.waiting) | 0;
+      if (problems.length > 0) throw new Violation("crash", problems[0]!);
+      // Members that have gone wrong may do anything next, which would hide this finding.
+      if (answers.length > 0) throw new Violation("answer", answers[0]!);
+    }
+    return true;
+  }
+}
+
+/**
+ * A cluster with few and small snapshots, segments and kept entries, so that logs are often too
+ * short for members that were away.
+ */
+function newWorld(prng: Prng): ClusterWorld {
+  const config = {
+    snapshotCount: prng.between(15, 100),
+    snapshotCatchupEntries: prng.between(1, 40),
+    compactionBatchLimitRevisions: prng.between(2, 50),
+    strictReconfigCheck: prng.chance(0.3),
+    // Leaders compare the members' hashes all the time. No member may be reported as damaged.
+    corruptCheckTimeMs: prng.chance(0.4) ? 1000 : 0,
+    compactHashCheckTimeMs: 1000,
+    featureGates: { ...DEFAULT_FEATURE_GATES, CompactHashCheck: prng.chance(0.4) },
+    watchProgressNotifyIntervalMs: 2000,
+  };
+  return new ClusterWorld(prng.uint32(), 3, { config, diskMs: DISK_MS });
+}
+
+function show({ name, running }: Host): string {
+  if (running === null) return `${name} is down`;
+  const { group, store, lessor } = running.replica;
+  const { appliedIndex, commitIndex, lastIndex, term, leader } = group;
+  const log = `log ${appliedIndex}/${commitIndex}/${lastIndex}, term ${term} under ${leader}`;
+  const { currentRevision, compactRevision, finishedCompactRevision } = store;
+  const compacted = `${finishedCompactRevision}/${compactRevision}`;
+  const keys = `revision ${currentRevision}, compacted ${compacted}, ${lessor.size} leases`;
+  return `${name}: ${log}, ${keys}`;
+}
+
+/** Runs one siege. The plan determines everything that happens. */
+export function runPlan(plan: Plan): Outcome {
+  return new Siege(plan).run();
+}

@@ -1,0 +1,27 @@
+import path from "node:path";
+import type { LongOptions, LongResult } from "../../../../scripts/long.ts";
+import { runSeeds } from "../../seeds/suite.ts";
+import { SIEGE_FAULTS } from "./faults.ts";
+import { runPlan, TROUBLE_MS } from "./run.ts";
+
+/** Runs clusters of whole members under load and faults, in virtual time; see docs/cluster.md. */
+export function run(options: LongOptions): Promise<LongResult> {
+  const suite = {
+    name: "cluster-sim",
+    worker: path.join(import.meta.dirname, "worker.ts"),
+    runPlan,
+    seeds: { ci: 200, full: 5000 },
+    twiceEvery: { ci: 20, full: 20 },
+    troubleMsMax: TROUBLE_MS,
+    faults: SIEGE_FAULTS,
+    happenings: [
+      ...["put", "create", "swap", "delete", "compact"],
+      ...["get", "read", "read stale", "read the past"],
+      ...["lease granted", "lease renewed", "lease revoked", "lease expired", "lease looked at"],
+      ...["watch events", "watch resumed", "watch compacted", "watch progress"],
+      ...["member added", "learner promoted", "member removed", "machine lost", "leader moved"],
+      ...["whole state", "stopped by its disk", "stopped when removed"],
+    ],
+  };
+  return runSeeds(suite, options);
+}
