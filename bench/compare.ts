@@ -14,7 +14,6 @@ import type { Row, Scale } from "./workloads.ts";
 
 const ROOT = path.join(import.meta.dirname, "..");
 
-/** Options of `compare`. */
 export interface CompareOptions {
   readonly servers: readonly ServerName[];
   /** How a server is started; default: `startServer`, a single member. */

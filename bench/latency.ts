@@ -35,7 +35,6 @@ const LOAD_NICE = 10;
 const PROBE_NICE = -15;
 const LIST_KEYS = 100_000;
 
-/** Options of `runLatency`. */
 export interface LatencyOptions {
   readonly server: ServerName;
   readonly keys: number;
@@ -124,7 +123,7 @@ class Harness {
   }
 
   /**
-   * Runs the probe while `work` is under way, and samples the server's memory. With `limitGrowth`,
+   * Runs the probe while `work` is in flight, and samples the server's memory. With `limitGrowth`,
    * growth of the memory is judged, too.
    */
   async phase(

@@ -8,9 +8,9 @@ import { runDisk } from "./disk/figures.ts";
 import { measureMemory } from "./disk/memory.ts";
 import { measureRestart } from "./disk/restart.ts";
 import { measureSize } from "./disk/size.ts";
-import { measureUpkeep, measureUpkeepApart } from "./disk/maintenance.ts";
+import { measureMaintenance, measureMaintenanceApart } from "./disk/maintenance.ts";
 import { compareCommits } from "./recorded.ts";
-import { floorTable, missesFloor, terminalTable, writeReport } from "./report.ts";
+import { targetTable, missesTarget, terminalTable, writeReport } from "./report.ts";
 import { writeResults } from "./results.ts";
 import { SERVER_NAMES } from "./servers.ts";
 import type { ServerName } from "./servers.ts";
@@ -100,14 +100,14 @@ async function runFull(options: ReturnType<typeof parse>, command: string): Prom
     ...(options.dir === undefined ? {} : { baseDir: options.dir }),
   });
   console.log(`\n${recorded.machine}\n\n${terminalTable(recorded.medians)}\n`);
-  console.log(floorTable(recorded.medians));
+  console.log(targetTable(recorded.medians));
   const isWhole = !options.isPartial && servers.length === SERVER_NAMES.length;
   if (faults.length === 0 && (isWhole || options.record)) {
     writeResults({ full: recorded });
     writeReport(recorded);
     console.log("\nwritten: bench/RESULTS.md, bench/results.json");
   }
-  return faults.length === 0 && !missesFloor(recorded.medians) ? 0 : 1;
+  return faults.length === 0 && !missesTarget(recorded.medians) ? 0 : 1;
 }
 
 async function runAgainst(commit: string, options: ReturnType<typeof parse>): Promise<number> {
@@ -136,8 +136,8 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "restart") return runDisk(measureRestart, argv);
   if (argv[0] === "memory") return runDisk(measureMemory, argv);
   if (argv[0] === "size") return runDisk(measureSize, argv);
-  if (argv[0] === "upkeep") return runDisk(measureUpkeep, argv);
-  if (argv[0] === "upkeep-apart") return runDisk(measureUpkeepApart, argv);
+  if (argv[0] === "upkeep") return runDisk(measureMaintenance, argv);
+  if (argv[0] === "upkeep-apart") return runDisk(measureMaintenanceApart, argv);
   const options = parse(argv);
   if (options.help) {
     console.log(USAGE);

@@ -20,7 +20,6 @@ const PARTS = ["src", "scripts", "package.json"];
 /** Limit for the archive of these parts; all sources together are about 5 MB. */
 const ARCHIVE_BYTES_MAX = 64 * 1024 * 1024;
 
-/** Options of `compareCommits`. */
 export interface BesideOptions {
   readonly rows: readonly Row[];
   readonly seed: number;

@@ -1,7 +1,7 @@
 /** Writes results as tables, for the terminal and for `bench/RESULTS.md`. */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { checkFloors, cpu, FLOORS, speed } from "./targets.ts";
+import { checkTargets, cpu, TARGETS, speed } from "./targets.ts";
 import { ratio } from "./results.ts";
 import type { Medians, Recorded } from "./results.ts";
 import { SERVER_NAMES } from "./servers.ts";
@@ -97,9 +97,9 @@ export function markdownTable(
 }
 
 /** A line of cells for each floor: its text, the measured ratio, and whether it was met. */
-export function floorLines(medians: Medians, floors = FLOORS): readonly (readonly string[])[] {
-  const older = checkFloors(medians, floors, "etcd-3.4");
-  return checkFloors(medians, floors).map((floor, at) => {
+export function targetLines(medians: Medians, floors = TARGETS): readonly (readonly string[])[] {
+  const older = checkTargets(medians, floors, "etcd-3.4");
+  return checkTargets(medians, floors).map((floor, at) => {
     const both = [floor, older[at]!];
     const measured = both.filter((each) => each.ratio !== undefined);
     const verdict = measured.every(({ isMet }) => isMet) ? "met" : "NOT MET";
@@ -108,20 +108,20 @@ export function floorLines(medians: Medians, floors = FLOORS): readonly (readonl
   });
 }
 
-const FLOOR_HEADINGS = ["workload", "figure", "floor", "÷ 3.7.1", "÷ 3.4", ""];
+const TARGET_HEADINGS = ["workload", "figure", "floor", "÷ 3.7.1", "÷ 3.4", ""];
 
 /** True when a floor was measured and missed. */
-export function missesFloor(medians: Medians, floors = FLOORS): boolean {
-  return floorLines(medians, floors).some((line) => line.at(-1) === "NOT MET");
+export function missesTarget(medians: Medians, floors = TARGETS): boolean {
+  return targetLines(medians, floors).some((line) => line.at(-1) === "NOT MET");
 }
 
 /** The table and its floors as Markdown. `level` is the heading of the floors, such as `##`. */
-export function figureTables(medians: Medians, floors = FLOORS, level = "##"): string {
+export function figureTables(medians: Medians, floors = TARGETS, level = "##"): string {
   return `${markdownTable(HEADINGS, cells(medians))}
 
 ${level} Floors
 
-${markdownTable(FLOOR_HEADINGS, floorLines(medians, floors))}`;
+${markdownTable(TARGET_HEADINGS, targetLines(medians, floors))}`;
 }
 
 /**
@@ -178,6 +178,6 @@ export function writeSection(title: string, body: string): void {
 }
 
 /** The floors as text with aligned columns. */
-export function floorTable(medians: Medians, floors = FLOORS): string {
-  return aligned([FLOOR_HEADINGS, ...floorLines(medians, floors)]);
+export function targetTable(medians: Medians, floors = TARGETS): string {
+  return aligned([TARGET_HEADINGS, ...targetLines(medians, floors)]);
 }

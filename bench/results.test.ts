@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkFloors } from "./targets.ts";
+import { checkTargets } from "./targets.ts";
 import { median } from "./proc.ts";
 import { terminalTable } from "./report.ts";
 import { compareCpu, lowestCpuOf, mediansOf } from "./results.ts";
@@ -60,7 +60,7 @@ test("a floor that was not measured is not met", () => {
     turn("skein", "put 16×8", sample(26, 10)),
     turn("etcd-3.7.1", "put 16×8", sample(10, 31)),
   ]);
-  const met = checkFloors(medians).filter((floor) => floor.isMet);
+  const met = checkTargets(medians).filter((floor) => floor.isMet);
   assert.deepEqual(
     met.map((floor) => `${floor.row} ${floor.what}`),
     ["put 16×8 throughput", "put 16×8 CPU per op"],

@@ -33,7 +33,6 @@ export interface Turn {
   readonly faults: readonly string[];
 }
 
-/** Options of `runRound`. */
 export interface RoundOptions {
   /** The servers in the order in which they start. Another one is measured first in each row. */
   readonly servers: readonly ServerName[];

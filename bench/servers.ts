@@ -65,7 +65,6 @@ export interface Server extends Target {
   stop(isKept?: boolean): Promise<void>;
 }
 
-/** Options of `startServer`. */
 export interface StartOptions {
   readonly name: ServerName;
   /** Directory below which the fresh data directory is made. */

@@ -12,7 +12,6 @@ import type { ServerName } from "./servers.ts";
 import { rowId, SHORT, SHORT_ROWS } from "./workloads.ts";
 import type { Row } from "./workloads.ts";
 
-/** Options of `runShort`. */
 export interface ShortOptions {
   readonly rounds: number;
   readonly seed: number;

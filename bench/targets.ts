@@ -8,7 +8,7 @@ import type { Sample } from "./round.ts";
 import type { ServerName } from "./servers.ts";
 
 /** A bound on Skein's figure relative to etcd's. */
-export interface Floor {
+export interface Target {
   readonly row: string;
   readonly what: string;
   readonly pick: (sample: Sample) => number;
@@ -23,7 +23,7 @@ export const cpu = (sample: Sample) => sample.cpuUsPerOp;
 /** Median latency, in µs. */
 export const p50 = (sample: Sample) => sample.p50Us;
 
-export const FLOORS: readonly Floor[] = [
+export const TARGETS: readonly Target[] = [
   { row: "put 16×8", what: "throughput", pick: speed, atLeast: 2.5 },
   { row: "put 16×8", what: "CPU per op", pick: cpu, atMost: 1 / 3 },
   { row: "put 128×1", what: "CPU per op", pick: cpu, atMost: 1 / 2 },
@@ -40,7 +40,7 @@ export const FLOORS: readonly Floor[] = [
 ];
 
 /** One floor with the ratio that was measured; `ratio` is undefined when a figure is missing. */
-export interface FloorResult {
+export interface TargetResult {
   readonly row: string;
   readonly what: string;
   readonly bound: string;
@@ -49,11 +49,11 @@ export interface FloorResult {
 }
 
 /** Checks every floor against the medians of one comparison. */
-export function checkFloors(
+export function checkTargets(
   medians: Medians,
-  floors = FLOORS,
+  floors = TARGETS,
   rival: ServerName = "etcd-3.7.1",
-): readonly FloorResult[] {
+): readonly TargetResult[] {
   return floors.map(({ row, what, pick, atLeast, atMost }) => {
     const found = ratio(medians[row], rival, pick);
     const isMet = found !== undefined && found >= (atLeast ?? 0) && found <= (atMost ?? Infinity);

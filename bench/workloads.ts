@@ -20,7 +20,7 @@ export const SHORT: Scale = { keys: 100_000, seconds: 1.5, warmupSeconds: 2 };
 /** One row of the table. */
 export interface Row {
   readonly workload: string;
-  /** Number of connections × calls under way on each. */
+  /** Number of connections × calls in flight on each. */
   readonly shape: string;
   readonly flags: LoadFlags;
   /** True when the row uses RangeStream, which etcd has since version 3.7. */

@@ -2,8 +2,8 @@
 import { parseArgs } from "node:util";
 import { compare } from "../compare.ts";
 import { cpu, p50, speed } from "../targets.ts";
-import type { Floor } from "../targets.ts";
-import { figureTables, floorTable, missesFloor, terminalTable, writeSection } from "../report.ts";
+import type { Target } from "../targets.ts";
+import { figureTables, targetTable, missesTarget, terminalTable, writeSection } from "../report.ts";
 import { writeResults } from "../results.ts";
 import type { Recorded } from "../results.ts";
 import { chooseRows, FULL, rowId, ROWS } from "../workloads.ts";
@@ -25,7 +25,7 @@ const WARMUP_SECONDS = 3 * FULL.warmupSeconds;
 const NAMES = ["range 16×8", "srange 16×8", "put 16×8", "put 128×1", "put 1×1", "mixed 16×8"];
 const CLUSTER_ROWS = ROWS.filter((row) => NAMES.includes(rowId(row)));
 
-const FLOORS: readonly Floor[] = [
+const TARGETS: readonly Target[] = [
   { row: "put 16×8", what: "throughput", pick: speed, atLeast: 2 },
   { row: "put 16×8", what: "CPU per op", pick: cpu, atMost: 1 / 2 },
   { row: "range 16×8", what: "throughput", pick: speed, atLeast: 3 },
@@ -46,7 +46,7 @@ the members in turn, a single one to the leader. CPU and RSS are those of all me
 - Machine: ${recorded.machine}
 ${versions.join("\n")}
 
-${figureTables(recorded.medians, FLOORS, "###")}`;
+${figureTables(recorded.medians, TARGETS, "###")}`;
 }
 
 /**
@@ -84,11 +84,11 @@ export async function runCluster(argv: readonly string[]): Promise<number> {
     ...(values.dir === undefined ? {} : { baseDir: values.dir }),
   });
   console.log(`\n${recorded.machine}\n\n${terminalTable(recorded.medians)}\n`);
-  console.log(floorTable(recorded.medians, FLOORS));
+  console.log(targetTable(recorded.medians, TARGETS));
   if (values.record && faults.length === 0) {
     writeResults({ cluster: recorded });
     writeSection("Three members", section(recorded));
     console.log("\nwritten: bench/RESULTS.md, bench/results.json");
   }
-  return faults.length === 0 && !missesFloor(recorded.medians, FLOORS) ? 0 : 1;
+  return faults.length === 0 && !missesTarget(recorded.medians, TARGETS) ? 0 : 1;
 }

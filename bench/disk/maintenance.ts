@@ -49,7 +49,7 @@ interface Done {
   readonly fileMib: number;
 }
 
-class Upkeep {
+class Maintenance {
   readonly #server: Server;
   readonly #keys: number;
   readonly #client: Client;
@@ -109,12 +109,12 @@ function rowsOf(done: readonly Done[]): Figures["rows"] {
 }
 
 /** Runs all rounds on one server. @throws Error when a put or a piece of work fails. */
-export async function measureUpkeep(options: DiskOptions): Promise<Figures> {
+export async function measureMaintenance(options: DiskOptions): Promise<Figures> {
   return measureOn(await startServer({ name: "skein", baseDir: options.baseDir }), options);
 }
 
-/** As `measureUpkeep`, in a way that depends less on the host of a virtual machine. */
-export async function measureUpkeepApart(options: DiskOptions): Promise<Figures> {
+/** As `measureMaintenance`, in a way that depends less on the host of a virtual machine. */
+export async function measureMaintenanceApart(options: DiskOptions): Promise<Figures> {
   pinTo(1);
   const server = await startServer({ name: "skein", baseDir: options.baseDir, core: 0 });
   const figures = await withCoresAwake(() => measureOn(server, options));
@@ -124,7 +124,7 @@ p99 is higher so, which makes the ratios easier to meet. ${figures.about}`;
 }
 
 async function measureOn(server: Server, { keys, rounds }: DiskOptions): Promise<Figures> {
-  const upkeep = new Upkeep(server, keys);
+  const upkeep = new Maintenance(server, keys);
   try {
     await preload(server, { keys, seconds: 0, warmupSeconds: 0 }, 1);
     const sizes = [upkeep.fileMib];

@@ -6,8 +6,8 @@
  *   node bench/micro/edge.ts [port] [replyBytes]
  *   h2load -c16 -m8 -n 200000 -d body -H 'content-type: application/grpc' -H te:trailers URL
  */
-import { GrpcDoor } from "../../src/edge/grpc/server.ts";
-import { defaultGrpcLimits } from "../../src/edge/grpc/limits.ts";
+import { GrpcServer } from "../../src/edge/grpc/server.ts";
+import { DEFAULT_GRPC_LIMITS } from "../../src/edge/grpc/limits.ts";
 import { ClientPort } from "../../src/edge/client-port.ts";
 import { NodeClock } from "../../src/platform/node/clock.ts";
 import { NodeGzip } from "../../src/platform/node/gzip.ts";
@@ -35,9 +35,9 @@ class StaticService implements RpcService {
     this.#sink = sink;
   }
 
-  request(_methodId: number, token: number): void {
+  request(_methodId: number, callId: number): void {
     this.calls++;
-    this.#sink?.reply(token, this.#bytes, 0, this.#bytes.length);
+    this.#sink?.reply(callId, this.#bytes, 0, this.#bytes.length);
   }
 
   open(): void {}
@@ -52,17 +52,17 @@ const SILENT: Logger = { enabled: () => false, log: () => {}, with: () => SILENT
 const port = Number(process.argv[2] ?? 0);
 const service = new StaticService(Number(process.argv[3] ?? 32));
 const clock = new NodeClock();
-const door = new GrpcDoor({
+const server = new GrpcServer({
   clock,
   service,
-  limits: defaultGrpcLimits,
+  limits: DEFAULT_GRPC_LIMITS,
   gzip: new NodeGzip(),
   logger: SILENT,
 });
 const listener = new ClientPort({
   network: new NodeNetwork(),
   clock,
-  http2: (socket) => door.accept(socket),
+  http2: (socket) => server.accept(socket),
 });
 listener.listen({ kind: "tcp", host: "127.0.0.1", port }, (result) => {
   console.log(result instanceof Error ? result.message : JSON.stringify(result));

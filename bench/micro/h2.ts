@@ -15,7 +15,7 @@ import {
   data,
   headers,
   join,
-  preface,
+  PREFACE,
   settings,
   windowUpdate,
 } from "../../src/wire/h2/testing/raw-frames.ts";
@@ -127,7 +127,7 @@ function measureHpack(): void {
 function clientChunks(together: number): Uint8Array[] {
   const blocks = goBlocks(new HpackEncoder(4096), requestsPerRound);
   const body = new Uint8Array(putBytes);
-  const chunks = [join([preface, settings(), windowUpdate(0, 2 ** 30)])];
+  const chunks = [join([PREFACE, settings(), windowUpdate(0, 2 ** 30)])];
   for (let i = 0; i < requestsPerRound; i += together) {
     const pieces: Uint8Array[] = [];
     for (let j = i; j < i + together && j < requestsPerRound; j++) {

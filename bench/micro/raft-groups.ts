@@ -16,7 +16,7 @@ const MEMBERS = [1n, 2n, 3n];
 const KEPT_ENTRIES = 2_000;
 
 /** One member of the group, with its log in memory. */
-interface Seat {
+interface TestNode {
   readonly node: RawNode;
   readonly storage: MemoryStorage;
   applied: number;
@@ -28,14 +28,14 @@ interface Seat {
  * `test/compat/oracles/raft/raft-bench` does the same with etcd's Go library.
  */
 export class BenchGroup {
-  readonly seats: readonly Seat[];
+  readonly testNodes: readonly TestNode[];
   /** Number of messages sent between members so far. */
   messages = 0;
   readonly #inbox = new Queue<Message>();
 
   constructor(seed: number) {
     const prng = new Prng(seed);
-    this.seats = MEMBERS.map((id) => {
+    this.testNodes = MEMBERS.map((id) => {
       const storage = new MemoryStorage();
       const node = new RawNode({
         id,
@@ -57,7 +57,7 @@ export class BenchGroup {
   }
 
   get leader(): RawNode {
-    return this.seats[0]!.node;
+    return this.testNodes[0]!.node;
   }
 
   /** Lets the members work and exchange messages until none has anything left to do. */
@@ -65,31 +65,32 @@ export class BenchGroup {
     let isBusy = true;
     while (isBusy) {
       isBusy = false;
-      for (const seat of this.seats) {
-        if (!seat.node.hasReady()) continue;
+      for (const testNode of this.testNodes) {
+        if (!testNode.node.hasReady()) continue;
         isBusy = true;
-        this.#work(seat);
+        this.#work(testNode);
       }
       this.messages += this.#inbox.size;
       for (let left = this.#inbox.size; left > 0; left -= 1) {
         const message = this.#inbox.shift()!;
-        this.seats[Number(message.to) - 1]!.node.step(message);
+        this.testNodes[Number(message.to) - 1]!.node.step(message);
       }
     }
   }
 
-  #work(seat: Seat): void {
-    const { node, storage } = seat;
+  #work(testNode: TestNode): void {
+    const { node, storage } = testNode;
     const ready = node.ready();
     if (ready.hardState !== null) storage.setHardState(ready.hardState);
     storage.append(ready.entries);
     for (const entry of ready.committedEntries) {
       if (entry.type !== EntryType.normal) node.applyConfChange(decodeConfChange(entry));
-      seat.applied = entry.index;
+      testNode.applied = entry.index;
     }
     for (const message of ready.messages) this.#inbox.push(message);
     node.advance();
     const first = storage.firstIndex();
-    if (seat.applied - first > 2 * KEPT_ENTRIES) storage.compact(seat.applied - KEPT_ENTRIES);
+    if (testNode.applied - first > 2 * KEPT_ENTRIES)
+      storage.compact(testNode.applied - KEPT_ENTRIES);
   }
 }

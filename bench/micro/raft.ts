@@ -83,7 +83,7 @@ function idle(name: string): Row {
   const groups = Array.from({ length: IDLE_GROUPS }, (_, seed) => new BenchGroup(seed));
   const round = (): number => {
     for (const group of groups) {
-      for (const { node } of group.seats) node.tick();
+      for (const { node } of group.testNodes) node.tick();
       group.settle();
     }
     return groups.length;

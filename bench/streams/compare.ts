@@ -33,7 +33,6 @@ async function makeHistory(baseDir: string, revisions: number): Promise<string> 
   return server.dataDir;
 }
 
-/** Options of `measureRow`. */
 interface StreamsOptions {
   readonly servers: readonly ServerName[];
   readonly baseDir: string;

@@ -26,18 +26,18 @@ export interface RecordedStreams {
 }
 
 /** A limit for one of Skein's figures: for its value, or for its ratio to etcd's. */
-interface Floor {
+interface Target {
   readonly figure: string;
   readonly text: string;
   readonly isMet: (ours: Figures, ratio: number) => boolean;
 }
 
-const FAN_OUT: Floor = {
+const FAN_OUT: Target = {
   figure: "events per CPU second",
   text: "≥ 3 × etcd",
   isMet: (_, ratio) => ratio >= 3,
 };
-const KEEP_ALIVE: Floor = {
+const KEEP_ALIVE: Target = {
   figure: "renewals per CPU second",
   text: "≥ 2 × etcd",
   isMet: (_, ratio) => ratio >= 2,
@@ -45,7 +45,7 @@ const KEEP_ALIVE: Floor = {
 const STALLED = { ratio: "with ÷ without", more: "ms more with" };
 const MEMORY = "MiB above base";
 
-const FLOORS: Readonly<Record<string, Floor>> = {
+const TARGETS: Readonly<Record<string, Target>> = {
   "fan-out 1600": FAN_OUT,
   "fan-out 10000": FAN_OUT,
   "keep-alive 100×10": KEEP_ALIVE,
@@ -88,7 +88,7 @@ export interface Compared {
 /** All figures of a row, in the order in which they were measured. */
 export function compareFigures(name: string, { figures }: RecordedRow): readonly Compared[] {
   const [ours, theirs] = [figures.skein ?? {}, figures["etcd-3.7.1"] ?? {}];
-  const floor = FLOORS[name];
+  const floor = TARGETS[name];
   return Object.keys({ ...ours, ...theirs }).map((figure) => {
     const [mine, other] = [ours[figure], theirs[figure]];
     const found = { figure, ours: mine, theirs: other, floor: "", verdict: "" } as const;

@@ -90,7 +90,7 @@ async function catchUp(server: Server): Promise<Figures> {
   return { "revisions per second": found.throughput, "revisions read": found.ops };
 }
 
-/** Renews leases with `inflight` requests under way on each connection. */
+/** Renews leases with `inflight` requests in flight on each connection. */
 function keepAlive(inflight: number, what: string): StreamsRow {
   return {
     name: `keep-alive 100×${inflight}`,

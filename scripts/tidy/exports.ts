@@ -39,7 +39,9 @@ function checkDocs(source: SourceFile, report: Report): void {
       (end) => end <= node.start && source.text.slice(end, node.start).trim() === "",
     );
     if (hasDoc) documented.add(name);
-    else if (!documented.has(name)) report(node.start, "docs", `${name} has no doc comment`);
+    // The name of an options type says what it is; its fields carry the comments.
+    else if (!documented.has(name) && !name.endsWith("Options"))
+      report(node.start, "docs", `${name} has no doc comment`);
   }
 }
 

@@ -6,7 +6,7 @@ import { assert } from "./assert.ts";
  * of its numbers through the image, allocates what it then lacks, and names its memory. To bring
  * it back, a new structure mirrors an image with the saved numbers, and the pieces are filled.
  */
-export class MemoryImage {
+export class MemoryDump {
   readonly numbers: number[] = [];
   /** The structure's own memory, not copies. */
   readonly pieces: Uint32Array[] = [];

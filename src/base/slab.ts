@@ -1,5 +1,5 @@
 import { assert } from "./assert.ts";
-import type { MemoryImage } from "./memory-dump.ts";
+import type { MemoryDump } from "./memory-dump.ts";
 
 /** 1 MiB: one allocation does not pause, and a thousand of them hold a gigabyte. */
 const SEGMENT_BYTES = 1 << 20;
@@ -66,8 +66,8 @@ export class Slab {
     return this.#liveBytes;
   }
 
-  /** See `MemoryImage`. */
-  mirror(image: MemoryImage): void {
+  /** See `MemoryDump`. */
+  mirror(image: MemoryDump): void {
     this.#current = image.number(this.#current);
     this.#liveBytes = image.number(this.#liveBytes);
     image.list(this.#freeIndexes);

@@ -118,9 +118,9 @@ export class Client implements ClientView {
     this.#channels.push(channel);
     this.#rpc = new Rpc(channel);
     // Watches have no time limit.
-    const lasting = new Channel({ ...shared, timeoutMs: undefined, credentials });
-    this.#channels.push(lasting);
-    this.#watches = new Watches(new Rpc(lasting), platform);
+    const longLived = new Channel({ ...shared, timeoutMs: undefined, credentials });
+    this.#channels.push(longLived);
+    this.#watches = new Watches(new Rpc(longLived), platform);
     const keepAlives = new KeepAlives(this.#rpc, platform);
     const parts = { rpc: this.#rpc, watches: this.#watches, platform, keepAlives };
     this.#all = new Namespace(parts, new KeySpace(new Uint8Array(0)));

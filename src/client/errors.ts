@@ -1,4 +1,4 @@
-import { codeNames } from "../wire/grpc/status.ts";
+import { CODE_NAMES } from "../wire/grpc/status.ts";
 
 /** The gRPC status numbers that the client uses itself. */
 export const GrpcCode = {
@@ -101,7 +101,7 @@ export class EtcdError extends Error {
     super(message);
     const known = NAME_BY_MESSAGE[message];
     this.isEtcd = known !== undefined;
-    this.code = known ?? codeNames[grpcCode] ?? "Unknown";
+    this.code = known ?? CODE_NAMES[grpcCode] ?? "Unknown";
     this.grpcCode = grpcCode;
   }
 }

@@ -13,7 +13,7 @@ export { Session } from "./concurrency/session.ts";
 export type { SessionOptions } from "./concurrency/session.ts";
 export { transact } from "./concurrency/stm.ts";
 export type { Isolation, Transacted, TransactOptions, Transaction } from "./concurrency/stm.ts";
-export { codeNames } from "../wire/grpc/status.ts";
+export { CODE_NAMES } from "../wire/grpc/status.ts";
 export { encodeResult } from "./encode-result.ts";
 export { EtcdError, GrpcCode } from "./errors.ts";
 export { prefixEnd } from "./keys.ts";

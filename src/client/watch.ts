@@ -6,7 +6,7 @@ import {
   type WatchResponse,
 } from "../proto/gen/etcdserverpb.ts";
 import type { Event } from "../proto/gen/mvccpb.ts";
-import { codeNames } from "../wire/grpc/status.ts";
+import { CODE_NAMES } from "../wire/grpc/status.ts";
 import { EtcdError, GrpcCode, isTokenError } from "./errors.ts";
 import type { KeySpace } from "./key-space.ts";
 import { selectKeys } from "./keys.ts";
@@ -273,7 +273,7 @@ function canceledError(response: WatchResponse): WatchCanceledError {
   const header = response.created ? undefined : response.header;
   if (compactRevision > 0) return new WatchCompactedError(compactRevision, header);
   const [, name = "", text = cancelReason] = STATUS_TEXT.exec(cancelReason) ?? [];
-  return new WatchCanceledError(Math.max(codeNames.indexOf(name), GrpcCode.unknown), text, header);
+  return new WatchCanceledError(Math.max(CODE_NAMES.indexOf(name), GrpcCode.unknown), text, header);
 }
 
 function watchEvent({ type, kv, prevKv }: Event): WatchEvent {

@@ -6,16 +6,16 @@ import { Sniffer, type SnifferOwner, type Takeover } from "./sniffer.ts";
  * How long a new connection may take until its protocol is known, ms; grpc-go's time for a
  * handshake.
  */
-const sniffMs = 120_000;
+const SNIFF_MS = 120_000;
 
 /**
  * Most connections whose protocol is not known yet. One more closes the oldest of them, so that
  * half-open sockets cannot keep clients out.
  */
-const undecidedMax = 4096;
+const UNDECIDED_MAX = 4096;
 
 /** How often these connections are checked, ms. */
-const sweepMs = 5000;
+const SWEEP_MS = 5000;
 
 /** Options of `ClientPort`; `http2` and `http1` serve the connections that arrive. */
 export interface ClientPortOptions {
@@ -79,22 +79,22 @@ export class ClientPort implements SnifferOwner {
   #accept(socket: ByteSocket): void {
     if (this.#closed) return socket.destroy();
     const sniffer = new Sniffer(this, socket);
-    if (this.#undecided.size >= undecidedMax) {
+    if (this.#undecided.size >= UNDECIDED_MAX) {
       const [oldest] = this.#undecided.keys();
       oldest?.drop();
     }
     this.#undecided.set(sniffer, this.#clock.monotonicMs());
-    this.#timer ??= this.#clock.startTimer(sweepMs, this.#sweep);
+    this.#timer ??= this.#clock.startTimer(SWEEP_MS, this.#sweep);
     socket.attach(sniffer);
   }
 
   readonly #sweep = (): void => {
     this.#timer = null;
-    const oldestMs = this.#clock.monotonicMs() - sniffMs;
+    const oldestMs = this.#clock.monotonicMs() - SNIFF_MS;
     for (const [sniffer, acceptedMs] of this.#undecided) {
       if (acceptedMs > oldestMs) break;
       sniffer.drop();
     }
-    if (this.#undecided.size > 0) this.#timer = this.#clock.startTimer(sweepMs, this.#sweep);
+    if (this.#undecided.size > 0) this.#timer = this.#clock.startTimer(SWEEP_MS, this.#sweep);
   };
 }

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
-import { LetterSource, paths } from "./testing/stub-service.ts";
+import { LetterSource, PATHS } from "./testing/stub-service.ts";
 import { serve } from "./testing/test-server.ts";
 
 const plain = (bytes: Buffer): Buffer => bytes;
@@ -18,7 +18,7 @@ function grpcClient(target: string): grpc.Client {
 
 function unary(client: grpc.Client, text: string, meta = new grpc.Metadata()): Promise<string> {
   return new Promise((resolve, reject) => {
-    client.makeUnaryRequest(paths.range, plain, plain, Buffer.from(text), meta, (error, reply) => {
+    client.makeUnaryRequest(PATHS.range, plain, plain, Buffer.from(text), meta, (error, reply) => {
       if (error !== null) reject(error);
       else resolve(reply?.toString() ?? "");
     });
@@ -31,12 +31,13 @@ test("grpc-js: unary calls, metadata, errors, large messages, deadlines", async 
   const client = grpcClient(`127.0.0.1:${served.port}`);
   t.after(() => client.close());
   const { service } = served;
-  service.onRequest = (_id, token, message) => {
-    if (message === "fail") service.sink.finish(token, 5, "kein Schlüssel: 100%");
-    else if (message === "meta") service.reply(token, service.sink.metadata(token, "token") ?? "");
+  service.onRequest = (_id, callId, message) => {
+    if (message === "fail") service.sink.finish(callId, 5, "kein Schlüssel: 100%");
+    else if (message === "meta")
+      service.reply(callId, service.sink.metadata(callId, "token") ?? "");
     else if (message === "list") {
-      service.sink.replyFrom(token, 3_000_000, new LetterSource(3_000_000));
-    } else if (message !== "wait") service.reply(token, message.toUpperCase());
+      service.sink.replyFrom(callId, 3_000_000, new LetterSource(3_000_000));
+    } else if (message !== "wait") service.reply(callId, message.toUpperCase());
   };
   const replies = await Promise.all(Array.from({ length: 200 }, (_, i) => unary(client, `v${i}`)));
   assert.deepEqual(
@@ -56,12 +57,12 @@ test("grpc-js: unary calls, metadata, errors, large messages, deadlines", async 
   const wait = new Promise<grpc.ServiceError>((resolve) => {
     const options = { deadline: Date.now() + 50 };
     const body = Buffer.from("wait");
-    client.makeUnaryRequest(paths.range, plain, plain, body, options, (error) => {
+    client.makeUnaryRequest(PATHS.range, plain, plain, body, options, (error) => {
       if (error !== null) resolve(error);
     });
   });
   assert.equal((await wait).code, 4);
-  await until(() => served.door.calls === 0);
+  await until(() => served.server.calls === 0);
 });
 
 test("grpc-js: streams of all kinds, cancellation", async (t) => {
@@ -70,20 +71,20 @@ test("grpc-js: streams of all kinds, cancellation", async (t) => {
   const client = grpcClient(`127.0.0.1:${served.port}`);
   t.after(() => client.close());
   const { service } = served;
-  service.onRequest = (_id, token) => {
-    for (const text of ["a", "b", "c"]) service.send(token, text);
-    service.sink.finish(token, 0, "");
+  service.onRequest = (_id, callId) => {
+    for (const text of ["a", "b", "c"]) service.send(callId, text);
+    service.sink.finish(callId, 0, "");
   };
-  service.onMessage = (token, message) => {
-    if (message.startsWith("echo")) service.send(token, message);
+  service.onMessage = (callId, message) => {
+    if (message.startsWith("echo")) service.send(callId, message);
   };
-  const list = client.makeServerStreamRequest(paths.rangeStream, plain, plain, Buffer.from("q"));
+  const list = client.makeServerStreamRequest(PATHS.rangeStream, plain, plain, Buffer.from("q"));
   const seen: string[] = [];
   for await (const piece of list) seen.push(String(piece));
   assert.deepEqual(seen, ["a", "b", "c"]);
 
   const collected = new Promise((resolve, reject) => {
-    const call = client.makeClientStreamRequest(paths.collect, plain, plain, (error, reply) => {
+    const call = client.makeClientStreamRequest(PATHS.collect, plain, plain, (error, reply) => {
       if (error !== null) reject(error);
       else resolve(String(reply));
     });
@@ -91,10 +92,10 @@ test("grpc-js: streams of all kinds, cancellation", async (t) => {
     call.end();
   });
   await until(() => service.events.some((event) => event.startsWith("halfClose")));
-  service.reply(service.tokens[1] ?? -1, "sum");
+  service.reply(service.callIds[1] ?? -1, "sum");
   assert.equal(await collected, "sum");
 
-  const watch = client.makeBidiStreamRequest(paths.watch, plain, plain);
+  const watch = client.makeBidiStreamRequest(PATHS.watch, plain, plain);
   watch.on("error", () => {});
   watch.write(Buffer.from("echo 1"));
   assert.equal(String((await once(watch, "data"))[0]), "echo 1");
@@ -102,18 +103,18 @@ test("grpc-js: streams of all kinds, cancellation", async (t) => {
   assert.equal(String((await once(watch, "data"))[0]), "echo 2");
   watch.cancel();
   await until(() => service.events.some((event) => event.startsWith("cancel 2")));
-  await until(() => served.door.calls === 0);
+  await until(() => served.server.calls === 0);
 });
 
 test("node:http2: one port for gRPC, HTTP/2 and HTTP/1.1", async (t) => {
   const served = await serve();
   t.after(() => served.close());
   const origin = `http://127.0.0.1:${served.port}`;
-  served.service.onRequest = (_id, token) => served.service.reply(token, "ok");
+  served.service.onRequest = (_id, callId) => served.service.reply(callId, "ok");
   const session = http2.connect(origin);
   const request = session.request({
     ":method": "POST",
-    ":path": paths.range,
+    ":path": PATHS.range,
     "content-type": "application/grpc",
     te: "trailers",
   });
@@ -167,7 +168,7 @@ test("bytes that are neither, and half-closed HTTP/1.1", async (t) => {
   assert.match(oddHost, /^HTTP\/1\.1 400 Bad Request: malformed Host header\r\n/);
   const long = await get(`/version HTTP/1.1\r\nHost: x\r\nX: ${"x".repeat(70_000)}`);
   assert.match(long, /^HTTP\/1\.1 431 Request Header Fields Too Large\r\n/);
-  await until(() => served.door.connections === 0);
+  await until(() => served.server.connections === 0);
 });
 
 test("pipelined HTTP/1.1: answered in order, and others do not wait for it", async (t) => {
@@ -212,7 +213,7 @@ test("unix sockets, and one that was left behind", async (t) => {
     first.close();
     second.close();
   });
-  second.service.onRequest = (_id, token, message) => second.service.reply(token, message);
+  second.service.onRequest = (_id, callId, message) => second.service.reply(callId, message);
   const client = grpcClient(`unix:${file}`);
   t.after(() => client.close());
   assert.equal(await unary(client, "over unix"), "over unix");

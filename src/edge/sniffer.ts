@@ -7,9 +7,9 @@ const HTTP2_PREFACE = Uint8Array.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", (c) =>
  * Longest first line of a connection that is not HTTP/2, bytes: twice what etcd's multiplexer
  * reads.
  */
-const requestLineMaxBytes = 8192;
+const REQUEST_LINE_MAX_BYTES = 8192;
 
-const lineFeed = 10;
+const LINE_FEED = 10;
 
 /**
  * Starts to serve a socket; returns null when there is no room, and then the caller closes the
@@ -95,12 +95,12 @@ export class Sniffer implements SocketHandler {
    */
   #other(chunk: Uint8Array): void {
     this.#line = concat(this.#line ?? HTTP2_PREFACE.subarray(0, this.#matched), chunk);
-    const cut = this.#line.indexOf(lineFeed);
-    const tooLong = cut < 0 && this.#line.length > requestLineMaxBytes;
+    const cut = this.#line.indexOf(LINE_FEED);
+    const tooLong = cut < 0 && this.#line.length > REQUEST_LINE_MAX_BYTES;
     if (this.#owner.http1 === null || tooLong) return this.drop();
     if (cut < 0) return;
     let line = "";
-    for (let i = 0; i < Math.min(cut, requestLineMaxBytes); i++) {
+    for (let i = 0; i < Math.min(cut, REQUEST_LINE_MAX_BYTES); i++) {
       line += String.fromCharCode(this.#line[i]);
     }
     if (!/^[^ ]+ [^ ]+ HTTP\/1\.[0-9]\r?$/.test(line)) return this.drop();

@@ -1,7 +1,7 @@
 import { alarmName, AlarmType } from "../state/membership/alarms.ts";
 import { ClientPort } from "../edge/client-port.ts";
 import type { PlainHandler } from "../edge/grpc/core.ts";
-import { GrpcDoor } from "../edge/grpc/server.ts";
+import { GrpcServer } from "../edge/grpc/server.ts";
 import { grpcLimits } from "../edge/grpc/limits.ts";
 import type { HealthSource, ReadKind } from "../edge/http/health-source.ts";
 import { Health } from "../edge/http/health.ts";
@@ -13,7 +13,7 @@ import type { Platform } from "../platform/platform.ts";
 import { SharedTurns } from "../platform/shared-turns.ts";
 import { NodeGzip } from "../platform/node/gzip.ts";
 import { NodeHttpServer } from "../platform/node/http-server.ts";
-import { WIRE_ERRORS } from "../service/errors.ts";
+import { WIRE_ERRORS } from "../rpc/errors.ts";
 import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/emulated-version.ts";
 import { httpUrl } from "../replica/config.ts";
 import { countedScrapes } from "../replica/metrics/scrape-metrics.ts";
@@ -28,10 +28,10 @@ const STREAMS_UNLIMITED = 4_294_967_295;
  * The ports of a member for clients and metrics, with all that answers there. (Other members have a
  * port of their own: cluster/peers.ts.)
  */
-export class Doors {
+export class Listeners {
   readonly #config: MemberConfig;
   readonly #platform: Platform;
-  readonly #grpc: GrpcDoor;
+  readonly #grpc: GrpcServer;
   readonly #http: NodeHttpServer;
   readonly #metricsHttp: NodeHttpServer;
   readonly #ports: ClientPort[] = [];
@@ -58,7 +58,7 @@ export class Doors {
     );
   }
 
-  /** Bytes that gRPC calls under way hold. */
+  /** Bytes that gRPC calls in flight hold. */
   get callBytes(): number {
     return this.#grpc.core.memoryUsedBytes;
   }
@@ -94,7 +94,7 @@ export class Doors {
     this.#grpc.shutdown(drained);
   }
 
-  /** Lets calls under way end, and cuts off those that take longer than `graceMs`. */
+  /** Lets calls in flight end, and cuts off those that take longer than `graceMs`. */
   drain(graceMs: number): Promise<void> {
     const { clock } = this.#platform;
     return new Promise((resolve) => {
@@ -144,10 +144,10 @@ function openGrpc(
   platform: Platform,
   replica: Replica,
   plain: PlainHandler,
-): GrpcDoor {
+): GrpcServer {
   const { clock, logger } = platform;
   const streams = config.maxConcurrentStreams;
-  return new GrpcDoor({
+  return new GrpcServer({
     clock,
     logger,
     plain,

@@ -4,10 +4,10 @@ import type { Platform } from "../platform/platform.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import { checkBeforeServing } from "../replica/corruption/initial-check.ts";
 import { faultFields } from "../replica/disk-fault.ts";
-import { Doors } from "./listeners.ts";
+import { Listeners } from "./listeners.ts";
 import { guardedPlatform } from "./guarded-platform.ts";
 import { inTurns } from "../replica/in-turns.ts";
-import { askedCluster, firstCluster } from "../replica/bootstrap/first-cluster.ts";
+import { fetchCluster, firstCluster } from "../replica/bootstrap/first-cluster.ts";
 import { joinCluster } from "../replica/bootstrap/join.ts";
 import { registerMemberMetrics } from "../replica/metrics/member-metrics.ts";
 import { publish } from "../replica/bootstrap/publish.ts";
@@ -45,9 +45,9 @@ export interface Member {
   /** The log had a torn tail, which was cut off. */
   readonly repaired: boolean;
   status(): MemberStatus;
-  /** Bytes that gRPC calls under way hold of the memory budget; 0 while it does not serve. */
+  /** Bytes that gRPC calls in flight hold of the memory budget; 0 while it does not serve. */
   callBytes(): number;
-  /** Ends calls under way, makes everything durable and closes. Idempotent. */
+  /** Ends calls in flight, makes everything durable and closes. Idempotent. */
   close(): Promise<void>;
   /** Resolves when the member is closed; with the reason if it stopped by a fatal fault. */
   readonly closed: Promise<Error | null>;
@@ -105,7 +105,7 @@ class RunningMember implements Member {
   readonly #forgetMetrics: () => void;
   /** Null until log and state were read. */
   #opened: Replica | null = null;
-  #doors: Doors | null = null;
+  #listeners: Listeners | null = null;
   #closing: Promise<void> | null = null;
   /** Resolves when log and state are opened, or cannot be. */
   #opening: Promise<void> = Promise.resolve();
@@ -143,7 +143,7 @@ class RunningMember implements Member {
   }
 
   callBytes(): number {
-    return this.#doors?.callBytes ?? 0;
+    return this.#listeners?.callBytes ?? 0;
   }
 
   status(): MemberStatus {
@@ -181,7 +181,7 @@ class RunningMember implements Member {
       await this.#closeReplica();
       this.#forgetMetrics();
     }
-    await this.#openDoors();
+    await this.#openListeners();
   }
 
   /**
@@ -217,7 +217,7 @@ class RunningMember implements Member {
       // An earlier start was cut off when it had made an empty log, so this one has to find the
       // cluster, too.
       await this.#waits.ask(async (platform) => {
-        this.#config = await askedCluster(platform, this.#config);
+        this.#config = await fetchCluster(platform, this.#config);
       });
       this.#forgetMetrics();
       await this.#openReplica();
@@ -254,10 +254,10 @@ class RunningMember implements Member {
     return !this.#isReplaced;
   }
 
-  async #openDoors(): Promise<void> {
+  async #openListeners(): Promise<void> {
     registerMemberMetrics(this.#platform.metrics, this.#replica, this.#config);
-    this.#doors = new Doors(this.#config, this.#platform, this.#replica);
-    const listenClientUrls = await this.#doors.listen();
+    this.#listeners = new Listeners(this.#config, this.#platform, this.#replica);
+    const listenClientUrls = await this.#listeners.listen();
     this.clientUrls = listenClientUrls.map(({ text }) => text);
     // When the member is opened anew, it listens on the same ports, also on those that the system
     // chose.
@@ -272,30 +272,30 @@ class RunningMember implements Member {
     onFatal: (error) => this.#fail(error),
     // Not while the entry is being applied.
     onClusterChange: () => this.#platform.clock.defer(() => this.#leaveIfRemoved()),
-    onStateReplaced: () => {
+    onSnapshotInstalled: () => {
       this.#isReplaced = true;
       // During a start, its loop takes care of it.
-      if (this.#doors !== null) this.#reopen(this.#doors);
+      if (this.#listeners !== null) this.#reopen(this.#listeners);
     },
   };
 
   /** Once this member is removed from the cluster, it sends its clients away before it stops. */
   #leaveIfRemoved(): void {
     const replica = this.#opened;
-    if (this.#doors === null || replica === null) return;
+    if (this.#listeners === null || replica === null) return;
     if (!replica.membership.isRemoved(replica.start.memberId)) return;
     replica.service.endStreams();
-    this.#doors.shutdown(() => {});
+    this.#listeners.shutdown(() => {});
   }
 
   /**
    * A leader's state has replaced this member's, so everything is closed and opened anew. Clients
    * are cut off and come back, as if the process had been restarted.
    */
-  #reopen(doors: Doors): void {
-    this.#doors = null;
-    doors.shutdown(() => {});
-    doors.close();
+  #reopen(listeners: Listeners): void {
+    this.#listeners = null;
+    listeners.shutdown(() => {});
+    listeners.close();
     const again = async (): Promise<void> => {
       await this.#closeReplica();
       if (this.#closing !== null) return;
@@ -329,10 +329,10 @@ class RunningMember implements Member {
 
   async #close(): Promise<void> {
     await this.#opening;
-    if (this.#doors !== null) {
+    if (this.#listeners !== null) {
       this.#replica.service.endStreams();
       const graceMs = STOP_BASE_MS + 2 * this.#config.electionTimeoutMs;
-      await this.#doors.drain(this.#fatal === null ? graceMs : 0);
+      await this.#listeners.drain(this.#fatal === null ? graceMs : 0);
     }
     const error = await this.#closeReplica();
     this.#resolveClosed(this.#fatal ?? error);

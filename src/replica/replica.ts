@@ -1,6 +1,6 @@
 import { Applier } from "../state/apply/applier.ts";
 import type { ApplyEvents } from "../state/apply/results.ts";
-import { Accounts } from "../state/auth/auth-store.ts";
+import { AuthStore } from "../state/auth/auth-store.ts";
 import type { Sliced } from "../base/sliced.ts";
 import { Alarms } from "../state/membership/alarms.ts";
 import { Membership } from "../state/membership/membership.ts";
@@ -18,12 +18,12 @@ import { consensusOf } from "./peers/consensus.ts";
 import { LateHeartbeats } from "./peers/late-heartbeats.ts";
 import { Peers } from "./peers/peers.ts";
 import { raftLogger } from "./peers/raft-logger.ts";
-import { StateTransfer } from "./snapshot/snapshot-transfer.ts";
+import { SnapshotTransfer } from "./snapshot/snapshot-transfer.ts";
 import type { MemberConfig } from "./config.ts";
 import { leaseEvents } from "./lease-events.ts";
 import { commitMetrics } from "./metrics/disk-metrics.ts";
 import { requestMetrics } from "./metrics/request-metrics.ts";
-import { MemberStorage } from "./storage/replica-storage.ts";
+import { ReplicaStorage } from "./storage/replica-storage.ts";
 import type { StartState } from "./storage/open-log.ts";
 import {
   namingDatabase,
@@ -39,7 +39,7 @@ export interface ReplicaEvents {
   onFatal(error: Error): void;
   onClusterChange(): void;
   /** A leader's state has taken the place of this member's: close it, and open it anew. */
-  onStateReplaced(): void;
+  onSnapshotInstalled(): void;
 }
 
 /** Settings for tests only: operators cannot change them. */
@@ -106,8 +106,8 @@ export class Replica {
   readonly membership = new Membership();
   readonly alarms = new Alarms();
   readonly lessor: Lessor;
-  readonly storage: MemberStorage;
-  readonly accounts: Accounts;
+  readonly storage: ReplicaStorage;
+  readonly authStore: AuthStore;
   readonly store: KvStore;
   readonly service: Service;
   readonly group: Group;
@@ -115,7 +115,7 @@ export class Replica {
   readonly #platform: Platform;
   readonly #config: MemberConfig;
   readonly #events: ReplicaEvents;
-  readonly #transfer: StateTransfer;
+  readonly #transfer: SnapshotTransfer;
   readonly #peers: Peers;
   /** Null before the log is applied, and when it is off. */
   #autoCompactor: AutoCompactor | null = null;
@@ -134,14 +134,14 @@ export class Replica {
     this.lessor = lessor;
     this.lateHeartbeats = new LateHeartbeats(config.heartbeatIntervalMs);
     if (opened.schema !== null) this.#restoreCluster(opened.schema);
-    this.storage = new MemberStorage({
+    this.storage = new ReplicaStorage({
       ...{ platform, config, opened, membership: this.membership },
       onLeaseChange: (change) => lessor.leaseChanged(change),
       onPublish: () => this.service.watch.published(),
       onCompacted: () => this.service.compactionFinished(),
     });
     this.store = this.storage.store;
-    this.accounts = new Accounts(this.storage.backend);
+    this.authStore = new AuthStore(this.storage.backend);
     this.#transfer = this.#newTransfer();
     this.#peers = this.#newPeers(peerMetrics);
     this.service = this.#newService();
@@ -181,7 +181,7 @@ export class Replica {
   }
 
   /** True once a leader's state is being taken over, which is the end of this replica. */
-  get isTakingState(): boolean {
+  get isInstallingSnapshot(): boolean {
     return this.#transfer.isTaking;
   }
 
@@ -191,7 +191,7 @@ export class Replica {
       const followers = Math.max(0, this.membership.list().length - 1);
       this.lateHeartbeats.sent(this.#platform.clock.monotonicMs(), followers);
     }
-    this.storage.measureRoom();
+    this.storage.measureFreeSpace();
     this.#peers.tick();
     this.service.tick();
     this.#startAutoCompaction();
@@ -246,8 +246,8 @@ export class Replica {
     for (const { memberId, type } of schema.alarms) this.alarms.activate(memberId, type);
   }
 
-  #newTransfer(): StateTransfer {
-    return new StateTransfer({
+  #newTransfer(): SnapshotTransfer {
+    return new SnapshotTransfer({
       platform: this.#platform,
       storage: this.storage,
       membership: this.membership,
@@ -258,7 +258,7 @@ export class Replica {
         this.#peers.stop();
         this.storage.toBeReplaced();
       },
-      onReplaced: () => this.#events.onStateReplaced(),
+      onReplaced: () => this.#events.onSnapshotInstalled(),
       onFatal: this.#stopFor,
     });
   }
@@ -273,7 +273,7 @@ export class Replica {
       lessor: this.lessor,
       group: () => this.group,
       service: () => this.service,
-      openImage: () => this.#transfer.openImage(),
+      openSnapshot: () => this.#transfer.openSnapshot(),
       onState: (state) => {
         if (!this.#isClosed) this.#transfer.take(state);
       },
@@ -292,7 +292,7 @@ export class Replica {
       ...{ clock, random, logger, newSha256: () => platform.crypto.newSha256() },
       ...{ memberId, clusterId, membership, alarms, lessor, store, backend, quota },
       ...{ maxTxnOps, maxRequestBytes, electionTimeoutMs },
-      accounts: this.accounts,
+      authStore: this.authStore,
       watchProgressIntervalMs: this.#config.watchProgressNotifyIntervalMs,
       consensus: consensusOf(() => this.group),
       leaseKeeper: this.#peers.leases,
@@ -300,7 +300,7 @@ export class Replica {
       isCompacting: () => storage.isCompacting,
       defragment: (done) => storage.defragment(done),
       openRoot: () => storage.openRoot(),
-      openImage: () => storage.openImage(),
+      openSnapshot: () => storage.openSnapshot(),
       storageVersion: () => storage.versionText,
     });
   }
@@ -337,7 +337,7 @@ export class Replica {
       ...{ store, backend, committer, quota, membership, alarms, lessor },
       memberId: this.start.memberId,
       clock: this.#platform.clock,
-      accounts: this.accounts,
+      authStore: this.authStore,
       results: service.results,
       events: this.#applyEvents(),
       times: requestMetrics(this.#platform, service),

@@ -2,7 +2,7 @@
  * The line between edge and service: method ids, request bytes, integer reply tokens. No closures,
  * so that it can later cross threads.
  */
-import { prefixBytes, readLength } from "../wire/grpc/message-reader.ts";
+import { PREFIX_BYTES, readLength } from "../wire/grpc/message-reader.ts";
 
 /** Whether a gRPC method has one request or several, and one response or several. */
 export type MethodKind = "unary" | "serverStream" | "clientStream" | "bidiStream";
@@ -17,7 +17,7 @@ export interface RpcMethod {
 }
 
 /** Names one live call. An integer below 2^53 that a door never uses twice. */
-export type Token = number;
+export type CallId = number;
 
 /** gRPC status numbers. */
 export const Code = {
@@ -63,25 +63,25 @@ export interface ReplySink {
    * Ends a unary call well with `bytes[start, end)` as its message; the bytes are copied before it
    * returns.
    */
-  reply(token: Token, bytes: Uint8Array, start: number, end: number): void;
+  reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void;
   /**
    * True when unread replies have used up half of the memory that there is for them: large ones
    * should then be pulled, as copies of them might leave no room for new calls.
    */
-  isCrowded(token: Token): boolean;
+  isUnderMemoryPressure(callId: CallId): boolean;
   /** Ends a unary call well with a message of exactly `totalBytes`, pulled from `source`. */
-  replyFrom(token: Token, totalBytes: number, source: ByteSource): void;
+  replyFrom(callId: CallId, totalBytes: number, source: ByteSource): void;
   /**
    * Sends one message of a stream (copied). False when the call's queue is over its high-water
    * mark: the producer should wait for `RpcService.writable`. The message is queued all the same.
    */
-  send(token: Token, bytes: Uint8Array, start: number, end: number): boolean;
+  send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean;
   /**
    * The same with several messages at once, each in `bytes[start, end)` behind its gRPC prefix, for
    * many small ones. Doors without it get them one by one.
    */
   sendFramed?(
-    token: Token,
+    callId: CallId,
     bytes: Uint8Array,
     start: number,
     end: number,
@@ -91,22 +91,22 @@ export interface ReplySink {
    * The same with a pulled message, for large ones; one at a time, `writable` follows when it is
    * through.
    */
-  sendFrom(token: Token, totalBytes: number, source: ByteSource): void;
+  sendFrom(callId: CallId, totalBytes: number, source: ByteSource): void;
   /**
    * Makes the client of a stream wait: while `isHeld`, it can send no more than its window allows.
    * For services that cannot answer as fast as requests come. Messages that have arrived are still
    * handed over.
    */
-  holdInput?(token: Token, isHeld: boolean): void;
+  holdInput?(callId: CallId, isHeld: boolean): void;
   /** Ends the call: a stream with any code, a unary call with an error. */
-  finish(token: Token, code: Code, message: string): void;
+  finish(callId: CallId, code: Code, message: string): void;
   /**
    * First value of a request metadata key (lower case), undefined when absent; `-bin` values
    * decoded.
    */
-  metadata(token: Token, key: string): string | undefined;
+  metadata(callId: CallId, key: string): string | undefined;
   /** TLS client identity or remote address, for logs. */
-  remoteAddress(token: Token): string;
+  remoteAddress(callId: CallId): string;
 }
 
 /**
@@ -121,7 +121,7 @@ export interface RpcService {
    * A unary or server-streaming request is complete: `bytes[start, end)` is its message, valid only
    * during the call (a view of a socket buffer).
    */
-  request(methodId: number, token: Token, bytes: Uint8Array, start: number, end: number): void;
+  request(methodId: number, callId: CallId, bytes: Uint8Array, start: number, end: number): void;
   /**
    * For a unary call that will be refused: the error text if its bytes are malformed, which etcd
    * reports before most other errors; null when they can be decoded.
@@ -130,24 +130,24 @@ export interface RpcService {
   /** The replies of this turn are about to leave: what is answered now goes with them. */
   beforeFlush?(): void;
   /** A client- or bidi-streaming call began. */
-  open(methodId: number, token: Token): void;
+  open(methodId: number, callId: CallId): void;
   /** One message of such a call; same lifetime rule as `request`. */
-  message(token: Token, bytes: Uint8Array, start: number, end: number): void;
+  message(callId: CallId, bytes: Uint8Array, start: number, end: number): void;
   /** The client will send no more messages on this call. */
-  halfClose(token: Token): void;
+  halfClose(callId: CallId): void;
   /** The call is dead (client reset, connection lost, deadline): forget it, send nothing. */
-  cancel(token: Token): void;
+  cancel(callId: CallId): void;
   /** The message of a `send` that returned false, or of a `sendFrom`, has been taken: go on. */
-  writable(token: Token): void;
+  writable(callId: CallId): void;
 }
 
 /** For doors without `sendFramed`: sends messages that have their gRPC prefixes, one by one. */
-export function sendEach(sink: ReplySink, token: Token, framed: Uint8Array): boolean {
-  let hasRoom = true;
+export function sendEach(sink: ReplySink, callId: CallId, framed: Uint8Array): boolean {
+  let hasCapacity = true;
   for (let at = 0; at < framed.length;) {
-    const start = at + prefixBytes;
+    const start = at + PREFIX_BYTES;
     at = start + readLength(framed, at + 1);
-    hasRoom = sink.send(token, framed, start, at);
+    hasCapacity = sink.send(callId, framed, start, at);
   }
-  return hasRoom;
+  return hasCapacity;
 }

@@ -13,7 +13,7 @@ import { LargeReplies } from "./kv/large-replies.ts";
 import { ReadTxns } from "./kv/read-txns.ts";
 import { RangeService } from "./range/range-service.ts";
 import { ReplyMemory } from "./reply-memory.ts";
-import type { ReplySink, Token } from "../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../rpc/rpc.ts";
 
 const MIB = 1024 * 1024;
 const CALLS = 60;
@@ -40,14 +40,15 @@ function large(fields: Partial<RangeRequest> = {}): RangeRequest {
   return { ...createRangeRequest(), key: Buffer.from("k"), rangeEnd, ...fields };
 }
 
-const kinds: Record<string, (rig: ReturnType<typeof newRig>, token: Token) => void> = {
-  ranges: ({ ranges }, token) => ranges.range(token, large()),
-  streams: ({ ranges }, token) => ranges.rangeStream(token, large(), MIB),
-  "sorted streams": ({ ranges }, token) => ranges.rangeStream(token, large({ sortTarget: 1 }), MIB),
-  transactions: ({ txns }, token) => {
+const kinds: Record<string, (rig: ReturnType<typeof newRig>, callId: CallId) => void> = {
+  ranges: ({ ranges }, callId) => ranges.range(callId, large()),
+  streams: ({ ranges }, callId) => ranges.rangeStream(callId, large(), MIB),
+  "sorted streams": ({ ranges }, callId) =>
+    ranges.rangeStream(callId, large({ sortTarget: 1 }), MIB),
+  transactions: ({ txns }, callId) => {
     const op = { request: { case: "requestRange" as const, value: large() } };
     const request = { ...createTxnRequest(), success: [op, op] };
-    txns.start(token, request, MIB, () => request);
+    txns.start(callId, request, MIB, () => request);
   },
 };
 
@@ -62,11 +63,11 @@ for (const [name, ask] of Object.entries(kinds)) {
   test(`${name} that are cancelled while they wait for a turn hold no memory`, () => {
     const rig = newRig();
     const before = bufferBytes();
-    for (let token = 1; token <= CALLS; token += 1) ask(rig, token);
-    assert.ok(rig.ranges.underWay + rig.txns.underWay >= CALLS - 1, "they wait");
-    for (let token = 1; token <= CALLS; token += 1) {
-      rig.ranges.cancel(token);
-      rig.txns.cancel(token);
+    for (let callId = 1; callId <= CALLS; callId += 1) ask(rig, callId);
+    assert.ok(rig.ranges.inFlight + rig.txns.inFlight >= CALLS - 1, "they wait");
+    for (let callId = 1; callId <= CALLS; callId += 1) {
+      rig.ranges.cancel(callId);
+      rig.txns.cancel(callId);
     }
     const heldMib = (bufferBytes() - before) / MIB;
     assert.ok(heldMib < CALLS / 4, `${heldMib.toFixed(0)} MiB for ${CALLS} dead calls`);

@@ -1,10 +1,10 @@
 import type { Clock } from "../platform/clock.ts";
 import type { Consensus } from "./consensus.ts";
-import type { Token } from "../rpc/rpc.ts";
+import type { CallId } from "../rpc/rpc.ts";
 
 interface PendingRead {
   /** null for reads that belong to no single call. */
-  readonly token: Token | null;
+  readonly callId: CallId | null;
   readonly run: () => void;
   readonly fail: () => void;
   readonly startedMs: number;
@@ -18,7 +18,7 @@ export class PendingReads {
   readonly #clock: Clock;
   /** By their own number, oldest first. */
   readonly #reads = new Map<number, PendingRead>();
-  readonly #numbers = new Map<Token, number>();
+  readonly #numbers = new Map<CallId, number>();
   #lastNumber = 0;
   /** When the read that is being run or failed began to wait; Infinity outside of that. */
   runningSinceMs = Number.POSITIVE_INFINITY;
@@ -35,15 +35,15 @@ export class PendingReads {
 
   /**
    * Calls `run` once the applied state has everything that was acknowledged before now, or `fail`
-   * when that takes too long. `token` is the call that waits, so that `cancel` finds it. Returns
+   * when that takes too long. `callId` is the call that waits, so that `cancel` finds it. Returns
    * the round that the read waits for; reads that wait for the same round can share the work.
    */
-  add(run: () => void, fail: () => void, token: Token | null = null): number {
+  add(run: () => void, fail: () => void, callId: CallId | null = null): number {
     const round = this.#consensus.readIndex();
     this.#lastNumber += 1;
     const startedMs = this.#clock.monotonicMs();
-    this.#reads.set(this.#lastNumber, { token, run, fail, startedMs, round });
-    if (token !== null) this.#numbers.set(token, this.#lastNumber);
+    this.#reads.set(this.#lastNumber, { callId, run, fail, startedMs, round });
+    if (callId !== null) this.#numbers.set(callId, this.#lastNumber);
     return round;
   }
 
@@ -57,8 +57,8 @@ export class PendingReads {
   }
 
   /** The call is dead: its read is not run any more. */
-  cancel(token: Token): void {
-    const number = this.#numbers.get(token);
+  cancel(callId: CallId): void {
+    const number = this.#numbers.get(callId);
     if (number !== undefined) this.#remove(number, this.#reads.get(number)!);
   }
 
@@ -77,8 +77,8 @@ export class PendingReads {
     this.runningSinceMs = Number.POSITIVE_INFINITY;
   }
 
-  #remove(number: number, { token }: PendingRead): void {
+  #remove(number: number, { callId }: PendingRead): void {
     this.#reads.delete(number);
-    if (token !== null) this.#numbers.delete(token);
+    if (callId !== null) this.#numbers.delete(callId);
   }
 }

@@ -1,4 +1,4 @@
-import { surveyTxn } from "../state/kv/txn/prescan.ts";
+import { prescanTxn } from "../state/kv/txn/prescan.ts";
 import { assert } from "../base/assert.ts";
 import {
   decodeAlarmRequest,
@@ -39,7 +39,7 @@ import { ProtoError } from "../proto/wire.ts";
 import type { AuthService } from "./auth/auth-service.ts";
 import type { ClusterCalls } from "./cluster/cluster-calls.ts";
 import type { Consensus } from "./consensus.ts";
-import { UNREADABLE_MESSAGE, unreadableRequest, WIRE_ERRORS } from "./errors.ts";
+import { UNREADABLE_MESSAGE, unreadableRequest, WIRE_ERRORS } from "../rpc/errors.ts";
 import type { LeaseCalls } from "./lease/lease-calls.ts";
 import type { HealthService } from "./health/health-service.ts";
 import type { CompactionWaits } from "./kv/compaction-waits.ts";
@@ -53,7 +53,7 @@ import type { SnapshotStreams } from "./maintenance/snapshot-streams.ts";
 import type { RangeService } from "./range/range-service.ts";
 import type { PendingReads } from "./reads.ts";
 import type { WatchService } from "./watch/watch-service.ts";
-import { Code, type ReplySink, type RpcMethod, type RpcService, type Token } from "../rpc/rpc.ts";
+import { Code, type ReplySink, type RpcMethod, type RpcService, type CallId } from "../rpc/rpc.ts";
 import { needsLeader, type StreamCalls, type StreamMethod } from "./streams.ts";
 
 /** Requests of the unary methods that are served, by path without its first slash. */
@@ -62,7 +62,7 @@ const DECODERS: ReadonlyMap<string, (bytes: Uint8Array, start: number, end: numb
     ["etcdserverpb.KV/Range", decodeRangeRequest],
     ["etcdserverpb.KV/Put", decodePutRequest],
     ["etcdserverpb.KV/DeleteRange", decodeDeleteRangeRequest],
-    ["etcdserverpb.KV/Txn", surveyTxnBegin],
+    ["etcdserverpb.KV/Txn", prescanTxnStart],
     ["etcdserverpb.KV/Compact", decodeCompactionRequest],
     ["etcdserverpb.Lease/LeaseGrant", decodeLeaseGrantRequest],
     ["etcdserverpb.Lease/LeaseRevoke", decodeLeaseRevokeRequest],
@@ -108,7 +108,7 @@ const LEARNER_METHODS: ReadonlySet<string> = new Set([
 const AUTHENTICATE = "etcdserverpb.Auth/Authenticate";
 
 /** Methods whose calls may go on for ever. None begins once the member is stopping. */
-const LASTING_METHODS: ReadonlySet<string> = new Set([
+const LONG_LIVED_METHODS: ReadonlySet<string> = new Set([
   "etcdserverpb.Lease/LeaseKeepAlive",
   "etcdserverpb.Watch/Watch",
   "grpc.health.v1.Health/Watch",
@@ -129,15 +129,15 @@ function isSerializable(request: Uint8Array | null): boolean {
 }
 
 /** How far a transaction is checked for malformed bytes when it will be refused anyway. */
-const SURVEY_STEPS = 8;
+const PRESCAN_STEPS = 8;
 
 /** Looks for malformed bytes in the first thousands of operations only: there may be a million. */
-function surveyTxnBegin(bytes: Uint8Array, start: number, end: number): void {
-  const steps = surveyTxn(bytes, start, end);
-  for (let done = 0; done < SURVEY_STEPS && steps.next().done !== true;) done += 1;
+function prescanTxnStart(bytes: Uint8Array, start: number, end: number): void {
+  const steps = prescanTxn(bytes, start, end);
+  for (let done = 0; done < PRESCAN_STEPS && steps.next().done !== true;) done += 1;
 }
 
-type Handler = (token: Token, bytes: Uint8Array, start: number, end: number) => void;
+type Handler = (callId: CallId, bytes: Uint8Array, start: number, end: number) => void;
 
 /** The services behind the router. */
 export interface RouterOptions {
@@ -189,27 +189,27 @@ export class Router implements RpcService {
   }
 
   /** From now on no call begins that may go on for ever. The caller ends those that are running. */
-  refuseLasting(): void {
+  refuseLongLived(): void {
     this.#isStopping = true;
   }
 
-  request(methodId: number, token: Token, bytes: Uint8Array, start: number, end: number): void {
+  request(methodId: number, callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { isLearner } = this.#options.cluster;
-    if (isLearner && this.#refuseAsLearner(methodId, token, bytes.subarray(start, end))) return;
-    if (this.#refuseWithoutLeader(token)) return;
-    if (this.#refuseStopping(methodId, token)) return;
+    if (isLearner && this.#refuseAsLearner(methodId, callId, bytes.subarray(start, end))) return;
+    if (this.#refuseWithoutLeader(callId)) return;
+    if (this.#refuseStopping(methodId, callId)) return;
     const handler = this.#handlers[methodId];
     if (handler === null || handler === undefined) {
-      this.#refuseUnserved(methodId, token);
+      this.#refuseUnsupported(methodId, callId);
       return;
     }
     try {
-      handler(token, bytes, start, end);
+      handler(callId, bytes, start, end);
     } catch (error) {
       if (!(error instanceof ProtoError)) throw error;
       const isUnary = this.methods[methodId]?.kind === "unary";
       const message = isUnary ? unreadableRequest(error) : `${UNREADABLE_MESSAGE}${error.message}`;
-      this.#fail(token, Code.internal, message);
+      this.#fail(callId, Code.internal, message);
     }
   }
 
@@ -229,65 +229,65 @@ export class Router implements RpcService {
     this.#options.kv.answerGets();
   }
 
-  open(methodId: number, token: Token): void {
+  open(methodId: number, callId: CallId): void {
     const { isLearner } = this.#options.cluster;
-    if (isLearner && this.#refuseAsLearner(methodId, token, null)) return;
-    if (this.#refuseWithoutLeader(token)) return;
-    if (this.#refuseStopping(methodId, token)) return;
+    if (isLearner && this.#refuseAsLearner(methodId, callId, null)) return;
+    if (this.#refuseWithoutLeader(callId)) return;
+    if (this.#refuseStopping(methodId, callId)) return;
     const method = this.#streamMethods[methodId] ?? null;
-    if (method === null) this.#refuseUnserved(methodId, token);
-    else this.#options.streams.open(token, method);
+    if (method === null) this.#refuseUnsupported(methodId, callId);
+    else this.#options.streams.open(callId, method);
   }
 
-  message(token: Token, bytes: Uint8Array, start: number, end: number): void {
-    this.#options.streams.message(token, bytes, start, end);
+  message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    this.#options.streams.message(callId, bytes, start, end);
   }
 
-  halfClose(token: Token): void {
-    this.#options.streams.halfClose(token);
+  halfClose(callId: CallId): void {
+    this.#options.streams.halfClose(callId);
   }
 
-  cancel(token: Token): void {
-    this.#options.streams.cancel(token);
-    this.#options.kv.cancel(token);
-    this.#options.reads.cancel(token);
-    this.#options.ranges.cancel(token);
-    this.#options.readTxns.cancel(token);
-    this.#options.leases.cancel(token);
-    this.#options.locks.cancel(token);
-    this.#options.health.cancel(token);
-    this.#options.compactions.cancel(token);
-    this.#options.maintenance.cancel(token);
-    this.#options.snapshots.cancel(token);
-    this.#options.hashes.cancel(token);
+  cancel(callId: CallId): void {
+    this.#options.streams.cancel(callId);
+    this.#options.kv.cancel(callId);
+    this.#options.reads.cancel(callId);
+    this.#options.ranges.cancel(callId);
+    this.#options.readTxns.cancel(callId);
+    this.#options.leases.cancel(callId);
+    this.#options.locks.cancel(callId);
+    this.#options.health.cancel(callId);
+    this.#options.compactions.cancel(callId);
+    this.#options.maintenance.cancel(callId);
+    this.#options.snapshots.cancel(callId);
+    this.#options.hashes.cancel(callId);
   }
 
-  writable(token: Token): void {
-    this.#options.streams.writable(token);
-    this.#options.ranges.writable(token);
-    this.#options.snapshots.writable(token);
-    this.#options.locks.writable(token);
+  writable(callId: CallId): void {
+    this.#options.streams.writable(callId);
+    this.#options.ranges.writable(callId);
+    this.#options.snapshots.writable(callId);
+    this.#options.locks.writable(callId);
   }
 
   /** A learner answers only what does not need the newest state. */
-  #refuseAsLearner(methodId: number, token: Token, request: Uint8Array | null): boolean {
+  #refuseAsLearner(methodId: number, callId: CallId, request: Uint8Array | null): boolean {
     const name = this.#nameOf(methodId);
     if (LEARNER_METHODS.has(name) || (name === RANGE && isSerializable(request))) return false;
-    this.#fail(token, WIRE_ERRORS.learnerUnsupported.code, WIRE_ERRORS.learnerUnsupported.message);
+    this.#fail(callId, WIRE_ERRORS.learnerUnsupported.code, WIRE_ERRORS.learnerUnsupported.message);
     return true;
   }
 
   /** Clients that send the metadata `hasleader: true` are refused while there is no leader. */
-  #refuseWithoutLeader(token: Token): boolean {
+  #refuseWithoutLeader(callId: CallId): boolean {
     if (this.#options.consensus.hasLeader()) return false;
-    if (!needsLeader(this.#boundSink(), token)) return false;
-    this.#fail(token, WIRE_ERRORS.noLeader.code, WIRE_ERRORS.noLeader.message);
+    if (!needsLeader(this.#boundSink(), callId)) return false;
+    this.#fail(callId, WIRE_ERRORS.noLeader.code, WIRE_ERRORS.noLeader.message);
     return true;
   }
 
-  #refuseStopping(methodId: number, token: Token): boolean {
-    if (!this.#isStopping || !LASTING_METHODS.has(this.#nameOf(methodId))) return false;
-    this.#fail(token, WIRE_ERRORS.stopped.code, WIRE_ERRORS.stopped.message);
+  #refuseStopping(methodId: number, callId: CallId): boolean {
+    if (!this.#isStopping || !LONG_LIVED_METHODS.has(this.#nameOf(methodId))) return false;
+    this.#fail(callId, WIRE_ERRORS.stopped.code, WIRE_ERRORS.stopped.message);
     return true;
   }
 
@@ -297,19 +297,19 @@ export class Router implements RpcService {
     return method === undefined ? "" : `${method.service}/${method.name}`;
   }
 
-  #refuseUnserved(methodId: number, token: Token): void {
+  #refuseUnsupported(methodId: number, callId: CallId): void {
     const method = this.methods[methodId];
     assert(method !== undefined, "router: method id");
     const name = `${method.service}/${method.name}`;
     if (name === AUTHENTICATE) {
-      this.#fail(token, WIRE_ERRORS.authNotEnabled.code, WIRE_ERRORS.authNotEnabled.message);
+      this.#fail(callId, WIRE_ERRORS.authNotEnabled.code, WIRE_ERRORS.authNotEnabled.message);
       return;
     }
-    this.#fail(token, Code.unimplemented, `skein: ${name} is not served by this version`);
+    this.#fail(callId, Code.unimplemented, `skein: ${name} is not served by this version`);
   }
 
-  #fail(token: Token, code: Code, message: string): void {
-    this.#boundSink().finish(token, code, message);
+  #fail(callId: CallId, code: Code, message: string): void {
+    this.#boundSink().finish(callId, code, message);
   }
 
   #boundSink(): ReplySink {

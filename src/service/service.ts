@@ -1,6 +1,6 @@
 import type { ApplyResults } from "../state/apply/results.ts";
 import type { Quota, SizedBackend } from "../state/apply/quota.ts";
-import type { Accounts } from "../state/auth/auth-store.ts";
+import type { AuthStore } from "../state/auth/auth-store.ts";
 import { assert } from "../base/assert.ts";
 import type { Alarms } from "../state/membership/alarms.ts";
 import type { Membership } from "../state/membership/membership.ts";
@@ -16,7 +16,7 @@ import { AuthService } from "./auth/auth-service.ts";
 import type { ClusterControl } from "./cluster/cluster-control.ts";
 import { ClusterCalls } from "./cluster/cluster-calls.ts";
 import type { Consensus } from "./consensus.ts";
-import { WIRE_ERRORS } from "./errors.ts";
+import { WIRE_ERRORS } from "../rpc/errors.ts";
 import { HeaderWriter } from "./header.ts";
 import { HealthService } from "./health/health-service.ts";
 import { JobRunner } from "./jobs.ts";
@@ -32,11 +32,11 @@ import type { LeaseKeeper } from "./lease/lease-keeper.ts";
 import { LockCalls } from "./lock/lock-calls.ts";
 import { BackendHashes } from "./maintenance/backend-hashes.ts";
 import { DefragmentCalls } from "./maintenance/defragment-calls.ts";
-import { type DatabaseImage, SnapshotStreams } from "./maintenance/snapshot-streams.ts";
+import { type DatabaseSnapshot, SnapshotStreams } from "./maintenance/snapshot-streams.ts";
 import { KvHashes } from "./maintenance/kv-hashes.ts";
 import { MaintenanceService } from "./maintenance/maintenance-service.ts";
 import { NoSpaceAlarm } from "./maintenance/no-space-alarm.ts";
-import { OwnCalls } from "./in-process-calls.ts";
+import { InProcessCalls } from "./in-process-calls.ts";
 import { Proposer } from "./propose/proposer.ts";
 import { timeoutReason } from "./propose/timeout-reason.ts";
 import { RangeService } from "./range/range-service.ts";
@@ -50,7 +50,6 @@ import { WatchService } from "./watch/watch-service.ts";
 /** The time that etcd gives a request, beside two election timeouts. */
 const READ_BASE_MS = 5000;
 
-/** Options of `Service`. */
 export interface ServiceOptions {
   readonly clock: Clock;
   readonly random: Random;
@@ -59,7 +58,7 @@ export interface ServiceOptions {
   readonly membership: Membership;
   readonly alarms: Alarms;
   readonly lessor: Lessor;
-  readonly accounts: Accounts;
+  readonly authStore: AuthStore;
   readonly backend: SizedBackend;
   readonly clusterId: bigint;
   readonly memberId: bigint;
@@ -80,7 +79,7 @@ export interface ServiceOptions {
    * Commits, and opens an image of the database as it is then; null when that is not possible at
    * this moment.
    */
-  readonly openImage: () => DatabaseImage | null;
+  readonly openSnapshot: () => DatabaseSnapshot | null;
   readonly newSha256: () => Digest;
   /** Asks the leader about leases, while this member does not keep their time. */
   readonly leaseKeeper: LeaseKeeper;
@@ -110,7 +109,7 @@ export class Service {
   readonly rangeTimes: ReadTimes;
   readonly txnTimes: ReadTimes;
   readonly #health: HealthService;
-  readonly #ownCalls = new OwnCalls();
+  readonly #inProcessCalls = new InProcessCalls();
   readonly cluster: ClusterCalls;
   readonly #options: ServiceOptions;
   readonly #compactions: CompactionWaits;
@@ -152,8 +151,8 @@ export class Service {
       electionTimeoutMs: options.electionTimeoutMs,
       proposeChange: (change) => options.control.proposeChange(change),
       timeoutReason: (startedMs, ledMs) => timeoutReason(options, startedMs, ledMs),
-      onGivenUp: (token) => this.#compactions.cancel(token),
-      heirOf: (token) => this.#ownCalls.heirOf(token),
+      onGivenUp: (callId) => this.#compactions.cancel(callId),
+      lateHandlerOf: (callId) => this.#inProcessCalls.lateHandlerOf(callId),
     });
     this.noSpace = new NoSpaceAlarm({
       ...{ alarms: options.alarms, logger: options.logger, quota: options.quota, memberId },
@@ -180,11 +179,16 @@ export class Service {
       ranges,
       maxTxnOps: options.maxTxnOps,
       maxRequestBytes,
-      onPhysicalCompaction: (token) => this.#compactions.expect(token),
+      onPhysicalCompaction: (callId) => this.#compactions.expect(callId),
     });
     const lease = { lessor, streams, keeper: options.leaseKeeper };
     this.leases = new LeaseCalls({ ...options, ...shared, ...lease, memory });
-    const own = { kv: this.#kv, leases: this.leases.unary, calls: this.#ownCalls, maxRequestBytes };
+    const own = {
+      kv: this.#kv,
+      leases: this.leases.unary,
+      calls: this.#inProcessCalls,
+      maxRequestBytes,
+    };
     this.locks = new LockCalls({ ...shared, ...own, hub: this.watch.hub });
     this.#health = new HealthService(sink);
     const plain = { header: (revision: number) => this.#header(revision) };
@@ -220,7 +224,7 @@ export class Service {
 
   /** Ends calls that would go on for ever, and lets none begin, as the member is about to stop. */
   endStreams(): void {
-    this.router.refuseLasting();
+    this.router.refuseLongLived();
     const { code, message } = WIRE_ERRORS.stopped;
     this.#streams.stop(code, message);
     this.#health.stop();
@@ -244,12 +248,12 @@ export class Service {
     parts: { kv: KvService; ranges: RangeService; readTxns: ReadTxns },
     sink: () => ReplySink,
   ): Router {
-    const { store, consensus, alarms, accounts, backend, quota } = this.#options;
+    const { store, consensus, alarms, authStore, backend, quota } = this.#options;
     const header = (revision: number): ResponseHeader => this.#header(revision);
     return new Router({
       ...parts,
       auth: new AuthService({
-        accounts,
+        authStore,
         consensus,
         sink,
         reads: this.reads,
@@ -281,7 +285,7 @@ export class Service {
       consensus,
       watch: this.watch,
       onBind: (bound) => {
-        this.#sink = this.#ownCalls.sink(bound);
+        this.#sink = this.#inProcessCalls.sink(bound);
       },
     });
   }

@@ -1,41 +1,41 @@
 import { ProtoError } from "../proto/wire.ts";
-import { UNREADABLE_MESSAGE, WIRE_ERRORS } from "./errors.ts";
-import { Code, type ReplySink, type Token } from "../rpc/rpc.ts";
+import { UNREADABLE_MESSAGE, WIRE_ERRORS } from "../rpc/errors.ts";
+import { Code, type ReplySink, type CallId } from "../rpc/rpc.ts";
 
 /** A method with several requests in one call, which may have several answers. */
 export interface StreamMethod {
-  open(token: Token): void;
+  open(callId: CallId): void;
   /**
    * `bytes[start, end)` is one message, valid during the call only.
    * @throws ProtoError when it cannot be decoded: the call is then ended, and `cancel` follows.
    */
-  message(token: Token, bytes: Uint8Array, start: number, end: number): void;
+  message(callId: CallId, bytes: Uint8Array, start: number, end: number): void;
   /** The client sends no more. */
-  halfClose(token: Token): void;
+  halfClose(callId: CallId): void;
   /** The call is dead: forget it, send nothing. */
-  cancel(token: Token): void;
+  cancel(callId: CallId): void;
   /** The message of a `send` that returned false has been taken: go on. */
-  writable(token: Token): void;
+  writable(callId: CallId): void;
 }
 
 /** How a StreamMethod answers. */
 export interface StreamReplies {
   /** Sends one message; as `ReplySink.send`. */
-  send(token: Token, bytes: Uint8Array, start: number, end: number): boolean;
-  /** Whether the client may send no more than what is under way; as `ReplySink.holdInput`. */
-  holdInput(token: Token, isHeld: boolean): void;
+  send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean;
+  /** Whether the client may send no more than what is in flight; as `ReplySink.holdInput`. */
+  holdInput(callId: CallId, isHeld: boolean): void;
   /** Ends the call; the method hears no more of it. */
-  finish(token: Token, code: Code, message: string): void;
+  finish(callId: CallId, code: Code, message: string): void;
 }
 
 /** True for a call whose client wants no member that is without a leader. */
-export function needsLeader(sink: ReplySink, token: Token): boolean {
-  return sink.metadata(token, "hasleader") === "true";
+export function needsLeader(sink: ReplySink, callId: CallId): boolean {
+  return sink.metadata(callId, "hasleader") === "true";
 }
 
 /** Live calls of streaming methods: which method each belongs to. */
 export class StreamCalls implements StreamReplies {
-  readonly #methods = new Map<Token, StreamMethod>();
+  readonly #methods = new Map<CallId, StreamMethod>();
   readonly #sink: () => ReplySink;
 
   constructor(sink: () => ReplySink) {
@@ -43,46 +43,46 @@ export class StreamCalls implements StreamReplies {
   }
 
   /** A call of `method` began. */
-  open(token: Token, method: StreamMethod): void {
-    this.#methods.set(token, method);
-    method.open(token);
+  open(callId: CallId, method: StreamMethod): void {
+    this.#methods.set(callId, method);
+    method.open(callId);
   }
 
-  message(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     try {
-      this.#methods.get(token)?.message(token, bytes, start, end);
+      this.#methods.get(callId)?.message(callId, bytes, start, end);
     } catch (error) {
       if (!(error instanceof ProtoError)) throw error;
-      this.cancel(token);
-      this.#sink().finish(token, Code.internal, `${UNREADABLE_MESSAGE}${error.message}`);
+      this.cancel(callId);
+      this.#sink().finish(callId, Code.internal, `${UNREADABLE_MESSAGE}${error.message}`);
     }
   }
 
-  halfClose(token: Token): void {
-    this.#methods.get(token)?.halfClose(token);
+  halfClose(callId: CallId): void {
+    this.#methods.get(callId)?.halfClose(callId);
   }
 
-  cancel(token: Token): void {
-    const method = this.#methods.get(token);
+  cancel(callId: CallId): void {
+    const method = this.#methods.get(callId);
     if (method === undefined) return;
-    this.#methods.delete(token);
-    method.cancel(token);
+    this.#methods.delete(callId);
+    method.cancel(callId);
   }
 
-  writable(token: Token): void {
-    this.#methods.get(token)?.writable(token);
+  writable(callId: CallId): void {
+    this.#methods.get(callId)?.writable(callId);
   }
 
-  send(token: Token, bytes: Uint8Array, start: number, end: number): boolean {
-    return this.#sink().send(token, bytes, start, end);
+  send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
+    return this.#sink().send(callId, bytes, start, end);
   }
 
-  holdInput(token: Token, isHeld: boolean): void {
-    this.#sink().holdInput?.(token, isHeld);
+  holdInput(callId: CallId, isHeld: boolean): void {
+    this.#sink().holdInput?.(callId, isHeld);
   }
 
-  finish(token: Token, code: Code, message: string): void {
-    if (this.#methods.delete(token)) this.#sink().finish(token, code, message);
+  finish(callId: CallId, code: Code, message: string): void {
+    if (this.#methods.delete(callId)) this.#sink().finish(callId, code, message);
   }
 
   /**
@@ -91,18 +91,18 @@ export class StreamCalls implements StreamReplies {
    */
   leaderLost(): void {
     const { code, message } = WIRE_ERRORS.noLeader;
-    for (const token of [...this.#methods.keys()]) {
-      if (needsLeader(this.#sink(), token)) this.#end(token, code, message);
+    for (const callId of [...this.#methods.keys()]) {
+      if (needsLeader(this.#sink(), callId)) this.#end(callId, code, message);
     }
   }
 
   /** Ends all calls: the member stops. */
   stop(code: Code, message: string): void {
-    for (const token of [...this.#methods.keys()]) this.#end(token, code, message);
+    for (const callId of [...this.#methods.keys()]) this.#end(callId, code, message);
   }
 
-  #end(token: Token, code: Code, message: string): void {
-    this.cancel(token);
-    this.#sink().finish(token, code, message);
+  #end(callId: CallId, code: Code, message: string): void {
+    this.cancel(callId);
+    this.#sink().finish(callId, code, message);
   }
 }

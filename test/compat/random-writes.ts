@@ -8,7 +8,7 @@ export interface WriteMix {
   readonly largeValueBytes: number;
   /** One value in this many is large; the others have less than 300 bytes. */
   readonly largeOneIn: number;
-  /** Number of writes that are under way at the same time. */
+  /** Number of writes that are in flight at the same time. */
   readonly atOnce: number;
 }
 

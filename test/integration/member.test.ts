@@ -134,7 +134,7 @@ test("a directory that cannot be made is named", async (t) => {
   });
 });
 
-test("calls under way when the member closes are finished", async (t) => {
+test("calls in flight when the member closes are finished", async (t) => {
   const member = await startMember(testConfig(t));
   await withClient(member, async (client) => {
     await client.kv.put("warm", "up");

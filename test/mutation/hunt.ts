@@ -2,14 +2,14 @@ import { fork } from "node:child_process";
 import path from "node:path";
 import type { LongOptions, LongResult, LongSize } from "../../scripts/long.ts";
 import { type Done, type Job, WORKER_FLAGS } from "../sim/seeds/worker.ts";
-import { type Mistake, readMistakes, withMistake } from "./mutant.ts";
+import { type Mutant, readMutants, withMutant } from "./mutant.ts";
 
 /** Number of mistakes that are tested at the same time. */
 const WORKERS = 2;
 
 /** Which mistakes to plant, and which simulator must find them. */
 export interface Hunt {
-  readonly mistakesDir: string;
+  readonly mutantsDir: string;
   /** Path of the worker process, relative to the root of the clone. */
   readonly worker: string;
   readonly troubleMsMax: number;
@@ -29,7 +29,7 @@ interface Found {
  * - `--only PATTERN`: only mistakes whose name matches
  * - `--seeds N`: at most this many seeds for each
  */
-export async function huntMistakes(
+export async function huntMutants(
   hunt: Hunt,
   { seed, size, args }: LongOptions,
 ): Promise<LongResult> {
@@ -37,22 +37,22 @@ export async function huntMistakes(
     args.includes(flag) ? args[args.indexOf(flag) + 1] : undefined;
   const only = new RegExp(given("--only") ?? "");
   const seedsMax = Number(given("--seeds") ?? hunt.seedsMax[size]);
-  const mistakes = readMistakes(hunt.mistakesDir).filter(({ name }) => only.test(name));
+  const mutants = readMutants(hunt.mutantsDir).filter(({ name }) => only.test(name));
   let passed = 0;
-  const left = [...mistakes];
+  const left = [...mutants];
   const work = async (): Promise<void> => {
     for (let next = left.shift(); next !== undefined; next = left.shift()) {
-      const mistake = next;
-      const found = await withMistake(mistake, (root) => search(root, hunt, { seed, seedsMax }));
+      const mutant = next;
+      const found = await withMutant(mutant, (root) => search(root, hunt, { seed, seedsMax }));
       if (found.done !== null) passed += 1;
-      console.log(describe(mistake, found));
+      console.log(describe(mutant, found));
     }
   };
   await Promise.all(Array.from({ length: WORKERS }, work));
-  return { passed, failed: mistakes.length - passed };
+  return { passed, failed: mutants.length - passed };
 }
 
-function describe({ name, what }: Mistake, { seeds, seconds, done }: Found): string {
+function describe({ name, what }: Mutant, { seeds, seconds, done }: Found): string {
   const cost = `${seeds} seeds, ${seconds.toFixed(0)} s`;
   if (done === null) return `NOT FOUND  ${name}: ${cost}. ${what}`;
   const { wrong, message } = done.outcome;

@@ -2,16 +2,16 @@ import assert from "node:assert/strict";
 import path from "node:path";
 import { test } from "node:test";
 import { FAULTS } from "../compat/differential/mutation/mutants.ts";
-import { planted, readMistakes, sourceOf } from "./mutant.ts";
+import { planted, readMutants, sourceOf } from "./mutant.ts";
 
 for (const [dir, least] of [
   ["raft/mutation/mutants", 15],
   ["sim/mutation/mutants", 12],
 ] as const) {
   test(`every mistake of ${dir} still fits into the sources`, () => {
-    const mistakes = readMistakes(path.join(import.meta.dirname, "..", dir));
-    assert.ok(mistakes.length >= least);
-    for (const mistake of mistakes) assert.ok(planted(mistake, sourceOf).size > 0);
+    const mutants = readMutants(path.join(import.meta.dirname, "..", dir));
+    assert.ok(mutants.length >= least);
+    for (const mutant of mutants) assert.ok(planted(mutant, sourceOf).size > 0);
   });
 }
 

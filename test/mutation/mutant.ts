@@ -16,14 +16,14 @@ interface Change {
  * A programming mistake to plant. Its file begins with a description. Then it has, for each place,
  * a line `=== FILE`, the text to replace, a line `=>` and the new text.
  */
-export interface Mistake {
+export interface Mutant {
   readonly name: string;
   readonly what: string;
   readonly changes: readonly Change[];
 }
 
 /** Reads all mistakes in the folder `dir`. */
-export function readMistakes(dir: string): readonly Mistake[] {
+export function readMutants(dir: string): readonly Mutant[] {
   const files = readdirSync(dir).toSorted();
   return files.map((file) => {
     const text = readFileSync(path.join(dir, file), "utf8");
@@ -43,7 +43,7 @@ function parseChange(place: string): Change {
  * @throws Error when a text to replace does not occur exactly once.
  */
 export function planted(
-  { name, changes }: Mistake,
+  { name, changes }: Mutant,
   textOf: (file: string) => string,
 ): ReadonlyMap<string, string> {
   const texts = new Map<string, string>();
@@ -65,11 +65,8 @@ export function sourceOf(file: string): string {
 /**
  * Copies the sources, plants the mistake, calls `use` with the root of the copy, and removes it.
  */
-export async function withMistake<T>(
-  mistake: Mistake,
-  use: (root: string) => Promise<T>,
-): Promise<T> {
-  const texts = planted(mistake, sourceOf);
+export async function withMutant<T>(mutant: Mutant, use: (root: string) => Promise<T>): Promise<T> {
+  const texts = planted(mutant, sourceOf);
   const copy = mkdtempSync(path.join(tmpdir(), "skein-planted-"));
   try {
     for (const each of COPIED)

@@ -8,7 +8,7 @@ import {
   encodeDeleteRangeRequestToBytes,
   encodePutRequestToBytes,
 } from "../../src/proto/gen/etcdserverpb.ts";
-import type { DatabaseImage } from "../../src/service/maintenance/snapshot-streams.ts";
+import type { DatabaseSnapshot } from "../../src/service/maintenance/snapshot-streams.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../src/sim/world/disk.ts";
 import { type Outcome, SimMember } from "./sim-member.ts";
@@ -60,7 +60,7 @@ class World {
   }
 
   /** Waits for the answer to a call, which must be a success. */
-  answered(_token: number): Uint8Array {
+  answered(_callId: number): Uint8Array {
     assert.ok(this.clock.runUntil(() => this.#outcome !== null, LIMIT_MS));
     const outcome = this.#outcome!;
     this.#outcome = null;
@@ -95,8 +95,8 @@ test("Defragment answers when the file has shrunk, without a header as etcd does
 
 for (const when of ["before", "after"]) {
   test(`it shrinks the file if a snapshot from ${when} the compaction ends while it waits`, () => {
-    let image: DatabaseImage | null = null;
-    const open = ({ replica }: SimMember): void => void (image ??= replica.storage.openImage());
+    let image: DatabaseSnapshot | null = null;
+    const open = ({ replica }: SimMember): void => void (image ??= replica.storage.openSnapshot());
     const world = new World(20_000, when === "before" ? open : undefined);
     open(world.member);
     const bytes = world.fileBytes;

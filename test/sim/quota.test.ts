@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AlarmType } from "../../src/state/membership/alarms.ts";
-import { DISK_RESERVE_BYTES, DISK_RESERVE_PART } from "../../src/replica/storage/disk-reserve.ts";
+import { DISK_RESERVE_BYTES, DISK_RESERVE_PART } from "../../src/platform/disk-reserve.ts";
 import {
   type AlarmMember,
   createAlarmRequest,

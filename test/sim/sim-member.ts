@@ -10,7 +10,7 @@ import type { Logger } from "../../src/platform/logger.ts";
 import type { Network } from "../../src/platform/network.ts";
 import type { Platform } from "../../src/platform/platform.ts";
 import type { AutoCompaction } from "../../src/replica/compactor/auto-compactor.ts";
-import type { ByteSource, Code, ReplySink, Token } from "../../src/rpc/rpc.ts";
+import type { ByteSource, Code, ReplySink, CallId } from "../../src/rpc/rpc.ts";
 import type { VirtualClock } from "../../src/sim/world/clock.ts";
 import { ProcessClock } from "../../src/sim/world/process-clock.ts";
 import { SeededRandom } from "../../src/sim/world/random.ts";
@@ -35,24 +35,24 @@ const NO_NETWORK: Network = {
 
 /** Receives the replies of a service and passes them to the caller with the same token. */
 class SimSink implements ReplySink {
-  readonly waiting = new Map<Token, (outcome: Outcome) => void>();
+  readonly waiting = new Map<CallId, (outcome: Outcome) => void>();
   /** Functions that receive the messages of each stream. */
-  readonly streams = new Map<Token, (message: Uint8Array) => void>();
+  readonly streams = new Map<CallId, (message: Uint8Array) => void>();
   /** Metadata of the streams that have any. */
-  readonly fields = new Map<Token, ReadonlyMap<string, string>>();
+  readonly fields = new Map<CallId, ReadonlyMap<string, string>>();
   /** Set by the member: tells the service that a stream can take more. */
-  writable: (token: Token) => void = () => {};
+  writable: (callId: CallId) => void = () => {};
   readonly #clock: Clock;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  reply(token: Token, bytes: Uint8Array, start: number, end: number): void {
-    this.#settle(token, { ok: true, message: bytes.slice(start, end) });
+  reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    this.#settle(callId, { ok: true, message: bytes.slice(start, end) });
   }
 
-  replyFrom(token: Token, totalBytes: number, source: ByteSource): void {
+  replyFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
     const message = new Uint8Array(totalBytes);
     let at = 0;
     while (at < totalBytes) {
@@ -61,56 +61,56 @@ class SimSink implements ReplySink {
       at += count;
     }
     source.release();
-    if (at === totalBytes) this.#settle(token, { ok: true, message });
+    if (at === totalBytes) this.#settle(callId, { ok: true, message });
     else
-      this.#settle(token, { ok: false, code: 13, text: `source ended at ${at} of ${totalBytes}` });
+      this.#settle(callId, { ok: false, code: 13, text: `source ended at ${at} of ${totalBytes}` });
   }
 
-  send(token: Token, bytes: Uint8Array, start: number, end: number): boolean {
-    this.streams.get(token)?.(bytes.slice(start, end));
+  send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
+    this.streams.get(callId)?.(bytes.slice(start, end));
     return true;
   }
 
   /** Reads the message in pieces, one per step of the world. */
-  sendFrom(token: Token, totalBytes: number, source: ByteSource): void {
+  sendFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
     const message = new Uint8Array(totalBytes);
     let at = 0;
     const pull = (): void => {
       const count = source.read(message, at, Math.min(PIECE_BYTES, totalBytes - at));
       at += Math.max(0, count);
-      if (count >= 0 && at < totalBytes && this.streams.has(token)) {
+      if (count >= 0 && at < totalBytes && this.streams.has(callId)) {
         this.#clock.defer(pull);
         return;
       }
       source.release();
-      if (at === totalBytes) this.streams.get(token)?.(message);
-      if (count < 0) this.finish(token, 13, "the source failed");
-      else this.writable(token);
+      if (at === totalBytes) this.streams.get(callId)?.(message);
+      if (count < 0) this.finish(callId, 13, "the source failed");
+      else this.writable(callId);
     };
     this.#clock.defer(pull);
   }
 
-  finish(token: Token, code: Code, text: string): void {
-    this.#settle(token, { ok: false, code, text });
+  finish(callId: CallId, code: Code, text: string): void {
+    this.#settle(callId, { ok: false, code, text });
   }
 
-  metadata(token: Token, key: string): string | undefined {
-    return this.fields.get(token)?.get(key);
+  metadata(callId: CallId, key: string): string | undefined {
+    return this.fields.get(callId)?.get(key);
   }
 
   remoteAddress(): string {
     return "sim";
   }
 
-  isCrowded(): boolean {
+  isUnderMemoryPressure(): boolean {
     return false;
   }
 
-  #settle(token: Token, outcome: Outcome): void {
-    const waiter = this.waiting.get(token);
-    this.waiting.delete(token);
-    this.streams.delete(token);
-    this.fields.delete(token);
+  #settle(callId: CallId, outcome: Outcome): void {
+    const waiter = this.waiting.get(callId);
+    this.waiting.delete(callId);
+    this.streams.delete(callId);
+    this.fields.delete(callId);
     waiter?.(outcome);
   }
 }
@@ -124,7 +124,7 @@ export interface SimMemberOptions {
    * Is called when the leader's state has replaced the member's own. The member must then be closed
    * and started again. By default, this throws an error.
    */
-  readonly onStateReplaced?: () => void;
+  readonly onSnapshotInstalled?: () => void;
   readonly walSegmentBytes?: number;
   readonly quotaBackendBytes?: number;
   /** Default: off. */
@@ -198,7 +198,7 @@ export class SimMember {
   readonly #sink: SimSink;
   readonly #methods = new Map<string, number>();
   readonly #metrics = new MetricsRegistry();
-  #nextToken = 1;
+  #nextCallId = 1;
 
   /** Opens and starts the member. @throws Error when its log cannot be opened. */
   constructor(options: SimMemberOptions) {
@@ -231,8 +231,8 @@ export class SimMember {
           throw error;
         }),
       onClusterChange: () => {},
-      onStateReplaced:
-        options.onStateReplaced ??
+      onSnapshotInstalled:
+        options.onSnapshotInstalled ??
         ((): void => {
           throw new Error("a state from nobody");
         }),
@@ -242,7 +242,7 @@ export class SimMember {
     this.replica = inOneGo(openingReplica(platform, config, events, tuning));
     const { router } = this.replica.service;
     router.bind(this.#sink);
-    this.#sink.writable = (token) => router.writable(token);
+    this.#sink.writable = (callId) => router.writable(callId);
     this.replica.service.router.methods.forEach(({ service, name }, id) => {
       this.#methods.set(`${service}/${name}`, id);
     });
@@ -255,10 +255,10 @@ export class SimMember {
     return this.#metrics.expose();
   }
 
-  /** Cancels a call, as if the client had gone. `token` is that of `call` or `open`. */
-  cancel(token: Token): void {
-    this.#sink.waiting.delete(token);
-    this.replica.service.router.cancel(token);
+  /** Cancels a call, as if the client had gone. `callId` is that of `call` or `open`. */
+  cancel(callId: CallId): void {
+    this.#sink.waiting.delete(callId);
+    this.replica.service.router.cancel(callId);
   }
 
   /**
@@ -272,19 +272,19 @@ export class SimMember {
     done: (outcome: Outcome) => void,
     onMessage?: (message: Uint8Array) => void,
     metadata?: ReadonlyMap<string, string>,
-  ): Token {
-    const token = this.#nextToken++;
-    this.#sink.waiting.set(token, done);
-    if (metadata !== undefined) this.#sink.fields.set(token, metadata);
-    if (onMessage !== undefined) this.#sink.streams.set(token, onMessage);
+  ): CallId {
+    const callId = this.#nextCallId++;
+    this.#sink.waiting.set(callId, done);
+    if (metadata !== undefined) this.#sink.fields.set(callId, metadata);
+    if (onMessage !== undefined) this.#sink.streams.set(callId, onMessage);
     // With a byte before and after the request, as in the buffer of a socket.
     const buffer = new Uint8Array(request.length + 2).fill(0xee);
     buffer.set(request, 1);
     const name = method.includes("/") ? method : `KV/${method}`;
     const id = this.#methods.get(name.includes(".") ? name : `etcdserverpb.${name}`)!;
-    this.replica.service.router.request(id, token, buffer, 1, request.length + 1);
+    this.replica.service.router.request(id, callId, buffer, 1, request.length + 1);
     buffer.fill(0xdd);
-    return token;
+    return callId;
   }
 
   /** Starts a call with several messages. `done` is called when the member ends it. */
@@ -293,26 +293,26 @@ export class SimMember {
     onMessage: (message: Uint8Array) => void,
     done: (outcome: Outcome) => void = () => {},
     metadata: ReadonlyMap<string, string> = new Map(),
-  ): Token {
-    const token = this.#nextToken++;
-    this.#sink.waiting.set(token, done);
-    this.#sink.fields.set(token, metadata);
-    this.#sink.streams.set(token, onMessage);
-    this.replica.service.router.open(this.#methods.get(`etcdserverpb.${method}`)!, token);
-    return token;
+  ): CallId {
+    const callId = this.#nextCallId++;
+    this.#sink.waiting.set(callId, done);
+    this.#sink.fields.set(callId, metadata);
+    this.#sink.streams.set(callId, onMessage);
+    this.replica.service.router.open(this.#methods.get(`etcdserverpb.${method}`)!, callId);
+    return callId;
   }
 
   /** Sends a message on such a call. */
-  send(token: Token, request: Uint8Array): void {
+  send(callId: CallId, request: Uint8Array): void {
     const buffer = new Uint8Array(request.length + 2).fill(0xee);
     buffer.set(request, 1);
-    this.replica.service.router.message(token, buffer, 1, request.length + 1);
+    this.replica.service.router.message(callId, buffer, 1, request.length + 1);
     buffer.fill(0xdd);
   }
 
   /** Tells the member that the client sends no more messages on this call. */
-  halfClose(token: Token): void {
-    this.replica.service.router.halfClose(token);
+  halfClose(callId: CallId): void {
+    this.replica.service.router.halfClose(callId);
   }
 
   /**

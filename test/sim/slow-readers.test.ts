@@ -14,7 +14,7 @@ import {
   encodeTxnRequestToBytes,
   type RangeRequest,
 } from "../../src/proto/gen/etcdserverpb.ts";
-import type { ByteSource, ReplySink, Token } from "../../src/rpc/rpc.ts";
+import type { ByteSource, ReplySink, CallId } from "../../src/rpc/rpc.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../src/sim/world/disk.ts";
 import { SimMember } from "./sim-member.ts";
@@ -40,28 +40,28 @@ class Reader {
 
 /** Clients that read only when `take` is called. */
 class PullSink implements ReplySink {
-  readonly readers = new Map<Token, Reader>();
-  writable: (token: Token) => void = () => {};
-  cancel: (token: Token) => void = () => {};
+  readonly readers = new Map<CallId, Reader>();
+  writable: (callId: CallId) => void = () => {};
+  cancel: (callId: CallId) => void = () => {};
 
-  reply(token: Token, bytes: Uint8Array, start: number, end: number): void {
-    const reader = this.readers.get(token)!;
+  reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const reader = this.readers.get(callId)!;
     reader.bytes.push(...bytes.subarray(start, end));
     reader.end = "ok";
   }
-  replyFrom(token: Token, totalBytes: number, source: ByteSource): void {
-    Object.assign(this.readers.get(token)!, { source, owedBytes: totalBytes });
+  replyFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
+    Object.assign(this.readers.get(callId)!, { source, owedBytes: totalBytes });
   }
   send(): boolean {
     throw new Error("not used here");
   }
-  sendFrom(token: Token, totalBytes: number, source: ByteSource): void {
-    Object.assign(this.readers.get(token)!, { source, owedBytes: totalBytes, isStream: true });
+  sendFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
+    Object.assign(this.readers.get(callId)!, { source, owedBytes: totalBytes, isStream: true });
   }
-  finish(token: Token, _code: number, message: string): void {
-    this.readers.get(token)!.end = message === "" ? "ok" : message;
+  finish(callId: CallId, _code: number, message: string): void {
+    this.readers.get(callId)!.end = message === "" ? "ok" : message;
   }
-  isCrowded(): boolean {
+  isUnderMemoryPressure(): boolean {
     return false;
   }
   metadata(): string | undefined {
@@ -74,8 +74,8 @@ class PullSink implements ReplySink {
   /**
    * Reads up to `bytesMax` bytes of the reply, directly from its source, as the network side does.
    */
-  take(token: Token, bytesMax: number): number {
-    const reader = this.readers.get(token)!;
+  take(callId: CallId, bytesMax: number): number {
+    const reader = this.readers.get(callId)!;
     const { source } = reader;
     if (source === null) return 0;
     const into = new Uint8Array(Math.min(bytesMax, reader.owedBytes));
@@ -84,7 +84,7 @@ class PullSink implements ReplySink {
       source.release();
       reader.source = null;
       reader.end = source.failure?.message ?? "failed";
-      this.cancel(token);
+      this.cancel(callId);
       return 0;
     }
     for (const byte of into.subarray(0, count)) reader.bytes.push(byte);
@@ -92,7 +92,7 @@ class PullSink implements ReplySink {
     if (reader.owedBytes > 0) return count;
     source.release();
     reader.source = null;
-    if (reader.isStream) this.writable(token);
+    if (reader.isStream) this.writable(callId);
     else reader.end = "ok";
     return count;
   }
@@ -103,7 +103,7 @@ class World {
   readonly sink = new PullSink();
   readonly member: SimMember;
   readonly #methods = new Map<string, number>();
-  #nextToken = 1;
+  #nextCallId = 1;
 
   constructor(lookMs: number) {
     const { clock, sink } = this;
@@ -111,27 +111,27 @@ class World {
     this.member = new SimMember({ clock, disk, seed: 1, lookMs });
     const { router } = this.member.replica.service;
     router.bind(sink);
-    sink.writable = (token) => router.writable(token);
-    sink.cancel = (token) => router.cancel(token);
+    sink.writable = (callId) => router.writable(callId);
+    sink.cancel = (callId) => router.cancel(callId);
     router.methods.forEach(({ service, name }, id) => this.#methods.set(`${service}/${name}`, id));
     assert.ok(clock.runUntil(() => this.member.replica.isReady, READY_LIMIT_MS));
   }
 
-  call(method: string, request: Uint8Array): Token {
-    const token = this.#nextToken++;
-    this.sink.readers.set(token, new Reader());
+  call(method: string, request: Uint8Array): CallId {
+    const callId = this.#nextCallId++;
+    this.sink.readers.set(callId, new Reader());
     const id = this.#methods.get(`etcdserverpb.${method}`)!;
-    this.member.replica.service.router.request(id, token, request, 0, request.length);
-    return token;
+    this.member.replica.service.router.request(id, callId, request, 0, request.length);
+    return callId;
   }
 
-  reader(token: Token): Reader {
-    return this.sink.readers.get(token)!;
+  reader(callId: CallId): Reader {
+    return this.sink.readers.get(callId)!;
   }
 
   /** Waits until the call has ended or there is something to read. */
-  settle(token: Token): Reader {
-    const reader = this.reader(token);
+  settle(callId: CallId): Reader {
+    const reader = this.reader(callId);
     const isSettled = (): boolean => reader.end !== null || reader.source !== null;
     assert.ok(this.clock.runUntil(isSettled, READY_LIMIT_MS));
     return reader;
@@ -142,14 +142,14 @@ class World {
     assert.equal(this.settle(this.call("KV/Put", encodePutRequestToBytes(request))).end, "ok");
   }
 
-  range(method: string, changes: Partial<RangeRequest> = {}): Token {
+  range(method: string, changes: Partial<RangeRequest> = {}): CallId {
     const everything = { key: utf8("a"), rangeEnd: utf8("zz"), serializable: true };
     const request = { ...createRangeRequest(), ...everything, ...changes };
     return this.call(method, encodeRangeRequestToBytes(request));
   }
 
   /** Writes each key again and starts a physical compaction of everything before. */
-  compactAll(keys: number): Token {
+  compactAll(keys: number): CallId {
     for (let i = 0; i < keys; i++) this.put(name(i), 1);
     const revision = this.member.replica.store.currentRevision;
     const request = { ...createCompactionRequest(), revision, physical: true };
@@ -157,11 +157,11 @@ class World {
   }
 
   /** Reads the whole reply. */
-  drain(token: Token): Reader {
+  drain(callId: CallId): Reader {
     for (;;) {
-      const reader = this.settle(token);
+      const reader = this.settle(callId);
       if (reader.end !== null) return reader;
-      this.sink.take(token, 65_536);
+      this.sink.take(callId, 65_536);
     }
   }
 }
@@ -273,7 +273,7 @@ test("no turn passes over all the keys that are absent at the revision", () => {
     return stateAt(record, atRevision, out);
   };
   const hash = encodeHashKVRequestToBytes({ ...createHashKVRequest(), revision: 1 });
-  const calls: [string, Token][] = [
+  const calls: [string, CallId][] = [
     ["hash", world.call("Maintenance/HashKV", hash)],
     ["plain", world.range("KV/Range", { revision })],
     ["keys only", world.range("KV/Range", { revision, keysOnly: true })],
@@ -284,18 +284,18 @@ test("no turn passes over all the keys that are absent at the revision", () => {
     assert.ok(visits <= VISITS_MAX, `${what}: ${visits} records`);
     visits = 0;
   };
-  for (const [what, token] of calls) {
-    const reader = world.reader(token);
+  for (const [what, callId] of calls) {
+    const reader = world.reader(callId);
     while (reader.end === null) {
       passed("before");
       if (reader.source === null) clock.step();
       passed(`${what}, a turn`);
       // Reads until there is nothing more in this turn, as the network side does.
-      while (sink.take(token, 65_536) > 0);
+      while (sink.take(callId, 65_536) > 0);
       passed(`${what}, the reads of a turn`);
     }
     assert.equal(reader.end, "ok", what);
   }
-  const texts = calls.slice(1).map(([, token]) => Buffer.from(world.reader(token).bytes));
+  const texts = calls.slice(1).map(([, callId]) => Buffer.from(world.reader(callId).bytes));
   for (const text of texts) for (const key of there) assert.ok(text.includes(key), key);
 });

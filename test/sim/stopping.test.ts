@@ -44,12 +44,12 @@ test("watches and renewals that are open end when the member is about to stop", 
   const ends: (readonly [string, Outcome])[] = [];
   let messages = 0;
   for (const name of STREAMS) {
-    const token = member.open(
+    const callId = member.open(
       name,
       () => (messages += 1),
       (end) => ends.push([name, end]),
     );
-    member.send(token, FIRST_MESSAGES[name]);
+    member.send(callId, FIRST_MESSAGES[name]);
   }
   assert.ok(
     clock.runUntil(() => messages === STREAMS.length, 5000),

@@ -2,9 +2,9 @@
  * Go's shortest `'g'` form (strconv, which Prometheus' own writer uses) has an exponent from here
  * on.
  */
-const exponentFrom = 6;
+const EXPONENT_FROM = 6;
 /** … and below this. */
-const exponentBelow = -4;
+const EXPONENT_BELOW = -4;
 
 /**
  * A sample value in Prometheus' text format, as Go servers write it: the shortest decimal that
@@ -19,7 +19,7 @@ export function formatSample(value: number): string {
   const scientific = value.toExponential();
   const cut = scientific.indexOf("e");
   const exponent = Number(scientific.slice(cut + 1));
-  if (exponent >= exponentBelow && exponent < exponentFrom) return String(value);
+  if (exponent >= EXPONENT_BELOW && exponent < EXPONENT_FROM) return String(value);
   const digits = Math.abs(exponent).toString().padStart(2, "0");
   return `${scientific.slice(0, cut)}e${exponent < 0 ? "-" : "+"}${digits}`;
 }

@@ -11,10 +11,10 @@ interface Options {
 /** Takes one sample of a collected family: its value, then its label values in declared order. */
 export type Emit = (value: number, labelValues: readonly string[]) => void;
 
-const namePattern = /^[a-zA-Z_:][a-zA-Z0-9_:]*$/;
+const NAME_PATTERN = /^[a-zA-Z_:][a-zA-Z0-9_:]*$/;
 
 /** Separates label values in a child's key; cannot occur in valid UTF-8 text. */
-const keySeparator = "\u{ffff}";
+const KEY_SEPARATOR = "\u{ffff}";
 
 /**
  * A Prometheus registry: implements the platform's `Metrics` and writes text format 0.0.4. Names
@@ -114,7 +114,7 @@ export class MetricsRegistry {
 
   #register(type: Family["type"], options: Options, write: (lines: string[]) => void): void {
     const { name, help } = options;
-    assert(namePattern.test(name), `metric name ${name}`);
+    assert(NAME_PATTERN.test(name), `metric name ${name}`);
     assert(!this.#families.has(name), `metric ${name} registered twice`);
     this.#families.set(name, { name, help, type, write });
   }
@@ -134,7 +134,7 @@ export class Children<T extends Cell> {
   /** The child of these values, in the order of the label names; made on first use. */
   with(...values: string[]): T {
     assert(values.length === this.#names.length, "one value for each label");
-    const key = values.join(keySeparator);
+    const key = values.join(KEY_SEPARATOR);
     const known = this.#cells.get(key);
     if (known !== undefined) return known.cell;
     const cell = this.#create();

@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from "node:fs";
 /** Linux tells of each socket which timer runs for it. */
 const TABLE = "/proc/net/tcp";
 const ESTABLISHED = "01";
-/** Kept for a connection on which nothing is under way. */
+/** Kept for a connection on which nothing is in flight. */
 const PROBE_TIMER = "02";
 const NO_TIMER = "00";
 const TICKS_PER_S = 100;
@@ -13,7 +13,7 @@ export const tellsTcpProbes = existsSync(TABLE);
 
 /**
  * Seconds until the system asks the other side of a connection whether it is there, for the one
- * over IPv4 whose own port is `port`; null: it never does. Waits until nothing is under way on it.
+ * over IPv4 whose own port is `port`; null: it never does. Waits until nothing is in flight on it.
  */
 export async function secondsToTcpProbe(port: number): Promise<number | null> {
   const own = port.toString(16).toUpperCase().padStart(4, "0");

@@ -12,7 +12,6 @@ const READY_TEXT = "ready to serve client requests";
  */
 const STOP_MS = 5000;
 
-/** Options of `LocalMember`. */
 export interface LocalMemberOptions {
   readonly place: Place;
   readonly dataDir: string;

@@ -8,7 +8,7 @@ import type { Io } from "./io.ts";
 async function who(answer: string, ...args: readonly string[]): Promise<unknown> {
   const flags = new FlagSet(GLOBAL_FLAGS);
   flags.parse(args);
-  return identity(flags, { askSecret: () => Promise.resolve(answer) } as unknown as Io);
+  return identity(flags, { promptSecret: () => Promise.resolve(answer) } as unknown as Io);
 }
 
 test("a login has a name and a password, or there is none", async () => {

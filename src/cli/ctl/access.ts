@@ -70,7 +70,7 @@ export async function identity(
     if (colon >= 0) [username, password] = [user.slice(0, colon), user.slice(colon + 1)];
     else
       password = toByteString(
-        await io.askSecret(`${prefix === "" ? "" : "Destination "}Password: `),
+        await io.promptSecret(`${prefix === "" ? "" : "Destination "}Password: `),
       );
   }
   // Without a password nobody can log in, so etcd's client does not try either.

@@ -18,7 +18,7 @@ export interface Io {
   /** Begins to write a file. @throws when that is not possible. */
   newFile(path: string): NewFile;
   /** Asks a question on the terminal without showing the answer. */
-  askSecret(prompt: string): Promise<string>;
+  promptSecret(prompt: string): Promise<string>;
   /**
    * Runs a program until it ends; `words` are its name and arguments. Its output goes where that of
    * this tool goes, and `env` is added to its environment.

@@ -57,7 +57,7 @@ function rawArguments(): string[] {
   return all.slice(all.length - given.length);
 }
 
-function askSecret(prompt: string): Promise<string> {
+function promptSecret(prompt: string): Promise<string> {
   process.stdout.write(prompt);
   const silent = new Writable({ write: (_chunk, _encoding, done) => done() });
   const lines = createInterface({ input: process.stdin, output: silent, terminal: true });
@@ -93,7 +93,7 @@ export async function main(): Promise<never> {
     wallMs: () => Date.now(),
     newFile,
     readFile: (path) => readFileSync(path, "utf8"),
-    askSecret,
+    promptSecret,
     runProgram,
     interruption,
   };

@@ -36,7 +36,7 @@ async function ctl(
     newFile: () => {
       throw new Error("no files here");
     },
-    askSecret: () => Promise.resolve("secret"),
+    promptSecret: () => Promise.resolve("secret"),
     runProgram: () => Promise.resolve({ exitCode: 0, error: "" }),
     interruption: () => new AbortController().signal,
   };

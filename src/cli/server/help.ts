@@ -22,7 +22,7 @@ Every flag can also be given as a variable: --data-dir is ETCD_DATA_DIR.
 `;
 }
 
-const NOT_SERVED: Readonly<Record<FlagSpec["status"], string>> = {
+const UNSUPPORTED: Readonly<Record<FlagSpec["status"], string>> = {
   served: "",
   ignored: " (not yet served: no effect)",
   refused: " (not yet served: refused)",
@@ -31,7 +31,7 @@ const NOT_SERVED: Readonly<Record<FlagSpec["status"], string>> = {
 function lines(flag: FlagSpec): string {
   const shown = flag.name === "data-dir" ? "${name}.etcd" : flag.defaultText;
   const value = flag.kind === "bool" && shown === "false" ? "" : ` '${shown}'`;
-  return `  --${flag.name}${value}\n    ${flag.doc}${NOT_SERVED[flag.status]}\n`;
+  return `  --${flag.name}${value}\n    ${flag.doc}${UNSUPPORTED[flag.status]}\n`;
 }
 
 /** All flags by section; written to standard output with `--help`. */

@@ -71,7 +71,7 @@ export async function execute(
 }
 
 /** A command of etcdutl that this tool does not have: it says so and fails. */
-export function notServed(name: string, summary: string): Command {
+export function unsupported(name: string, summary: string): Command {
   return {
     name,
     summary: `${summary} (not served)`,

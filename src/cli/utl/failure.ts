@@ -2,7 +2,7 @@ import { DamagedStoreError } from "../../state/mvcc/store/restore.ts";
 import { DiskError } from "../../platform/disk.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
 import { DamagedDatabaseError } from "../../storage/restore/defragment.ts";
-import { ImageError } from "../../storage/restore/snapshot-file.ts";
+import { SnapshotFileError } from "../../storage/restore/snapshot-file.ts";
 import { SchemaError } from "../../storage/schema/error.ts";
 import { WalError } from "../../storage/wal/wal.ts";
 
@@ -32,7 +32,7 @@ export function failureText(error: unknown): string | null {
     return `${error.message.slice(0, -error.remedy.length).trimEnd()} ${TAKE_ANOTHER}`;
   }
   const isOurs =
-    error instanceof ImageError ||
+    error instanceof SnapshotFileError ||
     error instanceof SchemaError ||
     error instanceof WalError ||
     error instanceof DamagedStoreError ||

@@ -1,7 +1,7 @@
 import { DiskError } from "../../platform/disk.ts";
 import type { FileId } from "../../platform/disk.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
-import { sumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
+import { checksumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
 import { CountedPages } from "../../storage/restore/counted-pages.ts";
 import { ToolError, Exit } from "../common/exit.ts";
 import type { World } from "./world.ts";
@@ -36,7 +36,7 @@ export async function openLocked(world: World, request: OpenRequest): Promise<Fi
       if (world.clock.monotonicMs() >= deadlineMs) throw lockedError(path);
       await world.sleep(RETRY_MS);
     }
-    warnOfSums(world, path);
+    warnOfChecksums(world, path);
     return file;
   } catch (error) {
     world.disk.closeSync(file);
@@ -45,14 +45,16 @@ export async function openLocked(world: World, request: OpenRequest): Promise<Fi
 }
 
 /** Warns if a member's database has checksums beside it which cannot be used. @throws DiskError. */
-export function warnOfSums({ disk, err }: World, path: string): void {
-  const sumsPath = sumsPathOf(path);
-  if (!disk.existsSync(sumsPath) || !disk.existsSync(path)) return;
+export function warnOfChecksums({ disk, err }: World, path: string): void {
+  const checksumsPath = checksumsPathOf(path);
+  if (!disk.existsSync(checksumsPath) || !disk.existsSync(path)) return;
   const file = disk.openSync(path, {});
   try {
-    const { sumsProblem } = new CountedPages(disk, file, path);
-    if (sumsProblem === null) return;
-    err(`Warning: ${sumsPath} is of no use (${sumsProblem}): a changed value is not noticed.\n`);
+    const { checksumsProblem } = new CountedPages(disk, file, path);
+    if (checksumsProblem === null) return;
+    err(
+      `Warning: ${checksumsPath} is of no use (${checksumsProblem}): a changed value is not noticed.\n`,
+    );
   } catch (error) {
     // The command will say what is wrong with the database.
     if (!(error instanceof BoltError)) throw error;

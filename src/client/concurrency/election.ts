@@ -7,10 +7,10 @@ import { FIRST, Line } from "./wait-queue.ts";
 import { Place } from "./ownership.ts";
 import type { PlaceKey } from "./ownership.ts";
 import type { Session } from "./session.ts";
-import { steadyWatch } from "./resuming-watch.ts";
-import type { SteadyOptions } from "./resuming-watch.ts";
+import { resumingWatch } from "./resuming-watch.ts";
+import type { ResumingWatchOptions } from "./resuming-watch.ts";
 import { within } from "../transport/within.ts";
-import { insist } from "./retry.ts";
+import { retry } from "./retry.ts";
 
 /** The leader's key; its value is what the leader proclaimed. */
 export interface Leader {
@@ -67,7 +67,7 @@ export class Election {
       const { kv, platform } = this.#client;
       // The caller's signal has any reason; `within` makes it an EtcdError.
       const { header, kvs } = await within({ platform, signal }, (own) =>
-        insist(platform, own, (attempt) => kv.range(prefix, { ...FIRST, signal: attempt })),
+        retry(platform, own, (attempt) => kv.range(prefix, { ...FIRST, signal: attempt })),
       );
       const leader = kvs[0];
       const after = { startRevision: header.revision + 1, signal };
@@ -87,9 +87,12 @@ export class Election {
   }
 
   /** The puts, until a key is deleted or the history is compacted. */
-  async *#changes(key: Bytes, options: SteadyOptions): AsyncGenerator<Leader, void, undefined> {
+  async *#changes(
+    key: Bytes,
+    options: ResumingWatchOptions,
+  ): AsyncGenerator<Leader, void, undefined> {
     try {
-      for await (const { header, events } of steadyWatch(this.#client, key, options)) {
+      for await (const { header, events } of resumingWatch(this.#client, key, options)) {
         for (const { type, kv } of events) {
           if (type === "delete") return;
           yield { header, kv };

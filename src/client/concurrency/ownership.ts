@@ -3,7 +3,7 @@ import type { Condition } from "../ops.ts";
 import type { Bytes } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import type { Session } from "./session.ts";
-import { insist } from "./retry.ts";
+import { retry } from "./retry.ts";
 
 /** The ownership is gone: its session ended, or somebody removed its key. */
 export class NotOwnerError extends Error {
@@ -43,7 +43,7 @@ export class Place {
   async put(value: Bytes, signal: AbortSignal): Promise<void> {
     const { kv, platform } = this.client;
     const put = ops.put(this.key, value, { lease: this.session.id });
-    const isPut = await insist(platform, signal, async (attempt) => {
+    const isPut = await retry(platform, signal, async (attempt) => {
       for (;;) {
         const there = await kv.get(this.key, { keysOnly: true, signal: attempt });
         if (there?.createRevision !== this.revision) return false;
@@ -69,7 +69,7 @@ export class Place {
     const { kv, platform } = this.client;
     const removal = { compare: [this.isHeld()], success: [ops.delete(this.key)] };
     try {
-      await insist(platform, signal, (attempt) => kv.runTxn(removal, { signal: attempt }));
+      await retry(platform, signal, (attempt) => kv.runTxn(removal, { signal: attempt }));
     } catch (error) {
       if (!signal.aborted) throw error;
     } finally {

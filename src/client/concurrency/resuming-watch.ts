@@ -4,7 +4,7 @@ import type { WatchBatch, WatchOptions } from "../watch.ts";
 import { ATTEMPT_MS } from "./retry.ts";
 
 /** A watch from a revision on, until `signal` fires. */
-export interface SteadyOptions extends WatchOptions {
+export interface ResumingWatchOptions extends WatchOptions {
   readonly startRevision: number;
   readonly signal: AbortSignal;
 }
@@ -13,10 +13,10 @@ export interface SteadyOptions extends WatchOptions {
  * A watch that does not rely on one member: a member that hangs is as silent as one where nothing
  * happens, so after some silence the watch goes on at another. Throws as `Client.watch`.
  */
-export async function* steadyWatch(
+export async function* resumingWatch(
   client: ClientView,
   key: Bytes,
-  options: SteadyOptions,
+  options: ResumingWatchOptions,
 ): AsyncGenerator<WatchBatch, void, undefined> {
   const { platform } = client;
   const { signal } = options;

@@ -15,7 +15,7 @@ export const ATTEMPT_MS = 10_000;
  * Makes a call until it is answered or `signal` fires, whatever happens to connections and members.
  * Each attempt gets a signal of its own. Only for calls that do no harm when they are made twice.
  */
-export async function insist<T>(
+export async function retry<T>(
   platform: ClientPlatform,
   signal: AbortSignal,
   call: (signal: AbortSignal) => Promise<T>,

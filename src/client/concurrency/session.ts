@@ -4,7 +4,7 @@ import type { CallOptions } from "../transport/channel.ts";
 import type { ClientView } from "../view.ts";
 import { Turns } from "./local-mutex.ts";
 import { within } from "../transport/within.ts";
-import { insist } from "./retry.ts";
+import { retry } from "./retry.ts";
 
 /** After this time a dead client's locks are free for others; etcd's default. */
 const TTL_S = 60;
@@ -93,7 +93,7 @@ export class Session implements AsyncDisposable {
         if (!isDone || attempts === 1) throw error;
       });
     };
-    await within(limits, (signal) => insist(platform, signal, revoke));
+    await within(limits, (signal) => retry(platform, signal, revoke));
   }
 
   /** Stops renewing the lease: the locks stay for the rest of its time. */

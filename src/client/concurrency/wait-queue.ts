@@ -9,9 +9,9 @@ import type { ClientView } from "../view.ts";
 import { WatchCompactedError } from "../watch.ts";
 import { NotOwnerError, Place } from "./ownership.ts";
 import type { Session } from "./session.ts";
-import { steadyWatch } from "./resuming-watch.ts";
+import { resumingWatch } from "./resuming-watch.ts";
 import { orAborted, within } from "../transport/within.ts";
-import { insist } from "./retry.ts";
+import { retry } from "./retry.ts";
 
 const HEX = 16;
 const NONE = new Uint8Array(0);
@@ -119,7 +119,7 @@ export class Line {
     const put = ops.put(this.#key, value, { lease: id });
     const parts = { compare: onlyIf, success: [put, ...look], failure: look };
     let attempts = 0;
-    const answer = await insist(platform, signal, (attempt) => {
+    const answer = await retry(platform, signal, (attempt) => {
       attempts += 1;
       return kv.runTxn(parts, { signal: attempt });
     });
@@ -142,7 +142,7 @@ export class Line {
       ops.get(this.#prefix, { ...before, sortTarget: "create", sortOrder: "descend" }),
     ];
     for (;;) {
-      const { header, responses } = await insist(platform, signal, (attempt) =>
+      const { header, responses } = await retry(platform, signal, (attempt) =>
         kv.runTxn({ success }, { signal: attempt }),
       );
       const [own, next] = responses.map(keyOf);
@@ -157,7 +157,7 @@ export class Line {
   async #untilGone(key: Uint8Array, startRevision: number, signal: AbortSignal): Promise<void> {
     const options = { startRevision, without: ["put"], signal } as const;
     try {
-      for await (const { events } of steadyWatch(this.#client, key, options)) {
+      for await (const { events } of resumingWatch(this.#client, key, options)) {
         if (events.length > 0) return;
       }
     } catch (error) {
@@ -199,7 +199,7 @@ export class Line {
       const removal = { compare: [isSame], success: [ops.delete(this.#key)] };
       await kv.runTxn(removal, { signal: attempt });
     };
-    await insist(platform, signal, remove).catch(() => {});
+    await retry(platform, signal, remove).catch(() => {});
     turns.finish(this.#turn);
   }
 }

@@ -1,4 +1,4 @@
-import { codeNames } from "../../wire/grpc/status.ts";
+import { CODE_NAMES } from "../../wire/grpc/status.ts";
 import { encodeGrpcTimeout } from "../../wire/grpc/timeout.ts";
 import type { Connection } from "./connection.ts";
 import { EtcdError, GrpcCode } from "../errors.ts";
@@ -38,7 +38,6 @@ export interface Credentials {
   renew(done: (error: EtcdError | null) => void): () => void;
 }
 
-/** Options of `Channel`. */
 export interface ChannelOptions {
   readonly platform: ClientPlatform;
   readonly pool: Pool;
@@ -161,6 +160,6 @@ export class Channel {
 
 /** A status as an error, in the words of grpc. */
 export function statusError(code: number, message: string): EtcdError {
-  const known = code >= 0 && code < codeNames.length;
+  const known = code >= 0 && code < CODE_NAMES.length;
   return new EtcdError(known ? code : GrpcCode.unknown, message);
 }

@@ -1,4 +1,4 @@
-import { prefixBytes, writePrefix } from "../../wire/grpc/message-reader.ts";
+import { PREFIX_BYTES, writePrefix } from "../../wire/grpc/message-reader.ts";
 import { encodeConstantBlock } from "../../wire/h2/hpack/encoder.ts";
 import { H2Connection } from "../../wire/h2/connection.ts";
 import { ErrorCode } from "../../wire/h2/types.ts";
@@ -18,7 +18,6 @@ export interface Keepalive {
   readonly withoutStream: boolean;
 }
 
-/** Options of `Connection`. */
 export interface ConnectionOptions {
   readonly platform: ClientPlatform;
   readonly endpoint: Endpoint;
@@ -84,7 +83,7 @@ export class Connection implements H2Handler {
     this.#platform = options.platform;
     this.#options = options;
     this.#events = events;
-    const prefix = new Uint8Array(prefixBytes);
+    const prefix = new Uint8Array(PREFIX_BYTES);
     this.#parts = { prefix, bytes: prefix, start: 0, end: 0 };
     const { keepalive, firstStreamId } = options;
     this.#h2 = new H2Connection(

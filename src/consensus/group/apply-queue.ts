@@ -14,7 +14,6 @@ const SLOW_MS = 100;
 
 const NO_RESPONSES: readonly Message[] = [];
 
-/** Options of `ApplyQueue`. */
 export interface ApplyQueueOptions {
   readonly clock: Clock;
   readonly stateMachine: StateMachine;

@@ -3,7 +3,7 @@ import type { RaftLogger } from "../../raft/logger.ts";
 import { ProgressState } from "../../raft/tracker/progress.ts";
 import type { Entry } from "../../raft/types.ts";
 import type { LogStorage } from "../state-machine.ts";
-import type { TransferPaceOptions } from "../../platform/sched/transfer-throttle.ts";
+import type { TransferThrottleOptions } from "../../platform/sched/transfer-throttle.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import type { RecentLog } from "./recent-log.ts";
 
@@ -37,8 +37,7 @@ interface SentState {
   untilMs: number;
 }
 
-/** Options of `CatchUps`. */
-export interface CatchUpOptions extends TransferPaceOptions {
+export interface CatchUpOptions extends TransferThrottleOptions {
   readonly log: Pick<LogStorage, "keepFrom" | "readerAt" | "isUnreadable">;
   readonly recent: RecentLog;
   readonly logger: RaftLogger;
@@ -102,13 +101,13 @@ export class CatchUps {
   heard(id: bigint, appliedIndex: number): void {
     const state = this.#states.size === 0 ? undefined : this.#states.get(id);
     if (state === undefined || state.hasBegun || state.untilMs === Number.POSITIVE_INFINITY) return;
-    this.#options.recent.pacedIndex = appliedIndex;
+    this.#options.recent.throttledIndex = appliedIndex;
   }
 
   /** This member leads no more: nothing is kept for others. */
   clear(): void {
     this.#states.clear();
-    this.#options.recent.pacedIndex = 0;
+    this.#options.recent.throttledIndex = 0;
     for (const id of this.#ahead.ids) this.#ahead.drop(id);
   }
 
@@ -132,10 +131,10 @@ export class CatchUps {
 
   /** The first entry needed by a member that got a state and was not given up. */
   #needed({ log, tracker }: Raft, nowMs: number, usual: number): number {
-    const { forgottenIndex, pacedIndex } = this.#options.recent;
+    const { forgottenIndex, throttledIndex } = this.#options.recent;
     // Half way through the entries that stay in memory anyway, it is a follower like any other.
     const keptIndex = Math.max(forgottenIndex, log.applied - usual);
-    const throughIndex = Math.max((keptIndex + log.applied) / 2, pacedIndex);
+    const throughIndex = Math.max((keptIndex + log.applied) / 2, throttledIndex);
     let needed = Number.POSITIVE_INFINITY;
     for (const [id, state] of this.#states) {
       const match = tracker.progress(id)?.match ?? Number.POSITIVE_INFINITY;

@@ -6,7 +6,6 @@ import type { LogStorage } from "../state-machine.ts";
 import { NotedCommit } from "./noted-commit.ts";
 import type { LogStart, RecentLog } from "./recent-log.ts";
 
-/** Options of `DurableLog`. */
 export interface DurableLogOptions {
   readonly log: LogStorage;
   readonly start: LogStart;

@@ -24,11 +24,11 @@ import { Proposals, type Refusal, UNAPPLIED_BYTES_MAX } from "./proposals.ts";
 import { ReadRounds } from "./read-rounds.ts";
 import { RecentLog } from "./recent-log.ts";
 
-/** Bytes of entries in one message to a peer, and messages under way to it: etcd's limits. */
+/** Bytes of entries in one message to a peer, and messages in flight to it: etcd's limits. */
 const MESSAGE_BYTES_MAX = 1024 * 1024;
 const INFLIGHT_MESSAGES_MAX = 512;
 /**
- * Bytes of entries under way to a peer: half of its queue. What has no room there is dropped, and
+ * Bytes of entries in flight to a peer: half of its queue. What has no room there is dropped, and
  * then sent again with all that follows the last answer, while that is still in the queue: a line
  * that is full once would carry the same entries for ever.
  */
@@ -395,7 +395,7 @@ export class Group {
       this.#disk.release((responses) => this.#deliver(responses));
       // Asked here too, as a round may have ended with the last apply while other reads wait for
       // the next.
-      this.#askForReads();
+      this.#requestReads();
       for (let next = this.#next(); next !== null; next = this.#next()) this.#handle(next);
     } while (this.#disk.isDue);
   }
@@ -407,7 +407,7 @@ export class Group {
     return this.#disk.isNotingChange ? null : this.#node.ready();
   }
 
-  #askForReads(): void {
+  #requestReads(): void {
     const { core } = this.#node;
     const isEarly = this.isLeader && !core.hasCommittedInTerm;
     if (isEarly || core.lead === NONE) return;

@@ -5,7 +5,6 @@ import type { Message } from "../../raft/message.ts";
 import type { LogStorage, StateMachine } from "../state-machine.ts";
 import type { LogStart } from "./recent-log.ts";
 
-/** Options of `Group`. */
 export interface GroupOptions {
   readonly id: bigint;
   readonly start: LogStart;

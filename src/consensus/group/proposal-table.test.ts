@@ -24,12 +24,12 @@ test("ids of another process are nobody's", () => {
 test("more waits than slots are all kept, also with holes", () => {
   const table = new ProposalTable(0);
   const ids: number[] = [];
-  for (let token = 0; token < 5000; token += 1) {
-    ids.push(table.add(token, 0));
-    if (token % 3 === 0) assert.equal(table.take(ids[token]!), token);
+  for (let callId = 0; callId < 5000; callId += 1) {
+    ids.push(table.add(callId, 0));
+    if (callId % 3 === 0) assert.equal(table.take(ids[callId]!), callId);
   }
-  ids.forEach((id, token) => {
-    assert.equal(table.take(id), token % 3 === 0 ? NOBODY : token);
+  ids.forEach((id, callId) => {
+    assert.equal(table.take(id), callId % 3 === 0 ? NOBODY : callId);
   });
   assert.equal(table.waiting, 0);
 });
@@ -42,16 +42,16 @@ test("only waits that began before the moment expire, oldest first", () => {
   table.add(4, 20);
   table.take(answered);
   const expired: number[] = [];
-  table.expire(20, (token) => expired.push(token));
+  table.expire(20, (callId) => expired.push(callId));
   assert.deepEqual(expired, [1, 3]);
-  table.expire(21, (token) => expired.push(token));
+  table.expire(21, (callId) => expired.push(callId));
   assert.deepEqual(expired, [1, 3, 4]);
   assert.equal(table.waiting, 0);
 });
 
 test("the bytes of a request count while somebody waits for it, also when the table grows", () => {
   const table = new ProposalTable(0);
-  const ids = Array.from({ length: 3000 }, (_, token) => table.add(token, 0, 10));
+  const ids = Array.from({ length: 3000 }, (_, callId) => table.add(callId, 0, 10));
   table.take(ids[0]!);
   table.take(ids[0]!);
   assert.equal(table.waitingBytes, 29_990);

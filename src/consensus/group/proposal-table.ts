@@ -17,7 +17,7 @@ export const NOBODY = -1;
 export class ProposalTable {
   #slots = SLOTS_INITIAL;
   #ids = new Float64Array(SLOTS_INITIAL);
-  #tokens = new Float64Array(SLOTS_INITIAL);
+  #callIds = new Float64Array(SLOTS_INITIAL);
   #startedMs = new Float64Array(SLOTS_INITIAL);
   #bytes = new Float64Array(SLOTS_INITIAL);
   #lastId: number;
@@ -41,16 +41,16 @@ export class ProposalTable {
     return this.#waitingBytes;
   }
 
-  /** Gives the next id (low 48 bits) to `token`, which must not be negative. */
-  add(token: number, nowMs: number, requestBytes = 0): number {
-    assert(token >= 0, "proposal table: token");
+  /** Gives the next id (low 48 bits) to `callId`, which must not be negative. */
+  add(callId: number, nowMs: number, requestBytes = 0): number {
+    assert(callId >= 0, "proposal table: token");
     const id = this.#lastId + 1;
     this.#lastId = id;
     if (this.#waiting === 0) this.#oldestId = id;
-    if (id - this.#oldestId >= this.#slots) this.#makeRoom();
+    if (id - this.#oldestId >= this.#slots) this.#ensureCapacity();
     const at = this.#slotOf(id);
     this.#ids[at] = id;
-    this.#tokens[at] = token;
+    this.#callIds[at] = callId;
     this.#startedMs[at] = nowMs;
     this.#bytes[at] = requestBytes;
     this.#waiting += 1;
@@ -70,7 +70,7 @@ export class ProposalTable {
    */
   peek(id: number): number {
     const at = this.#slotOf(id);
-    return id !== 0 && this.#ids[at] === id ? this.#tokens[at]! : NOBODY;
+    return id !== 0 && this.#ids[at] === id ? this.#callIds[at]! : NOBODY;
   }
 
   /** When the wait for `id` began; Infinity when nobody waits. */
@@ -85,19 +85,19 @@ export class ProposalTable {
     this.#ids[at] = 0;
     this.#waiting -= 1;
     this.#waitingBytes -= this.#bytes[at]!;
-    return this.#tokens[at]!;
+    return this.#callIds[at]!;
   }
 
   /** Ends every wait that began before `beforeMs`, oldest first. */
-  expire(beforeMs: number, expired: (token: number, id: number) => void): void {
+  expire(beforeMs: number, expired: (callId: number, id: number) => void): void {
     while (this.#waiting > 0 && this.#oldestId <= this.#lastId) {
       const at = this.#slotOf(this.#oldestId);
       if (this.#ids[at] === this.#oldestId) {
         if (this.#startedMs[at]! >= beforeMs) return;
         const id = this.#oldestId;
-        const token = this.take(id);
+        const callId = this.take(id);
         this.#oldestId += 1;
-        expired(token, id);
+        expired(callId, id);
       } else {
         this.#oldestId += 1;
       }
@@ -109,7 +109,7 @@ export class ProposalTable {
     return (id & (this.#slots - 1)) >>> 0;
   }
 
-  #makeRoom(): void {
+  #ensureCapacity(): void {
     while (
       this.#oldestId < this.#lastId &&
       this.#ids[this.#slotOf(this.#oldestId)] !== this.#oldestId
@@ -118,12 +118,12 @@ export class ProposalTable {
     }
     if (this.#lastId - this.#oldestId < this.#slots) return;
     const ids = this.#ids;
-    const tokens = this.#tokens;
+    const callIds = this.#callIds;
     const startedMs = this.#startedMs;
     const bytes = this.#bytes;
     this.#slots *= 2;
     this.#ids = new Float64Array(this.#slots);
-    this.#tokens = new Float64Array(this.#slots);
+    this.#callIds = new Float64Array(this.#slots);
     this.#startedMs = new Float64Array(this.#slots);
     this.#bytes = new Float64Array(this.#slots);
     for (let i = 0; i < ids.length; i += 1) {
@@ -131,7 +131,7 @@ export class ProposalTable {
       if (id === 0) continue;
       const at = this.#slotOf(id);
       this.#ids[at] = id;
-      this.#tokens[at] = tokens[i]!;
+      this.#callIds[at] = callIds[i]!;
       this.#startedMs[at] = startedMs[i]!;
       this.#bytes[at] = bytes[i]!;
     }

@@ -33,7 +33,6 @@ const INSTANT_MS = 0.001;
 /** Why a proposal was not taken. */
 export type Refusal = "uncommitted limit" | "too many requests";
 
-/** Options of `Proposals`. */
 export interface ProposalsOptions {
   readonly clock: Clock;
   readonly node: RawNode;
@@ -132,7 +131,7 @@ export class Proposals {
     const waiting = this.#waiting;
     if (waiting.count === 0) return;
     const nowMs = clock.monotonicMs();
-    const keptBytes = waiting.payloadBytes - this.#roomBytes();
+    const keptBytes = waiting.payloadBytes - this.#availableBytes();
     while (waiting.count > 0) {
       const entries = waiting.payloadBytes > keptBytes ? waiting.take() : null;
       if (entries !== null && node.proposeAll(entries) === null) {
@@ -166,7 +165,7 @@ export class Proposals {
   }
 
   /** How much the leader can be given now. During a hand-over proposals wait for the next one. */
-  #roomBytes(): number {
+  #availableBytes(): number {
     const { node, canReach, queuedBytes } = this.#options;
     const { id, lead, transferee } = node.core;
     if (lead === NONE || transferee !== NONE) return 0;

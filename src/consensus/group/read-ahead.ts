@@ -1,7 +1,10 @@
 import { endWithin } from "../../raft/log/sizes.ts";
 import { type Entry, NO_ENTRIES } from "../../raft/types.ts";
 import type { LogReader, LogStorage } from "../state-machine.ts";
-import { TransferPace, type TransferPaceOptions } from "../../platform/sched/transfer-throttle.ts";
+import {
+  TransferThrottle,
+  type TransferThrottleOptions,
+} from "../../platform/sched/transfer-throttle.ts";
 import type { RecentLog } from "./recent-log.ts";
 
 /**
@@ -32,8 +35,7 @@ interface Window {
   reader: LogReader | null;
 }
 
-/** Options of `ReadAhead`. */
-export interface ReadAheadOptions extends TransferPaceOptions {
+export interface ReadAheadOptions extends TransferThrottleOptions {
   readonly log: Pick<LogStorage, "readerAt" | "isUnreadable">;
   readonly recent: RecentLog;
   /** Entries for member `id` were read. */
@@ -49,14 +51,14 @@ export interface ReadAheadOptions extends TransferPaceOptions {
  */
 export class ReadAhead {
   readonly #options: ReadAheadOptions;
-  readonly #pace: TransferPace;
+  readonly #pace: TransferThrottle;
   /** By member id, the one that has waited longest first. */
   readonly #windows = new Map<bigint, Window>();
   #isReading = false;
 
   constructor(options: ReadAheadOptions) {
     this.#options = options;
-    this.#pace = new TransferPace(options);
+    this.#pace = new TransferThrottle(options);
   }
 
   /** Ids of the members that entries are read for. */
@@ -101,7 +103,7 @@ export class ReadAhead {
       window.first += entries.length;
       window.bytes -= bytes;
     }
-    if (this.#isReading || !this.#hasRoom(window)) return;
+    if (this.#isReading || !this.#hasCapacity(window)) return;
     this.#isReading = true;
     this.#pace.next(this.#turn);
   }
@@ -112,13 +114,13 @@ export class ReadAhead {
     this.#windows.delete(id);
   }
 
-  #hasRoom({ bytes, bytesMax, next }: Window): boolean {
+  #hasCapacity({ bytes, bytesMax, next }: Window): boolean {
     return bytes < bytesMax && next <= this.#options.recent.olderIndex;
   }
 
   readonly #turn = (): void => {
     for (const [id, window] of this.#windows) {
-      if (!this.#hasRoom(window)) continue;
+      if (!this.#hasCapacity(window)) continue;
       // Next time the other members come first.
       this.#windows.delete(id);
       this.#windows.set(id, window);

@@ -9,7 +9,7 @@ function applied(rounds: ReadRounds, index: number): readonly number[] {
   return found;
 }
 
-test("who asks while a round is under way waits for the next", () => {
+test("who asks while a round is in flight waits for the next", () => {
   const rounds = new ReadRounds(7);
   assert.equal(rounds.begin(0), null, "nobody asked");
   assert.equal(rounds.ask(), 1);

@@ -13,17 +13,17 @@ interface Confirmed {
 }
 
 /**
- * Reads that ask for a read index share one, in rounds: those that come while a round is under way
+ * Reads that ask for a read index share one, in rounds: those that come while a round is in flight
  * wait for the next, since the index of this one may be older than the writes they have to see. An
  * answer counts for all earlier rounds as well.
  */
 export class ReadRounds {
-  /** Names the round under way to the leader: first half the member, second half the round. */
+  /** Names the round in flight to the leader: first half the member, second half the round. */
   readonly #context: DataView;
   #next = 1;
   /** Somebody waits for the next round. */
   #isWanted = false;
-  #underWay = NO_ROUND;
+  #inFlight = NO_ROUND;
   /** The last round that reads have asked for. */
   #asked = NO_ROUND;
   /** Answers to this round and earlier ones are ignored. */
@@ -37,7 +37,7 @@ export class ReadRounds {
   readonly #confirmed: Confirmed[] = [];
   /** Rounds so far that had no answer in time. */
   slowRounds = 0;
-  /** Rounds so far that were under way when the leader changed. */
+  /** Rounds so far that were in flight when the leader changed. */
   lostRounds = 0;
 
   /** `salt`: 32 random bits that tell this member's rounds from those of others. */
@@ -57,22 +57,22 @@ export class ReadRounds {
 
   /** Begins a round if one is due, and returns the context for `RawNode.readIndex`; else null. */
   begin(nowMs: number): Uint8Array | null {
-    const isUnderWay = this.#underWay !== NO_ROUND;
-    if (isUnderWay ? nowMs - this.#startedMs < ROUND_MS : !this.#isWanted) return null;
-    if (isUnderWay) this.slowRounds += 1;
-    this.#underWay = this.#next;
+    const isInFlight = this.#inFlight !== NO_ROUND;
+    if (isInFlight ? nowMs - this.#startedMs < ROUND_MS : !this.#isWanted) return null;
+    if (isInFlight) this.slowRounds += 1;
+    this.#inFlight = this.#next;
     this.#next += 1;
     this.#isWanted = false;
     this.#startedMs = nowMs;
-    this.#beganMs.set(this.#underWay, nowMs);
-    this.#context.setUint32(4, this.#underWay % TWO_32);
+    this.#beganMs.set(this.#inFlight, nowMs);
+    this.#context.setUint32(4, this.#inFlight % TWO_32);
     // A copy: the Raft core keeps it while it asks the others.
     return new Uint8Array(this.#context.buffer).slice();
   }
 
   /**
    * The leader has confirmed `index` for a round. A late answer, when the next round is already
-   * under way, still counts for its own round: with members that are far apart, all answers are
+   * in flight, still counts for its own round: with members that are far apart, all answers are
    * late.
    */
   confirm(context: Uint8Array, index: number): void {
@@ -82,7 +82,7 @@ export class ReadRounds {
     this.ledMs = this.#beganMs.get(round)!;
     for (const began of this.#beganMs.keys()) if (began <= round) this.#beganMs.delete(began);
     this.#confirmed.push({ index, round });
-    if (round === this.#underWay || round >= this.#asked) this.#underWay = NO_ROUND;
+    if (round === this.#inFlight || round >= this.#asked) this.#inFlight = NO_ROUND;
   }
 
   /** Everything up to `index` is applied: reports the last round that can be answered now. */
@@ -97,15 +97,15 @@ export class ReadRounds {
   }
 
   /**
-   * The round under way is begun again at once with the new leader. It counts as lost if this
+   * The round in flight is begun again at once with the new leader. It counts as lost if this
    * member `hadLeader`, so that one election counts once.
    */
   leaderChanged(hadLeader: boolean): void {
-    if (this.#underWay !== NO_ROUND) {
+    if (this.#inFlight !== NO_ROUND) {
       this.#isWanted = true;
       if (hadLeader) this.lostRounds += 1;
     }
-    this.#underWay = NO_ROUND;
+    this.#inFlight = NO_ROUND;
     this.#settled = this.#next - 1;
     this.#beganMs.clear();
     this.ledMs = Number.NEGATIVE_INFINITY;

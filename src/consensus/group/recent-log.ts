@@ -42,7 +42,7 @@ export interface OlderLog {
  */
 export class RecentLog implements Storage {
   /** Applied entries up to this one come from the older log, even if they are in memory. */
-  pacedIndex = 0;
+  throttledIndex = 0;
   readonly #start: LogStart;
   /** The entries; those below `#from` are forgotten. */
   #entries: Entry[];
@@ -86,7 +86,7 @@ export class RecentLog implements Storage {
 
   /** Index of the last entry that the Raft core gets from the older log. */
   get olderIndex(): number {
-    return Math.max(this.#previous.index, this.pacedIndex);
+    return Math.max(this.#previous.index, this.throttledIndex);
   }
 
   initialState(): { readonly hardState: HardState; readonly confState: ConfState } {

@@ -34,7 +34,7 @@ test("a peer is reached by its second URL when the way to the first is cut", () 
     onMessage: () => {},
     onUnreachable: () => {},
     onSnapshotDone: () => {},
-    openImage: () => null,
+    openSnapshot: () => null,
     writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     onRemoved: () => {},
   });

@@ -10,7 +10,7 @@ import type { PeerSeries } from "./peer-metrics.ts";
 import { PeerUrls } from "./peer-urls.ts";
 import { Pipeline } from "./pipeline.ts";
 import { Prober } from "./prober.ts";
-import { SnapshotPost, type StateImage } from "./snapshot-post.ts";
+import { SnapshotPost, type OutgoingSnapshot } from "./snapshot-post.ts";
 import { StreamDialer, StreamKind } from "./stream-dialer.ts";
 import type { Writes } from "../../platform/sched/transfer-throttle.ts";
 
@@ -39,7 +39,6 @@ export interface PeerEvents {
   onActive(id: bigint, isActive: boolean, reason: string): void;
 }
 
-/** Options of `Peer`. */
 export interface PeerOptions {
   readonly clock: Clock;
   readonly network: Network;
@@ -49,7 +48,7 @@ export interface PeerOptions {
   readonly urls: readonly string[];
   readonly events: PeerEvents;
   /** The state as it is now; null when it cannot be had in this moment. */
-  readonly openImage: () => StateImage | null;
+  readonly openSnapshot: () => OutgoingSnapshot | null;
   /** The writes of this member, to which whole states give way. */
   readonly writes: () => Writes;
 }
@@ -204,9 +203,9 @@ export class Peer {
    * arrived.
    */
   #sendSnapshot(message: Message): void {
-    const { clock, events, openImage } = this.#options;
+    const { clock, events, openSnapshot } = this.#options;
     const { id, urls } = this;
-    const image = this.#snapshot === null ? openImage() : null;
+    const image = this.#snapshot === null ? openSnapshot() : null;
     if (image === null) {
       // Not inside the call that sends it.
       clock.defer(() => events.onSnapshotDone(id, false));

@@ -22,7 +22,6 @@ const MISDIRECTED = "to mismatch member";
 /** More of an answer is not read. */
 const ANSWER_BYTES_MAX = 1024;
 
-/** Options of `Pipeline`. */
 export interface PipelineOptions {
   readonly clock: Clock;
   readonly network: Network;
@@ -46,7 +45,7 @@ export class Pipeline {
   #socket: ByteSocket | null = null;
   /** Where it leads. */
   #url = "";
-  /** A message is under way. */
+  /** A message is in flight. */
   #isBusy = false;
   #isStopped = false;
 

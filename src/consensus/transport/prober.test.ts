@@ -46,7 +46,7 @@ function probing(bodyAt: (wallMs: number) => string | null, delayMs = 0, status 
     onMessage: () => {},
     onUnreachable: () => {},
     onSnapshotDone: () => {},
-    openImage: () => null,
+    openSnapshot: () => null,
     writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     onRemoved: () => assert.fail(),
   });

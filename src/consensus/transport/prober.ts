@@ -15,7 +15,6 @@ const DIFFERENCE_MS_MAX = 1000;
 /** A warning is not repeated sooner, so that a dead peer does not fill the log. */
 const REPEAT_MS = 30_000;
 
-/** Options of `Prober`. */
 export interface ProberOptions {
   readonly clock: Clock;
   readonly network: Network;
@@ -41,7 +40,7 @@ export class Prober {
     this.#timer = options.clock.startTimer(PAUSE_MS, this.#probe);
   }
 
-  /** Also gives up the probe that is under way. */
+  /** Also gives up the probe that is in flight. */
   stop(): void {
     this.#options.clock.cancelTimer(this.#timer);
     this.#cancel();

@@ -13,14 +13,13 @@ import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 import type { Head, HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import { wholeBody } from "../../wire/http1/whole-body.ts";
-import { type ReceivedState, SnapshotReceiver } from "./snapshot-receiver.ts";
+import { type ReceivedSnapshot, SnapshotReceiver } from "./snapshot-receiver.ts";
 
 /** Largest posted message: a few times the largest request that a member takes. */
 const POST_BYTES_MAX = 64 * 1024 * 1024;
 const STREAM_PATH = "/raft/stream/";
 const SNAPSHOT_PATH = "/raft/snapshot";
 
-/** Options of `RaftRoutes`. */
 export interface RaftRoutesOptions {
   readonly transport: Transport;
   /** Whether member `id` was removed from the cluster, for ever. */
@@ -31,7 +30,7 @@ export interface RaftRoutesOptions {
   /** `<data>/member/snap`. */
   readonly snapDir: string;
   /** A leader sent its whole state. */
-  readonly onState: (state: ReceivedState) => void;
+  readonly onState: (state: ReceivedSnapshot) => void;
 }
 
 type Taker = ReturnType<Serve>;
@@ -140,7 +139,7 @@ export class RaftRoutes {
     let writtenMs = beganMs;
     const onWritten = (): void => void (writtenMs = clock.monotonicMs());
     traffic?.stateBegan();
-    const onDone = (result: ReceivedState | string): void => {
+    const onDone = (result: ReceivedSnapshot | string): void => {
       this.#noteRefusal(typeof result === "string" ? result : "");
       const isAccepted = typeof result !== "string" && this.#accepts(exchange, result.message);
       const nowMs = clock.monotonicMs();

@@ -26,7 +26,7 @@ function open() {
     onMessage: () => {},
     onUnreachable: () => void (lost += 1),
     onSnapshotDone: () => {},
-    openImage: () => null,
+    openSnapshot: () => null,
     writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     onRemoved: () => {},
   });

@@ -6,7 +6,7 @@ import { Message, MessageType } from "../../raft/message.ts";
 import { NO_CONF_STATE, NO_DATA } from "../../raft/types.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { PeerUrls } from "./peer-urls.ts";
-import { SnapshotPost, type StateImage } from "./snapshot-post.ts";
+import { SnapshotPost, type OutgoingSnapshot } from "./snapshot-post.ts";
 
 /** What is queued before a `write` returns false, as by the sockets of the system. */
 const HIGH_WATER_BYTES = 256 * 1024;
@@ -67,7 +67,7 @@ test("a state is sent as it is, though the memory of its pieces is used again", 
   for (let at = 0; at < state.length; at += 1) state[at] = at ^ (at >>> 11);
   let read = 0;
   let isAtHand = true;
-  const image: StateImage = {
+  const image: OutgoingSnapshot = {
     snapshot: { data: NO_DATA, metadata: { index: 7, term: 2, confState: NO_CONF_STATE } },
     totalBytes: state.length,
     prepare: (_, onReady) => {

@@ -9,7 +9,7 @@ import { type Identity, identityFields } from "./identity.ts";
 import { encodeMessage } from "./message-codec.ts";
 import { hostField, peerAddress } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
-import { TransferPace, type Writes } from "../../platform/sched/transfer-throttle.ts";
+import { TransferThrottle, type Writes } from "../../platform/sched/transfer-throttle.ts";
 
 /** Bytes that are sent in one turn of the event loop: half a millisecond. */
 const TURN_BYTES = 256 * 1024;
@@ -19,7 +19,7 @@ const PIECES_KEPT = 3;
 const IDLE_MS = 30_000;
 
 /** The state of a member at one entry: what a snapshot says, and the bytes of its database. */
-export interface StateImage {
+export interface OutgoingSnapshot {
   readonly snapshot: Snapshot;
   readonly totalBytes: number;
   /** Fetches the next `bytes`. False when they are not there yet: `onReady` is called then. */
@@ -29,7 +29,6 @@ export interface StateImage {
   close(): void;
 }
 
-/** Options of `SnapshotPost`. */
 export interface SnapshotPostOptions {
   readonly clock: Clock;
   readonly network: Network;
@@ -37,7 +36,7 @@ export interface SnapshotPostOptions {
   readonly urls: PeerUrls;
   /** The core's message; its snapshot is replaced by that of `image`. */
   readonly message: Message;
-  readonly image: StateImage;
+  readonly image: OutgoingSnapshot;
   /** The writes of this member, to which whole states give way. */
   readonly writes: () => Writes;
   /**
@@ -54,7 +53,7 @@ export class SnapshotPost {
   #movedMs: number;
   #isOver = false;
   #isSent = false;
-  readonly #pace: TransferPace;
+  readonly #pace: TransferThrottle;
   readonly #pieces: Uint8Array[] = [];
   /** How many of them, from the first on, the socket may still be sending. */
   #lent = 0;
@@ -63,7 +62,7 @@ export class SnapshotPost {
     const { clock, network, urls } = options;
     this.#options = options;
     this.#movedMs = clock.monotonicMs();
-    this.#pace = new TransferPace(options);
+    this.#pace = new TransferThrottle(options);
     const address = peerAddress(urls.current);
     if (address === null) {
       clock.defer(() => this.#finish(false));
@@ -134,8 +133,8 @@ export class SnapshotPost {
     const piece = this.#room(socket);
     const bytes = this.#read(image, piece);
     this.#isSent = bytes < piece.length;
-    const hasRoom = bytes > 0 && socket.write(piece.subarray(0, bytes));
-    if (!hasRoom || this.#isSent) return;
+    const hasCapacity = bytes > 0 && socket.write(piece.subarray(0, bytes));
+    if (!hasCapacity || this.#isSent) return;
     // Already now, so that the disk works during the pause.
     const isThere = image.prepare(TURN_BYTES, this.#goOn);
     if (isThere) this.#goOn();
@@ -154,7 +153,7 @@ export class SnapshotPost {
   }
 
   /** Reads the next piece; -1 when a page cannot be read, which ends the transfer. */
-  #read(image: StateImage, piece: Uint8Array): number {
+  #read(image: OutgoingSnapshot, piece: Uint8Array): number {
     try {
       return image.read(piece);
     } catch {

@@ -6,7 +6,7 @@ import { type Disk, DiskError, type DiskOp, type FileId } from "../../platform/d
 import { ProtoError } from "../../proto/wire.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import { snapDatabaseName, TEMPORARY_PREFIX } from "../../storage/snap/names.ts";
-import { DiskReserve } from "../../replica/storage/disk-reserve.ts";
+import { DiskReserve } from "../../platform/disk-reserve.ts";
 
 /** Largest message in front of the database (etcd: 64 MiB). */
 const MESSAGE_BYTES_MAX = 64 * 1024 * 1024;
@@ -22,10 +22,10 @@ const PIECES_MAX = 16;
  * nothing else on this disk is synced; this way it is a tenth of a second.
  */
 const SYNC_BYTES = 16 * 1024 * 1024;
-const NO_ROOM = "there is no room on the disk for the whole state";
+const NO_SPACE = "there is no room on the disk for the whole state";
 
 /** A state that a leader sent, now on the disk. */
-export interface ReceivedState {
+export interface ReceivedSnapshot {
   readonly message: Message;
   /**
    * Where the database is. No other state has this name, and the next start removes the file, so
@@ -34,7 +34,6 @@ export interface ReceivedState {
   readonly path: string;
 }
 
-/** Options of `SnapshotReceiver`. */
 export interface SnapshotReceiverOptions {
   readonly disk: Disk;
   /** `<data>/member/snap`. */
@@ -50,7 +49,7 @@ export interface SnapshotReceiverOptions {
   /** All bytes are written, and the last sync begins. */
   readonly onWritten?: () => void;
   /** Called once: with the state, or with why there is none. */
-  readonly onDone: (result: ReceivedState | string) => void;
+  readonly onDone: (result: ReceivedSnapshot | string) => void;
 }
 
 /**
@@ -65,7 +64,7 @@ export class SnapshotReceiver {
   #file: FileId | null = null;
   #temporary = "";
   /** How large the file may become. */
-  #roomBytes = 0;
+  #availableBytes = 0;
   /** Where the next piece goes. */
   #offset = 0;
   #piece: Uint8Array;
@@ -134,10 +133,10 @@ export class SnapshotReceiver {
     const { disk, dir, serial, bodyBytes } = this.#options;
     this.#temporary = `${dir}/${TEMPORARY_PREFIX}-${snapDatabaseName(index)}.${serial}`;
     try {
-      this.#roomBytes = new DiskReserve(disk, [dir]).roomBytes;
+      this.#availableBytes = new DiskReserve(disk, [dir]).availableBytes;
       // Refused at once, before the leader sends all of it.
-      if (bodyBytes > this.#roomBytes) {
-        this.#finish(NO_ROOM);
+      if (bodyBytes > this.#availableBytes) {
+        this.#finish(NO_SPACE);
         return false;
       }
       this.#file = disk.openSync(this.#temporary, { write: true, create: true });
@@ -167,8 +166,8 @@ export class SnapshotReceiver {
     const file = this.#file!;
     const [bytes, end, offset] = [this.#piece, this.#filled, this.#offset];
     this.#offset += end;
-    if (this.#offset > this.#roomBytes) {
-      this.#finish(NO_ROOM);
+    if (this.#offset > this.#availableBytes) {
+      this.#finish(NO_SPACE);
       return;
     }
     this.#piece = this.#spare.pop() ?? disk.sharedBuffer(PIECE_BYTES);
@@ -204,12 +203,12 @@ export class SnapshotReceiver {
     });
   }
 
-  #finish(result: ReceivedState | string): void {
+  #finish(result: ReceivedSnapshot | string): void {
     if (this.#isOver) return;
     this.#isOver = true;
     const { disk, onDone } = this.#options;
     if (this.#file !== null) {
-      // After any write that is under way: otherwise it could end in another file that gets the
+      // After any write that is in flight: otherwise it could end in another file that gets the
       // same descriptor.
       const ops: DiskOp[] = [{ op: "close", file: this.#file }];
       if (typeof result === "string") ops.push({ op: "unlink", path: this.#temporary });

@@ -19,7 +19,6 @@ const LOOK_MS = 1250;
 const SILENT_LOOKS_MAX = 5;
 const REDIAL_MS = 100;
 
-/** Options of `StreamDialer`. */
 export interface StreamDialerOptions {
   readonly clock: Clock;
   readonly network: Network;

@@ -29,7 +29,7 @@ function open(options: Surroundings): Transport {
     identity: { memberId: 1n, clusterId: 9n, serverVersion: "3.7.0", peerUrls: [] },
     onUnreachable: () => {},
     onSnapshotDone: () => {},
-    openImage: () => null,
+    openSnapshot: () => null,
     writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     onRemoved: () => {},
     ...options,

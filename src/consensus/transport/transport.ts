@@ -6,7 +6,7 @@ import type { Identity } from "./identity.ts";
 import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 import { Peer } from "./peer.ts";
 import type { PeerMetrics, Traffic } from "./peer-metrics.ts";
-import type { StateImage } from "./snapshot-post.ts";
+import type { OutgoingSnapshot } from "./snapshot-post.ts";
 import type { StreamKind } from "./stream-dialer.ts";
 import type { Writes } from "../../platform/sched/transfer-throttle.ts";
 
@@ -19,7 +19,6 @@ export interface PeerMember {
   readonly peerUrls: readonly string[];
 }
 
-/** Options of `Transport`. */
 export interface TransportOptions {
   readonly clock: Clock;
   readonly network: Network;
@@ -33,7 +32,7 @@ export interface TransportOptions {
   /** The state that was sent to `id` has arrived, or not. */
   readonly onSnapshotDone: (id: bigint, isDelivered: boolean) => void;
   /** The state as it is now; null when it cannot be had in this moment. */
-  readonly openImage: () => StateImage | null;
+  readonly openSnapshot: () => OutgoingSnapshot | null;
   /** The writes of this member, to which whole states give way. */
   readonly writes: () => Writes;
   /** Others say that this member was removed from the cluster. */

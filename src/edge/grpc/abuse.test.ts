@@ -6,7 +6,7 @@ import {
   data,
   headers,
   ping,
-  preface,
+  PREFACE,
   rawFrame,
   rstStream,
   settings,
@@ -14,24 +14,24 @@ import {
   windowUpdate,
 } from "../../wire/h2/testing/raw-frames.ts";
 import { grpcBlock, grpcMessage, type RawClient } from "../testing/raw-client.ts";
-import { DoorRig } from "../testing/rig.ts";
-import { LetterSource, paths } from "../testing/stub-service.ts";
+import { ServerRig } from "../testing/rig.ts";
+import { LetterSource, PATHS } from "../testing/stub-service.ts";
 
-const range = grpcBlock(paths.range);
+const range = grpcBlock(PATHS.range);
 const enhanceYourCalm = 11;
 
 /** Most memory that a hostile client may occupy in these tests, bytes. */
 const heldMaxBytes = 20 * 1024 * 1024;
 
-function setUp(limits: ConstructorParameters<typeof DoorRig>[0] = {}): DoorRig {
-  const rig = new DoorRig(limits);
-  rig.service.onRequest = (_id, token, message) => rig.service.reply(token, message);
+function setUp(limits: ConstructorParameters<typeof ServerRig>[0] = {}): ServerRig {
+  const rig = new ServerRig(limits);
+  rig.service.onRequest = (_id, callId, message) => rig.service.reply(callId, message);
   return rig;
 }
 
 /** Asserted in every case: others are served, and memory is limited. */
-function assertAlive(rig: DoorRig): void {
-  assert.ok(rig.door.memoryUsedBytes <= heldMaxBytes, `${rig.door.memoryUsedBytes} bytes held`);
+function assertAlive(rig: ServerRig): void {
+  assert.ok(rig.server.memoryUsedBytes <= heldMaxBytes, `${rig.server.memoryUsedBytes} bytes held`);
   const other = rig.client();
   other.send(headers(1, range, false), data(1, grpcMessage("alive?"), true));
   rig.settle();
@@ -42,7 +42,7 @@ function assertAlive(rig: DoorRig): void {
 
 /** Sends pieces until the server has had enough; returns how many it took. */
 function flood(
-  rig: DoorRig,
+  rig: ServerRig,
   client: RawClient,
   max: number,
   piece: (i: number) => Uint8Array,
@@ -87,7 +87,7 @@ test("floods end with ENHANCE_YOUR_CALM or PROTOCOL_ERROR, and the connection wi
     assert.ok([1, enhanceYourCalm].includes(client.goaway.code), name);
     rig.run(6000);
     assert.equal(client.closed, true, `${name}: still open`);
-    assert.equal(rig.door.calls, 0, name);
+    assert.equal(rig.server.calls, 0, name);
     assertAlive(rig);
   }
 });
@@ -99,7 +99,7 @@ test("header bombs: endless CONTINUATION, one field many times, lists too long",
     Buffer.alloc(3000, 97),
   ]);
   const bomb = Buffer.concat([Buffer.from(range), insert, Buffer.alloc(12_000, 0xbe)]);
-  const cases: [name: string, (client: RawClient, rig: DoorRig) => void][] = [
+  const cases: [name: string, (client: RawClient, rig: ServerRig) => void][] = [
     [
       "CONTINUATION without end",
       (client, rig) => {
@@ -126,13 +126,13 @@ test("header bombs: endless CONTINUATION, one field many times, lists too long",
     const rig = setUp({ maxHeaderListBytes: 1024 * 1024 });
     const client = rig.client();
     attack(client, rig);
-    assert.ok(rig.door.core.headerBudget.takenBytes < heldMaxBytes, name);
+    assert.ok(rig.server.core.headerBudget.takenBytes < heldMaxBytes, name);
     assertAlive(rig);
     client.socket.destroy();
     rig.settle();
-    assert.equal(rig.door.core.headerBudget.takenBytes, 0, name);
-    assert.equal(rig.door.calls, 0, name);
-    assert.equal(rig.door.memoryUsedBytes, 0, name);
+    assert.equal(rig.server.core.headerBudget.takenBytes, 0, name);
+    assert.equal(rig.server.calls, 0, name);
+    assert.equal(rig.server.memoryUsedBytes, 0, name);
   }
 });
 
@@ -163,7 +163,7 @@ test("readers with a closed window: queued replies are bounded, then requests re
   assert.ok(served >= 500, `${served} served`);
   assert.ok(outcomes.every((outcome) => /\] 0$|reset 7$/.test(outcome)));
   rig.clock.runFor(1000);
-  assert.equal(rig.door.memoryUsedBytes, 0);
+  assert.equal(rig.server.memoryUsedBytes, 0);
 });
 
 test("a reader that does not read its socket is not read from", () => {
@@ -185,15 +185,15 @@ test("a reader that does not read its socket is not read from", () => {
   client.socket.resume();
   rig.settle();
   assert.ok(client.outcome(id(5999)).endsWith("] 0"), client.goaway?.debug);
-  assert.equal(rig.door.memoryUsedBytes, 0);
+  assert.equal(rig.server.memoryUsedBytes, 0);
 });
 
 test("a huge reply delays no small one, on the same connection or another", () => {
   const rig = setUp();
   const source = new LetterSource(50_000_000);
-  rig.service.onRequest = (_id, token, message) => {
-    if (message === "list") rig.service.sink.replyFrom(token, 50_000_000, source);
-    else rig.service.reply(token, message);
+  rig.service.onRequest = (_id, callId, message) => {
+    if (message === "list") rig.service.sink.replyFrom(callId, 50_000_000, source);
+    else rig.service.reply(callId, message);
   };
   const client = rig.client([4, 2 ** 30]);
   client.send(windowUpdate(0, 2 ** 30));
@@ -222,10 +222,10 @@ test("a huge reply delays no small one, on the same connection or another", () =
 test("stalled lists cost their window and no more", () => {
   const rig = setUp();
   const sources: LetterSource[] = [];
-  rig.service.onRequest = (_id, token) => {
+  rig.service.onRequest = (_id, callId) => {
     const source = new LetterSource(100_000_000);
     sources.push(source);
-    rig.service.sink.replyFrom(token, 100_000_000, source);
+    rig.service.sink.replyFrom(callId, 100_000_000, source);
   };
   const client = rig.client();
   for (let i = 0; i < 64; i++) {
@@ -242,7 +242,7 @@ test("stalled lists cost their window and no more", () => {
   deaf.socket.destroy();
   rig.settle();
   assert.ok(sources.every((source) => source.releases === 1));
-  assert.equal(rig.door.memoryUsedBytes, 0);
+  assert.equal(rig.server.memoryUsedBytes, 0);
 });
 
 test("messages announced but not sent cost nothing", () => {
@@ -252,11 +252,11 @@ test("messages announced but not sent cost nothing", () => {
   for (let i = 0; i < 500; i++)
     client.send(headers(id(i), range, false), data(id(i), prefix, false));
   rig.settle();
-  assert.ok(rig.door.memoryUsedBytes < 10_000_000, `${rig.door.memoryUsedBytes} bytes`);
+  assert.ok(rig.server.memoryUsedBytes < 10_000_000, `${rig.server.memoryUsedBytes} bytes`);
   assertAlive(rig);
   client.socket.destroy();
   rig.settle();
-  assert.equal(rig.door.memoryUsedBytes, 0);
+  assert.equal(rig.server.memoryUsedBytes, 0);
 });
 
 test("when the memory of the door is used up calls are refused, and taken again afterwards", () => {
@@ -270,7 +270,7 @@ test("when the memory of the door is used up calls are refused, and taken again 
     rig.settle();
   }
   const refusal = "[] 8 skein: server is out of memory for requests and replies reset 0";
-  assert.ok(rig.door.memoryUsedBytes < 1_100_000);
+  assert.ok(rig.server.memoryUsedBytes < 1_100_000);
   assert.equal(hoarder.outcome(id(0)), "nothing");
   assert.equal(hoarder.outcome(id(99)), refusal);
   hoarder.socket.destroy();
@@ -280,7 +280,7 @@ test("when the memory of the door is used up calls are refused, and taken again 
   rig.settle();
   assert.equal(other.outcome(3), "[q] 0");
   // Metadata that a stream keeps is counted, too.
-  const fat = grpcBlock(paths.watch, ["x", "y".repeat(15_000)]);
+  const fat = grpcBlock(PATHS.watch, ["x", "y".repeat(15_000)]);
   for (let i = 2; i < 100; i++) {
     other.send(headers(id(i), fat, false));
     rig.settle();
@@ -289,35 +289,35 @@ test("when the memory of the door is used up calls are refused, and taken again 
 });
 
 test("requests that wait in the service count, however they came", () => {
-  const rig = new DoorRig({ memoryBytes: 1_000_000 });
+  const rig = new ServerRig({ memoryBytes: 1_000_000 });
   const client = rig.client();
   const message = grpcMessage("x".repeat(15_000));
-  for (const path of [paths.range, paths.rangeStream]) {
+  for (const path of [PATHS.range, PATHS.rangeStream]) {
     const waiting = rig.client();
     const block = grpcBlock(path);
     for (let i = 0; i < 100; i++) {
       waiting.send(headers(id(i), block, false), data(id(i), message, true));
       rig.settle();
     }
-    assert.ok(rig.door.memoryUsedBytes < 1_100_000, `${rig.door.memoryUsedBytes} bytes`);
+    assert.ok(rig.server.memoryUsedBytes < 1_100_000, `${rig.server.memoryUsedBytes} bytes`);
     assert.equal(waiting.outcome(id(0)), "nothing");
     assert.match(waiting.outcome(id(99)), /^\[\] 8 skein: server is out of memory/);
     waiting.socket.destroy();
     rig.settle();
-    assert.equal(rig.door.memoryUsedBytes, 0);
+    assert.equal(rig.server.memoryUsedBytes, 0);
   }
   // A small one costs no more than any call.
   client.send(headers(1, range, false), data(1, grpcMessage("x".repeat(400)), true));
   rig.settle();
-  assert.ok(rig.door.memoryUsedBytes < 2000);
+  assert.ok(rig.server.memoryUsedBytes < 2000);
 });
 
 test("plain requests count from their headers to their answer, which may not be read", () => {
   const answers: (() => void)[] = [];
-  const rig = new DoorRig({ memoryBytes: 1_000_000 }, (_request, respond) => {
+  const rig = new ServerRig({ memoryBytes: 1_000_000 }, (_request, respond) => {
     answers.push(() => respond(200, "text/plain", Buffer.alloc(100_000, 97)));
   });
-  rig.service.onRequest = (_id, token, message) => rig.service.reply(token, message);
+  rig.service.onRequest = (_id, callId, message) => rig.service.reply(callId, message);
   const get = encodeConstantBlock([
     [":method", "GET"],
     [":scheme", "http"],
@@ -329,7 +329,7 @@ test("plain requests count from their headers to their answer, which may not be 
       client.send(headers(id(i), get, ended));
       rig.settle();
     }
-    assert.ok(rig.door.memoryUsedBytes < 1_100_000, `${rig.door.memoryUsedBytes} bytes`);
+    assert.ok(rig.server.memoryUsedBytes < 1_100_000, `${rig.server.memoryUsedBytes} bytes`);
     assert.equal(client.outcome(id(0)), "nothing");
     assert.match(client.outcome(id(199)), /^503 \[\] 8 skein: server is out of memory/);
   };
@@ -337,13 +337,13 @@ test("plain requests count from their headers to their answer, which may not be 
   send(halves, false);
   for (let i = 0; i < 200; i++) halves.send(rstStream(id(i), 8));
   rig.settle();
-  assert.equal(rig.door.memoryUsedBytes, 0, "who gives up gives back");
+  assert.equal(rig.server.memoryUsedBytes, 0, "who gives up gives back");
   const deaf = rig.client([4, 0]);
   send(deaf, true);
   for (const answer of answers.splice(0)) {
     answer();
     rig.settle();
-    assert.ok(rig.door.memoryUsedBytes < 1_200_000, `${rig.door.memoryUsedBytes} bytes`);
+    assert.ok(rig.server.memoryUsedBytes < 1_200_000, `${rig.server.memoryUsedBytes} bytes`);
   }
   assertAlive(rig);
   const gone = rig.client();
@@ -353,7 +353,7 @@ test("plain requests count from their headers to their answer, which may not be 
   gone.socket.destroy();
   rig.settle();
   for (const answer of answers) answer();
-  assert.equal(rig.door.memoryUsedBytes, 0);
+  assert.equal(rig.server.memoryUsedBytes, 0);
   assertAlive(rig);
 });
 
@@ -368,11 +368,11 @@ test("those who hold little are served when others have filled the memory", () =
     }
     assert.match(hoarder.outcome(id(99)), /^\[\] 8 skein: server is out of memory/);
   }
-  assert.ok(rig.door.memoryUsedBytes > 1_000_000 && rig.door.memoryUsedBytes < 1_100_000);
+  assert.ok(rig.server.memoryUsedBytes > 1_000_000 && rig.server.memoryUsedBytes < 1_100_000);
   assertAlive(rig);
   // Streams that are only opened are counted, too.
   const opener = rig.client();
-  for (let i = 0; i < 100; i++) opener.send(headers(id(i), grpcBlock(paths.watch), false));
+  for (let i = 0; i < 100; i++) opener.send(headers(id(i), grpcBlock(PATHS.watch), false));
   rig.settle();
   assert.equal(opener.outcome(id(0)), "nothing");
   assert.match(opener.outcome(id(99)), /^\[\] 8 skein: server is out of memory/);
@@ -382,7 +382,7 @@ test("those who hold little are served when others have filled the memory", () =
 test("at most so many calls and connections", () => {
   const rig = setUp({ maxCalls: 3, maxConnections: 3 });
   const client = rig.client();
-  for (let i = 0; i < 4; i++) client.send(headers(id(i), grpcBlock(paths.watch), false));
+  for (let i = 0; i < 4; i++) client.send(headers(id(i), grpcBlock(PATHS.watch), false));
   rig.settle();
   assert.equal(client.outcome(7), "[] 8 skein: too many calls reset 0");
   rig.client();
@@ -391,7 +391,7 @@ test("at most so many calls and connections", () => {
   fourth.hello();
   rig.settle();
   assert.equal(fourth.closed, true);
-  assert.equal(rig.door.connections, 3);
+  assert.equal(rig.server.connections, 3);
   client.send(rstStream(1, 8));
   client.socket.destroy();
   rig.settle();
@@ -405,7 +405,7 @@ test("max-concurrent-streams is announced and enforced", () => {
   assert.ok(first !== undefined);
   assert.ok(Buffer.from(first.payload).includes(Buffer.from([0, 3, 0, 0, 0, 2])));
   rig.run(100);
-  for (let i = 0; i < 3; i++) client.send(headers(id(i), grpcBlock(paths.watch), false));
+  for (let i = 0; i < 3; i++) client.send(headers(id(i), grpcBlock(PATHS.watch), false));
   rig.settle();
   assert.equal(client.streams.get(5)?.reset, 7);
 });
@@ -414,24 +414,24 @@ test("slow, partial and foreign first bytes", () => {
   const rig = setUp();
   const silent = rig.connect();
   const slow = rig.connect();
-  slow.send(preface.slice(0, 10));
+  slow.send(PREFACE.slice(0, 10));
   const foreign = rig.connect();
   foreign.send(Buffer.from("PRIV /x HTTP/1.1\r\n\r\n"));
   const noSettings = rig.connect();
-  noSettings.send(preface);
+  noSettings.send(PREFACE);
   const wrongFrame = rig.connect();
-  wrongFrame.send(preface, ping());
+  wrongFrame.send(PREFACE, ping());
   rig.settle();
   assert.equal(foreign.closed, true);
   assert.equal(silent.closed, false);
   assert.equal(wrongFrame.goaway?.code, 1);
   rig.run(126_000);
   assert.deepEqual([silent.closed, slow.closed, noSettings.closed], [true, true, true]);
-  assert.equal(rig.door.connections, 0);
+  assert.equal(rig.server.connections, 0);
   assertAlive(rig);
   // A preface may come in pieces.
   const pieces = rig.connect();
-  for (const byte of preface) {
+  for (const byte of PREFACE) {
     pieces.send(Uint8Array.of(byte));
     rig.settle();
   }
@@ -471,7 +471,7 @@ test("frames that are truncated, oversized or wrong", () => {
     assert.equal(client.goaway?.code, code, name);
     rig.run(6000);
     assert.equal(client.closed, true, name);
-    assert.equal(rig.door.calls, 0, name);
+    assert.equal(rig.server.calls, 0, name);
     assertAlive(rig);
   }
   const rig = setUp();
@@ -480,7 +480,7 @@ test("frames that are truncated, oversized or wrong", () => {
   rig.settle();
   cut.socket.end();
   rig.settle();
-  assert.equal(rig.door.connections, 0);
+  assert.equal(rig.server.connections, 0);
   assert.deepEqual(rig.service.events, []);
   assertAlive(rig);
 });

@@ -1,5 +1,5 @@
-import type { Token } from "../../rpc/rpc.ts";
-import { plainHeaderBlock } from "../../wire/grpc/reply-blocks.ts";
+import type { CallId } from "../../rpc/rpc.ts";
+import { PLAIN_HEADER_BLOCK } from "../../wire/grpc/reply-blocks.ts";
 import { DecodedField } from "../../wire/h2/headers/kind.ts";
 import { Call } from "./call.ts";
 
@@ -7,15 +7,15 @@ import { Call } from "./call.ts";
  * The low bits of a token are the number of the record (its slot); the bits above count how often
  * the record was used.
  */
-const slotBits = 20;
-const slotCount = 2 ** slotBits;
-const slotMask = slotCount - 1;
+const SLOT_BITS = 20;
+const SLOT_COUNT = 2 ** SLOT_BITS;
+const SLOT_MASK = SLOT_COUNT - 1;
 
 /** A record that was used this often is not used again, as there are no more tokens for it. */
-const livesMax = 2 ** (53 - slotBits) - 1;
+const LIVES_MAX = 2 ** (53 - SLOT_BITS) - 1;
 
 /** A record that had more metadata than this drops the array afterwards. */
-const keptFieldsMax = 16;
+const KEPT_FIELDS_MAX = 16;
 
 /**
  * The records of live calls. A token is slot + life · 2^20, where the life rises each time the
@@ -31,7 +31,7 @@ export class CallTable {
 
   /** Has room for `maxCalls` at a time, but never for more than 2^20. */
   constructor(maxCalls: number) {
-    this.#maxCalls = Math.min(maxCalls, slotCount);
+    this.#maxCalls = Math.min(maxCalls, SLOT_COUNT);
   }
 
   get live(): number {
@@ -41,7 +41,7 @@ export class CallTable {
   /** True when `take` would return null. */
   get full(): boolean {
     return (
-      this.#live >= this.#maxCalls || (this.#free.length === 0 && this.#calls.length >= slotCount)
+      this.#live >= this.#maxCalls || (this.#free.length === 0 && this.#calls.length >= SLOT_COUNT)
     );
   }
 
@@ -55,16 +55,16 @@ export class CallTable {
 
   #grow(): Call | null {
     const slot = this.#calls.length;
-    if (slot >= slotCount) return null;
-    const call = new Call(slot, slot + slotCount, plainHeaderBlock);
+    if (slot >= SLOT_COUNT) return null;
+    const call = new Call(slot, slot + SLOT_COUNT, PLAIN_HEADER_BLOCK);
     this.#calls.push(call);
     return call;
   }
 
   /** The live call of a token, or null. */
-  find(token: Token): Call | null {
-    const call = this.#calls[token & slotMask];
-    return call !== undefined && call.token === token && call.connection !== null ? call : null;
+  find(callId: CallId): Call | null {
+    const call = this.#calls[callId & SLOT_MASK];
+    return call !== undefined && call.callId === callId && call.connection !== null ? call : null;
   }
 
   /** Ends a call: clears its record, and makes it free for others. */
@@ -74,7 +74,7 @@ export class CallTable {
     call.headersSent = false;
     call.clientEnded = false;
     call.gzip = false;
-    call.headerBlock = plainHeaderBlock;
+    call.headerBlock = PLAIN_HEADER_BLOCK;
     if (call.fieldCount > 0) this.#clearFields(call);
     if (call.reader !== null) call.reader.reset();
     call.request = null;
@@ -82,15 +82,15 @@ export class CallTable {
     call.lastMessage = false;
     call.deadlineMs = 0;
     this.#live--;
-    if (call.token / slotCount >= livesMax) return;
-    call.token += slotCount;
+    if (call.callId / SLOT_COUNT >= LIVES_MAX) return;
+    call.callId += SLOT_COUNT;
     this.#free.push(call);
   }
 
   /** Shortening the array would take as long as reading the headers of a request. */
   #clearFields(call: Call): void {
     const { fields, fieldCount } = call;
-    if (fieldCount > keptFieldsMax) fields.length = 0;
+    if (fieldCount > KEPT_FIELDS_MAX) fields.length = 0;
     else for (let i = 0; i < fieldCount; i++) fields[i] = this.#vacant;
     call.fieldCount = 0;
   }

@@ -1,4 +1,4 @@
-import type { ByteSource, MethodKind, Token } from "../../rpc/rpc.ts";
+import type { ByteSource, MethodKind, CallId } from "../../rpc/rpc.ts";
 import type { MessageReader } from "../../wire/grpc/message-reader.ts";
 import type { HeaderField } from "../../wire/h2/types.ts";
 import type { GrpcConnection } from "./connection.ts";
@@ -7,11 +7,11 @@ import type { GrpcConnection } from "./connection.ts";
  * One live call; later calls use the record again.
  *
  * Invariant: `connection` is null exactly while the record is free.
- * Invariant: `token` is never the token of another call.
+ * Invariant: `callId` is never the token of another call.
  */
 export class Call {
   readonly slot: number;
-  token: Token;
+  callId: CallId;
   connection: GrpcConnection | null = null;
   streamId = 0;
   methodId = 0;
@@ -51,9 +51,9 @@ export class Call {
   later: Call | null = null;
   wheelSlot = -1;
 
-  constructor(slot: number, token: Token, headerBlock: Uint8Array) {
+  constructor(slot: number, callId: CallId, headerBlock: Uint8Array) {
     this.slot = slot;
-    this.token = token;
+    this.callId = callId;
     this.headerBlock = headerBlock;
   }
 }

@@ -1,16 +1,16 @@
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
 import { H2Connection } from "../../wire/h2/connection.ts";
 import { ErrorCode, type H2Handler, type HeaderList } from "../../wire/h2/types.ts";
-import type { DoorCore, PlainRequest } from "./core.ts";
+import type { ServerCore, PlainRequest } from "./core.ts";
 import type { Flushable } from "./flusher.ts";
 import type { Intaking } from "./intake.ts";
 import {
-  connectionWindowBytes,
-  flushSliceBytes,
-  outputHighWaterBytes,
-  streamHighWaterBytes,
-  streamWindowBytes,
-  unreadFactor,
+  CONNECTION_WINDOW_BYTES,
+  FLUSH_SLICE_BYTES,
+  OUTPUT_HIGH_WATER_BYTES,
+  STREAM_HIGH_WATER_BYTES,
+  STREAM_WINDOW_BYTES,
+  UNREAD_FACTOR,
 } from "./limits.ts";
 import { answerPlain, plainBytes } from "./plain.ts";
 import type { Replies } from "./replies.ts";
@@ -19,13 +19,13 @@ import { StreamIndex } from "./stream-index.ts";
 
 /** What a connection uses of its door. */
 export interface ConnectionOwner {
-  readonly core: DoorCore;
+  readonly core: ServerCore;
   readonly requests: Requests;
   readonly replies: Replies;
   /** To be called when the connection is gone; its calls have been cancelled. */
   forget(connection: GrpcConnection): void;
   /** More output waits for its readers than there may be. */
-  relieve(): void;
+  shedLoad(): void;
 }
 
 /**
@@ -37,10 +37,10 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
   readonly streams = new StreamIndex();
   readonly remoteAddress: string;
   flushDue = false;
-  bulky = false;
+  backlogged = false;
   readonly held: Uint8Array[] = [];
   readonly #owner: ConnectionOwner;
-  readonly #core: DoorCore;
+  readonly #core: ServerCore;
   readonly #socket: ByteSocket;
   readonly #reusesBuffers: boolean;
   /** True while the socket has enough bytes queued, and takes no more. */
@@ -90,10 +90,10 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
       {
         nowMs: () => clock.monotonicMs(),
         maxHeaderListBytes: limits.maxHeaderListBytes,
-        streamWindowBytes,
-        connectionWindowBytes,
-        outputHighWaterBytes,
-        streamHighWaterBytes,
+        streamWindowBytes: STREAM_WINDOW_BYTES,
+        connectionWindowBytes: CONNECTION_WINDOW_BYTES,
+        outputHighWaterBytes: OUTPUT_HIGH_WATER_BYTES,
+        streamHighWaterBytes: STREAM_HIGH_WATER_BYTES,
         pingRule: pings,
         headerBudget: core.headerBudget,
         slabs: core.slabs,
@@ -149,7 +149,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     const socket = this.#socket;
     // A socket that was never full does not report when it becomes empty.
     if (this.#socketBytes > 0) this.#recycle();
-    let left = flushSliceBytes;
+    let left = FLUSH_SLICE_BYTES;
     while (left > 0 && !this.#blocked) {
       // A socket that is behind would only hold more memory.
       const bytes = h2.takeOutput(untilMs > 0 && socket.queuedBytes() === 0 ? untilMs : 0);
@@ -162,7 +162,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     }
     this.#chargeOutput();
     const more = h2.hasOutput();
-    this.bulky = more;
+    this.backlogged = more;
     this.#refusedBytes = more && !this.#blocked ? 0 : this.unreadBytes;
     if (this.#blocked) return false;
     if (this.#paused && this.held.length === 0 && !h2.congested()) this.#resume();
@@ -277,7 +277,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     const call = this.streams.get(streamId);
     if (call === null) return;
     if (call.source !== null) this.#owner.replies.sourceDone(call);
-    else this.#core.service.writable(call.token);
+    else this.#core.service.writable(call.callId);
   }
 
   onSourceFailed(streamId: number): void {
@@ -363,7 +363,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     this.unreadBytes = bytes;
     core.unreadBytes += more;
     core.hold(this, more);
-    if (core.unreadBytes > core.limits.memoryBytes * unreadFactor) this.#owner.relieve();
+    if (core.unreadBytes > core.limits.memoryBytes * UNREAD_FACTOR) this.#owner.shedLoad();
   }
 
   #holdPlain(bytes: number): void {

@@ -3,7 +3,7 @@ import type { Gzip } from "../../platform/gzip.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Code, RpcService } from "../../rpc/rpc.ts";
 import { StatusBlocks } from "../../wire/grpc/reply-blocks.ts";
-import { codeCount } from "../../wire/grpc/status.ts";
+import { CODE_COUNT } from "../../wire/grpc/status.ts";
 import { SlabPool } from "../../wire/h2/output.ts";
 import type { HeaderBudget } from "../../wire/h2/types.ts";
 import type { Call } from "./call.ts";
@@ -14,11 +14,11 @@ import { Flusher } from "./flusher.ts";
 import { Intake } from "./intake.ts";
 import type { GrpcConnection } from "./connection.ts";
 import {
-  callRecordBytes,
+  CALL_RECORD_BYTES,
   type GrpcLimits,
-  headerAssemblyBytes,
-  modestConnectionBytes,
-  reserveFactor,
+  HEADER_ASSEMBLY_BYTES,
+  MODEST_CONNECTION_BYTES,
+  RESERVE_FACTOR,
 } from "./limits.ts";
 import { MethodTable } from "./method-table.ts";
 import { RequestHead } from "./request-head.ts";
@@ -38,7 +38,7 @@ export type PlainHandler = (
 ) => void;
 
 /** Options of a gRPC door. */
-export interface GrpcDoorOptions {
+export interface GrpcServerOptions {
   readonly clock: Clock;
   readonly service: RpcService;
   readonly limits: GrpcLimits;
@@ -49,7 +49,7 @@ export interface GrpcDoorOptions {
 }
 
 /** What all connections of a door share. */
-export class DoorCore {
+export class ServerCore {
   readonly clock: Clock;
   readonly service: RpcService;
   readonly limits: GrpcLimits;
@@ -74,7 +74,7 @@ export class DoorCore {
   /** What of that is output which nobody has read. */
   unreadBytes = 0;
 
-  constructor(options: GrpcDoorOptions, expired: (call: Call) => void) {
+  constructor(options: GrpcServerOptions, expired: (call: Call) => void) {
     this.clock = options.clock;
     this.service = options.service;
     this.limits = options.limits;
@@ -93,7 +93,7 @@ export class DoorCore {
       return isMoreInput;
     });
     this.head = new RequestHead(this.methods, this.counters);
-    this.headerBudget = { takenBytes: 0, maxBytes: headerAssemblyBytes };
+    this.headerBudget = { takenBytes: 0, maxBytes: HEADER_ASSEMBLY_BYTES };
   }
 
   /**
@@ -106,11 +106,11 @@ export class DoorCore {
     const own = connection.memoryUsedBytes;
     if (own > connectionMemoryBytes) return true;
     if (this.memoryUsedBytes <= memoryBytes) return false;
-    return own > modestConnectionBytes || this.memoryUsedBytes > memoryBytes * reserveFactor;
+    return own > MODEST_CONNECTION_BYTES || this.memoryUsedBytes > memoryBytes * RESERVE_FACTOR;
   }
 
   /** True when `connection`, or all together, use half of what `overMemory` allows. */
-  isCrowded({ memoryUsedBytes: own }: GrpcConnection): boolean {
+  isUnderMemoryPressure({ memoryUsedBytes: own }: GrpcConnection): boolean {
     const { memoryBytes, connectionMemoryBytes } = this.limits;
     return this.memoryUsedBytes > memoryBytes / 2 || own > connectionMemoryBytes / 2;
   }
@@ -137,12 +137,12 @@ export class DoorCore {
     const { connection } = call;
     if (connection === null) return;
     const counts = this.counters.handled;
-    const at = call.methodId * codeCount + code;
+    const at = call.methodId * CODE_COUNT + code;
     counts[at] = (counts[at] as number) + 1;
     const { durations } = this.counters;
     durations?.[call.methodId]?.observe((this.clock.monotonicMs() - call.startedMs) / 1000);
     connection.streams.remove(call);
-    this.hold(connection, -callRecordBytes);
+    this.hold(connection, -CALL_RECORD_BYTES);
     this.deadlines.remove(call);
     if (call.chargedBytes > 0) this.charge(call, 0);
     this.calls.release(call);

@@ -1,19 +1,19 @@
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";
 import type { Histogram } from "../../platform/metrics.ts";
 import type { MethodKind, RpcMethod } from "../../rpc/rpc.ts";
-import { codeCount, codeNames } from "../../wire/grpc/status.ts";
+import { CODE_COUNT, CODE_NAMES } from "../../wire/grpc/status.ts";
 
 /**
  * How many values of `client-api-version` get a time series of their own; clients choose them
  * freely.
  */
-const versionsMax = 64;
+const VERSIONS_MAX = 64;
 /** Longer ones are no versions. */
-const versionCharactersMax = 64;
-const unknownVersion = "unknown";
-const otherVersion = "other";
+const VERSION_CHARACTERS_MAX = 64;
+const UNKNOWN_VERSION = "unknown";
+const OTHER_VERSION = "other";
 
-const typeNames: Readonly<Record<MethodKind, string>> = {
+const TYPE_NAMES: Readonly<Record<MethodKind, string>> = {
   unary: "unary",
   clientStream: "client_stream",
   serverStream: "server_stream",
@@ -21,10 +21,10 @@ const typeNames: Readonly<Record<MethodKind, string>> = {
 };
 
 /** Seconds; the default of Prometheus. */
-const durationBuckets = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
+const DURATION_BUCKETS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
 
 /** Services that only appear in the metrics once they were used, as in etcd. */
-const lazyServices: ReadonlySet<string> = new Set(["v3electionpb.Election", "v3lockpb.Lock"]);
+const LAZY_SERVICES: ReadonlySet<string> = new Set(["v3electionpb.Election", "v3lockpb.Lock"]);
 
 /**
  * Counts calls and messages in arrays, by method id and code; the metrics read them when they are
@@ -40,22 +40,22 @@ export class GrpcCounters {
   receivedBytes = 0;
   sentBytes = 0;
   /** Calls by client API version id: unary at 2·id, streams at 2·id + 1. */
-  readonly requests = new Float64Array(2 * (versionsMax + 2));
+  readonly requests = new Float64Array(2 * (VERSIONS_MAX + 2));
   /**
    * Connections and calls that were refused or dropped, by reason, for `skein_grpc_dropped_total`.
    */
   readonly dropped = new Map<string, number>();
   readonly #methods: readonly RpcMethod[];
-  readonly #versions: string[] = [unknownVersion, otherVersion];
+  readonly #versions: string[] = [UNKNOWN_VERSION, OTHER_VERSION];
   readonly #versionIds = new Map<string, number>([
-    [unknownVersion, 0],
-    [otherVersion, 1],
+    [UNKNOWN_VERSION, 0],
+    [OTHER_VERSION, 1],
   ]);
 
   constructor(methods: readonly RpcMethod[]) {
     this.#methods = methods;
     this.started = new Float64Array(methods.length);
-    this.handled = new Float64Array(methods.length * codeCount);
+    this.handled = new Float64Array(methods.length * CODE_COUNT);
     this.messagesReceived = new Float64Array(methods.length);
     this.messagesSent = new Float64Array(methods.length);
   }
@@ -64,8 +64,8 @@ export class GrpcCounters {
   versionId(version: string): number {
     const known = this.#versionIds.get(version);
     if (known !== undefined) return known;
-    const isKept = version.length <= versionCharactersMax;
-    if (!isKept || this.#versions.length >= versionsMax + 2) return 1;
+    const isKept = version.length <= VERSION_CHARACTERS_MAX;
+    if (!isKept || this.#versions.length >= VERSIONS_MAX + 2) return 1;
     const id = this.#versions.push(version) - 1;
     this.#versionIds.set(version, id);
     return id;
@@ -101,7 +101,7 @@ export class GrpcCounters {
       name: "grpc_server_handling_seconds",
       help: "Seconds from the headers of each call to its status.",
       labels: ["grpc_type", "grpc_service", "grpc_method"],
-      buckets: durationBuckets,
+      buckets: DURATION_BUCKETS,
     });
     this.durations = this.#methods.map((method) => family.with(...methodLabels(method)));
   }
@@ -112,11 +112,11 @@ export class GrpcCounters {
     const all = [...labels, "grpc_code"];
     registry.collected({ name, help, type: "counter", labels: all }, (emit) => {
       this.#methods.forEach((method, id) => {
-        const lazy = lazyServices.has(method.service);
-        for (let code = 0; code < codeCount; code++) {
-          const count = this.handled[id * codeCount + code] as number;
+        const lazy = LAZY_SERVICES.has(method.service);
+        for (let code = 0; code < CODE_COUNT; code++) {
+          const count = this.handled[id * CODE_COUNT + code] as number;
           if (lazy && count === 0) continue;
-          emit(count, [...methodLabels(method), codeNames[code] as string]);
+          emit(count, [...methodLabels(method), CODE_NAMES[code] as string]);
         }
       });
     });
@@ -162,10 +162,10 @@ export class GrpcCounters {
 
   #shown(id: number): boolean {
     const method = this.#methods[id] as RpcMethod;
-    return !lazyServices.has(method.service) || (this.started[id] as number) > 0;
+    return !LAZY_SERVICES.has(method.service) || (this.started[id] as number) > 0;
   }
 }
 
 function methodLabels(method: RpcMethod): string[] {
-  return [typeNames[method.kind], method.service, method.name];
+  return [TYPE_NAMES[method.kind], method.service, method.name];
 }

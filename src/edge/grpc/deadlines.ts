@@ -2,11 +2,11 @@ import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Call } from "./call.ts";
 
 /** Width of a slot, ms: a deadline is noticed up to this late. */
-const slotMs = 8;
+const SLOT_MS = 8;
 /** The slots cover 8.2 s, so that calls with the usual 5 s are looked at only once. */
-const slotCount = 1024;
+const SLOT_COUNT = 1024;
 /** The timer passes over up to this many empty slots: most calls end long before their deadline. */
-const skippedSlotsMax = 32;
+const SKIPPED_SLOTS_MAX = 32;
 
 /**
  * Deadlines of calls, on a timer wheel: adding and removing one is cheap, and a single timer serves
@@ -17,7 +17,7 @@ const skippedSlotsMax = 32;
 export class Deadlines {
   readonly #clock: Clock;
   readonly #expired: (call: Call) => void;
-  readonly #heads: (Call | null)[] = new Array<Call | null>(slotCount).fill(null);
+  readonly #heads: (Call | null)[] = new Array<Call | null>(SLOT_COUNT).fill(null);
   #count = 0;
   #timer: TimerHandle | null = null;
   /** The slot that the timer is for. */
@@ -37,10 +37,10 @@ export class Deadlines {
   add(call: Call, deadlineMs: number): void {
     call.deadlineMs = deadlineMs;
     const isFirst = this.#count++ === 0 && this.#timer === null;
-    if (isFirst) this.#position = Math.floor(this.#clock.monotonicMs() / slotMs);
+    if (isFirst) this.#position = Math.floor(this.#clock.monotonicMs() / SLOT_MS);
     // Rounded up, so that the deadlines of a slot have passed when it is checked.
-    const due = Math.max(Math.floor(deadlineMs / slotMs) + 1, this.#position);
-    const slot = due % slotCount;
+    const due = Math.max(Math.floor(deadlineMs / SLOT_MS) + 1, this.#position);
+    const slot = due % SLOT_COUNT;
     const head = this.#heads[slot] as Call | null;
     call.wheelSlot = slot;
     call.earlier = null;
@@ -67,23 +67,23 @@ export class Deadlines {
   /** Sets the timer to the next slot that has calls. */
   #arm(): void {
     const clock = this.#clock;
-    const last = this.#position + skippedSlotsMax;
+    const last = this.#position + SKIPPED_SLOTS_MAX;
     let slot = this.#position;
-    while (slot < last && this.#heads[slot % slotCount] === null) slot++;
+    while (slot < last && this.#heads[slot % SLOT_COUNT] === null) slot++;
     if (this.#timer !== null) clock.cancelTimer(this.#timer);
     this.#awaited = slot;
-    const delayMs = Math.ceil(slot * slotMs - clock.monotonicMs());
+    const delayMs = Math.ceil(slot * SLOT_MS - clock.monotonicMs());
     this.#timer = clock.startTimer(Math.max(1, delayMs), this.#tick);
   }
 
   readonly #tick = (): void => {
     this.#timer = null;
     const nowMs = this.#clock.monotonicMs();
-    const now = Math.floor(nowMs / slotMs);
+    const now = Math.floor(nowMs / SLOT_MS);
     // After a long stall every slot is checked once.
-    const from = Math.max(this.#position, now - slotCount + 1);
+    const from = Math.max(this.#position, now - SLOT_COUNT + 1);
     this.#position = now + 1;
-    for (let slot = from; slot <= now; slot++) this.#visit(slot % slotCount, nowMs);
+    for (let slot = from; slot <= now; slot++) this.#visit(slot % SLOT_COUNT, nowMs);
     if (this.#count > 0) this.#arm();
   };
 

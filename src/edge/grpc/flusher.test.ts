@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { Flusher } from "./flusher.ts";
 import type { Flushable } from "./flusher.ts";
-import { flushTurnMs } from "./limits.ts";
+import { FLUSH_TURN_MS } from "./limits.ts";
 
 interface Rig {
   readonly clock: BusyClock;
@@ -26,7 +26,7 @@ function newRig(): Rig {
       let left = slices;
       return {
         flushDue: false,
-        get bulky() {
+        get backlogged() {
           return left > 0 && left < slices;
         },
         flush() {
@@ -52,7 +52,7 @@ test("a small reply goes before the next slice of a large one that was there fir
 
 test("large replies take turns, and none is left out when time is short", () => {
   const { flusher, order, connection, turn } = newRig();
-  for (const name of ["a", "b", "c"]) flusher.add(connection(name, 4, flushTurnMs));
+  for (const name of ["a", "b", "c"]) flusher.add(connection(name, 4, FLUSH_TURN_MS));
   for (let i = 0; i < 12; i += 1) turn();
   assert.deepEqual(order.slice(3), ["a", "b", "c", "a", "b", "c", "a", "b", "c"]);
 });
@@ -62,7 +62,7 @@ test("a large reply gets on however many small ones there are", () => {
   flusher.add(connection("large", 3));
   turn();
   for (let round = 0; round < 2; round += 1) {
-    for (let i = 0; i < 40; i += 1) flusher.add(connection("small", 1, flushTurnMs));
+    for (let i = 0; i < 40; i += 1) flusher.add(connection("small", 1, FLUSH_TURN_MS));
     turn();
   }
   assert.equal(order.filter((name) => name === "large").length, 3);
@@ -84,7 +84,7 @@ test("who has more input is asked in every turn, until there is none", () => {
   const clock = new VirtualClock();
   let asked = 0;
   const flusher = new Flusher(clock, () => (asked += 1) < 3);
-  const connection = { flushDue: false, bulky: false, flush: () => false };
+  const connection = { flushDue: false, backlogged: false, flush: () => false };
   flusher.add(connection);
   clock.runFor(10);
   assert.equal(asked, 3);

@@ -1,6 +1,6 @@
 import { Queue } from "../../base/queue.ts";
 import type { Clock } from "../../platform/clock.ts";
-import { flushTurnMs, smallFlushTurnMs } from "./limits.ts";
+import { FLUSH_TURN_MS, SMALL_FLUSH_TURN_MS } from "./limits.ts";
 
 /** A connection that may have bytes to send. */
 export interface Flushable {
@@ -10,7 +10,7 @@ export interface Flushable {
    * True when the last flush could not send everything: there was more than one slice, or the
    * socket took no more.
    */
-  readonly bulky: boolean;
+  readonly backlogged: boolean;
   /**
    * Sends a slice, as large as there is time for until `untilMs` (monotonic; 0: of the usual size).
    * Returns true when there is more and the socket would take it.
@@ -19,7 +19,7 @@ export interface Flushable {
 }
 
 /** Connections flushed between two looks at the clock. */
-const clockEvery = 16;
+const CLOCK_EVERY = 16;
 
 /**
  * Sends the output of all connections at the end of each turn of the event loop, so that each gets
@@ -32,7 +32,7 @@ export class Flusher {
   #small: Flushable[] = [];
   #spare: Flushable[] = [];
   /** Connections with more than a slice, in turn. */
-  readonly #bulky = new Queue<Flushable>();
+  readonly #backlogged = new Queue<Flushable>();
   readonly #beforeFlush: () => boolean;
   #scheduled = false;
 
@@ -48,7 +48,7 @@ export class Flusher {
   add(connection: Flushable): void {
     if (connection.flushDue) return;
     connection.flushDue = true;
-    if (connection.bulky) this.#bulky.push(connection);
+    if (connection.backlogged) this.#backlogged.push(connection);
     else this.#small.push(connection);
     this.#schedule();
   }
@@ -62,15 +62,16 @@ export class Flusher {
   readonly #flush = (): void => {
     const isMoreInput = this.#beforeFlush();
     this.#scheduled = false;
-    const bulkyCount = this.#bulky.size;
-    this.#flushSmall(this.#clock.monotonicMs() + smallFlushTurnMs);
-    if (bulkyCount > 0) this.#flushBulky(bulkyCount, this.#clock.monotonicMs() + flushTurnMs);
-    if (this.#bulky.size > 0 || isMoreInput) this.#schedule();
+    const backloggedCount = this.#backlogged.size;
+    this.#flushSmall(this.#clock.monotonicMs() + SMALL_FLUSH_TURN_MS);
+    if (backloggedCount > 0)
+      this.#flushBacklogged(backloggedCount, this.#clock.monotonicMs() + FLUSH_TURN_MS);
+    if (this.#backlogged.size > 0 || isMoreInput) this.#schedule();
   };
 
-  #flushBulky(count: number, deadlineMs: number): void {
+  #flushBacklogged(count: number, deadlineMs: number): void {
     for (let done = 0; done < count; done++) {
-      this.#one(this.#bulky.shift() as Flushable, deadlineMs);
+      this.#one(this.#backlogged.shift() as Flushable, deadlineMs);
       if (this.#clock.monotonicMs() >= deadlineMs) break;
     }
   }
@@ -81,7 +82,7 @@ export class Flusher {
     let at = 0;
     while (at < small.length) {
       this.#one(small[at++] as Flushable, 0);
-      if (at % clockEvery === 0 && this.#clock.monotonicMs() >= deadlineMs) break;
+      if (at % CLOCK_EVERY === 0 && this.#clock.monotonicMs() >= deadlineMs) break;
     }
     for (; at < small.length; at++) {
       const connection = small[at] as Flushable;

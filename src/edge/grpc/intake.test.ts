@@ -1,7 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
-import { intakeSliceBytes, intakeTurnMs, warySliceBytes, waryTurns } from "./limits.ts";
+import {
+  INTAKE_SLICE_BYTES,
+  INTAKE_TURN_MS,
+  THROTTLED_SLICE_BYTES,
+  THROTTLED_ITERATIONS,
+} from "./limits.ts";
 import { Intake } from "./intake.ts";
 import type { Intaking } from "./intake.ts";
 
@@ -22,7 +27,7 @@ class Source implements Intaking {
   }
 
   process(bytes: Uint8Array): void {
-    assert.ok(bytes.length <= intakeSliceBytes, "a slice is no larger");
+    assert.ok(bytes.length <= INTAKE_SLICE_BYTES, "a slice is no larger");
     this.rig.order.push(this.name);
     this.rig.clock.spentMs += this.costMs;
     for (const byte of bytes) this.bytes.push(byte);
@@ -33,7 +38,7 @@ class Source implements Intaking {
   }
 
   send(slices: number, mark = 0): void {
-    const chunk = new Uint8Array(slices * intakeSliceBytes).map((_, at) => (at + mark) & 255);
+    const chunk = new Uint8Array(slices * INTAKE_SLICE_BYTES).map((_, at) => (at + mark) & 255);
     this.rig.intake.receive(this, chunk);
     // The bytes are only valid during the call.
     chunk.fill(0xdb);
@@ -69,7 +74,7 @@ test("what fits into the turn is handled as it comes", () => {
 
 test("beyond the turn's time all connections go on in turn, and none reads more meanwhile", () => {
   const rig = new Rig();
-  const [a, b, c] = ["a", "b", "c"].map((name) => rig.source(name, intakeTurnMs / 2));
+  const [a, b, c] = ["a", "b", "c"].map((name) => rig.source(name, INTAKE_TURN_MS / 2));
   a!.send(6);
   assert.equal(rig.order.join(""), "aa");
   b!.send(2);
@@ -87,19 +92,19 @@ test("beyond the turn's time all connections go on in turn, and none reads more 
 
 test("bytes stay in order when more arrives while some are held", () => {
   const rig = new Rig();
-  const a = rig.source("a", intakeTurnMs);
+  const a = rig.source("a", INTAKE_TURN_MS);
   a.send(2, 1);
   a.send(1, 7);
   while (a.isPaused) assert.notEqual(rig.turn(), "", "input was forgotten");
   const chunk = (slices: number, mark: number): number[] =>
-    Array.from({ length: slices * intakeSliceBytes }, (_, at) => (at + mark) & 255);
+    Array.from({ length: slices * INTAKE_SLICE_BYTES }, (_, at) => (at + mark) & 255);
   assert.ok(Buffer.from(a.bytes).equals(Buffer.from([...chunk(2, 1), ...chunk(1, 7)])));
 });
 
 test("a connection that was closed meanwhile is passed over", () => {
   const rig = new Rig();
-  const a = rig.source("a", intakeTurnMs);
-  const b = rig.source("b", intakeTurnMs);
+  const a = rig.source("a", INTAKE_TURN_MS);
+  const b = rig.source("b", INTAKE_TURN_MS);
   a.send(3);
   b.send(1);
   a.held.length = 0;
@@ -110,21 +115,21 @@ test("a connection that was closed meanwhile is passed over", () => {
 test("after input that cost far more than its size says, little is handled without a look", () => {
   const rig = new Rig();
   // As much as a few packed messages.
-  const a = rig.source("a", intakeTurnMs);
+  const a = rig.source("a", INTAKE_TURN_MS);
   const chunk = (bytes: number): void => rig.intake.receive(a, new Uint8Array(bytes));
-  chunk(intakeSliceBytes);
+  chunk(INTAKE_SLICE_BYTES);
   assert.equal(rig.order.join(""), "a", "it was not known");
-  rig.intake.beware();
+  rig.intake.throttle();
   rig.turn();
   rig.order.length = 0;
-  chunk(3 * warySliceBytes);
+  chunk(3 * THROTTLED_SLICE_BYTES);
   assert.equal(rig.order.join(""), "a");
   assert.equal(rig.turn(), "a");
   assert.equal(rig.turn(), "a");
   assert.equal(a.isPaused, false);
-  for (let i = 0; i < waryTurns; i += 1) rig.turn();
+  for (let i = 0; i < THROTTLED_ITERATIONS; i += 1) rig.turn();
   rig.order.length = 0;
-  chunk(intakeSliceBytes);
+  chunk(INTAKE_SLICE_BYTES);
   assert.equal(rig.order.join(""), "a", "all of it");
   assert.equal(a.isPaused, false);
 });

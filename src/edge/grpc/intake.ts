@@ -1,7 +1,12 @@
 import { Queue } from "../../base/queue.ts";
 import { copyOf } from "../../base/span.ts";
 import type { Clock } from "../../platform/clock.ts";
-import { intakeSliceBytes, intakeTurnMs, warySliceBytes, waryTurns } from "./limits.ts";
+import {
+  INTAKE_SLICE_BYTES,
+  INTAKE_TURN_MS,
+  THROTTLED_SLICE_BYTES,
+  THROTTLED_ITERATIONS,
+} from "./limits.ts";
 
 /** A connection whose input may have to wait. */
 export interface Intaking {
@@ -26,19 +31,19 @@ export class Intake {
   /** When the time for input ends, monotonic ms; 0 when the clock was not read in this turn. */
   #turnEndMs = 0;
   /** Bytes handled between two looks at the clock. */
-  #sliceBytes = intakeSliceBytes;
+  #sliceBytes = INTAKE_SLICE_BYTES;
   /** Bytes that may be handled before the clock is read. */
-  #unwatchedBytes = intakeSliceBytes;
+  #unwatchedBytes = INTAKE_SLICE_BYTES;
   /** Number of turns in which slices stay small. */
-  #waryTurns = 0;
+  #throttledIterations = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   /** The last input took far longer than its size suggests, and more of it may follow. */
-  beware(): void {
-    this.#waryTurns = waryTurns;
+  throttle(): void {
+    this.#throttledIterations = THROTTLED_ITERATIONS;
   }
 
   /**
@@ -73,9 +78,9 @@ export class Intake {
   /** Begins a new turn and goes on with input that waits. Returns true when some is left. */
   nextTurn(): boolean {
     this.#turnEndMs = 0;
-    const isWary = this.#waryTurns > 0;
-    if (isWary) this.#waryTurns -= 1;
-    const sliceBytes = isWary ? warySliceBytes : intakeSliceBytes;
+    const isThrottled = this.#throttledIterations > 0;
+    if (isThrottled) this.#throttledIterations -= 1;
+    const sliceBytes = isThrottled ? THROTTLED_SLICE_BYTES : INTAKE_SLICE_BYTES;
     this.#sliceBytes = sliceBytes;
     this.#unwatchedBytes = sliceBytes;
     while (this.#waiting.size > 0 && !this.#isTurnOver()) {
@@ -97,7 +102,7 @@ export class Intake {
   #isTurnOver(): boolean {
     const nowMs = this.#clock.monotonicMs();
     if (this.#turnEndMs !== 0) return nowMs >= this.#turnEndMs;
-    this.#turnEndMs = nowMs + intakeTurnMs;
+    this.#turnEndMs = nowMs + INTAKE_TURN_MS;
     return false;
   }
 }

@@ -6,8 +6,8 @@ import { Flag, FrameType } from "../../wire/h2/frames.ts";
 import { encodeConstantBlock, type FieldInput } from "../../wire/h2/hpack/encoder.ts";
 import { rawFrame } from "../../wire/h2/testing/raw-frames.ts";
 import type { RawClient } from "../testing/raw-client.ts";
-import { DoorRig } from "../testing/rig.ts";
-import { paths } from "../testing/stub-service.ts";
+import { ServerRig } from "../testing/rig.ts";
+import { PATHS } from "../testing/stub-service.ts";
 
 const HEADER_BYTES = 500_000;
 const CLIENTS = 40;
@@ -24,7 +24,7 @@ function ask(client: RawClient, fields: Readonly<Record<string, string>>): void 
   const usual = {
     ":method": "POST",
     ":scheme": "http",
-    ":path": paths.range,
+    ":path": PATHS.range,
     ":authority": "x",
     "content-type": "application/grpc",
   };
@@ -54,7 +54,7 @@ const cases: readonly [string, (i: number) => Readonly<Record<string, string>>][
 
 for (const [name, fieldsOf] of cases) {
   test(`${name} in half a megabyte: nothing of it is left when it is answered`, () => {
-    const rig = new DoorRig();
+    const rig = new ServerRig();
     const clients = Array.from({ length: CLIENTS }, () => rig.client());
     const before = heapBytes();
     for (const [i, client] of clients.entries()) {
@@ -64,6 +64,6 @@ for (const [name, fieldsOf] of cases) {
     }
     const left = heapBytes() - before;
     assert.ok(left < HEAP_MAX_BYTES, `${left} bytes`);
-    assert.equal(rig.door.connections, CLIENTS);
+    assert.equal(rig.server.connections, CLIENTS);
   });
 }

@@ -27,14 +27,14 @@ export interface GrpcLimits {
 }
 
 /** max-request-bytes of etcd, 1.5 MiB. */
-const maxRequestBytes = 1_572_864;
+const MAX_REQUEST_BYTES = 1_572_864;
 
 /** Bytes that etcd allows a message to have beyond `--max-request-bytes`. */
-const messageOverheadBytes = 524_288;
+const MESSAGE_OVERHEAD_BYTES = 524_288;
 
 /** The limits of etcd 3.7.1 where it has them; the reasons for the others are beside them. */
-export const defaultGrpcLimits: GrpcLimits = {
-  maxMessageBytes: maxRequestBytes + messageOverheadBytes,
+export const DEFAULT_GRPC_LIMITS: GrpcLimits = {
+  maxMessageBytes: MAX_REQUEST_BYTES + MESSAGE_OVERHEAD_BYTES,
   // About 12 KiB each when idle, 240 MiB in all; more than etcd's tests of scale use.
   maxConnections: 20_000,
   // Calls are numbered with 20 bits; a record with its reader takes about 400 bytes.
@@ -54,102 +54,102 @@ export const defaultGrpcLimits: GrpcLimits = {
   pingTimeoutMs: 20_000,
 };
 
-/** The default limits with `changes`; `maxRequestBytes` is the value of etcd's flag. */
+/** The default limits with `changes`; `MAX_REQUEST_BYTES` is the value of etcd's flag. */
 export function grpcLimits(
   changes: Partial<GrpcLimits> & { maxRequestBytes?: number },
 ): GrpcLimits {
   const { maxRequestBytes: requestBytes, ...others } = changes;
-  const limits = { ...defaultGrpcLimits, ...others };
+  const limits = { ...DEFAULT_GRPC_LIMITS, ...others };
   if (requestBytes === undefined) return limits;
-  return { ...limits, maxMessageBytes: requestBytes + messageOverheadBytes };
+  return { ...limits, maxMessageBytes: requestBytes + MESSAGE_OVERHEAD_BYTES };
 }
 
 /**
  * Bytes that a connection passes to its socket in the turn in which it got something to say: enough
- * for all small replies. What is left over is sent in later turns, for `flushTurnMs` in each.
+ * for all small replies. What is left over is sent in later turns, for `FLUSH_TURN_MS` in each.
  */
-export const flushSliceBytes = 64 * 1024;
+export const FLUSH_SLICE_BYTES = 64 * 1024;
 
 /**
  * Memory of a live call at least (measured): its record, the stream's, and what a service keeps.
  */
-export const callRecordBytes = 1024;
+export const CALL_RECORD_BYTES = 1024;
 
 /**
- * A request message up to this size is included in `callRecordBytes`; a larger one is charged until
+ * A request message up to this size is included in `CALL_RECORD_BYTES`; a larger one is charged until
  * its call ends.
  */
-export const smallRequestBytes = 512;
+export const SMALL_REQUEST_BYTES = 512;
 
 /** When the memory is full, connections that use no more than this many bytes are still served, */
-export const modestConnectionBytes = 64 * 1024;
+export const MODEST_CONNECTION_BYTES = 64 * 1024;
 /** as long as all together stay below `memoryBytes` times this. */
-export const reserveFactor = 1.25;
+export const RESERVE_FACTOR = 1.25;
 
 /**
  * Calls already accepted are answered, and events queued for streams, also when the memory is used
  * up. When unread output reaches this multiple of the memory, the connections with most of it are
  * closed until the rest fits.
  */
-export const unreadFactor = 1.5;
+export const UNREAD_FACTOR = 1.5;
 
 /** How long large replies are read and sent in one turn, ms; the rest waits for the next turn. */
-export const flushTurnMs = 0.5;
+export const FLUSH_TURN_MS = 0.5;
 
 /**
  * How long small replies are written in one turn, ms: those of 50 to 100 connections. One that is
  * put off waits for all else that the next turn does.
  */
-export const smallFlushTurnMs = 2;
+export const SMALL_FLUSH_TURN_MS = 2;
 
 /**
  * How long input is handled in one turn, ms. Everything else waits meanwhile: writes, jobs and
  * timers. All of it together should take at most 10 ms.
  */
-export const intakeTurnMs = 3;
+export const INTAKE_TURN_MS = 3;
 
 /**
  * Bytes of input that are handled between two looks at the clock: 400 of the smallest requests,
  * about 2 ms. Larger requests arrive in pieces of about this size anyway.
  */
-export const intakeSliceBytes = 16 * 1024;
+export const INTAKE_SLICE_BYTES = 16 * 1024;
 
 /**
- * A message that grows by this factor when it is unpacked, to `costlyMessageBytes` or more, takes
+ * A message that grows by this factor when it is unpacked, to `COSTLY_MESSAGE_BYTES` or more, takes
  * milliseconds, and one slice of input has room for eight of them.
  */
-export const costlyRatio = 32;
+export const COSTLY_RATIO = 32;
 /** Smallest message that counts as such, unpacked, bytes. */
-export const costlyMessageBytes = 128 * 1024;
+export const COSTLY_MESSAGE_BYTES = 128 * 1024;
 
 /** Size of a slice of input after such a message, bytes. */
-export const warySliceBytes = 1024;
+export const THROTTLED_SLICE_BYTES = 1024;
 /** Number of turns for which slices stay so small. */
-export const waryTurns = 1000;
+export const THROTTLED_ITERATIONS = 1000;
 
 /** How long replies are packed in one turn, ms. A reply of 128 KiB may take 3 ms. */
-export const packTurnMs = 1;
+export const PACK_TURN_MS = 1;
 
 /** How often connections are checked for pings, handshakes and closing, ms. */
-export const tickMs = 1000;
+export const TICK_MS = 1000;
 
 /** A stream with more bytes queued than this asks its producer to wait. */
-export const streamHighWaterBytes = 64 * 1024;
+export const STREAM_HIGH_WATER_BYTES = 64 * 1024;
 
 /**
  * With more output than this many bytes queued, nothing more is read from the connection, and its
  * replies wait.
  */
-export const outputHighWaterBytes = 64 * 1024;
+export const OUTPUT_HIGH_WATER_BYTES = 64 * 1024;
 
 /**
  * Bytes of a request body that a client may send ahead: the largest message fits into one round
  * trip.
  */
-export const streamWindowBytes = 1024 * 1024;
+export const STREAM_WINDOW_BYTES = 1024 * 1024;
 
 /** The same for all streams of a connection together, bytes. */
-export const connectionWindowBytes = 2 * 1024 * 1024;
+export const CONNECTION_WINDOW_BYTES = 2 * 1024 * 1024;
 
 /** Most bytes of incomplete header blocks, for all connections together. */
-export const headerAssemblyBytes = 64 * 1024 * 1024;
+export const HEADER_ASSEMBLY_BYTES = 64 * 1024 * 1024;

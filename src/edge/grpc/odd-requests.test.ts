@@ -3,25 +3,25 @@ import { test } from "node:test";
 import { encodeConstantBlock } from "../../wire/h2/hpack/encoder.ts";
 import { data, headers } from "../../wire/h2/testing/raw-frames.ts";
 import { grpcBlock, grpcMessage } from "../testing/raw-client.ts";
-import { DoorRig } from "../testing/rig.ts";
-import { paths } from "../testing/stub-service.ts";
+import { ServerRig } from "../testing/rig.ts";
+import { PATHS } from "../testing/stub-service.ts";
 
 /** Odd header blocks, and what etcd 3.7.1 answered to the same bytes. */
 const oddHeads: readonly [name: string, block: Uint8Array, outcome: string][] = [
   [
     "bad timeout that is not UTF-8, before metadata that is good",
-    grpcBlock(paths.range, ["grpc-timeout", "1\xff"], ["x-bin", "AA"]),
+    grpcBlock(PATHS.range, ["grpc-timeout", "1\xff"], ["x-bin", "AA"]),
     '400 [] 13 malformed grpc-timeout: transport: timeout unit is not recognized: "1\\xff"',
   ],
   [
     "bad timeout before bad metadata: the last counts",
-    grpcBlock(paths.range, ["grpc-timeout", "x"], ["x-bin", "AA=A"]),
+    grpcBlock(PATHS.range, ["grpc-timeout", "x"], ["x-bin", "AA=A"]),
     '400 [] 13 malformed binary metadata "AA=A" in header "x-bin": ' +
       "illegal base64 data at input byte 2",
   ],
   [
     "bad metadata before bad timeout",
-    grpcBlock(paths.range, ["x-bin", "A"], ["grpc-timeout", "xx"]),
+    grpcBlock(PATHS.range, ["x-bin", "A"], ["grpc-timeout", "xx"]),
     '400 [] 13 malformed grpc-timeout: transport: timeout unit is not recognized: "xx"',
   ],
   ["path without slash", grpcBlock("a/b"), '[] 12 malformed method name: "a/b"'],
@@ -29,7 +29,7 @@ const oddHeads: readonly [name: string, block: Uint8Array, outcome: string][] = 
 ];
 
 test("odd heads get the words of grpc-go", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const client = rig.client();
   oddHeads.forEach(([name, block, expected], i) => {
     const id = 2 * i + 1;
@@ -42,13 +42,13 @@ test("odd heads get the words of grpc-go", () => {
 });
 
 test("what follows the message of a unary call is not looked at; no host is no fault", () => {
-  const rig = new DoorRig();
-  rig.service.onRequest = (_id, token, message) => rig.service.reply(token, message);
+  const rig = new ServerRig();
+  rig.service.onRequest = (_id, callId, message) => rig.service.reply(callId, message);
   const client = rig.client();
   const hostless = encodeConstantBlock([
     [":method", "POST"],
     [":scheme", "http"],
-    [":path", paths.range],
+    [":path", PATHS.range],
     ["content-type", "application/grpc"],
     ["x", " blanks around "],
   ]);
@@ -67,5 +67,5 @@ test("what follows the message of a unary call is not looked at; no host is no f
     assert.equal(client.outcome(id), "[a] 0", `rest ${i}`);
     assert.equal(client.outcome(id + 2), "[a] 0", `rest ${i} in frames of its own`);
   });
-  assert.equal(rig.door.memoryUsedBytes, 0);
+  assert.equal(rig.server.memoryUsedBytes, 0);
 });

@@ -3,30 +3,30 @@ import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { data, headers, windowUpdate } from "../../wire/h2/testing/raw-frames.ts";
 import { grpcBlock, grpcMessage } from "../testing/raw-client.ts";
-import { DoorRig } from "../testing/rig.ts";
-import { paths } from "../testing/stub-service.ts";
+import { ServerRig } from "../testing/rig.ts";
+import { PATHS } from "../testing/stub-service.ts";
 
 /** What packing one reply takes in this test, ms. */
 const PACK_MS = 0.4;
 const CALLS = 100;
 
 test("replies are packed while the turn has time for it; later ones go out as they are", () => {
-  const rig = new DoorRig();
-  const { clock, service, door } = rig;
+  const rig = new ServerRig();
+  const { clock, service, server } = rig;
   let spentMs = 0;
   const now = clock.monotonicMs.bind(clock);
   clock.monotonicMs = () => now() + spentMs;
-  const { gzip } = door.core;
+  const { gzip } = server.core;
   const pack = gzip.pack.bind(gzip);
   gzip.pack = (...reply) => {
     spentMs += PACK_MS;
     return pack(...reply);
   };
   const text = "text ".repeat(20);
-  service.onRequest = (_id, token) => service.reply(token, text);
+  service.onRequest = (_id, callId) => service.reply(callId, text);
   const client = rig.client([4, 2 ** 30]);
   client.send(windowUpdate(0, 2 ** 30));
-  const block = grpcBlock(paths.range, ["grpc-encoding", "gzip"]);
+  const block = grpcBlock(PATHS.range, ["grpc-encoding", "gzip"]);
   const ask = (first: number): string[] => {
     const ids = Array.from({ length: CALLS }, (_, i) => first + 2 * i);
     const question = grpcMessage(gzipSync("q"), 1);

@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
 import { data, headers, windowUpdate } from "../../wire/h2/testing/raw-frames.ts";
 import { grpcBlock, grpcMessage } from "../testing/raw-client.ts";
-import { DoorRig } from "../testing/rig.ts";
-import { paths } from "../testing/stub-service.ts";
+import { ServerRig } from "../testing/rig.ts";
+import { PATHS } from "../testing/stub-service.ts";
 
 const seed = Number(process.env["PIECES_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 
@@ -22,7 +22,7 @@ function sending(prng: Prng, id: number): Sending {
   const packed = prng.chance(0.3);
   const encoding = packed ? ([["grpc-encoding", "gzip"]] as const) : [];
   const message = packed ? grpcMessage(gzipSync(word), 1) : grpcMessage(word);
-  const frames = [headers(id, grpcBlock(paths.range, ...encoding), false)];
+  const frames = [headers(id, grpcBlock(PATHS.range, ...encoding), false)];
   const endsApart = prng.chance(0.5);
   for (let at = 0; at < message.length;) {
     const end = prng.chance(0.5) ? message.length : prng.between(at, message.length);
@@ -41,11 +41,11 @@ function sending(prng: Prng, id: number): Sending {
  */
 test(`requests are served as sent, however frames are mixed and cut; seed ${seed}`, () => {
   const prng = new Prng(seed);
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const served: string[] = [];
-  rig.service.onRequest = (_id, token, message) => {
+  rig.service.onRequest = (_id, callId, message) => {
     served.push(message);
-    rig.service.reply(token, message);
+    rig.service.reply(callId, message);
   };
   const client = rig.client();
   client.send(windowUpdate(0, 1 << 30));

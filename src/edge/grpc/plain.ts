@@ -4,17 +4,17 @@ import type { GrpcConnection } from "./connection.ts";
 import type { PlainHandler, PlainRequest } from "./core.ts";
 
 /** Memory of a plain request besides its texts, bytes. */
-const requestBytes = 1024;
+const REQUEST_BYTES = 1024;
 
 /** Longest path, method or authority of a plain request, characters. */
-const pathMax = 8192;
+const PATH_MAX = 8192;
 
 /** Reads a request that is not gRPC; null when the HTTP routes cannot answer it. */
 export function readPlain(list: HeaderList): PlainRequest | null {
   const method = list.get(":method") ?? "";
   const path = list.get(":path") ?? "/";
   const authority = list.get(":authority") ?? list.get("host") ?? "";
-  if (Math.max(method.length, path.length, authority.length) > pathMax) return null;
+  if (Math.max(method.length, path.length, authority.length) > PATH_MAX) return null;
   // A client that uses a gRPC content type gets a gRPC error, even if the subtype is wrong.
   if ((list.get("content-type") ?? "").startsWith("application/grpc")) return null;
   return { method, path, authority };
@@ -22,7 +22,7 @@ export function readPlain(list: HeaderList): PlainRequest | null {
 
 /** Memory charged for a request until it is answered, bytes. */
 export function plainBytes({ method, path, authority }: PlainRequest): number {
-  return requestBytes + method.length + path.length + authority.length;
+  return REQUEST_BYTES + method.length + path.length + authority.length;
 }
 
 /** Lets the HTTP routes answer a complete request that came over HTTP/2. */

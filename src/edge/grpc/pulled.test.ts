@@ -3,15 +3,15 @@ import { test } from "node:test";
 import { Code } from "../../rpc/rpc.ts";
 import { data, headers, rstStream, windowUpdate } from "../../wire/h2/testing/raw-frames.ts";
 import { grpcBlock, grpcMessage } from "../testing/raw-client.ts";
-import { DoorRig } from "../testing/rig.ts";
-import { LetterSource, paths } from "../testing/stub-service.ts";
+import { ServerRig } from "../testing/rig.ts";
+import { LetterSource, PATHS } from "../testing/stub-service.ts";
 
-const range = grpcBlock(paths.range);
+const range = grpcBlock(PATHS.range);
 
 test("pulled replies: as the window permits, with status at the end", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const source = new LetterSource(1_000_000);
-  rig.service.onRequest = (_id, token) => rig.service.sink.replyFrom(token, 1_000_000, source);
+  rig.service.onRequest = (_id, callId) => rig.service.sink.replyFrom(callId, 1_000_000, source);
   const client = rig.client();
   client.send(headers(1, range, false), data(1, grpcMessage("list"), true));
   rig.settle();
@@ -26,17 +26,17 @@ test("pulled replies: as the window permits, with status at the end", () => {
   assert.equal(received(), 1_000_005);
   assert.equal(client.streams.get(1)?.trailers["grpc-status"], "0");
   assert.equal(source.releases, 1);
-  assert.equal(rig.door.calls, 0);
+  assert.equal(rig.server.calls, 0);
 });
 
 test("a source that breaks off ends the call with its failure, once released", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const sources: LetterSource[] = [];
-  rig.service.onRequest = (_id, token) => {
+  rig.service.onRequest = (_id, callId) => {
     const source = new LetterSource(100_000);
     source.failAtBytes = 16_384;
     sources.push(source);
-    rig.service.sink.replyFrom(token, 100_000, source);
+    rig.service.sink.replyFrom(callId, 100_000, source);
   };
   const client = rig.client();
   client.send(headers(1, range, false), data(1, grpcMessage("list"), true));
@@ -58,31 +58,31 @@ test("a source that breaks off ends the call with its failure, once released", (
 });
 
 test("streams with pulled messages: one at a time, writable when it is through", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const { service } = rig;
   const client = rig.client();
-  client.send(headers(1, grpcBlock(paths.rangeStream), false), data(1, grpcMessage("q"), true));
+  client.send(headers(1, grpcBlock(PATHS.rangeStream), false), data(1, grpcMessage("q"), true));
   rig.settle();
-  const [token = -1] = service.tokens;
-  service.sink.sendFrom(token, 20_000, new LetterSource(20_000));
+  const [callId = -1] = service.callIds;
+  service.sink.sendFrom(callId, 20_000, new LetterSource(20_000));
   rig.settle();
   assert.equal(service.events.at(-1), "writable 0");
-  service.send(token, "small");
-  service.sink.sendFrom(token, 10, new LetterSource(10));
-  service.sink.finish(token, Code.ok, "");
+  service.send(callId, "small");
+  service.sink.sendFrom(callId, 10, new LetterSource(10));
+  service.sink.finish(callId, Code.ok, "");
   rig.settle();
   assert.equal(client.outcome(1), `[${"a".repeat(20_000)},small,${"a".repeat(10)}] 0`);
 });
 
 test("a producer is told to wait and when to go on", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const { service } = rig;
   const client = rig.client();
-  client.send(headers(1, grpcBlock(paths.watch), false));
+  client.send(headers(1, grpcBlock(PATHS.watch), false));
   rig.settle();
-  const [token = -1] = service.tokens;
+  const [callId = -1] = service.callIds;
   let sent = 0;
-  while (service.send(token, "x".repeat(10_000))) sent++;
+  while (service.send(callId, "x".repeat(10_000))) sent++;
   assert.ok(sent >= 6 && sent <= 20, `${sent} messages before the queue was full`);
   rig.settle();
   assert.ok(!service.events.includes("writable 0"));

@@ -1,9 +1,9 @@
-import { type ByteSource, Code, type ReplySink, sendEach, type Token } from "../../rpc/rpc.ts";
+import { type ByteSource, Code, type ReplySink, sendEach, type CallId } from "../../rpc/rpc.ts";
 import { TurnBudget } from "../../service/turn-budget.ts";
-import { packMaxBytes } from "../../wire/grpc/compression.ts";
-import { prefixBytes, writePrefix } from "../../wire/grpc/message-reader.ts";
+import { PACK_MAX_BYTES } from "../../wire/grpc/compression.ts";
+import { PREFIX_BYTES, writePrefix } from "../../wire/grpc/message-reader.ts";
 import { decodeBinaryValue, isBinaryKey } from "../../wire/grpc/metadata.ts";
-import { okTrailerBlock, plainHeaderBlock } from "../../wire/grpc/reply-blocks.ts";
+import { OK_TRAILER_BLOCK, PLAIN_HEADER_BLOCK } from "../../wire/grpc/reply-blocks.ts";
 import {
   ErrorCode,
   type MessageParts,
@@ -12,42 +12,42 @@ import {
 } from "../../wire/h2/types.ts";
 import type { Call } from "./call.ts";
 import type { GrpcConnection } from "./connection.ts";
-import type { DoorCore } from "./core.ts";
-import { packTurnMs } from "./limits.ts";
+import type { ServerCore } from "./core.ts";
+import { PACK_TURN_MS } from "./limits.ts";
 
-const nothing = new Uint8Array(0);
+const NOTHING = new Uint8Array(0);
 
 /** First byte of a message: plain, or compressed. */
-const flagPlain = 0;
-const flagPacked = 1;
+const FLAG_PLAIN = 0;
+const FLAG_PACKED = 1;
 
 /** Sends the answers of the service as frames on the right stream. */
 export class Replies implements ReplySink {
-  readonly #core: DoorCore;
-  readonly #prefix = new Uint8Array(prefixBytes);
+  readonly #core: ServerCore;
+  readonly #prefix = new Uint8Array(PREFIX_BYTES);
   /** Used for every reply, as the engine reads it during the call only. */
   readonly #parts: ReplyParts = {
-    headerBlock: plainHeaderBlock,
-    trailerBlock: okTrailerBlock,
+    headerBlock: PLAIN_HEADER_BLOCK,
+    trailerBlock: OK_TRAILER_BLOCK,
     prefix: this.#prefix,
-    bytes: nothing,
+    bytes: NOTHING,
     start: 0,
     end: 0,
   };
 
   /** The same for messages that already have their prefixes. */
-  readonly #framed: MessageParts = { prefix: nothing, bytes: nothing, start: 0, end: 0 };
+  readonly #framed: MessageParts = { prefix: NOTHING, bytes: NOTHING, start: 0, end: 0 };
 
   /** What is answered later in a turn goes out as it is. */
   readonly #packing: TurnBudget;
 
-  constructor(core: DoorCore) {
+  constructor(core: ServerCore) {
     this.#core = core;
-    this.#packing = new TurnBudget(core.clock, packTurnMs);
+    this.#packing = new TurnBudget(core.clock, PACK_TURN_MS);
   }
 
-  reply(token: Token, bytes: Uint8Array, start: number, end: number): void {
-    const call = this.#core.calls.find(token);
+  reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const call = this.#core.calls.find(callId);
     if (call === null) return;
     const connection = call.connection as GrpcConnection;
     const parts = this.#parts;
@@ -57,46 +57,46 @@ export class Replies implements ReplySink {
     const { streamId, clientEnded } = call;
     this.#core.release(call, Code.ok);
     connection.h2.sendReply(streamId, parts);
-    parts.bytes = nothing;
+    parts.bytes = NOTHING;
     if (!clientEnded) connection.h2.sendReset(streamId, ErrorCode.noError);
     connection.touch();
   }
 
-  isCrowded(token: Token): boolean {
-    const connection = this.#core.calls.find(token)?.connection ?? null;
-    return connection !== null && this.#core.isCrowded(connection);
+  isUnderMemoryPressure(callId: CallId): boolean {
+    const connection = this.#core.calls.find(callId)?.connection ?? null;
+    return connection !== null && this.#core.isUnderMemoryPressure(connection);
   }
 
-  replyFrom(token: Token, totalBytes: number, source: ByteSource): void {
-    const call = this.#core.calls.find(token);
+  replyFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
+    const call = this.#core.calls.find(callId);
     if (call === null) return source.release();
     call.lastMessage = true;
     this.#sendSource(call, totalBytes, source);
   }
 
-  send(token: Token, bytes: Uint8Array, start: number, end: number): boolean {
-    const call = this.#core.calls.find(token);
+  send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
+    const call = this.#core.calls.find(callId);
     if (call === null) return true;
     const connection = call.connection as GrpcConnection;
     this.#openReply(call);
     this.#fill(call, bytes, start, end);
     this.#countSent(call);
     const more = connection.h2.sendMessage(call.streamId, this.#parts, false);
-    this.#parts.bytes = nothing;
+    this.#parts.bytes = NOTHING;
     connection.touch();
     return more;
   }
 
   sendFramed(
-    token: Token,
+    callId: CallId,
     bytes: Uint8Array,
     start: number,
     end: number,
     messages: number,
   ): boolean {
-    const call = this.#core.calls.find(token);
+    const call = this.#core.calls.find(callId);
     if (call === null) return true;
-    if (call.gzip) return sendEach(this, token, bytes.subarray(start, end));
+    if (call.gzip) return sendEach(this, callId, bytes.subarray(start, end));
     const connection = call.connection as GrpcConnection;
     this.#openReply(call);
     this.#countSent(call, messages);
@@ -105,32 +105,32 @@ export class Replies implements ReplySink {
     framed.start = start;
     framed.end = end;
     const more = connection.h2.sendMessage(call.streamId, framed, false);
-    framed.bytes = nothing;
+    framed.bytes = NOTHING;
     connection.touch();
     return more;
   }
 
-  sendFrom(token: Token, totalBytes: number, source: ByteSource): void {
-    const call = this.#core.calls.find(token);
+  sendFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
+    const call = this.#core.calls.find(callId);
     if (call === null) return source.release();
     this.#sendSource(call, totalBytes, source);
   }
 
-  holdInput(token: Token, isHeld: boolean): void {
-    const call = this.#core.calls.find(token);
+  holdInput(callId: CallId, isHeld: boolean): void {
+    const call = this.#core.calls.find(callId);
     if (call === null) return;
     const connection = call.connection as GrpcConnection;
     connection.h2.setAutoCredit(call.streamId, !isHeld);
     connection.touch();
   }
 
-  finish(token: Token, code: Code, message: string): void {
-    const call = this.#core.calls.find(token);
+  finish(callId: CallId, code: Code, message: string): void {
+    const call = this.#core.calls.find(callId);
     if (call !== null) this.end(call, code, message);
   }
 
-  metadata(token: Token, key: string): string | undefined {
-    const call = this.#core.calls.find(token);
+  metadata(callId: CallId, key: string): string | undefined {
+    const call = this.#core.calls.find(callId);
     if (call === null) return undefined;
     for (let i = 0; i < call.fieldCount; i++) {
       const field = call.fields[i];
@@ -140,8 +140,8 @@ export class Replies implements ReplySink {
     return undefined;
   }
 
-  remoteAddress(token: Token): string {
-    return this.#core.calls.find(token)?.connection?.remoteAddress ?? "";
+  remoteAddress(callId: CallId): string {
+    return this.#core.calls.find(callId)?.connection?.remoteAddress ?? "";
   }
 
   /** Ends a live call with a status, in trailers; when nothing was sent, as trailers only. */
@@ -150,7 +150,7 @@ export class Replies implements ReplySink {
     const { streamId, clientEnded, headersSent } = call;
     this.#core.release(call, code);
     const { blocks } = this.#core;
-    let block = okTrailerBlock;
+    let block = OK_TRAILER_BLOCK;
     if (!headersSent) block = blocks.trailersOnly(code, message);
     else if (code !== Code.ok) block = blocks.trailers(code, message);
     connection.h2.sendHeaders(streamId, block, true);
@@ -168,7 +168,7 @@ export class Replies implements ReplySink {
   sourceDone(call: Call): void {
     call.source = null;
     if (call.lastMessage) this.end(call, Code.ok, "");
-    else this.#core.service.writable(call.token);
+    else this.#core.service.writable(call.callId);
   }
 
   /**
@@ -192,7 +192,7 @@ export class Replies implements ReplySink {
     this.#countSent(call);
     this.#openReply(call);
     // Never compressed: the size has to be sent before the content is made.
-    writePrefix(this.#prefix, flagPlain, totalBytes);
+    writePrefix(this.#prefix, FLAG_PLAIN, totalBytes);
     const parts: SourceParts = { prefix: this.#prefix, totalBytes, source, trailerBlock: null };
     call.source = source;
     connection.h2.sendSource(call.streamId, parts);
@@ -201,16 +201,16 @@ export class Replies implements ReplySink {
 
   #fill(call: Call, bytes: Uint8Array, start: number, end: number): void {
     const parts = this.#parts;
-    const isSmall = end > start && end - start <= packMaxBytes;
+    const isSmall = end > start && end - start <= PACK_MAX_BYTES;
     if (call.gzip && isSmall && !this.#packing.isOver()) {
       const packed = this.#core.gzip.pack(bytes, start, end);
-      writePrefix(this.#prefix, flagPacked, packed.length);
+      writePrefix(this.#prefix, FLAG_PACKED, packed.length);
       parts.bytes = packed;
       parts.start = 0;
       parts.end = packed.length;
       return;
     }
-    writePrefix(this.#prefix, flagPlain, end - start);
+    writePrefix(this.#prefix, FLAG_PLAIN, end - start);
     parts.bytes = bytes;
     parts.start = start;
     parts.end = end;

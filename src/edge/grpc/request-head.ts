@@ -1,6 +1,6 @@
 import { isGrpcContentType, replyContentType } from "../../wire/grpc/content-type.ts";
 import { decodeBinaryValue, isBinaryKey, isReservedName } from "../../wire/grpc/metadata.ts";
-import { headerBlock, plainHeaderBlock } from "../../wire/grpc/reply-blocks.ts";
+import { headerBlock, PLAIN_HEADER_BLOCK } from "../../wire/grpc/reply-blocks.ts";
 import { parseGrpcTimeout } from "../../wire/grpc/timeout.ts";
 import type { HeaderField, HeaderList } from "../../wire/h2/types.ts";
 import type { GrpcCounters } from "./counters.ts";
@@ -28,12 +28,12 @@ const Kind = {
   metadataBad: 15,
 } as const;
 
-const kindBits = 5;
-const kindMask = 31;
+const KIND_BITS = 5;
+const KIND_MASK = 31;
 
 /** Values of `extra` for the kind `encoding`. */
-const encodingGzip = 1;
-const encodingUnknown = 2;
+const ENCODING_GZIP = 1;
+const ENCODING_UNKNOWN = 2;
 
 /** The header fields of one request that matter; the object is used again for the next request. */
 export class RequestHead {
@@ -43,7 +43,7 @@ export class RequestHead {
   isPost = false;
   isGrpc = false;
   contentType = "";
-  headerBlock: Uint8Array = plainHeaderBlock;
+  headerBlock: Uint8Array = PLAIN_HEADER_BLOCK;
   /** From `grpc-timeout`, ms; -1 when there is none. */
   timeoutMs = -1;
   gzip = false;
@@ -73,8 +73,8 @@ export class RequestHead {
     for (let i = 0; i < count; i++) {
       const field = fields[i] as HeaderField;
       const tag = field.tag === 0 ? this.#classify(field) : field.tag;
-      const kind = tag & kindMask;
-      if (kind !== Kind.ignored) this.#take(field, kind, tag >>> kindBits);
+      const kind = tag & KIND_MASK;
+      if (kind !== Kind.ignored) this.#take(field, kind, tag >>> KIND_BITS);
     }
     if (this.gzip || this.contentType !== "") this.headerBlock = this.#replyBlock();
   }
@@ -86,7 +86,7 @@ export class RequestHead {
     this.isPost = false;
     this.isGrpc = false;
     this.contentType = "";
-    this.headerBlock = plainHeaderBlock;
+    this.headerBlock = PLAIN_HEADER_BLOCK;
     this.timeoutMs = -1;
     this.gzip = false;
     this.unknownEncoding = null;
@@ -96,7 +96,7 @@ export class RequestHead {
     this.badVersion = false;
     this.badField = null;
     this.fieldCount = 0;
-    if (this.fields.length > keptFieldsMax) this.fields.length = 0;
+    if (this.fields.length > KEPT_FIELDS_MAX) this.fields.length = 0;
   }
 
   #take(field: HeaderField, kind: number, extra: number): void {
@@ -138,8 +138,8 @@ export class RequestHead {
   #takeRare(field: HeaderField, kind: number, extra: number): void {
     switch (kind) {
       case Kind.encoding:
-        this.gzip = extra === encodingGzip;
-        this.unknownEncoding = extra === encodingUnknown ? field.value : null;
+        this.gzip = extra === ENCODING_GZIP;
+        this.unknownEncoding = extra === ENCODING_UNKNOWN ? field.value : null;
         break;
       case Kind.apiVersion:
         this.versionId = extra;
@@ -172,7 +172,7 @@ export class RequestHead {
       case "grpc-timeout":
         return Kind.timeout;
       case ":path":
-        return Kind.path | ((this.#table.find(value) + 1) << kindBits);
+        return Kind.path | ((this.#table.find(value) + 1) << KIND_BITS);
       case ":method":
         return value === "POST" ? Kind.post : Kind.otherMethod;
       case "content-type":
@@ -183,7 +183,7 @@ export class RequestHead {
       case "host":
         return Kind.host;
       case "grpc-encoding":
-        return Kind.encoding | (encodingNumber(value) << kindBits);
+        return Kind.encoding | (encodingNumber(value) << KIND_BITS);
       case "client-api-version":
         return this.#versionTag(value);
       case "user-agent":
@@ -198,45 +198,45 @@ export class RequestHead {
 
   #versionTag(value: string): number {
     if (!isUtf8(value)) return Kind.apiVersionBad;
-    return Kind.apiVersion | (this.#counters.versionId(value) << kindBits);
+    return Kind.apiVersion | (this.#counters.versionId(value) << KIND_BITS);
   }
 
   #replyBlock(): Uint8Array {
-    if (!this.isGrpc) return plainHeaderBlock;
-    const asked = this.contentType.length > contentTypeMax ? "" : this.contentType;
+    if (!this.isGrpc) return PLAIN_HEADER_BLOCK;
+    const asked = this.contentType.length > CONTENT_TYPE_MAX ? "" : this.contentType;
     const key = `${this.gzip ? "gzip" : ""} ${asked}`;
     const known = this.#replyBlocks.get(key);
     if (known !== undefined) return known;
     const type = asked === "" ? "application/grpc" : replyContentType(asked);
     const block = headerBlock(type, this.gzip ? "gzip" : null);
-    if (this.#replyBlocks.size < replyBlocksMax) this.#replyBlocks.set(key, block);
+    if (this.#replyBlocks.size < REPLY_BLOCKS_MAX) this.#replyBlocks.set(key, block);
     return block;
   }
 }
 
 /** An array of more fields than this is dropped after the request. */
-const keptFieldsMax = 128;
+const KEPT_FIELDS_MAX = 128;
 
 /**
  * Header blocks of replies that are cached, one for each content type and encoding. In practice
  * there is one.
  */
-const replyBlocksMax = 64;
+const REPLY_BLOCKS_MAX = 64;
 
 /** Longest content type that is answered with the like, characters. */
-const contentTypeMax = 256;
+const CONTENT_TYPE_MAX = 256;
 
 function encodingNumber(value: string): number {
-  if (value === "gzip") return encodingGzip;
-  return value === "" || value === "identity" ? 0 : encodingUnknown;
+  if (value === "gzip") return ENCODING_GZIP;
+  return value === "" || value === "identity" ? 0 : ENCODING_UNKNOWN;
 }
 
-const strictDecoder = new TextDecoder("utf-8", { fatal: true });
+const STRICT_DECODER = new TextDecoder("utf-8", { fatal: true });
 
 /** Whether latin1 text, read as bytes, is UTF-8. */
 function isUtf8(latin1: string): boolean {
   try {
-    strictDecoder.decode(Buffer.from(latin1, "latin1"));
+    STRICT_DECODER.decode(Buffer.from(latin1, "latin1"));
     return true;
   } catch {
     return false;

@@ -3,7 +3,7 @@ import { Code } from "../../rpc/rpc.ts";
 import {
   type MessageHandler,
   MessageReader,
-  prefixBytes,
+  PREFIX_BYTES,
   readLength,
 } from "../../wire/grpc/message-reader.ts";
 import { badBinaryOffset } from "../../wire/grpc/metadata.ts";
@@ -12,32 +12,37 @@ import { describeBadTimeout } from "../../wire/grpc/timeout.ts";
 import type { HeaderField, HeaderList } from "../../wire/h2/types.ts";
 import type { Call } from "./call.ts";
 import type { GrpcConnection } from "./connection.ts";
-import type { DoorCore } from "./core.ts";
-import { callRecordBytes, costlyMessageBytes, costlyRatio, smallRequestBytes } from "./limits.ts";
+import type { ServerCore } from "./core.ts";
+import {
+  CALL_RECORD_BYTES,
+  COSTLY_MESSAGE_BYTES,
+  COSTLY_RATIO,
+  SMALL_REQUEST_BYTES,
+} from "./limits.ts";
 import { readPlain } from "./plain.ts";
 import type { Replies } from "./replies.ts";
 import type { RequestHead } from "./request-head.ts";
 
 /** Memory of a metadata field besides its text, bytes. */
-const fieldOverheadBytes = 64;
+const FIELD_OVERHEAD_BYTES = 64;
 
 /** With a shorter timeout than this, the deadline passes before anything can answer, ms. */
-const timeoutLeastMs = 0.01;
+const TIMEOUT_LEAST_MS = 0.01;
 
-const outOfMemory = {
+const OUT_OF_MEMORY = {
   code: Code.resourceExhausted,
   message: "skein: server is out of memory for requests and replies",
 };
 
 /** Makes calls of the service from what arrives on the streams. */
 export class Requests implements MessageHandler {
-  readonly #core: DoorCore;
+  readonly #core: ServerCore;
   readonly #replies: Replies;
   /** The call whose bytes are being read, or null. */
   #current: Call | null = null;
-  #currentToken = 0;
+  #currentCallId = 0;
 
-  constructor(core: DoorCore, replies: Replies) {
+  constructor(core: ServerCore, replies: Replies) {
     this.#core = core;
     this.#replies = replies;
   }
@@ -60,7 +65,7 @@ export class Requests implements MessageHandler {
     call.gzip = head.gzip;
     call.headerBlock = head.headerBlock;
     connection.streams.add(call);
-    core.hold(connection, callRecordBytes);
+    core.hold(connection, CALL_RECORD_BYTES);
     if (head.fieldCount > 0) this.#keepFields(call);
     const stream = call.kind === "unary" ? 0 : 1;
     const at = 2 * head.versionId + stream;
@@ -79,9 +84,9 @@ export class Requests implements MessageHandler {
     }
     if (call.kind === "clientStream" || call.kind === "bidiStream") {
       call.dispatched = true;
-      const { token } = call;
-      core.service.open(methodId, token);
-      if (ended && call.token === token) core.service.halfClose(token);
+      const { callId } = call;
+      core.service.open(methodId, callId);
+      if (ended && call.callId === callId) core.service.halfClose(callId);
     } else if (ended) {
       this.#complete(call);
     }
@@ -94,22 +99,22 @@ export class Requests implements MessageHandler {
       // The usual case: one frame has the whole message and ends the stream.
       if (
         ended &&
-        end - start >= prefixBytes &&
+        end - start >= PREFIX_BYTES &&
         bytes[start] === 0 &&
         call.request === null &&
         (call.reader === null || !call.reader.midMessage) &&
-        readLength(bytes, start + 1) === end - start - prefixBytes &&
-        end - start - prefixBytes <= this.#core.limits.maxMessageBytes
+        readLength(bytes, start + 1) === end - start - PREFIX_BYTES &&
+        end - start - PREFIX_BYTES <= this.#core.limits.maxMessageBytes
       ) {
-        const { token } = call;
-        this.#dispatch(call, bytes, start + prefixBytes, end);
-        if (call.token === token) this.#chargeKept(call, end - start - prefixBytes);
+        const { callId } = call;
+        this.#dispatch(call, bytes, start + PREFIX_BYTES, end);
+        if (call.callId === callId) this.#chargeKept(call, end - start - PREFIX_BYTES);
         return;
       }
     }
-    const { token } = call;
+    const { callId } = call;
     if (call.kind !== "unary" || call.request === null) this.#feed(call, bytes, start, end);
-    if (ended && call.token === token) this.#ended(call);
+    if (ended && call.callId === callId) this.#ended(call);
   }
 
   /** To be called when the client ends its side with trailers instead of data. */
@@ -120,40 +125,40 @@ export class Requests implements MessageHandler {
 
   /** To be called when the client has reset the call, or the connection is lost. */
   cancelled(call: Call): void {
-    const { token, dispatched } = call;
+    const { callId, dispatched } = call;
     this.#core.release(call, Code.canceled);
-    if (dispatched) this.#core.service.cancel(token);
+    if (dispatched) this.#core.service.cancel(callId);
   }
 
   /** To be called when the deadline has passed. */
   expired(call: Call): void {
-    const { token, dispatched } = call;
+    const { callId, dispatched } = call;
     this.#replies.abort(call, Code.deadlineExceeded, "context deadline exceeded");
-    if (dispatched) this.#core.service.cancel(token);
+    if (dispatched) this.#core.service.cancel(callId);
   }
 
   /** To be called when the source of a reply fails. */
   sourceFailed(call: Call): void {
-    const { token, source } = call;
+    const { callId, source } = call;
     const failure = source?.failure ?? { code: Code.internal, message: "skein: reply broke off" };
     call.source = null;
     this.#replies.end(call, failure.code, failure.message);
-    this.#core.service.cancel(token);
+    this.#core.service.cancel(callId);
   }
 
   onMessage(flag: number, bytes: Uint8Array, start: number, end: number): boolean {
     const call = this.#current;
-    if (call === null || call.token !== this.#currentToken) return false;
+    if (call === null || call.callId !== this.#currentCallId) return false;
     if (flag === 0) this.#message(call, bytes, start, end);
     else this.#packedMessage(call, flag, bytes, start, end);
     // grpc-go ignores anything after the message of a unary call.
     if (call.kind === "unary" && call.request !== null) return false;
-    return call.token === this.#currentToken;
+    return call.callId === this.#currentCallId;
   }
 
   onTooLarge(lengthBytes: number): void {
     const call = this.#current;
-    if (call === null || call.token !== this.#currentToken) return;
+    if (call === null || call.callId !== this.#currentCallId) return;
     const max = this.#core.limits.maxMessageBytes;
     this.#core.counters.drop("message_too_large");
     const text = `grpc: received message larger than max (${lengthBytes} vs. ${max})`;
@@ -177,7 +182,7 @@ export class Requests implements MessageHandler {
       const plain = core.plain === null ? null : readPlain(list);
       if (plain !== null) {
         if (!this.#isOverMemory(connection)) connection.takePlain(streamId, plain, ended);
-        else connection.refuse(streamId, ended, { http: 503, ...outOfMemory });
+        else connection.refuse(streamId, ended, { http: 503, ...OUT_OF_MEMORY });
         return false;
       }
     }
@@ -192,7 +197,7 @@ export class Requests implements MessageHandler {
       return false;
     }
     if (this.#isOverMemory(connection)) {
-      connection.refuse(streamId, ended, { http: 200, ...outOfMemory });
+      connection.refuse(streamId, ended, { http: 200, ...OUT_OF_MEMORY });
       return false;
     }
     if (core.calls.full) {
@@ -218,7 +223,7 @@ export class Requests implements MessageHandler {
       const field = head.fields[i];
       if (field === undefined) continue;
       call.fields[i] = field;
-      bytes += fieldOverheadBytes + field.name.length + field.value.length;
+      bytes += FIELD_OVERHEAD_BYTES + field.name.length + field.value.length;
     }
     call.fieldCount = head.fieldCount;
     this.#core.charge(call, bytes);
@@ -226,27 +231,27 @@ export class Requests implements MessageHandler {
 
   #feed(call: Call, bytes: Uint8Array, start: number, end: number): void {
     const core = this.#core;
-    const { token } = call;
+    const { callId } = call;
     const reader = (call.reader ??= new MessageReader(core.limits.maxMessageBytes));
     const before = reader.bufferedBytes;
     this.#current = call;
-    this.#currentToken = token;
+    this.#currentCallId = callId;
     reader.feed(bytes, start, end, this);
     this.#current = null;
-    if (call.token !== token) return;
+    if (call.callId !== callId) return;
     const grown = reader.bufferedBytes - before;
     if (grown === 0) return;
     core.charge(call, call.chargedBytes + grown);
     if (grown > 0 && core.overMemory(call.connection as GrpcConnection)) {
       core.counters.drop("memory");
-      this.#fail(call, outOfMemory.code, outOfMemory.message);
+      this.#fail(call, OUT_OF_MEMORY.code, OUT_OF_MEMORY.message);
     }
   }
 
   #message(call: Call, bytes: Uint8Array, start: number, end: number): void {
     if (call.kind === "clientStream" || call.kind === "bidiStream") {
       this.#countReceived(call);
-      this.#core.service.message(call.token, bytes, start, end);
+      this.#core.service.message(call.callId, bytes, start, end);
       return;
     }
     if (call.request === null) {
@@ -273,8 +278,8 @@ export class Requests implements MessageHandler {
     // What is refused may have been as much work.
     const isCostly =
       typeof unpacked === "string" ||
-      (unpacked.length >= costlyMessageBytes && unpacked.length >= costlyRatio * (end - start));
-    if (isCostly) this.#core.intake.beware();
+      (unpacked.length >= COSTLY_MESSAGE_BYTES && unpacked.length >= COSTLY_RATIO * (end - start));
+    if (isCostly) this.#core.intake.throttle();
     if (unpacked === "corrupt") {
       const text = "grpc: failed to decompress the message: gzip: invalid header";
       return this.#fail(call, Code.internal, text);
@@ -291,7 +296,7 @@ export class Requests implements MessageHandler {
     if (call.reader !== null && call.reader.midBody) {
       return this.#fail(call, Code.internal, "unexpected EOF");
     }
-    this.#core.service.halfClose(call.token);
+    this.#core.service.halfClose(call.callId);
   }
 
   /** To be called when the request of a call with one request message is complete. */
@@ -319,12 +324,12 @@ export class Requests implements MessageHandler {
     }
     call.dispatched = true;
     this.#countReceived(call);
-    this.#core.service.request(call.methodId, call.token, bytes, start, end);
+    this.#core.service.request(call.methodId, call.callId, bytes, start, end);
   }
 
   /** Charges the memory of a request that the service keeps, as it has not answered at once. */
   #chargeKept(call: Call, messageBytes: number): void {
-    if (messageBytes <= smallRequestBytes) return;
+    if (messageBytes <= SMALL_REQUEST_BYTES) return;
     this.#core.charge(call, call.chargedBytes + messageBytes);
   }
 
@@ -338,9 +343,9 @@ export class Requests implements MessageHandler {
   }
 
   #fail(call: Call, code: Code, message: string): void {
-    const { token, dispatched } = call;
+    const { callId, dispatched } = call;
     this.#replies.end(call, code, message);
-    if (dispatched) this.#core.service.cancel(token);
+    if (dispatched) this.#core.service.cancel(callId);
   }
 }
 
@@ -371,7 +376,7 @@ function refusalOf(head: RequestHead): Refusal | null {
     const message = `Received a HEADERS frame with :method ${method} which should be POST`;
     return { http: 405, code: Code.internal, message };
   }
-  if (head.timeoutMs >= 0 && head.timeoutMs < timeoutLeastMs) {
+  if (head.timeoutMs >= 0 && head.timeoutMs < TIMEOUT_LEAST_MS) {
     const message = "context deadline exceeded";
     return { http: 200, code: Code.deadlineExceeded, message };
   }

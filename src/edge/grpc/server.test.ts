@@ -5,14 +5,15 @@ import { Code } from "../../rpc/rpc.ts";
 import { encodeConstantBlock } from "../../wire/h2/hpack/encoder.ts";
 import { data, headers, rstStream } from "../../wire/h2/testing/raw-frames.ts";
 import { grpcBlock, grpcMessage } from "../testing/raw-client.ts";
-import { DoorRig } from "../testing/rig.ts";
-import { LetterSource, paths } from "../testing/stub-service.ts";
+import { ServerRig } from "../testing/rig.ts";
+import { LetterSource, PATHS } from "../testing/stub-service.ts";
 
-const range = grpcBlock(paths.range);
+const range = grpcBlock(PATHS.range);
 
 test("a unary call in one chunk, and cut into single bytes", () => {
-  const rig = new DoorRig();
-  rig.service.onRequest = (_id, token, message) => rig.service.reply(token, message.toUpperCase());
+  const rig = new ServerRig();
+  rig.service.onRequest = (_id, callId, message) =>
+    rig.service.reply(callId, message.toUpperCase());
   const client = rig.client();
   client.send(headers(1, range, false), data(1, grpcMessage("abc"), true));
   rig.settle();
@@ -28,13 +29,13 @@ test("a unary call in one chunk, and cut into single bytes", () => {
   client.send(data(5, grpcMessage("half").slice(7), false), data(5, [], true));
   rig.settle();
   assert.equal(client.outcome(5), "[HALF] 0");
-  assert.equal(rig.door.calls, 0);
-  assert.equal(rig.door.memoryUsedBytes, 0);
+  assert.equal(rig.server.calls, 0);
+  assert.equal(rig.server.memoryUsedBytes, 0);
 });
 
 test("replies of one turn leave in one write", () => {
-  const rig = new DoorRig();
-  rig.service.onRequest = (_id, token) => rig.service.reply(token, "x");
+  const rig = new ServerRig();
+  rig.service.onRequest = (_id, callId) => rig.service.reply(callId, "x");
   const client = rig.client();
   let writes = 0;
   const write = client.server.write.bind(client.server);
@@ -53,12 +54,12 @@ test("replies of one turn leave in one write", () => {
 });
 
 test("errors: trailers only, percent-encoded; after messages in the trailers", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const client = rig.client();
   client.send(headers(1, range, false), data(1, grpcMessage(""), true));
-  client.send(headers(3, grpcBlock(paths.rangeStream), false), data(3, grpcMessage(""), true));
+  client.send(headers(3, grpcBlock(PATHS.rangeStream), false), data(3, grpcMessage(""), true));
   rig.settle();
-  const [unary, stream] = rig.service.tokens;
+  const [unary, stream] = rig.service.callIds;
   assert.ok(unary !== undefined && stream !== undefined);
   rig.service.sink.finish(unary, Code.invalidArgument, "naïve 100%");
   rig.service.send(stream, "one");
@@ -86,7 +87,7 @@ const refusals: readonly [name: string, block: Uint8Array, outcome: string][] = 
     encodeConstantBlock([
       [":method", "POST"],
       [":scheme", "http"],
-      [":path", paths.range],
+      [":path", PATHS.range],
       [":authority", "x"],
       ["content-type", "application/json"],
     ]),
@@ -97,7 +98,7 @@ const refusals: readonly [name: string, block: Uint8Array, outcome: string][] = 
     encodeConstantBlock([
       [":method", "PUT"],
       [":scheme", "http"],
-      [":path", paths.range],
+      [":path", PATHS.range],
       [":authority", "x"],
       ["content-type", "application/grpc"],
     ]),
@@ -112,32 +113,32 @@ const refusals: readonly [name: string, block: Uint8Array, outcome: string][] = 
   ["no method", grpcBlock("/a"), '[] 12 malformed method name: "/a"'],
   [
     "bad timeout",
-    grpcBlock(paths.range, ["grpc-timeout", "5x"]),
+    grpcBlock(PATHS.range, ["grpc-timeout", "5x"]),
     '400 [] 13 malformed grpc-timeout: transport: timeout unit is not recognized: "5x"',
   ],
-  ["no time", grpcBlock(paths.range, ["grpc-timeout", "0m"]), "[] 4 context deadline exceeded"],
+  ["no time", grpcBlock(PATHS.range, ["grpc-timeout", "0m"]), "[] 4 context deadline exceeded"],
   // etcd gives one of two errors, or even succeeds: its timer races with its handler.
-  ["little time", grpcBlock(paths.range, ["grpc-timeout", "1u"]), "[] 4 context deadline exceeded"],
+  ["little time", grpcBlock(PATHS.range, ["grpc-timeout", "1u"]), "[] 4 context deadline exceeded"],
   [
     "bad binary metadata",
-    grpcBlock(paths.range, ["x-bin", "a"]),
+    grpcBlock(PATHS.range, ["x-bin", "a"]),
     '400 [] 13 malformed binary metadata "a" in header "x-bin": ' +
       "illegal base64 data at input byte 0",
   ],
   [
     "unknown encoding",
-    grpcBlock(paths.range, ["grpc-encoding", "br"]),
+    grpcBlock(PATHS.range, ["grpc-encoding", "br"]),
     '[] 12 grpc: Decompressor is not installed for grpc-encoding "br"',
   ],
   [
     "bad version of a stream",
-    grpcBlock(paths.rangeStream, ["client-api-version", "\xff"]),
+    grpcBlock(PATHS.rangeStream, ["client-api-version", "\xff"]),
     "[] 3 etcdserver: invalid client api version",
   ],
 ];
 
 test("requests that become no call", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const client = rig.client();
   refusals.forEach(([name, block, expected], i) => {
     const id = 4 * i + 1;
@@ -152,9 +153,9 @@ test("requests that become no call", () => {
 });
 
 test("broken bodies of calls with one request message", () => {
-  const big = new DoorRig({ maxMessageBytes: 100 });
+  const big = new ServerRig({ maxMessageBytes: 100 });
   const client = big.client();
-  const stream = grpcBlock(paths.rangeStream);
+  const stream = grpcBlock(PATHS.rangeStream);
   const send = (id: number, block: Uint8Array, body: Uint8Array): string => {
     client.send(headers(id, block, false), data(id, body, true));
     big.settle();
@@ -197,14 +198,14 @@ test("broken bodies of calls with one request message", () => {
     client.outcome(21),
     "[] 8 grpc: received message larger than max (256 vs. 100) reset 0",
   );
-  assert.equal(big.door.calls, 1);
+  assert.equal(big.server.calls, 1);
 });
 
 test("gzip: requests are unpacked within the limit, replies packed likewise", () => {
-  const rig = new DoorRig({ maxMessageBytes: 1000 });
-  rig.service.onRequest = (_id, token, message) => rig.service.reply(token, message);
+  const rig = new ServerRig({ maxMessageBytes: 1000 });
+  rig.service.onRequest = (_id, callId, message) => rig.service.reply(callId, message);
   const client = rig.client();
-  const block = grpcBlock(paths.range, ["grpc-encoding", "gzip"], ["grpc-accept-encoding", "gzip"]);
+  const block = grpcBlock(PATHS.range, ["grpc-encoding", "gzip"], ["grpc-accept-encoding", "gzip"]);
   const send = (id: number, body: Uint8Array): string => {
     client.send(headers(id, block, false), data(id, body, true));
     rig.settle();
@@ -232,32 +233,32 @@ test("gzip: requests are unpacked within the limit, replies packed likewise", ()
 });
 
 test("several messages at once: in one frame, packed one by one for who wants that", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const client = rig.client();
   const accepts = ["grpc-accept-encoding", "gzip"] as const;
-  const packed = grpcBlock(paths.watch, ["grpc-encoding", "gzip"], accepts);
-  client.send(headers(1, grpcBlock(paths.watch), false), headers(3, packed, false));
+  const packed = grpcBlock(PATHS.watch, ["grpc-encoding", "gzip"], accepts);
+  client.send(headers(1, grpcBlock(PATHS.watch), false), headers(3, packed, false));
   rig.settle();
   const framed = Buffer.concat(["one", "", "three"].map((text) => grpcMessage(text)));
   const bytes = Buffer.concat([Buffer.alloc(7), framed, Buffer.alloc(7)]);
-  const { sink, tokens } = rig.service;
-  for (const token of tokens) sink.sendFramed!(token, bytes, 7, 7 + framed.length, 3);
+  const { sink, callIds } = rig.service;
+  for (const callId of callIds) sink.sendFramed!(callId, bytes, 7, 7 + framed.length, 3);
   rig.settle();
   assert.equal(client.outcome(1), "[one,,three] - open");
   assert.equal(client.streams.get(1)!.body.length, 1);
   assert.match(client.outcome(3), /^\[z:.*,,z:.*\] - open$/s);
   assert.match(rig.metrics(), /msg_sent_total\{[^}]*Watch[^}]*\} 6/);
-  rig.service.sink.finish(tokens[0]!, Code.ok, "");
-  assert.equal(sink.sendFramed!(tokens[0]!, bytes, 7, 20, 3), true, "a call that is no more");
+  rig.service.sink.finish(callIds[0]!, Code.ok, "");
+  assert.equal(sink.sendFramed!(callIds[0]!, bytes, 7, 20, 3), true, "a call that is no more");
 });
 
 test("metadata, remote address, reply content type", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const client = rig.client();
   const block = encodeConstantBlock([
     [":method", "POST"],
     [":scheme", "http"],
-    [":path", paths.range],
+    [":path", PATHS.range],
     ["host", "x"],
     ["content-type", "application/grpc+proto"],
     ["token", "secret"],
@@ -269,29 +270,29 @@ test("metadata, remote address, reply content type", () => {
   ]);
   client.send(headers(1, block, false), data(1, grpcMessage("q"), true));
   rig.settle();
-  const [token = -1] = rig.service.tokens;
+  const [callId = -1] = rig.service.callIds;
   const { sink } = rig.service;
   const keys = ["token", "trace-bin", "padded-bin", "hasleader", "client-api-version", "nope"];
   assert.deepEqual(
-    keys.map((key) => sink.metadata(token, key)),
+    keys.map((key) => sink.metadata(callId, key)),
     ["secret", "\u0001\u0002", "\u0001", "true", "3.7", undefined],
   );
-  assert.equal(sink.remoteAddress(token), "client:1");
-  rig.service.reply(token, "r");
+  assert.equal(sink.remoteAddress(callId), "client:1");
+  rig.service.reply(callId, "r");
   rig.settle();
   assert.equal(client.streams.get(1)?.headers["content-type"], "application/grpc+proto");
-  assert.equal(sink.metadata(token, "token"), undefined);
-  assert.equal(sink.remoteAddress(token), "");
+  assert.equal(sink.metadata(callId, "token"), undefined);
+  assert.equal(sink.remoteAddress(callId), "");
 });
 
 test("client and bidirectional streams", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const { service } = rig;
   const client = rig.client();
   const messages = Buffer.concat([grpcMessage("a"), grpcMessage("bc"), grpcMessage("d")]);
-  client.send(headers(1, grpcBlock(paths.collect), false));
+  client.send(headers(1, grpcBlock(PATHS.collect), false));
   client.send(data(1, messages.subarray(0, 9), false), data(1, messages.subarray(9), true));
-  client.send(headers(3, grpcBlock(paths.watch), false), data(3, grpcMessage("w"), false));
+  client.send(headers(3, grpcBlock(PATHS.watch), false), data(3, grpcMessage("w"), false));
   rig.settle();
   assert.deepEqual(service.events, [
     "open 0 2",
@@ -302,7 +303,7 @@ test("client and bidirectional streams", () => {
     "open 1 3",
     "message 1 w",
   ]);
-  const [collect = -1, watch = -1] = service.tokens;
+  const [collect = -1, watch = -1] = service.callIds;
   service.reply(collect, "sum");
   service.send(watch, "created");
   rig.settle();
@@ -317,9 +318,9 @@ test("client and bidirectional streams", () => {
   rig.settle();
   assert.equal(client.outcome(3), "[created,event] 0");
   // The server ends first: a status, then a reset without error; what still arrives is dropped.
-  client.send(headers(5, grpcBlock(paths.watch), false), data(5, grpcMessage("x"), false));
+  client.send(headers(5, grpcBlock(PATHS.watch), false), data(5, grpcMessage("x"), false));
   rig.settle();
-  service.sink.finish(service.tokens[2] ?? -1, Code.unavailable, "etcdserver: no leader");
+  service.sink.finish(service.callIds[2] ?? -1, Code.unavailable, "etcdserver: no leader");
   client.send(data(5, grpcMessage("y"), false));
   rig.settle();
   assert.equal(client.outcome(5), "[] 14 etcdserver: no leader reset 0");
@@ -328,9 +329,9 @@ test("client and bidirectional streams", () => {
 });
 
 test("what is read before a bad version is refused", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const client = rig.client();
-  const send = (id: number, body: Uint8Array, path: string = paths.range): string => {
+  const send = (id: number, body: Uint8Array, path: string = PATHS.range): string => {
     const block = grpcBlock(path, ["client-api-version", "\xff"]);
     client.send(headers(id, block, false), data(id, body, true));
     rig.settle();
@@ -340,14 +341,14 @@ test("what is read before a bad version is refused", () => {
   assert.equal(send(1, grpcMessage("a")), refused);
   assert.equal(send(3, new Uint8Array()), "[] 2 EOF");
   assert.equal(send(5, Uint8Array.of(0, 0, 0, 0, 9)), "[] 2 unexpected EOF");
-  assert.equal(send(7, new Uint8Array(), paths.rangeStream), `${refused} reset 0`);
+  assert.equal(send(7, new Uint8Array(), PATHS.rangeStream), `${refused} reset 0`);
   assert.deepEqual(rig.service.events, []);
 });
 
 test("a body cut off in its prefix is no message", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const client = rig.client();
-  const stream = grpcBlock(paths.rangeStream);
+  const stream = grpcBlock(PATHS.rangeStream);
   client.send(headers(1, stream, false), data(1, Uint8Array.of(0, 0), true));
   client.send(headers(3, stream, false), data(3, Uint8Array.of(0, 0, 0, 0, 9), true));
   rig.settle();
@@ -356,9 +357,9 @@ test("a body cut off in its prefix is no message", () => {
 });
 
 test("a stream that ends inside a message", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const client = rig.client();
-  client.send(headers(1, grpcBlock(paths.watch), false));
+  client.send(headers(1, grpcBlock(PATHS.watch), false));
   client.send(data(1, grpcMessage("whole"), false), data(1, Uint8Array.of(0, 0, 0, 0, 9), true));
   rig.settle();
   assert.equal(client.outcome(1), "[] 13 unexpected EOF");
@@ -366,13 +367,13 @@ test("a stream that ends inside a message", () => {
 });
 
 test("cancelled by reset, by loss of the connection, by deadline", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const { service } = rig;
   const client = rig.client();
-  const timed = grpcBlock(paths.range, ["grpc-timeout", "50m"]);
+  const timed = grpcBlock(PATHS.range, ["grpc-timeout", "50m"]);
   client.send(headers(1, range, false), data(1, grpcMessage("a"), true), rstStream(1, 8));
   client.send(headers(3, timed, false), data(3, grpcMessage("b"), true));
-  client.send(headers(5, grpcBlock(paths.watch, ["grpc-timeout", "1S"]), false));
+  client.send(headers(5, grpcBlock(PATHS.watch, ["grpc-timeout", "1S"]), false));
   client.send(headers(7, timed, false));
   rig.settle();
   assert.deepEqual(service.events, ["request 0 a", "cancel 0", "request 1 b", "open 2 3"]);
@@ -382,25 +383,25 @@ test("cancelled by reset, by loss of the connection, by deadline", () => {
   assert.equal(client.outcome(3), "[] 4 context deadline exceeded");
   assert.equal(client.outcome(7), "[] 4 context deadline exceeded reset 0");
   assert.equal(service.events.at(-1), "cancel 1");
-  service.send(service.tokens[2] ?? -1, "part");
+  service.send(service.callIds[2] ?? -1, "part");
   rig.run(1000);
   assert.equal(client.outcome(5), "[part] 4 context deadline exceeded reset 0");
   assert.equal(service.events.at(-1), "cancel 2");
   client.send(headers(9, range, false), data(9, grpcMessage("c"), true));
-  client.send(headers(11, grpcBlock(paths.watch), false));
+  client.send(headers(11, grpcBlock(PATHS.watch), false));
   rig.settle();
   client.socket.destroy();
   rig.settle();
   assert.deepEqual(service.events.slice(-2).sort(), ["cancel 3", "cancel 4"]);
-  assert.equal(rig.door.connections, 0);
-  assert.equal(rig.door.calls, 0);
+  assert.equal(rig.server.connections, 0);
+  assert.equal(rig.server.calls, 0);
 });
 
 test("no timer runs without deadlines and connections", () => {
-  const rig = new DoorRig();
-  rig.service.onRequest = (_id, token) => rig.service.reply(token, "");
+  const rig = new ServerRig();
+  rig.service.onRequest = (_id, callId) => rig.service.reply(callId, "");
   const client = rig.client();
-  const timed = grpcBlock(paths.range, ["grpc-timeout", "5S"]);
+  const timed = grpcBlock(PATHS.range, ["grpc-timeout", "5S"]);
   client.send(headers(1, timed, false), data(1, grpcMessage("b"), true));
   rig.settle();
   client.socket.end();
@@ -410,16 +411,16 @@ test("no timer runs without deadlines and connections", () => {
 });
 
 test("counters by method, code and client version; lazy services on use", () => {
-  const rig = new DoorRig();
-  rig.service.onRequest = (_id, token, message) => {
-    if (message === "bad") rig.service.sink.finish(token, Code.notFound, "no");
-    else rig.service.reply(token, "yes");
+  const rig = new ServerRig();
+  rig.service.onRequest = (_id, callId, message) => {
+    if (message === "bad") rig.service.sink.finish(callId, Code.notFound, "no");
+    else rig.service.reply(callId, "yes");
   };
   const client = rig.client();
-  const versioned = grpcBlock(paths.range, ["client-api-version", "3.7"]);
+  const versioned = grpcBlock(PATHS.range, ["client-api-version", "3.7"]);
   client.send(headers(1, versioned, false), data(1, grpcMessage("good"), true));
   client.send(headers(3, range, false), data(3, grpcMessage("bad"), true));
-  client.send(headers(5, grpcBlock(paths.watch), false), data(5, grpcMessage("w"), false));
+  client.send(headers(5, grpcBlock(PATHS.watch), false), data(5, grpcMessage("w"), false));
   rig.settle();
   const shown = rig.metrics();
   const labels = 'grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary"';
@@ -446,7 +447,7 @@ test("counters by method, code and client version; lazy services on use", () => 
 });
 
 test("plain requests over HTTP/2 are answered by the HTTP side", () => {
-  const rig = new DoorRig({}, (request, respond) => {
+  const rig = new ServerRig({}, (request, respond) => {
     const text = `${request.method} ${request.path} ${request.authority}`;
     rig.clock.defer(() => respond(200, "text/plain", Buffer.from(text)));
   });
@@ -473,13 +474,13 @@ test("plain requests over HTTP/2 are answered by the HTTP side", () => {
 });
 
 test("shutdown lets calls end, close does not", () => {
-  const rig = new DoorRig();
+  const rig = new ServerRig();
   const client = rig.client();
   const idle = rig.client();
   client.send(headers(1, range, false), data(1, grpcMessage("q"), true));
   rig.settle();
   let drained = false;
-  rig.door.shutdown(() => {
+  rig.server.shutdown(() => {
     drained = true;
   });
   rig.run(6000);
@@ -487,7 +488,7 @@ test("shutdown lets calls end, close does not", () => {
   assert.equal(idle.closed, true);
   assert.equal(client.closed, false);
   assert.equal(drained, false);
-  rig.service.reply(rig.service.tokens[0] ?? -1, "done");
+  rig.service.reply(rig.service.callIds[0] ?? -1, "done");
   rig.run(6000);
   assert.equal(client.outcome(1), "[done] 0");
   assert.equal(client.closed, true);

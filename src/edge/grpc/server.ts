@@ -1,9 +1,9 @@
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
 import { ConnectionSocketSide, type ConnectionOwner, GrpcConnection } from "./connection.ts";
-import { DoorCore, type GrpcDoorOptions } from "./core.ts";
+import { ServerCore, type GrpcServerOptions } from "./core.ts";
 import type { GrpcCounters } from "./counters.ts";
-import { tickMs, unreadFactor } from "./limits.ts";
+import { TICK_MS, UNREAD_FACTOR } from "./limits.ts";
 import { Replies } from "./replies.ts";
 import { Requests } from "./requests.ts";
 
@@ -11,19 +11,19 @@ import { Requests } from "./requests.ts";
  * Serves an RPC service to HTTP/2 connections that others have accepted. Memory is limited by
  * `limits`; no input makes it throw.
  */
-export class GrpcDoor implements ConnectionOwner {
-  readonly core: DoorCore;
+export class GrpcServer implements ConnectionOwner {
+  readonly core: ServerCore;
   readonly replies: Replies;
   readonly requests: Requests;
   readonly #connections = new Set<GrpcConnection>();
   #ticking: TimerHandle | null = null;
-  #isRelieving = false;
+  #isShedding = false;
   #stopping = false;
   #drained: (() => void) | null = null;
 
   /** The service sends its replies to this door from now on. */
-  constructor(options: GrpcDoorOptions) {
-    this.core = new DoorCore(options, (call) => this.requests.expired(call));
+  constructor(options: GrpcServerOptions) {
+    this.core = new ServerCore(options, (call) => this.requests.expired(call));
     this.replies = new Replies(this.core);
     this.requests = new Requests(this.core, this.replies);
     options.service.bind(this.replies);
@@ -61,7 +61,7 @@ export class GrpcDoor implements ConnectionOwner {
     }
     const connection = new GrpcConnection(this, socket);
     this.#connections.add(connection);
-    this.#ticking ??= this.core.clock.startTimer(tickMs, this.#tick);
+    this.#ticking ??= this.core.clock.startTimer(TICK_MS, this.#tick);
     connection.touch();
     return new ConnectionSocketSide(connection);
   }
@@ -89,21 +89,21 @@ export class GrpcDoor implements ConnectionOwner {
     this.#checkDrained();
   }
 
-  relieve(): void {
-    if (this.#isRelieving) return;
-    this.#isRelieving = true;
+  shedLoad(): void {
+    if (this.#isShedding) return;
+    this.#isShedding = true;
     // Not now: somebody may be in the midst of answering all of them.
-    this.core.clock.defer(this.#relieve);
+    this.core.clock.defer(this.#shedLoad);
   }
 
   /**
    * Closes those connections that leave most unread. Output that this door has not sent yet does
    * not count: a large event for thousands of watchers takes many turns.
    */
-  readonly #relieve = (): void => {
+  readonly #shedLoad = (): void => {
     const { core } = this;
     const { memoryBytes } = core.limits;
-    const mostBytes = memoryBytes * unreadFactor;
+    const mostBytes = memoryBytes * UNREAD_FACTOR;
     const refused: [bytes: number, connection: GrpcConnection][] = [];
     let leftBytes = 0;
     for (const connection of this.#connections) {
@@ -111,7 +111,7 @@ export class GrpcDoor implements ConnectionOwner {
       if (bytes > 0) refused.push([bytes, connection]);
       leftBytes += bytes;
     }
-    this.#isRelieving = false;
+    this.#isShedding = false;
     if (leftBytes > mostBytes) {
       refused.sort(([a], [b]) => b - a);
       for (const [bytes, connection] of refused) {
@@ -122,7 +122,7 @@ export class GrpcDoor implements ConnectionOwner {
       }
     }
     // The rest is offered to its readers in the next turns, and they may not take it.
-    if (core.unreadBytes > mostBytes) this.relieve();
+    if (core.unreadBytes > mostBytes) this.shedLoad();
   };
 
   #checkDrained(): void {
@@ -136,6 +136,6 @@ export class GrpcDoor implements ConnectionOwner {
     this.#ticking = null;
     const nowMs = this.core.clock.monotonicMs();
     for (const connection of [...this.#connections]) connection.tick(nowMs);
-    if (this.#connections.size > 0) this.#ticking = this.core.clock.startTimer(tickMs, this.#tick);
+    if (this.#connections.size > 0) this.#ticking = this.core.clock.startTimer(TICK_MS, this.#tick);
   };
 }

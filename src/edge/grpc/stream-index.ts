@@ -4,9 +4,9 @@ import type { Call } from "./call.ts";
  * Places at the start. The ids of a client's streams rise by two, so neighbours get different
  * places.
  */
-const placesFirst = 16;
+const PLACES_FIRST = 16;
 /** Most places. When two calls would need the same one, the older call goes into a map. */
-const placesMost = 4096;
+const PLACES_MOST = 4096;
 
 /**
  * The live calls of one connection by stream id. The place of a call is some bits of its id, so a
@@ -15,8 +15,8 @@ const placesMost = 4096;
  * Invariant: a call is in its place or in `#elsewhere`, never in both.
  */
 export class StreamIndex {
-  #places: (Call | null)[] = new Array<Call | null>(placesFirst).fill(null);
-  #mask = placesFirst - 1;
+  #places: (Call | null)[] = new Array<Call | null>(PLACES_FIRST).fill(null);
+  #mask = PLACES_FIRST - 1;
   readonly #elsewhere = new Map<number, Call>();
   #size = 0;
 
@@ -32,7 +32,7 @@ export class StreamIndex {
 
   /** Adds a call under its `streamId`, which must not be in the index. */
   add(call: Call): void {
-    if (++this.#size > this.#mask && this.#mask + 1 < placesMost) this.#grow();
+    if (++this.#size > this.#mask && this.#mask + 1 < PLACES_MOST) this.#grow();
     this.#put(call);
   }
 

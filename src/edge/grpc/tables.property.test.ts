@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { plainHeaderBlock } from "../../wire/grpc/reply-blocks.ts";
+import { PLAIN_HEADER_BLOCK } from "../../wire/grpc/reply-blocks.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { Call } from "./call.ts";
 import { CallTable } from "./call-table.ts";
@@ -21,7 +21,7 @@ test("stream index: like a map, whatever lives how long", () => {
         let nextId = 1;
         for (const pick of picks) {
           if (pick < 30) {
-            const call = new Call(0, 0, plainHeaderBlock);
+            const call = new Call(0, 0, PLAIN_HEADER_BLOCK);
             // Ids only rise, with gaps of any size.
             nextId += 2 * (pick < 3 ? 1 + pick * 500 : 1);
             call.streamId = nextId;
@@ -60,7 +60,7 @@ test("deadlines: each fires once, not early and at most 16 ms late, unless remov
         firedMs.set(call, clock.monotonicMs());
       });
       const calls = rows.map(([delayMs, kind]) => {
-        const call = new Call(0, 0, plainHeaderBlock);
+        const call = new Call(0, 0, PLAIN_HEADER_BLOCK);
         deadlines.add(call, clock.monotonicMs() + delayMs);
         const dueMs = call.deadlineMs;
         if (kind === 0) clock.runFor(delayMs / 2);
@@ -87,15 +87,15 @@ test("tokens: never the same twice, dead ones find nothing", () => {
     assert.equal(table.take(), null);
     assert.equal(table.full, true);
     for (const call of calls) {
-      assert.ok(call !== null && !seen.has(call.token) && Number.isSafeInteger(call.token));
-      seen.add(call.token);
+      assert.ok(call !== null && !seen.has(call.callId) && Number.isSafeInteger(call.callId));
+      seen.add(call.callId);
       call.connection = someConnection;
-      assert.equal(table.find(call.token), call);
+      assert.equal(table.find(call.callId), call);
     }
     for (const call of calls) {
-      const token = call?.token ?? -1;
+      const callId = call?.callId ?? -1;
       table.release(call!);
-      assert.equal(table.find(token), null);
+      assert.equal(table.find(callId), null);
     }
   }
   assert.equal(table.find(0), null);
@@ -109,7 +109,7 @@ test("a record whose tokens are used up is not used again", () => {
   const call = table.take();
   assert.ok(call !== null);
   call.connection = someConnection;
-  call.token = 2 ** 53 - 2 ** 20 + call.slot;
+  call.callId = 2 ** 53 - 2 ** 20 + call.slot;
   table.release(call);
   const next = table.take();
   assert.ok(next !== null && next !== call && next.slot !== call.slot);
@@ -120,7 +120,7 @@ test("deadlines: a near one does not wait for the timer of a far one", () => {
   const fired: number[] = [];
   const deadlines = new Deadlines(clock, (call) => fired.push(call.streamId));
   for (const delayMs of [5000, 20]) {
-    const call = new Call(0, 0, plainHeaderBlock);
+    const call = new Call(0, 0, PLAIN_HEADER_BLOCK);
     call.streamId = delayMs;
     deadlines.add(call, clock.monotonicMs() + delayMs);
     clock.runFor(36);

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Token } from "../../rpc/rpc.ts";
+import type { CallId } from "../../rpc/rpc.ts";
 import { data, headers, windowUpdate } from "../../wire/h2/testing/raw-frames.ts";
 import { grpcBlock, grpcMessage, type RawClient } from "../testing/raw-client.ts";
-import { DoorRig } from "../testing/rig.ts";
-import { paths } from "../testing/stub-service.ts";
+import { ServerRig } from "../testing/rig.ts";
+import { PATHS } from "../testing/stub-service.ts";
 
 const MEMORY_BYTES = 1_000_000;
 const CLIENTS = 20;
@@ -16,7 +16,7 @@ const KERNEL_BYTES = 1_000_000;
 const id = (i: number): number => 2 * i + 1;
 
 /** Clients that ask, and read nothing, but for the last one. */
-function clientsOf(rig: DoorRig, path: string): RawClient[] {
+function clientsOf(rig: ServerRig, path: string): RawClient[] {
   const clients = Array.from({ length: CLIENTS }, () => rig.client(noWindow));
   const reader = rig.client();
   for (const client of [...clients, reader]) {
@@ -29,30 +29,30 @@ function clientsOf(rig: DoorRig, path: string): RawClient[] {
   return [...clients, reader];
 }
 
-const cases: readonly [string, string, (rig: DoorRig, token: Token) => void][] = [
+const cases: readonly [string, string, (rig: ServerRig, callId: CallId) => void][] = [
   [
     "replies to calls that were taken while there was room",
-    paths.range,
-    (rig, token) => rig.service.reply(token, "x".repeat(REPLY_BYTES)),
+    PATHS.range,
+    (rig, callId) => rig.service.reply(callId, "x".repeat(REPLY_BYTES)),
   ],
   [
     "what is sent to streams that stand still",
-    paths.watch,
-    (rig, token) => void rig.service.send(token, "x".repeat(REPLY_BYTES)),
+    PATHS.watch,
+    (rig, callId) => void rig.service.send(callId, "x".repeat(REPLY_BYTES)),
   ],
 ];
 
 for (const [name, path, answer] of cases) {
   test(`${name}: those who leave most unread are cut off, and nobody else`, () => {
-    const rig = new DoorRig({ memoryBytes: MEMORY_BYTES });
+    const rig = new ServerRig({ memoryBytes: MEMORY_BYTES });
     const clients = clientsOf(rig, path);
     const reader = clients.pop()!;
-    assert.equal(rig.service.tokens.length, CLIENTS * CALLS + 1, "all were taken");
+    assert.equal(rig.service.callIds.length, CLIENTS * CALLS + 1, "all were taken");
     let mostBytes = 0;
-    for (const [at, token] of [...rig.service.tokens].entries()) {
-      answer(rig, token);
+    for (const [at, callId] of [...rig.service.callIds].entries()) {
+      answer(rig, callId);
       if (at % CALLS === 0) rig.settle();
-      mostBytes = Math.max(mostBytes, rig.door.memoryUsedBytes);
+      mostBytes = Math.max(mostBytes, rig.server.memoryUsedBytes);
     }
     rig.settle();
     // There is room for those of a turn, and for the calls themselves.
@@ -63,39 +63,39 @@ for (const [name, path, answer] of cases) {
     for (const client of clients) client.socket.destroy();
     reader.socket.destroy();
     rig.settle();
-    assert.equal(rig.door.memoryUsedBytes, 0);
-    assert.equal(rig.door.core.unreadBytes, 0);
+    assert.equal(rig.server.memoryUsedBytes, 0);
+    assert.equal(rig.server.core.unreadBytes, 0);
   });
 }
 
 test("who reads all is not cut off for what the door itself has not sent yet", () => {
-  const rig = new DoorRig({ memoryBytes: MEMORY_BYTES });
+  const rig = new ServerRig({ memoryBytes: MEMORY_BYTES });
   const clients = Array.from({ length: CLIENTS }, () => rig.client([4, WINDOW_BYTES]));
   for (const client of clients) {
     client.server.capacityBytes = KERNEL_BYTES;
     client.send(windowUpdate(0, WINDOW_BYTES));
     for (let i = 0; i < CALLS; i++) {
-      client.send(headers(id(i), grpcBlock(paths.range), false));
+      client.send(headers(id(i), grpcBlock(PATHS.range), false));
       client.send(data(id(i), grpcMessage("q"), true));
     }
   }
   rig.settle();
   const text = "x".repeat(REPLY_BYTES);
   // More than a turn's slice for each connection.
-  for (const token of [...rig.service.tokens]) rig.service.reply(token, text);
+  for (const callId of [...rig.service.callIds]) rig.service.reply(callId, text);
   rig.settle();
   for (const client of clients) {
     assert.equal(client.closed, false);
     for (let i = 0; i < CALLS; i++) assert.equal(client.outcome(id(i)), `[${text}] 0`);
   }
-  assert.equal(rig.door.core.unreadBytes, 0);
+  assert.equal(rig.server.core.unreadBytes, 0);
 });
 
 /** A client that was sent 400 KB, too few to fill its socket, and has then read them. */
-function lateReader(): { rig: DoorRig; client: RawClient; slabsOut: Set<Uint8Array> } {
-  const rig = new DoorRig();
+function lateReader(): { rig: ServerRig; client: RawClient; slabsOut: Set<Uint8Array> } {
+  const rig = new ServerRig();
   const slabsOut = new Set<Uint8Array>();
-  const { slabs } = rig.door.core;
+  const { slabs } = rig.server.core;
   const [take, give] = [slabs.take.bind(slabs), slabs.give.bind(slabs)];
   slabs.take = (bytes) => {
     const slab = take(bytes);
@@ -109,15 +109,15 @@ function lateReader(): { rig: DoorRig; client: RawClient; slabsOut: Set<Uint8Arr
   const client = rig.client([4, WINDOW_BYTES]);
   client.server.capacityBytes = 0;
   client.server.highWaterBytes = KERNEL_BYTES;
-  rig.service.onRequest = (_method, token) => rig.service.reply(token, "x".repeat(400_000));
+  rig.service.onRequest = (_method, callId) => rig.service.reply(callId, "x".repeat(400_000));
   client.send(windowUpdate(0, WINDOW_BYTES));
   ask(rig, client, 1);
   return { rig, client, slabsOut };
 }
 
-function ask(rig: DoorRig, client: RawClient, streamId: number): void {
+function ask(rig: ServerRig, client: RawClient, streamId: number): void {
   client.socket.pause();
-  client.send(headers(streamId, grpcBlock(paths.range), false));
+  client.send(headers(streamId, grpcBlock(PATHS.range), false));
   client.send(data(streamId, grpcMessage("q"), true));
   rig.settle();
   client.socket.resume();

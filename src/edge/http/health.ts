@@ -20,7 +20,7 @@ const nonLearner: Check = (source, done) =>
   done(source.isLearner() ? "not supported for learner" : null);
 
 /** The checks of each endpoint, as in etcd. */
-const endpoints: Readonly<Record<string, ReadonlyMap<string, Check>>> = {
+const ENDPOINTS: Readonly<Record<string, ReadonlyMap<string, Check>>> = {
   livez: new Map([["serializable_read", readSerializable]]),
   readyz: new Map<string, Check>([
     ["data_corruption", dataCorruption],
@@ -81,7 +81,7 @@ export class Health {
   /** Answers `/livez`, `/livez/CHECK`, `/readyz` and `/readyz/CHECK`; other paths get 404. */
   probe(path: string, query: URLSearchParams, respond: Respond): void {
     const [, type = "", name, ...rest] = path.split("/");
-    const checks = endpoints[type];
+    const checks = ENDPOINTS[type];
     if (checks === undefined || rest.length > 0) return respond(notFound());
     if (name === undefined) {
       const excluded = query.getAll("exclude");

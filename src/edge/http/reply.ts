@@ -1,6 +1,6 @@
 import type { HttpReply } from "../../platform/http.ts";
 
-const plainText = "text/plain; charset=utf-8";
+const PLAIN_TEXT = "text/plain; charset=utf-8";
 
 /**
  * A reply as Go's `http.Error` makes it: plain text with a line end, and the header that keeps
@@ -10,7 +10,7 @@ export function errorReply(status: number, text: string): HttpReply {
   return {
     status,
     headers: [
-      ["Content-Type", plainText],
+      ["Content-Type", PLAIN_TEXT],
       ["X-Content-Type-Options", "nosniff"],
     ],
     body: `${text}\n`,
@@ -19,7 +19,7 @@ export function errorReply(status: number, text: string): HttpReply {
 
 /** A reply 200 with plain text. */
 export function textReply(body: string): HttpReply {
-  return { status: 200, headers: [["Content-Type", plainText]], body };
+  return { status: 200, headers: [["Content-Type", PLAIN_TEXT]], body };
 }
 
 /** A reply in JSON, without a line end. */
@@ -38,7 +38,7 @@ export function notFound(): HttpReply {
   return errorReply(404, "404 page not found");
 }
 
-const htmlEntities: Readonly<Record<string, string>> = {
+const HTML_ENTITIES: Readonly<Record<string, string>> = {
   "&": "&amp;",
   "<": "&lt;",
   ">": "&gt;",
@@ -51,6 +51,6 @@ export function redirect(location: string, method: string): HttpReply {
   const headers: [string, string][] = [["Location", location]];
   if (method !== "GET" && method !== "HEAD") return { status: 307, headers, body: "" };
   headers.push(["Content-Type", "text/html; charset=utf-8"]);
-  const link = location.replace(/[&<>"']/g, (sign) => htmlEntities[sign]!);
+  const link = location.replace(/[&<>"']/g, (sign) => HTML_ENTITIES[sign]!);
   return { status: 307, headers, body: `<a href="${link}">Temporary Redirect</a>.\n\n` };
 }

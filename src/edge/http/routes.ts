@@ -5,9 +5,8 @@ import type { HealthSource, Versions } from "./health-source.ts";
 import { errorReply, jsonReply, methodNotAllowed, notFound, redirect } from "./reply.ts";
 
 /** The content type of Prometheus' text format, as its Go client writes it. */
-const metricsContentType = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
+const METRICS_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
 
-/** Options of `HttpRoutes`. */
 export interface HttpRoutesOptions {
   readonly source: HealthSource;
   readonly versions: () => Versions;
@@ -106,7 +105,7 @@ export class HttpRoutes {
 
   #metrics(acceptEncoding: string): HttpReply {
     const text = this.#options.exposeMetrics();
-    const headers: [string, string][] = [["Content-Type", metricsContentType]];
+    const headers: [string, string][] = [["Content-Type", METRICS_CONTENT_TYPE]];
     if (!/(^|,)\s*gzip\s*(;\s*q=(?!0(\.0*)?\s*(,|$))|,|$)/.test(acceptEncoding)) {
       return { status: 200, headers, body: text };
     }
@@ -126,7 +125,7 @@ function cleanPath(path: string): string {
   return `/${parts.join("/")}${path.endsWith("/") && parts.length > 0 ? "/" : ""}`;
 }
 
-const probePaths: ReadonlySet<string> = new Set([
+const PROBE_PATHS: ReadonlySet<string> = new Set([
   "/livez",
   "/livez/serializable_read",
   "/readyz",
@@ -137,7 +136,7 @@ const probePaths: ReadonlySet<string> = new Set([
 ]);
 
 function isProbe(path: string): boolean {
-  return probePaths.has(path);
+  return PROBE_PATHS.has(path);
 }
 
 function unknown(path: string, metricsOnly: boolean): HttpReply {

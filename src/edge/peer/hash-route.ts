@@ -9,10 +9,10 @@ import { encodeHashAnswer, readHashQuestion } from "../../service/maintenance/ha
 /** A request holds one number. */
 const QUESTION_BYTES_MAX = 4096;
 /**
- * With so many hashes under way, more than clients can ask for, members are refused: one that gave
+ * With so many hashes in flight, more than clients can ask for, members are refused: one that gave
  * up waiting asks again, and each walk through all keys would slow the others.
  */
-const UNDER_WAY_MAX = 2 * HASHES_MAX;
+const IN_FLIGHT_MAX = 2 * HASHES_MAX;
 /** etcd's callers look for these texts. */
 const REFUSALS = {
   compacted: "mvcc: required revision has been compacted",
@@ -35,7 +35,7 @@ export function serveHash(
       exchange.reply(...plainError(412, "cluster ID mismatch"));
     } else if (revision === null) {
       exchange.reply(...plainError(400, "error unmarshalling request"));
-    } else if (hashes.underWay >= UNDER_WAY_MAX) {
+    } else if (hashes.inFlight >= IN_FLIGHT_MAX) {
       exchange.reply(...plainError(503, "too many hashes are being computed"));
     } else {
       hashes.at(revision, (result) => {

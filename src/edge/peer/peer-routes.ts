@@ -17,7 +17,6 @@ import {
   wrongMethod,
 } from "../../consensus/transport/raft-routes.ts";
 
-/** Options of `PeerRoutes`. */
 export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly clusterId: bigint;
   readonly membership: Membership;

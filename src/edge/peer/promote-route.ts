@@ -1,6 +1,6 @@
 import { encodeMember } from "../../storage/schema/members.ts";
 import type { MemberChanges } from "../../service/cluster/member-changes.ts";
-import { WIRE_ERRORS } from "../../service/errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { Exchange } from "../../wire/http1/server.ts";
 import { plainError, wrongMethod } from "../../consensus/transport/raft-routes.ts";

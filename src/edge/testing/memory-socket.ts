@@ -2,10 +2,10 @@ import type { Clock } from "../../platform/clock.ts";
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
 
 /** Most bytes of one delivery, as one read of the operating system has them. */
-const chunkBytes = 64 * 1024;
+const CHUNK_BYTES = 64 * 1024;
 
 /** Fills bytes that the receiver was lent, once the call is over. */
-const scrub = 0xdb;
+const SCRUB = 0xdb;
 
 /**
  * One end of a connection in memory. What is written is copied, queued, and delivered to the other
@@ -102,7 +102,7 @@ export class MemorySocket implements ByteSocket {
       this.deliveredBytes += chunk.length;
       other.#handler.onData(chunk);
       // The bytes are only valid during the call; this finds code that keeps them.
-      chunk.fill(scrub);
+      chunk.fill(SCRUB);
     }
     if (this.#queuedBytes > 0) this.pump();
     if (this.#needDrain && !this.destroyed && this.queuedBytes() === 0) {
@@ -118,7 +118,7 @@ export class MemorySocket implements ByteSocket {
   /** Takes the next piece from the queue. */
   #take(): Uint8Array {
     const pieces: Uint8Array[] = [];
-    let room = chunkBytes;
+    let room = CHUNK_BYTES;
     while (room > 0 && this.#first < this.#queue.length) {
       const piece = this.#queue[this.#first];
       const part = piece.subarray(0, room);

@@ -2,7 +2,7 @@ import type { Clock } from "../../platform/clock.ts";
 import { FrameType, readUint32 } from "../../wire/h2/frames.ts";
 import { HpackDecoder } from "../../wire/h2/hpack/decoder.ts";
 import { type FieldInput, encodeConstantBlock } from "../../wire/h2/hpack/encoder.ts";
-import { parseFrames, preface, type RawFrame, settings } from "../../wire/h2/testing/raw-frames.ts";
+import { parseFrames, PREFACE, type RawFrame, settings } from "../../wire/h2/testing/raw-frames.ts";
 import { type MemorySocket, socketPair } from "./memory-socket.ts";
 
 /** The header block of a gRPC request. */
@@ -64,7 +64,7 @@ export class RawClient {
 
   /** Sends the preface and SETTINGS with these pairs. */
   hello(...pairs: readonly (readonly [number, number])[]): void {
-    this.send(preface, settings(...pairs));
+    this.send(PREFACE, settings(...pairs));
   }
 
   send(...pieces: readonly Uint8Array[]): void {

@@ -4,33 +4,33 @@ import type { Logger } from "../../platform/logger.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { ClientPort } from "../client-port.ts";
 import type { PlainHandler } from "../grpc/core.ts";
-import { GrpcDoor } from "../grpc/server.ts";
+import { GrpcServer } from "../grpc/server.ts";
 import { type GrpcLimits, grpcLimits } from "../grpc/limits.ts";
 import { RawClient } from "./raw-client.ts";
 import { StubService } from "./stub-service.ts";
 import type { ByteSocket } from "../../platform/network.ts";
 
 /** A logger that drops everything. */
-export const silentLogger: Logger = {
+export const SILENT_LOGGER: Logger = {
   enabled: () => false,
   log: () => {},
-  with: () => silentLogger,
+  with: () => SILENT_LOGGER,
 };
 
 /** A gRPC door with a stub service, in memory and in virtual time. */
-export class DoorRig {
+export class ServerRig {
   readonly clock = new VirtualClock();
   readonly service = new StubService();
-  readonly door: GrpcDoor;
+  readonly server: GrpcServer;
   #accept: (socket: ByteSocket) => void = () => {};
 
   constructor(limits: Partial<GrpcLimits> = {}, plain?: PlainHandler) {
     const { clock, service } = this;
-    this.door = new GrpcDoor({
+    this.server = new GrpcServer({
       clock,
       service,
       gzip: new NodeGzip(),
-      logger: silentLogger,
+      logger: SILENT_LOGGER,
       limits: grpcLimits(limits),
       ...(plain === undefined ? {} : { plain }),
     });
@@ -43,7 +43,7 @@ export class DoorRig {
         },
         connect: () => {},
       },
-      http2: (socket) => this.door.accept(socket),
+      http2: (socket) => this.server.accept(socket),
     });
     port.listen({ kind: "unix", path: "memory" }, () => {});
   }
@@ -66,7 +66,7 @@ export class DoorRig {
   /** The metrics of the door as text. */
   metrics(): string {
     const registry = new MetricsRegistry();
-    this.door.counters.register(registry);
+    this.server.counters.register(registry);
     return registry.expose();
   }
 

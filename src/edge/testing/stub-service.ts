@@ -1,7 +1,7 @@
-import type { ByteSource, ReplySink, RpcMethod, RpcService, Token } from "../../rpc/rpc.ts";
+import type { ByteSource, ReplySink, RpcMethod, RpcService, CallId } from "../../rpc/rpc.ts";
 
 /** One method of each kind. */
-export const stubMethods: readonly RpcMethod[] = [
+export const STUB_METHODS: readonly RpcMethod[] = [
   { service: "etcdserverpb.KV", name: "Range", kind: "unary" },
   { service: "etcdserverpb.KV", name: "RangeStream", kind: "serverStream" },
   { service: "test.Collector", name: "Collect", kind: "clientStream" },
@@ -9,8 +9,8 @@ export const stubMethods: readonly RpcMethod[] = [
   { service: "v3lockpb.Lock", name: "Lock", kind: "unary" },
 ];
 
-/** Paths of `stubMethods`. */
-export const paths = {
+/** Paths of `STUB_METHODS`. */
+export const PATHS = {
   range: "/etcdserverpb.KV/Range",
   rangeStream: "/etcdserverpb.KV/RangeStream",
   collect: "/test.Collector/Collect",
@@ -19,63 +19,63 @@ export const paths = {
 
 /** Records every call. A test answers through `sink`, or sets `onRequest` and the like. */
 export class StubService implements RpcService {
-  readonly methods = stubMethods;
+  readonly methods = STUB_METHODS;
   readonly events: string[] = [];
-  readonly tokens: Token[] = [];
+  readonly callIds: CallId[] = [];
   sink!: ReplySink;
-  onRequest: (methodId: number, token: Token, message: string) => void = () => {};
-  onMessage: (token: Token, message: string) => void = () => {};
-  onWritable: (token: Token) => void = () => {};
+  onRequest: (methodId: number, callId: CallId, message: string) => void = () => {};
+  onMessage: (callId: CallId, message: string) => void = () => {};
+  onWritable: (callId: CallId) => void = () => {};
 
   bind(sink: ReplySink): void {
     this.sink = sink;
   }
 
-  request(methodId: number, token: Token, bytes: Uint8Array, start: number, end: number): void {
+  request(methodId: number, callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const message = Buffer.from(bytes.subarray(start, end)).toString("latin1");
-    this.#note("request", token, message.length > 40 ? `${message.length} bytes` : message);
-    this.onRequest(methodId, token, message);
+    this.#note("request", callId, message.length > 40 ? `${message.length} bytes` : message);
+    this.onRequest(methodId, callId, message);
   }
 
-  open(methodId: number, token: Token): void {
-    this.#note("open", token, String(methodId));
+  open(methodId: number, callId: CallId): void {
+    this.#note("open", callId, String(methodId));
   }
 
-  message(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const message = Buffer.from(bytes.subarray(start, end)).toString("latin1");
-    this.#note("message", token, message.length > 40 ? `${message.length} bytes` : message);
-    this.onMessage(token, message);
+    this.#note("message", callId, message.length > 40 ? `${message.length} bytes` : message);
+    this.onMessage(callId, message);
   }
 
-  halfClose(token: Token): void {
-    this.#note("halfClose", token, "");
+  halfClose(callId: CallId): void {
+    this.#note("halfClose", callId, "");
   }
 
-  cancel(token: Token): void {
-    this.#note("cancel", token, "");
+  cancel(callId: CallId): void {
+    this.#note("cancel", callId, "");
   }
 
-  writable(token: Token): void {
-    this.#note("writable", token, "");
-    this.onWritable(token);
+  writable(callId: CallId): void {
+    this.#note("writable", callId, "");
+    this.onWritable(callId);
   }
 
   /** Replies with text. */
-  reply(token: Token, text: string): void {
+  reply(callId: CallId, text: string): void {
     const bytes = Buffer.from(text, "latin1");
-    this.sink.reply(token, bytes, 0, bytes.length);
+    this.sink.reply(callId, bytes, 0, bytes.length);
   }
 
   /** Sends text on a stream. */
-  send(token: Token, text: string): boolean {
+  send(callId: CallId, text: string): boolean {
     const bytes = Buffer.from(text, "latin1");
-    return this.sink.send(token, bytes, 0, bytes.length);
+    return this.sink.send(callId, bytes, 0, bytes.length);
   }
 
   /** Records an event. Tokens are numbered in the order in which they first appear. */
-  #note(what: string, token: Token, detail: string): void {
-    let number = this.tokens.indexOf(token);
-    if (number < 0) number = this.tokens.push(token) - 1;
+  #note(what: string, callId: CallId, detail: string): void {
+    let number = this.callIds.indexOf(callId);
+    if (number < 0) number = this.callIds.push(callId) - 1;
     this.events.push(`${what} ${number} ${detail}`.trimEnd());
   }
 }

@@ -6,29 +6,29 @@ import { MetricsRegistry } from "../../base/metrics/registry.ts";
 import type { Address } from "../../platform/network.ts";
 import type { RpcService } from "../../rpc/rpc.ts";
 import { ClientPort } from "../client-port.ts";
-import { GrpcDoor } from "../grpc/server.ts";
+import { GrpcServer } from "../grpc/server.ts";
 import { type GrpcLimits, grpcLimits } from "../grpc/limits.ts";
 import { plainOverHttp2 } from "../http/over-http2.ts";
 import { HttpRoutes } from "../http/routes.ts";
-import { silentLogger } from "./rig.ts";
+import { SILENT_LOGGER } from "./rig.ts";
 import { StubService } from "./stub-service.ts";
 
 /** A gRPC door with a stub service, and the HTTP routes, on a real port of this machine. */
-export interface Served {
+export interface TestServer {
   readonly address: Address;
   readonly port: number;
-  readonly door: GrpcDoor;
+  readonly server: GrpcServer;
   /** Closes everything. */
   close(): void;
 }
 
-const anyPort: Address = { kind: "tcp", host: "127.0.0.1", port: 0 };
+const ANY_PORT: Address = { kind: "tcp", host: "127.0.0.1", port: 0 };
 
 /** Serves a stub service until `close` is called. */
 export async function serve(
   limits: Partial<GrpcLimits> = {},
-  address: Address = anyPort,
-): Promise<Served & { readonly service: StubService }> {
+  address: Address = ANY_PORT,
+): Promise<TestServer & { readonly service: StubService }> {
   const service = new StubService();
   return { ...(await serveWith(service, limits, address)), service };
 }
@@ -37,8 +37,8 @@ export async function serve(
 export function serveWith(
   service: RpcService,
   limits: Partial<GrpcLimits> = {},
-  address: Address = anyPort,
-): Promise<Served> {
+  address: Address = ANY_PORT,
+): Promise<TestServer> {
   const clock = new NodeClock();
   const metrics = new MetricsRegistry();
   const gzip = new NodeGzip();
@@ -57,20 +57,20 @@ export function serveWith(
       return gzip.pack(bytes, 0, bytes.length);
     },
   });
-  const door = new GrpcDoor({
+  const server = new GrpcServer({
     clock,
     service,
     gzip,
-    logger: silentLogger,
+    logger: SILENT_LOGGER,
     limits: grpcLimits(limits),
     plain: plainOverHttp2((request, respond) => routes.handle(request, respond)),
   });
-  door.counters.register(metrics);
+  server.counters.register(metrics);
   const http = new NodeHttpServer((request, respond) => routes.handle(request, respond), clock);
   const port = new ClientPort({
     clock,
     network: new NodeNetwork(),
-    http2: (socket) => door.accept(socket),
+    http2: (socket) => server.accept(socket),
     http1: (socket) => http.accept(socket),
   });
   return new Promise((resolve, reject) => {
@@ -79,10 +79,10 @@ export function serveWith(
       resolve({
         address: result,
         port: result.kind === "tcp" ? result.port : 0,
-        door,
+        server,
         close: () => {
           port.close();
-          door.close();
+          server.close();
           http.close();
           clock.close();
         },

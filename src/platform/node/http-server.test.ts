@@ -3,7 +3,7 @@ import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
 import { socketPair } from "../../edge/testing/memory-socket.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
-import { httpIdleMs, NodeHttpServer } from "./http-server.ts";
+import { HTTP_IDLE_MS, NodeHttpServer } from "./http-server.ts";
 
 /** Lets Node's streams and the virtual clock run until both have nothing to do. */
 async function settle(clock: VirtualClock): Promise<void> {
@@ -36,7 +36,7 @@ test("headers that drip in are cut off; a connection that asks now and then is n
     dripping.write(Buffer.from("y"));
     asking.write(Buffer.from("GET /version HTTP/1.1\r\nHost: x\r\n\r\n"));
     await settle(clock);
-    assert.equal(server.connections, i * 60_000 <= httpIdleMs ? 2 : 1, `minute ${i}`);
+    assert.equal(server.connections, i * 60_000 <= HTTP_IDLE_MS ? 2 : 1, `minute ${i}`);
     clock.runFor(60_000);
   }
   await settle(clock);

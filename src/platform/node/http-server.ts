@@ -9,26 +9,26 @@ import { SharedTurns } from "../shared-turns.ts";
  * Most HTTP/1.1 connections at a time. They come from browsers, probes and scrapers, not from the
  * usual clients.
  */
-const httpConnectionsMax = 4096;
+const HTTP_CONNECTIONS_MAX = 4096;
 
 /** A connection is closed after this time without a request, ms (etcd's ReadHeaderTimeout). */
-export const httpIdleMs = 300_000;
+export const HTTP_IDLE_MS = 300_000;
 
 /** How often idle connections are searched for, ms. */
-const sweepMs = 30_000;
+const SWEEP_MS = 30_000;
 
 /**
  * Largest request line with headers, bytes. Go's default is 1 MiB, but no client needs a tenth of
  * it.
  */
-const headerMaxBytes = 64 * 1024;
+const HEADER_MAX_BYTES = 64 * 1024;
 
 /**
  * Bytes that Node's parser gets at a time. It makes requests of everything that it gets before the
  * first one is answered: 64 KiB can have two thousand of them, and as many answers of `/metrics`
  * take 40 MB. The smallest requests in this many bytes take half a millisecond.
  */
-const sliceBytes = 1024;
+const SLICE_BYTES = 1024;
 
 /** Serves HTTP/1.1 with Node's own parser and server. */
 export class NodeHttpServer implements HttpServer {
@@ -46,11 +46,11 @@ export class NodeHttpServer implements HttpServer {
     this.#server = process
       .getBuiltinModule("node:http")
       .createServer(
-        { maxHeaderSize: headerMaxBytes, keepAliveTimeout: 0, requestTimeout: 0 },
+        { maxHeaderSize: HEADER_MAX_BYTES, keepAliveTimeout: 0, requestTimeout: 0 },
         (request, response) => this.#serve(handler, request, response),
       );
     this.#server.on("clientError", (error: NodeJS.ErrnoException, socket) => {
-      refuse(socket, error.code === "HPE_HEADER_OVERFLOW" ? headersTooLarge : "400 Bad Request");
+      refuse(socket, error.code === "HPE_HEADER_OVERFLOW" ? HEADERS_TOO_LARGE : "400 Bad Request");
     });
   }
 
@@ -64,11 +64,11 @@ export class NodeHttpServer implements HttpServer {
    * when there is no room.
    */
   accept(socket: ByteSocket): SocketHandler | null {
-    if (this.#closed || this.#connections.size >= httpConnectionsMax) return null;
+    if (this.#closed || this.#connections.size >= HTTP_CONNECTIONS_MAX) return null;
     const gone = (): void => void this.#connections.delete(stream);
     const stream: SocketStream = new SocketStream(socket, this.#clock, this.#turns, gone);
     this.#connections.add(stream);
-    this.#timer ??= this.#clock.startTimer(sweepMs, this.#sweep);
+    this.#timer ??= this.#clock.startTimer(SWEEP_MS, this.#sweep);
     this.#server.emit("connection", stream);
     return stream.handler;
   }
@@ -101,11 +101,11 @@ export class NodeHttpServer implements HttpServer {
 
   readonly #sweep = (): void => {
     this.#timer = null;
-    const oldestMs = this.#clock.monotonicMs() - httpIdleMs;
+    const oldestMs = this.#clock.monotonicMs() - HTTP_IDLE_MS;
     for (const stream of [...this.#connections]) {
       if (!stream.busy && stream.idleSinceMs < oldestMs) stream.kill();
     }
-    if (this.#connections.size > 0) this.#timer = this.#clock.startTimer(sweepMs, this.#sweep);
+    if (this.#connections.size > 0) this.#timer = this.#clock.startTimer(SWEEP_MS, this.#sweep);
   };
 }
 
@@ -126,7 +126,7 @@ function toRequest(request: http.IncomingMessage): HttpRequest {
   };
 }
 
-const headersTooLarge = "431 Request Header Fields Too Large";
+const HEADERS_TOO_LARGE = "431 Request Header Fields Too Large";
 
 /** Answers a malformed request as Go's server does, and closes the connection. */
 function refuse(socket: Duplex, status: string): void {
@@ -246,8 +246,8 @@ class SocketStream extends Duplex {
   #feed(): void {
     const held = this.#held;
     if (held === null) return this.#tellEnd();
-    this.#held = held.length > sliceBytes ? held.subarray(sliceBytes) : null;
-    const wantsMore = this.push(held.subarray(0, sliceBytes));
+    this.#held = held.length > SLICE_BYTES ? held.subarray(SLICE_BYTES) : null;
+    const wantsMore = this.push(held.subarray(0, SLICE_BYTES));
     if (this.#held !== null) return this.#nextTurn();
     if (this.#ended) this.#tellEnd();
     else if (wantsMore) this.#socket.resume();

@@ -4,7 +4,6 @@ import { consoleLine } from "./logger-console.ts";
 import { LineSampler } from "./logger-sampler.ts";
 import { LineSinks } from "./logger-sinks.ts";
 
-/** Options of `createNodeLogger`. */
 export interface NodeLoggerOptions {
   /** `default`, `stderr` or `stdout`, or paths of files. */
   readonly outputs: readonly string[];

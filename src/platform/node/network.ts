@@ -1,10 +1,10 @@
 import { lstatSync, unlinkSync } from "node:fs";
 import net from "node:net";
-import { SharedInput, withSharedInput, writeHighWaterBytes } from "./shared-input.ts";
+import { SharedInput, withSharedInput, WRITE_HIGH_WATER_BYTES } from "./shared-input.ts";
 import type { Address, ByteSocket, Listener, Network, SocketHandler } from "../network.ts";
 
 /** How many connections may wait to be accepted: more than a burst of 1,000 clients. */
-const listenBacklog = 4096;
+const LISTEN_BACKLOG = 4096;
 /** Time limit for connecting, ms. The system itself would try for minutes, less and less often. */
 const CONNECT_MS = 5000;
 /**
@@ -13,7 +13,6 @@ const CONNECT_MS = 5000;
  */
 const PROBE_AFTER_MS = 30_000;
 
-/** Options of `NodeNetwork`. */
 export interface NodeNetworkOptions {
   /** Most open connections per listener; further ones are closed at once. Default: no limit. */
   readonly maxConnections?: number;
@@ -40,7 +39,7 @@ export class NodeNetwork implements Network {
       noDelay: true,
       allowHalfOpen: true,
       pauseOnConnect: true,
-      highWaterMark: writeHighWaterBytes,
+      highWaterMark: WRITE_HIGH_WATER_BYTES,
       keepAlive: true,
       keepAliveInitialDelay: PROBE_AFTER_MS,
     });
@@ -70,7 +69,7 @@ export class NodeNetwork implements Network {
     const target =
       address.kind === "unix" ? { path: address.path } : { host: address.host, port: address.port };
     // The types do not have highWaterMark, but net.Socket passes it on to its stream.
-    const common = { allowHalfOpen: true, noDelay: true, highWaterMark: writeHighWaterBytes };
+    const common = { allowHalfOpen: true, noDelay: true, highWaterMark: WRITE_HIGH_WATER_BYTES };
     const input = new SharedInput();
     const socket = net.connect({ ...target, ...common, onread: input });
     const fail = (error: NodeJS.ErrnoException): void => failed(describe(error));
@@ -136,7 +135,7 @@ export class NodeSocket implements ByteSocket {
     if (this.queuedBytes() > 0) return socket.write(bytes);
     this.#inFlightBytes = bytes.length;
     socket._write(bytes, "buffer" as BufferEncoding, this.#written);
-    this.#owesDrain = this.#inFlightBytes > writeHighWaterBytes;
+    this.#owesDrain = this.#inFlightBytes > WRITE_HIGH_WATER_BYTES;
     return !this.#owesDrain;
   }
 
@@ -179,10 +178,10 @@ function peerName(socket: net.Socket): string {
 
 function listenOptions(address: Address): net.ListenOptions {
   if (address.kind === "tcp") {
-    return { host: address.host, port: address.port, backlog: listenBacklog };
+    return { host: address.host, port: address.port, backlog: LISTEN_BACKLOG };
   }
   removeStaleSocket(address.path);
-  return { path: address.path, backlog: listenBacklog };
+  return { path: address.path, backlog: LISTEN_BACKLOG };
 }
 
 function removeStaleSocket(path: string): void {

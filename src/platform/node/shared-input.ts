@@ -5,28 +5,28 @@ import type { SocketHandler } from "../network.ts";
  * Bytes that are queued in the process before `write` returns false. This keeps a fast reader busy
  * for a turn of the event loop (2 Gbit/s for 1 ms). A reader that stalls costs this memory, too.
  */
-export const writeHighWaterBytes = 256 * 1024;
+export const WRITE_HIGH_WATER_BYTES = 256 * 1024;
 
 /** Most bytes of one read from a socket, the same as in Node. */
-const readBytes = 64 * 1024;
+const READ_BYTES = 64 * 1024;
 
 /** All sockets read into this buffer. The handler may use what has arrived until the next read. */
-const shared = Buffer.allocUnsafeSlow(readBytes);
+const shared = Buffer.allocUnsafeSlow(READ_BYTES);
 
 /**
  * Views of the first bytes, up to this length, are kept for the next read: most requests have one
  * of few sizes.
  */
-const keptViewBytes = 2048;
+const KEPT_VIEW_BYTES = 2048;
 
 /** `views[n]` has the first n bytes. Making a new view takes as long as parsing a frame. */
-const views: (Uint8Array | undefined)[] = new Array(keptViewBytes + 1).fill(undefined);
+const views: (Uint8Array | undefined)[] = new Array(KEPT_VIEW_BYTES + 1).fill(undefined);
 
 function firstBytes(length: number): Uint8Array {
   const view = views[length];
   if (view !== undefined) return view;
   const made = new Uint8Array(shared.buffer, shared.byteOffset, length);
-  if (length <= keptViewBytes) views[length] = made;
+  if (length <= KEPT_VIEW_BYTES) views[length] = made;
   return made;
 }
 
@@ -68,6 +68,6 @@ export function withSharedInput(accepted: net.Socket, input: SharedInput): net.S
   }
   holder._handle = null;
   // The types do not have this kind of handle, manualStart and highWaterMark.
-  const untyped: object = { handle, manualStart: true, highWaterMark: writeHighWaterBytes };
+  const untyped: object = { handle, manualStart: true, highWaterMark: WRITE_HIGH_WATER_BYTES };
   return new net.Socket({ ...untyped, allowHalfOpen: true, onread: input });
 }

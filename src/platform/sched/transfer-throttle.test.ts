@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
-import { TransferPace, type Writes } from "./transfer-throttle.ts";
+import { TransferThrottle, type Writes } from "./transfer-throttle.ts";
 
 /** What happens beside a transfer. */
 interface Beside {
@@ -25,7 +25,7 @@ function turnsBeside(beside: Beside): readonly number[] {
       clock.spentMs += othersMs;
       callback();
     });
-  const pace = new TransferPace({ clock, writes: () => writesAt(clock.monotonicMs()) });
+  const pace = new TransferThrottle({ clock, writes: () => writesAt(clock.monotonicMs()) });
   const turnsMs: number[] = [];
   const turn = (): void => {
     const beganMs = clock.monotonicMs();
@@ -124,7 +124,7 @@ test("others on the core run before a turn, and a write that they send goes firs
     writes.lastIndex += 1;
     clock.startTimer(5, () => (writes.appliedIndex += 1));
   };
-  const pace = new TransferPace({
+  const pace = new TransferThrottle({
     clock: Object.assign(clock, { stepAside }),
     writes: () => writes,
   });

@@ -24,14 +24,13 @@ const WRITING_MS = 20;
 /** How often a turn that gives way looks at the writes. */
 const POLL_MS = 1;
 
-/** Where the writes of a member are: the entries between the two indexes are under way. */
+/** Where the writes of a member are: the entries between the two indexes are in flight. */
 export interface Writes {
   readonly appliedIndex: number;
   readonly lastIndex: number;
 }
 
-/** Options of `TransferPace`. */
-export interface TransferPaceOptions {
+export interface TransferThrottleOptions {
   readonly clock: Clock;
   /** The writes of this member, to which the transfer gives way. */
   readonly writes: () => Writes;
@@ -43,7 +42,7 @@ export interface TransferPaceOptions {
  * to writes that have waited for long. What they lose so is made up for: the transfer is paid for
  * by the writes that are quick (docs/decisions/0017-throttling-transfers.md).
  */
-export class TransferPace {
+export class TransferThrottle {
   readonly #clock: Clock;
   readonly #writes: WriteAge;
   /** When the next turn should begin. */
@@ -54,7 +53,7 @@ export class TransferPace {
   /** The turn that was asked for, until it begins. */
   #turn: (() => void) | null = null;
 
-  constructor({ clock, writes }: TransferPaceOptions) {
+  constructor({ clock, writes }: TransferThrottleOptions) {
     this.#clock = clock;
     this.#writes = new WriteAge(writes);
   }
@@ -133,7 +132,7 @@ class WriteAge {
   /** The last entry at some look, and the time of that look. Later entries are younger. */
   #markIndex = 0;
   #markMs = Number.POSITIVE_INFINITY;
-  /** No write that is under way is older than this time. */
+  /** No write that is in flight is older than this time. */
   #sinceMs = 0;
   /** The last entry, and when it was seen first. */
   #lastIndex = 0;
@@ -143,13 +142,13 @@ class WriteAge {
     this.#writes = writes;
   }
 
-  /** No write that is under way is older than this, ms; 0 when there is none. */
+  /** No write that is in flight is older than this, ms; 0 when there is none. */
   ageMs(nowMs: number): number {
     this.#look(nowMs);
     return nowMs - this.#sinceMs;
   }
 
-  /** True when a write is under way, or has come lately. */
+  /** True when a write is in flight, or has come lately. */
   isWriting(nowMs: number): boolean {
     return this.ageMs(nowMs) > 0 || nowMs - this.#lastMs <= WRITING_MS;
   }

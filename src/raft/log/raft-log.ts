@@ -6,7 +6,6 @@ import { totalEncodedBytes } from "./sizes.ts";
 import { type Storage, TERM_UNKNOWN } from "./storage.ts";
 import { Unstable } from "./unstable.ts";
 
-/** Options of `RaftLog`. */
 export interface RaftLogOptions {
   readonly storage: Storage;
   readonly logger: RaftLogger;

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
 import { MessageType } from "../message.ts";
 import { Lab } from "../testing/lab.ts";
-import { Seat } from "../testing/test-node.ts";
+import { TestNode } from "../testing/test-node.ts";
 import { NONE, StateType } from "../types.ts";
 
 const VOTERS = [1n, 2n, 3n];
@@ -15,9 +15,9 @@ function votersOf(count: number): readonly bigint[] {
 }
 
 test("5.2: when servers start up, they begin as followers", () => {
-  const seat = new Seat({ id: 1n, voters: VOTERS, term: 4, vote: 1n });
-  assert.equal(seat.node.core.state, follower);
-  assert.equal(seat.node.core.lead, NONE);
+  const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 4, vote: 1n });
+  assert.equal(testNode.node.core.state, follower);
+  assert.equal(testNode.node.core.lead, NONE);
 });
 
 test("5.2: leaders send periodic heartbeats to all followers to maintain their authority", () => {
@@ -26,7 +26,7 @@ test("5.2: leaders send periodic heartbeats to all followers to maintain their a
   const beats: string[] = [];
   for (let tick = 1; tick <= 6; tick += 1) {
     node.tick();
-    for (const { type, to } of lab.seat(1).work()) {
+    for (const { type, to } of lab.testNode(1).work()) {
       if (type === MessageType.heartbeat) beats.push(`${tick}->${to}`);
     }
   }
@@ -37,17 +37,17 @@ for (const start of [follower, candidate]) {
   test(`5.2: without communication over an election timeout a ${
     start === follower ? "follower" : "candidate"
   } begins an election`, () => {
-    const seat = new Seat({ id: 1n, voters: VOTERS, term: 1 });
-    if (start === candidate) seat.node.campaign();
-    seat.work();
-    const { term } = seat.node.core;
-    seat.tick(9);
-    assert.equal(seat.work().length, 0, "not before the timeout");
-    seat.tick(1);
-    const sent = seat.work();
-    assert.equal(seat.node.core.term, term + 1, "it increments its term");
-    assert.equal(seat.node.core.state, candidate, "becomes a candidate");
-    assert.equal(seat.node.core.vote, 1n, "votes for itself");
+    const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 1 });
+    if (start === candidate) testNode.node.campaign();
+    testNode.work();
+    const { term } = testNode.node.core;
+    testNode.tick(9);
+    assert.equal(testNode.work().length, 0, "not before the timeout");
+    testNode.tick(1);
+    const sent = testNode.work();
+    assert.equal(testNode.node.core.term, term + 1, "it increments its term");
+    assert.equal(testNode.node.core.state, candidate, "becomes a candidate");
+    assert.equal(testNode.node.core.vote, 1n, "votes for itself");
     assert.deepEqual(
       sent.map(({ type, to, term: asked }) => [type, to, asked]),
       [
@@ -75,26 +75,26 @@ test("5.2: a candidate wins with votes of a majority of the servers in the full 
     [5, 0, 2, candidate],
   ];
   for (const [size, granted, rejected, state] of cases) {
-    const seat = new Seat({ id: 1n, voters: votersOf(size) });
-    seat.node.campaign();
-    seat.work();
+    const testNode = new TestNode({ id: 1n, voters: votersOf(size) });
+    testNode.node.campaign();
+    testNode.work();
     for (let at = 0; at < granted + rejected; at += 1) {
-      seat.receive(MessageType.voteResp, BigInt(at + 2), { term: 1, reject: at >= granted });
+      testNode.receive(MessageType.voteResp, BigInt(at + 2), { term: 1, reject: at >= granted });
     }
-    assert.equal(seat.node.core.state, state, `${size}: ${granted} for, ${rejected} against`);
-    assert.equal(seat.node.core.term, 1);
+    assert.equal(testNode.node.core.state, state, `${size}: ${granted} for, ${rejected} against`);
+    assert.equal(testNode.node.core.term, 1);
   }
 });
 
 test("5.2: the vote of a server counts once, and its first word counts", () => {
-  const seat = new Seat({ id: 1n, voters: votersOf(5) });
-  seat.node.campaign();
-  seat.work();
-  for (let time = 0; time < 5; time += 1) seat.receive(MessageType.voteResp, 2n);
-  assert.equal(seat.node.core.state, candidate);
-  seat.receive(MessageType.voteResp, 3n, { reject: true });
-  seat.receive(MessageType.voteResp, 3n);
-  assert.equal(seat.node.core.state, candidate);
+  const testNode = new TestNode({ id: 1n, voters: votersOf(5) });
+  testNode.node.campaign();
+  testNode.work();
+  for (let time = 0; time < 5; time += 1) testNode.receive(MessageType.voteResp, 2n);
+  assert.equal(testNode.node.core.state, candidate);
+  testNode.receive(MessageType.voteResp, 3n, { reject: true });
+  testNode.receive(MessageType.voteResp, 3n);
+  assert.equal(testNode.node.core.state, candidate);
 });
 
 test("5.2: each server votes for at most one candidate in a term, first come, first served", () => {
@@ -107,49 +107,49 @@ test("5.2: each server votes for at most one candidate in a term, first come, fi
     [3n, 2n, true],
   ];
   for (const [vote, asker, isRejected] of cases) {
-    const seat = new Seat({ id: 1n, voters: VOTERS, term: 1, vote });
-    seat.receive(MessageType.vote, asker, { term: 1 });
-    const [answer] = seat.work();
+    const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 1, vote });
+    testNode.receive(MessageType.vote, asker, { term: 1 });
+    const [answer] = testNode.work();
     assert.equal(answer!.reject, isRejected, `voted for ${vote}, asked by ${asker}`);
   }
 });
 
 test("5.2: who grants a vote waits an election timeout before it campaigns", () => {
-  const seat = new Seat({ id: 1n, voters: VOTERS, term: 1 });
-  seat.tick(9);
-  seat.receive(MessageType.vote, 2n, { term: 1 });
-  seat.work();
-  seat.tick(9);
-  assert.equal(seat.node.core.term, 1);
+  const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 1 });
+  testNode.tick(9);
+  testNode.receive(MessageType.vote, 2n, { term: 1 });
+  testNode.work();
+  testNode.tick(9);
+  assert.equal(testNode.node.core.term, 1);
 });
 
 test("5.2: the vote is kept over a restart", () => {
-  const seat = new Seat({ id: 1n, voters: VOTERS });
-  seat.receive(MessageType.vote, 2n, { term: 3 });
-  assert.equal(seat.work()[0]!.reject, false);
-  seat.restart();
-  seat.receive(MessageType.vote, 3n, { term: 3 });
-  assert.equal(seat.work()[0]!.reject, true);
+  const testNode = new TestNode({ id: 1n, voters: VOTERS });
+  testNode.receive(MessageType.vote, 2n, { term: 3 });
+  assert.equal(testNode.work()[0]!.reject, false);
+  testNode.restart();
+  testNode.receive(MessageType.vote, 3n, { term: 3 });
+  assert.equal(testNode.work()[0]!.reject, true);
 });
 
 test("5.2: a candidate that hears of a leader of its term or a newer one follows it", () => {
   for (const term of [1, 2]) {
-    const seat = new Seat({ id: 1n, voters: VOTERS });
-    seat.node.campaign();
-    seat.work();
-    seat.receive(MessageType.app, 2n, { term });
-    assert.equal(seat.node.core.state, follower);
-    assert.equal(seat.node.core.lead, 2n);
-    assert.equal(seat.node.core.term, term);
+    const testNode = new TestNode({ id: 1n, voters: VOTERS });
+    testNode.node.campaign();
+    testNode.work();
+    testNode.receive(MessageType.app, 2n, { term });
+    assert.equal(testNode.node.core.state, follower);
+    assert.equal(testNode.node.core.lead, 2n);
+    assert.equal(testNode.node.core.term, term);
   }
 });
 
 test("5.2: a candidate continues when the leader's term is smaller than its own", () => {
-  const seat = new Seat({ id: 1n, voters: VOTERS, term: 4 });
-  seat.node.campaign();
-  seat.work();
-  seat.receive(MessageType.app, 2n, { term: 4 });
-  assert.equal(seat.node.core.state, candidate);
+  const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 4 });
+  testNode.node.campaign();
+  testNode.work();
+  testNode.receive(MessageType.app, 2n, { term: 4 });
+  assert.equal(testNode.node.core.state, candidate);
 });
 
 test("5.2: there is at most one leader in a term, whoever campaigns", () => {
@@ -159,8 +159,8 @@ test("5.2: there is at most one leader in a term, whoever campaigns", () => {
     const leaderOf = new Map<number, bigint>();
     lab.isLost = () => prng.chance(0.3);
     for (let round = 0; round < 12; round += 1) {
-      lab.seat(prng.between(1, 5)).node.campaign();
-      if (prng.chance(0.5)) lab.seat(prng.between(1, 5)).node.campaign();
+      lab.testNode(prng.between(1, 5)).node.campaign();
+      if (prng.chance(0.5)) lab.testNode(prng.between(1, 5)).node.campaign();
       lab.settle();
       for (const { id, node } of lab.leaders) {
         const { term } = node.core;
@@ -174,17 +174,17 @@ test("5.2: there is at most one leader in a term, whoever campaigns", () => {
 test("5.2: election timeouts are chosen randomly from a fixed interval", () => {
   const prng = new Prng(5);
   const random = (bound: number): number => prng.below(bound);
-  const seat = new Seat({ id: 1n, voters: VOTERS, config: { random } });
+  const testNode = new TestNode({ id: 1n, voters: VOTERS, config: { random } });
   const seen = new Set<number>();
   for (let time = 0; time < 500; time += 1) {
-    const { term } = seat.node.core;
+    const { term } = testNode.node.core;
     let ticks = 0;
-    while (seat.node.core.term === term) {
-      seat.node.tick();
+    while (testNode.node.core.term === term) {
+      testNode.node.tick();
       ticks += 1;
     }
     seen.add(ticks);
-    seat.work();
+    testNode.work();
   }
   assert.deepEqual(
     [...seen].toSorted((a, b) => a - b),
@@ -208,15 +208,19 @@ test("5.2: so split votes are rare, and resolved: a leader is found within few t
 test("5.2: a candidate that wins sends to all others, to prevent new elections", () => {
   const lab = new Lab(3);
   lab.elect(2);
-  for (const id of [1, 3]) assert.equal(lab.seat(id).node.core.lead, 2n);
+  for (const id of [1, 3]) assert.equal(lab.testNode(id).node.core.lead, 2n);
   lab.tick(50);
-  assert.equal(lab.seat(2).node.core.term, 1, "as long as its heartbeats arrive nobody campaigns");
+  assert.equal(
+    lab.testNode(2).node.core.term,
+    1,
+    "as long as its heartbeats arrive nobody campaigns",
+  );
 });
 
 test("5.4.1: the request for a vote tells of the candidate's log", () => {
-  const seat = new Seat({ id: 1n, voters: VOTERS, term: 4, log: [1, 1, 3] });
-  seat.node.campaign();
-  for (const { index, logTerm } of seat.work()) assert.deepEqual([index, logTerm], [3, 3]);
+  const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 4, log: [1, 1, 3] });
+  testNode.node.campaign();
+  for (const { index, logTerm } of testNode.work()) assert.deepEqual([index, logTerm], [3, 3]);
 });
 
 test("5.4.1: a voter denies its vote if its own log is more up-to-date", () => {
@@ -233,9 +237,13 @@ test("5.4.1: a voter denies its vote if its own log is more up-to-date", () => {
     [[], 0, 0, false],
   ];
   for (const [log, logTerm, index, isRejected] of cases) {
-    const seat = new Seat({ id: 1n, voters: [1n, 2n], term: 3, log });
-    seat.receive(MessageType.vote, 2n, { term: 4, logTerm, index });
-    assert.equal(seat.work()[0]!.reject, isRejected, `${log} asked with ${index} of ${logTerm}`);
+    const testNode = new TestNode({ id: 1n, voters: [1n, 2n], term: 3, log });
+    testNode.receive(MessageType.vote, 2n, { term: 4, logTerm, index });
+    assert.equal(
+      testNode.work()[0]!.reject,
+      isRejected,
+      `${log} asked with ${index} of ${logTerm}`,
+    );
   }
 });
 
@@ -243,23 +251,23 @@ test("5.4.1: a candidate that lacks a committed entry cannot win", () => {
   const lab = new Lab(3);
   lab.elect(1);
   lab.isolate(3);
-  lab.seat(1).node.propose(new Uint8Array(1));
+  lab.testNode(1).node.propose(new Uint8Array(1));
   lab.settle();
-  assert.equal(lab.seat(2).applied.length, 2);
+  assert.equal(lab.testNode(2).applied.length, 2);
   lab.heal();
   lab.elect(3);
-  assert.notEqual(lab.seat(3).node.core.state, leader);
+  assert.notEqual(lab.testNode(3).node.core.state, leader);
   lab.elect(2);
-  assert.equal(lab.seat(2).node.core.state, leader);
+  assert.equal(lab.testNode(2).node.core.state, leader);
 });
 
 test("figure 2: a candidate whose log is behind does not put off a better one", () => {
   for (const refusalRestartsTimer of [false, true]) {
     const config = { refusalRestartsTimer };
-    const seat = new Seat({ id: 1n, voters: VOTERS, term: 1, log: [1, 1], config });
-    seat.tick(9);
-    seat.receive(MessageType.vote, 2n, { term: 2, index: 1, logTerm: 1 });
-    seat.tick(1);
-    assert.equal(seat.node.core.state, refusalRestartsTimer ? follower : candidate);
+    const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 1, log: [1, 1], config });
+    testNode.tick(9);
+    testNode.receive(MessageType.vote, 2n, { term: 2, index: 1, logTerm: 1 });
+    testNode.tick(1);
+    assert.equal(testNode.node.core.state, refusalRestartsTimer ? follower : candidate);
   }
 });

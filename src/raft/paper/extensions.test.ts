@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { ReadOnlyOption } from "../config.ts";
 import { MessageType } from "../message.ts";
 import { Lab } from "../testing/lab.ts";
-import { Seat } from "../testing/test-node.ts";
+import { TestNode } from "../testing/test-node.ts";
 import { NONE, StateType } from "../types.ts";
 
 const VOTERS = [1n, 2n, 3n];
@@ -14,57 +14,57 @@ test("3.10: the target campaigns at once, and wins in spite of the leader's leas
   const lab = new Lab(3, { checkQuorum: true, preVote: true });
   lab.elect(1);
   lab.tick(2);
-  lab.seat(1).node.transferLeader(2n);
+  lab.testNode(1).node.transferLeader(2n);
   lab.settle();
-  assert.equal(lab.seat(2).node.core.state, StateType.leader);
-  assert.equal(lab.seat(2).node.core.term, 2);
+  assert.equal(lab.testNode(2).node.core.state, StateType.leader);
+  assert.equal(lab.testNode(2).node.core.term, 2);
 });
 
 test("3.10: the target's log is brought up to date first", () => {
   const lab = new Lab(3);
   lab.elect(1);
   lab.isolate(2);
-  lab.seat(1).node.propose(DATA);
+  lab.testNode(1).node.propose(DATA);
   lab.settle();
   lab.heal();
-  lab.seat(1).node.transferLeader(2n);
+  lab.testNode(1).node.transferLeader(2n);
   lab.tick(2);
-  assert.equal(lab.seat(2).node.core.state, StateType.leader);
-  assert.deepEqual(lab.seat(2).logTerms, [1, 1, 2]);
+  assert.equal(lab.testNode(2).node.core.state, StateType.leader);
+  assert.deepEqual(lab.testNode(2).logTerms, [1, 1, 2]);
 });
 
 test("3.10: meanwhile the leader takes no proposals", () => {
   const lab = new Lab(3);
   lab.elect(1);
   lab.isolate(2);
-  lab.seat(1).node.propose(DATA);
-  lab.seat(1).node.transferLeader(2n);
-  assert.equal(lab.seat(1).node.propose(DATA), "raft proposal dropped");
+  lab.testNode(1).node.propose(DATA);
+  lab.testNode(1).node.transferLeader(2n);
+  assert.equal(lab.testNode(1).node.propose(DATA), "raft proposal dropped");
 });
 
 test("3.10: a transfer that takes an election timeout is given up", () => {
   const lab = new Lab(3);
   lab.elect(1);
   lab.isolate(2);
-  lab.seat(1).node.propose(DATA);
-  lab.seat(1).node.transferLeader(2n);
+  lab.testNode(1).node.propose(DATA);
+  lab.testNode(1).node.transferLeader(2n);
   lab.tick(9);
-  assert.equal(lab.seat(1).node.status().transferee, 2n);
+  assert.equal(lab.testNode(1).node.status().transferee, 2n);
   lab.tick(1);
-  assert.equal(lab.seat(1).node.status().transferee, NONE);
-  assert.equal(lab.seat(1).node.propose(DATA), null);
+  assert.equal(lab.testNode(1).node.status().transferee, NONE);
+  assert.equal(lab.testNode(1).node.propose(DATA), null);
 });
 
 test("3.10: a later transfer replaces an earlier one, and a follower passes it on", () => {
   const lab = new Lab(3);
   lab.elect(1);
   lab.isolate(2);
-  lab.seat(1).node.propose(DATA);
+  lab.testNode(1).node.propose(DATA);
   lab.settle();
-  lab.seat(1).node.transferLeader(2n);
-  lab.seat(3).node.transferLeader(3n);
+  lab.testNode(1).node.transferLeader(2n);
+  lab.testNode(3).node.transferLeader(3n);
   lab.settle();
-  assert.equal(lab.seat(3).node.core.state, StateType.leader);
+  assert.equal(lab.testNode(3).node.core.state, StateType.leader);
 });
 
 test("6.2: a leader steps down when a timeout passes without a majority's answers", () => {
@@ -76,25 +76,25 @@ test("6.2: a leader steps down when a timeout passes without a majority's answer
     lab.elect(1);
     lab.tick(10);
     lab.isolate(...silent);
-    lab.seat(2).node.core.randomizedElectionTicks = 1000;
+    lab.testNode(2).node.core.randomizedElectionTicks = 1000;
     lab.tick(20);
-    assert.equal(lab.seat(1).node.core.state, state, `without ${silent}`);
-    assert.equal(lab.seat(1).node.core.term, 1);
+    assert.equal(lab.testNode(1).node.core.state, state, `without ${silent}`);
+    assert.equal(lab.testNode(1).node.core.term, 1);
   }
 });
 
 test("9.6: a candidate enters a new term only after a majority would vote for it", () => {
   const lab = new Lab(3, { preVote: true });
   lab.isolate(1);
-  lab.seat(1).tick(100);
+  lab.testNode(1).tick(100);
   lab.settle();
-  assert.equal(lab.seat(1).node.core.state, StateType.preCandidate);
-  assert.equal(lab.seat(1).node.core.term, 0);
-  assert.equal(lab.seat(1).node.core.vote, NONE);
+  assert.equal(lab.testNode(1).node.core.state, StateType.preCandidate);
+  assert.equal(lab.testNode(1).node.core.term, 0);
+  assert.equal(lab.testNode(1).node.core.vote, NONE);
   lab.heal();
   lab.elect(1);
-  assert.equal(lab.seat(1).node.core.state, StateType.leader);
-  assert.equal(lab.seat(1).node.core.term, 1);
+  assert.equal(lab.testNode(1).node.core.state, StateType.leader);
+  assert.equal(lab.testNode(1).node.core.term, 1);
 });
 
 test("9.6: a partitioned server that comes back does not disrupt the leader", () => {
@@ -105,30 +105,36 @@ test("9.6: a partitioned server that comes back does not disrupt the leader", ()
   for (let time = 0; time < 5; time += 1) lab.tick(15);
   lab.heal();
   lab.tick(30);
-  assert.equal(lab.seat(1).node.core.state, StateType.leader);
-  assert.equal(lab.seat(1).node.core.term, 1);
-  assert.equal(lab.seat(3).node.core.lead, 1n);
+  assert.equal(lab.testNode(1).node.core.state, StateType.leader);
+  assert.equal(lab.testNode(1).node.core.term, 1);
+  assert.equal(lab.testNode(3).node.core.lead, 1n);
 });
 
 test("9.6: a pre-vote is not answered within the lease of a leader", () => {
   const lab = new Lab(3, { preVote: true, checkQuorum: true });
   lab.elect(1);
-  lab.seat(2).receive(MessageType.preVote, 3n, { term: 2, index: 9, logTerm: 1 });
-  assert.deepEqual(lab.seat(2).work(), []);
+  lab.testNode(2).receive(MessageType.preVote, 3n, { term: 2, index: 9, logTerm: 1 });
+  assert.deepEqual(lab.testNode(2).work(), []);
 });
 
 test("9.6: a pre-vote changes neither vote nor term of the voter", () => {
-  const seat = new Seat({ id: 1n, voters: VOTERS, term: 2, vote: 2n, config: { preVote: true } });
-  seat.receive(MessageType.preVote, 3n, { term: 3, index: 9, logTerm: 2 });
-  const [answer] = seat.work();
+  const testNode = new TestNode({
+    id: 1n,
+    voters: VOTERS,
+    term: 2,
+    vote: 2n,
+    config: { preVote: true },
+  });
+  testNode.receive(MessageType.preVote, 3n, { term: 3, index: 9, logTerm: 2 });
+  const [answer] = testNode.work();
   assert.deepEqual([answer!.reject, answer!.term], [false, 3]);
-  assert.deepEqual([seat.node.core.term, seat.node.core.vote], [2, 2n]);
+  assert.deepEqual([testNode.node.core.term, testNode.node.core.vote], [2, 2n]);
 });
 
 test("9.6: a pre-vote is denied to a log that is not up-to-date", () => {
-  const seat = new Seat({ id: 1n, voters: VOTERS, term: 2, log: [1, 2] });
-  seat.receive(MessageType.preVote, 3n, { term: 3, index: 1, logTerm: 1 });
-  const [answer] = seat.work();
+  const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 2, log: [1, 2] });
+  testNode.receive(MessageType.preVote, 3n, { term: 3, index: 1, logTerm: 1 });
+  const [answer] = testNode.work();
   assert.deepEqual([answer!.reject, answer!.term], [true, 2]);
 });
 
@@ -140,8 +146,8 @@ test("9.6: one that is behind in its term is told so, and catches up", () => {
   ]);
   lab.elect(1);
   lab.elect(1);
-  assert.equal(lab.seat(1).node.core.state, StateType.leader);
-  assert.equal(lab.seat(1).node.core.term, 6);
+  assert.equal(lab.testNode(1).node.core.state, StateType.leader);
+  assert.equal(lab.testNode(1).node.core.term, 6);
 });
 
 test("a member stuck in a newer term brings the leader there", () => {
@@ -150,29 +156,29 @@ test("a member stuck in a newer term brings the leader there", () => {
   lab.elect(1);
   lab.heal();
   lab.tick(3);
-  assert.ok(lab.seat(1).node.core.term >= 7);
+  assert.ok(lab.testNode(1).node.core.term >= 7);
   lab.tick(60);
   assert.equal(lab.leaders.length, 1);
-  assert.equal(lab.seat(3).node.core.lead, lab.leaders[0]!.id);
+  assert.equal(lab.testNode(3).node.core.lead, lab.leaders[0]!.id);
 });
 
 test("a follower told to forget its leader may vote, until it hears of it again", () => {
   const lab = new Lab(3, { checkQuorum: true });
   lab.elect(1);
-  lab.seat(2).node.forgetLeader();
-  assert.equal(lab.seat(2).node.core.lead, NONE);
-  lab.seat(2).receive(MessageType.vote, 3n, { term: 2, index: 9, logTerm: 1 });
-  assert.equal(lab.seat(2).work()[0]!.reject, false);
-  lab.seat(3).node.forgetLeader();
-  lab.seat(3).receive(MessageType.heartbeat, 1n, { term: 1 });
-  assert.equal(lab.seat(3).node.core.lead, 1n);
+  lab.testNode(2).node.forgetLeader();
+  assert.equal(lab.testNode(2).node.core.lead, NONE);
+  lab.testNode(2).receive(MessageType.vote, 3n, { term: 2, index: 9, logTerm: 1 });
+  assert.equal(lab.testNode(2).work()[0]!.reject, false);
+  lab.testNode(3).node.forgetLeader();
+  lab.testNode(3).receive(MessageType.heartbeat, 1n, { term: 1 });
+  assert.equal(lab.testNode(3).node.core.lead, 1n);
 });
 
 test("with leases a leader is not forgotten: its reads rely on it", () => {
   const lab = new Lab(3, { checkQuorum: true, readOnly: ReadOnlyOption.leaseBased });
   lab.elect(1);
-  lab.seat(2).node.forgetLeader();
-  assert.equal(lab.seat(2).node.core.lead, 1n);
+  lab.testNode(2).node.forgetLeader();
+  assert.equal(lab.testNode(2).node.core.lead, 1n);
 });
 
 test("10.2: appends follow each other without waiting, up to the window", () => {
@@ -189,7 +195,11 @@ test("10.2: appends follow each other without waiting, up to the window", () => 
   assert.deepEqual(counts, [1, 1, 1, 1, 0, 0, 0, 0, 0, 0]);
   lab.heal();
   lab.tick(3);
-  assert.deepEqual(lab.seat(2).logTerms, lab.seat(1).logTerms, "a lost window is recovered");
+  assert.deepEqual(
+    lab.testNode(2).logTerms,
+    lab.testNode(1).logTerms,
+    "a lost window is recovered",
+  );
 });
 
 test("10.2: the window is bounded in bytes too, by one message softly", () => {
@@ -212,7 +222,7 @@ test("a message holds as many entries as its limit has room for, and at least on
   const lab = new Lab(2, { bytesPerMessageMax: 100 }, [{ term: 1, log: [1, 1] }, { term: 1 }]);
   lab.elect(1);
   lab.isolate(2);
-  for (const size of [10, 10, 500, 10]) lab.seat(1).node.propose(new Uint8Array(size));
+  for (const size of [10, 10, 500, 10]) lab.testNode(1).node.propose(new Uint8Array(size));
   lab.settle();
   lab.heal();
   const before = lab.sent.length;
@@ -241,7 +251,7 @@ test("3.3: a leader of an earlier term is told so and steps down, with `answersO
     const lab = new Lab(3, { answersOldLeaders });
     const { core } = lab.elect(1).node;
     lab.isolate(3);
-    lab.seat(3).node.campaign();
+    lab.testNode(3).node.campaign();
     lab.settle();
     lab.heal();
     lab.tick(1);

@@ -6,7 +6,7 @@ import { encodeConfChangeV2 } from "../conf-change-codec.ts";
 import { ReadOnlyOption } from "../config.ts";
 import { MessageType } from "../message.ts";
 import { Lab } from "../testing/lab.ts";
-import { Seat } from "../testing/test-node.ts";
+import { TestNode } from "../testing/test-node.ts";
 import { NO_DATA, StateType } from "../types.ts";
 
 const DATA = new Uint8Array([7]);
@@ -15,8 +15,8 @@ function contextOf(number: number): Uint8Array {
   return new Uint8Array([number]);
 }
 
-function readsOf(seat: Seat): readonly (readonly [number, number])[] {
-  return seat.reads.map(({ index, context }) => [context[0]!, index]);
+function readsOf(testNode: TestNode): readonly (readonly [number, number])[] {
+  return testNode.reads.map(({ index, context }) => [context[0]!, index]);
 }
 
 test("8: the leader begins its term with an entry without data", () => {
@@ -34,14 +34,14 @@ test("8: the leader begins its term with an entry without data", () => {
 test("8: the leader answers no read before it has committed an entry of its term", () => {
   const lab = new Lab(3, {}, [{ term: 1, log: [1], commit: 1 }, { term: 1, log: [1] }, {}]);
   lab.isLost = ({ type }) => type === MessageType.app;
-  const seat = lab.elect(1);
-  assert.equal(seat.node.core.state, StateType.leader);
-  seat.node.readIndex(contextOf(1));
+  const testNode = lab.elect(1);
+  assert.equal(testNode.node.core.state, StateType.leader);
+  testNode.node.readIndex(contextOf(1));
   lab.settle();
   lab.heal();
-  assert.deepEqual(readsOf(seat), []);
+  assert.deepEqual(readsOf(testNode), []);
   lab.tick(2);
-  assert.deepEqual(readsOf(seat), [[1, 2]]);
+  assert.deepEqual(readsOf(testNode), [[1, 2]]);
 });
 
 test("8: the leader exchanges heartbeats with a majority before it answers a read", () => {
@@ -50,52 +50,52 @@ test("8: the leader exchanges heartbeats with a majority before it answers a rea
     [[2, 3, 4], false],
   ] as const) {
     const lab = new Lab(5);
-    const seat = lab.elect(1);
+    const testNode = lab.elect(1);
     lab.isolate(...silent);
-    seat.node.readIndex(contextOf(1));
+    testNode.node.readIndex(contextOf(1));
     lab.settle();
-    assert.deepEqual(readsOf(seat), isAnswered ? [[1, 1]] : [], `without ${silent}`);
+    assert.deepEqual(readsOf(testNode), isAnswered ? [[1, 1]] : [], `without ${silent}`);
   }
 });
 
 test("8: answers to heartbeats that left before the read confirm nothing", () => {
   const lab = new Lab(3);
-  const seat = lab.elect(1);
-  seat.tick(1);
-  const early = seat.work();
-  seat.node.readIndex(contextOf(1));
-  seat.work();
-  for (const message of early) lab.seats[Number(message.to) - 1]!.node.step(message);
-  for (const id of [2, 3]) for (const answer of lab.seat(id).work()) seat.node.step(answer);
-  seat.work();
-  assert.deepEqual(readsOf(seat), []);
+  const testNode = lab.elect(1);
+  testNode.tick(1);
+  const early = testNode.work();
+  testNode.node.readIndex(contextOf(1));
+  testNode.work();
+  for (const message of early) lab.testNodes[Number(message.to) - 1]!.node.step(message);
+  for (const id of [2, 3]) for (const answer of lab.testNode(id).work()) testNode.node.step(answer);
+  testNode.work();
+  assert.deepEqual(readsOf(testNode), []);
   lab.tick(1);
-  assert.deepEqual(readsOf(seat), [[1, 1]]);
+  assert.deepEqual(readsOf(testNode), [[1, 1]]);
 });
 
 test("thesis 6.4: the read index is the commit index at the time of the request", () => {
   const lab = new Lab(3);
-  const seat = lab.elect(1);
+  const testNode = lab.elect(1);
   lab.isLost = ({ type }) => type === MessageType.heartbeatResp;
-  seat.node.readIndex(contextOf(1));
-  seat.node.propose(DATA);
+  testNode.node.readIndex(contextOf(1));
+  testNode.node.propose(DATA);
   lab.settle();
   lab.heal();
   lab.tick(1);
-  assert.deepEqual(readsOf(seat), [[1, 1]]);
-  assert.equal(seat.node.status().commit, 2);
+  assert.deepEqual(readsOf(testNode), [[1, 1]]);
+  assert.equal(testNode.node.status().commit, 2);
 });
 
 test("thesis 6.4: one round of heartbeats confirms any number of reads", () => {
   const lab = new Lab(3);
-  const seat = lab.elect(1);
+  const testNode = lab.elect(1);
   lab.isLost = ({ type }) => type === MessageType.heartbeat;
-  for (let at = 0; at < 100; at += 1) seat.node.readIndex(contextOf(at));
+  for (let at = 0; at < 100; at += 1) testNode.node.readIndex(contextOf(at));
   lab.settle();
   lab.heal();
   const before = lab.sent.length;
   lab.tick(1);
-  assert.equal(seat.reads.length, 100);
+  assert.equal(testNode.reads.length, 100);
   const beats = lab.sent.slice(before).filter(({ type }) => type === MessageType.heartbeat);
   assert.equal(beats.length, 2);
 });
@@ -103,11 +103,11 @@ test("thesis 6.4: one round of heartbeats confirms any number of reads", () => {
 test("thesis 6.4: a follower asks the leader for the read index", () => {
   const lab = new Lab(3);
   lab.elect(1);
-  lab.seat(1).node.propose(DATA);
-  lab.seat(2).node.readIndex(contextOf(4));
+  lab.testNode(1).node.propose(DATA);
+  lab.testNode(2).node.readIndex(contextOf(4));
   lab.settle();
-  assert.equal(lab.seat(1).reads.length, 0);
-  assert.equal(readsOf(lab.seat(2))[0]![0], 4);
+  assert.equal(lab.testNode(1).reads.length, 0);
+  assert.equal(readsOf(lab.testNode(2))[0]![0], 4);
 });
 
 test("thesis 6.4: a deposed leader answers none of the reads it was asked before", () => {
@@ -117,11 +117,11 @@ test("thesis 6.4: a deposed leader answers none of the reads it was asked before
   old.node.readIndex(contextOf(1));
   lab.settle();
   lab.elect(2);
-  lab.seat(2).node.propose(DATA);
+  lab.testNode(2).node.propose(DATA);
   lab.settle();
   lab.heal();
   lab.tick(3);
-  assert.equal(lab.seat(2).node.core.state, StateType.leader);
+  assert.equal(lab.testNode(2).node.core.state, StateType.leader);
   assert.deepEqual(readsOf(old), []);
 });
 
@@ -130,7 +130,7 @@ test("thesis 6.4: nor when it leads again: others may have written before it was
   const old = lab.elect(1);
   lab.partition([1], [2, 3]);
   lab.elect(2);
-  lab.seat(2).node.propose(DATA);
+  lab.testNode(2).node.propose(DATA);
   lab.settle();
   old.node.readIndex(contextOf(1));
   lab.settle();
@@ -145,57 +145,64 @@ test("thesis 6.4: nor when it leads again: others may have written before it was
 
 test("thesis 6.4: a round confirms the reads that came before it, and none after", () => {
   const lab = new Lab(3);
-  const seat = lab.elect(1);
-  seat.node.readIndex(contextOf(1));
-  const round = seat.work();
-  seat.node.readIndex(contextOf(2));
-  seat.work();
-  for (const message of round) lab.seats[Number(message.to) - 1]!.node.step(message);
-  for (const id of [2, 3]) for (const answer of lab.seat(id).work()) seat.node.step(answer);
-  seat.work();
-  assert.deepEqual(readsOf(seat), [[1, 1]]);
+  const testNode = lab.elect(1);
+  testNode.node.readIndex(contextOf(1));
+  const round = testNode.work();
+  testNode.node.readIndex(contextOf(2));
+  testNode.work();
+  for (const message of round) lab.testNodes[Number(message.to) - 1]!.node.step(message);
+  for (const id of [2, 3]) for (const answer of lab.testNode(id).work()) testNode.node.step(answer);
+  testNode.work();
+  assert.deepEqual(readsOf(testNode), [[1, 1]]);
 });
 
 test("thesis 6.4: confirmations of one leadership count for no other", () => {
   const lab = new Lab(3);
-  const seat = lab.elect(1);
+  const testNode = lab.elect(1);
   const late = [];
   lab.isLost = ({ type }) => type === MessageType.heartbeatResp;
-  seat.node.readIndex(contextOf(1));
+  testNode.node.readIndex(contextOf(1));
   lab.settle();
   late.push(...lab.sent.filter(({ type }) => type === MessageType.heartbeatResp));
   assert.equal(late.length, 2);
   lab.heal();
   lab.elect(2);
   lab.elect(1);
-  seat.node.readIndex(contextOf(2));
-  seat.work();
-  for (const message of late) seat.node.step(message);
-  seat.work();
-  assert.deepEqual(readsOf(seat), []);
+  testNode.node.readIndex(contextOf(2));
+  testNode.work();
+  for (const message of late) testNode.node.step(message);
+  testNode.work();
+  assert.deepEqual(readsOf(testNode), []);
 });
 
 test("a single voter answers at once", () => {
-  const seat = new Seat({ id: 1n, voters: [1n] });
-  seat.node.campaign();
-  seat.work();
-  seat.node.readIndex(contextOf(3));
-  seat.work();
-  assert.deepEqual(readsOf(seat), [[3, 1]]);
+  const testNode = new TestNode({ id: 1n, voters: [1n] });
+  testNode.node.campaign();
+  testNode.work();
+  testNode.node.readIndex(contextOf(3));
+  testNode.work();
+  assert.deepEqual(readsOf(testNode), [[3, 1]]);
 });
 
 test("8: a single voter gives no read index before the first commit of its term", () => {
   for (const hastySingleVoter of [false, true]) {
     // Both entries were applied, but the commit index was not synced before the crash.
     const config = { hastySingleVoter };
-    const seat = new Seat({ id: 1n, voters: [1n], term: 1, log: [1, 1], commit: 1, config });
-    seat.node.campaign();
-    seat.persist(seat.node.ready());
-    seat.node.advance();
-    assert.equal(seat.node.core.state, StateType.leader);
-    seat.node.readIndex(contextOf(3));
-    seat.work();
-    assert.deepEqual(readsOf(seat), hastySingleVoter ? [[3, 1]] : []);
+    const testNode = new TestNode({
+      id: 1n,
+      voters: [1n],
+      term: 1,
+      log: [1, 1],
+      commit: 1,
+      config,
+    });
+    testNode.node.campaign();
+    testNode.persist(testNode.node.ready());
+    testNode.node.advance();
+    assert.equal(testNode.node.core.state, StateType.leader);
+    testNode.node.readIndex(contextOf(3));
+    testNode.work();
+    assert.deepEqual(readsOf(testNode), hastySingleVoter ? [[3, 1]] : []);
   }
 });
 
@@ -216,11 +223,11 @@ test("8: a removed leader gives no read index while another member decides alone
 
 test("thesis 6.4.1: with a lease the leader answers without asking anybody", () => {
   const lab = new Lab(3, { checkQuorum: true, readOnly: ReadOnlyOption.leaseBased });
-  const seat = lab.elect(1);
+  const testNode = lab.elect(1);
   lab.isolate(2, 3);
-  seat.node.readIndex(contextOf(1));
+  testNode.node.readIndex(contextOf(1));
   lab.settle();
-  assert.deepEqual(readsOf(seat), [[1, 1]]);
+  assert.deepEqual(readsOf(testNode), [[1, 1]]);
 });
 
 test("thesis 6.4.1: without its quorum a leader's lease ends, within two timeouts", () => {

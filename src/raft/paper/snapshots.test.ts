@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { MessageType } from "../message.ts";
 import { ProgressState } from "../tracker/progress.ts";
 import { Lab } from "../testing/lab.ts";
-import { Seat } from "../testing/test-node.ts";
+import { TestNode } from "../testing/test-node.ts";
 import type { ConfState, Snapshot } from "../types.ts";
 
 const VOTERS = [1n, 2n, 3n];
@@ -23,9 +23,9 @@ function compactedLab(): Lab {
   const lab = new Lab(3);
   lab.elect(1);
   lab.isolate(3);
-  for (let at = 0; at < 10; at += 1) lab.seat(1).node.propose(DATA);
+  for (let at = 0; at < 10; at += 1) lab.testNode(1).node.propose(DATA);
   lab.settle();
-  const { storage } = lab.seat(1);
+  const { storage } = lab.testNode(1);
   storage.createSnapshot(9, confStateOf(VOTERS), DATA);
   storage.compact(9);
   return lab;
@@ -38,25 +38,25 @@ test("7: the leader sends a snapshot when it has discarded the next entry to sen
   const snapshots = lab.sent.filter(({ type }) => type === MessageType.snap);
   assert.equal(snapshots.length, 1);
   assert.deepEqual(snapshots[0]!.snapshot!.metadata.index, 9);
-  assert.deepEqual(lab.seat(3).logTerms, [1, 1], "the entries after it follow");
-  assert.equal(lab.seat(3).node.status().commit, 11);
-  const peer = lab.seat(1).node.status().progress.get(3n)!;
+  assert.deepEqual(lab.testNode(3).logTerms, [1, 1], "the entries after it follow");
+  assert.equal(lab.testNode(3).node.status().commit, 11);
+  const peer = lab.testNode(1).node.status().progress.get(3n)!;
   assert.equal(peer.state, ProgressState.replicate);
 });
 
 test("7: it is not sent to a member that was silent since the leader came to power", () => {
   const lab = compactedLab();
-  lab.seat(1).node.core.tracker.progress(3n)!.recentActive = false;
-  lab.seat(1).node.reportUnreachable(3n);
+  lab.testNode(1).node.core.tracker.progress(3n)!.recentActive = false;
+  lab.testNode(1).node.reportUnreachable(3n);
   lab.heal();
-  lab.seat(1).node.propose(DATA);
+  lab.testNode(1).node.propose(DATA);
   lab.settle();
   assert.ok(lab.sent.every(({ type }) => type !== MessageType.snap));
 });
 
-test("7: while it is under way nothing else is sent; a report of failure tries again", () => {
+test("7: while it is in flight nothing else is sent; a report of failure tries again", () => {
   const lab = compactedLab();
-  const { node } = lab.seat(1);
+  const { node } = lab.testNode(1);
   lab.isLost = ({ type, to }) => to === 3n && type === MessageType.snap;
   lab.tick(2);
   const peer = node.status().progress.get(3n)!;
@@ -73,12 +73,12 @@ test("7: while it is under way nothing else is sent; a report of failure tries a
   assert.equal(peer.next, 2, "from where it was known to be");
   lab.heal();
   lab.tick(2);
-  assert.deepEqual(lab.seat(3).node.status().commit, 12);
+  assert.deepEqual(lab.testNode(3).node.status().commit, 12);
 });
 
 test("7: a report of success goes on behind the snapshot, when the member is heard of", () => {
   const lab = compactedLab();
-  const { node } = lab.seat(1);
+  const { node } = lab.testNode(1);
   lab.isLost = ({ type, to }) => to === 3n && type === MessageType.snap;
   lab.tick(2);
   node.reportSnapshot(3n, true);
@@ -87,61 +87,61 @@ test("7: a report of success goes on behind the snapshot, when the member is hea
 });
 
 test("7: a snapshot of what is not in the log replaces the entire log", () => {
-  const seat = new Seat({ id: 1n, voters: VOTERS, term: 2, log: [1, 1, 1] });
-  seat.receive(MessageType.snap, 2n, { snapshot: snapshotOf(7, 2, [1n, 2n, 4n]) });
-  assert.equal(seat.node.hasReady(), true);
-  const sent = seat.work();
-  assert.deepEqual([seat.storage.firstIndex(), seat.storage.lastIndex()], [8, 7]);
-  assert.equal(String(seat.node.status().config.voters), "(1 2 4)");
+  const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 2, log: [1, 1, 1] });
+  testNode.receive(MessageType.snap, 2n, { snapshot: snapshotOf(7, 2, [1n, 2n, 4n]) });
+  assert.equal(testNode.node.hasReady(), true);
+  const sent = testNode.work();
+  assert.deepEqual([testNode.storage.firstIndex(), testNode.storage.lastIndex()], [8, 7]);
+  assert.equal(String(testNode.node.status().config.voters), "(1 2 4)");
   assert.deepEqual(
     sent.map(({ type, index }) => [type, index]),
     [[MessageType.appResp, 7]],
   );
-  assert.equal(seat.node.status().applied, 7);
+  assert.equal(testNode.node.status().applied, 7);
 });
 
 test("7: of a snapshot of a prefix of the log the entries that follow are retained", () => {
-  const seat = new Seat({ id: 1n, voters: VOTERS, term: 2, log: [1, 1, 2, 2] });
-  seat.receive(MessageType.snap, 2n, { snapshot: snapshotOf(3, 2) });
-  seat.work();
-  assert.deepEqual(seat.logTerms, [1, 1, 2, 2]);
-  assert.equal(seat.node.status().commit, 3);
+  const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 2, log: [1, 1, 2, 2] });
+  testNode.receive(MessageType.snap, 2n, { snapshot: snapshotOf(3, 2) });
+  testNode.work();
+  assert.deepEqual(testNode.logTerms, [1, 1, 2, 2]);
+  assert.equal(testNode.node.status().commit, 3);
 });
 
 test("7: a snapshot not newer than what is committed is answered, and ignored", () => {
-  const seat = new Seat({ id: 1n, voters: VOTERS, term: 2, log: [1, 1, 2], commit: 3 });
-  seat.receive(MessageType.snap, 2n, { snapshot: snapshotOf(2, 1, [2n]) });
-  const [answer] = seat.work();
+  const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 2, log: [1, 1, 2], commit: 3 });
+  testNode.receive(MessageType.snap, 2n, { snapshot: snapshotOf(2, 1, [2n]) });
+  const [answer] = testNode.work();
   assert.deepEqual([answer!.index, answer!.reject], [3, false]);
-  assert.equal(String(seat.node.status().config.voters), "(1 2 3)");
+  assert.equal(String(testNode.node.status().config.voters), "(1 2 3)");
 });
 
 test("7: a snapshot of what is compacted long since does not take the state back", () => {
-  const seat = new Seat({ id: 1n, voters: VOTERS, term: 2 });
-  seat.receive(MessageType.snap, 2n, { snapshot: snapshotOf(7, 2) });
-  seat.work();
-  seat.receive(MessageType.snap, 2n, { snapshot: snapshotOf(3, 1) });
-  seat.work();
-  assert.equal(seat.storage.lastIndex(), 7);
-  assert.equal(seat.node.status().commit, 7);
+  const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 2 });
+  testNode.receive(MessageType.snap, 2n, { snapshot: snapshotOf(7, 2) });
+  testNode.work();
+  testNode.receive(MessageType.snap, 2n, { snapshot: snapshotOf(3, 1) });
+  testNode.work();
+  assert.equal(testNode.storage.lastIndex(), 7);
+  assert.equal(testNode.node.status().commit, 7);
 });
 
 test("a snapshot whose configuration lacks the receiver is ignored", () => {
-  const seat = new Seat({ id: 1n, voters: VOTERS, term: 2 });
-  seat.receive(MessageType.snap, 2n, { snapshot: snapshotOf(7, 2, [2n, 3n]) });
-  seat.work();
-  assert.equal(seat.storage.lastIndex(), 0);
+  const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 2 });
+  testNode.receive(MessageType.snap, 2n, { snapshot: snapshotOf(7, 2, [2n, 3n]) });
+  testNode.work();
+  assert.equal(testNode.storage.lastIndex(), 0);
 });
 
 test("a member does not campaign while a snapshot waits to be persisted", () => {
-  const seat = new Seat({ id: 1n, voters: VOTERS, term: 2 });
-  seat.receive(MessageType.snap, 2n, { snapshot: snapshotOf(7, 2) });
-  seat.tick(100);
-  seat.node.campaign();
-  assert.equal(seat.node.core.term, 2);
-  seat.work();
-  seat.node.campaign();
-  assert.equal(seat.node.core.term, 3);
+  const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 2 });
+  testNode.receive(MessageType.snap, 2n, { snapshot: snapshotOf(7, 2) });
+  testNode.tick(100);
+  testNode.node.campaign();
+  assert.equal(testNode.node.core.term, 2);
+  testNode.work();
+  testNode.node.campaign();
+  assert.equal(testNode.node.core.term, 3);
 });
 
 test("a configuration within a joint phase comes back from a snapshot as it was", () => {
@@ -152,12 +152,12 @@ test("a configuration within a joint phase comes back from a snapshot as it was"
     learnersNext: [3n],
     autoLeave: true,
   };
-  const seat = new Seat({ id: 1n, voters: VOTERS, term: 2 });
+  const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 2 });
   const snapshot = { data: DATA, metadata: { confState, index: 7, term: 2 } };
-  seat.receive(MessageType.snap, 2n, { snapshot });
-  seat.work();
-  seat.restart();
-  const { voters, learners, learnersNext, autoLeave } = seat.node.status().config;
+  testNode.receive(MessageType.snap, 2n, { snapshot });
+  testNode.work();
+  testNode.restart();
+  const { voters, learners, learnersNext, autoLeave } = testNode.node.status().config;
   assert.equal(String(voters), "(1 2 4)&&(1 2 3)");
   assert.deepEqual([learners, learnersNext, autoLeave], [[5n], [3n], true]);
 });

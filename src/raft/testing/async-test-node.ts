@@ -1,31 +1,31 @@
 import { type Message, MessageType } from "../message.ts";
 import type { ConfState, HardState } from "../types.ts";
-import { Seat, type SeatOptions } from "./test-node.ts";
+import { TestNode, type TestNodeOptions } from "./test-node.ts";
 
 /** One member in asynchronous mode. The test decides when each write becomes durable, in order. */
-export class AsyncSeat extends Seat {
+export class AsyncTestNode extends TestNode {
   /** Writes that are not durable yet, oldest first. */
   readonly #writes: Message[] = [];
   /** Messages that can be sent. */
   #outgoing: Message[] = [];
   readonly #confState: ConfState;
 
-  constructor(options: SeatOptions) {
+  constructor(options: TestNodeOptions) {
     super({ ...options, config: { ...options.config, asyncStorageWrites: true } });
     this.#confState = this.storage.confState;
   }
 
   /** Member 1 as the leader of term 1, elected by `voters`. Its log is durable and committed. */
-  static leader(voters: readonly bigint[]): AsyncSeat {
-    const seat = new AsyncSeat({ id: 1n, voters });
-    seat.node.campaign();
-    seat.syncAll();
-    for (const id of voters.slice(1)) seat.receive(MessageType.voteResp, id);
-    seat.syncAll();
-    for (const id of voters.slice(1)) seat.receive(MessageType.appResp, id, { index: 1 });
-    seat.syncAll();
-    seat.send();
-    return seat;
+  static leader(voters: readonly bigint[]): AsyncTestNode {
+    const testNode = new AsyncTestNode({ id: 1n, voters });
+    testNode.node.campaign();
+    testNode.syncAll();
+    for (const id of voters.slice(1)) testNode.receive(MessageType.voteResp, id);
+    testNode.syncAll();
+    for (const id of voters.slice(1)) testNode.receive(MessageType.appResp, id, { index: 1 });
+    testNode.syncAll();
+    testNode.send();
+    return testNode;
   }
 
   /** Term, vote and commit of the oldest write that is not durable yet. */

@@ -2,14 +2,14 @@ import { assert } from "../../base/assert.ts";
 import type { RaftConfig } from "../config.ts";
 import type { Message } from "../message.ts";
 import { StateType } from "../types.ts";
-import { Seat, type SeatOptions } from "./test-node.ts";
+import { TestNode, type TestNodeOptions } from "./test-node.ts";
 
 /** Only a group that sends messages for ever needs more rounds than this. */
 const SETTLE_ROUNDS_MAX = 1_000;
 
 /** A group of members in one process, whose network the test can cut. */
 export class Lab {
-  readonly seats: readonly Seat[];
+  readonly testNodes: readonly TestNode[];
   /** Everything that was sent since the start, also lost messages. */
   readonly sent: Message[] = [];
   /** Returns true for messages that get lost. */
@@ -19,13 +19,17 @@ export class Lab {
    * Members 1 to `count`, all voters. `config` is for all members, `of` has further options of
    * each.
    */
-  constructor(count: number, config: Partial<RaftConfig> = {}, of: Partial<SeatOptions>[] = []) {
+  constructor(
+    count: number,
+    config: Partial<RaftConfig> = {},
+    of: Partial<TestNodeOptions>[] = [],
+  ) {
     const voters = Array.from({ length: count }, (_, at) => BigInt(at + 1));
-    this.seats = voters.map((id, at) => new Seat({ id, voters, config, ...of[at] }));
+    this.testNodes = voters.map((id, at) => new TestNode({ id, voters, config, ...of[at] }));
   }
 
-  seat(id: number): Seat {
-    return this.seats[id - 1]!;
+  testNode(id: number): TestNode {
+    return this.testNodes[id - 1]!;
   }
 
   /** Cuts off each of `ids` from all others, also from each other. */
@@ -48,11 +52,11 @@ export class Lab {
   settle(): void {
     for (let round = 0; ; round += 1) {
       assert(round < SETTLE_ROUNDS_MAX, "lab: the group never comes to rest");
-      const messages = this.seats.flatMap((seat) => seat.work());
+      const messages = this.testNodes.flatMap((testNode) => testNode.work());
       if (messages.length === 0) return;
       this.sent.push(...messages);
       for (const message of messages) {
-        if (!this.isLost(message)) this.seats[Number(message.to) - 1]?.node.step(message);
+        if (!this.isLost(message)) this.testNodes[Number(message.to) - 1]?.node.step(message);
       }
     }
   }
@@ -60,20 +64,20 @@ export class Lab {
   /** Ticks all members, and delivers messages after each tick. */
   tick(count: number): void {
     for (let at = 0; at < count; at += 1) {
-      for (const seat of this.seats) seat.node.tick();
+      for (const testNode of this.testNodes) testNode.node.tick();
       this.settle();
     }
   }
 
   /** Lets member `id` campaign, and delivers messages. */
-  elect(id: number): Seat {
-    this.seat(id).node.campaign();
+  elect(id: number): TestNode {
+    this.testNode(id).node.campaign();
     this.settle();
-    return this.seat(id);
+    return this.testNode(id);
   }
 
   /** The members that believe they lead. */
-  get leaders(): readonly Seat[] {
-    return this.seats.filter(({ node }) => node.core.state === StateType.leader);
+  get leaders(): readonly TestNode[] {
+    return this.testNodes.filter(({ node }) => node.core.state === StateType.leader);
   }
 }

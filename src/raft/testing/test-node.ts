@@ -16,7 +16,7 @@ import {
 } from "../types.ts";
 
 /** What a member starts from. `log` has the terms of its entries, from index 1 on. */
-export interface SeatOptions {
+export interface TestNodeOptions {
   readonly id: bigint;
   readonly voters: readonly bigint[];
   readonly learners?: readonly bigint[];
@@ -28,7 +28,7 @@ export interface SeatOptions {
 }
 
 /** Storage with a configuration that the test sets, without a snapshot. */
-class SeatStorage extends MemoryStorage {
+class TestNodeStorage extends MemoryStorage {
   confState: ConfState;
 
   constructor(confState: ConfState) {
@@ -42,19 +42,19 @@ class SeatStorage extends MemoryStorage {
 }
 
 /** One member with its storage and its application, in synchronous mode. */
-export class Seat {
+export class TestNode {
   readonly id: bigint;
-  readonly storage: SeatStorage;
+  readonly storage: TestNodeStorage;
   readonly applied: Entry[] = [];
   readonly reads: ReadState[] = [];
   node: RawNode;
   protected readonly config: RaftConfig;
 
-  constructor(options: SeatOptions) {
+  constructor(options: TestNodeOptions) {
     const { id, voters, learners = [], term = 0, vote = NONE, commit = 0, log = [] } = options;
     this.id = id;
     const confState = { voters, learners, votersOutgoing: [], learnersNext: [], autoLeave: false };
-    this.storage = new SeatStorage(confState);
+    this.storage = new TestNodeStorage(confState);
     this.storage.append(log.map((entryTerm, at) => entry(entryTerm, at + 1)));
     this.storage.setHardState({ term, vote, commit });
     this.config = {

@@ -7,7 +7,6 @@ export type ProgressState = (typeof ProgressState)[keyof typeof ProgressState];
 
 const STATE_NAMES: readonly string[] = ["StateProbe", "StateReplicate", "StateSnapshot"];
 
-/** Options of `Progress`. */
 export interface ProgressOptions {
   readonly id: bigint;
   readonly next: number;

@@ -5,7 +5,7 @@ import type { LogFields, Logger } from "../../platform/logger.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualResolver } from "../../sim/world/resolver.ts";
 import { httpUrl, type MemberConfig, memberConfig } from "../config.ts";
-import { askedCluster } from "./first-cluster.ts";
+import { fetchCluster } from "./first-cluster.ts";
 
 const PLAIN = "_etcd-server._tcp.example.com";
 const SECURE = "_etcd-server-ssl._tcp.example.com";
@@ -39,7 +39,7 @@ class Rig {
       ...config,
     });
     let outcome: string | undefined;
-    askedCluster({ clock, resolver, logger: this.#logger }, full).then(
+    fetchCluster({ clock, resolver, logger: this.#logger }, full).then(
       ({ initialCluster }) => {
         const members = initialCluster.map(({ name, peerUrls }) => `${name}=${peerUrls.join("+")}`);
         outcome = members.join(",");

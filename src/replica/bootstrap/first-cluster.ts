@@ -22,7 +22,7 @@ export function firstCluster(
   config: MemberConfig,
 ): Promise<MemberConfig> {
   const hasLog = walExists({ disk: platform.disk, dir: config.walDir });
-  return hasLog ? Promise.resolve(config) : askedCluster(platform, config);
+  return hasLog ? Promise.resolve(config) : fetchCluster(platform, config);
 }
 
 /**
@@ -30,7 +30,7 @@ export function firstCluster(
  * what only DNS can tell: whether the URLs of this member lead to where the cluster expects it.
  * @throws StartError by rejection.
  */
-export async function askedCluster(platform: Asking, config: MemberConfig): Promise<MemberConfig> {
+export async function fetchCluster(platform: Asking, config: MemberConfig): Promise<MemberConfig> {
   const isAsked = config.discoverySrv !== "";
   const initialCluster = isAsked ? await srvCluster(platform, config) : config.initialCluster;
   const known = { ...config, initialCluster };

@@ -2,7 +2,7 @@ import { memberId } from "../../state/membership/identity.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { MemberConfig } from "../config.ts";
 import { StartError } from "../start-error.ts";
-import { askInTurn } from "./try-urls.ts";
+import { tryUrls } from "./try-urls.ts";
 import { readMemberList } from "./member-list.ts";
 
 /** etcd's time for an answer: members that begin together do not answer each other yet. */
@@ -28,7 +28,7 @@ export function checkFirstStart(
   const question = { urls, method: "GET", path: "/members", timeoutMs: ANSWER_MS } as const;
   const read = ({ body }: { body: Uint8Array }): ReturnType<typeof readMemberList> =>
     readMemberList(new TextDecoder().decode(body));
-  askInTurn(platform, question, read, (members) => {
+  tryUrls(platform, question, read, (members) => {
     const id = memberId(platform.crypto, own.peerUrls, initialClusterToken);
     const known = members?.find((member) => member.id === id);
     // A member that has run before has told the others its client URLs.

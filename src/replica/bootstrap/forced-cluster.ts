@@ -60,11 +60,11 @@ export function forcedAlone(
     "removed-members": others.map((id) => id.toString(16)),
     "commit-index": lastIndex,
   });
-  const known = [...(start.forsaken ?? []), ...everybodyIn(schema, start.entries)];
+  const known = [...(start.forceRemoved ?? []), ...everybodyIn(schema, start.entries)];
   return {
     ...{ ...start, entries: [...entries, ...added], lastIndex, joining: null },
     ...{ hardState: { ...hardState, term, commit: lastIndex } },
-    forsaken: new Set(known.filter((id) => id !== memberId)),
+    forceRemoved: new Set(known.filter((id) => id !== memberId)),
   };
 }
 
@@ -72,16 +72,16 @@ export function forcedAlone(
  * Members that an earlier forced start left behind: those in `stored`, and those that the log
  * removes.
  */
-export function forsakenBefore(
+export function forceRemovedBefore(
   { entries, hardState }: StartState,
   stored: ReadonlySet<bigint>,
 ): ReadonlySet<bigint> {
-  const forsaken = new Set(stored);
+  const forceRemoved = new Set(stored);
   for (const entry of entries) {
     if (entry.index > hardState.commit || !isForcedRemoval(entry)) continue;
-    forsaken.add(decodeV1(entry.data).nodeId);
+    forceRemoved.add(decodeV1(entry.data).nodeId);
   }
-  return forsaken;
+  return forceRemoved;
 }
 
 /**

@@ -10,7 +10,7 @@ import {
 import { walExists } from "../../storage/wal/wal.ts";
 import type { InitialMember, MemberConfig } from "../config.ts";
 import { learnersError, StartError } from "../start-error.ts";
-import { askInTurn } from "./try-urls.ts";
+import { tryUrls } from "./try-urls.ts";
 import { checkFirstStart } from "./first-start.ts";
 import { type Joining, saveJoining } from "./joining.ts";
 import { readMemberList } from "./member-list.ts";
@@ -57,7 +57,7 @@ export function joinCluster(
     if (members === null || !/^[0-9a-f]{1,16}$/u.test(clusterId)) return null;
     return { clusterId: BigInt(`0x${clusterId}`), members };
   };
-  askInTurn(platform, question, read, (told) => {
+  tryUrls(platform, question, read, (told) => {
     if (told === null) {
       done(unreached(urls));
       return;
@@ -151,7 +151,7 @@ function checkVersions(
       const text = /"etcdcluster":"([^"]*)"/u.exec(new TextDecoder().decode(body))?.[1];
       return text === undefined ? null : { version: parseVersion(text) };
     };
-    askInTurn(platform, question, read, (answer) => {
+    tryUrls(platform, question, read, (answer) => {
       if (found.push(answer?.version ?? null) < others.length) return;
       const versions = found.filter((version) => version !== null);
       const isFine = versions.length > 0 && versions.every(isServed);

@@ -10,7 +10,7 @@ export interface CommonQuestion extends Omit<Question, "url"> {
  * Asks one URL after the other until `read` accepts an answer; `done` gets null when it accepted
  * none.
  */
-export function askInTurn<T>(
+export function tryUrls<T>(
   platform: Pick<Platform, "clock" | "network">,
   { urls, ...question }: CommonQuestion,
   read: (answer: Answer) => T | null,
@@ -23,7 +23,7 @@ export function askInTurn<T>(
   }
   ask(platform, { ...question, url }, (answer) => {
     const found = answer === null ? null : read(answer);
-    if (found === null) askInTurn(platform, { ...question, urls: rest }, read, done);
+    if (found === null) tryUrls(platform, { ...question, urls: rest }, read, done);
     else done(found);
   });
 }

@@ -2,7 +2,7 @@ import type { RequestError } from "../../state/kv/errors.ts";
 import { durationText } from "../../base/units.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { LogFields, Logger } from "../../platform/logger.ts";
-import { WIRE_ERRORS } from "../../service/errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import { PeriodicPlan } from "./periodic-plan.ts";
 import { RevisionPlan } from "./revision-plan.ts";
 
@@ -27,7 +27,6 @@ export interface CompactionPlan {
   compacted(nowMs: number, revision: number): void;
 }
 
-/** Options of `AutoCompactor`. */
 export interface AutoCompactorOptions {
   readonly clock: Clock;
   readonly logger: Logger;

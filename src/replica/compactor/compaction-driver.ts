@@ -24,7 +24,6 @@ export interface CompactionObserver {
 /** Time of a slice by what it worked on; null: not on this. */
 type SpentMs = Record<"index" | "database", number | null>;
 
-/** Options of `CompactionDriver`. */
 export interface CompactionDriverOptions {
   readonly clock: Clock;
   readonly store: KvStore;

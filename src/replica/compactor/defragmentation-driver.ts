@@ -31,7 +31,6 @@ const AGAIN_FREE_PART_MIN = 1 / 8;
 /** How often it checks how much of the file is free, ms. */
 const LOOK_INTERVAL_MS = 10_000;
 
-/** Options of `DefragmentationDriver`. */
 export interface DefragmentationDriverOptions {
   readonly clock: Clock;
   readonly store: KvStore;

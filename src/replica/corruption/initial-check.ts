@@ -3,7 +3,7 @@ import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import type { MemberConfig } from "../config.ts";
 import type { Replica } from "../replica.ts";
 import { StartError } from "../start-error.ts";
-import { askHashes } from "./peer-hashes.ts";
+import { requestHashes } from "./peer-hashes.ts";
 import { differs } from "./verdicts.ts";
 
 /**
@@ -30,7 +30,7 @@ export function checkBeforeServing(
       done(new StartError(`${name} failed to fetch hash (${own})`, "Start it again."));
       return;
     }
-    askHashes(asker, own.hashRevision, (peers) => {
+    requestHashes(asker, own.hashRevision, (peers) => {
       const differing = peers.filter(({ answer }) => answer !== null && differs(own, answer));
       if (differing.length === 0) {
         done(null);

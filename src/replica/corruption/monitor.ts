@@ -7,11 +7,10 @@ import type { KvHash } from "../../service/maintenance/kv-hashes.ts";
 import { RequestField } from "../../service/propose/proposer.ts";
 import type { Service } from "../../service/service.ts";
 import type { MemberConfig } from "../config.ts";
-import { type Asker, askHashes } from "./peer-hashes.ts";
+import { type Asker, requestHashes } from "./peer-hashes.ts";
 import { Repeated } from "./repeated.ts";
 import { judgeCompaction, suspectOf, WHOLE_CLUSTER } from "./verdicts.ts";
 
-/** Options of `CorruptionMonitor`. */
 export interface CorruptionMonitorOptions extends Asker {
   readonly config: MemberConfig;
   readonly isLeader: () => boolean;
@@ -52,7 +51,7 @@ export class CorruptionMonitor {
   #compare(done: () => void): void {
     const { memberId, service } = this.#options;
     this.#ownHash(done, (first) => {
-      askHashes(this.#options, first.hashRevision, (peers) => {
+      requestHashes(this.#options, first.hashRevision, (peers) => {
         const judge = (second: KvHash): void => {
           const suspect = suspectOf({ memberId, first, second, peers });
           if (suspect !== null) this.#raise(suspect.id, suspect.reason);
@@ -82,7 +81,7 @@ export class CorruptionMonitor {
       return;
     }
     const { memberId } = this.#options;
-    askHashes(this.#options, own.hashRevision, (peers) => {
+    requestHashes(this.#options, own.hashRevision, (peers) => {
       const verdict = judgeCompaction(memberId, own, peers);
       if (verdict === "incomplete") {
         this.#compareCompactions(older, done);

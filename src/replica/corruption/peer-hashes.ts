@@ -2,7 +2,7 @@ import type { ClusterMember, Membership } from "../../state/membership/membershi
 import type { Answer } from "../../consensus/transport/http-client.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
-import { askInTurn } from "../bootstrap/try-urls.ts";
+import { tryUrls } from "../bootstrap/try-urls.ts";
 import {
   encodeHashQuestion,
   HASH_PATH,
@@ -28,7 +28,7 @@ export interface PeerHash {
 }
 
 /** Asks all other members for their hash at `revision`; `done` gets what they said, by id. */
-export function askHashes(
+export function requestHashes(
   asker: Asker,
   revision: number,
   done: (peers: readonly PeerHash[]) => void,
@@ -65,7 +65,7 @@ function askOne(
     return null;
   };
   const question = { urls, method: "GET", path: HASH_PATH, fields, body, timeoutMs } as const;
-  askInTurn(platform, question, read, (answer) => {
+  tryUrls(platform, question, read, (answer) => {
     if (answer === null) {
       const what = { "peer-id": id.toString(16), "requested-revision": revision, error };
       platform.logger.log("warn", "a member did not tell its hash", what);

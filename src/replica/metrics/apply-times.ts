@@ -9,7 +9,6 @@ export interface AppliedEntries {
   answered(oldestMs: number, count: number): void;
 }
 
-/** Options of `ApplyTimes`. */
 export interface ApplyTimesOptions {
   readonly clock: Clock;
   /** When this member proposed a request, monotonic ms; Infinity when nobody waits for it. */

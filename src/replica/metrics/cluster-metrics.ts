@@ -1,5 +1,5 @@
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";
-import { WIRE_ERRORS } from "../../service/errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { Replica } from "../replica.ts";
 
 /** Registers the metrics of leading and following, under etcd's names. */
@@ -52,7 +52,7 @@ export function registerClusterMetrics(metrics: MetricsRegistry, replica: Replic
       help: "1 while a leader's state takes the place of this member's, else 0.",
       type: "gauge",
     },
-    () => (replica.isTakingState ? 1 : 0),
+    () => (replica.isInstallingSnapshot ? 1 : 0),
   );
   registerKnownPeers(metrics, replica);
 }

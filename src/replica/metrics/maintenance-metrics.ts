@@ -5,7 +5,7 @@ import type { SnapshotTimes } from "../storage/snapshotter.ts";
 import { exponentialBuckets } from "./disk-metrics.ts";
 
 /** What times the work on log and database in the background. */
-export interface UpkeepTimes {
+export interface MaintenanceTimes {
   readonly compaction: CompactionObserver;
   readonly defragmentation: Stopwatch;
   /** From the opening of an image of the database until it is closed. */
@@ -14,7 +14,7 @@ export interface UpkeepTimes {
 }
 
 /** Registers the metrics of compaction, defragmentation and snapshots, under etcd's names. */
-export function upkeepMetrics(platform: Platform): UpkeepTimes {
+export function maintenanceMetrics(platform: Platform): MaintenanceTimes {
   const { metrics, clock } = platform;
   const seconds = (name: string, help: string, least = 0.001, count = 14): Stopwatch =>
     stopwatch(

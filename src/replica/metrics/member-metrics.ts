@@ -108,7 +108,7 @@ function registerStore(replica: Replica, gauge: Register): void {
 }
 
 function registerOperations(replica: Replica, gauge: Register, counter: Register): void {
-  const { store, storage, accounts } = replica;
+  const { store, storage, authStore } = replica;
   const { counts } = store;
   counter("etcd_mvcc_put_total", "Puts, also those in transactions.", () => counts.puts);
   counter("etcd_mvcc_delete_total", "Deletions of a key or a range.", () => counts.deletes);
@@ -135,7 +135,7 @@ function registerOperations(replica: Replica, gauge: Register, counter: Register
   gauge(
     "etcd_debugging_auth_revision",
     "Grows with each change of users and roles.",
-    () => accounts.revision,
+    () => authStore.revision,
   );
 }
 

@@ -9,14 +9,14 @@ export function countedScrapes(metrics: MetricsRegistry): () => string {
       labels: ["code"],
     })
     .with("200");
-  const underWay = metrics.gauge({
+  const inFlight = metrics.gauge({
     name: "promhttp_metric_handler_requests_in_flight",
     help: "Answers to /metrics that are being made; they are made one at a time.",
   });
   return () => {
-    underWay.set(1);
+    inFlight.set(1);
     const text = metrics.expose();
-    underWay.set(0);
+    inFlight.set(0);
     scrapes.add(1);
     return text;
   };

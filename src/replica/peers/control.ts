@@ -11,7 +11,6 @@ import type { StartError } from "../start-error.ts";
 /** Pause between two attempts, ms (etcd's). */
 const RETRY_MS = 50;
 
-/** Options of `newControl`. */
 export interface ControlOptions {
   readonly platform: Platform;
   readonly isStrict: boolean;

@@ -1,6 +1,6 @@
 import type { ClusterMember, Membership } from "../../state/membership/membership.ts";
 import type { PeerMetrics } from "../../consensus/transport/peer-metrics.ts";
-import type { StateImage } from "../../consensus/transport/snapshot-post.ts";
+import type { OutgoingSnapshot } from "../../consensus/transport/snapshot-post.ts";
 import { Transport } from "../../consensus/transport/transport.ts";
 import { PeerPort } from "../../edge/peer/peer-port.ts";
 import type { Group } from "../../consensus/group/group.ts";
@@ -22,7 +22,7 @@ import type { StartState } from "../storage/open-log.ts";
 import { newControl } from "./control.ts";
 import { PeerRoutes } from "../../edge/peer/peer-routes.ts";
 import { RemoteLeases } from "../../service/lease/remote-leases.ts";
-import type { ReceivedState } from "../../consensus/transport/snapshot-receiver.ts";
+import type { ReceivedSnapshot } from "../../consensus/transport/snapshot-receiver.ts";
 import { VersionMonitor } from "./version-monitor.ts";
 
 /** How long a removed member goes on, so that the others hear of its removal (etcd: 1 s). */
@@ -32,7 +32,6 @@ const ADVANCE_MS = 5000;
 /** Ticks that are then left of the election timeout: a leader that is there is heard in them. */
 const UNSKIPPED_TICKS = 2;
 
-/** Options of `Peers`. */
 export interface PeersOptions {
   readonly platform: Platform;
   readonly peerMetrics: PeerMetrics;
@@ -43,9 +42,9 @@ export interface PeersOptions {
   readonly group: () => Group;
   readonly service: () => Service;
   /** The state as it is now; null when it cannot be had in this moment. */
-  readonly openImage: () => StateImage | null;
+  readonly openSnapshot: () => OutgoingSnapshot | null;
   /** A leader has sent its whole state, since this member is too far behind for the log. */
-  readonly onState: (state: ReceivedState) => void;
+  readonly onState: (state: ReceivedSnapshot) => void;
   /** This member cannot be part of the cluster any more. */
   readonly onFatal: (error: Error) => void;
 }
@@ -92,7 +91,7 @@ export class Peers {
       onMessage: (message) => this.#receive(message),
       onUnreachable: (id) => group().reportUnreachable(id),
       onSnapshotDone: (id, isDelivered) => group().reportSnapshot(id, isDelivered),
-      openImage: options.openImage,
+      openSnapshot: options.openSnapshot,
       writes: group,
       onRemoved: () => this.#removed(),
     });
@@ -163,12 +162,12 @@ export class Peers {
   /** To be called at the start and whenever an entry changed who is a member. */
   changed(): void {
     const { membership, platform, onFatal } = this.#options;
-    const { memberId, forsaken } = this.#options.start;
+    const { memberId, forceRemoved } = this.#options.start;
     if (this.#isStopped) return;
     const members = this.#members();
     // Removed members may not know of it yet, and ask here, so the port stays open for them. Not
     // for members that a forced start left behind: they may still run as the old cluster.
-    const wasAlways = membership.removed.every((id) => forsaken?.has(id));
+    const wasAlways = membership.removed.every((id) => forceRemoved?.has(id));
     const isAlone = wasAlways && members.length === 1 && members[0]!.id === memberId;
     if (members.length > 0 && !isAlone) {
       this.#openPort((error) => {
@@ -186,12 +185,12 @@ export class Peers {
    */
   #members(): readonly ClusterMember[] {
     const { membership, start } = this.#options;
-    const { memberId, joining, forsaken } = start;
+    const { memberId, joining, forceRemoved } = start;
     const isJoining = joining !== null && membership.get(memberId) === undefined;
     const told = (isJoining ? joining.members : []).filter(
       ({ id }) => membership.get(id) === undefined && !membership.isRemoved(id),
     );
-    return [...membership.list(), ...told].filter(({ id }) => forsaken?.has(id) !== true);
+    return [...membership.list(), ...told].filter(({ id }) => forceRemoved?.has(id) !== true);
   }
 
   stop(): void {

@@ -15,7 +15,6 @@ import type { MemberConfig } from "../config.ts";
 const INTERVAL_MS = 4000;
 const ANSWER_MS = 3000;
 
-/** Options of `VersionMonitor`. */
 export interface VersionMonitorOptions {
   readonly platform: Platform;
   readonly membership: Membership;

@@ -1,5 +1,5 @@
 import type { Disk } from "../../platform/disk.ts";
-import { sumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
+import { checksumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
 import { parseSnapDatabaseName } from "../../storage/snap/names.ts";
 import { lastDurableSnapshot } from "../../storage/wal/wal.ts";
 
@@ -39,8 +39,8 @@ function adoptOne({ disk, walDir }: StatePlaces, dir: string, received: readonly
   const adopted = received.find((name) => parseSnapDatabaseName(name) === index);
   if (adopted !== undefined) {
     // The checksums belong to the old database.
-    const sums = sumsPathOf(`${dir}/db`);
-    if (disk.existsSync(sums)) disk.unlinkSync(sums);
+    const checksums = checksumsPathOf(`${dir}/db`);
+    if (disk.existsSync(checksums)) disk.unlinkSync(checksums);
     disk.renameSync(`${dir}/${adopted}`, `${dir}/db`);
   }
   for (const name of received) if (name !== adopted) disk.unlinkSync(`${dir}/${name}`);

@@ -10,10 +10,10 @@ import { snapDatabaseName } from "../../storage/snap/names.ts";
 import { validSnapshots } from "../../storage/wal/wal.ts";
 import { adoptReceivedState } from "./adopt-snapshot.ts";
 import {
-  type ReceivedState,
+  type ReceivedSnapshot,
   SnapshotReceiver,
 } from "../../consensus/transport/snapshot-receiver.ts";
-import { StateTransfer, type StateTransferOptions } from "./snapshot-transfer.ts";
+import { SnapshotTransfer, type SnapshotTransferOptions } from "./snapshot-transfer.ts";
 
 const DIR = "/data/member/snap";
 const PIECE = new Uint8Array(600_000).fill(1);
@@ -29,7 +29,7 @@ interface Sender {
 
 /** A machine that receives states: its disk takes time. */
 class Rig extends LogRig {
-  readonly results: (ReceivedState | string)[] = [];
+  readonly results: (ReceivedSnapshot | string)[] = [];
   #serial = 0;
 
   constructor() {
@@ -135,8 +135,8 @@ test("a state that is no news is removed, and it is no reason to stop if that fa
       storage: { snapDir: DIR },
       group: () => ({ wantsSnapshot: () => false }),
     };
-    const transfer = new StateTransfer(options as unknown as StateTransferOptions);
-    transfer.take(rig.results[0] as ReceivedState);
+    const transfer = new SnapshotTransfer(options as unknown as SnapshotTransferOptions);
+    transfer.take(rig.results[0] as ReceivedSnapshot);
     rig.clock.runFor(100);
     assert.deepEqual(rig.paths(), isFailing ? [rig.received()] : []);
   }

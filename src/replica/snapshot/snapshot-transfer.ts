@@ -1,22 +1,21 @@
 import type { Membership } from "../../state/membership/membership.ts";
 import type { Group } from "../../consensus/group/group.ts";
-import type { StateImage } from "../../consensus/transport/snapshot-post.ts";
+import type { OutgoingSnapshot } from "../../consensus/transport/snapshot-post.ts";
 import { DiskError, type DiskOp } from "../../platform/disk.ts";
 import type { Platform } from "../../platform/platform.ts";
-import type { DatabaseImage } from "../../service/maintenance/snapshot-streams.ts";
+import type { DatabaseSnapshot } from "../../service/maintenance/snapshot-streams.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
 import { SnapDirectory } from "../../storage/snap/snap-directory.ts";
-import type { MemberStorage } from "../storage/replica-storage.ts";
+import type { ReplicaStorage } from "../storage/replica-storage.ts";
 import { membershipTree } from "../storage/snapshotter.ts";
-import type { ReceivedState } from "../../consensus/transport/snapshot-receiver.ts";
+import type { ReceivedSnapshot } from "../../consensus/transport/snapshot-receiver.ts";
 
 /** How often it checks whether the log is durable, ms. */
 const POLL_MS = 1;
 
-/** Options of `StateTransfer`. */
-export interface StateTransferOptions {
+export interface SnapshotTransferOptions {
   readonly platform: Platform;
-  readonly storage: MemberStorage;
+  readonly storage: ReplicaStorage;
   readonly membership: Membership;
   readonly group: () => Group;
   /** True when member `id` is connected. */
@@ -32,12 +31,12 @@ export interface StateTransferOptions {
  * Sends and takes over whole states, for members that need entries which the log does not have any
  * more.
  */
-export class StateTransfer {
-  readonly #options: StateTransferOptions;
+export class SnapshotTransfer {
+  readonly #options: SnapshotTransferOptions;
   #isTaking = false;
   #isStopped = false;
 
-  constructor(options: StateTransferOptions) {
+  constructor(options: SnapshotTransferOptions) {
     this.#options = options;
   }
 
@@ -47,9 +46,9 @@ export class StateTransfer {
   }
 
   /** Opens an image of the whole state; null when that is not possible at this moment. */
-  openImage(): StateImage | null {
+  openSnapshot(): OutgoingSnapshot | null {
     const { membership, storage } = this.#options;
-    const image = storage.openImage();
+    const image = storage.openSnapshot();
     if (image === null) return null;
     const metadata = { ...storage.committer.applied, confState: membership.confState() };
     return {
@@ -70,7 +69,7 @@ export class StateTransfer {
   }
 
   /** @throws BoltError, DiskError: this member cannot send its state. */
-  #read(image: DatabaseImage, into: Uint8Array): number {
+  #read(image: DatabaseSnapshot, into: Uint8Array): number {
     try {
       return image.read(into);
     } catch (error) {
@@ -100,7 +99,7 @@ export class StateTransfer {
    * Takes over a state that a leader sent, as far as it goes while the member runs: the log begins
    * anew behind it. The database itself is changed at the next start (`adoptReceivedState`).
    */
-  take({ message, path }: ReceivedState): void {
+  take({ message, path }: ReceivedSnapshot): void {
     const { platform, storage, group, onBegin, onReplaced, onFatal } = this.#options;
     const { disk, logger } = platform;
     const { wal } = storage;

@@ -45,7 +45,7 @@ export interface StartState {
   /** What the cluster told this member when it joined; null once its own state has that. */
   readonly joining: Joining | null;
   /** Members that were removed when this one was made the only one (`--force-new-cluster`). */
-  readonly forsaken?: ReadonlySet<bigint>;
+  readonly forceRemoved?: ReadonlySet<bigint>;
 }
 
 /**

@@ -13,16 +13,16 @@ import type { Platform } from "../../platform/platform.ts";
 import type { Random } from "../../platform/random.ts";
 import { type BoltBackend, openingBolt } from "../../storage/bolt/tree/bolt-backend.ts";
 import type { CommitObserver } from "../../storage/bolt/pages/page-store.ts";
-import { sumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
+import { checksumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
 import { isHalfRestored } from "../../storage/restore/half-restored.ts";
 import { beginAuthRevision, requireAuthOff } from "../../storage/schema/auth.ts";
 import { SchemaError } from "../../storage/schema/error.ts";
 import { readLeases } from "../../storage/schema/leases.ts";
-import { readForsakenMembers } from "../../storage/schema/members.ts";
+import { readForceRemovedMembers } from "../../storage/schema/members.ts";
 import { readSchema, type SchemaState } from "../../storage/schema/open-schema.ts";
 import { type StartChoice, walExists, type WalOptions } from "../../storage/wal/wal.ts";
 import { adoptReceivedState } from "../snapshot/adopt-snapshot.ts";
-import { forcedAlone, forsakenBefore, refuseHalfForced } from "../bootstrap/forced-cluster.ts";
+import { forcedAlone, forceRemovedBefore, refuseHalfForced } from "../bootstrap/forced-cluster.ts";
 import type { MemberConfig } from "../config.ts";
 import { forgetJoining } from "../bootstrap/joining.ts";
 import { RemovedError, StartError } from "../start-error.ts";
@@ -62,12 +62,12 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
   const path = databasePath(config);
   refuseHalfRestored(disk, config.dataDir);
   adoptReceivedState({ disk, dataDir: config.dataDir, walDir: config.walDir });
-  const sums = { path: sumsPathOf(path), logger };
+  const checksums = { path: checksumsPathOf(path), logger };
   // One walk proves that the database is whole, and builds the index unless a checkpoint has it.
   const sink = new IndexBuilder(platform.random.uint32());
   const indexFile = new IndexFile(platform, config.dataDir);
   const known = yield* indexFile.fingerprint();
-  const bolt = { disk, clock, path, sums, sink, known, onCommit, onFailure: wal.onFailure };
+  const bolt = { disk, clock, path, checksums, sink, known, onCommit, onFailure: wal.onFailure };
   // No log is made without the lock on the database: etcd would replace it with its own.
   let file = disk.existsSync(path) || !walExists(wal) ? yield* openingBolt(bolt) : null;
   let start: StartState | null = null;
@@ -88,7 +88,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
       refuseOtherMember(schema, start, config);
     }
     if (file !== null) {
-      start = { ...start, forsaken: forsakenBefore(start, readForsakenMembers(file)) };
+      start = { ...start, forceRemoved: forceRemovedBefore(start, readForceRemovedMembers(file)) };
     }
     if (config.forceNewCluster) start = forcedAlone(start, schema, config, logger);
     else refuseHalfForced(start, index);

@@ -11,12 +11,12 @@ import type { KvStore, KvStoreOptions } from "../../state/mvcc/store/store.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { BackendRoot } from "../../storage/backend/backend.ts";
 import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
-import type { FileImage } from "../../storage/bolt/pages/file-snapshot.ts";
+import type { FileSnapshot } from "../../storage/bolt/pages/file-snapshot.ts";
 import type { Wal } from "../../storage/wal/wal.ts";
 import type { MemberConfig } from "../config.ts";
 import { runInTurns } from "../in-turns.ts";
-import { upkeepMetrics, type UpkeepTimes } from "../metrics/maintenance-metrics.ts";
-import { DiskReserve } from "./disk-reserve.ts";
+import { maintenanceMetrics, type MaintenanceTimes } from "../metrics/maintenance-metrics.ts";
+import { DiskReserve } from "../../platform/disk-reserve.ts";
 import { IndexFile } from "./index-file.ts";
 import { checkingOldSegments } from "./old-segments.ts";
 import { impliedCommitOf, type StartState, termAt } from "./open-log.ts";
@@ -34,10 +34,9 @@ const MAINTAIN_STEPS_PER_TICK = 8;
 const CLOSE_POLL_MS = 1;
 
 /** The database as the bytes of a file, at one moment. */
-export type OpenImage = Pick<FileImage, "totalBytes" | "prepare" | "read" | "close">;
+export type OpenSnapshot = Pick<FileSnapshot, "totalBytes" | "prepare" | "read" | "close">;
 
-/** Options of `MemberStorage`. */
-export interface MemberStorageOptions {
+export interface ReplicaStorageOptions {
   readonly platform: Platform;
   readonly config: MemberConfig;
   readonly opened: OpenedStorage;
@@ -55,7 +54,7 @@ export interface MemberStorageOptions {
  * compaction, defragmentation, snapshots of the log. Entries are applied to `store` and `backend`
  * by others; that work waits while one is half applied.
  */
-export class MemberStorage {
+export class ReplicaStorage {
   readonly wal: Wal;
   /** The database file: keys, members, alarms, leases. */
   readonly backend: BoltBackend;
@@ -66,7 +65,7 @@ export class MemberStorage {
   /** Directory of the database file and of snapshots. */
   readonly snapDir: string;
   readonly #platform: Platform;
-  readonly #times: UpkeepTimes;
+  readonly #times: MaintenanceTimes;
   readonly #start: StartState;
   readonly #membership: Membership;
   readonly #reserve: DiskReserve;
@@ -83,12 +82,12 @@ export class MemberStorage {
   #isCleaningOver = false;
 
   /** Takes over what `openingStorage` has opened, and begins no work yet. */
-  constructor(options: MemberStorageOptions) {
+  constructor(options: ReplicaStorageOptions) {
     const { platform, config, opened, membership } = options;
     const { start, backend, schema, restored } = opened;
     const { clock, disk, logger, random } = platform;
     this.#platform = platform;
-    this.#times = upkeepMetrics(platform);
+    this.#times = maintenanceMetrics(platform);
     this.#start = start;
     this.#membership = membership;
     this.#startDefragBytes = config.bootstrapDefragThresholdBytes;
@@ -166,7 +165,7 @@ export class MemberStorage {
   }
 
   /** To be called once a tick, before anything that writes: asks how much room the disk has. */
-  measureRoom(): void {
+  measureFreeSpace(): void {
     this.#reserve.look();
   }
 
@@ -227,10 +226,10 @@ export class MemberStorage {
   }
 
   /** Commits, and opens an image of the file; null while an entry is half applied. */
-  openImage(): OpenImage | null {
+  openSnapshot(): OpenSnapshot | null {
     if (this.store.pendingChanges > 0) return null;
     this.committer.commit();
-    return timedImage(this.backend.openImage(), this.#times.image());
+    return timedSnapshot(this.backend.openSnapshot(), this.#times.image());
   }
 
   /** After a fatal fault: commits nothing more, as an entry may be half applied. */
@@ -295,7 +294,7 @@ export class MemberStorage {
 }
 
 /** `image`, which calls `onClosed` when it is closed for the first time. */
-function timedImage(image: OpenImage, onClosed: () => void): OpenImage {
+function timedSnapshot(image: OpenSnapshot, onClosed: () => void): OpenSnapshot {
   let isOpen = true;
   return {
     totalBytes: image.totalBytes,

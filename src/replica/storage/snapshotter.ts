@@ -17,7 +17,6 @@ export const SNAPSHOT_BYTES = 128 * 1024 * 1024;
 /** Times a `.snap` file and its two parts, for metrics. */
 export type SnapshotTimes = Readonly<Record<"whole" | "encoding" | "writing", Stopwatch>>;
 
-/** Options of `Snapshotter`. */
 export interface SnapshotterOptions {
   readonly disk: Disk;
   readonly logger: Logger;

@@ -1,5 +1,5 @@
 import type { RequestError } from "../../state/kv/errors.ts";
-import type { Accounts } from "../../state/auth/auth-store.ts";
+import type { AuthStore } from "../../state/auth/auth-store.ts";
 import {
   decodeAuthRoleGetRequest,
   decodeAuthRoleListRequest,
@@ -14,13 +14,12 @@ import {
   type ResponseHeader,
 } from "../../proto/gen/etcdserverpb.ts";
 import type { Consensus } from "../consensus.ts";
-import { WIRE_ERRORS } from "../errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { PendingReads } from "../reads.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 
-/** Options of `AuthService`. */
 export interface AuthServiceOptions {
-  readonly accounts: Accounts;
+  readonly authStore: AuthStore;
   readonly consensus: Pick<Consensus, "readNow">;
   readonly reads: Pick<PendingReads, "add">;
   readonly sink: () => Pick<ReplySink, "reply" | "finish">;
@@ -43,55 +42,55 @@ export class AuthService {
   }
 
   /** Authentication is always off: a member stops when it is switched on. */
-  status(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  status(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeAuthStatusRequest(bytes, start, end);
-    this.#read(token, (accounts, header) =>
-      encodeAuthStatusResponseToBytes({ header, enabled: false, authRevision: accounts.revision }),
+    this.#read(callId, (authStore, header) =>
+      encodeAuthStatusResponseToBytes({ header, enabled: false, authRevision: authStore.revision }),
     );
   }
 
-  userGet(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  userGet(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { name } = decodeAuthUserGetRequest(bytes, start, end);
-    this.#read(token, (accounts, header) => {
-      const roles = accounts.rolesOf(name);
+    this.#read(callId, (authStore, header) => {
+      const roles = authStore.rolesOf(name);
       return typeof roles === "string"
         ? roles
         : encodeAuthUserGetResponseToBytes({ header, roles });
     });
   }
 
-  userList(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  userList(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeAuthUserListRequest(bytes, start, end);
-    this.#read(token, (accounts, header) =>
-      encodeAuthUserListResponseToBytes({ header, users: accounts.users() }),
+    this.#read(callId, (authStore, header) =>
+      encodeAuthUserListResponseToBytes({ header, users: authStore.users() }),
     );
   }
 
-  roleGet(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  roleGet(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { role } = decodeAuthRoleGetRequest(bytes, start, end);
-    this.#read(token, (accounts, header) => {
-      const perm = accounts.permissionsOf(role);
+    this.#read(callId, (authStore, header) => {
+      const perm = authStore.permissionsOf(role);
       return typeof perm === "string" ? perm : encodeAuthRoleGetResponseToBytes({ header, perm });
     });
   }
 
-  roleList(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  roleList(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeAuthRoleListRequest(bytes, start, end);
-    this.#read(token, (accounts, header) =>
-      encodeAuthRoleListResponseToBytes({ header, roles: accounts.roles() }),
+    this.#read(callId, (authStore, header) =>
+      encodeAuthRoleListResponseToBytes({ header, roles: authStore.roles() }),
     );
   }
 
-  #read(token: Token, answer: (accounts: Accounts, header: ResponseHeader) => Answer): void {
-    const { accounts, consensus, reads, header } = this.#options;
-    const run = (): void => this.#send(token, answer(accounts, header()));
+  #read(callId: CallId, answer: (authStore: AuthStore, header: ResponseHeader) => Answer): void {
+    const { authStore, consensus, reads, header } = this.#options;
+    const run = (): void => this.#send(callId, answer(authStore, header()));
     if (consensus.readNow()) run();
-    else reads.add(run, () => this.#send(token, "timeout"), token);
+    else reads.add(run, () => this.#send(callId, "timeout"), callId);
   }
 
-  #send(token: Token, answer: Answer): void {
+  #send(callId: CallId, answer: Answer): void {
     const sink = this.#options.sink();
-    if (typeof answer !== "string") sink.reply(token, answer, 0, answer.length);
-    else sink.finish(token, WIRE_ERRORS[answer].code, WIRE_ERRORS[answer].message);
+    if (typeof answer !== "string") sink.reply(callId, answer, 0, answer.length);
+    else sink.finish(callId, WIRE_ERRORS[answer].code, WIRE_ERRORS[answer].message);
   }
 }

@@ -10,7 +10,6 @@ import { ClusterService } from "./cluster-service.ts";
 import { LeaderMoves } from "./leader-moves.ts";
 import { MemberChanges } from "./member-changes.ts";
 
-/** Options of `ClusterCalls`. */
 export interface ClusterCallsOptions {
   readonly clock: Clock;
   readonly memberId: bigint;

@@ -15,12 +15,11 @@ import {
   type ResponseHeader,
 } from "../../proto/gen/etcdserverpb.ts";
 import type { Consensus } from "../consensus.ts";
-import { WIRE_ERRORS } from "../errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { PendingReads } from "../reads.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { ChangeDone, MemberChanges } from "./member-changes.ts";
 
-/** Options of `ClusterService`. */
 export interface ClusterServiceOptions {
   readonly membership: Membership;
   readonly consensus: Consensus;
@@ -48,28 +47,28 @@ export class ClusterService {
   }
 
   /** Sorted by id. */
-  memberList(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  memberList(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { consensus, reads, sink } = this.#options;
     const { linearizable } = decodeMemberListRequest(bytes, start, end);
     if (!linearizable || consensus.readNow()) {
-      this.#reply(token);
+      this.#reply(callId);
       return;
     }
     const { code, message } = WIRE_ERRORS.timeout;
     reads.add(
-      () => this.#reply(token),
-      () => sink().finish(token, code, message),
-      token,
+      () => this.#reply(callId),
+      () => sink().finish(callId, code, message),
+      callId,
     );
   }
 
   /** The answer names the new member, which has no name yet, and then all. */
-  memberAdd(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  memberAdd(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { peerURLs, isLearner } = decodeMemberAddRequest(bytes, start, end);
     const { changes, header } = this.#options;
     changes.add(peerURLs, isLearner, (result) => {
       if (typeof result === "string") {
-        this.#fail(token, result);
+        this.#fail(callId, result);
         return;
       }
       const [member, members] = result;
@@ -78,49 +77,49 @@ export class ClusterService {
         member: asProto(member),
         members: members.map(asProto),
       };
-      this.#send(token, encodeMemberAddResponseToBytes(response));
+      this.#send(callId, encodeMemberAddResponseToBytes(response));
     });
   }
 
-  memberRemove(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  memberRemove(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { id } = decodeMemberRemoveRequest(bytes, start, end);
-    this.#options.changes.remove(id, this.#answer(token, encodeMemberRemoveResponseToBytes));
+    this.#options.changes.remove(id, this.#answer(callId, encodeMemberRemoveResponseToBytes));
   }
 
-  memberUpdate(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  memberUpdate(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { id, peerURLs } = decodeMemberUpdateRequest(bytes, start, end);
-    const answer = this.#answer(token, encodeMemberUpdateResponseToBytes);
+    const answer = this.#answer(callId, encodeMemberUpdateResponseToBytes);
     this.#options.changes.update(id, peerURLs, answer);
   }
 
-  memberPromote(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  memberPromote(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { id } = decodeMemberPromoteRequest(bytes, start, end);
-    this.#options.changes.promote(id, this.#answer(token, encodeMemberPromoteResponseToBytes));
+    this.#options.changes.promote(id, this.#answer(callId, encodeMemberPromoteResponseToBytes));
   }
 
-  #answer(token: Token, encode: (response: MembersResponse) => Uint8Array): ChangeDone {
+  #answer(callId: CallId, encode: (response: MembersResponse) => Uint8Array): ChangeDone {
     return (result) => {
-      if (typeof result === "string") this.#fail(token, result);
+      if (typeof result === "string") this.#fail(callId, result);
       else {
         const response = { header: this.#options.header(0), members: result.map(asProto) };
-        this.#send(token, encode(response));
+        this.#send(callId, encode(response));
       }
     };
   }
 
-  #reply(token: Token): void {
+  #reply(callId: CallId): void {
     const { membership, header } = this.#options;
     const response = { header: header(0), members: membership.list().map(asProto) };
-    this.#send(token, encodeMemberListResponseToBytes(response));
+    this.#send(callId, encodeMemberListResponseToBytes(response));
   }
 
-  #send(token: Token, message: Uint8Array): void {
-    this.#options.sink().reply(token, message, 0, message.length);
+  #send(callId: CallId, message: Uint8Array): void {
+    this.#options.sink().reply(callId, message, 0, message.length);
   }
 
-  #fail(token: Token, error: RequestError): void {
+  #fail(callId: CallId, error: RequestError): void {
     const { code, message } = WIRE_ERRORS[error];
-    this.#options.sink().finish(token, code, message);
+    this.#options.sink().finish(callId, code, message);
   }
 }
 

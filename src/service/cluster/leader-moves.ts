@@ -6,8 +6,8 @@ import {
   encodeMoveLeaderResponseToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
 import type { Consensus } from "../consensus.ts";
-import { WIRE_ERRORS } from "../errors.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { ClusterControl } from "./cluster-control.ts";
 
 /** How often it checks whether the other member leads, ms. */
@@ -20,7 +20,6 @@ const LOOK_MS = 10;
 const LINGER_MS = 100;
 const NEVER = Number.POSITIVE_INFINITY;
 
-/** Options of `LeaderMoves`. */
 export interface LeaderMovesOptions {
   readonly clock: Clock;
   readonly memberId: bigint;
@@ -57,16 +56,16 @@ export class LeaderMoves {
   }
 
   /** MoveLeader of the Maintenance service; its answer has no header. */
-  request(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { targetID } = decodeMoveLeaderRequest(bytes, start, end);
     const { clock, sink, membership, timeoutMs } = this.#options;
     const done = (error: RequestError | null): void => {
       if (error !== null) {
-        sink().finish(token, WIRE_ERRORS[error].code, WIRE_ERRORS[error].message);
+        sink().finish(callId, WIRE_ERRORS[error].code, WIRE_ERRORS[error].message);
         return;
       }
       const reply = encodeMoveLeaderResponseToBytes({ header: undefined });
-      sink().reply(token, reply, 0, reply.length);
+      sink().reply(callId, reply, 0, reply.length);
     };
     if (!this.#leads()) done("notLeader");
     else if (membership.get(targetID)?.isLearner !== false) done("badLeaderTransferee");
@@ -117,11 +116,11 @@ export class LeaderMoves {
    * Member `id` is about to be removed. If it leads, leadership is handed to another member first.
    * Where that one does not take over, the next is asked, each one once. `done` is always called.
    */
-  relieve(id: bigint, done: () => void): void {
-    this.#relieve(id, [], done);
+  transferAwayFrom(id: bigint, done: () => void): void {
+    this.#transferAwayFrom(id, [], done);
   }
 
-  #relieve(id: bigint, tried: readonly bigint[], done: () => void): void {
+  #transferAwayFrom(id: bigint, tried: readonly bigint[], done: () => void): void {
     const { clock, consensus, electionTimeoutMs } = this.#options;
     const next = consensus.status().leader === id ? this.#successorOf(id, tried) : undefined;
     if (next === undefined || tried.includes(next)) {
@@ -131,7 +130,9 @@ export class LeaderMoves {
     // The Raft core gives up a hand-over after that time.
     const endMs = clock.monotonicMs() + electionTimeoutMs;
     const isOver = (leader: bigint): boolean => leader !== 0n && leader !== id;
-    this.#transfer({ to: next, endMs, isOver }, () => this.#relieve(id, [...tried, next], done));
+    this.#transfer({ to: next, endMs, isOver }, () =>
+      this.#transferAwayFrom(id, [...tried, next], done),
+    );
   }
 
   #leads(): boolean {

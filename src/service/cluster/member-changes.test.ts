@@ -35,7 +35,7 @@ test("a change is answered once the core has room for the next one", () => {
     proposer,
     reads: {} as PendingReads,
     control,
-    leader: { relieve: (_id, done) => done() },
+    leader: { transferAwayFrom: (_id, done) => done() },
   });
   changes.add(["http://a:1"], false, () => steps.push("answered"));
   assert.deepEqual(steps, ["wait for 5"]);

@@ -32,7 +32,6 @@ const READY_SHARE = 0.9;
 /** Gets all members after a change, or why it was refused. */
 export type ChangeDone = (result: readonly ClusterMember[] | RequestError) => void;
 
-/** Options of `MemberChanges`. */
 export interface MemberChangesOptions {
   readonly clock: Clock;
   readonly memberId: bigint;
@@ -41,7 +40,7 @@ export interface MemberChangesOptions {
   readonly proposer: Proposer;
   readonly reads: PendingReads;
   readonly control: ClusterControl;
-  readonly leader: Pick<LeaderMoves, "relieve">;
+  readonly leader: Pick<LeaderMoves, "transferAwayFrom">;
 }
 
 /** Checks and proposes changes of the membership. */
@@ -105,7 +104,7 @@ export class MemberChanges {
       return;
     }
     const change = { type: ConfChangeType.removeNode, nodeId: id, context: NO_DATA };
-    this.#options.leader.relieve(id, () => {
+    this.#options.leader.transferAwayFrom(id, () => {
       this.#propose(change, () => this.#refusalOfRemoval(id), done);
     });
   }

@@ -5,7 +5,7 @@ import {
   encodeHealthListResponseToBytes,
   HealthCheckResponseServingStatus as ServingStatus,
 } from "../../proto/gen/grpc-health-v1.ts";
-import { Code, type ReplySink, type Token } from "../../rpc/rpc.ts";
+import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 
 const SERVING = { status: ServingStatus.SERVING };
 const SERVICE_UNKNOWN = { status: ServingStatus.SERVICE_UNKNOWN };
@@ -15,48 +15,48 @@ const WHOLE = "";
 /** gRPC's health service, with etcd's answers: the only service name it knows is the empty one. */
 export class HealthService {
   readonly #sink: () => ReplySink;
-  readonly #watching = new Set<Token>();
+  readonly #watching = new Set<CallId>();
 
   constructor(sink: () => ReplySink) {
     this.#sink = sink;
   }
 
-  check(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  check(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { service } = decodeHealthCheckRequest(bytes, start, end);
     if (service !== WHOLE) {
-      this.#sink().finish(token, Code.notFound, "unknown service");
+      this.#sink().finish(callId, Code.notFound, "unknown service");
       return;
     }
     const response = encodeHealthCheckResponseToBytes(SERVING);
-    this.#sink().reply(token, response, 0, response.length);
+    this.#sink().reply(callId, response, 0, response.length);
   }
 
-  list(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  list(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeHealthListRequest(bytes, start, end);
     const response = encodeHealthListResponseToBytes({
       statuses: [{ key: WHOLE, value: SERVING }],
     });
-    this.#sink().reply(token, response, 0, response.length);
+    this.#sink().reply(callId, response, 0, response.length);
   }
 
   /** Answers once and stays open until the member stops, as the state never changes. */
-  watch(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  watch(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { service } = decodeHealthCheckRequest(bytes, start, end);
     const status = service === WHOLE ? SERVING : SERVICE_UNKNOWN;
     const response = encodeHealthCheckResponseToBytes(status);
-    this.#watching.add(token);
-    this.#sink().send(token, response, 0, response.length);
+    this.#watching.add(callId);
+    this.#sink().send(callId, response, 0, response.length);
   }
 
   /** The call is dead. */
-  cancel(token: Token): void {
-    this.#watching.delete(token);
+  cancel(callId: CallId): void {
+    this.#watching.delete(callId);
   }
 
   /** Ends the calls that would go on for ever. */
   stop(): void {
-    for (const token of this.#watching) {
-      this.#sink().finish(token, Code.canceled, "Stream has ended.");
+    for (const callId of this.#watching) {
+      this.#sink().finish(callId, Code.canceled, "Stream has ended.");
     }
     this.#watching.clear();
   }

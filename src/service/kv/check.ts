@@ -54,8 +54,8 @@ export function* checkLongTxn(txn: LongTxn, opsMax: number): Steps<RequestError 
   if (error !== null) return error;
   yield* txn.open();
   const overlaps =
-    (yield* hasOverlapInSteps(txn.success, txn.pace)) ||
-    (yield* hasOverlapInSteps(txn.failure, txn.pace));
+    (yield* hasOverlapInSteps(txn.success, txn.counter)) ||
+    (yield* hasOverlapInSteps(txn.failure, txn.counter));
   txn.close();
   return overlaps ? "duplicateKey" : null;
 }
@@ -75,7 +75,7 @@ function* checkLevel(txn: LongTxn, allowance: Allowance): Steps<RequestError | n
 
 function* checkOpsInSteps(
   ops: readonly RequestOp[],
-  { pace }: LongTxn,
+  { counter }: LongTxn,
   nested: Allowance,
 ): Steps<RequestError | null> {
   for (const op of ops) {
@@ -84,7 +84,7 @@ function* checkOpsInSteps(
     const error =
       inner === null ? checkOp(op, nested) : yield* checkLevel(inner as LongTxn, nested);
     if (error !== null) return error;
-    if (pace.isDue()) yield;
+    if (counter.isDue()) yield;
   }
   return null;
 }

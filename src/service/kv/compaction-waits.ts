@@ -1,12 +1,12 @@
-import type { Token } from "../../rpc/rpc.ts";
+import type { CallId } from "../../rpc/rpc.ts";
 
 /**
  * Calls of Compact with physical = true. Each is answered, with success or an error, only when no
- * compaction is under way any more.
+ * compaction is in flight any more.
  */
 export class CompactionWaits {
-  readonly #physical = new Set<Token>();
-  readonly #waiting = new Map<Token, () => void>();
+  readonly #physical = new Set<CallId>();
+  readonly #waiting = new Map<CallId, () => void>();
   readonly #isWorking: () => boolean;
 
   /** `isWorking`: true while an accepted compaction is not finished and committed. */
@@ -19,13 +19,13 @@ export class CompactionWaits {
     return this.#physical.size + this.#waiting.size;
   }
 
-  expect(token: Token): void {
-    this.#physical.add(token);
+  expect(callId: CallId): void {
+    this.#physical.add(callId);
   }
 
-  /** Calls `answer` now, unless `token` is physical and there is work. */
-  afterWork(token: Token, answer: () => void): void {
-    if (this.#physical.delete(token) && this.#isWorking()) this.#waiting.set(token, answer);
+  /** Calls `answer` now, unless `callId` is physical and there is work. */
+  afterWork(callId: CallId, answer: () => void): void {
+    if (this.#physical.delete(callId) && this.#isWorking()) this.#waiting.set(callId, answer);
     else answer();
   }
 
@@ -37,8 +37,8 @@ export class CompactionWaits {
   }
 
   /** The call is over without an answer from here. */
-  cancel(token: Token): void {
-    this.#physical.delete(token);
-    this.#waiting.delete(token);
+  cancel(callId: CallId): void {
+    this.#physical.delete(callId);
+    this.#waiting.delete(callId);
   }
 }

@@ -13,18 +13,17 @@ import { ByteWriter } from "../../base/byte-writer.ts";
 import type { Alarm } from "../../state/membership/alarms.ts";
 import { newLeaseId, splitLeaseId } from "../../state/lease/lease-id.ts";
 import { encodeAlarmMemberToBytes } from "../../proto/gen/etcdserverpb.ts";
-import { WIRE_ERRORS } from "../errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "../lease/lease-fields.ts";
 import type { Proposer } from "../propose/proposer.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { CompactionWaits } from "./compaction-waits.ts";
 import { type LargeReplies, SMALL_REPLY_BYTES } from "./large-replies.ts";
 
 /** AlarmResponse.alarms. */
 const TAG_ALARMS = 0x12;
 
-/** Options of `KvResults`. */
 export interface KvResultsOptions {
   readonly header: HeaderWriter;
   readonly proposer: () => Proposer;
@@ -50,68 +49,68 @@ export class KvResults implements ApplyResults {
   }
 
   put(requestId: number, revision: number, prevKv: Uint8Array | null): void {
-    const token = this.#take(requestId);
-    if (token === NOBODY) return;
+    const callId = this.#take(requestId);
+    if (callId === NOBODY) return;
     const out = this.#begin(revision);
     writePrevKv(prevKv, out);
-    this.#reply(token);
+    this.#reply(callId);
   }
 
   deleted(requestId: number, revision: number, result: DeletedResult): void {
-    const token = this.#take(requestId);
-    if (token === NOBODY) return;
+    const callId = this.#take(requestId);
+    if (callId === NOBODY) return;
     const out = this.#begin(revision);
     const { deleted, prevKvs } = result;
     const isSmall = prevKvs.bytes <= SMALL_REPLY_BYTES;
     writeDeleted(deleted, isSmall ? prevKvs : NO_CHUNKS, out);
-    if (isSmall) this.#reply(token);
-    else this.#options.replies.chunks(token, out.bytes.slice(0, out.length), prevKvs);
+    if (isSmall) this.#reply(callId);
+    else this.#options.replies.chunks(callId, out.bytes.slice(0, out.length), prevKvs);
   }
 
   txn(requestId: number, revision: number, result: TxnResult): void {
-    const token = this.#take(requestId);
-    if (token === NOBODY) return;
+    const callId = this.#take(requestId);
+    if (callId === NOBODY) return;
     const out = this.#begin(revision);
     if (result.bytes > SMALL_REPLY_BYTES) {
-      return this.#options.replies.txn(token, out.bytes.slice(0, out.length), result);
+      return this.#options.replies.txn(callId, out.bytes.slice(0, out.length), result);
     }
     writeTxnResult(result, out);
-    this.#reply(token);
+    this.#reply(callId);
   }
 
   compacted(requestId: number, revision: number): void {
-    const token = this.#take(requestId);
-    if (token === NOBODY) return;
+    const callId = this.#take(requestId);
+    if (callId === NOBODY) return;
     const out = this.#begin(revision);
     const message = out.bytes.slice(0, out.length);
-    this.#options.compactions.afterWork(token, () => {
-      this.#options.sink().reply(token, message, 0, message.length);
+    this.#options.compactions.afterWork(callId, () => {
+      this.#options.sink().reply(callId, message, 0, message.length);
     });
   }
 
   alarms(requestId: number, revision: number, alarms: readonly Alarm[]): void {
-    const token = this.#take(requestId);
-    if (token === NOBODY) return;
+    const callId = this.#take(requestId);
+    if (callId === NOBODY) return;
     const out = this.#begin(revision);
     for (const alarm of alarms) writeAlarm(alarm, out);
-    this.#reply(token);
+    this.#reply(callId);
   }
 
   leaseGranted(requestId: number, revision: number, { id, ttl }: GrantedLease): void {
-    const token = this.#take(requestId);
-    if (token === NOBODY) return;
+    const callId = this.#take(requestId);
+    if (callId === NOBODY) return;
     const out = this.#begin(revision);
     splitLeaseId(id, this.#id);
     writeIdField(out, LeaseTag.id, this.#id.high, this.#id.low);
     writeNumberField(out, LeaseTag.ttl, ttl);
-    this.#reply(token);
+    this.#reply(callId);
   }
 
   leaseRevoked(requestId: number, revision: number): void {
-    const token = this.#take(requestId);
-    if (token === NOBODY) return;
+    const callId = this.#take(requestId);
+    if (callId === NOBODY) return;
     this.#begin(revision);
-    this.#reply(token);
+    this.#reply(callId);
   }
 
   done(requestId: number): void {
@@ -119,22 +118,22 @@ export class KvResults implements ApplyResults {
   }
 
   overQuota(requestId: number): void {
-    const token = this.#take(requestId);
-    if (token === NOBODY) return;
+    const callId = this.#take(requestId);
+    if (callId === NOBODY) return;
     const { code, message } = WIRE_ERRORS.noSpace;
-    this.#options.afterNoSpace(() => this.#options.sink().finish(token, code, message));
+    this.#options.afterNoSpace(() => this.#options.sink().finish(callId, code, message));
   }
 
   failed(requestId: number, error: RequestError): void {
-    const token = this.#options.proposer().take(requestId, error);
-    if (token === NOBODY) return;
+    const callId = this.#options.proposer().take(requestId, error);
+    if (callId === NOBODY) return;
     const { code, message } = WIRE_ERRORS[error];
-    this.#options.compactions.afterWork(token, () => {
-      this.#options.sink().finish(token, code, message);
+    this.#options.compactions.afterWork(callId, () => {
+      this.#options.sink().finish(callId, code, message);
     });
   }
 
-  #take(requestId: number): Token {
+  #take(requestId: number): CallId {
     return this.#options.proposer().take(requestId);
   }
 
@@ -145,8 +144,8 @@ export class KvResults implements ApplyResults {
     return out;
   }
 
-  #reply(token: Token): void {
-    this.#options.sink().reply(token, this.#out.bytes, 0, this.#out.length);
+  #reply(callId: CallId): void {
+    this.#options.sink().reply(callId, this.#out.bytes, 0, this.#out.length);
   }
 }
 

@@ -13,14 +13,14 @@ import {
   type RangeRequest,
   type TxnRequest,
 } from "../../proto/gen/etcdserverpb.ts";
-import { unreadableRequest, WIRE_ERRORS } from "../errors.ts";
+import { unreadableRequest, WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
 import { Gets, kindOfGet } from "../range/gets.ts";
 import type { RangeContext, RangeService } from "../range/range-service.ts";
 import { copyRequest } from "../range/reply-parts.ts";
 import type { PendingReads } from "../reads.ts";
-import { Code, type Token } from "../../rpc/rpc.ts";
+import { Code, type CallId } from "../../rpc/rpc.ts";
 import { checkDeleteRange, checkPut, checkRange, checkTxn, isReadOnly } from "./check.ts";
 import { LongTxns } from "./long-txns.ts";
 import type { ReadTimes } from "./read-times.ts";
@@ -28,7 +28,6 @@ import type { ReadTxns } from "./read-txns.ts";
 import type { Consensus } from "../consensus.ts";
 import { WaitingRanges } from "./waiting-ranges.ts";
 
-/** Options of `KvService`. */
 export interface KvServiceOptions extends RangeContext {
   readonly consensus: Consensus;
   readonly proposer: Proposer;
@@ -42,7 +41,7 @@ export interface KvServiceOptions extends RangeContext {
   readonly quota: Quota;
   readonly noSpace: NoSpaceAlarm;
   /** The caller of Compact wants its answer only when the work is done. */
-  readonly onPhysicalCompaction: (token: Token) => void;
+  readonly onPhysicalCompaction: (callId: CallId) => void;
 }
 
 /** The KV service: validates, then proposes or reads. */
@@ -58,30 +57,30 @@ export class KvService {
     this.#gets = new Gets(options, ranges);
     this.#waitingRanges = new WaitingRanges({
       ...options,
-      answer: (token, bytes, start, end) => {
-        if (kindOfGet(bytes, start, end) !== null) this.#gets.add(token, bytes, start);
-        else this.#answerRange(token, decodeRangeRequest(bytes, start, end));
+      answer: (callId, bytes, start, end) => {
+        if (kindOfGet(bytes, start, end) !== null) this.#gets.add(callId, bytes, start);
+        else this.#answerRange(callId, decodeRangeRequest(bytes, start, end));
       },
       afterAnswers: () => this.#gets.answer(),
-      fail: (token) => this.#timeOut(token, options.rangeTimes),
+      fail: (callId) => this.#timeOut(callId, options.rangeTimes),
     });
     this.#longTxns = new LongTxns({
       jobs: options.jobs,
       quota: options.quota,
       maxTxnOps: options.maxTxnOps,
-      unreadable: (token, error) => {
-        options.sink().finish(token, Code.internal, unreadableRequest(error));
+      unreadable: (callId, error) => {
+        options.sink().finish(callId, Code.internal, unreadableRequest(error));
       },
-      refuseForSpace: (token) => this.#refuseForSpace(token),
-      fail: (token, error) => this.#fail(token, error),
-      accept: (token, bytes, readsOnly) => this.#takeLongTxn(token, bytes, readsOnly),
+      refuseForSpace: (callId) => this.#refuseForSpace(callId),
+      fail: (callId, error) => this.#fail(callId, error),
+      accept: (callId, bytes, readsOnly) => this.#takeLongTxn(callId, bytes, readsOnly),
     });
   }
 
   /** The call is dead. */
-  cancel(token: Token): void {
-    this.#longTxns.cancel(token);
-    this.#waitingRanges.cancel(token);
+  cancel(callId: CallId): void {
+    this.#longTxns.cancel(callId);
+    this.#waitingRanges.cancel(callId);
   }
 
   /** To be called once a tick. */
@@ -102,112 +101,112 @@ export class KvService {
   }
 
   /** Range: linearizable unless the request says otherwise. */
-  range(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  range(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const get = kindOfGet(bytes, start, end);
     const request = get === null ? decodeRangeRequest(bytes, start, end) : null;
     const error = request && checkRange(request);
     if (error !== null) {
-      this.#fail(token, error);
+      this.#fail(callId, error);
       return;
     }
     const mayBeStale = request === null ? get === "serializable" : request.serializable;
     if (mayBeStale || this.#options.consensus.readNow()) {
-      if (request === null) this.#gets.add(token, bytes, start);
-      else this.#answerRange(token, request);
+      if (request === null) this.#gets.add(callId, bytes, start);
+      else this.#answerRange(callId, request);
       return;
     }
-    if (!this.#waitingRanges.add(token, bytes, start, end)) this.#fail(token, "tooManyRequests");
+    if (!this.#waitingRanges.add(callId, bytes, start, end)) this.#fail(callId, "tooManyRequests");
   }
 
   /** As Range, but custom sort orders and revision filters are refused. */
-  rangeStream(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  rangeStream(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const request = decodeRangeRequest(bytes, start, end);
     const error = checkRange(request) ?? checkStream(request);
     if (error !== null) {
-      this.#fail(token, error);
+      this.#fail(callId, error);
       return;
     }
     this.#options.store.counts.ranges += 1;
     const { ranges, maxRequestBytes, consensus } = this.#options;
     if (request.serializable || consensus.readNow()) {
-      ranges.rangeStream(token, request, maxRequestBytes);
+      ranges.rangeStream(callId, request, maxRequestBytes);
       return;
     }
     const own = copyRequest(request);
-    this.#whenReadable(token, () => ranges.rangeStream(token, own, maxRequestBytes));
+    this.#whenReadable(callId, () => ranges.rangeStream(callId, own, maxRequestBytes));
   }
 
-  put(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  put(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const request = decodePutRequest(bytes, start, end);
     // etcd looks at the quota before it looks at the request.
-    if (!this.#options.quota.hasRoom(putCost(request.key.length, request.value.length))) {
-      this.#refuseForSpace(token);
+    if (!this.#options.quota.hasCapacity(putCost(request.key.length, request.value.length))) {
+      this.#refuseForSpace(callId);
       return;
     }
     const error = checkPut(request);
-    if (error !== null) this.#fail(token, error);
-    else this.#options.proposer.propose(RequestField.put, bytes, { start, end }, token);
+    if (error !== null) this.#fail(callId, error);
+    else this.#options.proposer.propose(RequestField.put, bytes, { start, end }, callId);
   }
 
-  deleteRange(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  deleteRange(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const error = checkDeleteRange(decodeDeleteRangeRequest(bytes, start, end));
-    if (error !== null) this.#fail(token, error);
-    else this.#options.proposer.propose(RequestField.deleteRange, bytes, { start, end }, token);
+    if (error !== null) this.#fail(callId, error);
+    else this.#options.proposer.propose(RequestField.deleteRange, bytes, { start, end }, callId);
   }
 
-  txn(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  txn(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     if (isLongTxn(bytes, start, end)) {
-      this.#longTxns.start(token, copyOf(bytes, start, end));
+      this.#longTxns.start(callId, copyOf(bytes, start, end));
       return;
     }
     const request = decodeTxnRequest(bytes, start, end);
-    if (!this.#options.quota.hasRoom(txnCost(request))) {
-      this.#refuseForSpace(token);
+    if (!this.#options.quota.hasCapacity(txnCost(request))) {
+      this.#refuseForSpace(callId);
       return;
     }
     const error = checkTxn(request, this.#options.maxTxnOps);
     if (error !== null) {
-      this.#fail(token, error);
+      this.#fail(callId, error);
       return;
     }
-    if (isReadOnly(request)) this.#readTxn(token, request, { bytes, start, end });
-    else this.#options.proposer.propose(RequestField.txn, bytes, { start, end }, token);
+    if (isReadOnly(request)) this.#readTxn(callId, request, { bytes, start, end });
+    else this.#options.proposer.propose(RequestField.txn, bytes, { start, end }, callId);
   }
 
-  compact(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  compact(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const request = decodeCompactionRequest(bytes, start, end);
-    if (request.physical) this.#options.onPhysicalCompaction(token);
-    this.#options.proposer.propose(RequestField.compaction, bytes, { start, end }, token);
+    if (request.physical) this.#options.onPhysicalCompaction(callId);
+    this.#options.proposer.propose(RequestField.compaction, bytes, { start, end }, callId);
   }
 
   /** Answers a Range that is no plain get. */
-  #answerRange(token: Token, request: RangeRequest): void {
+  #answerRange(callId: CallId, request: RangeRequest): void {
     const { store, ranges, rangeTimes } = this.#options;
     store.counts.ranges += 1;
     const isRefused = request.revision > 0 && store.checkRevision(request.revision) !== null;
     const refused = isRefused ? rangeTimes.long() : null;
     const startMs = rangeTimes.begin();
-    ranges.range(token, request);
+    ranges.range(callId, request);
     if (refused === null) rangeTimes.end(startMs);
     else refused(false);
   }
 
-  #timeOut(token: Token, times: ReadTimes): void {
+  #timeOut(callId: CallId, times: ReadTimes): void {
     times.timedOut();
-    this.#fail(token, "timeout");
+    this.#fail(callId, "timeout");
   }
 
-  #takeLongTxn(token: Token, bytes: Uint8Array, readsOnly: boolean): void {
+  #takeLongTxn(callId: CallId, bytes: Uint8Array, readsOnly: boolean): void {
     const raw = { bytes, start: 0, end: bytes.length };
     // A transaction that only reads has no nested ones, so each branch has `maxTxnOps` operations
     // at most.
-    if (readsOnly) this.#readTxn(token, decodeTxnRequest(bytes, 0, bytes.length), raw);
-    else this.#options.proposer.propose(RequestField.txn, bytes, raw, token);
+    if (readsOnly) this.#readTxn(callId, decodeTxnRequest(bytes, 0, bytes.length), raw);
+    else this.#options.proposer.propose(RequestField.txn, bytes, raw, callId);
   }
 
   /** Read-only transactions skip the log. */
   #readTxn(
-    token: Token,
+    callId: CallId,
     request: TxnRequest,
     raw: { readonly bytes: Uint8Array; readonly start: number; readonly end: number },
   ): void {
@@ -217,29 +216,29 @@ export class KvService {
       return decodeTxnRequest(copy, 0, copy.length);
     };
     if (isSerializable(request) || this.#options.consensus.readNow()) {
-      this.#options.readTxns.start(token, request, requestBytes, own);
+      this.#options.readTxns.start(callId, request, requestBytes, own);
       return;
     }
     const later = own();
     const { reads, readTxns, txnTimes } = this.#options;
-    const run = (): void => readTxns.start(token, later, requestBytes, () => later);
-    reads.add(run, () => this.#timeOut(token, txnTimes), token);
+    const run = (): void => readTxns.start(callId, later, requestBytes, () => later);
+    reads.add(run, () => this.#timeOut(callId, txnTimes), callId);
   }
 
-  #whenReadable(token: Token, run: () => void): void {
-    this.#options.reads.add(run, () => this.#fail(token, "timeout"), token);
+  #whenReadable(callId: CallId, run: () => void): void {
+    this.#options.reads.add(run, () => this.#fail(callId, "timeout"), callId);
   }
 
   /** Refused before it is proposed; answered when the alarm is raised. */
-  #refuseForSpace(token: Token): void {
+  #refuseForSpace(callId: CallId): void {
     const { noSpace } = this.#options;
     noSpace.raise();
-    noSpace.afterRaise(() => this.#fail(token, "noSpace"));
+    noSpace.afterRaise(() => this.#fail(callId, "noSpace"));
   }
 
-  #fail(token: Token, error: RequestError): void {
+  #fail(callId: CallId, error: RequestError): void {
     const { code, message } = WIRE_ERRORS[error];
-    this.#options.sink().finish(token, code, message);
+    this.#options.sink().finish(callId, code, message);
   }
 }
 

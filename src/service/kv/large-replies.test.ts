@@ -33,12 +33,12 @@ function newRig(bytesMax?: number): Rig {
   const refused: string[] = [];
   const pulled: { bytes: number; source: ByteSource }[] = [];
   const sink: ReplySink = {
-    reply: (_token, bytes, start, end) => void copied.push(bytes.slice(start, end)),
-    replyFrom: (_token, bytes, source) => void pulled.push({ bytes, source }),
+    reply: (_callId, bytes, start, end) => void copied.push(bytes.slice(start, end)),
+    replyFrom: (_callId, bytes, source) => void pulled.push({ bytes, source }),
     send: () => true,
     sendFrom: () => assert.fail(),
-    finish: (_token, _code, message) => void refused.push(message),
-    isCrowded: () => false,
+    finish: (_callId, _code, message) => void refused.push(message),
+    isUnderMemoryPressure: () => false,
     metadata: () => undefined,
     remoteAddress: () => "",
   };

@@ -1,16 +1,15 @@
 import type { Steps } from "../../state/kv/steps.ts";
 import { type Chunks, type TxnResult, writeTxnResultInSteps } from "../../state/kv/txn/result.ts";
-import { WIRE_ERRORS } from "../errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { JobRunner } from "../jobs.ts";
 import { PartsSource, PartsWriter } from "../../rpc/parts.ts";
 import { sendError } from "../range/reply-parts.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 
 /** Replies up to this size are made at once; larger ones are sent from where their parts are. */
 export const SMALL_REPLY_BYTES = 64 * 1024;
 
-/** Options of `LargeReplies`. */
 export interface LargeRepliesOptions {
   readonly jobs: JobRunner;
   readonly sink: () => ReplySink;
@@ -32,40 +31,40 @@ export class LargeReplies {
   /**
    * Replies with `head` and the result of a transaction; with very many operations in later turns.
    */
-  txn(token: Token, head: Uint8Array, result: TxnResult): void {
+  txn(callId: CallId, head: Uint8Array, result: TxnResult): void {
     const bytes = head.length + result.bytes;
-    if (this.#isRefused(token, bytes)) return;
+    if (this.#isRefused(callId, bytes)) return;
     const out = new PartsWriter();
     out.raw(head, 0, head.length);
     const steps = writeTxnResultInSteps(result, out);
-    const step = (): boolean => this.#goOn(token, steps, out, bytes);
+    const step = (): boolean => this.#goOn(callId, steps, out, bytes);
     if (!step()) this.#options.jobs.add({ step });
   }
 
   /** Replies with `head`, which may not change any more, and `tail` behind it. */
-  chunks(token: Token, head: Uint8Array, tail: Chunks): void {
+  chunks(callId: CallId, head: Uint8Array, tail: Chunks): void {
     const bytes = head.length + tail.bytes;
-    if (!this.#isRefused(token, bytes)) this.#send(token, [head, ...tail.parts], bytes);
+    if (!this.#isRefused(callId, bytes)) this.#send(callId, [head, ...tail.parts], bytes);
   }
 
-  #goOn(token: Token, steps: Steps<void>, out: PartsWriter, bytes: number): boolean {
+  #goOn(callId: CallId, steps: Steps<void>, out: PartsWriter, bytes: number): boolean {
     if (steps.next().done !== true) return false;
     out.flush();
-    this.#send(token, out.parts, bytes);
+    this.#send(callId, out.parts, bytes);
     return true;
   }
 
   /** False: the memory for the reply is taken. */
-  #isRefused(token: Token, bytes: number): boolean {
+  #isRefused(callId: CallId, bytes: number): boolean {
     const { memory, sink } = this.#options;
     const error = sendError(bytes) ?? (memory.take(bytes, 0) ? null : WIRE_ERRORS.replyTooLarge);
-    if (error !== null) sink().finish(token, error.code, error.message);
+    if (error !== null) sink().finish(callId, error.code, error.message);
     return error !== null;
   }
 
-  #send(token: Token, parts: readonly Uint8Array[], bytes: number): void {
+  #send(callId: CallId, parts: readonly Uint8Array[], bytes: number): void {
     const { memory, sink } = this.#options;
     const source = new PartsSource(parts, () => memory.give(bytes));
-    sink().replyFrom(token, bytes, memory.untilRead(source));
+    sink().replyFrom(callId, bytes, memory.untilRead(source));
   }
 }

@@ -97,10 +97,10 @@ test("long transactions are judged one after the other, and others have their tu
     jobs: new JobRunner(clock),
     quota: new Quota({ sizeBytes: 0, sizeInUseBytes: 0 }, 1_000_000, PLENTY),
     maxTxnOps: 128,
-    unreadable: (token, error) => said.push(`${token} ${error.message}`),
-    refuseForSpace: (token) => said.push(`${token} no space`),
-    fail: (token, error) => said.push(`${token} ${error}`),
-    accept: (token, bytes, readsOnly) => said.push(`${token} ${bytes.length > 0} ${readsOnly}`),
+    unreadable: (callId, error) => said.push(`${callId} ${error.message}`),
+    refuseForSpace: (callId) => said.push(`${callId} no space`),
+    fail: (callId, error) => said.push(`${callId} ${error}`),
+    accept: (callId, bytes, readsOnly) => said.push(`${callId} ${bytes.length > 0} ${readsOnly}`),
   });
   const many = (bytes: readonly number[], times: number): Uint8Array =>
     Buffer.concat(Array.from({ length: times }, () => Uint8Array.from(bytes)));
@@ -132,5 +132,5 @@ test("long transactions are judged one after the other, and others have their tu
     "5 no space",
     "7 true true",
   ]);
-  assert.equal(calls.underWay, 0);
+  assert.equal(calls.inFlight, 0);
 });

@@ -2,10 +2,10 @@ import type { RequestError } from "../../state/kv/errors.ts";
 import type { Quota } from "../../state/apply/quota.ts";
 import type { Steps } from "../../state/kv/steps.ts";
 import { LongTxn } from "../../state/kv/txn/long-txn.ts";
-import { surveyTxn } from "../../state/kv/txn/prescan.ts";
+import { prescanTxn } from "../../state/kv/txn/prescan.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import type { JobRunner } from "../jobs.ts";
-import type { Token } from "../../rpc/rpc.ts";
+import type { CallId } from "../../rpc/rpc.ts";
 import { checkLongTxn, isReadOnly } from "./check.ts";
 
 /** Options of `LongTxns`: what happens to transactions after the check. */
@@ -13,14 +13,14 @@ export interface LongTxnsOptions {
   readonly jobs: JobRunner;
   readonly quota: Quota;
   readonly maxTxnOps: number;
-  readonly unreadable: (token: Token, error: ProtoError) => void;
-  readonly refuseForSpace: (token: Token) => void;
-  readonly fail: (token: Token, error: RequestError) => void;
-  readonly accept: (token: Token, bytes: Uint8Array, isReadOnly: boolean) => void;
+  readonly unreadable: (callId: CallId, error: ProtoError) => void;
+  readonly refuseForSpace: (callId: CallId) => void;
+  readonly fail: (callId: CallId, error: RequestError) => void;
+  readonly accept: (callId: CallId, bytes: Uint8Array, isReadOnly: boolean) => void;
 }
 
 interface Waiting {
-  readonly token: Token;
+  readonly callId: CallId;
   readonly bytes: Uint8Array;
 }
 
@@ -31,7 +31,7 @@ interface Waiting {
 export class LongTxns {
   readonly #options: LongTxnsOptions;
   /** In the order in which they came; the first is being checked. */
-  readonly #waiting = new Map<Token, Waiting>();
+  readonly #waiting = new Map<CallId, Waiting>();
   #steps: Steps<void> | null = null;
   #isScheduled = false;
 
@@ -40,23 +40,23 @@ export class LongTxns {
   }
 
   /** Number of transactions that wait or are being checked. */
-  get underWay(): number {
+  get inFlight(): number {
     return this.#waiting.size;
   }
 
   /** `bytes`: the request, in memory of its own. */
-  start(token: Token, bytes: Uint8Array): void {
-    this.#waiting.set(token, { token, bytes });
+  start(callId: CallId, bytes: Uint8Array): void {
+    this.#waiting.set(callId, { callId, bytes });
     if (this.#isScheduled) return;
     this.#isScheduled = true;
     this.#options.jobs.add({ step: () => this.#step() });
   }
 
   /** The call is dead. */
-  cancel(token: Token): void {
+  cancel(callId: CallId): void {
     const [first] = this.#waiting.keys();
-    if (first === token) this.#steps = null;
-    this.#waiting.delete(token);
+    if (first === callId) this.#steps = null;
+    this.#waiting.delete(callId);
   }
 
   #step(): boolean {
@@ -70,20 +70,21 @@ export class LongTxns {
       if (this.#steps.next().done !== true) return false;
     } catch (error) {
       if (!(error instanceof ProtoError)) throw error;
-      this.#options.unreadable(first.token, error);
+      this.#options.unreadable(first.callId, error);
     }
     this.#steps = null;
-    this.#waiting.delete(first.token);
+    this.#waiting.delete(first.callId);
     return false;
   }
 
-  *#check({ token, bytes }: Waiting): Steps<void> {
+  *#check({ callId, bytes }: Waiting): Steps<void> {
     const { quota, maxTxnOps, refuseForSpace, fail, accept } = this.#options;
-    if (!quota.hasRoom(yield* surveyTxn(bytes, 0, bytes.length))) return refuseForSpace(token);
+    if (!quota.hasCapacity(yield* prescanTxn(bytes, 0, bytes.length)))
+      return refuseForSpace(callId);
     const txn = new LongTxn(bytes, 0, bytes.length);
     const error = yield* checkLongTxn(txn, maxTxnOps);
-    if (error !== null) return fail(token, error);
+    if (error !== null) return fail(callId, error);
     yield* txn.open();
-    accept(token, bytes, isReadOnly(txn));
+    accept(callId, bytes, isReadOnly(txn));
   }
 }

@@ -1,7 +1,7 @@
 import { bytesToKeyText } from "../../base/text.ts";
 import { finish, type Steps } from "../../state/kv/steps.ts";
 import { LongTxn } from "../../state/kv/txn/long-txn.ts";
-import { Pace } from "../../state/kv/txn/step-counter.ts";
+import { StepCounter } from "../../state/kv/txn/step-counter.ts";
 import type { RequestOp } from "../../proto/gen/etcdserverpb.ts";
 
 /**
@@ -40,7 +40,7 @@ class DeletedKeys {
    * The union of this and `other`, merged in one pass, as nested transactions may delete very many
    * ranges.
    */
-  *joined(other: DeletedKeys, pace: Pace): Steps<DeletedKeys> {
+  *joined(other: DeletedKeys, counter: StepCounter): Steps<DeletedKeys> {
     if (other.size === 0) return this;
     if (this.size === 0) return other;
     const all = new DeletedKeys();
@@ -51,7 +51,7 @@ class DeletedKeys {
       else all.#append(other.#from[at]!, other.#to[at]!);
       if (takesOwn) own += 1;
       else at += 1;
-      if (pace.isDue()) yield;
+      if (counter.isDue()) yield;
     }
     return all;
   }
@@ -96,12 +96,15 @@ interface Touched {
  * delete in another conflict only if the delete comes first.
  */
 export function hasOverlap(ops: readonly RequestOp[]): boolean {
-  return fewPutsOverlap(ops) ?? finish(touchedKeys(ops, new Pace())) === null;
+  return fewPutsOverlap(ops) ?? finish(touchedKeys(ops, new StepCounter())) === null;
 }
 
 /** As `hasOverlap`, in steps; long transactions are opened on the way. */
-export function* hasOverlapInSteps(ops: readonly RequestOp[], pace: Pace): Steps<boolean> {
-  return (yield* touchedKeys(ops, pace)) === null;
+export function* hasOverlapInSteps(
+  ops: readonly RequestOp[],
+  counter: StepCounter,
+): Steps<boolean> {
+  return (yield* touchedKeys(ops, counter)) === null;
 }
 
 /**
@@ -133,31 +136,31 @@ function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
 /**
  * Null at an overlap. Deletes of the level come first, then nested txns in order, then its puts.
  */
-function* touchedKeys(ops: readonly RequestOp[], pace: Pace): Steps<Touched | null> {
+function* touchedKeys(ops: readonly RequestOp[], counter: StepCounter): Steps<Touched | null> {
   const touched: Touched = { puts: new Set(), deletes: new DeletedKeys() };
   for (const { request } of ops) {
     if (request?.case !== "requestDeleteRange") continue;
     const key = bytesToKeyText(request.value.key);
     const { rangeEnd } = request.value;
     touched.deletes.add(key, rangeEnd.length === 0 ? `${key}\0` : bytesToKeyText(rangeEnd));
-    if (pace.isDue()) yield;
+    if (counter.isDue()) yield;
   }
   for (const { request } of ops) {
     if (request?.case !== "requestTxn") continue;
     const nested = request.value;
     const long = nested instanceof LongTxn ? nested : null;
     if (long !== null) yield* long.open();
-    const then = yield* touchedKeys(nested.success, pace);
-    const otherwise = then === null ? null : yield* touchedKeys(nested.failure, pace);
+    const then = yield* touchedKeys(nested.success, counter);
+    const otherwise = then === null ? null : yield* touchedKeys(nested.failure, counter);
     long?.close();
     if (then === null || otherwise === null) return null;
-    if (!(yield* mergeNested(touched, then, otherwise, pace))) return null;
-    if (pace.isDue()) yield;
+    if (!(yield* mergeNested(touched, then, otherwise, counter))) return null;
+    if (counter.isDue()) yield;
   }
   for (const { request } of ops) {
     if (request?.case !== "requestPut") continue;
     if (!addPut(touched, bytesToKeyText(request.value.key))) return null;
-    if (pace.isDue()) yield;
+    if (counter.isDue()) yield;
   }
   return touched;
 }
@@ -170,7 +173,7 @@ function* mergeNested(
   touched: Touched,
   then: Touched,
   otherwise: Touched,
-  pace: Pace,
+  counter: StepCounter,
 ): Steps<boolean> {
   const [nested, fewer] =
     then.puts.size >= otherwise.puts.size
@@ -178,12 +181,12 @@ function* mergeNested(
       : [otherwise.puts, then.puts];
   for (const key of fewer) {
     nested.add(key);
-    if (pace.isDue()) yield;
+    if (counter.isDue()) yield;
   }
   if (touched.deletes.size > 0) {
     for (const key of nested) {
       if (touched.deletes.has(key)) return false;
-      if (pace.isDue()) yield;
+      if (counter.isDue()) yield;
     }
   }
   const [large, small] =
@@ -191,11 +194,11 @@ function* mergeNested(
   for (const key of small) {
     if (large.has(key)) return false;
     large.add(key);
-    if (pace.isDue()) yield;
+    if (counter.isDue()) yield;
   }
   touched.puts = large;
-  touched.deletes = yield* touched.deletes.joined(then.deletes, pace);
-  touched.deletes = yield* touched.deletes.joined(otherwise.deletes, pace);
+  touched.deletes = yield* touched.deletes.joined(then.deletes, counter);
+  touched.deletes = yield* touched.deletes.joined(otherwise.deletes, counter);
   return true;
 }
 

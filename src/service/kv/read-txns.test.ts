@@ -42,10 +42,10 @@ function newRig(): Rig {
   const replies = new Map<number, TxnResponse>();
   const failures = new Map<number, string>();
   const sink: ReplySink = {
-    reply: (token, bytes, start, end) => {
-      replies.set(token, decodeTxnResponse(bytes.slice(start, end), 0, end - start));
+    reply: (callId, bytes, start, end) => {
+      replies.set(callId, decodeTxnResponse(bytes.slice(start, end), 0, end - start));
     },
-    replyFrom: (token, totalBytes, source) => {
+    replyFrom: (callId, totalBytes, source) => {
       const bytes = new Uint8Array(totalBytes);
       for (let at = 0; at < totalBytes;) {
         const count = source.read(bytes, at, Math.min(1000, totalBytes - at));
@@ -53,12 +53,12 @@ function newRig(): Rig {
         at += count;
       }
       source.release();
-      replies.set(token, decodeTxnResponse(bytes, 0, totalBytes));
+      replies.set(callId, decodeTxnResponse(bytes, 0, totalBytes));
     },
     send: () => true,
     sendFrom: () => assert.fail(),
-    finish: (token, _code, message) => void failures.set(token, message),
-    isCrowded: () => false,
+    finish: (callId, _code, message) => void failures.set(callId, message),
+    isUnderMemoryPressure: () => false,
     metadata: () => undefined,
     remoteAddress: () => "",
   };
@@ -146,12 +146,12 @@ test("a long transaction is done in slices, at one revision, and others have the
   assert.equal(filtered!.length, 3, "two keys at the last two revisions");
   assert.deepEqual(older, ["10", "old 0", "old 1919", "old 838"]);
   assert.deepEqual(single, ["1", "old 0"]);
-  assert.equal(txns.underWay, 0);
+  assert.equal(txns.inFlight, 0);
 });
 
 test("many share the turns; a cancelled one is not answered; single keys need no turn", () => {
   const { clock, txns, replies, failures } = newRig();
-  for (let token = 1; token <= 9; token += 1) txns.start(token, LONG, 100, () => LONG);
+  for (let callId = 1; callId <= 9; callId += 1) txns.start(callId, LONG, 100, () => LONG);
   txns.cancel(7);
   const single = rangesOf({ key: utf8("k10003") });
   txns.start(30, single, 10, () => assert.fail("needs no copy"));
@@ -160,7 +160,7 @@ test("many share the turns; a cancelled one is not answered; single keys need no
   assert.equal(replies.size, 9);
   assert.ok(!replies.has(7));
   assert.equal(failures.size, 0);
-  assert.equal(txns.underWay, 0);
+  assert.equal(txns.inFlight, 0);
 });
 
 test("many single keys wait for turns as ranges do", () => {
@@ -168,8 +168,8 @@ test("many single keys wait for turns as ranges do", () => {
   put("large", "x".repeat(1_000_000));
   const many = rangesOf(...Array.from({ length: 100 }, () => ({ key: utf8("large") })));
   txns.start(1, many, 2000, () => many);
-  assert.equal(txns.underWay, 1, "100 MB are not read at once");
-  for (let turns = 1; txns.underWay > 0; turns += 1) {
+  assert.equal(txns.inFlight, 1, "100 MB are not read at once");
+  for (let turns = 1; txns.inFlight > 0; turns += 1) {
     assert.ok(turns < 1000, "it comes to an end");
     const before = clock.looks;
     clock.turn();
@@ -186,7 +186,7 @@ test("so do many compares", () => {
   const compare = Array.from({ length: 100 }, () => ({ ...isLess, targetUnion }));
   const many = { ...rangesOf({ key: utf8("k10000") }), compare };
   txns.start(1, many, 2000, () => many);
-  assert.equal(txns.underWay, 1, "100 MB are not read at once");
+  assert.equal(txns.inFlight, 1, "100 MB are not read at once");
   while (clock.turn());
   assert.equal(replies.get(1)?.succeeded, true);
 });
@@ -207,7 +207,7 @@ test("transactions that each read one large value share the turns, too", () => {
     put("was large", "x".repeat(300_000));
     put("was large", "x");
     const reads = [mock.method(backend, "getChange"), mock.method(backend, "getChanges")];
-    for (let token = 1; token <= 50; token += 1) txns.start(token, request, 20, () => request);
+    for (let callId = 1; callId <= 50; callId += 1) txns.start(callId, request, 20, () => request);
     const atOnce = reads.reduce((sum, { mock }) => sum + mock.callCount(), 0);
     assert.ok(atOnce <= 3, `${atOnce} values read at once`);
     while (clock.turn());

@@ -11,11 +11,11 @@ import type { KvStore, ReadView } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { RequestOp, TxnRequest } from "../../proto/gen/etcdserverpb.ts";
-import { WIRE_ERRORS } from "../errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { Job, JobRunner } from "../jobs.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { TurnBudget } from "../turn-budget.ts";
 import { type LargeReplies, SMALL_REPLY_BYTES } from "./large-replies.ts";
 import type { ReadTimes } from "./read-times.ts";
@@ -31,7 +31,6 @@ const AT_ONCE_ENTRY_BYTES = 16 * 1024;
 /** Memory of a waiting transaction, besides its request and reply, bytes. */
 const TXN_BYTES = 4096;
 
-/** Options of `ReadTxns`. */
 export interface ReadTxnsOptions {
   readonly clock: Clock;
   readonly store: KvStore;
@@ -55,7 +54,7 @@ export class ReadTxns {
   readonly #checker: PlanChecker;
   readonly #executor: Executor;
   readonly #turn: TurnBudget;
-  readonly #waiting = new Map<Token, ReadTxn>();
+  readonly #waiting = new Map<CallId, ReadTxn>();
   readonly #out = new ByteWriter();
   readonly #state = newKeyState();
 
@@ -72,7 +71,7 @@ export class ReadTxns {
    * Answers `request` on the state as it is now. `own` copies the request, for when the bytes
    * behind `request` are gone; it is called once at most, before `start` returns.
    */
-  start(token: Token, request: TxnRequest, requestBytes: number, own: () => TxnRequest): void {
+  start(callId: CallId, request: TxnRequest, requestBytes: number, own: () => TxnRequest): void {
     const { store, clock, jobs, memory, sink } = this.#options;
     const revision = store.currentRevision;
     const isLong = mayBeLong(request) || this.#namesLargeEntry(request, revision);
@@ -87,8 +86,8 @@ export class ReadTxns {
       heldBytes: TXN_BYTES + requestBytes,
       steps: (one) => this.#steps(isLong ? own() : request, revision, one),
       finished: (result) => {
-        this.#waiting.delete(token);
-        this.#answer(token, result, revision);
+        this.#waiting.delete(callId);
+        this.#answer(callId, result, revision);
         if (timed !== undefined) timed(typeof result !== "string");
         else if (typeof result === "string") txnTimes?.long()(false);
         else txnTimes?.end(startMs);
@@ -97,21 +96,21 @@ export class ReadTxns {
     do {
       if (txn.step()) return;
     } while (!isLong || !this.#turn.isOver());
-    this.#waiting.set(token, txn);
-    jobs.add(txn, sink().remoteAddress(token));
+    this.#waiting.set(callId, txn);
+    jobs.add(txn, sink().remoteAddress(callId));
   }
 
   /** The call is dead. */
-  cancel(token: Token): void {
-    const txn = this.#waiting.get(token);
+  cancel(callId: CallId): void {
+    const txn = this.#waiting.get(callId);
     if (txn === undefined) return;
     txn.cancel();
     this.#options.jobs.drop(txn);
-    this.#waiting.delete(token);
+    this.#waiting.delete(callId);
   }
 
   /** Transactions that wait. */
-  get underWay(): number {
+  get inFlight(): number {
     return this.#waiting.size;
   }
 
@@ -148,21 +147,21 @@ export class ReadTxns {
     return yield* this.#executor.runInSteps(plan, txn.run);
   }
 
-  #answer(token: Token, result: TxnResult | RequestError, revision: number): void {
+  #answer(callId: CallId, result: TxnResult | RequestError, revision: number): void {
     const sink = this.#options.sink();
     if (typeof result === "string") {
       const { code, message } = WIRE_ERRORS[result];
-      sink.finish(token, code, message);
+      sink.finish(callId, code, message);
       return;
     }
     const head = this.#out;
     head.reset();
     this.#options.header.write(head, revision);
     if (result.bytes > SMALL_REPLY_BYTES) {
-      return this.#options.replies.txn(token, head.bytes.slice(0, head.length), result);
+      return this.#options.replies.txn(callId, head.bytes.slice(0, head.length), result);
     }
     writeTxnResult(result, head);
-    sink.reply(token, head.bytes, 0, head.length);
+    sink.reply(callId, head.bytes, 0, head.length);
   }
 }
 
@@ -200,7 +199,7 @@ interface ReadTxnOptions {
   readonly finished: (result: TxnResult | RequestError) => void;
 }
 
-/** One transaction under way. */
+/** One transaction in flight. */
 class ReadTxn implements Job {
   view: ReadView | null;
   /** Null until its plan is made. */

@@ -4,7 +4,7 @@ import { VirtualClock } from "../../sim/world/clock.ts";
 import type { Consensus } from "../consensus.ts";
 import { JobRunner } from "../jobs.ts";
 import type { PendingReads } from "../reads.ts";
-import type { Token } from "../../rpc/rpc.ts";
+import type { CallId } from "../../rpc/rpc.ts";
 import { WaitingRanges, type WaitingRangesOptions } from "./waiting-ranges.ts";
 
 const MIB = 1024 * 1024;
@@ -30,20 +30,20 @@ function newRanges({ clock, readIndex, onRead, answer, fail }: Surroundings): Wa
 
 test("what was asked by calls that are dead takes no more than there is for it", () => {
   const clock = new VirtualClock();
-  const answered: Token[] = [];
+  const answered: CallId[] = [];
   const rounds: (() => void)[] = [];
   const waiting = newRanges({
     clock,
     readIndex: () => rounds.length + 1,
     onRead: (run) => void rounds.push(run),
-    answer: (token) => void answered.push(token),
+    answer: (callId) => void answered.push(callId),
     fail: () => assert.fail("no read timed out"),
   });
   const request = new Uint8Array(2 * MIB);
   // As with a time-out of a millisecond while there is no leader.
-  const ask = (token: Token): boolean => {
-    const isTaken = waiting.add(token, request, 0, request.length);
-    waiting.cancel(token);
+  const ask = (callId: CallId): boolean => {
+    const isTaken = waiting.add(callId, request, 0, request.length);
+    waiting.cancel(callId);
     return isTaken;
   };
   const taken = Array.from({ length: 60 }, (_, i) => ask(i + 1)).filter(Boolean).length;
@@ -57,14 +57,14 @@ test("what was asked by calls that are dead takes no more than there is for it",
 
 test("without a leader a range does not time out with those that came seconds before it", () => {
   const clock = new VirtualClock();
-  const failed: Token[] = [];
+  const failed: CallId[] = [];
   const timeouts: (() => void)[] = [];
   const waiting = newRanges({
     clock,
     readIndex: () => 1,
     onRead: (_run, fail) => void timeouts.push(fail),
     answer: () => assert.fail("there is no leader"),
-    fail: (token) => void failed.push(token),
+    fail: (callId) => void failed.push(callId),
   });
   const request = new Uint8Array(10);
   waiting.add(1, request, 0, request.length);

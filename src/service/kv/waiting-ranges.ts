@@ -3,7 +3,7 @@ import type { Clock } from "../../platform/clock.ts";
 import type { Consensus } from "../consensus.ts";
 import type { JobRunner } from "../jobs.ts";
 import type { PendingReads } from "../reads.ts";
-import type { Token } from "../../rpc/rpc.ts";
+import type { CallId } from "../../rpc/rpc.ts";
 import { TurnBudget } from "../turn-budget.ts";
 
 /** Time for answers in one turn of the event loop, ms; what is left goes on as a job. */
@@ -22,28 +22,27 @@ const RANGE_BYTES = 64;
 /** Ranges that wait for the same round of reads. */
 interface Batch {
   readonly round: number;
-  readonly tokens: Token[];
+  readonly callIds: CallId[];
   /** Their requests one behind the other, and where each ends. */
   readonly requests: ByteWriter;
   readonly ends: number[];
   /** How many of them are answered. */
   done: number;
   /** Tokens of cancelled calls, which need not be of this batch. */
-  dead: Set<Token> | null;
+  dead: Set<CallId> | null;
 }
 
-/** Options of `WaitingRanges`. */
 export interface WaitingRangesOptions {
   readonly clock: Clock;
   readonly consensus: Consensus;
   readonly reads: PendingReads;
   readonly jobs: JobRunner;
   /** Answers the request `bytes[start, end)`; the bytes are lent. */
-  readonly answer: (token: Token, bytes: Uint8Array, start: number, end: number) => void;
+  readonly answer: (callId: CallId, bytes: Uint8Array, start: number, end: number) => void;
   /** Follows each run of calls of `answer`, which may leave its work until then. */
   readonly afterAnswers: () => void;
   /** The read was not confirmed in time. */
-  readonly fail: (token: Token) => void;
+  readonly fail: (callId: CallId) => void;
 }
 
 /**
@@ -64,21 +63,21 @@ export class WaitingRanges {
   }
 
   /** Keeps a copy of the request `bytes[start, end)`, which was checked; false: no room. */
-  add(token: Token, bytes: Uint8Array, start: number, end: number): boolean {
+  add(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
     const heldBytes = RANGE_BYTES + end - start;
     if (this.#waitingBytes + heldBytes > WAITING_BYTES_MAX) return false;
     this.#waitingBytes += heldBytes;
     const round = this.#options.consensus.readIndex();
     const batch = this.#last?.round === round ? this.#last : this.#begin(round);
-    batch.tokens.push(token);
+    batch.callIds.push(callId);
     batch.requests.raw(bytes, start, end);
     batch.ends.push(batch.requests.length);
     return true;
   }
 
   /** The call is dead; it need not be a range. */
-  cancel(token: Token): void {
-    for (const batch of this.#batches) (batch.dead ??= new Set()).add(token);
+  cancel(callId: CallId): void {
+    for (const batch of this.#batches) (batch.dead ??= new Set()).add(callId);
   }
 
   /**
@@ -91,7 +90,7 @@ export class WaitingRanges {
 
   #begin(round: number): Batch {
     const requests = new ByteWriter();
-    const batch: Batch = { round, tokens: [], requests, ends: [], done: 0, dead: null };
+    const batch: Batch = { round, callIds: [], requests, ends: [], done: 0, dead: null };
     this.#batches.add(batch);
     this.#last = batch;
     const { reads, answer, fail } = this.#options;
@@ -111,18 +110,18 @@ export class WaitingRanges {
 
   /** True when all are answered. */
   #step(batch: Batch, answer: WaitingRangesOptions["answer"]): boolean {
-    const { tokens, requests, ends } = batch;
-    const end = Math.min(tokens.length, batch.done + STEP_ANSWERS);
+    const { callIds, requests, ends } = batch;
+    const end = Math.min(callIds.length, batch.done + STEP_ANSWERS);
     while (batch.done < end) {
       const at = batch.done;
       batch.done += 1;
-      const token = tokens[at]!;
-      if (batch.dead !== null && batch.dead.has(token)) continue;
-      answer(token, requests.bytes, at === 0 ? 0 : ends[at - 1]!, ends[at]!);
+      const callId = callIds[at]!;
+      if (batch.dead !== null && batch.dead.has(callId)) continue;
+      answer(callId, requests.bytes, at === 0 ? 0 : ends[at - 1]!, ends[at]!);
     }
     this.#options.afterAnswers();
-    if (end < tokens.length) return false;
-    this.#waitingBytes -= RANGE_BYTES * tokens.length + requests.length;
+    if (end < callIds.length) return false;
+    this.#waitingBytes -= RANGE_BYTES * callIds.length + requests.length;
     this.#batches.delete(batch);
     return true;
   }

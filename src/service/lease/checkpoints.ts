@@ -11,7 +11,6 @@ const ENTRY_LEASES_MAX = 1000;
 /** Entries proposed at a time: so a hundred thousand leases take a second of ticks. */
 const ENTRIES_MAX = 16;
 
-/** Options of `Checkpoints`. */
 export interface CheckpointsOptions {
   readonly clock: Clock;
   readonly lessor: Lessor;

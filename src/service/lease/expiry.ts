@@ -8,7 +8,7 @@ import { type Proposer, RequestField } from "../propose/proposer.ts";
 import { pendingRevocations } from "./pending-revocations.ts";
 
 /**
- * Revocations under way at a time: enough that the disk decides how many leases end in a second
+ * Revocations in flight at a time: enough that the disk decides how many leases end in a second
  * (etcd: 1000), and few enough that a request among them waits only about a millisecond longer.
  */
 const REVOKING_MAX = 128;
@@ -22,7 +22,6 @@ const RETRY_MS = 500;
  */
 const SETTLED: ReadonlySet<RequestError> = new Set(["leaseNotFound", "timeout"] as const);
 
-/** Options of `Expiry`. */
 export interface ExpiryOptions {
   readonly clock: Clock;
   readonly alarms: Alarms;

@@ -16,7 +16,7 @@ import { HeaderWriter } from "../header.ts";
 import { type Job, JobRunner } from "../jobs.ts";
 import { Proposer } from "../propose/proposer.ts";
 import { PendingReads } from "../reads.ts";
-import type { Code, ReplySink, Token } from "../../rpc/rpc.ts";
+import type { Code, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { StreamCalls } from "../streams.ts";
 import { ALL_WAITING_MAX, KeepAlives } from "./keep-alives.ts";
 import { LeadershipCheck } from "./leadership-check.ts";
@@ -60,13 +60,13 @@ class Rig {
       status: () => ({ leader: 1n, term: 2, lastIndex: 0, commitIndex: 0, appliedIndex: 0 }),
     };
     const sink = {
-      send: (_: Token, bytes: Uint8Array, start: number, end: number) => {
+      send: (_: CallId, bytes: Uint8Array, start: number, end: number) => {
         const { header, id, ttl } = decodeLeaseKeepAliveResponse(bytes, start, end);
         said.push(`${id}:${ttl} at ${header?.revision}`);
         return !this.isFull;
       },
-      holdInput: (_: Token, isHeld: boolean) => (this.isHeld = isHeld),
-      finish: (_: Token, code: Code, message: string) => said.push(`end ${code} ${message}`),
+      holdInput: (_: CallId, isHeld: boolean) => (this.isHeld = isHeld),
+      finish: (_: CallId, code: Code, message: string) => said.push(`end ${code} ${message}`),
     } as unknown as ReplySink;
     this.reads = new PendingReads(consensus, clock);
     this.streams = new StreamCalls(() => sink);
@@ -104,7 +104,7 @@ class Rig {
     this.askOf(CALL, ids);
   }
 
-  askOf(call: Token, ids: readonly bigint[]): void {
+  askOf(call: CallId, ids: readonly bigint[]): void {
     for (const id of ids) {
       const bytes = encodeLeaseKeepAliveRequestToBytes({ id });
       this.streams.message(call, bytes, 0, bytes.length);

@@ -3,13 +3,13 @@ import { joinLeaseId, type LeaseId, newLeaseId, splitLeaseId } from "../../state
 import { type Lessor, Renewal } from "../../state/lease/lessor.ts";
 import { Cursor, readPair, readTag, skipField } from "../../proto/wire.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
-import { WIRE_ERRORS } from "../errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { Proposer } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { PendingReads } from "../reads.ts";
 import type { Consensus } from "../consensus.ts";
 import type { Job, JobRunner } from "../jobs.ts";
-import { Code, type Token } from "../../rpc/rpc.ts";
+import { Code, type CallId } from "../../rpc/rpc.ts";
 import type { StreamMethod, StreamReplies } from "../streams.ts";
 import { clearCheckpoint } from "./checkpoints.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
@@ -45,7 +45,7 @@ interface Ended {
 
 /** One call. */
 interface KeepAliveCall {
-  readonly token: Token;
+  readonly callId: CallId;
   /**
    * True while it waits for a lease, for its reader or for its turn. Requests that come meanwhile
    * are in `ids`.
@@ -61,7 +61,6 @@ interface KeepAliveCall {
   isHalfClosed: boolean;
 }
 
-/** Options of `KeepAlives`. */
 export interface KeepAlivesOptions {
   readonly clock: RangeContext["clock"];
   readonly store: RangeContext["store"];
@@ -82,7 +81,7 @@ export interface KeepAlivesOptions {
  */
 export class KeepAlives implements StreamMethod {
   readonly #options: KeepAlivesOptions;
-  readonly #calls = new Map<Token, KeepAliveCall>();
+  readonly #calls = new Map<CallId, KeepAliveCall>();
   /** By id of the lease. */
   readonly #endings = new Map<bigint, Ending>();
   readonly #ended = new Set<Ended>();
@@ -109,13 +108,13 @@ export class KeepAlives implements StreamMethod {
     return calls;
   }
 
-  open(token: Token): void {
+  open(callId: CallId): void {
     const waits = { isWaiting: false, ending: null, revision: 0 };
-    this.#calls.set(token, { token, ...waits, ...newQueue(), isHalfClosed: false });
+    this.#calls.set(callId, { callId, ...waits, ...newQueue(), isHalfClosed: false });
   }
 
-  message(token: Token, bytes: Uint8Array, start: number, end: number): void {
-    const call = this.#calls.get(token);
+  message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const call = this.#calls.get(callId);
     if (call === undefined) return;
     this.#readId(bytes, start, end);
     const { high, low } = this.#id;
@@ -137,23 +136,23 @@ export class KeepAlives implements StreamMethod {
   #hold(call: KeepAliveCall, isHeld: boolean): void {
     if (call.isHeld === isHeld) return;
     call.isHeld = isHeld;
-    this.#options.replies.holdInput(call.token, isHeld);
+    this.#options.replies.holdInput(call.callId, isHeld);
   }
 
-  halfClose(token: Token): void {
-    const call = this.#calls.get(token);
+  halfClose(callId: CallId): void {
+    const call = this.#calls.get(callId);
     if (call === undefined) return;
     call.isHalfClosed = true;
     if (!call.isWaiting) this.#end(call, Code.ok, "");
   }
 
-  cancel(token: Token): void {
-    const call = this.#calls.get(token);
+  cancel(callId: CallId): void {
+    const call = this.#calls.get(callId);
     if (call !== undefined) this.#forget(call);
   }
 
-  writable(token: Token): void {
-    const call = this.#calls.get(token);
+  writable(callId: CallId): void {
+    const call = this.#calls.get(callId);
     if (call !== undefined) this.#goOn(call);
   }
 
@@ -195,7 +194,7 @@ export class KeepAlives implements StreamMethod {
     if (lessor.isPrimary && !leadership.isSure(nowMs)) {
       call.isWaiting = true;
       const again = (): void => this.#again(call, high, low);
-      reads.add(again, () => this.#fail(call, "timeout"), call.token);
+      reads.add(again, () => this.#fail(call, "timeout"), call.callId);
       return;
     }
     const ttl = lessor.renew(high, low, nowMs);
@@ -238,7 +237,7 @@ export class KeepAlives implements StreamMethod {
       return;
     }
     const again = (): void => this.#again(call, high, low, true);
-    reads.add(again, () => this.#fail(call, "appliedTimeout"), call.token);
+    reads.add(again, () => this.#fail(call, "appliedTimeout"), call.callId);
   }
 
   #awaitEnd(call: KeepAliveCall, id: bigint, revision: number): void {
@@ -339,7 +338,7 @@ export class KeepAlives implements StreamMethod {
     this.#options.header.write(out, revision);
     writeIdField(out, LeaseTag.id, high, low);
     writeNumberField(out, LeaseTag.ttl, ttl);
-    return this.#options.replies.send(call.token, out.bytes, 0, out.length);
+    return this.#options.replies.send(call.callId, out.bytes, 0, out.length);
   }
 
   #fail(call: KeepAliveCall, error: RequestError): void {
@@ -350,11 +349,11 @@ export class KeepAlives implements StreamMethod {
   #end(call: KeepAliveCall, code: Code, message: string): void {
     if (!this.#isLive(call)) return;
     this.#forget(call);
-    this.#options.replies.finish(call.token, code, message);
+    this.#options.replies.finish(call.callId, code, message);
   }
 
   #forget(call: KeepAliveCall): void {
-    this.#calls.delete(call.token);
+    this.#calls.delete(call.callId);
     this.#resumed.delete(call);
     this.#waiting -= (call.ids.length - call.next) / 2;
     Object.assign(call, newQueue());
@@ -366,7 +365,7 @@ export class KeepAlives implements StreamMethod {
   }
 
   #isLive(call: KeepAliveCall): boolean {
-    return this.#calls.get(call.token) === call;
+    return this.#calls.get(call.callId) === call;
   }
 
   /** Reads the id of a request into `#id`; if there are several, the last one counts. */

@@ -2,7 +2,6 @@ import type { Lessor } from "../../state/lease/lessor.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Consensus } from "../consensus.ts";
 
-/** Options of `LeadershipCheck`. */
 export interface LeadershipCheckOptions {
   readonly clock: Clock;
   readonly lessor: Lessor;

@@ -7,7 +7,7 @@ import type { Proposer } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
 import type { PendingReads } from "../reads.ts";
-import type { Token } from "../../rpc/rpc.ts";
+import type { CallId } from "../../rpc/rpc.ts";
 import type { StreamReplies } from "../streams.ts";
 import { Checkpoints } from "./checkpoints.ts";
 import { Expiry } from "./expiry.ts";
@@ -18,7 +18,6 @@ import { LeaseService } from "./lease-service.ts";
 import { PeerLeases } from "./peer-leases.ts";
 import { LeadershipCheck } from "./leadership-check.ts";
 
-/** Options of `LeaseCalls`. */
 export interface LeaseCallsOptions extends RangeContext {
   readonly alarms: Alarms;
   readonly lessor: Lessor;
@@ -58,8 +57,8 @@ export class LeaseCalls {
   }
 
   /** The unary call is dead. */
-  cancel(token: Token): void {
-    this.#lists.cancel(token);
+  cancel(callId: CallId): void {
+    this.#lists.cancel(callId);
   }
 
   /** Once a tick. */

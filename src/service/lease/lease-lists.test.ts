@@ -12,7 +12,7 @@ import {
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { JobRunner } from "../jobs.ts";
 import { ReplyMemory } from "../reply-memory.ts";
-import type { ByteSource, ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { LeaseLists, LISTS_MAX } from "./lease-lists.ts";
 
 /** Time that passes with each look at the clock: a turn has room for a step or two. */
@@ -34,9 +34,9 @@ class Rig {
     hashSeed: 1,
     onLeaseChange: (change) => this.lessor.leaseChanged(change),
   });
-  readonly replies = new Map<Token, Uint8Array>();
+  readonly replies = new Map<CallId, Uint8Array>();
   readonly sources: ByteSource[] = [];
-  readonly errors = new Map<Token, string>();
+  readonly errors = new Map<CallId, string>();
   readonly memory: ReplyMemory;
   readonly lists: LeaseLists;
   /** Most that was held behind any turn. */
@@ -52,16 +52,16 @@ class Rig {
       defer: (callback: () => void) => void this.#deferred.push(callback),
     } as unknown as Clock;
     const sink = {
-      reply: (token: Token, bytes: Uint8Array, start: number, end: number) =>
-        void this.replies.set(token, bytes.slice(start, end)),
-      replyFrom: (token: Token, length: number, source: ByteSource) => {
+      reply: (callId: CallId, bytes: Uint8Array, start: number, end: number) =>
+        void this.replies.set(callId, bytes.slice(start, end)),
+      replyFrom: (callId: CallId, length: number, source: ByteSource) => {
         const bytes = new Uint8Array(length);
         assert.equal(source.read(bytes, 0, length), length);
-        this.replies.set(token, bytes);
+        this.replies.set(callId, bytes);
         this.sources.push(source);
       },
-      finish: (token: Token, _code: number, message: string) =>
-        void this.errors.set(token, message),
+      finish: (callId: CallId, _code: number, message: string) =>
+        void this.errors.set(callId, message),
     } as unknown as ReplySink;
     const { lessor, store, memory } = this;
     const jobs = new JobRunner(clock);
@@ -95,13 +95,13 @@ class Rig {
     while (this.turn());
   }
 
-  ids(token: Token): bigint[] {
-    const bytes = this.replies.get(token)!;
+  ids(callId: CallId): bigint[] {
+    const bytes = this.replies.get(callId)!;
     return decodeLeaseLeasesResponse(bytes, 0, bytes.length).leases.map(({ id }) => id);
   }
 
-  keys(token: Token): string[] {
-    const bytes = this.replies.get(token)!;
+  keys(callId: CallId): string[] {
+    const bytes = this.replies.get(callId)!;
     const { keys } = decodeLeaseTimeToLiveResponse(bytes, 0, bytes.length);
     return keys.map((key) => new TextDecoder().decode(key).replace(/\.+$/, "")).sort();
   }

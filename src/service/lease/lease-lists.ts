@@ -5,7 +5,7 @@ import type { Lessor } from "../../state/lease/lessor.ts";
 import type { Job } from "../jobs.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
-import type { Token } from "../../rpc/rpc.ts";
+import type { CallId } from "../../rpc/rpc.ts";
 import { TurnBudget } from "../turn-budget.ts";
 import { type ListBody, writeKeys, writeLeases } from "./list-bodies.ts";
 import { SharedList } from "./shared-list.ts";
@@ -22,7 +22,6 @@ const AT_ONCE_TURN_MS = 1;
  */
 export const LISTS_MAX = 4;
 
-/** Options of `LeaseLists`. */
 export interface LeaseListsOptions extends Pick<RangeContext, "clock" | "store" | "jobs" | "sink"> {
   readonly lessor: Lessor;
   /** Limits the memory of lists that are not read yet. */
@@ -39,7 +38,7 @@ export class LeaseLists {
   /** Lists that are not begun, by their contents, the oldest first. */
   readonly #queue = new Map<string, SharedList>();
   /** The list that each call waits for. */
-  readonly #listOf = new Map<Token, SharedList>();
+  readonly #listOf = new Map<CallId, SharedList>();
   /** Jobs that make lists. */
   #makers = 0;
 
@@ -49,40 +48,40 @@ export class LeaseLists {
   }
 
   /** Answers with `head` and the keys of the lease. */
-  keys(token: Token, head: ByteWriter, slot: number): void {
+  keys(callId: CallId, head: ByteWriter, slot: number): void {
     const { lessor } = this.#options;
     const lease = { slot, life: lessor.lifeOf(slot) };
     const write = (body: ListBody): Steps<void> => writeKeys(this.#options, lease, body);
-    if (lessor.keyCountOf(slot) <= AT_ONCE_KEYS && this.#answer(token, head, write)) return;
-    this.#wait(token, head, `${slot}/${lease.life}`, write);
+    if (lessor.keyCountOf(slot) <= AT_ONCE_KEYS && this.#answer(callId, head, write)) return;
+    this.#wait(callId, head, `${slot}/${lease.life}`, write);
   }
 
   /** Answers with `head` and all leases, those that expire first at the front. */
-  leases(token: Token, head: ByteWriter): void {
+  leases(callId: CallId, head: ByteWriter): void {
     const { lessor } = this.#options;
     const write = (body: ListBody): Steps<void> => writeLeases(lessor, body);
-    if (lessor.size <= AT_ONCE_LEASES && this.#answer(token, head, write)) return;
-    this.#wait(token, head, `${NO_SLOT}`, write);
+    if (lessor.size <= AT_ONCE_LEASES && this.#answer(callId, head, write)) return;
+    this.#wait(callId, head, `${NO_SLOT}`, write);
   }
 
   /** The call is dead: a list that nobody waits for is not made. */
-  cancel(token: Token): void {
-    this.#listOf.get(token)?.cancel(token);
-    this.#listOf.delete(token);
+  cancel(callId: CallId): void {
+    this.#listOf.get(callId)?.cancel(callId);
+    this.#listOf.delete(callId);
   }
 
   /** Tries to answer at once; false, with `head` unchanged, when one step is not enough. */
-  #answer(token: Token, head: ByteWriter, write: (body: ListBody) => Steps<void>): boolean {
+  #answer(callId: CallId, head: ByteWriter, write: (body: ListBody) => Steps<void>): boolean {
     if (this.#turn.isOver()) return false;
     const headBytes = head.length;
     const isWritten = write({ out: head, workBytes: 0 }).next().done === true;
-    if (isWritten) this.#options.sink().reply(token, head.bytes, 0, head.length);
+    if (isWritten) this.#options.sink().reply(callId, head.bytes, 0, head.length);
     else head.length = headBytes;
     return isWritten;
   }
 
   #wait(
-    token: Token,
+    callId: CallId,
     head: ByteWriter,
     what: string,
     write: (body: ListBody) => Steps<void>,
@@ -93,8 +92,8 @@ export class LeaseLists {
       list = new SharedList({ write, sink, memory, onAnswered: this.#onAnswered });
       this.#queue.set(what, list);
     }
-    list.add(token, head.bytes.slice(0, head.length));
-    this.#listOf.set(token, list);
+    list.add(callId, head.bytes.slice(0, head.length));
+    this.#listOf.set(callId, list);
     if (this.#makers === LISTS_MAX) return;
     this.#makers += 1;
     this.#options.jobs.add(this.#newMaker());
@@ -123,7 +122,7 @@ export class LeaseLists {
     return undefined;
   }
 
-  readonly #onAnswered = (token: Token): void => {
-    this.#listOf.delete(token);
+  readonly #onAnswered = (callId: CallId): void => {
+    this.#listOf.delete(callId);
   };
 }

@@ -19,7 +19,7 @@ test("a member that is behind asks once about a lease that the leader has no lon
   lessor.grant(5n, 10, 0);
   const ttls: number[] = [];
   const sink: Partial<ReplySink> = {
-    reply: (_token, bytes, start, end) => {
+    reply: (_callId, bytes, start, end) => {
       ttls.push(decodeLeaseTimeToLiveResponse(bytes, start, end).ttl);
     },
   };

@@ -14,12 +14,12 @@ import {
   type LeaseTimeToLiveRequest,
 } from "../../proto/gen/etcdserverpb.ts";
 import type { Consensus } from "../consensus.ts";
-import { WIRE_ERRORS } from "../errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { PendingReads } from "../reads.ts";
-import type { Token } from "../../rpc/rpc.ts";
+import type { CallId } from "../../rpc/rpc.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
 import type { LeaseLists } from "./lease-lists.ts";
@@ -30,7 +30,6 @@ const TTL_UNKNOWN = -1;
 /** What etcd answers while no leader keeps the time: 2^63 ns. */
 const TTL_FOREVER_S = 9_223_372_036;
 
-/** Options of `LeaseService`. */
 export interface LeaseServiceOptions extends RangeContext {
   readonly lessor: Lessor;
   readonly consensus: Consensus;
@@ -52,34 +51,34 @@ export class LeaseService {
     this.#options = options;
   }
 
-  grant(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  grant(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const request = decodeLeaseGrantRequest(bytes, start, end);
     const { quota, noSpace, proposer } = this.#options;
-    if (!quota.hasRoom(LEASE_GRANT_BYTES)) {
+    if (!quota.hasCapacity(LEASE_GRANT_BYTES)) {
       noSpace.raise();
-      noSpace.afterRaise(() => this.#fail(token, "noSpace"));
+      noSpace.afterRaise(() => this.#fail(callId, "noSpace"));
       return;
     }
     if (request.id !== 0n) {
-      proposer.propose(RequestField.leaseGrant, bytes, { start, end }, token);
+      proposer.propose(RequestField.leaseGrant, bytes, { start, end }, callId);
       return;
     }
     const own = encodeLeaseGrantRequestToBytes({ ttl: request.ttl, id: proposer.newLeaseId() });
-    proposer.propose(RequestField.leaseGrant, own, { start: 0, end: own.length }, token);
+    proposer.propose(RequestField.leaseGrant, own, { start: 0, end: own.length }, callId);
   }
 
-  revoke(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  revoke(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeLeaseRevokeRequest(bytes, start, end);
-    this.#options.proposer.propose(RequestField.leaseRevoke, bytes, { start, end }, token);
+    this.#options.proposer.propose(RequestField.leaseRevoke, bytes, { start, end }, callId);
   }
 
   /** Waits until everything committed is applied, as the lease may just have been granted. */
-  timeToLive(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  timeToLive(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const request = decodeLeaseTimeToLiveRequest(bytes, start, end);
     const { consensus, reads } = this.#options;
-    const run = (): void => this.#timeToLive(token, request);
+    const run = (): void => this.#timeToLive(callId, request);
     if (consensus.readNow()) run();
-    else reads.add(run, () => this.#fail(token, this.#lateError()), token);
+    else reads.add(run, () => this.#fail(callId, this.#lateError()), callId);
   }
 
   #lateError(): RequestError {
@@ -87,42 +86,42 @@ export class LeaseService {
   }
 
   /** Answered from local state, which may be behind the leader's (as in etcd). */
-  leases(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  leases(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeLeaseLeasesRequest(bytes, start, end);
-    this.#options.lists.leases(token, this.#begin());
+    this.#options.lists.leases(callId, this.#begin());
   }
 
-  #timeToLive(token: Token, request: LeaseTimeToLiveRequest): void {
+  #timeToLive(callId: CallId, request: LeaseTimeToLiveRequest): void {
     const { lessor, clock, keeper } = this.#options;
     const { id } = request;
     const slot = lessor.find(id);
-    if (slot === NO_SLOT) this.#answerUnknown(token, id);
+    if (slot === NO_SLOT) this.#answerUnknown(callId, id);
     else if (lessor.isPrimary) {
       const leftS = (lessor.expiryMsOf(slot) - clock.monotonicMs()) / MS_PER_S;
-      this.#answerTimeToLive(token, request, slot, Math.trunc(leftS));
+      this.#answerTimeToLive(callId, request, slot, Math.trunc(leftS));
     } else {
       // This member has everything except the remaining time.
       keeper.secondsLeft(id, (result) => {
-        if (result === "timeout" || result === "noLeader") this.#fail(token, result);
+        if (result === "timeout" || result === "noLeader") this.#fail(callId, result);
         // This member may have it for as long as it is behind.
-        else if (result === "not found") this.#answerUnknown(token, id);
-        else if (result === "again") this.#timeToLive(token, request);
-        else if (lessor.find(id) === slot) this.#answerTimeToLive(token, request, slot, result);
-        else this.#timeToLive(token, request);
+        else if (result === "not found") this.#answerUnknown(callId, id);
+        else if (result === "again") this.#timeToLive(callId, request);
+        else if (lessor.find(id) === slot) this.#answerTimeToLive(callId, request, slot, result);
+        else this.#timeToLive(callId, request);
       });
     }
   }
 
-  #answerUnknown(token: Token, id: bigint): void {
+  #answerUnknown(callId: CallId, id: bigint): void {
     const out = this.#begin();
     splitLeaseId(id, this.#id);
     writeIdField(out, LeaseTag.id, this.#id.high, this.#id.low);
     writeNumberField(out, LeaseTag.ttl, TTL_UNKNOWN);
-    this.#options.sink().reply(token, out.bytes, 0, out.length);
+    this.#options.sink().reply(callId, out.bytes, 0, out.length);
   }
 
   #answerTimeToLive(
-    token: Token,
+    callId: CallId,
     { id, keys }: LeaseTimeToLiveRequest,
     slot: number,
     leftS: number,
@@ -133,8 +132,8 @@ export class LeaseService {
     writeIdField(out, LeaseTag.id, this.#id.high, this.#id.low);
     writeNumberField(out, LeaseTag.ttl, Math.min(TTL_FOREVER_S, leftS));
     writeNumberField(out, LeaseTag.grantedTtl, lessor.ttlOf(slot));
-    if (keys) lists.keys(token, out, slot);
-    else sink().reply(token, out.bytes, 0, out.length);
+    if (keys) lists.keys(callId, out, slot);
+    else sink().reply(callId, out.bytes, 0, out.length);
   }
 
   #begin(): ByteWriter {
@@ -145,8 +144,8 @@ export class LeaseService {
     return out;
   }
 
-  #fail(token: Token, error: RequestError): void {
+  #fail(callId: CallId, error: RequestError): void {
     const { code, message } = WIRE_ERRORS[error];
-    this.#options.sink().finish(token, code, message);
+    this.#options.sink().finish(callId, code, message);
   }
 }

@@ -19,7 +19,6 @@ const MS_PER_S = 1000;
  */
 export type NoLease = "not found" | "not now";
 
-/** Options of `PeerLeases`. */
 export interface PeerLeasesOptions extends Pick<RangeContext, "clock" | "store"> {
   readonly lessor: Lessor;
   readonly jobs: JobRunner;

@@ -23,7 +23,6 @@ const ANSWER_MS = 2000;
  */
 export const QUESTIONS_MAX = 128;
 
-/** Options of `RemoteLeases`. */
 export interface RemoteLeasesOptions {
   readonly platform: Platform;
   readonly membership: Membership;
@@ -45,7 +44,7 @@ export class RemoteLeases implements LeaseKeeper {
   #tries = 0;
   /** The URL that answered last; empty when it does not any more. */
   #answering = "";
-  #underWay = 0;
+  #inFlight = 0;
   readonly #waiting = new Queue<() => void>();
 
   constructor(options: RemoteLeasesOptions) {
@@ -85,10 +84,10 @@ export class RemoteLeases implements LeaseKeeper {
     const { clock } = platform;
     const endMs = clock.monotonicMs() + timeoutMs;
     const take = (answer: Answer | null): void => {
-      this.#underWay -= 1;
+      this.#inFlight -= 1;
       // Before the answer is told: who hears it may ask at once for the next of a thousand leases.
       // Some need no answer any more.
-      while (this.#underWay < QUESTIONS_MAX && this.#waiting.size > 0) this.#waiting.shift()!();
+      while (this.#inFlight < QUESTIONS_MAX && this.#waiting.size > 0) this.#waiting.shift()!();
       const result = answer?.status === 200 ? numberIn(answer.body, read) : null;
       if (result !== null) done(result);
       else if (answer?.status === 404) done("not found");
@@ -103,7 +102,7 @@ export class RemoteLeases implements LeaseKeeper {
         done(leader() === 0n ? "noLeader" : "timeout");
         return;
       }
-      if (this.#underWay === QUESTIONS_MAX) {
+      if (this.#inFlight === QUESTIONS_MAX) {
         this.#waiting.push(attempt);
         return;
       }
@@ -117,7 +116,7 @@ export class RemoteLeases implements LeaseKeeper {
         clock.startTimer(RETRY_MS, attempt);
         return;
       }
-      this.#underWay += 1;
+      this.#inFlight += 1;
       const fields = [["Content-Type", "application/protobuf"]] as const;
       const question = { url, method: "POST", path, fields, body, timeoutMs: ANSWER_MS } as const;
       ask(platform, { ...question, kept: this.#kept }, (answer) => {

@@ -1,23 +1,22 @@
 import type { Steps } from "../../state/kv/steps.ts";
 import { ChunkWriter } from "../../base/chunk-writer.ts";
-import { WIRE_ERRORS, type WireError } from "../errors.ts";
+import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { Job } from "../jobs.ts";
 import { PartsSource } from "../../rpc/parts.ts";
 import { sendError } from "../range/reply-parts.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { ListBody } from "./list-bodies.ts";
 
 /** Replies that one step sends. */
 const STEP_REPLIES = 16;
 
-/** Options of `SharedList`. */
 export interface SharedListOptions {
   readonly write: (body: ListBody) => Steps<void>;
   readonly sink: () => ReplySink;
   readonly memory: ReplyMemory;
   /** The call has its reply or its error; not called for those that were cancelled. */
-  readonly onAnswered: (token: Token) => void;
+  readonly onAnswered: (callId: CallId) => void;
 }
 
 /**
@@ -28,7 +27,7 @@ export interface SharedListOptions {
 export class SharedList implements Job {
   readonly #options: SharedListOptions;
   /** The head of the reply for each waiting call. */
-  readonly #waiting = new Map<Token, Uint8Array>();
+  readonly #waiting = new Map<CallId, Uint8Array>();
   #body: { readonly out: ChunkWriter; workBytes: number } | null = null;
   #steps: Steps<void> | null = null;
   #parts: readonly Uint8Array[] | null = null;
@@ -41,13 +40,13 @@ export class SharedList implements Job {
   }
 
   /** One more call to answer; before the first step only. */
-  add(token: Token, head: Uint8Array): void {
-    this.#waiting.set(token, head);
+  add(callId: CallId, head: Uint8Array): void {
+    this.#waiting.set(callId, head);
   }
 
   /** The call is dead. */
-  cancel(token: Token): void {
-    this.#waiting.delete(token);
+  cancel(callId: CallId): void {
+    this.#waiting.delete(callId);
   }
 
   step(): boolean {
@@ -67,32 +66,32 @@ export class SharedList implements Job {
   /** Sends some of the replies. */
   #send(parts: readonly Uint8Array[]): boolean {
     let sent = 0;
-    for (const [token, head] of this.#waiting) {
+    for (const [callId, head] of this.#waiting) {
       if (sent === STEP_REPLIES) return false;
       sent += 1;
       const bytes = head.length + this.#heldBytes;
       const error = this.#refusal ?? sendError(bytes);
       if (error !== null) {
-        this.#refuse(token, error);
+        this.#refuse(callId, error);
         continue;
       }
-      this.#answered(token);
+      this.#answered(callId);
       this.#readers += 1;
       const source = new PartsSource([head, ...parts], this.#onRelease);
       const { sink, memory } = this.#options;
-      sink().replyFrom(token, bytes, memory.untilRead(source));
+      sink().replyFrom(callId, bytes, memory.untilRead(source));
     }
     return this.#end();
   }
 
-  #refuse(token: Token, { code, message }: WireError): void {
-    this.#answered(token);
-    this.#options.sink().finish(token, code, message);
+  #refuse(callId: CallId, { code, message }: WireError): void {
+    this.#answered(callId);
+    this.#options.sink().finish(callId, code, message);
   }
 
-  #answered(token: Token): void {
-    this.#waiting.delete(token);
-    this.#options.onAnswered(token);
+  #answered(callId: CallId): void {
+    this.#waiting.delete(callId);
+    this.#options.onAnswered(callId);
   }
 
   #end(): boolean {

@@ -8,10 +8,10 @@ import {
   decodeResignRequest,
   type LeaderKey,
 } from "../../proto/gen/v3electionpb.ts";
-import { type WireError, WIRE_ERRORS } from "../errors.ts";
-import type { Token } from "../../rpc/rpc.ts";
+import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
+import type { CallId } from "../../rpc/rpc.ts";
 import { needsLeader } from "../streams.ts";
-import type { Claims, ClaimsOptions } from "./waiters.ts";
+import type { Claims, WaitersOptions } from "./waiters.ts";
 import { LOCK_ERRORS, withoutCode } from "./errors.ts";
 import { prefixOf } from "./key-names.ts";
 import { LeaderResponses, type LeaderResponsesOptions } from "./leader-responses.ts";
@@ -22,8 +22,7 @@ import { deleteTxn, type OwnedKey, putTxn } from "./transactions.ts";
 /** Memory of a caller of Observe or Leader, besides the name. */
 const OBSERVER_BYTES = 1024;
 
-/** Options of `ElectionService`. */
-export interface ElectionServiceOptions extends ClaimsOptions {
+export interface ElectionServiceOptions extends WaitersOptions {
   readonly claims: Claims;
   readonly clock: LeaderResponsesOptions["clock"];
   readonly hub: ObserverContext["hub"];
@@ -33,10 +32,10 @@ export interface ElectionServiceOptions extends ClaimsOptions {
 export class ElectionService {
   readonly #options: ElectionServiceOptions;
   /** Null while it is not yet certain that this member has the newest state. */
-  readonly #observers = new Map<Token, Observer | null>();
-  readonly #questions = new Map<Token, { readonly line: Line; readonly asker: Asker }>();
+  readonly #observers = new Map<CallId, Observer | null>();
+  readonly #questions = new Map<CallId, { readonly line: Line; readonly asker: Asker }>();
   /** What calls of Observe and Leader hold. */
-  readonly #heldBytes = new Map<Token, number>();
+  readonly #heldBytes = new Map<CallId, number>();
   readonly #responses: LeaderResponses;
   readonly #observerContext: ObserverContext;
   readonly #out = new ByteWriter();
@@ -48,92 +47,92 @@ export class ElectionService {
     this.#observerContext = {
       ...options,
       responses: this.#responses,
-      onLost: (token) => this.#end(token, LOCK_ERRORS.observeEnded),
+      onLost: (callId) => this.#end(callId, LOCK_ERRORS.observeEnded),
     };
   }
 
-  campaign(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  campaign(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const request = decodeCampaignRequest(bytes, start, end);
-    this.#options.claims.start(token, { kind: "campaign", ...request });
+    this.#options.claims.start(callId, { kind: "campaign", ...request });
   }
 
-  proclaim(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  proclaim(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { leader, value } = decodeProclaimRequest(bytes, start, end);
     const own = copyOf(value);
-    this.#change(token, leader, {
+    this.#change(callId, leader, {
       txn: (owned, lease) => putTxn(owned, own, lease),
       isLeaderOnly: true,
     });
   }
 
-  resign(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  resign(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { leader } = decodeResignRequest(bytes, start, end);
-    this.#change(token, leader, { txn: (owned) => deleteTxn(owned), isLeaderOnly: false });
+    this.#change(callId, leader, { txn: (owned) => deleteTxn(owned), isLeaderOnly: false });
   }
 
-  leader(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  leader(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const prefix = prefixOf(decodeLeaderRequest(bytes, start, end).name);
-    if (!this.#hold(token, prefix)) return;
+    if (!this.#hold(callId, prefix)) return;
     const { consensus, reads, lines } = this.#options;
-    const asker = { oldest: (key: OwnedKey | null) => this.#answerLeader(token, key) };
+    const asker = { oldest: (key: OwnedKey | null) => this.#answerLeader(callId, key) };
     const ask = (): void => {
-      this.#questions.set(token, { line: lines.ask(prefix, asker), asker });
+      this.#questions.set(callId, { line: lines.ask(prefix, asker), asker });
     };
-    const failed = (): void => this.#end(token, withoutCode(WIRE_ERRORS.timeout));
+    const failed = (): void => this.#end(callId, withoutCode(WIRE_ERRORS.timeout));
     if (consensus.readNow()) ask();
-    else reads.add(ask, failed, token);
+    else reads.add(ask, failed, callId);
   }
 
-  observe(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  observe(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const prefix = prefixOf(decodeLeaderRequest(bytes, start, end).name);
-    if (!this.#hold(token, prefix)) return;
+    if (!this.#hold(callId, prefix)) return;
     const { consensus, reads } = this.#options;
     const begin = (): void => {
-      if (!this.#observers.has(token)) return;
-      this.#observers.set(token, new Observer(this.#observerContext, token, prefix));
+      if (!this.#observers.has(callId)) return;
+      this.#observers.set(callId, new Observer(this.#observerContext, callId, prefix));
     };
-    this.#observers.set(token, null);
+    this.#observers.set(callId, null);
     // Everything after the first leader is newer anyway.
     if (consensus.readNow()) begin();
-    else reads.add(begin, () => this.#end(token, LOCK_ERRORS.observeEnded), token);
+    else reads.add(begin, () => this.#end(callId, LOCK_ERRORS.observeEnded), callId);
   }
 
   /** The reader has taken what was sent. */
-  writable(token: Token): void {
-    this.#observers.get(token)?.writable();
+  writable(callId: CallId): void {
+    this.#observers.get(callId)?.writable();
   }
 
   /** The call is dead. */
-  cancel(token: Token): void {
-    this.#letGo(token);
-    this.#observers.get(token)?.close();
-    this.#observers.delete(token);
-    const question = this.#questions.get(token);
+  cancel(callId: CallId): void {
+    this.#letGo(callId);
+    this.#observers.get(callId)?.close();
+    this.#observers.delete(callId);
+    const question = this.#questions.get(callId);
     if (question === undefined) return;
-    this.#questions.delete(token);
+    this.#questions.delete(callId);
     this.#options.lines.forget(question.line, question.asker);
   }
 
   /** There has been no leader for long; as `StreamCalls.leaderLost`. */
   leaderLost(): void {
     const { sink } = this.#options;
-    for (const token of [...this.#observers.keys()]) {
-      if (!needsLeader(sink(), token)) continue;
-      this.#options.reads.cancel(token);
-      this.#end(token, WIRE_ERRORS.noLeader);
+    for (const callId of [...this.#observers.keys()]) {
+      if (!needsLeader(sink(), callId)) continue;
+      this.#options.reads.cancel(callId);
+      this.#end(callId, WIRE_ERRORS.noLeader);
     }
   }
 
   /** Ends calls of Observe and Leader. */
   stop(): void {
-    for (const token of [...this.#heldBytes.keys()]) {
-      this.#options.reads.cancel(token);
-      this.#end(token, WIRE_ERRORS.stopped);
+    for (const callId of [...this.#heldBytes.keys()]) {
+      this.#options.reads.cancel(callId);
+      this.#end(callId, WIRE_ERRORS.stopped);
     }
   }
 
   #change(
-    token: Token,
+    callId: CallId,
     leader: LeaderKey | undefined,
     change: {
       readonly txn: (owned: OwnedKey, lease: bigint) => Uint8Array;
@@ -142,15 +141,15 @@ export class ElectionService {
     },
   ): void {
     if (leader === undefined) {
-      this.#fail(token, LOCK_ERRORS.leaderMissing);
+      this.#fail(callId, LOCK_ERRORS.leaderMissing);
       return;
     }
     const { client } = this.#options;
     const owned = { key: copyOf(leader.key), createRevision: leader.rev };
-    const failed = (error: WireError): void => this.#fail(token, withoutCode(error));
+    const failed = (error: WireError): void => this.#fail(callId, withoutCode(error));
     const done = (succeeded: boolean): void => {
-      if (!succeeded && change.isLeaderOnly) this.#fail(token, LOCK_ERRORS.notLeader);
-      else this.#reply(token, this.#begin());
+      if (!succeeded && change.isLeaderOnly) this.#fail(callId, LOCK_ERRORS.notLeader);
+      else this.#reply(callId, this.#begin());
     };
     client.session(
       leader.lease,
@@ -159,31 +158,31 @@ export class ElectionService {
     );
   }
 
-  #answerLeader(token: Token, key: OwnedKey | null): void {
-    this.#questions.delete(token);
-    this.#letGo(token);
+  #answerLeader(callId: CallId, key: OwnedKey | null): void {
+    this.#questions.delete(callId);
+    this.#letGo(callId);
     if (key === null) {
-      this.#fail(token, LOCK_ERRORS.noLeader);
+      this.#fail(callId, LOCK_ERRORS.noLeader);
       return;
     }
     const { store } = this.#options;
     store.find(newSpan(key.key), store.currentRevision, this.#state);
-    this.#responses.reply(token, this.#state);
+    this.#responses.reply(callId, this.#state);
   }
 
   /** Takes memory for a call; false, and the call is refused, when too many wait. */
-  #hold(token: Token, prefix: Uint8Array): boolean {
+  #hold(callId: CallId, prefix: Uint8Array): boolean {
     // The name is stored three times: in the line, as text, and in the watcher.
     const bytes = OBSERVER_BYTES + 4 * prefix.length;
     const isHeld = this.#options.memory.take(bytes, 0);
-    if (isHeld) this.#heldBytes.set(token, bytes);
-    else this.#fail(token, LOCK_ERRORS.tooMany);
+    if (isHeld) this.#heldBytes.set(callId, bytes);
+    else this.#fail(callId, LOCK_ERRORS.tooMany);
     return isHeld;
   }
 
-  #letGo(token: Token): void {
-    this.#options.memory.give(this.#heldBytes.get(token) ?? 0);
-    this.#heldBytes.delete(token);
+  #letGo(callId: CallId): void {
+    this.#options.memory.give(this.#heldBytes.get(callId) ?? 0);
+    this.#heldBytes.delete(callId);
   }
 
   #begin(): ByteWriter {
@@ -192,16 +191,16 @@ export class ElectionService {
     return this.#out;
   }
 
-  #reply(token: Token, { bytes, length }: ByteWriter): void {
-    this.#options.sink().reply(token, bytes, 0, length);
+  #reply(callId: CallId, { bytes, length }: ByteWriter): void {
+    this.#options.sink().reply(callId, bytes, 0, length);
   }
 
-  #end(token: Token, error: WireError): void {
-    this.cancel(token);
-    this.#fail(token, error);
+  #end(callId: CallId, error: WireError): void {
+    this.cancel(callId);
+    this.#fail(callId, error);
   }
 
-  #fail(token: Token, { code, message }: WireError): void {
-    this.#options.sink().finish(token, code, message);
+  #fail(callId: CallId, { code, message }: WireError): void {
+    this.#options.sink().finish(callId, code, message);
   }
 }

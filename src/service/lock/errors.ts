@@ -1,4 +1,4 @@
-import type { WireError } from "../errors.ts";
+import type { WireError } from "../../rpc/errors.ts";
 import { Code } from "../../rpc/rpc.ts";
 
 function unknown(message: string): WireError {

@@ -5,17 +5,16 @@ import {
   createDeleteRangeRequest,
   encodeLeaseGrantRequestToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
-import type { WireError } from "../errors.ts";
+import type { WireError } from "../../rpc/errors.ts";
 import type { KvService } from "../kv/kv-service.ts";
 import type { LeaseService } from "../lease/lease-service.ts";
-import type { OwnCall, OwnCalls } from "../in-process-calls.ts";
+import type { InProcessCall, InProcessCalls } from "../in-process-calls.ts";
 
 /** The TTL of the lease that etcd grants when a caller names none. */
 const LEASE_TTL_S = 60;
 
-/** Options of `OwnClient`. */
 export interface OwnClientOptions {
-  readonly calls: OwnCalls;
+  readonly calls: InProcessCalls;
   readonly kv: KvService;
   readonly leases: LeaseService;
 }
@@ -24,7 +23,7 @@ export interface OwnClientOptions {
  * The store's API for the member itself. One of `done` and `failed` is called, once, when the store
  * is in the state that the call left, maybe while an entry is applied.
  */
-export class OwnClient {
+export class InProcessClient {
   readonly #options: OwnClientOptions;
 
   constructor(options: OwnClientOptions) {
@@ -42,20 +41,20 @@ export class OwnClient {
     late?: (succeeded: boolean) => void,
   ): void {
     const { calls, kv } = this.#options;
-    const tell = (to: (succeeded: boolean) => void): OwnCall["answered"] => {
+    const tell = (to: (succeeded: boolean) => void): InProcessCall["answered"] => {
       return (bytes, start, end) => to(decodeTxnResponse(bytes, start, end).succeeded);
     };
-    const call: OwnCall = { answered: tell(done), refused: failed };
-    const heir = late && { answered: tell(late), refused: (): void => {} };
-    const token = calls.begin(heir === undefined ? call : { ...call, late: heir });
-    kv.txn(token, request, 0, request.length);
+    const call: InProcessCall = { answered: tell(done), refused: failed };
+    const lateHandler = late && { answered: tell(late), refused: (): void => {} };
+    const callId = calls.begin(lateHandler === undefined ? call : { ...call, late: lateHandler });
+    kv.txn(callId, request, 0, request.length);
   }
 
   delete(key: Uint8Array, done: () => void, failed: (error: WireError) => void): void {
     const { calls, kv } = this.#options;
     const request = encodeDeleteRangeRequestToBytes({ ...createDeleteRangeRequest(), key });
-    const token = calls.begin({ answered: done, refused: failed });
-    kv.deleteRange(token, request, 0, request.length);
+    const callId = calls.begin({ answered: done, refused: failed });
+    kv.deleteRange(callId, request, 0, request.length);
   }
 
   /** `done` gets `lease`, or a new one when that is 0. */
@@ -66,7 +65,7 @@ export class OwnClient {
     }
     const { calls, leases } = this.#options;
     const request = encodeLeaseGrantRequestToBytes({ ttl: LEASE_TTL_S, id: 0n });
-    const answered: OwnCall["answered"] = (bytes, start, end) => {
+    const answered: InProcessCall["answered"] = (bytes, start, end) => {
       done(decodeLeaseGrantResponse(bytes, start, end).id);
     };
     leases.grant(calls.begin({ answered, refused: failed }), request, 0, request.length);

@@ -5,7 +5,7 @@ import type { KvStore, ReadView } from "../../state/mvcc/store/store.ts";
 import type { KeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { HeaderWriter } from "../header.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { StoredKeyValue, TAG_KV } from "./stored-key-value.ts";
 
 /**
@@ -14,7 +14,6 @@ import { StoredKeyValue, TAG_KV } from "./stored-key-value.ts";
  */
 const COPIED_BYTES_MAX = 64 * 1024;
 
-/** Options of `LeaderResponses`. */
 export interface LeaderResponsesOptions {
   readonly store: KvStore;
   readonly clock: Clock;
@@ -33,38 +32,38 @@ export class LeaderResponses {
   }
 
   /** Answers a unary call with a key as it is at the current revision. */
-  reply(token: Token, state: KeyState): void {
+  reply(callId: CallId, state: KeyState): void {
     const { store, sink } = this.#options;
     const large = this.#write(state, store.currentRevision, null);
-    if (large !== null) sink().replyFrom(token, large.totalBytes, large);
-    else sink().reply(token, this.#out.bytes, 0, this.#out.length);
+    if (large !== null) sink().replyFrom(callId, large.totalBytes, large);
+    else sink().reply(callId, this.#out.bytes, 0, this.#out.length);
   }
 
   /**
    * Sends a key on a stream, with `revision` in the header. `view` protects the state; null: it is
    * that of the current revision. False when the reader has to catch up first.
    */
-  send(token: Token, state: KeyState, revision: number, view: ReadView | null): boolean {
+  send(callId: CallId, state: KeyState, revision: number, view: ReadView | null): boolean {
     const large = this.#write(state, revision, view);
-    if (large === null) return this.#send(token);
-    this.#options.sink().sendFrom(token, large.totalBytes, large);
+    if (large === null) return this.#send(callId);
+    this.#options.sink().sendFrom(callId, large.totalBytes, large);
     return false;
   }
 
   /** The same with the encoded field `kv`. */
   sendField(
-    token: Token,
+    callId: CallId,
     revision: number,
     bytes: Uint8Array,
     start: number,
     end: number,
   ): boolean {
     this.#begin(revision).raw(bytes, start, end);
-    return this.#send(token);
+    return this.#send(callId);
   }
 
-  #send(token: Token): boolean {
-    return this.#options.sink().send(token, this.#out.bytes, 0, this.#out.length);
+  #send(callId: CallId): boolean {
+    return this.#options.sink().send(callId, this.#out.bytes, 0, this.#out.length);
   }
 
   /** Null: the message is in `#out`. */

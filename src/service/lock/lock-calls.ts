@@ -2,20 +2,19 @@ import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { JobRunner } from "../jobs.ts";
 import { ReplyMemory } from "../reply-memory.ts";
-import type { Token } from "../../rpc/rpc.ts";
-import { Claims, type ClaimsOptions } from "./waiters.ts";
+import type { CallId } from "../../rpc/rpc.ts";
+import { Claims, type WaitersOptions } from "./waiters.ts";
 import { ElectionService } from "./election-service.ts";
 import { Lines } from "./wait-queues.ts";
 import { LockService } from "./lock-service.ts";
-import { OwnClient, type OwnClientOptions } from "./in-process-client.ts";
-import { ClaimedKeys } from "./waiter-keys.ts";
+import { InProcessClient, type OwnClientOptions } from "./in-process-client.ts";
+import { WaiterKeys } from "./waiter-keys.ts";
 
 /** Memory of all callers that wait or observe: some 60,000 of them. etcd has no limit. */
 export const LOCK_BYTES_MAX = 64 * 1024 * 1024;
 
-/** Options of `LockCalls`. */
 export interface LockCallsOptions
-  extends Omit<ClaimsOptions, "client" | "lines" | "keys" | "memory">, OwnClientOptions {
+  extends Omit<WaitersOptions, "client" | "lines" | "keys" | "memory">, OwnClientOptions {
   readonly clock: Clock;
   readonly hub: WatchHub;
   readonly jobs: JobRunner;
@@ -27,13 +26,13 @@ export class LockCalls {
   readonly elections: ElectionService;
   readonly claims: Claims;
   readonly lines: Lines;
-  readonly keys: ClaimedKeys;
+  readonly keys: WaiterKeys;
   readonly memory = new ReplyMemory(LOCK_BYTES_MAX);
 
   constructor(options: LockCallsOptions) {
-    const client = new OwnClient(options);
+    const client = new InProcessClient(options);
     this.lines = new Lines(options);
-    this.keys = new ClaimedKeys({ ...options, client, lines: this.lines });
+    this.keys = new WaiterKeys({ ...options, client, lines: this.lines });
     const { lines, keys, memory } = this;
     const parts = { ...options, client, lines, keys, memory };
     this.claims = new Claims(parts);
@@ -48,14 +47,14 @@ export class LockCalls {
   }
 
   /** The reader has taken what was sent. */
-  writable(token: Token): void {
-    this.elections.writable(token);
+  writable(callId: CallId): void {
+    this.elections.writable(callId);
   }
 
   /** The call is dead. */
-  cancel(token: Token): void {
-    this.claims.cancel(token);
-    this.elections.cancel(token);
+  cancel(callId: CallId): void {
+    this.claims.cancel(callId);
+    this.elections.cancel(callId);
   }
 
   /** There has been no leader for long; as `StreamCalls.leaderLost`. */

@@ -1,14 +1,13 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { decodeLockRequest, decodeUnlockRequest } from "../../proto/gen/v3lockpb.ts";
-import type { WireError } from "../errors.ts";
-import type { Token } from "../../rpc/rpc.ts";
-import type { Claims, ClaimsOptions } from "./waiters.ts";
+import type { WireError } from "../../rpc/errors.ts";
+import type { CallId } from "../../rpc/rpc.ts";
+import type { Claims, WaitersOptions } from "./waiters.ts";
 import { withoutCode } from "./errors.ts";
 
 const NO_VALUE = new Uint8Array(0);
 
-/** Options of `LockService`. */
-export interface LockServiceOptions extends ClaimsOptions {
+export interface LockServiceOptions extends WaitersOptions {
   readonly claims: Claims;
 }
 
@@ -21,24 +20,24 @@ export class LockService {
     this.#options = options;
   }
 
-  lock(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  lock(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const request = decodeLockRequest(bytes, start, end);
-    this.#options.claims.start(token, { kind: "lock", ...request, value: NO_VALUE });
+    this.#options.claims.start(callId, { kind: "lock", ...request, value: NO_VALUE });
   }
 
   /** Deletes the key, whoever put it. */
-  unlock(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  unlock(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { key } = decodeUnlockRequest(bytes, start, end);
     const { client, header, store, sink } = this.#options;
     const done = (): void => {
       const out = this.#out;
       out.reset();
       header.write(out, store.currentRevision);
-      sink().reply(token, out.bytes, 0, out.length);
+      sink().reply(callId, out.bytes, 0, out.length);
     };
     const failed = (error: WireError): void => {
       const { code, message } = withoutCode(error);
-      sink().finish(token, code, message);
+      sink().finish(callId, code, message);
     };
     client.delete(key, done, failed);
   }

@@ -13,7 +13,7 @@ import {
 } from "../../state/mvcc/watch/watcher.ts";
 import { decodeEvent } from "../../proto/gen/mvccpb.ts";
 import { Cursor, readLength, readTag } from "../../proto/wire.ts";
-import type { Token } from "../../rpc/rpc.ts";
+import type { CallId } from "../../rpc/rpc.ts";
 import { endOf } from "./key-names.ts";
 import type { LeaderResponses } from "./leader-responses.ts";
 import type { Asker, Line } from "./wait-queue.ts";
@@ -28,7 +28,7 @@ export interface ObserverContext {
   readonly lines: Lines;
   readonly responses: LeaderResponses;
   /** The call has missed events and must be ended. */
-  readonly onLost: (token: Token) => void;
+  readonly onLost: (callId: CallId) => void;
 }
 
 /**
@@ -36,12 +36,12 @@ export interface ObserverContext {
  */
 export class Observer implements Asker, WatchOwner {
   liveWatchers = 0;
-  readonly token: Token;
+  readonly callId: CallId;
   readonly prefix: Uint8Array;
   readonly #context: ObserverContext;
   /** Watches the leader's key; or all keys, while there is no leader. */
   #watcher: Watcher | null = null;
-  #hasRoom = true;
+  #hasCapacity = true;
   /** True when there was no room for an event. */
   #isParked = false;
   /** The line that it has asked for the leader, without an answer yet. */
@@ -49,16 +49,16 @@ export class Observer implements Asker, WatchOwner {
   /** True when it has to ask as soon as there is room for the answer. */
   #isAskingLater = false;
 
-  constructor(context: ObserverContext, token: Token, prefix: Uint8Array) {
+  constructor(context: ObserverContext, callId: CallId, prefix: Uint8Array) {
     this.#context = context;
-    this.token = token;
+    this.callId = callId;
     this.prefix = prefix;
     this.#ask();
   }
 
   oldest(key: OwnedKey | null, revision: number): void {
     this.#asked = null;
-    if (!this.#hasRoom) {
+    if (!this.#hasCapacity) {
       this.#isAskingLater = true;
       return;
     }
@@ -70,13 +70,13 @@ export class Observer implements Asker, WatchOwner {
     const { store, responses } = this.#context;
     const state = newKeyState();
     store.find(newSpan(key.key), revision, state);
-    this.#hasRoom = responses.send(this.token, state, revision, null);
+    this.#hasCapacity = responses.send(this.callId, state, revision, null);
     this.#watch(watchOf(key.key), revision + 1);
   }
 
   deliver(watcher: Watcher, delivery: Delivery): boolean {
     if (watcher !== this.#watcher) return true;
-    if (!this.#hasRoom) {
+    if (!this.#hasCapacity) {
       this.#isParked = true;
       return false;
     }
@@ -89,11 +89,11 @@ export class Observer implements Asker, WatchOwner {
 
   /** The next events are compacted away, and the client has to know that. */
   compacted(): void {
-    this.#context.onLost(this.token);
+    this.#context.onLost(this.callId);
   }
 
   writable(): void {
-    this.#hasRoom = true;
+    this.#hasCapacity = true;
     if (this.#isAskingLater) this.#ask();
     if (!this.#isParked || this.#watcher === null) return;
     this.#isParked = false;
@@ -127,8 +127,8 @@ export class Observer implements Asker, WatchOwner {
     const first = spec.end === null ? undefined : decodeEvent(bytes, pos, end).kv;
     const { responses } = this.#context;
     const headRevision = first?.modRevision ?? revision;
-    const hasRoom = responses.sendField(this.token, headRevision, bytes, pos, end);
-    this.#hasRoom &&= hasRoom;
+    const hasCapacity = responses.sendField(this.callId, headRevision, bytes, pos, end);
+    this.#hasCapacity &&= hasCapacity;
     if (first !== undefined) this.#watch(watchOf(copyOf(first.key)), first.modRevision + 1);
   }
 
@@ -153,7 +153,7 @@ export class Observer implements Asker, WatchOwner {
     const state = { ...newKeyState(), modRevision: revision, sub };
     const isLeaderKnown = spec.end === null;
     const shown = isLeaderKnown ? headRevision : revision;
-    this.#hasRoom = responses.send(this.token, state, shown, view);
+    this.#hasCapacity = responses.send(this.callId, state, shown, view);
     this.#watch(isLeaderKnown ? spec : watchOf(this.#keyOf(state)), revision + 1);
   }
 

@@ -6,7 +6,7 @@ import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { prefixOf } from "./key-names.ts";
-import { Survey } from "./queue-scan.ts";
+import { Prescan } from "./queue-scan.ts";
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 const SEED = 5;
@@ -37,10 +37,11 @@ test("a survey finds the oldest keys, all up to the last one it has, whatever is
     for (const other of ["l", "l.", "l0", "k/1"]) store.put(newSpan(utf8(other)), newSpan(), 0n);
     store.end();
     const wanted = randomKeys(store, prng, writes);
-    const survey = new Survey(store, prefixOf(utf8("l")), 0);
-    for (let end = survey.step(0); end === false; end = survey.step(0)) randomKeys(store, prng, 20);
-    const found = survey.take();
-    survey.close();
+    const prescan = new Prescan(store, prefixOf(utf8("l")), 0);
+    for (let end = prescan.step(0); end === false; end = prescan.step(0))
+      randomKeys(store, prng, 20);
+    const found = prescan.take();
+    prescan.close();
     assert.deepEqual(
       found.map(({ key, createRevision }) => [new TextDecoder().decode(key), createRevision]),
       wanted.slice(0, found.length),

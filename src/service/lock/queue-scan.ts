@@ -20,7 +20,7 @@ interface Found extends OwnedKey {
 }
 
 /** Finds the oldest keys below a prefix at the revision at which it was made, in steps. */
-export class Survey {
+export class Prescan {
   readonly #cursor: RangeCursor;
   readonly #view: ReadView;
   /** The newest key on top; of several from one revision, the last in key order. */

@@ -8,7 +8,6 @@ import { type ByteSource, Code } from "../../rpc/rpc.ts";
 /** LeaderResponse.kv, and Event.kv: the bytes of an event of a put are those of this field. */
 export const TAG_KV = 0x12;
 
-/** Options of `StoredKeyValue`. */
 export interface StoredKeyValueOptions {
   readonly store: KvStore;
   readonly clock: Clock;

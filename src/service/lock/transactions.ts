@@ -65,7 +65,7 @@ export function deleteTxn(owned: OwnedKey): Uint8Array {
  * Size of the transaction with which etcd would claim `key` below `prefix`. It is larger than ours,
  * since it also asks for the first key. A claim that is too large for etcd is refused here, too.
  */
-export function etcdClaimBytes(kind: "lock" | "campaign", prefix: Uint8Array, put: Put): number {
+export function etcdWaiterBytes(kind: "lock" | "campaign", prefix: Uint8Array, put: Put): number {
   const { key, value, lease } = put;
   const success = [putOp({ key, value, lease })];
   const failure: RequestOp[] = [rangeOp({ ...createRangeRequest(), key })];

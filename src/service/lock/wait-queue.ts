@@ -6,7 +6,7 @@ import { WatchFlag, Watcher, type WatchOwner } from "../../state/mvcc/watch/watc
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { OwnedKey } from "./transactions.ts";
-import { Survey } from "./queue-scan.ts";
+import { Prescan } from "./queue-scan.ts";
 
 /** Callers that are told in one step. */
 const TOLD_PER_STEP = 16;
@@ -55,7 +55,7 @@ export class Line implements WatchOwner {
   #at = 0;
   /** The last revision at which there was found to be no key. */
   #emptyRevision = 0;
-  #survey: Survey | null = null;
+  #prescan: Prescan | null = null;
   #watcher: Watcher | null = null;
   #watchedKey: OwnedKey | null = null;
   /** The revision at which the watched key was found to be the oldest. */
@@ -129,8 +129,8 @@ export class Line implements WatchOwner {
 
   /** Nobody waits any more. */
   close(): void {
-    this.#survey?.close();
-    this.#survey = null;
+    this.#prescan?.close();
+    this.#prescan = null;
     this.#watch(null);
   }
 
@@ -153,26 +153,26 @@ export class Line implements WatchOwner {
 
   /** The oldest key now; null: there was none at `#emptyRevision`; undefined: not known yet. */
   #findOldest(): OwnedKey | null | undefined {
-    if (this.#survey === null) {
+    if (this.#prescan === null) {
       while (this.#at < this.#keys.length && !this.#isThere(this.#keys[this.#at]!)) this.#at += 1;
       if (this.#at < this.#keys.length) return this.#keys[this.#at]!;
       if (this.#isAwaited(this.#emptyRevision)) return null;
       const { store, clock } = this.#context;
-      this.#survey = new Survey(store, this.prefix, clock.monotonicMs());
+      this.#prescan = new Prescan(store, this.prefix, clock.monotonicMs());
     }
-    return this.#goOn(this.#survey);
+    return this.#goOn(this.#prescan);
   }
 
-  #goOn(survey: Survey): OwnedKey | null | undefined {
-    const end = survey.step(this.#context.clock.monotonicMs());
+  #goOn(prescan: Prescan): OwnedKey | null | undefined {
+    const end = prescan.step(this.#context.clock.monotonicMs());
     if (end === false) return undefined;
-    this.#survey = null;
-    survey.close();
+    this.#prescan = null;
+    prescan.close();
     if (end === "lost") return undefined;
-    this.#keys = survey.take();
+    this.#keys = prescan.take();
     this.#at = 0;
     if (this.#keys.length > 0) return undefined;
-    this.#emptyRevision = survey.revision;
+    this.#emptyRevision = prescan.revision;
     return null;
   }
 

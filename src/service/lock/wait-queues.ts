@@ -8,7 +8,6 @@ import { type Asker, Line, type LineContext, type Turn } from "./wait-queue.ts";
 const LOOK_KEYS = 16;
 const LOOK_SKIPS = 64;
 
-/** Options of `Lines`. */
 export interface LinesOptions extends Omit<LineContext, "onWork"> {
   readonly jobs: JobRunner;
 }

@@ -6,17 +6,17 @@ import type { Consensus } from "../consensus.ts";
 import type { Job, JobRunner } from "../jobs.ts";
 import { keyOf } from "./key-names.ts";
 import type { Lines } from "./wait-queues.ts";
-import type { OwnClient } from "./in-process-client.ts";
+import type { InProcessClient } from "./in-process-client.ts";
 import { deleteUntouchedTxn, idOf, type OwnedKey } from "./transactions.ts";
 
-/** Deletions under way at a time: a thousand callers that give up at once must not delay others. */
-const UNDER_WAY_MAX = 64;
+/** Deletions in flight at a time: a thousand callers that give up at once must not delay others. */
+const IN_FLIGHT_MAX = 64;
 
 /**
  * A key that calls on this member want, and everything that this member knows of it.
  * `createRevision` tells it from an earlier key of the same name.
  */
-export interface ClaimedKey extends OwnedKey {
+export interface WaiterKey extends OwnedKey {
   readonly id: string;
   /** The prefix of all keys of the same lock or election. */
   readonly prefix: Uint8Array;
@@ -35,14 +35,13 @@ export interface ClaimedKey extends OwnedKey {
 interface Deletion {
   /** Called when the key is gone, wanted again, or may be held. */
   readonly ends: (() => void)[];
-  isUnderWay: boolean;
+  isInFlight: boolean;
 }
 
-/** Options of `ClaimedKeys`. */
-export interface ClaimedKeysOptions {
+export interface WaiterKeysOptions {
   readonly store: KvStore;
   readonly consensus: Consensus;
-  readonly client: OwnClient;
+  readonly client: InProcessClient;
   readonly lines: Lines;
   readonly jobs: JobRunner;
 }
@@ -56,20 +55,20 @@ export interface ClaimedKeysOptions {
  * it**: only that member tells a call that it has won, and only that member deletes the key. When a
  * call comes to another member, that one puts the key once more, unchanged.
  */
-export class ClaimedKeys implements Job {
-  readonly #options: ClaimedKeysOptions;
+export class WaiterKeys implements Job {
+  readonly #options: WaiterKeysOptions;
   /** By key and create revision. */
-  readonly #all = new Map<string, ClaimedKey>();
+  readonly #all = new Map<string, WaiterKey>();
   /** Keys whose deletion has to begin, and some that are wanted again meanwhile. */
-  readonly #waiting = new Queue<ClaimedKey>();
+  readonly #waiting = new Queue<WaiterKey>();
   readonly #state = newKeyState();
-  #underWay = 0;
+  #inFlight = 0;
   #isScheduled = false;
   /** A deletion was refused: the next try is at the next tick. */
   #isPaused = false;
   #isStopped = false;
 
-  constructor(options: ClaimedKeysOptions) {
+  constructor(options: WaiterKeysOptions) {
     this.#options = options;
   }
 
@@ -79,7 +78,7 @@ export class ClaimedKeys implements Job {
   }
 
   /** One more call wants the key of this lease that was created at `createRevision`. */
-  join(prefix: Uint8Array, lease: bigint, createRevision: number): ClaimedKey {
+  join(prefix: Uint8Array, lease: bigint, createRevision: number): WaiterKey {
     const key = keyOf(prefix, lease);
     const id = idOf({ key, createRevision });
     let one = this.#all.get(id);
@@ -95,18 +94,18 @@ export class ClaimedKeys implements Job {
   }
 
   /** Notes that nobody had the lock or led at `revision`. */
-  sawFree(one: ClaimedKey, revision: number): void {
+  sawFree(one: WaiterKey, revision: number): void {
     one.freeRevision = Math.max(one.freeRevision, revision);
   }
 
   /** True when this member is responsible for the key, which was found with this modRevision. */
-  isOurs(one: ClaimedKey, modRevision: number): boolean {
+  isOurs(one: WaiterKey, modRevision: number): boolean {
     // A single member has all calls there are.
     return modRevision === one.modRevision || this.#options.consensus.readNow();
   }
 
   /** Makes this member responsible for the key, which was found with this modRevision. */
-  adopt(one: ClaimedKey, modRevision: number): void {
+  adopt(one: WaiterKey, modRevision: number): void {
     if (modRevision === one.modRevision) return;
     one.modRevision = modRevision;
     // The member that put it may have told a call since that it has won.
@@ -114,7 +113,7 @@ export class ClaimedKeys implements Job {
   }
 
   /** One of its calls was answered. */
-  leave(one: ClaimedKey): void {
+  leave(one: WaiterKey): void {
     one.calls -= 1;
     this.#forget(one);
   }
@@ -123,7 +122,7 @@ export class ClaimedKeys implements Job {
    * One of its calls is dead, and the key must not hold up others. `end` is called when the key is
    * gone, wanted by another call, or may be held.
    */
-  giveUp(one: ClaimedKey, end: () => void): void {
+  giveUp(one: WaiterKey, end: () => void): void {
     this.leave(one);
     if (one.calls > 0 || one.isHeld) end();
     else this.#delete(one, end);
@@ -133,7 +132,7 @@ export class ClaimedKeys implements Job {
    * A candidate could not write its value, so it gives up the key as it was at `modRevision`,
    * whoever else wants it. `end` follows as for `giveUp`.
    */
-  resign(one: ClaimedKey, modRevision: number, end: () => void): void {
+  resign(one: WaiterKey, modRevision: number, end: () => void): void {
     one.modRevision = modRevision;
     one.freeRevision = modRevision;
     this.#delete(one, end);
@@ -146,7 +145,7 @@ export class ClaimedKeys implements Job {
   keep(owned: OwnedKey, settled: () => void): boolean {
     const one = this.#all.get(idOf(owned));
     if (!one?.deletion) return true;
-    if (one.deletion.isUnderWay) {
+    if (one.deletion.isInFlight) {
       one.deletion.ends.push(settled);
       return false;
     }
@@ -167,41 +166,41 @@ export class ClaimedKeys implements Job {
 
   /** Begins with one deletion. */
   step(): boolean {
-    const isReady = !this.#isStopped && !this.#isPaused && this.#underWay < UNDER_WAY_MAX;
+    const isReady = !this.#isStopped && !this.#isPaused && this.#inFlight < IN_FLIGHT_MAX;
     const next = isReady ? this.#waiting.shift() : undefined;
     if (next === undefined) {
       this.#isScheduled = false;
       return true;
     }
-    if (next.deletion?.isUnderWay === false) this.#begin(next, next.deletion);
+    if (next.deletion?.isInFlight === false) this.#begin(next, next.deletion);
     return false;
   }
 
-  #delete(one: ClaimedKey, end: () => void): void {
+  #delete(one: WaiterKey, end: () => void): void {
     if (one.deletion !== null) {
       one.deletion.ends.push(end);
       return;
     }
-    one.deletion = { ends: [end], isUnderWay: false };
+    one.deletion = { ends: [end], isInFlight: false };
     this.#all.set(one.id, one);
     this.#waiting.push(one);
     this.#schedule();
   }
 
-  #begin(one: ClaimedKey, deletion: Deletion): void {
+  #begin(one: WaiterKey, deletion: Deletion): void {
     if (!this.#isThere(one)) {
       this.#end(one);
       return;
     }
-    this.#underWay += 1;
-    deletion.isUnderWay = true;
+    this.#inFlight += 1;
+    deletion.isInFlight = true;
     const { freeRevision, modRevision } = one;
     if (freeRevision > 0 && freeRevision >= modRevision) this.#send(one);
     else this.#options.lines.ask(one.prefix, { oldest: (...found) => this.#judge(one, ...found) });
   }
 
   /** Decides whether a key may be held: the oldest one may, those behind it are not. */
-  #judge(one: ClaimedKey, oldest: OwnedKey | null, revision: number): void {
+  #judge(one: WaiterKey, oldest: OwnedKey | null, revision: number): void {
     if (oldest === null || oldest.createRevision >= one.createRevision) {
       this.#settled(one);
       return;
@@ -210,7 +209,7 @@ export class ClaimedKeys implements Job {
     this.#send(one);
   }
 
-  #send(one: ClaimedKey): void {
+  #send(one: WaiterKey): void {
     const done = (isDeleted: boolean): void => {
       if (isDeleted || !this.#isThere(one)) this.#settled(one);
       else this.#putByAnother(one, this.#state.modRevision);
@@ -226,34 +225,34 @@ export class ClaimedKeys implements Job {
    * Another member is responsible for the key now. If that member is gone, all calls are here; but
    * one may have won there before, so it is checked once more whether the key may be held.
    */
-  #putByAnother(one: ClaimedKey, modRevision: number): void {
+  #putByAnother(one: WaiterKey, modRevision: number): void {
     if (this.#options.consensus.readNow()) {
       this.adopt(one, modRevision);
       this.#later(one);
     } else this.#settled(one);
   }
 
-  #settled(one: ClaimedKey): void {
-    this.#underWay -= 1;
+  #settled(one: WaiterKey): void {
+    this.#inFlight -= 1;
     this.#end(one);
     this.#schedule();
   }
 
-  #later(one: ClaimedKey): void {
-    this.#underWay -= 1;
-    one.deletion!.isUnderWay = false;
+  #later(one: WaiterKey): void {
+    this.#inFlight -= 1;
+    one.deletion!.isInFlight = false;
     this.#waiting.push(one);
     this.#schedule();
   }
 
-  #end(one: ClaimedKey): void {
+  #end(one: WaiterKey): void {
     const { ends } = one.deletion!;
     one.deletion = null;
     this.#forget(one);
     for (const end of ends) end();
   }
 
-  #forget({ id, calls, deletion }: ClaimedKey): void {
+  #forget({ id, calls, deletion }: WaiterKey): void {
     if (calls === 0 && deletion === null) this.#all.delete(id);
   }
 

@@ -14,30 +14,30 @@ import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
 import { encodeLeaderKeyToBytes } from "../../proto/gen/v3electionpb.ts";
 import type { Consensus } from "../consensus.ts";
-import { type WireError, WIRE_ERRORS } from "../errors.ts";
+import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
 import type { PendingReads } from "../reads.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
-import type { ClaimedKey, ClaimedKeys } from "./waiter-keys.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
+import type { WaiterKey, WaiterKeys } from "./waiter-keys.ts";
 import { LOCK_ERRORS, withoutCode } from "./errors.ts";
 import { keyOf, prefixOf } from "./key-names.ts";
 import type { Turn } from "./wait-queue.ts";
 import type { Lines } from "./wait-queues.ts";
-import type { OwnClient } from "./in-process-client.ts";
-import { etcdClaimBytes, putTxn, touchTxn } from "./transactions.ts";
+import type { InProcessClient } from "./in-process-client.ts";
+import { etcdWaiterBytes, putTxn, touchTxn } from "./transactions.ts";
 
 /** LockResponse.key and CampaignResponse.leader. */
 const TAG_RESULT = 0x12;
 /** Memory of a waiting caller, besides the bytes it sent. */
-const CLAIM_BYTES = 1024;
+const WAITER_BYTES = 1024;
 /** From this size on it is checked whether etcd would accept the name and value. */
 const LARGE_BYTES = 64 * 1024;
 /** Bytes of a log entry besides a large transaction. */
 const ENTRY_BYTES = 18;
 
 /** What a caller wants to hold: a lock, or the leadership of an election. */
-export interface ClaimRequest {
+export interface WaiterRequest {
   readonly kind: "lock" | "campaign";
   /** Valid during the call only, as `value`. */
   readonly name: Uint8Array;
@@ -46,16 +46,15 @@ export interface ClaimRequest {
   readonly value: Uint8Array;
 }
 
-/** Options of `Claims`. */
-export interface ClaimsOptions {
+export interface WaitersOptions {
   readonly store: KvStore;
   readonly header: HeaderWriter;
   readonly consensus: Consensus;
   readonly reads: PendingReads;
   readonly sink: () => ReplySink;
-  readonly client: OwnClient;
+  readonly client: InProcessClient;
   readonly lines: Lines;
-  readonly keys: ClaimedKeys;
+  readonly keys: WaiterKeys;
   /** Limits the memory of all waiting callers. */
   readonly memory: ReplyMemory;
   readonly maxRequestBytes: number;
@@ -69,8 +68,8 @@ export interface ClaimsOptions {
  *   over        answered, or gone
  */
 interface Claim extends Turn {
-  readonly token: Token;
-  readonly kind: ClaimRequest["kind"];
+  readonly callId: CallId;
+  readonly kind: WaiterRequest["kind"];
   prefix: Uint8Array;
   state: "claiming" | "waiting" | "confirming" | "over";
   lease: bigint;
@@ -81,7 +80,7 @@ interface Claim extends Turn {
   /** The revision at which its key was put or found, for the answer to a new leader. */
   revision: number;
   /** Null before the key exists, and at the end. */
-  key: ClaimedKey | null;
+  key: WaiterKey | null;
   heldBytes: number;
 }
 
@@ -90,13 +89,13 @@ interface Claim extends Turn {
  * oldest.
  */
 export class Claims {
-  readonly #options: ClaimsOptions;
-  readonly #claims = new Map<Token, Claim>();
+  readonly #options: WaitersOptions;
+  readonly #claims = new Map<CallId, Claim>();
   readonly #state = newKeyState();
   readonly #span = newSpan();
   readonly #out = new ByteWriter();
 
-  constructor(options: ClaimsOptions) {
+  constructor(options: WaitersOptions) {
     this.#options = options;
   }
 
@@ -105,32 +104,32 @@ export class Claims {
     return this.#claims.size;
   }
 
-  start(token: Token, { kind, name, lease, value }: ClaimRequest): void {
-    const heldBytes = CLAIM_BYTES + 3 * name.length + value.length;
+  start(callId: CallId, { kind, name, lease, value }: WaiterRequest): void {
+    const heldBytes = WAITER_BYTES + 3 * name.length + value.length;
     if (!this.#options.memory.take(heldBytes, 0)) {
       const { code, message } = LOCK_ERRORS.tooMany;
-      this.#options.sink().finish(token, code, message);
+      this.#options.sink().finish(callId, code, message);
       return;
     }
     const claim: Claim = {
-      ...{ token, kind, lease, heldBytes, state: "claiming", prefix: prefixOf(name) },
+      ...{ callId, kind, lease, heldBytes, state: "claiming", prefix: prefixOf(name) },
       ...{ value: copyOf(value), from: 0, place: -1, line: null },
       ...{ revision: 0, key: null },
       first: (behindRevision) => this.#first(claim, behindRevision),
     };
-    this.#claims.set(token, claim);
+    this.#claims.set(callId, claim);
     const failed = (error: WireError): void => this.#fail(claim, error);
     this.#options.client.session(lease, (id) => this.#claim(claim, id), failed);
   }
 
   /** The call is dead. */
-  cancel(token: Token): void {
-    const claim = this.#claims.get(token);
+  cancel(callId: CallId): void {
+    const claim = this.#claims.get(callId);
     if (claim === undefined) return;
-    this.#claims.delete(token);
+    this.#claims.delete(callId);
     const { state } = claim;
     claim.state = "over";
-    // Requests that are under way are taken care of when they are answered.
+    // Requests that are in flight are taken care of when they are answered.
     if (state === "claiming") return;
     this.#giveUp(claim);
   }
@@ -157,7 +156,7 @@ export class Claims {
     const { maxRequestBytes, client } = this.#options;
     if (
       put.key.length + put.value.length > LARGE_BYTES &&
-      etcdClaimBytes(kind, prefix, put) + ENTRY_BYTES > maxRequestBytes
+      etcdWaiterBytes(kind, prefix, put) + ENTRY_BYTES > maxRequestBytes
     ) {
       this.#fail(claim, WIRE_ERRORS.requestTooLarge);
       return;
@@ -216,7 +215,7 @@ export class Claims {
   }
 
   /** Joins the key whose state was just read. */
-  #join(claim: Claim): ClaimedKey {
+  #join(claim: Claim): WaiterKey {
     const { keys } = this.#options;
     const key = keys.join(claim.prefix, claim.lease, this.#state.createRevision);
     if (claim.key !== null) keys.leave(claim.key);
@@ -291,7 +290,7 @@ export class Claims {
     const confirm = whileWanted(() => this.#confirm(claim));
     const lose = whileWanted(() => this.#lose(claim));
     if (consensus.readNow()) confirm();
-    else reads.add(confirm, lose, claim.token);
+    else reads.add(confirm, lose, claim.callId);
   }
 
   /**
@@ -315,14 +314,14 @@ export class Claims {
 
   /** It could not be confirmed that it is first. */
   #lose(claim: Claim): void {
-    this.cancel(claim.token);
+    this.cancel(claim.callId);
     const { code, message } = withoutCode(WIRE_ERRORS.timeout);
-    this.#options.sink().finish(claim.token, code, message);
+    this.#options.sink().finish(claim.callId, code, message);
   }
 
   #succeed(claim: Claim): void {
     const { header, sink } = this.#options;
-    const { prefix, lease, from, token, revision } = claim;
+    const { prefix, lease, from, callId, revision } = claim;
     claim.key!.isHeld = true;
     const { key } = claim.key!;
     const name = prefix.subarray(0, -1);
@@ -335,7 +334,7 @@ export class Claims {
     out.varint(result.length);
     out.raw(result, 0, result.length);
     this.#end(claim);
-    sink().reply(token, out.bytes, 0, out.length);
+    sink().reply(callId, out.bytes, 0, out.length);
   }
 
   #fail(claim: Claim, error: WireError): void {
@@ -345,12 +344,12 @@ export class Claims {
 
   #finish(claim: Claim, { code, message }: WireError): void {
     this.#end(claim);
-    this.#options.sink().finish(claim.token, code, message);
+    this.#options.sink().finish(claim.callId, code, message);
   }
 
   #end(claim: Claim): void {
     claim.state = "over";
-    this.#claims.delete(claim.token);
+    this.#claims.delete(claim.callId);
     this.#release(claim);
   }
 

@@ -49,7 +49,7 @@ test("Hash is over all buckets in order, without what depends on when a member c
     jobs: new JobRunner(clock),
     sink: () =>
       ({
-        reply: (_token: number, reply: Uint8Array, start: number, end: number) => {
+        reply: (_callId: number, reply: Uint8Array, start: number, end: number) => {
           found = decodeHashResponse(reply, start, end).hash;
         },
       }) as unknown as ReplySink,
@@ -87,16 +87,16 @@ test("of many that ask, a few have their hash made at a time", () => {
       return root;
     },
     jobs: new JobRunner(clock),
-    sink: () => ({ reply: (token: number) => answered.push(token) }) as unknown as ReplySink,
+    sink: () => ({ reply: (callId: number) => answered.push(callId) }) as unknown as ReplySink,
     header: createResponseHeader,
   });
-  for (let token = 1; token <= 100; token += 1) hashes.request(token, EMPTY, 0, 0);
-  // One that is under way, and one that waits.
+  for (let callId = 1; callId <= 100; callId += 1) hashes.request(callId, EMPTY, 0, 0);
+  // One that is in flight, and one that waits.
   hashes.cancel(1);
   hashes.cancel(50);
   clock.runFor(10);
   const expected = Array.from({ length: 100 }, (_, i) => i + 1);
-  const isThere = (token: number): boolean => token !== 1 && token !== 50;
+  const isThere = (callId: number): boolean => callId !== 1 && callId !== 50;
   assert.deepEqual(answered, expected.filter(isThere));
   assert.ok(most <= HASHES_MAX, `${most} at a time`);
   assert.equal(open, 0);

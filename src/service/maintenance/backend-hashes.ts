@@ -15,7 +15,7 @@ import {
   PLAIN_BUCKETS,
 } from "../../storage/backend/backend.ts";
 import type { Job, JobRunner } from "../jobs.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { CallQueue, HASHES_MAX } from "./call-queue.ts";
 
 /** Pairs that one step reads: a fraction of a millisecond. */
@@ -27,7 +27,6 @@ const BUCKETS = ([...PLAIN_BUCKETS, "key"] as const).toSorted();
 /** Keys of `meta` that depend on when this member committed: they are left out. */
 const IGNORED = ["term", "consistent_index", "storageVersion"];
 
-/** Options of `BackendHashes`. */
 export interface BackendHashesOptions {
   /** Opens the present state of the database; null when that is not possible now: ask again. */
   readonly openRoot: () => BackendRoot | null;
@@ -50,13 +49,13 @@ export class BackendHashes {
     this.#options = options;
   }
 
-  request(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeHashRequest(bytes, start, end);
-    this.#calls.add(token, () => {
+    this.#calls.add(callId, () => {
       const timed = this.stopwatch?.();
       const hash = new BackendHash(this.#options.openRoot, (sum) => {
         timed?.();
-        this.#answer(token, sum);
+        this.#answer(callId, sum);
       });
       this.#options.jobs.add(hash);
       return () => hash.close();
@@ -64,8 +63,8 @@ export class BackendHashes {
   }
 
   /** The call is dead: its work ends. */
-  cancel(token: Token): void {
-    this.#calls.cancel(token);
+  cancel(callId: CallId): void {
+    this.#calls.cancel(callId);
   }
 
   /** Ends all work, as the backend is about to be closed. */
@@ -73,13 +72,13 @@ export class BackendHashes {
     this.#calls.stop();
   }
 
-  #answer(token: Token, sum: number): void {
-    this.#calls.finished(token);
+  #answer(callId: CallId, sum: number): void {
+    this.#calls.finished(callId);
     const response = createHashResponse();
     response.header = this.#options.header();
     response.hash = sum;
     const reply = encodeHashResponseToBytes(response);
-    this.#options.sink().reply(token, reply, 0, reply.length);
+    this.#options.sink().reply(callId, reply, 0, reply.length);
   }
 }
 

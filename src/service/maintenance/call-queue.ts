@@ -1,4 +1,4 @@
-import type { Token } from "../../rpc/rpc.ts";
+import type { CallId } from "../../rpc/rpc.ts";
 
 /**
  * Hashes that clients have made at a time, of each kind: each reads all there is, keeps that from
@@ -13,45 +13,45 @@ type Begin = () => (() => void) | null;
 export class CallQueue {
   readonly #atOnceMax: number;
   /** The oldest first. */
-  readonly #waiting = new Map<Token, Begin>();
-  /** How to end what is under way. */
-  readonly #underWay = new Map<Token, () => void>();
+  readonly #waiting = new Map<CallId, Begin>();
+  /** How to end what is in flight. */
+  readonly #inFlight = new Map<CallId, () => void>();
 
   constructor(atOnceMax: number) {
     this.#atOnceMax = atOnceMax;
   }
 
   /** Calls `begin`, now or when others are through. `finished` or `cancel` have to follow. */
-  add(token: Token, begin: Begin): void {
-    this.#waiting.set(token, begin);
+  add(callId: CallId, begin: Begin): void {
+    this.#waiting.set(callId, begin);
     this.#next();
   }
 
   /** What `begin` began is done; it may say so itself. */
-  finished(token: Token): void {
-    if (this.#underWay.delete(token)) this.#next();
+  finished(callId: CallId): void {
+    if (this.#inFlight.delete(callId)) this.#next();
   }
 
   /** The call, if it is one of these, is dead: its work ends. */
-  cancel(token: Token): void {
-    this.#waiting.delete(token);
-    this.#underWay.get(token)?.();
-    this.finished(token);
+  cancel(callId: CallId): void {
+    this.#waiting.delete(callId);
+    this.#inFlight.get(callId)?.();
+    this.finished(callId);
   }
 
   /** Ends all. */
   stop(): void {
     this.#waiting.clear();
-    for (const end of this.#underWay.values()) end();
-    this.#underWay.clear();
+    for (const end of this.#inFlight.values()) end();
+    this.#inFlight.clear();
   }
 
   #next(): void {
-    for (const [token, begin] of this.#waiting) {
-      if (this.#underWay.size >= this.#atOnceMax) return;
-      this.#waiting.delete(token);
+    for (const [callId, begin] of this.#waiting) {
+      if (this.#inFlight.size >= this.#atOnceMax) return;
+      this.#waiting.delete(callId);
       const end = begin();
-      if (end !== null) this.#underWay.set(token, end);
+      if (end !== null) this.#inFlight.set(callId, end);
     }
   }
 }

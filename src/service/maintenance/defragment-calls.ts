@@ -3,9 +3,8 @@ import {
   decodeDefragmentRequest,
   encodeDefragmentResponseToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 
-/** Options of `DefragmentCalls`. */
 export interface DefragmentCallsOptions {
   /** Defragments the database file; calls `done` at the end. */
   readonly defragment: (done: () => void) => void;
@@ -23,13 +22,13 @@ export class DefragmentCalls {
     this.#options = options;
   }
 
-  request(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeDefragmentRequest(bytes, start, end);
     const { defragment, sink } = this.#options;
     defragment(() => {
       const reply = encodeDefragmentResponseToBytes(createDefragmentResponse());
       // If the caller has gone meanwhile, the sink sends nothing.
-      sink().reply(token, reply, 0, reply.length);
+      sink().reply(callId, reply, 0, reply.length);
     });
   }
 }

@@ -10,7 +10,6 @@ const STEP_CHANGES = 1000;
 /** CRC-32C of the bucket's name: what etcd answers for a negative revision, before all changes. */
 const HASH_OF_NOTHING = 0x40a4756d;
 
-/** Options of `KvHashes`. */
 export interface KvHashesOptions {
   readonly clock: Clock;
   readonly store: KvStore;
@@ -38,7 +37,7 @@ export class KvHashes {
   }
 
   /** Number of hashes that are being computed. */
-  get underWay(): number {
+  get inFlight(): number {
     return this.#jobs.size;
   }
 

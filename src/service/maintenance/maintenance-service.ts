@@ -16,10 +16,10 @@ import {
   type ResponseHeader,
 } from "../../proto/gen/etcdserverpb.ts";
 import type { Consensus } from "../consensus.ts";
-import { type WireError, WIRE_ERRORS } from "../errors.ts";
+import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
 import { revisionError } from "../range/reply-parts.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { CallQueue, HASHES_MAX } from "./call-queue.ts";
 import type { KvHash, KvHashes } from "./kv-hashes.ts";
 
@@ -54,7 +54,7 @@ export class MaintenanceService {
   }
 
   /** What this member knows of itself. */
-  status(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  status(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeStatusRequest(bytes, start, end);
     const { store, consensus, backend, quotaBytes, header } = this.#options;
     const status = consensus.status();
@@ -72,37 +72,37 @@ export class MaintenanceService {
     response.dbSizeQuota = quotaBytes;
     response.isLearner = this.#options.isLearner();
     response.downgradeInfo = { enabled: false, targetVersion: "" };
-    this.#reply(token, encodeStatusResponseToBytes(response));
+    this.#reply(callId, encodeStatusResponseToBytes(response));
   }
 
   /** Alarm: read and changed through the log, as etcd does. */
-  alarm(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  alarm(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeAlarmRequest(bytes, start, end);
-    this.#options.proposer.propose(RequestField.alarm, bytes, { start, end }, token);
+    this.#options.proposer.propose(RequestField.alarm, bytes, { start, end }, callId);
   }
 
-  hashKv(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  hashKv(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { revision } = decodeHashKVRequest(bytes, start, end);
     const done = (result: KvHash | RevisionError): void => {
-      this.#calls.finished(token);
-      if (typeof result === "string") this.#fail(token, revisionError(result));
-      else this.#replyHash(token, result);
+      this.#calls.finished(callId);
+      if (typeof result === "string") this.#fail(callId, revisionError(result));
+      else this.#replyHash(callId, result);
     };
-    this.#calls.add(token, () => this.#options.hashes.at(revision, done));
+    this.#calls.add(callId, () => this.#options.hashes.at(revision, done));
   }
 
   /** The call is dead: its work ends. */
-  cancel(token: Token): void {
-    this.#calls.cancel(token);
+  cancel(callId: CallId): void {
+    this.#calls.cancel(callId);
   }
 
-  #replyHash(token: Token, result: KvHash): void {
+  #replyHash(callId: CallId, result: KvHash): void {
     const response = createHashKVResponse();
     response.header = this.#options.header(this.#options.store.currentRevision);
     response.hash = result.hash;
     response.compactRevision = result.compactRevision;
     response.hashRevision = result.hashRevision;
-    this.#reply(token, encodeHashKVResponseToBytes(response));
+    this.#reply(callId, encodeHashKVResponseToBytes(response));
   }
 
   #problems(leader: bigint): string[] {
@@ -110,12 +110,12 @@ export class MaintenanceService {
     return leader === 0n ? [WIRE_ERRORS.noLeader.message, ...raised] : raised;
   }
 
-  #reply(token: Token, message: Uint8Array): void {
-    this.#options.sink().reply(token, message, 0, message.length);
+  #reply(callId: CallId, message: Uint8Array): void {
+    this.#options.sink().reply(callId, message, 0, message.length);
   }
 
-  #fail(token: Token, error: WireError): void {
-    this.#options.sink().finish(token, error.code, error.message);
+  #fail(callId: CallId, error: WireError): void {
+    this.#options.sink().finish(callId, error.code, error.message);
   }
 }
 

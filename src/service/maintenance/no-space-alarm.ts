@@ -6,10 +6,9 @@ import {
   AlarmRequestAlarmAction,
   encodeAlarmRequestToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
-import { WIRE_ERRORS } from "../errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
 
-/** Options of `NoSpaceAlarm`. */
 export interface NoSpaceAlarmOptions {
   readonly alarms: Alarms;
   readonly memberId: bigint;

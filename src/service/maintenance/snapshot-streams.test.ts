@@ -13,9 +13,9 @@ import { PageFile } from "../../storage/bolt/pages/page-file.ts";
 import { openBolt } from "../../storage/bolt/tree/bolt-backend.ts";
 import { BoltReader } from "../../storage/bolt/tree/reader.ts";
 import { contentOf, RandomWriter } from "../../storage/testing/random-writer.ts";
-import { Code, type ReplySink, type Token } from "../../rpc/rpc.ts";
+import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 import {
-  type DatabaseImage,
+  type DatabaseSnapshot,
   SNAPSHOT_CHUNK_BYTES,
   SNAPSHOT_IDLE_MAX_MS,
   SNAPSHOTS_MAX,
@@ -25,7 +25,7 @@ import {
 
 const SEED = 20261123;
 const PATH = "/db";
-const TOKEN: Token = 7;
+const CALL_ID: CallId = 7;
 const EMPTY = new Uint8Array(0);
 
 /** A reader that takes `window` messages, and more when it says so. */
@@ -34,14 +34,14 @@ class Reader implements ReplySink {
   window = Number.POSITIVE_INFINITY;
   ended: { readonly code: Code; readonly message: string } | null = null;
 
-  send(token: Token, bytes: Uint8Array, start: number, end: number): boolean {
-    assert.equal(token, TOKEN);
+  send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
+    assert.equal(callId, CALL_ID);
     assert.equal(this.ended, null);
     this.messages.push(decodeSnapshotResponse(bytes.slice(start, end), 0, end - start));
     return this.messages.length < this.window;
   }
 
-  finish(_token: Token, code: Code, message: string): void {
+  finish(_callId: CallId, code: Code, message: string): void {
     assert.equal(this.ended, null, "it ends once");
     this.ended = { code, message };
   }
@@ -49,7 +49,7 @@ class Reader implements ReplySink {
   reply = (): void => assert.fail();
   replyFrom = (): void => assert.fail();
   sendFrom = (): void => assert.fail();
-  isCrowded = (): boolean => false;
+  isUnderMemoryPressure = (): boolean => false;
   metadata = (): undefined => undefined;
   remoteAddress = (): string => "";
 }
@@ -65,9 +65,9 @@ function newWorld(options: Partial<SnapshotStreamsOptions> = {}) {
     clock,
     writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     sink: () => reader,
-    openImage: () => {
+    openSnapshot: () => {
       backend.commit();
-      return backend.openImage();
+      return backend.openSnapshot();
     },
     newSha256: nodeCrypto.newSha256,
     storageVersion: () => "3.7.0",
@@ -100,7 +100,7 @@ function received({ disk, reader }: ReturnType<typeof newWorld>): string {
 test("pieces of 32 KiB count down to nothing, the last message is their SHA-256", () => {
   const world = newWorld();
   const before = contentOf(world.backend);
-  world.streams.request(TOKEN, EMPTY, 0, 0);
+  world.streams.request(CALL_ID, EMPTY, 0, 0);
   world.clock.runFor(100);
   const { messages, ended } = world.reader;
   assert.deepEqual(ended, { code: Code.ok, message: "" });
@@ -137,10 +137,10 @@ function rateBeside(indexAt: (ms: number) => number): number {
       return { appliedIndex: index, lastIndex: index };
     },
     sink: () => reader,
-    openImage: () => ({ totalBytes: 2 ** 40, read, close: () => {} }),
+    openSnapshot: () => ({ totalBytes: 2 ** 40, read, close: () => {} }),
     newSha256: nodeCrypto.newSha256,
     storageVersion: () => "",
-  }).request(TOKEN, EMPTY, 0, 0);
+  }).request(CALL_ID, EMPTY, 0, 0);
   clock.runUntil(() => clock.monotonicMs() >= 1000);
   return Math.round(sentBytes / 1e6);
 }
@@ -164,35 +164,35 @@ test("it is of the moment of the call, however slowly it is read and whatever is
   const { reader, clock, streams } = world;
   const before = contentOf(world.backend);
   reader.window = 0;
-  streams.request(TOKEN, EMPTY, 0, 0);
+  streams.request(CALL_ID, EMPTY, 0, 0);
   for (let turn = 1; ; turn += 1) {
     clock.runFor(10);
     assert.equal(reader.messages.length, turn, "no more than the reader takes");
     if (reader.ended !== null) break;
     world.write();
     if (turn % 4 === 0) defragmentABit(world);
-    streams.writable(TOKEN);
+    streams.writable(CALL_ID);
   }
   assert.equal(reader.ended?.code, Code.ok);
   assert.equal(received(world), before);
 });
 
 test("a reader who takes less than a megabyte in half a minute loses it", () => {
-  const image: DatabaseImage = {
+  const image: DatabaseSnapshot = {
     totalBytes: 10 * VIEW_PROGRESS_BYTES,
     read: (into) => into.length,
     close: () => {},
   };
-  const world = newWorld({ openImage: () => image });
+  const world = newWorld({ openSnapshot: () => image });
   const { reader, clock, streams } = world;
   /** Lets it take so many pieces at once, and then nothing for nearly as long as it may. */
   const take = (pieces: number): void => {
     reader.window = reader.messages.length + pieces;
-    streams.writable(TOKEN);
+    streams.writable(CALL_ID);
     clock.runFor(SNAPSHOT_IDLE_MAX_MS - 100);
     streams.expire(clock.monotonicMs());
   };
-  streams.request(TOKEN, EMPTY, 0, 0);
+  streams.request(CALL_ID, EMPTY, 0, 0);
   for (let round = 0; round < 2; round += 1) {
     take(VIEW_PROGRESS_BYTES / SNAPSHOT_CHUNK_BYTES);
     assert.equal(reader.ended, null, "it is slow, and goes on");
@@ -201,7 +201,7 @@ test("a reader who takes less than a megabyte in half a minute loses it", () => 
   assert.equal(reader.ended!.code, Code.aborted);
   // Nothing is left that could send more.
   const { length } = reader.messages;
-  streams.writable(TOKEN);
+  streams.writable(CALL_ID);
   clock.runFor(100);
   assert.equal(reader.messages.length, length);
 });
@@ -229,13 +229,13 @@ test("a damaged page ends it with the place, instead of an image that nobody can
     logger: { log: (level) => void levels.push(level) },
     writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     sink: () => reader,
-    openImage: () => backend.openImage(),
+    openSnapshot: () => backend.openSnapshot(),
     newSha256: nodeCrypto.newSha256,
     storageVersion: () => "",
   });
   // Some are in memory since the opening, and stay sound there.
   for (const id of heads.slice(0, 10)) disk.flip(PATH, id * pages.pageBytes, 0xff);
-  streams.request(TOKEN, EMPTY, 0, 0);
+  streams.request(CALL_ID, EMPTY, 0, 0);
   world.clock.runFor(100);
   assert.equal(reader.ended!.code, Code.dataLoss);
   assert.deepEqual(levels, ["error"], "the operator is told, too");
@@ -248,12 +248,12 @@ test("a damaged page ends it with the place, instead of an image that nobody can
 test("there may be no image in this moment", () => {
   let asked = 0;
   const later = newWorld({
-    openImage: () => {
+    openSnapshot: () => {
       asked += 1;
       return asked < 3 ? null : { totalBytes: 0, read: () => 0, close: () => {} };
     },
   });
-  later.streams.request(TOKEN, EMPTY, 0, 0);
+  later.streams.request(CALL_ID, EMPTY, 0, 0);
   later.clock.runFor(10);
   assert.equal(asked, 3);
   assert.equal(later.reader.ended!.code, Code.ok);
@@ -261,16 +261,20 @@ test("there may be no image in this moment", () => {
 
 test("so many at a time have an image; the others wait for the end of one, in order", () => {
   let open = 0;
-  const image = (): DatabaseImage => {
+  const image = (): DatabaseSnapshot => {
     open += 1;
     return { totalBytes: 1 << 20, read: (into) => into.length, close: () => void (open -= 1) };
   };
-  const ended = new Map<Token, Code>();
-  const sink = { send: () => false, finish: (token: Token, code: Code) => ended.set(token, code) };
-  const world = newWorld({ openImage: image, sink: () => sink as unknown as ReplySink });
+  const ended = new Map<CallId, Code>();
+  const sink = {
+    send: () => false,
+    finish: (callId: CallId, code: Code) => ended.set(callId, code),
+  };
+  const world = newWorld({ openSnapshot: image, sink: () => sink as unknown as ReplySink });
   const { clock, streams } = world;
   const begun = (): number => open + ended.size;
-  for (let token = 0; token < SNAPSHOTS_MAX + 3; token += 1) streams.request(token, EMPTY, 0, 0);
+  for (let callId = 0; callId < SNAPSHOTS_MAX + 3; callId += 1)
+    streams.request(callId, EMPTY, 0, 0);
   clock.runFor(50);
   assert.equal(begun(), SNAPSHOTS_MAX);
   // One that waits goes, one that has begun goes, and both again.
@@ -301,11 +305,11 @@ test("who has gone, or a member that stops, gives the pages free", () => {
   for (const how of ["cancel", "stop"] as const) {
     reader.window = 1;
     const image = { totalBytes: 10 ** 6, read: () => 4096, close: () => closed.push(how) };
-    const other = newWorld({ openImage: () => image });
+    const other = newWorld({ openSnapshot: () => image });
     other.reader.window = 1;
-    other.streams.request(TOKEN, EMPTY, 0, 0);
+    other.streams.request(CALL_ID, EMPTY, 0, 0);
     other.clock.runFor(10);
-    if (how === "cancel") other.streams.cancel(TOKEN);
+    if (how === "cancel") other.streams.cancel(CALL_ID);
     else other.streams.stop();
     assert.equal(other.reader.ended === null, how === "cancel");
   }

@@ -1,4 +1,4 @@
-import { TransferPace, type Writes } from "../../platform/sched/transfer-throttle.ts";
+import { TransferThrottle, type Writes } from "../../platform/sched/transfer-throttle.ts";
 import { VIEW_PROGRESS_BYTES } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Digest } from "../../platform/crypto.ts";
@@ -12,7 +12,7 @@ import {
 } from "../../proto/gen/etcdserverpb.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
 import { type Job, JobRunner } from "../jobs.ts";
-import { Code, type ReplySink, type Token } from "../../rpc/rpc.ts";
+import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 
 /** Bytes of the image in one message (etcd's). */
 export const SNAPSHOT_CHUNK_BYTES = 32 * 1024;
@@ -29,14 +29,13 @@ export const SNAPSHOT_IDLE_MAX_MS = 30_000;
 export const SNAPSHOTS_MAX = 64;
 
 /** The database as the bytes of a file, at one moment. */
-export interface DatabaseImage {
+export interface DatabaseSnapshot {
   readonly totalBytes: number;
   /** Fills `into` as far as there are bytes; returns how many. @throws Error when it is damaged. */
   read(into: Uint8Array): number;
   close(): void;
 }
 
-/** Options of `SnapshotStreams`. */
 export interface SnapshotStreamsOptions {
   readonly clock: Clock;
   readonly logger?: Pick<Logger, "log">;
@@ -47,7 +46,7 @@ export interface SnapshotStreamsOptions {
    * Commits, and opens an image of the database as it is then; null when that is not possible now:
    * ask again.
    */
-  readonly openImage: () => DatabaseImage | null;
+  readonly openSnapshot: () => DatabaseSnapshot | null;
   readonly newSha256: () => Digest;
   /** The storage version of the database; empty when it has none. */
   readonly storageVersion: () => string;
@@ -59,30 +58,30 @@ export interface SnapshotStreamsOptions {
  */
 export class SnapshotStreams {
   readonly #shared: SharedByStreams;
-  readonly #streams = new Map<Token, SnapshotStream>();
+  readonly #streams = new Map<CallId, SnapshotStream>();
 
   constructor(options: SnapshotStreamsOptions) {
-    const pace = new TransferPace(options);
+    const pace = new TransferThrottle(options);
     const jobs = new JobRunner(options.clock, (turn) => pace.next(turn));
     this.#shared = { ...options, jobs, piece: new Piece(), places: new Places() };
   }
 
-  request(token: Token, bytes: Uint8Array, start: number, end: number): void {
+  request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeSnapshotRequest(bytes, start, end);
-    const onEnd = (): void => void this.#streams.delete(token);
-    const stream = new SnapshotStream(this.#shared, token, onEnd);
-    this.#streams.set(token, stream);
+    const onEnd = (): void => void this.#streams.delete(callId);
+    const stream = new SnapshotStream(this.#shared, callId, onEnd);
+    this.#streams.set(callId, stream);
     this.#shared.jobs.add(stream);
   }
 
   /** The reader has taken what was sent. */
-  writable(token: Token): void {
-    this.#streams.get(token)?.resume();
+  writable(callId: CallId): void {
+    this.#streams.get(callId)?.resume();
   }
 
   /** The call is dead. */
-  cancel(token: Token): void {
-    this.#streams.get(token)?.end();
+  cancel(callId: CallId): void {
+    this.#streams.get(callId)?.end();
   }
 
   /** To be called now and then: ends snapshots that are not read. */
@@ -151,21 +150,21 @@ class SnapshotStream implements Job {
   usedAtMs: number;
   hasBegun = false;
   readonly #options: SharedByStreams;
-  readonly #token: Token;
+  readonly #callId: CallId;
   readonly #onEnd: () => void;
   readonly #digest: Digest;
   readonly #piece: Piece;
   #version = "";
-  #image: DatabaseImage | null = null;
+  #image: DatabaseSnapshot | null = null;
   #leftBytes = 0;
   /** Bytes sent since `usedAtMs`. */
   #progressBytes = 0;
   #hasEnded = false;
 
-  constructor(options: SharedByStreams, token: Token, onEnd: () => void) {
+  constructor(options: SharedByStreams, callId: CallId, onEnd: () => void) {
     this.#options = options;
     this.#piece = options.piece;
-    this.#token = token;
+    this.#callId = callId;
     this.#onEnd = onEnd;
     this.#digest = options.newSha256();
     this.usedAtMs = options.clock.monotonicMs();
@@ -204,7 +203,7 @@ class SnapshotStream implements Job {
   }
 
   fail(code: Code, message: string): void {
-    this.#options.sink().finish(this.#token, code, message);
+    this.#options.sink().finish(this.#callId, code, message);
     this.end();
   }
 
@@ -219,7 +218,7 @@ class SnapshotStream implements Job {
   }
 
   #open(): boolean {
-    const image = this.#options.openImage();
+    const image = this.#options.openSnapshot();
     if (image === null) return false;
     this.#image = image;
     this.#leftBytes = image.totalBytes;
@@ -244,7 +243,7 @@ class SnapshotStream implements Job {
 
   #sendDigest(): boolean {
     this.#send(this.#digest.finish());
-    this.#options.sink().finish(this.#token, Code.ok, "");
+    this.#options.sink().finish(this.#callId, Code.ok, "");
     this.end();
     return true;
   }
@@ -258,6 +257,6 @@ class SnapshotStream implements Job {
     if (this.#piece.encoded.length < size) this.#piece.encoded = new Uint8Array(size);
     const { encoded } = this.#piece;
     encodeSnapshotResponse(message, encoded, 0);
-    return this.#options.sink().send(this.#token, encoded, 0, size);
+    return this.#options.sink().send(this.#callId, encoded, 0, size);
   }
 }

@@ -7,8 +7,8 @@ import type { Random } from "../../platform/random.ts";
 import type { ConfChange } from "../../raft/conf-change.ts";
 import { type EncodedConfChange, encodeConfChange } from "../../raft/conf-change-codec.ts";
 import type { Consensus } from "../consensus.ts";
-import { type WireError, WIRE_ERRORS } from "../errors.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { EntryEncoder } from "./entry-encoder.ts";
 import { firstRequestId, requestIdHigh, requestIdLow } from "./request-id.ts";
 
@@ -21,7 +21,7 @@ export function proposalTimeoutMs(electionTimeoutMs: number): number {
 }
 
 /** How long the result of a proposal that has timed out is still expected, ms. */
-const HEIR_MS = 60_000;
+const LATE_RESULT_MS = 60_000;
 /** Mask for the upper half of an id without its sign. */
 const HIGH_31 = 0x7fff_ffff;
 
@@ -50,7 +50,6 @@ interface InternalProposal {
   readonly done: InternalDone;
 }
 
-/** Options of `Proposer`. */
 export interface ProposerOptions {
   readonly clock: Clock;
   readonly random: Random;
@@ -63,17 +62,17 @@ export interface ProposerOptions {
   readonly proposeChange: (change: EncodedConfChange) => void;
   /** See `timeoutReason`. */
   readonly timeoutReason: (startedMs: number, ledMs: number) => RequestError;
-  /** A proposal was refused or timed out: no result of it will be handed to `token`. */
-  readonly onGivenUp: (token: Token) => void;
+  /** A proposal was refused or timed out: no result of it will be handed to `callId`. */
+  readonly onGivenUp: (callId: CallId) => void;
   /**
    * The token that gets the late result of a proposal that has timed out, if it is applied after
    * all, or else another time-out; NOBODY for most, and without this function.
    */
-  readonly heirOf?: (token: Token) => Token;
+  readonly lateHandlerOf?: (callId: CallId) => CallId;
 }
 
-interface Heir {
-  readonly token: Token;
+interface LateHandler {
+  readonly callId: CallId;
   readonly untilMs: number;
 }
 
@@ -86,7 +85,7 @@ export class Proposer {
   /** Proposals of the member itself, by request id, oldest first. */
   readonly #internal = new Map<number, InternalProposal>();
   /** By request id, oldest first. */
-  readonly #heirs = new Map<number, Heir>();
+  readonly #lateHandlers = new Map<number, LateHandler>();
   /** When `expire` last saw a leader, monotonic ms. */
   #ledMs = Number.NEGATIVE_INFINITY;
   /** Proposals that failed, for metrics. */
@@ -104,17 +103,17 @@ export class Proposer {
     return this.#table.waiting;
   }
 
-  /** Proposes `bytes[start, end)` for `token`; a refusal is answered at once, all else later. */
+  /** Proposes `bytes[start, end)` for `callId`; a refusal is answered at once, all else later. */
   propose(
     field: RequestField,
     bytes: Uint8Array,
     range: { start: number; end: number },
-    token: Token,
+    callId: CallId,
   ): void {
     const { clock, consensus, maxRequestBytes } = this.#options;
     // On a follower only this table knows how much was forwarded and is not applied yet.
     const isFull = this.#table.waitingBytes >= UNAPPLIED_BYTES_MAX;
-    const requestId = this.#table.add(token, clock.monotonicMs(), range.end - range.start);
+    const requestId = this.#table.add(callId, clock.monotonicMs(), range.end - range.start);
     const data = this.#encoder.encode(field, bytes, range, requestId);
     if (data.length > maxRequestBytes) {
       this.#refuse(requestId, WIRE_ERRORS.requestTooLarge);
@@ -160,7 +159,7 @@ export class Proposer {
 
   /** True when a call or the member itself waits for `requestId`. */
   wants(requestId: number): boolean {
-    return this.#table.peek(requestId) !== NOBODY || this.#heirs.has(requestId);
+    return this.#table.peek(requestId) !== NOBODY || this.#lateHandlers.has(requestId);
   }
 
   /** When `requestId` was proposed, monotonic ms; Infinity when nobody waits for it. */
@@ -172,14 +171,14 @@ export class Proposer {
    * Ends the wait for `requestId`: returns the token of the call that waited, or NOBODY. `error`:
    * why it failed, for the member's own proposals.
    */
-  take(requestId: number, error: RequestError | null = null): Token {
-    const token = this.#table.take(requestId);
-    if (token !== NOBODY) return token;
+  take(requestId: number, error: RequestError | null = null): CallId {
+    const callId = this.#table.take(requestId);
+    if (callId !== NOBODY) return callId;
     if (this.#internal.size > 0) this.#finishInternal(requestId, error);
-    const heir = this.#heirs.size > 0 ? this.#heirs.get(requestId) : undefined;
-    if (heir === undefined) return NOBODY;
-    this.#heirs.delete(requestId);
-    return heir.token;
+    const lateHandler = this.#lateHandlers.size > 0 ? this.#lateHandlers.get(requestId) : undefined;
+    if (lateHandler === undefined) return NOBODY;
+    this.#lateHandlers.delete(requestId);
+    return lateHandler.callId;
   }
 
   /**
@@ -194,15 +193,15 @@ export class Proposer {
     this.#expire(beforeMs, () => timeoutReason(beforeMs, this.#ledMs));
     this.#expire(lostBeforeMs, () => "leaderFailed");
     this.#expireInternal(Math.max(beforeMs, lostBeforeMs), "timeout");
-    this.#expireHeirs(clock.monotonicMs());
+    this.#expireLateHandlers(clock.monotonicMs());
   }
 
   /** Answers all waiting calls, as the member stops. */
   stop(): void {
-    this.#table.expire(Number.POSITIVE_INFINITY, (token) => {
-      this.#giveUp(token, WIRE_ERRORS.stopped);
+    this.#table.expire(Number.POSITIVE_INFINITY, (callId) => {
+      this.#giveUp(callId, WIRE_ERRORS.stopped);
     });
-    this.#expireHeirs(Number.POSITIVE_INFINITY);
+    this.#expireLateHandlers(Number.POSITIVE_INFINITY);
     this.#expireInternal(Number.POSITIVE_INFINITY, "stopped");
   }
 
@@ -222,21 +221,22 @@ export class Proposer {
   }
 
   #expire(beforeMs: number, reason: () => RequestError): void {
-    const { clock, heirOf } = this.#options;
-    this.#table.expire(beforeMs, (token, requestId) => {
+    const { clock, lateHandlerOf } = this.#options;
+    this.#table.expire(beforeMs, (callId, requestId) => {
       this.failures += 1;
-      const heir = heirOf?.(token) ?? NOBODY;
-      const untilMs = clock.monotonicMs() + HEIR_MS;
-      if (heir !== NOBODY) this.#heirs.set(requestId, { token: heir, untilMs });
-      this.#giveUp(token, WIRE_ERRORS[reason()]);
+      const lateHandler = lateHandlerOf?.(callId) ?? NOBODY;
+      const untilMs = clock.monotonicMs() + LATE_RESULT_MS;
+      if (lateHandler !== NOBODY)
+        this.#lateHandlers.set(requestId, { callId: lateHandler, untilMs });
+      this.#giveUp(callId, WIRE_ERRORS[reason()]);
     });
   }
 
-  #expireHeirs(nowMs: number): void {
-    for (const [requestId, { token, untilMs }] of this.#heirs) {
+  #expireLateHandlers(nowMs: number): void {
+    for (const [requestId, { callId, untilMs }] of this.#lateHandlers) {
       if (untilMs > nowMs) return;
-      this.#heirs.delete(requestId);
-      this.#giveUp(token, WIRE_ERRORS.timeout);
+      this.#lateHandlers.delete(requestId);
+      this.#giveUp(callId, WIRE_ERRORS.timeout);
     }
   }
 
@@ -260,8 +260,8 @@ export class Proposer {
     this.#giveUp(this.#table.take(requestId), error);
   }
 
-  #giveUp(token: Token, error: WireError): void {
-    this.#options.onGivenUp(token);
-    this.#options.sink().finish(token, error.code, error.message);
+  #giveUp(callId: CallId, error: WireError): void {
+    this.#options.onGivenUp(callId);
+    this.#options.sink().finish(callId, error.code, error.message);
   }
 }

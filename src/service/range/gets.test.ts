@@ -6,10 +6,10 @@ import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import { decodeRangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
-import { WIRE_ERRORS } from "../errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { Gets, kindOfGet } from "./gets.ts";
 import { RangeService } from "./range-service.ts";
 
@@ -28,13 +28,13 @@ function newRig() {
     if (i % 9 === 8) store.delete(newSpan(keyOf(i - 1)));
     store.end();
   }
-  const answers: [Token, string][] = [];
+  const answers: [CallId, string][] = [];
   const sink: Partial<ReplySink> = {
-    reply: (token, bytes, start, end) => {
-      answers.push([token, Buffer.from(bytes.subarray(start, end)).toString("hex")]);
+    reply: (callId, bytes, start, end) => {
+      answers.push([callId, Buffer.from(bytes.subarray(start, end)).toString("hex")]);
     },
-    finish: (token, _code, message) => void answers.push([token, message]),
-    isCrowded: () => false,
+    finish: (callId, _code, message) => void answers.push([callId, message]),
+    isUnderMemoryPressure: () => false,
   };
   const clock = new VirtualClock();
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });

@@ -3,8 +3,8 @@ import { ByteWriter } from "../../base/byte-writer.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
 import { type KeyLookup, LOOKUP_KEYS_MAX } from "../../state/mvcc/store/key-lookup.ts";
 import { createRangeRequest } from "../../proto/gen/etcdserverpb.ts";
-import { WIRE_ERRORS } from "../errors.ts";
-import type { Token } from "../../rpc/rpc.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
+import type { CallId } from "../../rpc/rpc.ts";
 import type { RangeContext, RangeService } from "./range-service.ts";
 
 /** RangeRequest.key, field 1, and .serializable, field 7. */
@@ -42,7 +42,7 @@ export class Gets {
   readonly #context: RangeContext;
   readonly #ranges: RangeService;
   readonly #lookup: KeyLookup;
-  readonly #tokens = new Float64Array(LOOKUP_KEYS_MAX);
+  readonly #callIds = new Float64Array(LOOKUP_KEYS_MAX);
   /** Reply `i` is from `#bounds[i]` to `#bounds[i + 1]`; empty for an entry that is too large. */
   readonly #replies = new ByteWriter();
   readonly #bounds = new Int32Array(LOOKUP_KEYS_MAX + 1);
@@ -56,13 +56,13 @@ export class Gets {
   }
 
   /** Takes the request at `start` of `bytes`, for which `kindOfGet` was not null. */
-  add(token: Token, bytes: Uint8Array, start: number): void {
+  add(callId: CallId, bytes: Uint8Array, start: number): void {
     const lookup = this.#lookup;
     const key = this.#span;
     key.bytes = bytes;
     key.start = start + 2;
     key.end = key.start + bytes[start + 1];
-    this.#tokens[lookup.count] = token;
+    this.#callIds[lookup.count] = callId;
     lookup.add(key);
     if (lookup.count === LOOKUP_KEYS_MAX) this.answer();
     else if (!this.#isScheduled) {
@@ -90,8 +90,8 @@ export class Gets {
   /** Refuses all that wait: the store is about to be closed. */
   stop(): void {
     const { code, message } = WIRE_ERRORS.stopped;
-    for (const token of this.#tokens.subarray(0, this.#lookup.count)) {
-      this.#context.sink().finish(token, code, message);
+    for (const callId of this.#callIds.subarray(0, this.#lookup.count)) {
+      this.#context.sink().finish(callId, code, message);
     }
     this.#lookup.clear();
   }
@@ -126,12 +126,12 @@ export class Gets {
     const lookup = this.#lookup;
     const sink = this.#context.sink();
     for (let at = 0; at < lookup.count; at++) {
-      const token = this.#tokens[at];
+      const callId = this.#callIds[at];
       const start = this.#bounds[at];
       const end = this.#bounds[at + 1];
-      if (start < end) sink.reply(token, this.#replies.bytes, start, end);
+      if (start < end) sink.reply(callId, this.#replies.bytes, start, end);
       else
-        this.#ranges.range(token, { ...createRangeRequest(), key: copyOfSpan(lookup.keyAt(at)) });
+        this.#ranges.range(callId, { ...createRangeRequest(), key: copyOfSpan(lookup.keyAt(at)) });
     }
   }
 }

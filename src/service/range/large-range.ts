@@ -11,9 +11,9 @@ import type { KvStore, RangeCursor, RangeMeasure, ReadView } from "../../state/m
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
-import { type WireError, WIRE_ERRORS } from "../errors.ts";
+import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { Job } from "../jobs.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import {
   CursorFeed,
   type EntryFeed,
@@ -42,7 +42,7 @@ export function largeRangeBytes(request: RangeRequest): number {
 
 /** One large range and where its reply goes. */
 export interface LargeRangeOptions {
-  readonly token: Token;
+  readonly callId: CallId;
   /** The request, with bytes of its own. */
   readonly request: RangeRequest;
   readonly store: KvStore;
@@ -208,7 +208,7 @@ export class LargeRange implements Job {
   }
 
   #send(feed: EntryFeed | null, kvs: number, kvsBytes: number, more: boolean): boolean {
-    const { store, view, head, sink, token, clock, keptEntries } = this.#options;
+    const { store, view, head, sink, callId, clock, keptEntries } = this.#options;
     const tail = rangeTail(more, this.#measure.count);
     const error = sendError(head.length + kvsBytes + tail.length);
     if (error !== null) return this.#fail(error);
@@ -219,7 +219,7 @@ export class LargeRange implements Job {
       const message = new Uint8Array(head.length + tail.length);
       message.set(head);
       message.set(tail, head.length);
-      sink.reply(token, message, 0, message.length);
+      sink.reply(callId, message, 0, message.length);
       return true;
     }
     const source = new RangeSource({
@@ -234,7 +234,7 @@ export class LargeRange implements Job {
       onRelease: () => this.#giveMemory(),
     });
     const bytes = head.length + kvsBytes + tail.length;
-    sink.replyFrom(token, bytes, this.#options.memory.untilRead(source));
+    sink.replyFrom(callId, bytes, this.#options.memory.untilRead(source));
     return true;
   }
 
@@ -243,11 +243,11 @@ export class LargeRange implements Job {
   }
 
   #fail(error: WireError): boolean {
-    const { view, sink, token } = this.#options;
+    const { view, sink, callId } = this.#options;
     view.close();
     this.#giveMemory();
     this.#end();
-    sink.finish(token, error.code, error.message);
+    sink.finish(callId, error.code, error.message);
     return true;
   }
 

@@ -7,11 +7,11 @@ import { VIEW_IDLE_MAX_MS } from "../../state/mvcc/store/store.ts";
 import { createRangeRequest, type RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
-import { WIRE_ERRORS } from "../errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
 import { ReplyMemory } from "../reply-memory.ts";
-import type { ByteSource, ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { RangeService } from "./range-service.ts";
 
 const MIB = 1024 * 1024;
@@ -30,10 +30,10 @@ function newRig(memoryBytes?: number) {
   const clock = new BusyClock(5);
   const unread: ByteSource[] = [];
   const errors: string[] = [];
-  const keep = (_token: Token, _bytes: number, source: ByteSource) => void unread.push(source);
+  const keep = (_callId: CallId, _bytes: number, source: ByteSource) => void unread.push(source);
   const parts: Partial<ReplySink> = {
     ...{ replyFrom: keep, sendFrom: keep, reply() {}, remoteAddress: () => "" },
-    finish: (_token, _code, message) => void errors.push(message),
+    finish: (_callId, _code, message) => void errors.push(message),
   };
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
   const memory = new ReplyMemory(memoryBytes);
@@ -59,16 +59,17 @@ function bufferBytes(): number {
   return process.memoryUsage().arrayBuffers;
 }
 
-const kinds: Record<string, (ranges: RangeService, token: Token, request: RangeRequest) => void> = {
-  ranges: (ranges, token, request) => ranges.range(token, request),
-  streams: (ranges, token, request) => ranges.rangeStream(token, request, MIB),
-};
+const kinds: Record<string, (ranges: RangeService, callId: CallId, request: RangeRequest) => void> =
+  {
+    ranges: (ranges, callId, request) => ranges.range(callId, request),
+    streams: (ranges, callId, request) => ranges.rangeStream(callId, request, MIB),
+  };
 
 for (const [name, ask] of Object.entries(kinds)) {
   test(`stalled ${name} hold their range end once`, () => {
     const { ranges, unread, settle } = newRig();
     const before = bufferBytes();
-    for (let token = 1; token <= CALLS; token += 1) ask(ranges, token, list(MIB));
+    for (let callId = 1; callId <= CALLS; callId += 1) ask(ranges, callId, list(MIB));
     settle();
     const heldMib = (bufferBytes() - before) / MIB;
     assert.ok(heldMib < 1.5 * CALLS, `${heldMib.toFixed(0)} MiB for ${CALLS} calls`);
@@ -79,20 +80,20 @@ for (const [name, ask] of Object.entries(kinds)) {
 for (const [name, ask] of Object.entries(kinds)) {
   test(`${name} are charged as they come, and refused when there is no room`, () => {
     const { ranges, memory, unread, errors, settle } = newRig(5.5 * MIB);
-    for (let token = 1; token <= CALLS; token += 1) ask(ranges, token, list(MIB));
+    for (let callId = 1; callId <= CALLS; callId += 1) ask(ranges, callId, list(MIB));
     assert.deepEqual(errors, Array(CALLS - 5).fill(WIRE_ERRORS.tooManyRequests.message));
     settle();
     assert.equal(unread.length, 5);
     for (const source of unread) source.release();
-    for (let token = 1; token <= CALLS; token += 1) ranges.cancel(token);
+    for (let callId = 1; callId <= CALLS; callId += 1) ranges.cancel(callId);
     assert.equal(memory.takenBytes, 0);
-    assert.equal(ranges.underWay, 0);
+    assert.equal(ranges.inFlight, 0);
   });
 
   test(`${name} that nobody reads are given up with all that they hold`, () => {
     const { ranges, memory, unread, settle } = newRig((CALLS + 1) * MIB);
     const before = bufferBytes();
-    for (let token = 1; token <= CALLS; token += 1) ask(ranges, token, list(MIB));
+    for (let callId = 1; callId <= CALLS; callId += 1) ask(ranges, callId, list(MIB));
     settle();
     ranges.tick(0);
     ranges.tick(VIEW_IDLE_MAX_MS + 1);
@@ -114,7 +115,7 @@ test("a sorted range for whose table there is no room is refused before it reads
     cursors += 1;
     return newCursor();
   };
-  for (let token = 1; token <= CALLS; token += 1) ranges.range(token, list(1, BY_VALUE));
+  for (let callId = 1; callId <= CALLS; callId += 1) ranges.range(callId, list(1, BY_VALUE));
   settle();
   assert.ok(errors.length > 0 && unread.length > 0);
   assert.equal(cursors, unread.length);
@@ -124,7 +125,7 @@ test("sorted ranges of few keys are charged for the buffers that they hold", () 
   const { ranges, memory, unread, settle } = newRig();
   const few = list(0, { ...BY_VALUE, rangeEnd: Buffer.from("k1002") });
   const before = bufferBytes();
-  for (let token = 1; token <= 500; token += 1) ranges.range(token, few);
+  for (let callId = 1; callId <= 500; callId += 1) ranges.range(callId, few);
   settle();
   const heldBytes = bufferBytes() - before;
   assert.ok(heldBytes <= memory.takenBytes, `${heldBytes} held, ${memory.takenBytes} charged`);

@@ -11,7 +11,7 @@ import {
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
-import type { ByteSource, ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { RangeService } from "./range-service.ts";
 
 /** What each look at the clock takes: as if between two looks half a millisecond of work lay. */
@@ -32,25 +32,25 @@ function newRig() {
   store.put(newSpan(LARGE.key), newSpan(new Uint8Array(100_000)), 0n);
   store.end();
   const clock = new BusyClock(LOOK_MS);
-  const ended: Token[] = [];
+  const ended: CallId[] = [];
   const replies: Uint8Array[] = [];
   const sink: ReplySink = {
-    reply: (token, bytes, start, end) => {
+    reply: (callId, bytes, start, end) => {
       replies.push(bytes.slice(start, end));
-      ended.push(token);
+      ended.push(callId);
     },
-    replyFrom: (token, totalBytes, source) => {
+    replyFrom: (callId, totalBytes, source) => {
       replies.push(readAll(source, totalBytes));
       source.release();
-      ended.push(token);
+      ended.push(callId);
     },
     send: () => true,
-    sendFrom: (_token, _totalBytes, source) => source.release(),
-    finish: (token, code) => {
+    sendFrom: (_callId, _totalBytes, source) => source.release(),
+    finish: (callId, code) => {
       assert.equal(code, 0);
-      ended.push(token);
+      ended.push(callId);
     },
-    isCrowded: () => false,
+    isUnderMemoryPressure: () => false,
     metadata: () => undefined,
     remoteAddress: () => "",
   };
@@ -77,26 +77,26 @@ function request(fields: Partial<RangeRequest>): RangeRequest {
 const FEW = { key: Buffer.from("k1"), rangeEnd: Buffer.from("k2") };
 const SORTED = { ...FEW, sortTarget: 1, sortOrder: 1 };
 
-const tokens = Array.from({ length: REQUESTS }, (_, i) => i + 1);
+const callIds = Array.from({ length: REQUESTS }, (_, i) => i + 1);
 
 test("single keys are answered as they come", () => {
   const { ended, service } = newRig();
-  for (const token of tokens) service.range(token, request({ key: Buffer.from("k11") }));
-  assert.deepEqual(ended, tokens);
+  for (const callId of callIds) service.range(callId, request({ key: Buffer.from("k11") }));
+  assert.deepEqual(ended, callIds);
 });
 
-const kinds: readonly [string, (service: RangeService, token: Token) => void][] = [
-  ["ranges", (service, token) => service.range(token, request(FEW))],
-  ["large values", (service, token) => service.range(token, request(LARGE))],
-  ["counts", (service, token) => service.range(token, request({ ...FEW, countOnly: true }))],
-  ["sorted ranges", (service, token) => service.range(token, request(SORTED))],
-  ["sorted streams", (service, token) => service.rangeStream(token, request(SORTED), 1 << 20)],
+const kinds: readonly [string, (service: RangeService, callId: CallId) => void][] = [
+  ["ranges", (service, callId) => service.range(callId, request(FEW))],
+  ["large values", (service, callId) => service.range(callId, request(LARGE))],
+  ["counts", (service, callId) => service.range(callId, request({ ...FEW, countOnly: true }))],
+  ["sorted ranges", (service, callId) => service.range(callId, request(SORTED))],
+  ["sorted streams", (service, callId) => service.rangeStream(callId, request(SORTED), 1 << 20)],
 ];
 
 for (const [name, ask] of kinds) {
   test(`${name}: a turn answers for about a millisecond, later turns the rest`, () => {
     const { clock, ended, service } = newRig();
-    for (const token of tokens) ask(service, token);
+    for (const callId of callIds) ask(service, callId);
     assert.ok(ended.length >= 1 && ended.length <= 3, `${ended.length} at once`);
     let before = ended.length;
     for (let turns = 0; clock.turn(); turns++) {
@@ -106,9 +106,9 @@ for (const [name, ask] of kinds) {
     }
     assert.deepEqual(
       ended.sort((a, b) => a - b),
-      tokens,
+      callIds,
     );
-    assert.equal(service.underWay, 0);
+    assert.equal(service.inFlight, 0);
     ask(service, 99);
     assert.equal(ended.at(-1), 99, "the next turn has time again");
   });
@@ -129,9 +129,12 @@ test("a large entry is the same whether it is copied or pulled", () => {
     { minModRevision: 1000 },
   ];
   for (const [at, fields] of asked.entries()) {
-    for (const isCrowded of [false, true]) {
-      sink.isCrowded = () => isCrowded;
-      service.range(2 * at + (isCrowded ? 1 : 0), request({ key: key.bytes, ...fields }));
+    for (const isUnderMemoryPressure of [false, true]) {
+      sink.isUnderMemoryPressure = () => isUnderMemoryPressure;
+      service.range(
+        2 * at + (isUnderMemoryPressure ? 1 : 0),
+        request({ key: key.bytes, ...fields }),
+      );
     }
     const [copied, pulled] = replies.splice(0);
     assert.deepEqual(copied, pulled);
@@ -140,21 +143,21 @@ test("a large entry is the same whether it is copied or pulled", () => {
 
 test("a sorted stream that was cancelled while it waited is not answered", () => {
   const { clock, ended, service } = newRig();
-  for (const token of tokens) service.rangeStream(token, request(SORTED), 1 << 20);
-  const waiting = tokens.filter((token) => !ended.includes(token));
+  for (const callId of callIds) service.rangeStream(callId, request(SORTED), 1 << 20);
+  const waiting = callIds.filter((callId) => !ended.includes(callId));
   const [cancelled] = waiting;
   service.cancel(cancelled!);
   for (let turns = 0; clock.turn(); turns++) assert.ok(turns < 10 * REQUESTS, "it comes to an end");
   assert.deepEqual(ended.includes(cancelled!), false);
   assert.equal(ended.length, REQUESTS - 1);
-  assert.equal(service.underWay, 0);
+  assert.equal(service.inFlight, 0);
 });
 
 test("a large value that waits for a turn is read from the state as it is then", () => {
   const { clock, ended, replies, service, sink, store } = newRig();
   const refused: string[] = [];
-  sink.finish = (_token, _code, message) => void refused.push(message);
-  for (const token of tokens) service.range(token, request(LARGE));
+  sink.finish = (_callId, _code, message) => void refused.push(message);
+  for (const callId of callIds) service.range(callId, request(LARGE));
   service.range(98, request({ ...LARGE, revision: store.currentRevision }));
   service.range(99, request(LARGE));
   service.cancel(REQUESTS);
@@ -163,7 +166,7 @@ test("a large value that waits for a turn is read from the state as it is then",
   store.compact(store.end());
   while (store.compactStep(1000) === "working");
   while (clock.turn());
-  assert.deepEqual(ended, [...tokens.slice(0, -1), 99]);
+  assert.deepEqual(ended, [...callIds.slice(0, -1), 99]);
   assert.equal(decodeRangeResponse(replies.at(-1)!, 0, replies.at(-1)!.length).count, 0);
   assert.deepEqual(refused, ["etcdserver: mvcc: required revision has been compacted"]);
 });

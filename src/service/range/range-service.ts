@@ -18,11 +18,11 @@ import type {
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
-import { type WireError, WIRE_ERRORS } from "../errors.ts";
+import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { Job, JobRunner } from "../jobs.ts";
 import type { ReadTimes } from "../kv/read-times.ts";
-import { Code, type ReplySink, type Token } from "../../rpc/rpc.ts";
+import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 import { TurnBudget } from "../turn-budget.ts";
 import { LargeRange, largeRangeBytes } from "./large-range.ts";
 import { KEPT_ENTRIES_BYTES_MAX, OneWalk, RangeSource, WrittenFeed } from "./range-source.ts";
@@ -91,11 +91,11 @@ export class RangeService {
     isAtEnd: false,
   };
   /** Streams by token, for `writable` and `cancel`. */
-  readonly #streams = new Map<Token, RangeStream>();
+  readonly #streams = new Map<CallId, RangeStream>();
   /** Large ranges whose reply is not made yet, by token. */
-  readonly #large = new Map<Token, LargeRange>();
+  readonly #large = new Map<CallId, LargeRange>();
   /** Sorted streams and large single entries that wait for a later turn. */
-  readonly #late = new Map<Token, Job>();
+  readonly #late = new Map<CallId, Job>();
   readonly #memory: ReplyMemory;
   readonly #keptEntries = new ReplyMemory(KEPT_ENTRIES_BYTES_MAX);
   /** For ranges that are answered at once. */
@@ -113,19 +113,19 @@ export class RangeService {
   }
 
   /** Answers a Range, now or, when it is large, in steps. Keeps nothing of `request`'s bytes. */
-  range(token: Token, request: RangeRequest): void {
+  range(callId: CallId, request: RangeRequest): void {
     const revision = this.#revisionOf(request);
     if (typeof revision !== "number") {
-      this.#fail(token, revision);
+      this.#fail(callId, revision);
       return;
     }
     if (request.rangeEnd.length === 0) {
-      if (this.#mustWait(request, revision)) this.#replyOneLater(token, request);
-      else this.#replyOne(token, request, revision);
+      if (this.#mustWait(request, revision)) this.#replyOneLater(callId, request);
+      else this.#replyOne(callId, request, revision);
       return;
     }
     if (this.#turn.isOver()) {
-      this.#startLarge(token, request, revision);
+      this.#startLarge(callId, request, revision);
       return;
     }
     const plan = planRange(request);
@@ -133,49 +133,49 @@ export class RangeService {
     const kvsMax = request.countOnly ? 0 : plan.isPlain ? plan.limit : Number.POSITIVE_INFINITY;
     measure.open(keyRangeOf(request), revision, kvsMax);
     if (!measure.step(SMALL_RANGE_STEP_KEYS)) {
-      this.#startLarge(token, request, revision);
+      this.#startLarge(callId, request, revision);
       return;
     }
     if (request.countOnly) {
       const out = this.#begin();
       writeRangeEnd(out, false, measure.count);
-      this.#context.sink().reply(token, out.bytes, 0, out.length);
+      this.#context.sink().reply(callId, out.bytes, 0, out.length);
       return;
     }
     if (!plan.isPlain) {
       const { count, framedBytes } = measure;
       const isSmall = count <= SMALL_REPLY_KEYS && framedBytes <= SMALL_REPLY_BYTES;
-      if (isSmall) this.#replyAtOnce(token, request, revision);
-      else this.#startLarge(token, request, revision);
+      if (isSmall) this.#replyAtOnce(callId, request, revision);
+      else this.#startLarge(callId, request, revision);
       return;
     }
     const bytes = request.keysOnly ? measure.framedKeysBytes : measure.framedBytes;
-    if (bytes > SMALL_REPLY_BYTES) this.#startLarge(token, request, revision);
-    else this.#replyPlain(token, request, revision, bytes);
+    if (bytes > SMALL_REPLY_BYTES) this.#startLarge(callId, request, revision);
+    else this.#replyPlain(callId, request, revision, bytes);
   }
 
   /** Answers a RangeStream, chunk by chunk as the reader takes them. Borrows as `range` does. */
-  rangeStream(token: Token, request: RangeRequest, maxRequestBytes: number): void {
+  rangeStream(callId: CallId, request: RangeRequest, maxRequestBytes: number): void {
     const revision = this.#revisionOf(request);
     if (typeof revision !== "number") {
-      this.#fail(token, revision);
+      this.#fail(callId, revision);
       return;
     }
     if (isSorting(request)) {
       if (this.#turn.isOver()) {
-        this.#streamLater(token, request, maxRequestBytes);
+        this.#streamLater(callId, request, maxRequestBytes);
         return;
       }
       if (this.#isSmallToSort(request, revision)) {
-        this.#streamSorted(token, request, revision);
+        this.#streamSorted(callId, request, revision);
         return;
       }
     }
     const { clock, store, header, jobs, sink } = this.#context;
-    const view = this.#admit(token, revision, rangeStreamBytes(request));
+    const view = this.#admit(callId, revision, rangeStreamBytes(request));
     if (view === null) return;
     const stream = new RangeStream({
-      token,
+      callId,
       request: copyRequest(request),
       store,
       reader: this.#reader,
@@ -187,24 +187,24 @@ export class RangeService {
       maxRequestBytes,
       memory: this.#memory,
       keptEntries: this.#keptEntries,
-      onEnd: () => this.#streams.delete(token),
+      onEnd: () => this.#streams.delete(callId),
     });
-    this.#streams.set(token, stream);
+    this.#streams.set(callId, stream);
     stream.start();
   }
 
-  writable(token: Token): void {
-    this.#streams.get(token)?.writable();
+  writable(callId: CallId): void {
+    this.#streams.get(callId)?.writable();
   }
 
-  cancel(token: Token): void {
-    const job = this.#streams.get(token) ?? this.#large.get(token) ?? this.#late.get(token);
+  cancel(callId: CallId): void {
+    const job = this.#streams.get(callId) ?? this.#large.get(callId) ?? this.#late.get(callId);
     if (job === undefined) return;
     this.#context.jobs.drop(job);
-    this.#streams.get(token)?.cancel();
-    this.#large.get(token)?.cancel();
-    this.#large.delete(token);
-    this.#late.delete(token);
+    this.#streams.get(callId)?.cancel();
+    this.#large.get(callId)?.cancel();
+    this.#large.delete(callId);
+    this.#late.delete(callId);
   }
 
   /** Once a tick. */
@@ -213,7 +213,7 @@ export class RangeService {
   }
 
   /** Number of ranges and streams that are not finished. */
-  get underWay(): number {
+  get inFlight(): number {
     return this.#streams.size + this.#large.size + this.#late.size;
   }
 
@@ -239,28 +239,28 @@ export class RangeService {
   }
 
   /** Answers in a later turn, with the state as it is then. */
-  #replyOneLater(token: Token, borrowed: RangeRequest): void {
+  #replyOneLater(callId: CallId, borrowed: RangeRequest): void {
     const request = copyRequest(borrowed);
-    this.#later(token, () => {
+    this.#later(callId, () => {
       const revision = this.#revisionOf(request);
-      if (typeof revision === "number") this.#replyOne(token, request, revision);
-      else this.#fail(token, revision);
+      if (typeof revision === "number") this.#replyOne(callId, request, revision);
+      else this.#fail(callId, revision);
     });
   }
 
-  #replyOne(token: Token, request: RangeRequest, revision: number): void {
+  #replyOne(callId: CallId, request: RangeRequest, revision: number): void {
     const out = this.#begin();
     this.#reader.write(request, revision, out);
     const sink = this.#context.sink();
-    const isPulled = out.length > SMALL_ENTRY_BYTES && sink.isCrowded(token);
-    if (isPulled) this.#pullOne(token, request, revision);
-    else sink.reply(token, out.bytes, 0, out.length);
+    const isPulled = out.length > SMALL_ENTRY_BYTES && sink.isUnderMemoryPressure(callId);
+    if (isPulled) this.#pullOne(callId, request, revision);
+    else sink.reply(callId, out.bytes, 0, out.length);
   }
 
   /** Replies with the one entry, which there is at `revision`, as the reader takes it. */
-  #pullOne(token: Token, request: RangeRequest, revision: number): void {
+  #pullOne(callId: CallId, request: RangeRequest, revision: number): void {
     const { clock, store, sink } = this.#context;
-    const view = this.#admit(token, revision, PULLED_ENTRY_BYTES);
+    const view = this.#admit(callId, revision, PULLED_ENTRY_BYTES);
     if (view === null) return;
     const memory = this.#memory;
     const state = newKeyState();
@@ -278,16 +278,16 @@ export class RangeService {
       onRelease: () => memory.give(PULLED_ENTRY_BYTES),
     });
     const bytes = head.length + 1 + varintSize(size) + size + tail.length;
-    sink().replyFrom(token, bytes, memory.untilRead(source));
+    sink().replyFrom(callId, bytes, memory.untilRead(source));
   }
 
-  #replyAtOnce(token: Token, request: RangeRequest, revision: number): void {
+  #replyAtOnce(callId: CallId, request: RangeRequest, revision: number): void {
     const out = this.#begin();
     this.#reader.write(request, revision, out);
-    this.#context.sink().reply(token, out.bytes, 0, out.length);
+    this.#context.sink().reply(callId, out.bytes, 0, out.length);
   }
 
-  #replyPlain(token: Token, request: RangeRequest, revision: number, bytes: number): void {
+  #replyPlain(callId: CallId, request: RangeRequest, revision: number, bytes: number): void {
     const measure = this.#measure;
     const out = this.#begin();
     out.reserve(bytes);
@@ -301,26 +301,26 @@ export class RangeService {
     else this.#cursor.copyFramed(copy);
     out.length = copy.offset;
     writeRangeEnd(out, measure.count > measure.kvs, measure.count);
-    this.#context.sink().reply(token, out.bytes, 0, out.length);
+    this.#context.sink().reply(callId, out.bytes, 0, out.length);
   }
 
   /** Begins the stream in a later turn that has time for it, with the state as it is then. */
-  #streamLater(token: Token, borrowed: RangeRequest, maxRequestBytes: number): void {
+  #streamLater(callId: CallId, borrowed: RangeRequest, maxRequestBytes: number): void {
     const request = copyRequest(borrowed);
-    this.#later(token, () => this.rangeStream(token, request, maxRequestBytes));
+    this.#later(callId, () => this.rangeStream(callId, request, maxRequestBytes));
   }
 
   /** Does `work` as a job of one step, unless the call is cancelled before. */
-  #later(token: Token, work: () => void): void {
+  #later(callId: CallId, work: () => void): void {
     const step = (): boolean => {
-      this.#late.delete(token);
+      this.#late.delete(callId);
       work();
       return true;
     };
     const job = { step };
-    this.#late.set(token, job);
+    this.#late.set(callId, job);
     const { jobs, sink } = this.#context;
-    jobs.add(job, sink().remoteAddress(token));
+    jobs.add(job, sink().remoteAddress(callId));
   }
 
   /** Whether a stream that is to be sorted is a single chunk. */
@@ -334,7 +334,7 @@ export class RangeService {
     return measure.count <= FIRST_CHUNK_KEYS || (limit > 0 && limit <= FIRST_CHUNK_KEYS);
   }
 
-  #streamSorted(token: Token, request: RangeRequest, revision: number): void {
+  #streamSorted(callId: CallId, request: RangeRequest, revision: number): void {
     const inner = this.#begin();
     this.#reader.write(request, revision, inner);
     const out = new ByteWriter();
@@ -342,18 +342,18 @@ export class RangeService {
     out.varint(inner.length);
     out.raw(inner.bytes, 0, inner.length);
     const sink = this.#context.sink();
-    sink.send(token, out.bytes, 0, out.length);
-    sink.finish(token, Code.ok, "");
+    sink.send(callId, out.bytes, 0, out.length);
+    sink.finish(callId, Code.ok, "");
   }
 
-  #startLarge(token: Token, request: RangeRequest, revision: number): void {
+  #startLarge(callId: CallId, request: RangeRequest, revision: number): void {
     const { clock, store, jobs, sink } = this.#context;
-    const view = this.#admit(token, revision, largeRangeBytes(request));
+    const view = this.#admit(callId, revision, largeRangeBytes(request));
     if (view === null) return;
     const out = this.#begin();
     const timed = this.#context.rangeTimes?.handOver();
     const large = new LargeRange({
-      token,
+      callId,
       request: copyRequest(request),
       store,
       reader: this.#reader,
@@ -364,31 +364,31 @@ export class RangeService {
       memory: this.#memory,
       keptEntries: this.#keptEntries,
       onEnd: () => {
-        this.#large.delete(token);
+        this.#large.delete(callId);
         timed?.(true);
       },
     });
-    this.#large.set(token, large);
-    jobs.add(large, sink().remoteAddress(token));
+    this.#large.set(callId, large);
+    jobs.add(large, sink().remoteAddress(callId));
   }
 
   /**
    * Opens a view and takes `bytes` for a call that outlasts the turn. Null when one of them cannot
    * be had: the call has then failed.
    */
-  #admit(token: Token, revision: number, bytes: number): ReadView | null {
+  #admit(callId: CallId, revision: number, bytes: number): ReadView | null {
     const view = this.#store.openView(revision, this.#context.clock.monotonicMs());
     if (typeof view === "string") {
-      this.#fail(token, revisionError(view));
+      this.#fail(callId, revisionError(view));
       return null;
     }
     if (this.#memory.take(bytes, 0)) return view;
     view.close();
-    this.#fail(token, WIRE_ERRORS.tooManyRequests);
+    this.#fail(callId, WIRE_ERRORS.tooManyRequests);
     return null;
   }
 
-  #fail(token: Token, error: WireError): void {
-    this.#context.sink().finish(token, error.code, error.message);
+  #fail(callId: CallId, error: WireError): void {
+    this.#context.sink().finish(callId, error.code, error.message);
   }
 }

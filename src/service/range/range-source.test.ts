@@ -12,7 +12,7 @@ import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
-import type { ByteSource, ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { RangeService } from "./range-service.ts";
 import { ReplyMemory } from "../reply-memory.ts";
 
@@ -46,26 +46,26 @@ function newRig(memory?: ReplyMemory, lookMs = 0) {
     store.end();
   }
   const clock = new BusyClock(lookMs);
-  const replies = new Map<Token, { readonly totalBytes: number; readonly source: ByteSource }>();
+  const replies = new Map<CallId, { readonly totalBytes: number; readonly source: ByteSource }>();
   const refused: string[] = [];
   const sink: ReplySink = {
     reply: () => assert.fail("a large range"),
-    replyFrom: (token, totalBytes, source) => void replies.set(token, { totalBytes, source }),
+    replyFrom: (callId, totalBytes, source) => void replies.set(callId, { totalBytes, source }),
     send: () => assert.fail("no stream"),
     sendFrom: () => assert.fail("no stream"),
-    finish: (_token, _code, message) => void refused.push(message),
-    isCrowded: () => false,
+    finish: (_callId, _code, message) => void refused.push(message),
+    isUnderMemoryPressure: () => false,
     metadata: () => undefined,
     remoteAddress: () => "",
   };
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
   const jobs = new JobRunner(clock);
   const service = new RangeService({ clock, store, header, jobs, sink: () => sink }, memory);
-  const ask = (token: Token, fields: Partial<RangeRequest>) => {
+  const ask = (callId: CallId, fields: Partial<RangeRequest>) => {
     const all = { key: Buffer.from("k"), rangeEnd: Buffer.from("l") };
-    service.range(token, Object.assign(createRangeRequest(), all, fields));
+    service.range(callId, Object.assign(createRangeRequest(), all, fields));
     while (clock.turn()) onTurn();
-    return replies.get(token)!;
+    return replies.get(callId)!;
   };
   let onTurn = (): void => undefined;
   const afterTurns = (callback: () => void): void => void (onTurn = callback);

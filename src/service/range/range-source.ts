@@ -7,7 +7,7 @@ import {
 } from "../../state/kv/range/range-reader.ts";
 import type { FramedCopy, KvStore, RangeCursor, ReadView } from "../../state/mvcc/store/store.ts";
 import { type KeyState, newKeyState } from "../../state/mvcc/types.ts";
-import { WIRE_ERRORS } from "../errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { ByteSource } from "../../rpc/rpc.ts";
 import { PartWriter } from "./part-writer.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
@@ -234,7 +234,6 @@ export class WrittenFeed implements EntryFeed {
   }
 }
 
-/** Options of `RangeSource`. */
 export interface RangeSourceOptions {
   readonly store: KvStore;
   /** Learns how much the reader takes. */

@@ -53,19 +53,19 @@ function stream(fields: Partial<RangeRequest>): (readonly [key: string, lease: n
   const sink: ReplySink = {
     reply: () => assert.fail("a stream"),
     replyFrom: () => assert.fail("a stream"),
-    send: (_token, bytes, start, end) => {
+    send: (_callId, bytes, start, end) => {
       take(bytes.slice(start, end));
       return true;
     },
-    sendFrom: (_token, totalBytes, source) => {
+    sendFrom: (_callId, totalBytes, source) => {
       take(read(totalBytes, source));
       isTaken = true;
     },
-    finish: (_token, code) => {
+    finish: (_callId, code) => {
       assert.equal(code, 0);
       isOver = true;
     },
-    isCrowded: () => false,
+    isUnderMemoryPressure: () => false,
     metadata: () => undefined,
     remoteAddress: () => "",
   };

@@ -10,10 +10,10 @@ import {
 import type { KvStore, RangeCursor, RangeMeasure, ReadView } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
-import { WIRE_ERRORS } from "../errors.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { Job, JobRunner } from "../jobs.ts";
-import { Code, type ReplySink, type Token } from "../../rpc/rpc.ts";
+import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 import {
   CursorFeed,
   CursorWalk,
@@ -41,7 +41,7 @@ export function rangeStreamBytes(request: RangeRequest): number {
 
 /** One stream and where it goes. */
 export interface RangeStreamOptions {
-  readonly token: Token;
+  readonly callId: CallId;
   /** With bytes of its own. */
   readonly request: RangeRequest;
   readonly store: KvStore;
@@ -108,8 +108,8 @@ export class RangeStream implements Job {
 
   /** Makes the next chunk, in its turn. */
   start(): void {
-    const { jobs, sink, token } = this.#options;
-    jobs.add(this, sink.remoteAddress(token));
+    const { jobs, sink, callId } = this.#options;
+    jobs.add(this, sink.remoteAddress(callId));
   }
 
   /** The reader has taken the last chunk. */
@@ -119,7 +119,7 @@ export class RangeStream implements Job {
       this.start();
       return;
     }
-    this.#options.sink.finish(this.#options.token, Code.ok, "");
+    this.#options.sink.finish(this.#options.callId, Code.ok, "");
     this.#end();
   }
 
@@ -204,7 +204,7 @@ export class RangeStream implements Job {
   }
 
   #sendChunk(): void {
-    const { token, sink, store, reader, clock, memory, keptEntries } = this.#options;
+    const { callId, sink, store, reader, clock, memory, keptEntries } = this.#options;
     const { on, keepLease } = this.#keysOnly;
     const chunk = this.#chunk;
     const tail = chunk.isLast ? this.#tail() : NO_BYTES;
@@ -230,7 +230,7 @@ export class RangeStream implements Job {
     this.#hasScouted = false;
     this.#adaptChunk(chunk.framedBytes);
     const unread = memory.untilRead(source, () => this.#end());
-    sink.sendFrom(token, head.length + bodyBytes, unread);
+    sink.sendFrom(callId, head.length + bodyBytes, unread);
   }
 
   /** Header, more and count: on the last message only. */
@@ -253,8 +253,8 @@ export class RangeStream implements Job {
   }
 
   #fail(): boolean {
-    const { sink, token } = this.#options;
-    sink.finish(token, WIRE_ERRORS.compacted.code, WIRE_ERRORS.compacted.message);
+    const { sink, callId } = this.#options;
+    sink.finish(callId, WIRE_ERRORS.compacted.code, WIRE_ERRORS.compacted.message);
     this.#end();
     return true;
   }

@@ -1,7 +1,7 @@
 import { rangeEndSize, writeRangeEnd } from "../../state/kv/range/range-reader.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
-import { type WireError, WIRE_ERRORS } from "../errors.ts";
+import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import { Code } from "../../rpc/rpc.ts";
 
 /** The largest message that etcd sends (its MaxSendMsgSize); a gRPC prefix has 32 bits. */

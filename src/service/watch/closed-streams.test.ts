@@ -16,7 +16,7 @@ import type { ReplySink } from "../../rpc/rpc.ts";
 import { StreamCalls } from "../streams.ts";
 import { WATCHER_MEMORY_MAX_BYTES, WatchService } from "./watch-service.ts";
 
-const TOKEN = 1;
+const CALL_ID = 1;
 const WATCH_ID = 7n;
 
 /** Jobs whose turn never comes, as if thousands of others were before them. */
@@ -47,11 +47,11 @@ function newRig() {
   });
   const ask = (requestUnion: WatchRequest["requestUnion"]): void => {
     const bytes = encodeWatchRequestToBytes({ requestUnion });
-    watch.message(TOKEN, bytes, 0, bytes.length);
+    watch.message(CALL_ID, bytes, 0, bytes.length);
   };
   const range = { key: Buffer.from("k"), rangeEnd: Buffer.from("l") };
   const value = { ...createWatchCreateRequest(), ...range, fragment: true, watchId: WATCH_ID };
-  watch.open(TOKEN);
+  watch.open(CALL_ID);
   ask({ case: "createRequest", value });
   store.begin();
   for (let i = 0; i < 20; i += 1) {
@@ -66,7 +66,7 @@ function newRig() {
 
 test("a stream that is closed leaves no job behind", () => {
   const { watch, jobs } = newRig();
-  watch.cancel(TOKEN);
+  watch.cancel(CALL_ID);
   assert.equal(jobs.waiting.size, 0);
 });
 
@@ -81,6 +81,6 @@ test("answers for which there is no room make one job, however many they are", (
   watch.memoryBytes = WATCHER_MEMORY_MAX_BYTES;
   for (let i = 0; i < 10; i += 1) ask({ case: "createRequest", value: createWatchCreateRequest() });
   assert.equal(jobs.waiting.size, 2);
-  watch.cancel(TOKEN);
+  watch.cancel(CALL_ID);
   assert.equal(jobs.waiting.size, 0);
 });

@@ -1,7 +1,6 @@
 import type { EventScan } from "../../state/mvcc/watch/event-scan.ts";
 import { type ByteSource, Code } from "../../rpc/rpc.ts";
 
-/** Options of `EventSource`. */
 export interface EventSourceOptions {
   /** What comes before the events. */
   readonly head: Uint8Array;

@@ -56,7 +56,7 @@ export class LargeDelivery implements Job {
   #nextBytes = 0;
   /** True while it is a job: `step` will be called. */
   #isRunning = false;
-  /** A message is under way. */
+  /** A message is in flight. */
   #isSending = false;
   #isStopped = false;
 

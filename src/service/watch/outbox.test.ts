@@ -39,10 +39,10 @@ test("each watcher gets its events under its id, in order, whatever is sent toge
   const sent: string[] = [];
   const batches: number[] = [];
   const sink = {
-    send: (token: number, bytes: Uint8Array, start: number, end: number) => {
+    send: (callId: number, bytes: Uint8Array, start: number, end: number) => {
       const { watchId, events, header: head } = decodeWatchResponse(bytes, start, end);
       const { modRevision, value } = events[0]!.kv!;
-      sent.push([token, watchId, head!.revision, modRevision, value.length].join(" "));
+      sent.push([callId, watchId, head!.revision, modRevision, value.length].join(" "));
       return true;
     },
   } as unknown as ReplySink;
@@ -50,7 +50,7 @@ test("each watcher gets its events under its id, in order, whatever is sent toge
     batches.push(sent.length);
     return sink;
   }, new WatchResponses(header));
-  const owners = [1, 2].map((token) => ({ token, noRoom: () => assert.fail() }));
+  const owners = [1, 2].map((callId) => ({ callId, noCapacity: () => assert.fail() }));
   const wanted: string[] = [];
   for (const [revision, valueBytes] of [
     [5, 10],
@@ -62,7 +62,7 @@ test("each watcher gets its events under its id, in order, whatever is sent toge
       const body = bodyOf(revision, valueBytes);
       for (const id of IDS) {
         outbox.events(owner, revision, watchIdOf(id), body);
-        wanted.push([owner.token, id, revision, revision, valueBytes].join(" "));
+        wanted.push([owner.callId, id, revision, revision, valueBytes].join(" "));
       }
     }
   }
@@ -76,7 +76,7 @@ test("a stream without room is told so", () => {
   let refusals = 0;
   const sink = { sendFramed: () => false } as unknown as ReplySink;
   const outbox = new Outbox(() => sink, new WatchResponses(header));
-  const owner = { token: 1, noRoom: () => (refusals += 1) };
+  const owner = { callId: 1, noCapacity: () => (refusals += 1) };
   outbox.events(owner, 5, watchIdOf(1n), bodyOf(5, 10));
   assert.equal(refusals, 0);
   outbox.flush();

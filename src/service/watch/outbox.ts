@@ -1,6 +1,6 @@
 import { ByteWriter, varintSize } from "../../base/byte-writer.ts";
-import { prefixBytes, writePrefix } from "../../wire/grpc/message-reader.ts";
-import { type ReplySink, sendEach, type Token } from "../../rpc/rpc.ts";
+import { PREFIX_BYTES, writePrefix } from "../../wire/grpc/message-reader.ts";
+import { type ReplySink, sendEach, type CallId } from "../../rpc/rpc.ts";
 import type { WatchId, WatchResponses } from "./responses.ts";
 
 /**
@@ -13,9 +13,9 @@ const nothing: Uint8Array = new Uint8Array(0);
 
 /** The stream whose messages are gathered. */
 export interface OutboxOwner {
-  readonly token: Token;
+  readonly callId: CallId;
   /** The reader does not keep up: send no more for now. */
-  noRoom(): void;
+  noCapacity(): void;
 }
 
 /**
@@ -58,10 +58,10 @@ export class Outbox {
       writeId(batch.bytes, start + this.#idAt, id.low);
       return;
     }
-    batch.reserve(prefixBytes);
-    batch.length = start + prefixBytes;
-    this.#idAt = prefixBytes + this.#responses.events(batch, revision, id, body);
-    writePrefix(batch.bytes, 0, batch.length - start - prefixBytes, start);
+    batch.reserve(PREFIX_BYTES);
+    batch.length = start + PREFIX_BYTES;
+    this.#idAt = PREFIX_BYTES + this.#responses.events(batch, revision, id, body);
+    writePrefix(batch.bytes, 0, batch.length - start - PREFIX_BYTES, start);
     this.#idBytes = idBytes;
     this.#last = batch.bytes.subarray(start, batch.length);
     this.#lastBody = body;
@@ -74,16 +74,16 @@ export class Outbox {
     if (owner === null) return;
     this.#owner = null;
     this.#last = this.#lastBody = nothing;
-    const { token } = owner;
+    const { callId } = owner;
     const { bytes, length } = this.#batch;
     const messages = this.#messages;
     this.#messages = 0;
     this.#batch.reset();
     const sink = this.#sink();
-    const hasRoom =
-      sink.sendFramed?.(token, bytes, 0, length, messages) ??
-      sendEach(sink, token, bytes.subarray(0, length));
-    if (!hasRoom) owner.noRoom();
+    const hasCapacity =
+      sink.sendFramed?.(callId, bytes, 0, length, messages) ??
+      sendEach(sink, callId, bytes.subarray(0, length));
+    if (!hasCapacity) owner.noCapacity();
   }
 }
 

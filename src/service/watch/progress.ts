@@ -45,10 +45,10 @@ export class WatchProgress {
    */
   asked(stream: WatchStream): void {
     // The reader does not keep up: answers that it does not read could pile up without limit.
-    if (!stream.hasRoom) return;
+    if (!stream.hasCapacity) return;
     const { hub } = this.#options;
     this.#whenTold(() => {
-      if (stream.isClosed || !stream.hasRoom || !stream.isCaughtUp(hub.position)) return;
+      if (stream.isClosed || !stream.hasCapacity || !stream.isCaughtUp(hub.position)) return;
       stream.sendProgress(hub.position, null);
     });
   }
@@ -152,7 +152,7 @@ export class ProgressTimer implements Job {
       const watcher = next.value;
       if (!watcher.progressNotify) continue;
       const { position } = hub;
-      const isDue = watcher.isQuiet && watcher.state === "live" && stream.hasRoom;
+      const isDue = watcher.isQuiet && watcher.state === "live" && stream.hasCapacity;
       watcher.isQuiet = true;
       if (isDue && watcher.startRevision <= position) stream.sendProgress(position, watcher);
     }

@@ -4,7 +4,7 @@ import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { JobRunner } from "../jobs.ts";
-import type { ReplySink, Token } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { StreamMethod, StreamReplies } from "../streams.ts";
 import { Outbox } from "./outbox.ts";
 import { type ProgressTimer, WatchProgress } from "./progress.ts";
@@ -19,7 +19,6 @@ const WATCHER_BYTES = 700;
 /** Memory of all watchers: some 700,000 of them. etcd has no limit. */
 export const WATCHER_MEMORY_MAX_BYTES = 512 * 1024 * 1024;
 
-/** Options of `WatchService`. */
 export interface WatchServiceOptions {
   readonly clock: Clock;
   readonly random: Random;
@@ -44,8 +43,8 @@ export class WatchService implements StreamMethod {
   readonly #driver: WatchDriver;
   readonly #progress: WatchProgress;
   readonly #context: WatchStreamContext;
-  readonly #streams = new Map<Token, WatchStream>();
-  readonly #timers = new Map<Token, ProgressTimer>();
+  readonly #streams = new Map<CallId, WatchStream>();
+  readonly #timers = new Map<CallId, ProgressTimer>();
 
   constructor(options: WatchServiceOptions) {
     this.#options = options;
@@ -74,7 +73,7 @@ export class WatchService implements StreamMethod {
       giveMemory: (rangeBytes) => {
         this.memoryBytes -= WATCHER_BYTES + rangeBytes;
       },
-      onEnd: (token) => this.cancel(token),
+      onEnd: (callId) => this.cancel(callId),
       onEvents: (count) => {
         this.eventsSent += count;
       },
@@ -91,34 +90,34 @@ export class WatchService implements StreamMethod {
     this.hub.published(this.#options.clock.monotonicMs());
   }
 
-  open(token: Token): void {
-    const stream = new WatchStream(this.#context, token);
-    this.#streams.set(token, stream);
-    this.#timers.set(token, this.#progress.timer(stream));
+  open(callId: CallId): void {
+    const stream = new WatchStream(this.#context, callId);
+    this.#streams.set(callId, stream);
+    this.#timers.set(callId, this.#progress.timer(stream));
   }
 
-  message(token: Token, bytes: Uint8Array, start: number, end: number): void {
-    const stream = this.#streams.get(token);
+  message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const stream = this.#streams.get(callId);
     if (stream === undefined) return;
     if (stream.message(bytes, start, end) === "progress") this.#progress.asked(stream);
-    if (stream.wantsProgress) this.#timers.get(token)!.start();
+    if (stream.wantsProgress) this.#timers.get(callId)!.start();
   }
 
   /** A watch goes on without further requests. */
   halfClose(): void {}
 
-  writable(token: Token): void {
-    this.#streams.get(token)?.writable();
+  writable(callId: CallId): void {
+    this.#streams.get(callId)?.writable();
   }
 
   /** The call is dead. */
-  cancel(token: Token): void {
-    const stream = this.#streams.get(token);
+  cancel(callId: CallId): void {
+    const stream = this.#streams.get(callId);
     if (stream === undefined) return;
     stream.close();
-    this.#streams.delete(token);
-    this.#timers.get(token)?.stop();
-    this.#timers.delete(token);
+    this.#streams.delete(callId);
+    this.#timers.get(callId)?.stop();
+    this.#timers.delete(callId);
   }
 
   /** Stops sending events. */

@@ -4,7 +4,7 @@ import type { Delivery, Watcher, WatchOwner, WatchSpec } from "../../state/mvcc/
 import type { Clock } from "../../platform/clock.ts";
 import { decodeWatchRequest, type WatchCreateRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { Job, JobRunner } from "../jobs.ts";
-import { Code, type ReplySink, type Token } from "../../rpc/rpc.ts";
+import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 import type { StreamReplies } from "../streams.ts";
 import { LargeDelivery } from "./large-delivery.ts";
 import type { Outbox, OutboxOwner } from "./outbox.ts";
@@ -38,13 +38,13 @@ export interface WatchStreamContext {
   readonly giveMemory: (rangeBytes: number) => void;
   readonly onEvents: (count: number) => void;
   /** The stream has ended its call. */
-  readonly onEnd: (token: Token) => void;
+  readonly onEnd: (callId: CallId) => void;
 }
 
 /** One Watch call: its watchers, its answers, and what waits for its reader. */
 export class WatchStream implements WatchOwner, OutboxOwner {
   liveWatchers = 0;
-  readonly token: Token;
+  readonly callId: CallId;
   readonly #context: WatchStreamContext;
   readonly #watchers = new Map<bigint, StreamWatcher>();
   /** Watchers that had events for which there was no room, the longest waiting first. */
@@ -54,7 +54,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   /** Watchers whose start revision did not exist yet. */
   readonly #future = new Set<StreamWatcher>();
   #nextId = 0n;
-  #hasRoom = true;
+  #hasCapacity = true;
   #large: LargeDelivery | null = null;
   /** Answers that wait until all fragments are sent: nothing comes between them (as in etcd). */
   #answers: Uint8Array[] = [];
@@ -63,9 +63,9 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   #isClosed = false;
   #wantsProgress = false;
 
-  constructor(context: WatchStreamContext, token: Token) {
+  constructor(context: WatchStreamContext, callId: CallId) {
     this.#context = context;
-    this.token = token;
+    this.callId = callId;
   }
 
   /** True when one of its watchers asked for progress reports. */
@@ -78,8 +78,8 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   }
 
   /** False while the reader has to catch up. */
-  get hasRoom(): boolean {
-    return this.#hasRoom;
+  get hasCapacity(): boolean {
+    return this.#hasCapacity;
   }
 
   get watchers(): Iterable<StreamWatcher> {
@@ -122,7 +122,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
 
   deliver(watcher: Watcher, delivery: Delivery): boolean {
     if (this.#isClosed) return true;
-    if (!this.#hasRoom) {
+    if (!this.#hasCapacity) {
       this.#parked.set(watcher as StreamWatcher, missedEvents(delivery));
       return false;
     }
@@ -130,7 +130,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     return true;
   }
 
-  noRoom(): void {
+  noCapacity(): void {
     this.#fillUp();
   }
 
@@ -146,7 +146,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
       this.#large.writable();
       return;
     }
-    this.#makeRoom();
+    this.#ensureCapacity();
   }
 
   /** The call is over: nothing more is sent. Idempotent. */
@@ -166,8 +166,8 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   /** Ends the call. */
   fail(code: Code, message: string): void {
     if (this.#isClosed) return;
-    this.#context.streams.finish(this.token, code, message);
-    this.#context.onEnd(this.token);
+    this.#context.streams.finish(this.callId, code, message);
+    this.#context.onEnd(this.callId);
   }
 
   *#forgetting(): Iterator<Watcher> {
@@ -244,8 +244,8 @@ export class WatchStream implements WatchOwner, OutboxOwner {
         responses.head(revision, watcher, isFragment);
         return responses.out.bytes.slice(0, responses.out.length);
       },
-      send: (totalBytes, source) => sink().sendFrom(this.token, totalBytes, source),
-      run: (job) => jobs.add(job, sink().remoteAddress(this.token)),
+      send: (totalBytes, source) => sink().sendFrom(this.callId, totalBytes, source),
+      run: (job) => jobs.add(job, sink().remoteAddress(this.callId)),
       drop: (job) => jobs.drop(job),
       onEnd: () => this.#largeEnded(),
       onLost: () => this.fail(Code.unavailable, "skein: history was compacted, watch again"),
@@ -256,7 +256,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   #largeEnded(): void {
     this.#large = null;
     const answers = this.#takeAnswers();
-    this.#makeRoom();
+    this.#ensureCapacity();
     for (const bytes of answers) this.#send(bytes, bytes.length);
   }
 
@@ -294,21 +294,21 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   #send(bytes: Uint8Array, length: number): void {
     // Events that were gathered before have to be sent first.
     this.#context.outbox.flush();
-    if (!this.#context.sink().send(this.token, bytes, 0, length)) this.#fillUp();
+    if (!this.#context.sink().send(this.callId, bytes, 0, length)) this.#fillUp();
   }
 
   #fillUp(): void {
-    if (!this.#hasRoom) return;
-    this.#hasRoom = false;
+    if (!this.#hasCapacity) return;
+    this.#hasCapacity = false;
     // A client that does not read its answers may not send more requests.
-    this.#context.sink().holdInput?.(this.token, true);
+    this.#context.sink().holdInput?.(this.callId, true);
   }
 
-  #makeRoom(): void {
-    if (this.#hasRoom) return;
-    this.#hasRoom = true;
+  #ensureCapacity(): void {
+    if (this.#hasCapacity) return;
+    this.#hasCapacity = true;
     const { sink, hub } = this.#context;
-    sink().holdInput?.(this.token, false);
+    sink().holdInput?.(this.callId, false);
     if (this.#parked.size === 0 || this.#isResuming) return;
     this.#isResuming = true;
     hub.resumeAll(this.#resuming());
@@ -317,7 +317,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   /** The parked watchers for which there is room; the others would only be refused again. */
   *#resuming(): Iterator<Watcher> {
     for (const [watcher, missed] of this.#parked) {
-      if (!this.#hasRoom) break;
+      if (!this.#hasCapacity) break;
       this.#parked.delete(watcher);
       if (missed !== null) this.#tellMissed(watcher, missed);
       yield watcher;

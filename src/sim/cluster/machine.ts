@@ -13,7 +13,6 @@ export type Outside = Pick<Platform, "clock" | "disk" | "network" | "random">;
 /** A program. It starts with what is on its disk, and runs until it is crashed. */
 export type SimProcess<P> = (outside: Outside) => P;
 
-/** Options of `Machine`. */
 export interface MachineOptions<P> {
   readonly name: string;
   readonly clock: VirtualClock;

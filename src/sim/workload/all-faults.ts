@@ -16,18 +16,18 @@ import {
   tatters,
   type Fault,
 } from "./nemeses.ts";
-import { shortReigns } from "./short-terms.ts";
+import { shortTerms } from "./short-terms.ts";
 import { type Draw, mix } from "./timeline.ts";
 
 /**
- * Draws any of the faults, all equally often, except for `shortReigns`, which comes twice as often.
+ * Draws any of the faults, all equally often, except for `shortTerms`, which comes twice as often.
  */
 export function allFaults<P>(): Draw<Fault<P>> {
   const draws: readonly Draw<Fault<P>>[] = [
     ...[crash<P>("kill"), crash<P>("power"), blackout<P>(), stall<P>(), skew<P>()],
     ...[isolate<P>(), partition<P>(), oneWay<P>(), bridge<P>(), tatters<P>()],
     ...[slowDisk<P>(), slowLink<P>(), loss<P>(), duplication<P>(), reorder<P>()],
-    ...[hangingDisk<P>(), shortReigns<P>(), shortReigns<P>()],
+    ...[hangingDisk<P>(), shortTerms<P>(), shortTerms<P>()],
   ];
   return mix(...draws.map((draw) => [1, draw] as const));
 }

@@ -6,7 +6,7 @@ import type { Draw } from "./timeline.ts";
 /** How often to look for a new leader, ms: mostly before its first messages arrive. */
 const LOOK_MS = 2;
 /** A leader leads for this long at most, ms. */
-const REIGN_MS_MAX = 150;
+const TERM_MS_MAX = 150;
 /**
  * How much faster clocks run, and how much slower one disk is. So leaders change while it writes.
  */
@@ -24,7 +24,7 @@ const FRANTIC_CHANCE = 0.3;
  * leads. So logs end with entries that few members have, and members that wrote such entries lead
  * again.
  */
-export function shortReigns<P>(): Draw<Fault<P>> {
+export function shortTerms<P>(): Draw<Fault<P>> {
   return fault("short reigns", (arena, prng) => {
     const turmoil = new Turmoil(arena, prng);
     return () => turmoil.end();
@@ -65,15 +65,15 @@ class Turmoil<P> {
     if (this.#isOver) return;
     const leader = this.#arena.leader();
     const isNew = leader !== null && leader !== this.#fallen;
-    this.#arena.clock.startTimer(isNew ? this.#reignMs() : LOOK_MS, () => {
+    this.#arena.clock.startTimer(isNew ? this.#termMs() : LOOK_MS, () => {
       if (isNew && !this.#isOver) this.#overthrow(leader);
       this.#look();
     });
   }
 
   /** Half of the leaders last no time at all: their log only gets its first entry. */
-  #reignMs(): number {
-    return this.#prng.chance(0.5) ? 0 : this.#prng.float() ** 2 * REIGN_MS_MAX;
+  #termMs(): number {
+    return this.#prng.chance(0.5) ? 0 : this.#prng.float() ** 2 * TERM_MS_MAX;
   }
 
   #overthrow(leader: Victim<P>): void {

@@ -15,7 +15,6 @@ const FIRST_FREE_PORT = 49_152;
 /** Host names that stand for the caller's own host. */
 const LOCAL: ReadonlySet<string> = new Set(["", "localhost", "127.0.0.1", "0.0.0.0", "::", "::1"]);
 
-/** Options of `VirtualSwitch`. */
 export interface VirtualSwitchOptions {
   readonly clock: Clock;
   readonly seed: number;

@@ -47,7 +47,7 @@ type Parcel = { readonly atMs: number; readonly bytes: Uint8Array | null };
 export type Closing = string | null | "silent";
 
 /** Fills bytes that a receiver was given, once its call is over. */
-const scrub = 0xdb;
+const SCRUB = 0xdb;
 
 /**
  * One end of a connection. Bytes arrive in order, but perhaps in other pieces. They wait while the
@@ -234,7 +234,7 @@ export class VirtualSocket implements ByteSocket {
   #lend(bytes: Uint8Array): void {
     const lent = this.#link.snippets.copy(bytes, 0, bytes.length);
     this.#handler!.onData(lent);
-    lent.fill(scrub);
+    lent.fill(SCRUB);
   }
 
   /** To be called when the other end has received some of the bytes that this end has written. */

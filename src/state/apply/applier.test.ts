@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
-import { Accounts } from "../auth/auth-store.ts";
+import { AuthStore } from "../auth/auth-store.ts";
 import { newSpan } from "../../base/span.ts";
 import { Alarms } from "../membership/alarms.ts";
 import { Membership } from "../membership/membership.ts";
@@ -79,7 +79,7 @@ function newMachine(quotaBytes = NO_QUOTA, clock: Clock = new VirtualClock()): M
     committer: new Committer(backend),
     membership,
     alarms: new Alarms(),
-    accounts: new Accounts(backend),
+    authStore: new AuthStore(backend),
     lessor,
     results,
     events,

@@ -1,4 +1,4 @@
-import type { Accounts } from "../auth/auth-store.ts";
+import type { AuthStore } from "../auth/auth-store.ts";
 import { ChunkWriter } from "../../base/chunk-writer.ts";
 import { newSpan } from "../../base/span.ts";
 import { AlarmType, type Alarms } from "../membership/alarms.ts";
@@ -38,7 +38,7 @@ import { Comparer } from "../kv/txn/compare.ts";
 import { Executor, hasSeveralOperations, readsFirst } from "../kv/txn/execute.ts";
 import { type LongTxnEntry, readLongTxnEntry } from "../kv/txn/long-entry.ts";
 import { LongTxn } from "../kv/txn/long-txn.ts";
-import { surveyTxn } from "../kv/txn/prescan.ts";
+import { prescanTxn } from "../kv/txn/prescan.ts";
 import { PlanChecker, planTxn } from "../kv/txn/plan.ts";
 import { chunksOf, NO_CHUNKS } from "../kv/txn/result.ts";
 import { RangeReader } from "../kv/range/range-reader.ts";
@@ -59,7 +59,6 @@ const WITHOUT_EFFECT: ReadonlySet<string> = new Set([
   "downgradeVersionTest",
 ]);
 
-/** Options of `Applier`. */
 export interface ApplierOptions {
   /** Gets the results, for calls that wait on this member. */
   readonly memberId: bigint;
@@ -71,7 +70,7 @@ export interface ApplierOptions {
   readonly membership: Membership;
   readonly alarms: Alarms;
   readonly lessor: Lessor;
-  readonly accounts: Accounts;
+  readonly authStore: AuthStore;
   readonly results: ApplyResults;
   readonly events: ApplyEvents;
   readonly quota: Quota;
@@ -233,13 +232,13 @@ export class Applier implements StateMachine {
       this.#fail(requestId, error);
       return;
     }
-    const hasRoom = quota.hasRoom(cost);
+    const hasCapacity = quota.hasCapacity(cost);
     this.#store.begin();
     const prevKv = this.#executor.put(request, true);
     if (readsFirst(request)) this.#store.counts.txns += 1;
     this.#hasReadValue = prevKv !== null || request.ignoreValue || request.ignoreLease;
     const revision = this.#store.end();
-    if (hasRoom) this.#results.put(requestId, revision, prevKv);
+    if (hasCapacity) this.#results.put(requestId, revision, prevKv);
     else this.#overQuota(requestId);
   }
 
@@ -266,13 +265,13 @@ export class Applier implements StateMachine {
       this.#fail(requestId, error);
       return;
     }
-    const hasRoom = this.#options.quota.hasRoom(cost);
+    const hasCapacity = this.#options.quota.hasCapacity(cost);
     store.begin();
     const run = this.#executor.newRun(this.#results.wants(requestId));
     const result = yield* this.#executor.runInSteps(plan, run);
     const revision = store.end();
     if (hasSeveralOperations(plan)) store.counts.txns += 1;
-    if (!hasRoom) this.#overQuota(requestId);
+    if (!hasCapacity) this.#overQuota(requestId);
     else if (typeof result === "string") this.#fail(requestId, result);
     else this.#results.txn(requestId, revision, result);
   }
@@ -280,7 +279,7 @@ export class Applier implements StateMachine {
   *#applyLongTxn(data: Uint8Array, { rest, start, end }: LongTxnEntry): Steps<void> {
     const requestId = ownId(this.#options.memberId, rest.header?.id ?? rest.id);
     this.#times?.begin("txn", requestId);
-    const cost = yield* surveyTxn(data, start, end);
+    const cost = yield* prescanTxn(data, start, end);
     const refused = refusedByAlarm(this.#options.alarms, "txn", cost);
     if (refused !== null) this.#fail(requestId, refused);
     else yield* this.#applyTxn(requestId, new LongTxn(data, start, end), cost);
@@ -299,10 +298,10 @@ export class Applier implements StateMachine {
   }
 
   #applyGrant(requestId: number, request: LeaseGrantRequest, cost: number): void {
-    const hasRoom = this.#options.quota.hasRoom(cost);
+    const hasCapacity = this.#options.quota.hasCapacity(cost);
     const granted = this.#leases.grant(request);
     if (typeof granted === "string") this.#fail(requestId, granted);
-    else if (!hasRoom) this.#overQuota(requestId);
+    else if (!hasCapacity) this.#overQuota(requestId);
     else this.#results.leaseGranted(requestId, this.#store.currentRevision, granted);
   }
 
@@ -343,7 +342,7 @@ export class Applier implements StateMachine {
   }
 
   #applyAuth(entry: Entry, requestId: number, request: AuthRequest): void {
-    const error = applyAuth(this.#options.accounts, entry.index, request);
+    const error = applyAuth(this.#options.authStore, entry.index, request);
     if (error === null) this.#results.done(requestId);
     else this.#fail(requestId, error);
   }

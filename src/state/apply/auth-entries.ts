@@ -1,4 +1,4 @@
-import type { Accounts } from "../auth/auth-store.ts";
+import type { AuthStore } from "../auth/auth-store.ts";
 import type { AuthError } from "../auth/errors.ts";
 import type { InternalRaftRequest } from "../../proto/gen/etcdserverpb.ts";
 import { fromBase64 } from "../../proto/json/base64.ts";
@@ -21,32 +21,32 @@ export function isAuthRequest(request: Request): request is AuthRequest {
  * password to be hashed. The member has to stop then; etcd can go on from its directory.
  */
 export function applyAuth(
-  accounts: Accounts,
+  authStore: AuthStore,
   index: number,
   request: AuthRequest,
 ): AuthError | null {
   const { case: kind, value } = request;
   switch (kind) {
     case "authUserAdd":
-      return accounts.addUser(value.name, () => hashIn(index, value), value.options);
+      return authStore.addUser(value.name, () => hashIn(index, value), value.options);
     case "authUserChangePassword":
-      return accounts.changePassword(value.name, () => hashIn(index, value));
+      return authStore.changePassword(value.name, () => hashIn(index, value));
     case "authUserDelete":
-      return accounts.deleteUser(value.name);
+      return authStore.deleteUser(value.name);
     case "authUserGrantRole":
-      return accounts.grantRole(value.user, value.role);
+      return authStore.grantRole(value.user, value.role);
     case "authUserRevokeRole":
-      return accounts.revokeRole(value.name, value.role);
+      return authStore.revokeRole(value.name, value.role);
     case "authRoleAdd":
-      return accounts.addRole(value.name);
+      return authStore.addRole(value.name);
     case "authRoleDelete":
-      return accounts.deleteRole(value.role);
+      return authStore.deleteRole(value.role);
     case "authRoleGrantPermission":
-      return accounts.grantPermission(value.name, value.perm);
+      return authStore.grantPermission(value.name, value.perm);
     case "authRoleRevokePermission":
-      return accounts.revokePermission(value.role, value);
+      return authStore.revokePermission(value.role, value);
     case "authEnable":
-      return accounts.checkEnable() ?? refuseEnabling(index);
+      return authStore.checkEnable() ?? refuseEnabling(index);
     // Reads, and requests that do nothing while authentication is off.
     case "authStatus":
     case "authUserGet":

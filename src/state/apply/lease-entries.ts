@@ -13,7 +13,6 @@ import type { Steps } from "../kv/steps.ts";
 /** Keys that one step deletes: a deletion costs several times what a look at a key does. */
 const STEP_DELETIONS = 100;
 
-/** Options of `LeaseEntries`. */
 export interface LeaseEntriesOptions {
   readonly clock: Clock;
   readonly store: KvStore;

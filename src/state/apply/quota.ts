@@ -5,7 +5,7 @@ export interface SizedBackend {
 }
 
 /** How much room is left on the disk. */
-export interface DiskRoom {
+export interface DiskSpace {
   readonly freeBytes: number;
   readonly isShort: boolean;
 }
@@ -18,18 +18,18 @@ export interface DiskRoom {
  */
 export class Quota {
   readonly #backend: SizedBackend;
-  readonly disk: DiskRoom;
+  readonly disk: DiskSpace;
   /** The quota in bytes, where 0 is replaced by the default; negative is no quota. */
   readonly configuredBytes: number;
 
-  constructor(backend: SizedBackend, configuredBytes: number, disk: DiskRoom) {
+  constructor(backend: SizedBackend, configuredBytes: number, disk: DiskSpace) {
     this.#backend = backend;
     this.disk = disk;
     this.configuredBytes = configuredBytes;
   }
 
   /** True when this member has room for a request of this estimated cost (see gate.ts). */
-  hasRoom(costBytes: number): boolean {
+  hasCapacity(costBytes: number): boolean {
     if (costBytes === 0) return true;
     if (this.disk.isShort) return false;
     const quotaBytes = this.configuredBytes;

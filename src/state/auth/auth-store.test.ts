@@ -4,7 +4,7 @@ import type { Permission } from "../../proto/gen/authpb.ts";
 import { bytesOf, textBytes } from "../../proto/testing/hex.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { readEntry } from "../../storage/schema/entry.ts";
-import { Accounts } from "./auth-store.ts";
+import { AuthStore } from "./auth-store.ts";
 
 const hash = (): Uint8Array => textBytes("$2a$10$xxx");
 
@@ -13,12 +13,12 @@ function permission(permType: number, key: string, rangeEnd: string): Permission
 }
 
 /** The user alice, who holds the role r1, at revision 4. */
-function withAlice(backend = openMemoryBackend()): Accounts {
-  const accounts = new Accounts(backend);
-  accounts.addUser("alice", hash);
-  accounts.addRole("r1");
-  accounts.grantRole("alice", "r1");
-  return accounts;
+function withAlice(backend = openMemoryBackend()): AuthStore {
+  const authStore = new AuthStore(backend);
+  authStore.addUser("alice", hash);
+  authStore.addRole("r1");
+  authStore.grantRole("alice", "r1");
+  return authStore;
 }
 
 test("users, roles and their revision are stored in etcd's bytes", () => {
@@ -34,53 +34,53 @@ test("users, roles and their revision are stored in etcd's bytes", () => {
 });
 
 test("what fails, or grants a role again, leaves the revision alone", () => {
-  const accounts = withAlice();
+  const authStore = withAlice();
   for (const [found, expected] of [
-    [accounts.addUser("", hash), "userEmpty"],
-    [accounts.addUser("alice", hash), "userExists"],
-    [accounts.changePassword("bob", hash), "userNotFound"],
-    [accounts.deleteUser("bob"), "userNotFound"],
-    [accounts.grantRole("alice", "r2"), "roleNotFound"],
-    [accounts.grantRole("alice", "r1"), null],
-    [accounts.revokeRole("alice", "r2"), "roleNotGranted"],
-    [accounts.addRole(""), "roleEmpty"],
-    [accounts.addRole("é".repeat(16_385)), "nameTooLong"],
-    [accounts.addUser("u".repeat(32_769), hash), "nameTooLong"],
-    [accounts.addRole("r1"), "roleExists"],
-    [accounts.deleteRole("root"), "roleNotFound"],
-    [accounts.grantPermission("r2", undefined), "permissionNotGiven"],
-    [accounts.grantPermission("r2", permission(0, "a", "a")), "invalidAuthManagement"],
-    [accounts.grantPermission("r1", permission(0, "", "\0")), "invalidAuthManagement"],
-    [accounts.revokePermission("r1", permission(0, "a", "")), "permissionNotGranted"],
+    [authStore.addUser("", hash), "userEmpty"],
+    [authStore.addUser("alice", hash), "userExists"],
+    [authStore.changePassword("bob", hash), "userNotFound"],
+    [authStore.deleteUser("bob"), "userNotFound"],
+    [authStore.grantRole("alice", "r2"), "roleNotFound"],
+    [authStore.grantRole("alice", "r1"), null],
+    [authStore.revokeRole("alice", "r2"), "roleNotGranted"],
+    [authStore.addRole(""), "roleEmpty"],
+    [authStore.addRole("é".repeat(16_385)), "nameTooLong"],
+    [authStore.addUser("u".repeat(32_769), hash), "nameTooLong"],
+    [authStore.addRole("r1"), "roleExists"],
+    [authStore.deleteRole("root"), "roleNotFound"],
+    [authStore.grantPermission("r2", undefined), "permissionNotGiven"],
+    [authStore.grantPermission("r2", permission(0, "a", "a")), "invalidAuthManagement"],
+    [authStore.grantPermission("r1", permission(0, "", "\0")), "invalidAuthManagement"],
+    [authStore.revokePermission("r1", permission(0, "a", "")), "permissionNotGranted"],
   ]) {
     assert.equal(found, expected);
   }
-  assert.equal(accounts.revision, 4);
+  assert.equal(authStore.revision, 4);
 });
 
 test("a user's roles are in bytewise order, and a deleted one is taken away in one change", () => {
-  const accounts = withAlice();
+  const authStore = withAlice();
   for (const role of ["\u{1f511}", "\uff21"]) {
-    accounts.addRole(role);
-    accounts.grantRole("alice", role);
+    authStore.addRole(role);
+    authStore.grantRole("alice", role);
   }
-  accounts.deleteRole("r1");
-  assert.deepEqual([accounts.rolesOf("alice"), accounts.revision], [["\uff21", "\u{1f511}"], 9]);
+  authStore.deleteRole("r1");
+  assert.deepEqual([authStore.rolesOf("alice"), authStore.revision], [["\uff21", "\u{1f511}"], 9]);
 });
 
 test("a grant replaces only the first permission of its key; a revocation takes all copies", () => {
-  const accounts = withAlice();
+  const authStore = withAlice();
   const [single, range] = [permission(1, "a", ""), permission(0, "a", "c")];
   for (const each of [permission(0, "a", ""), range, range, single])
-    accounts.grantPermission("r1", each);
-  assert.deepEqual(accounts.permissionsOf("r1"), [single, range, range]);
-  accounts.revokePermission("r1", range);
-  assert.deepEqual(accounts.permissionsOf("r1"), [single]);
+    authStore.grantPermission("r1", each);
+  assert.deepEqual(authStore.permissionsOf("r1"), [single, range, range]);
+  authStore.revokePermission("r1", range);
+  assert.deepEqual(authStore.permissionsOf("r1"), [single]);
 });
 
 test("the role root shows a permission for everything, once it exists", () => {
-  const accounts = withAlice();
-  assert.equal(accounts.permissionsOf("root"), "roleNotFound");
-  accounts.addRole("root");
-  assert.deepEqual(accounts.permissionsOf("root"), [permission(2, "", "\0")]);
+  const authStore = withAlice();
+  assert.equal(authStore.permissionsOf("root"), "roleNotFound");
+  authStore.addRole("root");
+  assert.deepEqual(authStore.permissionsOf("root"), [permission(2, "", "\0")]);
 });

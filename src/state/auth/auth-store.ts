@@ -42,7 +42,7 @@ export type HashSource = () => Uint8Array | null;
  * database. A change goes into its open batch, raises the revision by one and returns null; one
  * that fails returns the reason and changes nothing. Damaged records throw SchemaError.
  */
-export class Accounts {
+export class AuthStore {
   readonly #backend: Backend;
 
   constructor(backend: Backend) {

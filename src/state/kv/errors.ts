@@ -1,7 +1,7 @@
 import type { AuthError } from "../auth/errors.ts";
 
 /**
- * Expected failures of a request, as values. Each is the name under which service/errors.ts holds
+ * Expected failures of a request, as values. Each is the name under which rpc/errors.ts holds
  * the gRPC code and etcd's exact text.
  */
 export type RequestError =

@@ -1,7 +1,7 @@
 import type { Disk, FileId } from "../../platform/disk.ts";
 import { PageFile } from "../bolt/pages/page-file.ts";
-import { loadSums, sumsPathOf } from "../bolt/checksums/load-checksums.ts";
-import { PageSums } from "../bolt/checksums/page-checksums.ts";
+import { loadChecksums, checksumsPathOf } from "../bolt/checksums/load-checksums.ts";
+import { PageChecksums } from "../bolt/checksums/page-checksums.ts";
 import type { OnProgress } from "./snapshot-file.ts";
 
 /** Cache size for a program that reads each page about once: more memory would gain nothing. */
@@ -13,9 +13,9 @@ const CACHE_BYTES = 8 * 1024 * 1024;
  */
 export class CountedPages extends PageFile {
   /** True when there are such checksums. */
-  readonly hasSums: boolean;
+  readonly hasChecksums: boolean;
   /** Why there are none although Skein wrote last; else null. */
-  readonly sumsProblem: string | null;
+  readonly checksumsProblem: string | null;
   readonly #onProgress: OnProgress;
   #pagesRead = 0;
 
@@ -23,15 +23,15 @@ export class CountedPages extends PageFile {
   constructor(disk: Disk, file: FileId, path: string, onProgress: OnProgress = () => {}) {
     super(disk, file, path, CACHE_BYTES);
     this.#onProgress = onProgress;
-    const sums = new PageSums();
-    const source = { disk, path: sumsPathOf(path), sums, isReadOnly: true };
-    const loaded = loadSums(source, { ...this.meta, mark: this.mark });
-    this.hasSums = loaded !== null && "file" in loaded;
+    const checksums = new PageChecksums();
+    const source = { disk, path: checksumsPathOf(path), checksums, isReadOnly: true };
+    const loaded = loadChecksums(source, { ...this.meta, mark: this.mark });
+    this.hasChecksums = loaded !== null && "file" in loaded;
     const isMissed = loaded !== null && "reason" in loaded && !loaded.isExpected;
-    this.sumsProblem = isMissed ? loaded.reason : null;
+    this.checksumsProblem = isMissed ? loaded.reason : null;
     if (loaded === null || "reason" in loaded) return;
     disk.closeSync(loaded.file);
-    this.verifyWith(sums);
+    this.verifyWith(checksums);
   }
 
   /** To be called before another pass through the file. */

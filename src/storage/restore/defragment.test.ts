@@ -8,15 +8,15 @@ import { buildDatabase, type Item } from "../testing/build-database.ts";
 import { BoltReader } from "../bolt/tree/reader.ts";
 import { CountedPages } from "./counted-pages.ts";
 import { DamagedDatabaseError, defragment } from "./defragment.ts";
-import { imageStatus, type ImageStatus } from "./snapshot-status.ts";
+import { readSnapshotStatus, type SnapshotStatus } from "./snapshot-status.ts";
 import { makeDatabase } from "./testing/make-database.ts";
 import { bytesOf, newRig, someChanges, writeFile } from "./testing/rig.ts";
 
 const DB = "/db";
 
-function statusOf(disk: Disk): ImageStatus {
+function statusOf(disk: Disk): SnapshotStatus {
   const file = disk.openSync(DB, {});
-  const status = imageStatus(new CountedPages(disk, file, DB));
+  const status = readSnapshotStatus(new CountedPages(disk, file, DB));
   disk.closeSync(file);
   return status;
 }

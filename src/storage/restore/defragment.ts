@@ -3,9 +3,9 @@ import type { Disk, FileId } from "../../platform/disk.ts";
 import { checkDatabase, type CheckReport } from "../bolt/pages/check.ts";
 import { NO_PAGE } from "../bolt/pages/format.ts";
 import { type Meta, writeMark, writeMeta } from "../bolt/pages/meta.ts";
-import { sumsPathOf } from "../bolt/checksums/load-checksums.ts";
-import { PageSums } from "../bolt/checksums/page-checksums.ts";
-import { encodeSumFile } from "../bolt/checksums/checksum-records.ts";
+import { checksumsPathOf } from "../bolt/checksums/load-checksums.ts";
+import { PageChecksums } from "../bolt/checksums/page-checksums.ts";
+import { encodeChecksumFile } from "../bolt/checksums/checksum-records.ts";
 import { DEFRAGMENTATION_PREFIX } from "../snap/names.ts";
 import { CountedPages } from "./counted-pages.ts";
 import { copyTree, PageOutput } from "./tree-copy.ts";
@@ -45,7 +45,7 @@ export function defragment(work: Defragmentation): Defragmented {
   const { disk, file, path } = work;
   const dir = parentOf(path);
   const temporary = `${dir}/${DEFRAGMENTATION_PREFIX}.offline`;
-  const sumsPath = sumsPathOf(path);
+  const checksumsPath = checksumsPathOf(path);
   const bytesBefore = disk.sizeSync(file);
   const original = pagesOf(work, "original");
   const { pairs } = requireSound(original);
@@ -55,8 +55,9 @@ export function defragment(work: Defragmentation): Defragmented {
   let meta: Meta;
   try {
     meta = writeCopy(pagesOf(work, "copying"), copy);
-    const sums = requireComplete(copy, pairs);
-    if (original.hasSums) writeMetaPage(copy, meta, writeSums(disk, sumsPath, meta, sums));
+    const checksums = requireComplete(copy, pairs);
+    if (original.hasChecksums)
+      writeMetaPage(copy, meta, writeChecksums(disk, checksumsPath, meta, checksums));
     // One sync for everything: nobody opens the file before it is renamed.
     disk.syncSync(target);
   } catch (error) {
@@ -67,10 +68,10 @@ export function defragment(work: Defragmentation): Defragmented {
   disk.closeSync(target);
   disk.renameSync(temporary, path);
   disk.syncDirSync(dir);
-  if (original.hasSums) {
+  if (original.hasChecksums) {
     // A crash before this leaves the old checksums, which a start knows to be stale.
-    disk.renameSync(`${sumsPath}.new`, sumsPath);
-    disk.syncDirSync(parentOf(sumsPath));
+    disk.renameSync(`${checksumsPath}.new`, checksumsPath);
+    disk.syncDirSync(parentOf(checksumsPath));
   }
   return { bytesBefore, bytesAfter: meta.endPage * meta.pageBytes };
 }
@@ -104,8 +105,8 @@ function writeMetaPage({ disk, file }: Defragmentation, meta: Meta, mark: number
 }
 
 /** Writes `<path>.new` durably; returns the mark for the meta page. */
-function writeSums(disk: Disk, path: string, meta: Meta, sums: PageSums): number {
-  const { bytes, mark } = encodeSumFile(meta, sums);
+function writeChecksums(disk: Disk, path: string, meta: Meta, checksums: PageChecksums): number {
+  const { bytes, mark } = encodeChecksumFile(meta, checksums);
   const file = disk.openSync(`${path}.new`, { write: true, create: true });
   try {
     disk.truncateSync(file, 0);
@@ -118,12 +119,12 @@ function writeSums(disk: Disk, path: string, meta: Meta, sums: PageSums): number
 }
 
 /** Checks that the copy is sound and has `pairs` pairs; returns the checksums of its pages. */
-function requireComplete(copy: Defragmentation, pairs: number): PageSums {
+function requireComplete(copy: Defragmentation, pairs: number): PageChecksums {
   const pages = pagesOf(copy, "copy");
-  const sums = new PageSums();
-  pages.verifyWith(sums);
+  const checksums = new PageChecksums();
+  pages.verifyWith(checksums);
   const found = requireSound(pages);
-  if (found.pairs === pairs && found.freePages === 0) return sums;
+  if (found.pairs === pairs && found.freePages === 0) return checksums;
   throw new DamagedDatabaseError(
     `the copy has ${found.pairs} pairs and ${found.freePages} free pages, ` +
       `the database ${pairs} pairs`,

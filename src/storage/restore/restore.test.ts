@@ -9,7 +9,7 @@ import { readConsistentIndex } from "../schema/consistent-index.ts";
 import { readMembers, readRemovedMembers } from "../schema/members.ts";
 import { SnapDirectory } from "../snap/snap-directory.ts";
 import { decodeMetadata, readWal, validSnapshots, walExists } from "../wal/wal.ts";
-import { ImageError } from "./snapshot-file.ts";
+import { SnapshotFileError } from "./snapshot-file.ts";
 import { lastMain } from "./last-revision.ts";
 import { removeRestored, restore, type Restore } from "./restore.ts";
 import { OLD_MEMBER } from "./testing/make-database.ts";
@@ -150,7 +150,10 @@ test("a snapshot that is not what its digest says, or has none, is refused in et
       work = { ...({} as Restore), disk, dataDir: "/data", walDir: WAL };
       restoreIn(disk, rig);
     };
-    assert.throws(attempt, (error) => error instanceof ImageError && message.test(error.message));
+    assert.throws(
+      attempt,
+      (error) => error instanceof SnapshotFileError && message.test(error.message),
+    );
     removeRestored(work!);
     assert.deepEqual(rig.disk.listSync("/data"), []);
   }

@@ -10,7 +10,7 @@ import type { Backend } from "../backend/backend.ts";
 import { type BoltBackend, openingBolt } from "../bolt/tree/bolt-backend.ts";
 import { checkDatabase } from "../bolt/pages/check.ts";
 import { REVISION_BYTES, writeRevisionKey } from "../bolt/pages/revision-key.ts";
-import { sumsPathOf } from "../bolt/checksums/load-checksums.ts";
+import { checksumsPathOf } from "../bolt/checksums/load-checksums.ts";
 import { writeConsistentIndex } from "../schema/consistent-index.ts";
 import { readEntry, writeEntry } from "../schema/entry.ts";
 import { clearMembers, type MemberRecord, writeMember } from "../schema/members.ts";
@@ -20,7 +20,7 @@ import { createWal, encodeMetadata, type Wal } from "../wal/wal.ts";
 import { BlockingDisk } from "./blocking-disk.ts";
 import { CountedPages } from "./counted-pages.ts";
 import { beginRestore, endRestore } from "./half-restored.ts";
-import { digestProblem, ImageError, imageShape, passImage } from "./snapshot-file.ts";
+import { digestProblem, SnapshotFileError, snapshotShape, scanSnapshot } from "./snapshot-file.ts";
 import { lastMain } from "./last-revision.ts";
 
 /** Term of the entries that a restore writes, as for any new cluster. */
@@ -71,7 +71,7 @@ export interface Restore {
  * alarms and the cluster's version are those of the snapshot, the members are new, and the log
  * begins with them. The snapshot is only read. All is durable when it returns. When it throws, what
  * it made may be incomplete: `removeRestored`.
- * @throws ImageError, BoltError, SchemaError, WalError, DiskError.
+ * @throws SnapshotFileError, BoltError, SchemaError, WalError, DiskError.
  */
 export function restore(restoring: Restore): void {
   const disk = new BlockingDisk(restoring.disk);
@@ -79,9 +79,9 @@ export function restore(restoring: Restore): void {
   const path = `${snapDir}/db`;
   disk.mkdirSync(snapDir);
   beginRestore(disk, restoring.dataDir);
-  const imageBytes = copyImage(disk, path, restoring);
+  const snapshotBytes = copySnapshot(disk, path, restoring);
   const backend = openBackend(disk, path, (bytes) => {
-    restoring.onProgress("checking", Math.min(bytes, imageBytes), imageBytes);
+    restoring.onProgress("checking", Math.min(bytes, snapshotBytes), snapshotBytes);
   });
   try {
     clearMembers(backend);
@@ -95,7 +95,7 @@ export function restore(restoring: Restore): void {
     // Otherwise a power loss could leave a log without a database, as a new member has it.
     disk.syncDirSync(snapDir);
     writeLog(disk, snapDir, restoring, entriesOf(backend, restoring.cluster));
-    assert(backend.isIdle, "restore: a commit is under way");
+    assert(backend.isIdle, "restore: a commit is in flight");
   } finally {
     if (backend.isIdle) backend.close();
   }
@@ -112,23 +112,23 @@ export function removeRestored({ disk, dataDir, walDir }: Restore): void {
  * Copies the image without its digest, and checks it; returns its length. The backend makes the
  * copy durable.
  */
-function copyImage(disk: Disk, path: string, restoring: Restore): number {
+function copySnapshot(disk: Disk, path: string, restoring: Restore): number {
   const { source, skipDigest, newDigest } = restoring;
   const from = disk.openSync(source, {});
   const to = disk.openSync(path, { write: true, create: true, exclusive: true });
   try {
-    const { imageBytes, digest } = imageShape(disk, from);
+    const { snapshotBytes, digest } = snapshotShape(disk, from);
     if (digest === null && !skipDigest) {
-      throw new ImageError("snapshot missing hash but --skip-hash-check=false");
+      throw new SnapshotFileError("snapshot missing hash but --skip-hash-check=false");
     }
-    if (digest === null) compareWithSums(disk, from, restoring);
+    if (digest === null) compareWithChecksums(disk, from, restoring);
     const onProgress = (done: number, total: number): void =>
       restoring.onProgress("copying", done, total);
     const pass = { disk, file: from, path: source, newDigest, onProgress };
-    const found = passImage(pass, imageBytes, to);
+    const found = scanSnapshot(pass, snapshotBytes, to);
     const problem = digest === null || skipDigest ? null : digestProblem(digest, found);
-    if (problem !== null) throw new ImageError(problem);
-    return imageBytes;
+    if (problem !== null) throw new SnapshotFileError(problem);
+    return snapshotBytes;
   } finally {
     disk.closeSync(from);
     disk.closeSync(to);
@@ -136,14 +136,14 @@ function copyImage(disk: Disk, path: string, restoring: Restore): number {
 }
 
 /** The database of a stopped member has no digest, but may have checksums beside it. */
-function compareWithSums(disk: Disk, file: FileId, { source, onProgress }: Restore): void {
-  if (!disk.existsSync(sumsPathOf(source))) return;
+function compareWithChecksums(disk: Disk, file: FileId, { source, onProgress }: Restore): void {
+  if (!disk.existsSync(checksumsPathOf(source))) return;
   const pages = new CountedPages(disk, file, source, (done, total) => {
     onProgress("checking", done, total);
   });
-  const [problem] = pages.hasSums ? checkDatabase(pages).problems : [];
+  const [problem] = pages.hasChecksums ? checkDatabase(pages).problems : [];
   onProgress("checking", pages.endPage, pages.endPage);
-  if (problem !== undefined) throw new ImageError(`the database is damaged: ${problem}`);
+  if (problem !== undefined) throw new SnapshotFileError(`the database is damaged: ${problem}`);
 }
 
 /** `onRead` gets the bytes that were read so far, and Infinity at the end. */
@@ -156,8 +156,11 @@ function openBackend(
     throw error;
   };
   // There is only one commit, which so has to write the checksums of all pages.
-  const sums = { path: sumsPathOf(path), tuning: { partPages: Number.POSITIVE_INFINITY } };
-  const opening = openingBolt({ disk, path, sums, onFailure });
+  const checksums = {
+    path: checksumsPathOf(path),
+    tuning: { partPages: Number.POSITIVE_INFINITY },
+  };
+  const opening = openingBolt({ disk, path, checksums, onFailure });
   const before = disk.readBytes;
   for (;;) {
     const step = opening.next();
@@ -174,7 +177,7 @@ function bump(backend: Backend, amount: number, onBump: Restore["onBump"]): void
   const main = lastMain(backend);
   const bumped = main + amount;
   if (!Number.isSafeInteger(bumped)) {
-    throw new ImageError(`revision ${main} cannot be raised by ${amount}: beyond 2^53`);
+    throw new SnapshotFileError(`revision ${main} cannot be raised by ${amount}: beyond 2^53`);
   }
   onBump?.(main, bumped);
   backend.appendChange({ main: bumped, sub: 0, isTombstone: false }, 0, newSpan());

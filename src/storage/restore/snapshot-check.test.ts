@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { createKeyValue, encodeKeyValueToBytes } from "../../proto/gen/mvccpb.ts";
 import { writeRevisionKey } from "../bolt/pages/revision-key.ts";
 import { buildDatabase, type Item } from "../testing/build-database.ts";
-import { checkImage, type CheckStage, type ImageReport } from "./snapshot-check.ts";
+import { checkSnapshot, type CheckStage, type SnapshotReport } from "./snapshot-check.ts";
 import {
   bytesOf,
   newDigest,
@@ -16,7 +16,7 @@ import {
 const CHANGES = someChanges(500);
 type Rig = ReturnType<typeof newRig>;
 
-function check({ disk }: Rig, stages = new Set<CheckStage>(), compacted = -1): ImageReport {
+function check({ disk }: Rig, stages = new Set<CheckStage>(), compacted = -1): SnapshotReport {
   const file = disk.openSync("/snap", {});
   try {
     const onProgress = (stage: CheckStage, done: number, total: number): void => {
@@ -24,7 +24,7 @@ function check({ disk }: Rig, stages = new Set<CheckStage>(), compacted = -1): I
       assert.ok(done >= 0 && done <= total);
     };
     const compactedOf = (): number => compacted;
-    return checkImage({ disk, file, path: "/snap", newDigest, onProgress, compactedOf });
+    return checkSnapshot({ disk, file, path: "/snap", newDigest, onProgress, compactedOf });
   } finally {
     disk.closeSync(file);
   }

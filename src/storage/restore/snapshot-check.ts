@@ -12,11 +12,11 @@ import { readSchema } from "../schema/open-schema.ts";
 import { CountedPages } from "./counted-pages.ts";
 import {
   digestProblem,
-  type ImagePass,
-  imageShape,
+  type SnapshotScan,
+  snapshotShape,
   lengthProblem,
   type OnProgress,
-  passImage,
+  scanSnapshot,
 } from "./snapshot-file.ts";
 import { ReadOnlyBackend } from "./read-only-backend.ts";
 
@@ -24,7 +24,7 @@ import { ReadOnlyBackend } from "./read-only-backend.ts";
 const CONTENT_PROBLEMS_MAX = 100;
 
 /** What a check found. */
-export interface ImageReport {
+export interface SnapshotReport {
   /** One line each, with page and byte where it is about one; empty when the file is sound. */
   readonly problems: readonly string[];
   /** "absent" when the file has no digest, as a database file has none. */
@@ -43,7 +43,7 @@ export interface ImageReport {
 export type CheckStage = "digest" | "pages" | "contents";
 
 /** How a file is checked. */
-export interface ImageCheck extends Omit<ImagePass, "onProgress"> {
+export interface SnapshotCheck extends Omit<SnapshotScan, "onProgress"> {
   readonly onProgress: (stage: CheckStage, done: number, total: number) => void;
   /** The revision of a database's last compaction, up to which changes may be missing; −1: none. */
   readonly compactedOf: (reader: BackendReader) => number;
@@ -54,21 +54,21 @@ export interface ImageCheck extends Omit<ImagePass, "onProgress"> {
  * page that is reached, every change of the `key` bucket, and what a member reads at its start.
  * Contents only when the pages are sound. Changes nothing. @throws DiskError.
  */
-export function checkImage(check: ImageCheck): ImageReport {
+export function checkSnapshot(check: SnapshotCheck): SnapshotReport {
   const { disk, file, path } = check;
   const at =
     (stage: CheckStage): OnProgress =>
     (done, total) =>
       check.onProgress(stage, done, total);
   const problems: string[] = [];
-  const shape = imageShape(disk, file);
-  const { imageBytes, digest } = shape;
+  const shape = snapshotShape(disk, file);
+  const { snapshotBytes, digest } = shape;
   const wrongLength = lengthProblem(shape);
   if (wrongLength !== null) problems.push(wrongLength);
   if (digest !== null) {
-    const found = passImage({ ...check, onProgress: at("digest") }, imageBytes, null);
+    const found = scanSnapshot({ ...check, onProgress: at("digest") }, snapshotBytes, null);
     const problem = digestProblem(digest, found);
-    if (problem !== null) problems.push(`digest at byte ${imageBytes}: ${problem}`);
+    if (problem !== null) problems.push(`digest at byte ${snapshotBytes}: ${problem}`);
   }
   const state = digest === null ? "absent" : problems.length === 0 ? "right" : "wrong";
   const none = { pages: 0, freePages: 0, pairs: 0, changes: 0, revision: 0 };
@@ -107,7 +107,7 @@ class Contents {
     this.#pages = pages;
   }
 
-  read(compactedOf: ImageCheck["compactedOf"]): void {
+  read(compactedOf: SnapshotCheck["compactedOf"]): void {
     try {
       const backend = new ReadOnlyBackend(this.#pages);
       this.#compacted = compactedOf(backend);

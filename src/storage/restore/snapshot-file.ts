@@ -8,7 +8,7 @@ export const DIGEST_BYTES = 32;
  * Images are whole pages, and no page is smaller than this: what is beyond a multiple of it is the
  * digest.
  */
-const IMAGE_UNIT_BYTES = 512;
+const SNAPSHOT_UNIT_BYTES = 512;
 /**
  * Bytes read or copied at a time: large enough that calls do not count, small enough for any
  * machine.
@@ -21,15 +21,15 @@ const PIECE_BYTES = 1024 * 1024;
 export type OnProgress = (done: number, total: number) => void;
 
 /** Thrown for a snapshot file that cannot be used; the message is etcd's where etcd has one. */
-export class ImageError extends Error {
+export class SnapshotFileError extends Error {
   override readonly name = "ImageError";
 }
 
 /**
  * The size of the image in a file, and the digest that it should have; null when the file has none.
  */
-export interface ImageShape {
-  readonly imageBytes: number;
+export interface SnapshotShape {
+  readonly snapshotBytes: number;
   readonly digest: Uint8Array | null;
 }
 
@@ -37,13 +37,13 @@ export interface ImageShape {
  * What is wrong with a file's length, if no program writes files of that length; null when nothing
  * is.
  */
-export function lengthProblem({ imageBytes, digest }: ImageShape): string | null {
-  if (digest !== null || imageBytes % IMAGE_UNIT_BYTES === 0) return null;
-  return `${imageBytes} bytes are neither whole pages nor pages and a digest`;
+export function lengthProblem({ snapshotBytes, digest }: SnapshotShape): string | null {
+  if (digest !== null || snapshotBytes % SNAPSHOT_UNIT_BYTES === 0) return null;
+  return `${snapshotBytes} bytes are neither whole pages nor pages and a digest`;
 }
 
-/** Options of `passImage`. */
-export interface ImagePass {
+/** Options of `scanSnapshot`. */
+export interface SnapshotScan {
   readonly disk: Disk;
   readonly file: FileId;
   /** Path of the file, for messages. */
@@ -53,30 +53,35 @@ export interface ImagePass {
 }
 
 /** Tells image and digest apart by the file's size. @throws DiskError. */
-export function imageShape(disk: Disk, file: FileId): ImageShape {
+export function snapshotShape(disk: Disk, file: FileId): SnapshotShape {
   const sizeBytes = disk.sizeSync(file);
-  if (sizeBytes % IMAGE_UNIT_BYTES !== DIGEST_BYTES) return { imageBytes: sizeBytes, digest: null };
+  if (sizeBytes % SNAPSHOT_UNIT_BYTES !== DIGEST_BYTES)
+    return { snapshotBytes: sizeBytes, digest: null };
   const digest = new Uint8Array(DIGEST_BYTES);
-  const imageBytes = sizeBytes - DIGEST_BYTES;
-  disk.readSync(file, digest, imageBytes);
-  return { imageBytes, digest };
+  const snapshotBytes = sizeBytes - DIGEST_BYTES;
+  disk.readSync(file, digest, snapshotBytes);
+  return { snapshotBytes, digest };
 }
 
 /**
  * Reads the image once: computes its SHA-256 and, when `to` is given, writes it there.
  * @throws DiskError; EIO when the file became shorter meanwhile.
  */
-export function passImage(pass: ImagePass, imageBytes: number, to: FileId | null): Uint8Array {
+export function scanSnapshot(
+  pass: SnapshotScan,
+  snapshotBytes: number,
+  to: FileId | null,
+): Uint8Array {
   const { disk, file, path, newDigest, onProgress } = pass;
   const digest = newDigest();
   const buffer = new Uint8Array(PIECE_BYTES);
-  for (let at = 0; at < imageBytes;) {
-    const piece = buffer.subarray(0, Math.min(PIECE_BYTES, imageBytes - at));
+  for (let at = 0; at < snapshotBytes;) {
+    const piece = buffer.subarray(0, Math.min(PIECE_BYTES, snapshotBytes - at));
     if (disk.readSync(file, piece, at) < piece.length) throw new DiskError("EIO", path, "read");
     digest.update(piece);
     if (to !== null) disk.writeSync(to, piece, at);
     at += piece.length;
-    onProgress(at, imageBytes);
+    onProgress(at, snapshotBytes);
   }
   return digest.finish();
 }

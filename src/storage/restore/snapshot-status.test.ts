@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32cUpdate } from "../../base/crc32c.ts";
 import { CountedPages } from "./counted-pages.ts";
-import { imageStatus } from "./snapshot-status.ts";
+import { readSnapshotStatus } from "./snapshot-status.ts";
 import { LiveKeys } from "./live-keys.ts";
 import { BoltReader } from "../bolt/tree/reader.ts";
 import { bytesOf, newRig, someChanges, writeSnapshot } from "./testing/rig.ts";
@@ -29,7 +29,7 @@ test("hash over all buckets, last revision, live keys, size, version", () => {
       add(tree.value.bytes, tree.value.start, tree.value.end);
     }
   }
-  assert.deepEqual(imageStatus(new CountedPages(disk, file, "/snap")), {
+  assert.deepEqual(readSnapshotStatus(new CountedPages(disk, file, "/snap")), {
     ...{ hash, revision: 701, totalKey: live.size, version: "3.7.0" },
     totalSize: reader.pages.endPage * reader.pages.pageBytes,
   });

@@ -9,7 +9,7 @@ import type { PageFile } from "../bolt/pages/page-file.ts";
 import { LiveKeys } from "./live-keys.ts";
 
 /** What etcdutl's `snapshot status` says of a database file. */
-export interface ImageStatus {
+export interface SnapshotStatus {
   /** CRC-32C over the names of all buckets and all their keys and values, in order. */
   readonly hash: number;
   /** Main revision of the last change; 0 when there is none. */
@@ -30,7 +30,7 @@ const VERSION_KEY = "storageVersion";
  * Reads all pairs once. The pages must have been checked (`checkDatabase`); values may be anything.
  * @throws BoltError when a key of the `key` bucket is no revision or its value no KeyValue.
  */
-export function imageStatus(pages: PageFile): ImageStatus {
+export function readSnapshotStatus(pages: PageFile): SnapshotStatus {
   const keys = new LiveKeys();
   let [hash, revision, version] = [0, 0, ""];
   for (const [name, root] of readBuckets(pages, pages.meta.rootPage)) {

@@ -20,7 +20,7 @@ import {
 } from "./entry.ts";
 import { type Place, SchemaError } from "./error.ts";
 
-type AccountBucket = "authUsers" | "authRoles";
+type AuthBucket = "authUsers" | "authRoles";
 
 /** What the operator can do about a directory in which authentication is on. */
 export const AUTH_ON_REMEDY =
@@ -84,7 +84,7 @@ export function checkAuthBuckets(reader: BackendReader): void {
 }
 
 /** Names of all users or roles, in bytewise order. @throws SchemaError when one is not UTF-8. */
-export function readNames(reader: BackendReader, bucket: AccountBucket): string[] {
+export function readNames(reader: BackendReader, bucket: AuthBucket): string[] {
   return keysOf(reader, bucket).map((key) => textOf({ bucket, key }, key));
 }
 
@@ -120,7 +120,7 @@ export function removeRole(backend: Backend, name: string): boolean {
 
 function readRecord<T extends User | Role>(
   reader: BackendReader,
-  bucket: AccountBucket,
+  bucket: AuthBucket,
   name: string,
   decode: (bytes: Uint8Array, start: number, end: number) => T,
 ): T | null {

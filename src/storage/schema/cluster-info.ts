@@ -9,10 +9,10 @@ import { parseVersion } from "./version.ts";
 const CLUSTER_VERSION: Place = { bucket: "cluster", key: "clusterVersion" };
 const DOWNGRADE: Place = { bucket: "cluster", key: "downgrade" };
 
-/** The downgrade under way, if any. */
+/** The downgrade in flight, if any. */
 export interface DowngradeRecord {
   readonly isEnabled: boolean;
-  /** As `3.6.0`; empty when there is none under way. */
+  /** As `3.6.0`; empty when there is none in flight. */
   readonly targetVersion: string;
 }
 

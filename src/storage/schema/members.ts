@@ -12,7 +12,7 @@ const REMOVED = "removed";
  * The value for a member that `--force-new-cluster` left behind: it may still be running with
  * others.
  */
-const FORSAKEN = "forsaken";
+const FORCE_REMOVED = "forsaken";
 /** The id of a member in hexadecimal: at most 16 digits, the first of them not 0. */
 const ID_KEY = /^[1-9a-f][0-9a-f]{0,15}$/u;
 
@@ -54,12 +54,12 @@ export function readRemovedMembers(reader: BackendReader): bigint[] {
 }
 
 /** The removed members that `--force-new-cluster` left behind. @throws as `readRemovedMembers`. */
-export function readForsakenMembers(reader: BackendReader): ReadonlySet<bigint> {
-  const isForsaken = (id: bigint): boolean => {
+export function readForceRemovedMembers(reader: BackendReader): ReadonlySet<bigint> {
+  const isForceRemoved = (id: bigint): boolean => {
     const value = readEntry(reader, { bucket: "members_removed", key: keyOfId(id) });
-    return value !== null && bytesToKeyText(value) === FORSAKEN;
+    return value !== null && bytesToKeyText(value) === FORCE_REMOVED;
   };
-  return new Set(readRemovedMembers(reader).filter(isForsaken));
+  return new Set(readRemovedMembers(reader).filter(isForceRemoved));
 }
 
 /**
@@ -75,10 +75,10 @@ export function writeMember(backend: Backend, member: MemberRecord): void {
  * left behind by a forced cluster.
  * @throws AssertionError when the id is not in [1, 2^64).
  */
-export function removeMember(backend: Backend, id: bigint, isForsaken = false): void {
+export function removeMember(backend: Backend, id: bigint, isForceRemoved = false): void {
   const key = keyOfId(id);
   deleteEntry(backend, { bucket: "members", key });
-  writeEntry(backend, { bucket: "members_removed", key }, isForsaken ? FORSAKEN : REMOVED);
+  writeEntry(backend, { bucket: "members_removed", key }, isForceRemoved ? FORCE_REMOVED : REMOVED);
 }
 
 /** Empties `members` and `members_removed` in the open batch, as a restore does. */

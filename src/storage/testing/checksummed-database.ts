@@ -2,26 +2,26 @@ import type { LogFields, Logger } from "../../platform/logger.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { type CrashMode, VirtualDisk } from "../../sim/world/disk.ts";
 import { type BoltBackend, openBolt } from "../bolt/tree/bolt-backend.ts";
-import type { SumTuning } from "../bolt/checksums/checksum-file.ts";
+import type { ChecksumTuning } from "../bolt/checksums/checksum-file.ts";
 import { buildDatabase } from "./build-database.ts";
 
-/** The database in a SummedDatabase … */
+/** The database in a ChecksummedDatabase … */
 export const DB = "/db";
 /** … and the file of its checksums. */
-export const SUMS = "/db.sums";
+export const CHECKSUMS = "/db.sums";
 /** So small that tables take several pages, and values overflow them. */
 const PAGE_BYTES = 1024;
 
 /** A database with page checksums on a simulated disk, opened and crashed again and again. */
-export class SummedDatabase {
+export class ChecksummedDatabase {
   readonly clock = new VirtualClock();
   disk: VirtualDisk;
   /** What was logged, as "level message: reason"; tests empty it. */
   said: string[] = [];
-  readonly #tuning: Partial<SumTuning>;
+  readonly #tuning: Partial<ChecksumTuning>;
 
   /** Begins as etcd would have left it, with pages of 1024 bytes and without checksums. */
-  constructor(seed: number, tuning: Partial<SumTuning> = {}, latencyMaxMs = 3) {
+  constructor(seed: number, tuning: Partial<ChecksumTuning> = {}, latencyMaxMs = 3) {
     const latencyMs = { min: 0, max: latencyMaxMs };
     this.disk = new VirtualDisk({ clock: this.clock, seed, latencyMs });
     this.#tuning = tuning;
@@ -29,14 +29,14 @@ export class SummedDatabase {
     this.disk.syncDirSync("/");
   }
 
-  /** Opens it; as a program that knows nothing of checksums with `isSummed` false. */
-  open(isSummed = true): BoltBackend {
+  /** Opens it; as a program that knows nothing of checksums with `isChecksummed` false. */
+  open(isChecksummed = true): BoltBackend {
     const { disk } = this;
-    const sums = { path: SUMS, logger: this.#logger(), tuning: this.#tuning };
+    const checksums = { path: CHECKSUMS, logger: this.#logger(), tuning: this.#tuning };
     const onFailure = (error: Error): never => {
       throw error;
     };
-    return openBolt({ disk, path: DB, onFailure, ...(isSummed ? { sums } : {}) });
+    return openBolt({ disk, path: DB, onFailure, ...(isChecksummed ? { checksums } : {}) });
   }
 
   /** Waits until all is durable, and closes it. */

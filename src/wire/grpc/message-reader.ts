@@ -2,12 +2,12 @@
  * Before each message stand a flag (one byte) and its length (four bytes); gRPC over HTTP/2,
  * "Length-Prefixed-Message".
  */
-export const prefixBytes = 5;
+export const PREFIX_BYTES = 5;
 
 /**
  * Smallest buffer for a message that comes in pieces, bytes: a full DATA frame of the default size.
  */
-const firstBufferBytes = 16_384;
+const FIRST_BUFFER_BYTES = 16_384;
 
 /** Gets the messages that a `MessageReader` finds. */
 export interface MessageHandler {
@@ -32,7 +32,7 @@ export interface MessageHandler {
 export class MessageReader {
   readonly #maxBytes: number;
   readonly #believedBytes: number;
-  readonly #prefix = new Uint8Array(prefixBytes);
+  readonly #prefix = new Uint8Array(PREFIX_BYTES);
   #prefixHave = 0;
   #body: Uint8Array | null = null;
   #bodyHave = 0;
@@ -41,7 +41,7 @@ export class MessageReader {
    * `maxBytes`: size of the largest message, inclusive. `believedBytes`: up to this much is set
    * aside as soon as it is announced.
    */
-  constructor(maxBytes: number, believedBytes = firstBufferBytes) {
+  constructor(maxBytes: number, believedBytes = FIRST_BUFFER_BYTES) {
     this.#maxBytes = maxBytes;
     this.#believedBytes = believedBytes;
   }
@@ -61,7 +61,7 @@ export class MessageReader {
    * that ends within a prefix ends before that message.
    */
   get midBody(): boolean {
-    return this.#prefixHave === prefixBytes;
+    return this.#prefixHave === PREFIX_BYTES;
   }
 
   /** Puts the reader into the state of a new one. */
@@ -75,11 +75,11 @@ export class MessageReader {
   feed(bytes: Uint8Array, start: number, end: number, handler: MessageHandler): void {
     let at = start;
     while (at < end) {
-      if (this.#prefixHave === 0 && end - at >= prefixBytes) {
+      if (this.#prefixHave === 0 && end - at >= PREFIX_BYTES) {
         const length = readLength(bytes, at + 1);
-        const next = at + prefixBytes + length;
+        const next = at + PREFIX_BYTES + length;
         if (length <= this.#maxBytes && next <= end) {
-          if (!handler.onMessage(bytes[at] as number, bytes, at + prefixBytes, next)) return;
+          if (!handler.onMessage(bytes[at] as number, bytes, at + PREFIX_BYTES, next)) return;
           at = next;
           continue;
         }
@@ -94,7 +94,7 @@ export class MessageReader {
    */
   #gather(bytes: Uint8Array, start: number, end: number, handler: MessageHandler): number {
     let at = start;
-    while (this.#prefixHave < prefixBytes) {
+    while (this.#prefixHave < PREFIX_BYTES) {
       if (at === end) return end;
       this.#prefix[this.#prefixHave++] = bytes[at++] as number;
     }
@@ -126,10 +126,10 @@ export class MessageReader {
 }
 
 /** Pieces up to this size are copied in a loop: making a view would take longer. */
-const loopCopyMaxBytes = 64;
+const LOOP_COPY_MAX_BYTES = 64;
 
 function copyInto(to: Uint8Array, at: number, from: Uint8Array, start: number, end: number): void {
-  if (end - start > loopCopyMaxBytes) {
+  if (end - start > LOOP_COPY_MAX_BYTES) {
     to.set(from.subarray(start, end), at);
     return;
   }

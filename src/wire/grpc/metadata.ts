@@ -1,8 +1,8 @@
-const binarySuffix = "-bin";
+const BINARY_SUFFIX = "-bin";
 
 /** True when the values of this key are sent in base64. */
 export function isBinaryKey(key: string): boolean {
-  return key.endsWith(binarySuffix);
+  return key.endsWith(BINARY_SUFFIX);
 }
 
 /**
@@ -25,9 +25,9 @@ export function isReservedName(name: string): boolean {
   }
 }
 
-const base64Value = new Int8Array(128).fill(-1);
-const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-for (let i = 0; i < alphabet.length; i++) base64Value[alphabet.charCodeAt(i)] = i;
+const BASE64_VALUE = new Int8Array(128).fill(-1);
+const ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+for (let i = 0; i < ALPHABET.length; i++) BASE64_VALUE[ALPHABET.charCodeAt(i)] = i;
 
 /**
  * Decodes the base64 value of a `-bin` key, padded or not, into a text with one latin1 character
@@ -45,7 +45,7 @@ export function decodeBinaryValue(value: string): string | undefined {
   let held = 0;
   for (let i = 0; i < length; i++) {
     const code = value.charCodeAt(i);
-    const digit = code < 128 ? (base64Value[code] as number) : -1;
+    const digit = code < 128 ? (BASE64_VALUE[code] as number) : -1;
     if (digit < 0) return undefined;
     bits = ((bits << 6) | digit) & 0xffff;
     held += 6;
@@ -65,7 +65,7 @@ export function badBinaryOffset(value: string): number {
   const padded = value.length % 4 === 0;
   for (let at = 0; at < value.length; at++) {
     const code = value.charCodeAt(at);
-    if (code < 128 && (base64Value[code] as number) >= 0) continue;
+    if (code < 128 && (BASE64_VALUE[code] as number) >= 0) continue;
     const inQuantum = at % 4;
     if (!padded || code !== 0x3d || inQuantum < 2) return at;
     if (inQuantum === 3) return at + 1;

@@ -1,14 +1,14 @@
-import { messageMaxUnits } from "./status.ts";
+import { MESSAGE_MAX_UNITS } from "./status.ts";
 
-const decoder = new TextDecoder("utf-8");
+const DECODER = new TextDecoder("utf-8");
 
 /**
  * Reads header text, which has one latin1 character for each byte, as UTF-8. Invalid bytes are
  * replaced, as in Go. Reads no more characters than an error message can have.
  */
 export function headerToText(header: string): string {
-  const latin1 = header.slice(0, messageMaxUnits);
-  return isAscii(latin1) ? latin1 : decoder.decode(toBytes(latin1));
+  const latin1 = header.slice(0, MESSAGE_MAX_UNITS);
+  return isAscii(latin1) ? latin1 : DECODER.decode(toBytes(latin1));
 }
 
 /**
@@ -16,7 +16,7 @@ export function headerToText(header: string): string {
  * Reads no more characters than `headerToText`.
  */
 export function quoteHeader(header: string): string {
-  const latin1 = header.slice(0, messageMaxUnits);
+  const latin1 = header.slice(0, MESSAGE_MAX_UNITS);
   const text = headerToText(latin1);
   if (!text.includes("\ufffd")) return JSON.stringify(text);
   return JSON.stringify(latin1).replace(

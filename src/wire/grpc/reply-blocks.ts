@@ -1,15 +1,15 @@
 import { encodeConstantBlock } from "../h2/hpack/encoder.ts";
 import { encodeGrpcMessage } from "./status.ts";
 
-const grpcContentType = "application/grpc";
+const GRPC_CONTENT_TYPE = "application/grpc";
 
 /**
  * How many encoded error trailers are cached. The server has few different texts, but clients can
  * cause many.
  */
-const cachedBlocksMax = 512;
+const CACHED_BLOCKS_MAX = 512;
 /** Longer texts than that are hostile. */
-const cachedTextMax = 256;
+const CACHED_TEXT_MAX = 256;
 
 /** The header block of a reply that has messages. */
 export function headerBlock(contentType: string, encoding: string | null): Uint8Array {
@@ -22,10 +22,10 @@ export function headerBlock(contentType: string, encoding: string | null): Uint8
 }
 
 /** The header block of a usual reply: plain gRPC, not compressed. */
-export const plainHeaderBlock: Uint8Array = headerBlock(grpcContentType, null);
+export const PLAIN_HEADER_BLOCK: Uint8Array = headerBlock(GRPC_CONTENT_TYPE, null);
 
 /** The trailers of a successful call. */
-export const okTrailerBlock: Uint8Array = encodeConstantBlock([["grpc-status", "0"]]);
+export const OK_TRAILER_BLOCK: Uint8Array = encodeConstantBlock([["grpc-status", "0"]]);
 
 /** Makes the blocks that end calls with an error, and caches them by code and message. */
 export class StatusBlocks {
@@ -44,7 +44,7 @@ export class StatusBlocks {
   trailersOnly(code: number, message: string, httpStatus = 200): Uint8Array {
     return this.#cached(this.#aborts, `${httpStatus} ${code} ${message}`, () => [
       [":status", String(httpStatus)],
-      ["content-type", grpcContentType],
+      ["content-type", GRPC_CONTENT_TYPE],
       ...statusFields(code, message),
     ]);
   }
@@ -57,8 +57,8 @@ export class StatusBlocks {
     const known = cache.get(key);
     if (known !== undefined) return known;
     const block = encodeConstantBlock(fields());
-    if (key.length > cachedTextMax) return block;
-    if (cache.size >= cachedBlocksMax) cache.clear();
+    if (key.length > CACHED_TEXT_MAX) return block;
+    if (cache.size >= CACHED_BLOCKS_MAX) cache.clear();
     // A copy: as part of a header it would hold all of that, which may be megabytes.
     cache.set(Buffer.from(key).toString(), block);
     return block;

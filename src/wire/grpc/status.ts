@@ -1,5 +1,5 @@
 /** Names of the status codes 0 to 16, as in grpc-go and in the metrics of its middleware. */
-export const codeNames: readonly string[] = [
+export const CODE_NAMES: readonly string[] = [
   "OK",
   "Canceled",
   "Unknown",
@@ -20,26 +20,26 @@ export const codeNames: readonly string[] = [
 ];
 
 /** The number of status codes. */
-export const codeCount = 17;
+export const CODE_COUNT = 17;
 
 /**
  * Longest `grpc-message` that is sent, in UTF-16 units before encoding: it fits into the header
  * list of any client.
  */
-export const messageMaxUnits = 2048;
+export const MESSAGE_MAX_UNITS = 2048;
 
-const unsafeRun = /[^ -$&-~]+/gu;
-const escapedRun = /(?:%[0-9a-fA-F]{2})+/g;
+const UNSAFE_RUN = /[^ -$&-~]+/gu;
+const ESCAPED_RUN = /(?:%[0-9a-fA-F]{2})+/g;
 
 /**
  * Value of `grpc-message`: UTF-8 with every byte outside space to tilde, and the percent sign,
  * percent-encoded in upper case (gRPC over HTTP/2, "Status-Message"). Longer texts are cut.
  */
 export function encodeGrpcMessage(message: string): string {
-  const text = message.length > messageMaxUnits ? message.slice(0, messageMaxUnits) : message;
+  const text = message.length > MESSAGE_MAX_UNITS ? message.slice(0, MESSAGE_MAX_UNITS) : message;
   // A run holds only characters that encodeURIComponent escapes: control characters, the percent
   // sign, and characters beyond ASCII.
-  return text.toWellFormed().replace(unsafeRun, encodeURIComponent);
+  return text.toWellFormed().replace(UNSAFE_RUN, encodeURIComponent);
 }
 
 /**
@@ -47,7 +47,7 @@ export function encodeGrpcMessage(message: string): string {
  * demands.
  */
 export function decodeGrpcMessage(value: string): string {
-  return value.replace(escapedRun, (run) => {
+  return value.replace(ESCAPED_RUN, (run) => {
     try {
       return decodeURIComponent(run);
     } catch {

@@ -4,10 +4,10 @@ import { quoteHeader } from "./quote.ts";
  * Longer timeouts are cut to this, ms (95,000 years): up to here fractions of a millisecond are
  * exact.
  */
-const timeoutMaxMs = 3e15;
+const TIMEOUT_MAX_MS = 3e15;
 
 /** Most digits that the protocol allows. */
-const digitsMax = 8;
+const DIGITS_MAX = 8;
 
 function unitMs(unit: number): number {
   switch (unit) {
@@ -31,7 +31,7 @@ function unitMs(unit: number): number {
 /** Milliseconds (fractional) of a `grpc-timeout` value, or -1 when it is malformed. */
 export function parseGrpcTimeout(value: string): number {
   const digits = value.length - 1;
-  if (digits < 1 || digits > digitsMax) return -1;
+  if (digits < 1 || digits > DIGITS_MAX) return -1;
   const unit = unitMs(value.charCodeAt(digits));
   if (unit === 0) return -1;
   let count = 0;
@@ -40,7 +40,7 @@ export function parseGrpcTimeout(value: string): number {
     if (digit < 0 || digit > 9) return -1;
     count = count * 10 + digit;
   }
-  return Math.min(count * unit, timeoutMaxMs);
+  return Math.min(count * unit, TIMEOUT_MAX_MS);
 }
 
 /**
@@ -49,7 +49,7 @@ export function parseGrpcTimeout(value: string): number {
  */
 export function describeBadTimeout(value: string): string {
   if (value.length < 2) return `transport: timeout string is too short: ${quoteHeader(value)}`;
-  if (value.length > digitsMax + 1) {
+  if (value.length > DIGITS_MAX + 1) {
     return `transport: timeout string is too long: ${quoteHeader(value)}`;
   }
   if (unitMs(value.charCodeAt(value.length - 1)) === 0) {
@@ -70,7 +70,7 @@ export function encodeGrpcTimeout(timeoutMs: number): string {
   ];
   for (const [unit, size] of steps) {
     const count = Math.ceil(timeoutMs / size);
-    if (count < 10 ** digitsMax) return `${count}${unit}`;
+    if (count < 10 ** DIGITS_MAX) return `${count}${unit}`;
   }
   return "99999999H";
 }

@@ -11,7 +11,7 @@ import {
   headers,
   join,
   ping,
-  preface,
+  PREFACE,
   rawFrame,
   requestBlock,
   rstStream,
@@ -28,7 +28,7 @@ const answer = encodeConstantBlock([[":status", "200"]]);
 
 function server(options: H2Options = {}): Rig {
   const rig = newRig("server", options);
-  rig.connection.receive(join([preface, settings()]));
+  rig.connection.receive(join([PREFACE, settings()]));
   return rig;
 }
 
@@ -61,7 +61,7 @@ describe("frames without content", () => {
       const opening = [headers(1, requestBlock(), false), headers(3, requestBlock(), false)];
       rig.connection.receive(join([...opening, rstStream(3, 8)]));
       const times = flood(rig, 10_000, () => piece);
-      assert.ok(times < limits.controlFramesBurst + 50, `${times} went through`);
+      assert.ok(times < limits.CONTROL_FRAMES_BURST + 50, `${times} went through`);
       assert.equal(verdict(rig.frames().slice(-1)), calm);
     });
   }
@@ -109,7 +109,7 @@ describe("streams opened to be reset", () => {
     const times = flood(rig, 10_000, (i) =>
       join([headers(2 * i + 1, requestBlock(), true), rstStream(2 * i + 1, 8)]),
     );
-    assert.ok(times >= 1000 && times <= limits.resetsBurst, `${times} went through`);
+    assert.ok(times >= 1000 && times <= limits.RESETS_BURST, `${times} went through`);
     assert.equal(verdict(rig.frames().slice(-1)), calm);
     assert.equal(rig.connection.liveStreams(), 0);
   });
@@ -119,14 +119,14 @@ describe("streams opened to be reset", () => {
     const times = flood(rig, 10_000, (i) =>
       join([headers(2 * i + 1, requestBlock(), true), windowUpdate(2 * i + 1, 0)]),
     );
-    assert.ok(times <= limits.resetsBurst, `${times} went through`);
+    assert.ok(times <= limits.RESETS_BURST, `${times} went through`);
   });
 
   test("malformed requests", () => {
     const rig = server();
     const bad = requestBlock(["Bad", "x"]);
     const times = flood(rig, 10_000, (i) => headers(2 * i + 1, bad, true));
-    assert.ok(times <= limits.resetsBurst, `${times} went through`);
+    assert.ok(times <= limits.RESETS_BURST, `${times} went through`);
   });
 
   test("streams that end well pay for some that do not", () => {
@@ -157,7 +157,7 @@ describe("header bombs", () => {
     const rig = server();
     rig.connection.receive(rawFrame(1, 0, 1, requestBlock()));
     const times = flood(rig, 10_000, () => rawFrame(FrameType.continuation, 0, 1, [0x82]));
-    assert.ok(times <= limits.continuationFreeFrames, `${times} went through`);
+    assert.ok(times <= limits.CONTINUATION_FREE_FRAMES, `${times} went through`);
     assert.equal(verdict(rig.frames()), calm);
     assert.equal(rig.connection.heldInputBytes(), 0);
   });
@@ -222,7 +222,7 @@ describe("readers that do not read", () => {
       rig.connection.receive(headers(2 * i + 1, requestBlock(), true));
       const out = rig.frames();
       if (verdict(out) === `rst:${2 * i + 1}:${ErrorCode.refusedStream}`) refused++;
-      assert.ok(rig.connection.queuedBytes() < limits.sendQueueRefuseBytes + 200_000);
+      assert.ok(rig.connection.queuedBytes() < limits.SEND_QUEUE_REFUSE_BYTES + 200_000);
     }
     assert.ok(refused > 800);
     rig.connection.lost();
@@ -233,7 +233,7 @@ describe("readers that do not read", () => {
     let nowMs = 0;
     const rig = server({ nowMs: () => (nowMs += 1000) });
     const times = flood(rig, 100_000, () => ping());
-    assert.ok(times < limits.controlBacklogMaxBytes / 17 + 10, `${times} went through`);
+    assert.ok(times < limits.CONTROL_BACKLOG_MAX_BYTES / 17 + 10, `${times} went through`);
     assert.ok(rig.connection.congested());
   });
 
@@ -290,6 +290,6 @@ describe("the ping rule of grpc", () => {
     assert.equal(pinged(60_000, false, false), `${calm} after 4`);
   });
   test("each two hours without a stream: fine", () => {
-    assert.equal(pinged(limits.idlePingIntervalMs, false, false), "fine");
+    assert.equal(pinged(limits.IDLE_PING_INTERVAL_MS, false, false), "fine");
   });
 });

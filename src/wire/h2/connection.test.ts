@@ -2,14 +2,14 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ErrorCode, type BodySource } from "./types.ts";
 import { FrameType, Setting } from "./frames.ts";
-import { queuedItemBytes } from "./limits.ts";
+import { QUEUED_ITEM_BYTES } from "./limits.ts";
 import { encodeConstantBlock } from "./hpack/encoder.ts";
 import {
   data,
   headers,
   join,
   ping,
-  preface,
+  PREFACE,
   rawFrame,
   requestBlock,
   settings,
@@ -26,7 +26,7 @@ const nothing = new Uint8Array(0);
 /** A server with streams 1, 3, … that are still open. */
 function serverWith(streams: number, window = 1 << 20): Rig {
   const rig = newRig("server");
-  const pieces = [preface, settings([Setting.initialWindowSize, window]), windowUpdate(0, 1 << 20)];
+  const pieces = [PREFACE, settings([Setting.initialWindowSize, window]), windowUpdate(0, 1 << 20)];
   for (let i = 0; i < streams; i++) pieces.push(headers(2 * i + 1, requestBlock(), true));
   rig.connection.receive(join(pieces));
   rig.frames();
@@ -103,7 +103,7 @@ describe("replies", () => {
 
   test("RST_STREAM noError after a reply waits for it", () => {
     const rig = newRig("server");
-    rig.connection.receive(join([preface, settings([Setting.initialWindowSize, 1])]));
+    rig.connection.receive(join([PREFACE, settings([Setting.initialWindowSize, 1])]));
     rig.connection.receive(headers(1, requestBlock(), false));
     const parts = { prefix: nothing, bytes: new Uint8Array(3), start: 0, end: 3 };
     rig.connection.sendReply(1, { ...parts, headerBlock: answer, trailerBlock: trailer });
@@ -145,7 +145,7 @@ describe("pulled bodies", () => {
     takeAll(rig.connection);
     assert.equal(source.readBytes, 100_000 - 5);
     // The source and its trailers are queued; only the trailers have bytes.
-    assert.equal(rig.connection.queuedBytes(), trailer.length + 2 * queuedItemBytes);
+    assert.equal(rig.connection.queuedBytes(), trailer.length + 2 * QUEUED_ITEM_BYTES);
     rig.connection.receive(windowUpdate(1, 1000));
     takeAll(rig.connection);
     assert.equal(source.readBytes, 101_000 - 5);
@@ -266,7 +266,7 @@ describe("fairness", () => {
 describe("credit", () => {
   test("small uploads cost no WINDOW_UPDATE of their stream", () => {
     const rig = newRig("server", { streamWindowBytes: 100_000, connectionWindowBytes: 100_000 });
-    rig.connection.receive(join([preface, settings()]));
+    rig.connection.receive(join([PREFACE, settings()]));
     rig.frames();
     const updates: number[] = [];
     for (let i = 0; i < 100; i++) {
@@ -279,7 +279,7 @@ describe("credit", () => {
 
   test("held back, a body stops at its window and goes on when it is consumed", () => {
     const rig = newRig("server", { streamWindowBytes: 70_000, autoCredit: false });
-    rig.connection.receive(join([preface, settings(), rawFrame(FrameType.settings, 1, 0)]));
+    rig.connection.receive(join([PREFACE, settings(), rawFrame(FrameType.settings, 1, 0)]));
     rig.connection.receive(headers(1, requestBlock(), false));
     for (let i = 0; i < 7; i++) rig.connection.receive(data(1, new Uint8Array(10_000), false));
     rig.frames();
@@ -293,7 +293,7 @@ describe("credit", () => {
   test("connection window exceeded", () => {
     // Credit is returned at once, so only a single frame can exceed the window.
     const rig = newRig("server", { maxFrameBytes: 100_000, connectionWindowBytes: 65_535 });
-    rig.connection.receive(join([preface, settings(), headers(1, requestBlock(), false)]));
+    rig.connection.receive(join([PREFACE, settings(), headers(1, requestBlock(), false)]));
     rig.connection.receive(data(1, new Uint8Array(70_000), false));
     assert.equal(verdict(rig.frames()), `goaway:${ErrorCode.flowControlError}`);
   });
@@ -326,7 +326,7 @@ describe("going away", () => {
   test("a client that does not answer the ping is not waited for", () => {
     let nowMs = 0;
     const rig = newRig("server", { nowMs: () => nowMs });
-    rig.connection.receive(join([preface, settings(), headers(1, requestBlock(), true)]));
+    rig.connection.receive(join([PREFACE, settings(), headers(1, requestBlock(), true)]));
     rig.connection.shutdown();
     nowMs = 4999;
     rig.connection.tick();
@@ -433,7 +433,7 @@ test("streams that live long keep their place while thousands come and go", () =
 
 test("a reused record knows nothing of the stream before", () => {
   const rig = newRig("server");
-  rig.connection.receive(join([preface, settings([Setting.initialWindowSize, 10])]));
+  rig.connection.receive(join([PREFACE, settings([Setting.initialWindowSize, 10])]));
   rig.connection.receive(headers(1, requestBlock(["content-length", "9"]), false));
   rig.connection.setAutoCredit(1, false);
   rig.connection.receive(data(1, [1, 2, 3], false));

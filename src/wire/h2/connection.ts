@@ -1,11 +1,11 @@
 import { ControlFrames } from "./control-frames.ts";
-import { H2Core, keepalivePing, ownPingMark, shutdownPing } from "./core.ts";
-import { clientPreface, streamIdMax } from "./frames.ts";
+import { H2Core, KEEPALIVE_PING, OWN_PING_MARK, SHUTDOWN_PING } from "./core.ts";
+import { CLIENT_PREFACE, STREAM_ID_MAX } from "./frames.ts";
 import { HeaderBlocks } from "./headers/blocks.ts";
 import type { FieldInput, HeaderTemplate } from "./hpack/encoder.ts";
 import { Inbound } from "./inbound.ts";
 import { KeepaliveClock, KeepaliveStep } from "./keepalive.ts";
-import { sendQueueMaxBytes, shutdownPingWaitMs } from "./limits.ts";
+import { SEND_QUEUE_MAX_BYTES, SHUTDOWN_PING_WAIT_MS } from "./limits.ts";
 import type { H2Stream } from "./stream.ts";
 import {
   ErrorCode,
@@ -16,8 +16,8 @@ import {
   type SourceParts,
 } from "./types.ts";
 
-const nothing = new Uint8Array(0);
-const noFields: readonly FieldInput[] = [];
+const NOTHING = new Uint8Array(0);
+const NO_FIELDS: readonly FieldInput[] = [];
 
 /**
  * One HTTP/2 connection (RFC 9113) without its socket: pass in the bytes that arrive, and send the
@@ -39,7 +39,7 @@ export class H2Connection {
   readonly #inbound: Inbound;
   readonly #keepalive: KeepaliveClock | undefined;
   /** The argument of `sendData`, used again for each call. */
-  readonly #parts: MessageParts = { prefix: nothing, bytes: nothing, start: 0, end: 0 };
+  readonly #parts: MessageParts = { prefix: NOTHING, bytes: NOTHING, start: 0, end: 0 };
   #shutdownMs = -1;
 
   constructor(role: "server" | "client", options: H2Options, handler: H2Handler) {
@@ -52,7 +52,7 @@ export class H2Connection {
     if (keepalive !== undefined) {
       this.#keepalive = new KeepaliveClock(keepalive, core.config.nowMs());
     }
-    if (!core.isServer) core.sender.out.raw(clientPreface);
+    if (!core.isServer) core.sender.out.raw(CLIENT_PREFACE);
     core.sendSettings();
   }
 
@@ -109,7 +109,7 @@ export class H2Connection {
    * As `encodeHeaders`, for the fields of a template followed by `fields`. A template belongs to
    * one connection, and the caller keeps it.
    */
-  encodeTemplate(template: HeaderTemplate, fields: readonly FieldInput[] = noFields): Uint8Array {
+  encodeTemplate(template: HeaderTemplate, fields: readonly FieldInput[] = NO_FIELDS): Uint8Array {
     return this.#core.sender.encoder.encodeTemplate(template, fields);
   }
 
@@ -133,13 +133,13 @@ export class H2Connection {
   /** Client: how many streams `openStream` could open now. */
   openableStreams(): number {
     const core = this.#core;
-    if (core.isServer || core.failed || core.closing || core.nextStreamId > streamIdMax) return 0;
+    if (core.isServer || core.failed || core.closing || core.nextStreamId > STREAM_ID_MAX) return 0;
     return Math.max(0, core.peerStreamsMax - core.streams.live);
   }
 
   /** Client: true when the ids are used up, so that no stream can ever be opened again. */
   isSpent(): boolean {
-    return this.#core.nextStreamId > streamIdMax;
+    return this.#core.nextStreamId > STREAM_ID_MAX;
   }
 
   /**
@@ -167,7 +167,7 @@ export class H2Connection {
     parts.start = start;
     parts.end = end;
     const room = this.sendMessage(streamId, parts, endStream);
-    parts.bytes = nothing;
+    parts.bytes = NOTHING;
     return room;
   }
 
@@ -269,8 +269,8 @@ export class H2Connection {
       return;
     }
     this.#shutdownMs = core.config.nowMs();
-    core.sender.out.goaway(streamIdMax, ErrorCode.noError, "");
-    core.sender.out.ping(ownPingMark, shutdownPing);
+    core.sender.out.goaway(STREAM_ID_MAX, ErrorCode.noError, "");
+    core.sender.out.ping(OWN_PING_MARK, SHUTDOWN_PING);
   }
 
   /** To be called about once a second when `keepalive` or `shutdown` is used. */
@@ -278,12 +278,12 @@ export class H2Connection {
     const core = this.#core;
     if (core.failed) return;
     const now = core.config.nowMs();
-    if (this.#shutdownMs >= 0 && now - this.#shutdownMs >= shutdownPingWaitMs) {
+    if (this.#shutdownMs >= 0 && now - this.#shutdownMs >= SHUTDOWN_PING_WAIT_MS) {
       core.sayLastStream();
     }
     switch (this.#keepalive?.step(now, core.streams.live)) {
       case KeepaliveStep.ping:
-        core.sender.out.ping(ownPingMark, keepalivePing);
+        core.sender.out.ping(OWN_PING_MARK, KEEPALIVE_PING);
         break;
       case KeepaliveStep.dead:
         core.fail(ErrorCode.noError, "keepalive ping was not answered");
@@ -327,7 +327,7 @@ export class H2Connection {
   }
 
   #checkQueue(): void {
-    if (this.#core.sender.queuedBytes > sendQueueMaxBytes) {
+    if (this.#core.sender.queuedBytes > SEND_QUEUE_MAX_BYTES) {
       this.#core.fail(ErrorCode.enhanceYourCalm, "replies are not being read");
     }
   }

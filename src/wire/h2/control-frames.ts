@@ -1,22 +1,22 @@
-import { type H2Core, keepalivePing, ownPingMark, shutdownPing } from "./core.ts";
+import { type H2Core, KEEPALIVE_PING, OWN_PING_MARK, SHUTDOWN_PING } from "./core.ts";
 import type { Frame } from "./frame-parser.ts";
 import {
   Flag,
-  frameBytesLeast,
-  frameBytesMost,
+  FRAME_BYTES_LEAST,
+  FRAME_BYTES_MOST,
   readUint31,
   readUint32,
   Setting,
-  windowMaxBytes,
+  WINDOW_MAX_BYTES,
 } from "./frames.ts";
 import type { HpackDecoder } from "./hpack/decoder.ts";
 import { latin1Text } from "./hpack/latin1.ts";
 import { PingPolice } from "./keepalive.ts";
-import { debugTextMax, settingsFrameCost, settingsStreamsPerCost } from "./limits.ts";
+import { DEBUG_TEXT_MAX, SETTINGS_FRAME_COST, SETTINGS_STREAMS_PER_COST } from "./limits.ts";
 import { ClosedHow } from "./stream-table.ts";
 import { ErrorCode, type PingRule } from "./types.ts";
 
-const settingBytes = 6;
+const SETTING_BYTES = 6;
 
 /** Handles the frames that are not part of a message: RFC 9113 §6.3 to §6.9. */
 export class ControlFrames {
@@ -107,14 +107,14 @@ export class ControlFrames {
       if (length !== 0) return core.fail(ErrorCode.frameSizeError, "SETTINGS ACK with content");
       return this.#settingsAck();
     }
-    if (length % settingBytes !== 0) {
+    if (length % SETTING_BYTES !== 0) {
       return core.fail(ErrorCode.frameSizeError, "SETTINGS of wrong size");
     }
-    const walk = Math.floor(core.streams.live / settingsStreamsPerCost);
-    if (!this.affords(settingsFrameCost + walk)) return;
+    const walk = Math.floor(core.streams.live / SETTINGS_STREAMS_PER_COST);
+    if (!this.affords(SETTINGS_FRAME_COST + walk)) return;
     // Changing the window means going through all streams, so it is done once, with the last value.
     let window = core.peerStreamWindow;
-    for (let at = frame.start; at < frame.end; at += settingBytes) {
+    for (let at = frame.start; at < frame.end; at += SETTING_BYTES) {
       const id = (frame.bytes[at] << 8) | frame.bytes[at + 1];
       const value = readUint32(frame.bytes, at + 2);
       const wrong = this.#setting(id, value);
@@ -142,9 +142,9 @@ export class ControlFrames {
         core.peerStreamsMax = value;
         return ErrorCode.noError;
       case Setting.initialWindowSize:
-        return value > windowMaxBytes ? ErrorCode.flowControlError : ErrorCode.noError;
+        return value > WINDOW_MAX_BYTES ? ErrorCode.flowControlError : ErrorCode.noError;
       case Setting.maxFrameSize:
-        if (value < frameBytesLeast || value > frameBytesMost) return ErrorCode.protocolError;
+        if (value < FRAME_BYTES_LEAST || value > FRAME_BYTES_MOST) return ErrorCode.protocolError;
         core.sender.frameMaxBytes = value;
         return ErrorCode.noError;
       default:
@@ -201,8 +201,8 @@ export class ControlFrames {
     const low = readUint32(frame.bytes, frame.start + 4);
     const high = readUint32(frame.bytes, frame.start);
     if (high === 0) core.handler.onPingAck(low);
-    else if (high !== ownPingMark || low === keepalivePing) return this.spend(1);
-    else if (low === shutdownPing) core.sayLastStream();
+    else if (high !== OWN_PING_MARK || low === KEEPALIVE_PING) return this.spend(1);
+    else if (low === SHUTDOWN_PING) core.sayLastStream();
   }
 
   /** GOAWAY, §6.8. */
@@ -216,7 +216,7 @@ export class ControlFrames {
     const last = readUint31(frame.bytes, frame.start);
     const code = readUint32(frame.bytes, frame.start + 4);
     const textStart = frame.start + 8;
-    const textEnd = Math.min(frame.end, textStart + debugTextMax);
+    const textEnd = Math.min(frame.end, textStart + DEBUG_TEXT_MAX);
     const text = latin1Text(frame.bytes, textStart, textEnd);
     core.closing = true;
     if (!core.isServer) this.#refuseAbove(last);

@@ -1,5 +1,5 @@
 import { FloodGuard } from "./flood.ts";
-import { frameBytesLeast, initialWindowBytes, Setting } from "./frames.ts";
+import { FRAME_BYTES_LEAST, INITIAL_WINDOW_BYTES, Setting } from "./frames.ts";
 import * as limits from "./limits.ts";
 import { SlabPool } from "./output.ts";
 import { Sender, type SenderOwner } from "./sender.ts";
@@ -11,11 +11,11 @@ import { ErrorCode, type H2Handler, type H2Options, type HeaderBudget } from "./
  * High half of the payload of pings that the engine sends for itself; pings of the owner have 0
  * there.
  */
-export const ownPingMark = 0x736b6e31;
+export const OWN_PING_MARK = 0x736b6e31;
 /** Low half of the ping that asks whether the first GOAWAY was read. */
-export const shutdownPing = 1;
+export const SHUTDOWN_PING = 1;
 /** Low half of the ping that asks whether the peer is alive. */
-export const keepalivePing = 2;
+export const KEEPALIVE_PING = 2;
 
 /** The options with their defaults filled in. */
 export interface H2Config {
@@ -38,22 +38,22 @@ function fillIn(options: H2Options): H2Config {
   return {
     nowMs: options.nowMs ?? (() => 0),
     maxConcurrentStreams: Math.min(
-      options.maxConcurrentStreams ?? limits.streamsHardMax,
-      limits.streamsHardMax,
+      options.maxConcurrentStreams ?? limits.STREAMS_HARD_MAX,
+      limits.STREAMS_HARD_MAX,
     ),
     announceStreams: options.maxConcurrentStreams !== undefined,
-    maxHeaderListBytes: options.maxHeaderListBytes ?? limits.headerListMaxBytes,
-    headerTableBytes: options.headerTableBytes ?? limits.headerTableBytes,
-    streamWindowBytes: options.streamWindowBytes ?? limits.streamWindowBytes,
+    maxHeaderListBytes: options.maxHeaderListBytes ?? limits.HEADER_LIST_MAX_BYTES,
+    headerTableBytes: options.headerTableBytes ?? limits.HEADER_TABLE_BYTES,
+    streamWindowBytes: options.streamWindowBytes ?? limits.STREAM_WINDOW_BYTES,
     connectionWindowBytes: Math.max(
-      options.connectionWindowBytes ?? limits.connectionWindowBytes,
-      initialWindowBytes,
+      options.connectionWindowBytes ?? limits.CONNECTION_WINDOW_BYTES,
+      INITIAL_WINDOW_BYTES,
     ),
-    maxFrameBytes: options.maxFrameBytes ?? frameBytesLeast,
-    outputHighWaterBytes: options.outputHighWaterBytes ?? limits.outputHighWaterBytes,
-    streamHighWaterBytes: options.streamHighWaterBytes ?? limits.streamHighWaterBytes,
+    maxFrameBytes: options.maxFrameBytes ?? FRAME_BYTES_LEAST,
+    outputHighWaterBytes: options.outputHighWaterBytes ?? limits.OUTPUT_HIGH_WATER_BYTES,
+    streamHighWaterBytes: options.streamHighWaterBytes ?? limits.STREAM_HIGH_WATER_BYTES,
     autoCredit: options.autoCredit ?? true,
-    headerBudget: options.headerBudget ?? { takenBytes: 0, maxBytes: limits.headerBudgetBytes },
+    headerBudget: options.headerBudget ?? { takenBytes: 0, maxBytes: limits.HEADER_BUDGET_BYTES },
     slabs: options.slabs ?? new SlabPool(),
   };
 }
@@ -79,7 +79,7 @@ export class H2Core implements SenderOwner {
   /** The peer's SETTINGS_MAX_CONCURRENT_STREAMS. */
   peerStreamsMax = Number.MAX_SAFE_INTEGER;
   /** The peer's SETTINGS_INITIAL_WINDOW_SIZE. */
-  peerStreamWindow = initialWindowBytes;
+  peerStreamWindow = INITIAL_WINDOW_BYTES;
   /**
    * How much the peer may send on a new stream. Until it has acknowledged our SETTINGS this is the
    * larger of the default and our value.
@@ -102,9 +102,9 @@ export class H2Core implements SenderOwner {
     this.handler = handler;
     this.config = fillIn(options);
     this.nextStreamId = options.firstStreamId ?? 1;
-    this.guard = new FloodGuard(limits, this.config.nowMs);
+    this.guard = new FloodGuard(this.config.nowMs);
     this.sender = new Sender(this, this.guard, this.config);
-    this.ownStreamWindow = Math.max(this.config.streamWindowBytes, initialWindowBytes);
+    this.ownStreamWindow = Math.max(this.config.streamWindowBytes, INITIAL_WINDOW_BYTES);
     this.receiveWindow = this.config.connectionWindowBytes;
   }
 
@@ -113,26 +113,26 @@ export class H2Core implements SenderOwner {
     const { config, isServer } = this;
     const pairs: [number, number][] = [];
     if (!isServer) pairs.push([Setting.enablePush, 0]);
-    if (config.headerTableBytes !== limits.headerTableBytes) {
+    if (config.headerTableBytes !== limits.HEADER_TABLE_BYTES) {
       pairs.push([Setting.headerTableSize, config.headerTableBytes]);
     }
     if (config.announceStreams) {
       pairs.push([Setting.maxConcurrentStreams, config.maxConcurrentStreams]);
     }
     pairs.push([Setting.initialWindowSize, config.streamWindowBytes]);
-    if (config.maxFrameBytes !== frameBytesLeast) {
+    if (config.maxFrameBytes !== FRAME_BYTES_LEAST) {
       pairs.push([Setting.maxFrameSize, config.maxFrameBytes]);
     }
     pairs.push([Setting.maxHeaderListSize, config.maxHeaderListBytes]);
     this.sender.out.settings(pairs);
-    const more = config.connectionWindowBytes - initialWindowBytes;
+    const more = config.connectionWindowBytes - INITIAL_WINDOW_BYTES;
     if (more > 0) this.sender.out.windowUpdate(0, more);
   }
 
   /** Fails the connection (§5.4.1). */
   fail(code: ErrorCode, text: string): void {
     if (this.failed) return;
-    this.sender.out.goaway(this.lastPeerStreamId, code, text.slice(0, limits.debugTextMax));
+    this.sender.out.goaway(this.lastPeerStreamId, code, text.slice(0, limits.DEBUG_TEXT_MAX));
     this.#abandon();
     this.handler.onConnectionError(code, text);
   }

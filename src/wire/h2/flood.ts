@@ -1,5 +1,7 @@
+import * as limits from "./limits.ts";
+
 /** A budget of tokens that refills with time. It reads the clock only when it runs out. */
-class Purse {
+class TokenBucket {
   tokens: number;
   readonly #burst: number;
   readonly #perMs: number;
@@ -30,31 +32,24 @@ class Purse {
   }
 }
 
-/** What a `FloodGuard` allows: the size of each budget, and how fast it refills. */
-export interface FloodRates {
-  readonly controlFramesBurst: number;
-  readonly controlFramesPerSecond: number;
-  readonly controlFramesEarned: number;
-  readonly resetsBurst: number;
-  readonly resetsPerSecond: number;
-}
-
 /**
  * Tells floods from normal use. Frames that cause work and carry nothing, and streams that are
  * opened only to be reset, take tokens from a budget; time and real traffic refill it.
  */
 export class FloodGuard {
-  readonly #control: Purse;
-  readonly #resets: Purse;
+  readonly #control: TokenBucket;
+  readonly #resets: TokenBucket;
   readonly #nowMs: () => number;
-  readonly #earned: number;
 
-  constructor(rates: FloodRates, nowMs: () => number) {
+  constructor(nowMs: () => number) {
     const now = nowMs();
-    this.#control = new Purse(rates.controlFramesBurst, rates.controlFramesPerSecond, now);
-    this.#resets = new Purse(rates.resetsBurst, rates.resetsPerSecond, now);
+    this.#control = new TokenBucket(
+      limits.CONTROL_FRAMES_BURST,
+      limits.CONTROL_FRAMES_PER_SECOND,
+      now,
+    );
+    this.#resets = new TokenBucket(limits.RESETS_BURST, limits.RESETS_PER_SECOND, now);
     this.#nowMs = nowMs;
-    this.#earned = rates.controlFramesEarned;
   }
 
   /** To be called for a frame without content. False: there were too many. */
@@ -69,7 +64,7 @@ export class FloodGuard {
 
   /** To be called for a frame with content, in either direction. */
   traffic(): void {
-    this.#control.earn(this.#earned);
+    this.#control.earn(limits.CONTROL_FRAMES_EARNED);
   }
 
   /** To be called when a stream has ended normally. */

@@ -1,5 +1,5 @@
 import { ErrorCode } from "./types.ts";
-import { clientPreface, frameHeaderBytes, readUint31 } from "./frames.ts";
+import { CLIENT_PREFACE, FRAME_HEADER_BYTES, readUint31 } from "./frames.ts";
 
 /**
  * One frame: its header is parsed, its payload is `bytes[start, end)`, with padding if there is
@@ -26,7 +26,7 @@ export interface FrameSink {
 }
 
 /** A buffer up to this size is kept for the next frame that arrives in pieces. */
-const keptCarryBytes = 4096;
+const KEPT_CARRY_BYTES = 4096;
 
 /**
  * Cuts a stream of bytes into frames (RFC 9113 §4.1). A frame that arrives in one piece is passed
@@ -47,7 +47,7 @@ export class FrameParser {
   constructor(sink: FrameSink, frameMaxBytes: number, awaitPreface: boolean) {
     this.#sink = sink;
     this.#frameMaxBytes = frameMaxBytes;
-    this.#prefaceAt = awaitPreface ? 0 : clientPreface.length;
+    this.#prefaceAt = awaitPreface ? 0 : CLIENT_PREFACE.length;
   }
 
   /** Bytes of an incomplete frame that are kept. */
@@ -58,7 +58,7 @@ export class FrameParser {
   receive(chunk: Uint8Array): void {
     const end = chunk.length;
     let at = 0;
-    if (this.#prefaceAt < clientPreface.length) {
+    if (this.#prefaceAt < CLIENT_PREFACE.length) {
       at = this.#matchPreface(chunk);
       if (at < 0) return;
     }
@@ -66,10 +66,10 @@ export class FrameParser {
       at = this.#complete(chunk, at);
       if (at < 0) return;
     }
-    while (end - at >= frameHeaderBytes) {
+    while (end - at >= FRAME_HEADER_BYTES) {
       const length = this.#payloadLength(chunk, at);
       if (length < 0) return;
-      const next = at + frameHeaderBytes + length;
+      const next = at + FRAME_HEADER_BYTES + length;
       if (next > end) break;
       if (!this.#deliver(chunk, at, next)) return;
       at = next;
@@ -80,8 +80,8 @@ export class FrameParser {
   /** @returns where frames begin in the chunk, or -1 when this is no preface. */
   #matchPreface(chunk: Uint8Array): number {
     let at = 0;
-    while (at < chunk.length && this.#prefaceAt < clientPreface.length) {
-      if (chunk[at++] !== clientPreface.charCodeAt(this.#prefaceAt++)) {
+    while (at < chunk.length && this.#prefaceAt < CLIENT_PREFACE.length) {
+      if (chunk[at++] !== CLIENT_PREFACE.charCodeAt(this.#prefaceAt++)) {
         this.#sink.parseError(ErrorCode.protocolError, "bad connection preface");
         return -1;
       }
@@ -103,7 +103,7 @@ export class FrameParser {
     frame.flags = bytes[at + 4];
     frame.streamId = readUint31(bytes, at + 5);
     frame.bytes = bytes;
-    frame.start = at + frameHeaderBytes;
+    frame.start = at + FRAME_HEADER_BYTES;
     frame.end = end;
     return this.#sink.frame(frame);
   }
@@ -111,18 +111,18 @@ export class FrameParser {
   /** Completes the kept frame with bytes of the chunk. @returns where to go on, or -1 to stop. */
   #complete(chunk: Uint8Array, from: number): number {
     let at = from;
-    if (this.#carried < frameHeaderBytes) {
-      at = this.#append(chunk, at, frameHeaderBytes);
-      if (this.#carried < frameHeaderBytes) return -1;
+    if (this.#carried < FRAME_HEADER_BYTES) {
+      at = this.#append(chunk, at, FRAME_HEADER_BYTES);
+      if (this.#carried < FRAME_HEADER_BYTES) return -1;
     }
     const length = this.#payloadLength(this.#carry, 0);
     if (length < 0) return -1;
-    const total = frameHeaderBytes + length;
+    const total = FRAME_HEADER_BYTES + length;
     at = this.#append(chunk, at, total);
     if (this.#carried < total) return -1;
     const carry = this.#carry;
     this.#carried = 0;
-    if (carry.length > keptCarryBytes) this.#carry = new Uint8Array(0);
+    if (carry.length > KEPT_CARRY_BYTES) this.#carry = new Uint8Array(0);
     return this.#deliver(carry, 0, total) ? at : -1;
   }
 
@@ -140,8 +140,8 @@ export class FrameParser {
   }
 
   #stash(chunk: Uint8Array, at: number, end: number): void {
-    let total = frameHeaderBytes;
-    if (end - at >= frameHeaderBytes) {
+    let total = FRAME_HEADER_BYTES;
+    if (end - at >= FRAME_HEADER_BYTES) {
       const length = this.#payloadLength(chunk, at);
       if (length < 0) return;
       total += length;

@@ -1,7 +1,7 @@
 /** Numbers of the frame layer, RFC 9113 §4 and §6. */
 
 /** Size of a frame header (§4.1). */
-export const frameHeaderBytes = 9;
+export const FRAME_HEADER_BYTES = 9;
 
 /** Frame types (§6). */
 export const FrameType = {
@@ -37,18 +37,18 @@ export const Setting = {
 } as const;
 
 /** The connection preface of clients (§3.4), as characters. */
-export const clientPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+export const CLIENT_PREFACE = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /** Largest flow-control window (§6.9.1). */
-export const windowMaxBytes = 0x7fffffff;
+export const WINDOW_MAX_BYTES = 0x7fffffff;
 /** Largest stream id (§5.1.1). */
-export const streamIdMax = 0x7fffffff;
+export const STREAM_ID_MAX = 0x7fffffff;
 /** Windows before any SETTINGS or WINDOW_UPDATE (§6.9.2). */
-export const initialWindowBytes = 65_535;
+export const INITIAL_WINDOW_BYTES = 65_535;
 /** Least value of SETTINGS_MAX_FRAME_SIZE (§6.5.2), and the default. */
-export const frameBytesLeast = 16_384;
+export const FRAME_BYTES_LEAST = 16_384;
 /** Largest value of SETTINGS_MAX_FRAME_SIZE. */
-export const frameBytesMost = 16_777_215;
+export const FRAME_BYTES_MOST = 16_777_215;
 
 /** Reads an unsigned 32-bit number. */
 export function readUint32(bytes: Uint8Array, at: number): number {

@@ -4,13 +4,13 @@ import { type Frame, FrameParser, type FrameSink } from "./frame-parser.ts";
 import { Flag, FrameType, readUint31 } from "./frames.ts";
 import { HeaderAssembly } from "./headers/assembly.ts";
 import type { HeaderBlocks } from "./headers/blocks.ts";
-import { controlBacklogMaxBytes } from "./limits.ts";
+import { CONTROL_BACKLOG_MAX_BYTES } from "./limits.ts";
 import type { H2Stream } from "./stream.ts";
 import { ClosedHow } from "./stream-table.ts";
 import { ErrorCode } from "./types.ts";
 
 /** Bytes of the exclusive bit, dependency and weight before a header block (§6.2). */
-const priorityBytes = 5;
+const PRIORITY_BYTES = 5;
 
 /** Handles each frame as RFC 9113 §5 and §6 demand. */
 export class Inbound implements FrameSink {
@@ -34,7 +34,7 @@ export class Inbound implements FrameSink {
     const core = this.#core;
     if (core.failed) return;
     this.#parser.receive(chunk);
-    if (!core.failed && core.sender.out.controlBytes > controlBacklogMaxBytes) {
+    if (!core.failed && core.sender.out.controlBytes > CONTROL_BACKLOG_MAX_BYTES) {
       core.fail(ErrorCode.enhanceYourCalm, "control frames are not being read");
     }
     if (core.failed) this.#assembly.release();
@@ -193,11 +193,11 @@ export class Inbound implements FrameSink {
     }
     let selfDependent = false;
     if ((flags & Flag.priority) !== 0) {
-      if (end - start < priorityBytes) {
+      if (end - start < PRIORITY_BYTES) {
         return core.fail(ErrorCode.frameSizeError, "HEADERS too short");
       }
       selfDependent = readUint31(bytes, start) === streamId;
-      start += priorityBytes;
+      start += PRIORITY_BYTES;
     }
     const endStream = (flags & Flag.endStream) !== 0;
     if ((flags & Flag.endHeaders) !== 0) {

@@ -1,4 +1,4 @@
-import { idlePingIntervalMs, pingStrikesMax } from "./limits.ts";
+import { IDLE_PING_INTERVAL_MS, PING_STRIKES_MAX } from "./limits.ts";
 import type { KeepaliveRule, PingRule } from "./types.ts";
 
 /**
@@ -29,8 +29,8 @@ export class PingPolice {
       return true;
     }
     const idle = liveStreams === 0 && !this.#rule.permitWithoutStream;
-    if (sinceMs < (idle ? idlePingIntervalMs : this.#rule.minIntervalMs)) this.#strikes++;
-    return this.#strikes <= pingStrikesMax;
+    if (sinceMs < (idle ? IDLE_PING_INTERVAL_MS : this.#rule.minIntervalMs)) this.#strikes++;
+    return this.#strikes <= PING_STRIKES_MAX;
   }
 }
 

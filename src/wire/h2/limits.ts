@@ -4,113 +4,113 @@
  */
 
 /** etcd (with grpc-go) accepts header lists up to this size on its ports without TLS, bytes. */
-export const headerListMaxBytes = 16 * 1024 * 1024;
+export const HEADER_LIST_MAX_BYTES = 16 * 1024 * 1024;
 
 /**
  * Enough for puts of a few MB to be on their way without waiting for credit, within the round trips
  * of a local network.
  */
-export const streamWindowBytes = 1024 * 1024;
+export const STREAM_WINDOW_BYTES = 1024 * 1024;
 
 /**
  * Enough for several such streams at once. Credit takes no memory, as bodies are passed on when
  * they arrive.
  */
-export const connectionWindowBytes = 4 * 1024 * 1024;
+export const CONNECTION_WINDOW_BYTES = 4 * 1024 * 1024;
 
 /**
  * With more output than this many bytes waiting, bodies wait in their streams. It is one write that
  * keeps a fast socket busy, and so little that it hardly delays a small reply behind it.
  */
-export const outputHighWaterBytes = 64 * 1024;
+export const OUTPUT_HIGH_WATER_BYTES = 64 * 1024;
 
 /** A stream with more bytes queued than this asks its producer to wait. */
-export const streamHighWaterBytes = 64 * 1024;
+export const STREAM_HIGH_WATER_BYTES = 64 * 1024;
 
 /**
  * Messages up to this size are sent at once, even while larger ones wait for their turn; that
  * delays these by microseconds.
  */
-export const smallMessageBytes = 4096;
+export const SMALL_MESSAGE_BYTES = 4096;
 
 /**
  * Most bytes that a stream sends in its turn when several wait: the smallest frame size that every
  * peer accepts.
  */
-export const turnBytes = 16_384;
+export const TURN_BYTES = 16_384;
 
 /**
  * Most bytes of control frames (acknowledgements, resets, credit) that a peer can make us queue
  * without reading them: 20,000 pings.
  */
-export const controlBacklogMaxBytes = 512 * 1024;
+export const CONTROL_BACKLOG_MAX_BYTES = 512 * 1024;
 
 /** Memory of a queued item besides its bytes (measured). */
-export const queuedItemBytes = 512;
+export const QUEUED_ITEM_BYTES = 512;
 
 /**
  * With more bytes of replies waiting than this, further requests are refused; a client may safely
  * send those again. That is 256 replies of 64 KiB, as larger ones are read from sources.
  */
-export const sendQueueRefuseBytes = 16 * 1024 * 1024;
+export const SEND_QUEUE_REFUSE_BYTES = 16 * 1024 * 1024;
 
 /** With more bytes of replies waiting than this, the connection is closed. */
-export const sendQueueMaxBytes = 256 * 1024 * 1024;
+export const SEND_QUEUE_MAX_BYTES = 256 * 1024 * 1024;
 
 /**
  * Most open streams of a connection when we announce no limit. etcd has none, and ten thousand
  * watches are usual. This limits the memory that mere HEADERS frames can occupy to about 100 MB.
  */
-export const streamsHardMax = 131_072;
+export const STREAMS_HARD_MAX = 131_072;
 
 /** A header block may come in this many CONTINUATION frames, whatever their size, */
-export const continuationFreeFrames = 16;
+export const CONTINUATION_FREE_FRAMES = 16;
 /** and in one more for each of this many bytes. No honest client uses smaller frames. */
-export const continuationLeastBytes = 1024;
+export const CONTINUATION_LEAST_BYTES = 1024;
 
 /** Header blocks up to this size do not count for the shared budget. */
-export const headerBlockFreeBytes = 64 * 1024;
+export const HEADER_BLOCK_FREE_BYTES = 64 * 1024;
 
 /** Memory for incomplete header blocks on all connections of a door, bytes. */
-export const headerBudgetBytes = 64 * 1024 * 1024;
+export const HEADER_BUDGET_BYTES = 64 * 1024 * 1024;
 
 /**
  * Budget for frames that cause work and carry nothing: PING, WINDOW_UPDATE, PRIORITY, unknown
  * types, empty DATA. Time and real traffic refill it. grpc-go sends a PING per round trip while
  * data flows, and acknowledges data with WINDOW_UPDATEs; the data earns more than these cost.
  */
-export const controlFramesBurst = 2000;
+export const CONTROL_FRAMES_BURST = 2000;
 /** Tokens that time adds to that budget. */
-export const controlFramesPerSecond = 500;
+export const CONTROL_FRAMES_PER_SECOND = 500;
 /**
  * Tokens that the peer earns with each HEADERS or DATA frame that we send, and with each DATA frame
  * with content that it sends.
  */
-export const controlFramesEarned = 4;
+export const CONTROL_FRAMES_EARNED = 4;
 /** A SETTINGS frame costs this many tokens, */
-export const settingsFrameCost = 20;
+export const SETTINGS_FRAME_COST = 20;
 /** and one more for each of this many open streams, as we have to go through all of them. */
-export const settingsStreamsPerCost = 256;
+export const SETTINGS_STREAMS_PER_COST = 256;
 
 /**
  * Budget for streams that end by RST_STREAM, or that we reset because the peer broke a rule (rapid
  * reset, CVE-2023-44487; CVE-2025-8671). A client may cancel a thousand calls at once; each stream
  * that ends normally earns a token.
  */
-export const resetsBurst = 2000;
+export const RESETS_BURST = 2000;
 /** Tokens that time adds to that budget. */
-export const resetsPerSecond = 200;
+export const RESETS_PER_SECOND = 200;
 
 /** How many pings too many grpc-go accepts before it ends the connection. */
-export const pingStrikesMax = 2;
+export const PING_STRIKES_MAX = 2;
 /** Without open streams grpc-go allows one ping in this time, ms. */
-export const idlePingIntervalMs = 2 * 60 * 60 * 1000;
+export const IDLE_PING_INTERVAL_MS = 2 * 60 * 60 * 1000;
 
 /** How long a graceful end waits for the answer to its ping before it sends the last GOAWAY, ms. */
-export const shutdownPingWaitMs = 5000;
+export const SHUTDOWN_PING_WAIT_MS = 5000;
 
 /** Longest debug text of a GOAWAY that is shown, characters. */
-export const debugTextMax = 256;
+export const DEBUG_TEXT_MAX = 256;
 
 /** Size of the header tables in both directions: HTTP/2's default. */
-export const headerTableBytes = 4096;
+export const HEADER_TABLE_BYTES = 4096;

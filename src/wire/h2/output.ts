@@ -1,26 +1,26 @@
 import { copyBytes } from "../../base/byte-writer.ts";
 import type { ErrorCode } from "./types.ts";
-import { Flag, frameHeaderBytes, FrameType, writeUint32 } from "./frames.ts";
+import { Flag, FRAME_HEADER_BYTES, FrameType, writeUint32 } from "./frames.ts";
 
-const nothing = new Uint8Array(0);
+const NOTHING = new Uint8Array(0);
 
 /** Size of the first slab, a buffer for output; an idle connection needs no more. */
-const slabBytesLeast = 2048;
+const SLAB_BYTES_LEAST = 2048;
 /** Size of the slabs of a busy connection. Allocating larger ones would mean mapping pages. */
-const slabBytesMost = 64 * 1024;
+const SLAB_BYTES_MOST = 64 * 1024;
 /**
  * Size of the slabs of a connection that sends large replies: two turns of four full frames fit in,
  * so that pending output need not be moved.
  */
-const largeSlabBytes = 160 * 1024;
+const LARGE_SLAB_BYTES = 160 * 1024;
 /** Size for the output of several turns that leaves with one write; see `Sender.pump`. */
-export const burstSlabBytes = 288 * 1024;
+export const BURST_SLAB_BYTES = 288 * 1024;
 /** Size for a queued message of 32 KiB, as snapshots have them, with what surrounds it. */
-const pieceBytes = 36 * 1024;
+const PIECE_BYTES = 36 * 1024;
 /** Sizes of slabs that are used again, ascending. */
-const pooledBytes = [pieceBytes, slabBytesMost, largeSlabBytes, burstSlabBytes];
+const POOLED_BYTES = [PIECE_BYTES, SLAB_BYTES_MOST, LARGE_SLAB_BYTES, BURST_SLAB_BYTES];
 /** Free slabs that are kept of each size, 17 MiB in all; that many can be in use in one turn. */
-const spareMax = 32;
+const SPARE_MAX = 32;
 
 /**
  * Memory that can be used again. If large replies allocated new buffers all the time, V8 would
@@ -28,19 +28,19 @@ const spareMax = 32;
  * snapshot).
  */
 export class SlabPool {
-  readonly #spare: readonly Uint8Array[][] = pooledBytes.map(() => []);
+  readonly #spare: readonly Uint8Array[][] = POOLED_BYTES.map(() => []);
 
   /** A buffer of at least `bytes`; its contents are arbitrary. */
   take(bytes: number): Uint8Array {
-    const size = pooledBytes.findIndex((each) => bytes <= each);
-    if (size === -1 || bytes < pooledBytes[0]! / 2) return Buffer.allocUnsafeSlow(bytes);
-    return this.#spare[size]!.pop() ?? Buffer.allocUnsafeSlow(pooledBytes[size]!);
+    const size = POOLED_BYTES.findIndex((each) => bytes <= each);
+    if (size === -1 || bytes < POOLED_BYTES[0]! / 2) return Buffer.allocUnsafeSlow(bytes);
+    return this.#spare[size]!.pop() ?? Buffer.allocUnsafeSlow(POOLED_BYTES[size]!);
   }
 
   /** Takes `slab` back. Nobody may read it any more. */
   give(slab: Uint8Array): void {
-    const spare = this.#spare[pooledBytes.indexOf(slab.length)];
-    if (spare !== undefined && spare.length < spareMax) spare.push(slab);
+    const spare = this.#spare[POOLED_BYTES.indexOf(slab.length)];
+    if (spare !== undefined && spare.length < SPARE_MAX) spare.push(slab);
   }
 }
 
@@ -56,11 +56,11 @@ export class OutputBuffer {
   end = 0;
   /** Bytes of control frames since the last `take`: what a peer can make us queue. */
   controlBytes = 0;
-  #slabBytes = slabBytesLeast;
+  #slabBytes = SLAB_BYTES_LEAST;
   /**
    * A view from the start of the slab. Replies of the same length, one after the other, share it.
    */
-  #lastTaken: Uint8Array = nothing;
+  #lastTaken: Uint8Array = NOTHING;
   readonly #pool: SlabPool;
   /** Slabs that are full. The socket may still hold them, and need not say when it is done. */
   readonly #lent: Uint8Array[] = [];
@@ -89,7 +89,7 @@ export class OutputBuffer {
     const last = this.#lastTaken;
     if (start === 0 && last.length === length) return last;
     const taken = new Uint8Array(bytes.buffer, bytes.byteOffset + start, length);
-    if (start === 0 && bytes.length <= slabBytesMost) this.#lastTaken = taken;
+    if (start === 0 && bytes.length <= SLAB_BYTES_MOST) this.#lastTaken = taken;
     return taken;
   }
 
@@ -104,9 +104,9 @@ export class OutputBuffer {
     const written = this.end;
     this.start = 0;
     this.end = 0;
-    if (this.bytes.length <= slabBytesMost) return;
+    if (this.bytes.length <= SLAB_BYTES_MOST) return;
     // A connection that goes on sending gets a large slab again; an idle one takes no memory.
-    this.#slabBytes = written > slabBytesMost / 4 ? largeSlabBytes : slabBytesMost;
+    this.#slabBytes = written > SLAB_BYTES_MOST / 4 ? LARGE_SLAB_BYTES : SLAB_BYTES_MOST;
     this.#pool.give(this.bytes);
     this.bytes = new Uint8Array(0);
   }
@@ -120,7 +120,7 @@ export class OutputBuffer {
     bytes[end + 3] = type;
     bytes[end + 4] = flags;
     writeUint32(bytes, end + 5, streamId);
-    this.end = end + frameHeaderBytes;
+    this.end = end + FRAME_HEADER_BYTES;
   }
 
   /** Writes HEADERS, and CONTINUATION if the block is longer than a frame may be. */
@@ -128,7 +128,7 @@ export class OutputBuffer {
     const endFlag = endStream ? Flag.endStream : 0;
     const { length } = block;
     if (length <= frameMaxBytes) {
-      this.reserve(frameHeaderBytes + length);
+      this.reserve(FRAME_HEADER_BYTES + length);
       this.frameHeader(length, FrameType.headers, Flag.endHeaders | endFlag, streamId);
       copyBytes(block, 0, length, this.bytes, this.end);
       this.end += length;
@@ -136,7 +136,7 @@ export class OutputBuffer {
     }
     for (let at = 0; at < length; at += frameMaxBytes) {
       const piece = Math.min(frameMaxBytes, length - at);
-      this.reserve(frameHeaderBytes + piece);
+      this.reserve(FRAME_HEADER_BYTES + piece);
       const last = at + piece === length ? Flag.endHeaders : 0;
       if (at === 0) this.frameHeader(piece, FrameType.headers, last | endFlag, streamId);
       else this.frameHeader(piece, FrameType.continuation, last, streamId);
@@ -201,8 +201,8 @@ export class OutputBuffer {
   }
 
   #control(length: number, type: number, flags: number, streamId: number): void {
-    this.reserve(frameHeaderBytes + length);
-    this.controlBytes += frameHeaderBytes + length;
+    this.reserve(FRAME_HEADER_BYTES + length);
+    this.controlBytes += FRAME_HEADER_BYTES + length;
     this.frameHeader(length, type, flags, streamId);
   }
 
@@ -213,18 +213,20 @@ export class OutputBuffer {
     if (held > 0) slab.set(bytes.subarray(start, end), 0);
     // If nothing of it was taken, no socket has it.
     if (start === 0) this.#pool.give(bytes);
-    else if (bytes.length >= slabBytesMost && this.#lent.length < spareMax) this.#lent.push(bytes);
+    else if (bytes.length >= SLAB_BYTES_MOST && this.#lent.length < SPARE_MAX)
+      this.#lent.push(bytes);
     this.bytes = slab;
-    this.#lastTaken = nothing;
+    this.#lastTaken = NOTHING;
     this.start = 0;
     this.end = held;
   }
 
   #slabFor(bytes: number): Uint8Array {
-    const isLarge = bytes > slabBytesMost || this.#slabBytes === largeSlabBytes;
-    if (isLarge && bytes <= burstSlabBytes) return this.#pool.take(Math.max(bytes, largeSlabBytes));
+    const isLarge = bytes > SLAB_BYTES_MOST || this.#slabBytes === LARGE_SLAB_BYTES;
+    if (isLarge && bytes <= BURST_SLAB_BYTES)
+      return this.#pool.take(Math.max(bytes, LARGE_SLAB_BYTES));
     const size = Math.max(this.#slabBytes, Math.ceil(bytes * 1.25));
-    this.#slabBytes = Math.min(2 * this.#slabBytes, slabBytesMost);
-    return size === slabBytesMost ? this.#pool.take(size) : Buffer.allocUnsafeSlow(size);
+    this.#slabBytes = Math.min(2 * this.#slabBytes, SLAB_BYTES_MOST);
+    return size === SLAB_BYTES_MOST ? this.#pool.take(size) : Buffer.allocUnsafeSlow(size);
   }
 }

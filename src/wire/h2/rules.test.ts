@@ -12,7 +12,7 @@ import {
   headers,
   join,
   ping,
-  preface,
+  PREFACE,
   rawFrame,
   requestBlock,
   rstStream,
@@ -206,7 +206,7 @@ function runRows(rows: readonly Row[]): void {
   for (const [name, expected, ...pieces] of rows) {
     test(name, () => {
       const rig = newRig("server");
-      rig.connection.receive(join([preface, settings(), ...pieces]));
+      rig.connection.receive(join([PREFACE, settings(), ...pieces]));
       assert.equal(verdict(rig.frames()), expected);
       const failed = rig.recorder.events.some((event) => event.startsWith("onConnectionError"));
       assert.equal(failed, expected.startsWith("goaway"));
@@ -228,8 +228,8 @@ describe("preface", () => {
   for (const [name, bytes] of [
     ["wrong at once", Buffer.from("GET / HTTP/1.1\r\n\r\n")],
     ["wrong at its last octet", Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\rX")],
-    ["no SETTINGS behind", join([preface, ping()])],
-    ["SETTINGS ACK behind", join([preface, rawFrame(FrameType.settings, 1, 0)])],
+    ["no SETTINGS behind", join([PREFACE, ping()])],
+    ["SETTINGS ACK behind", join([PREFACE, rawFrame(FrameType.settings, 1, 0)])],
   ] as const) {
     test(name, () => {
       const rig = newRig("server");
@@ -240,7 +240,7 @@ describe("preface", () => {
 
   test("a preface that trickles in holds nothing", () => {
     const rig = newRig("server");
-    for (const octet of preface) rig.connection.receive(new Uint8Array([octet]));
+    for (const octet of PREFACE) rig.connection.receive(new Uint8Array([octet]));
     assert.equal(rig.connection.heldInputBytes(), 0);
     assert.equal(verdict(rig.frames()), "fine");
   });
@@ -257,16 +257,16 @@ describe("after both sides ended", () => {
     test(name, () => {
       const rig = newRig("server");
       rig.recorder.on.onHeaders = (id) => rig.connection.sendHeaders(id, answer, true);
-      rig.connection.receive(join([preface, settings(), whole1]));
+      rig.connection.receive(join([PREFACE, settings(), whole1]));
       assert.equal(rig.connection.liveStreams(), 0);
       rig.connection.receive(late);
       assert.equal(verdict(rig.frames()), expected);
     });
   }
 
-  test("what was under way when we reset is ignored, and its credit given back", () => {
+  test("what was in flight when we reset is ignored, and its credit given back", () => {
     const rig = newRig("server", { connectionWindowBytes: 65_535 });
-    rig.connection.receive(join([preface, settings(), open1]));
+    rig.connection.receive(join([PREFACE, settings(), open1]));
     rig.connection.sendReset(1, ErrorCode.cancel);
     rig.frames();
     for (let i = 0; i < 20; i++) rig.connection.receive(data(1, new Uint8Array(10_000), false));

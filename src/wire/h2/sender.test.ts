@@ -6,7 +6,7 @@ import {
   headers,
   join,
   parseFrames,
-  preface,
+  PREFACE,
   requestBlock,
   settings,
   windowUpdate,
@@ -22,7 +22,7 @@ const askedMax = 4;
 
 function serverWith(streams: number, window = 1 << 20): Rig {
   const rig = newRig("server");
-  const pieces = [preface, settings([Setting.initialWindowSize, window]), windowUpdate(0, 1 << 20)];
+  const pieces = [PREFACE, settings([Setting.initialWindowSize, window]), windowUpdate(0, 1 << 20)];
   for (let i = 0; i < streams; i++) pieces.push(headers(2 * i + 1, requestBlock(), true));
   rig.connection.receive(join(pieces));
   rig.frames();
@@ -182,7 +182,7 @@ describe("output that is taken with time to spare", () => {
   function sending(window = 1 << 20): Rig["connection"] {
     let source: Hesitant | null = null;
     const rig = newRig("server", { nowMs: () => source?.asked ?? 0 });
-    const opening = [preface, settings([Setting.initialWindowSize, window])];
+    const opening = [PREFACE, settings([Setting.initialWindowSize, window])];
     const request = [windowUpdate(0, 1 << 20), headers(1, requestBlock(), true)];
     rig.connection.receive(join([...opening, ...request]));
     rig.frames();

@@ -2,26 +2,31 @@ import { copyBytes } from "../../base/byte-writer.ts";
 import type { FloodGuard } from "./flood.ts";
 import {
   Flag,
-  frameBytesLeast,
-  frameHeaderBytes,
+  FRAME_BYTES_LEAST,
+  FRAME_HEADER_BYTES,
   FrameType,
-  initialWindowBytes,
-  windowMaxBytes,
+  INITIAL_WINDOW_BYTES,
+  WINDOW_MAX_BYTES,
 } from "./frames.ts";
 import { HpackEncoder } from "./hpack/encoder.ts";
-import { headerTableBytes, queuedItemBytes, smallMessageBytes, turnBytes } from "./limits.ts";
-import { burstSlabBytes, OutputBuffer, type SlabPool } from "./output.ts";
+import {
+  HEADER_TABLE_BYTES,
+  QUEUED_ITEM_BYTES,
+  SMALL_MESSAGE_BYTES,
+  TURN_BYTES,
+} from "./limits.ts";
+import { BURST_SLAB_BYTES, OutputBuffer, type SlabPool } from "./output.ts";
 import { type H2Stream, ItemKind, SendItem, TurnList } from "./stream.ts";
 import type { MessageParts, ReplyParts, SourceParts } from "./types.ts";
 
 /** Smallest buffer of a queue, so that small messages of a stopped stream can share one. */
-const pieceBytesLeast = 2048;
+const PIECE_BYTES_LEAST = 2048;
 /**
  * How many sources without data are asked in one call. Each may have worked for its answer (tens of
  * microseconds), and a connection may have thousands.
  */
-const pausesMax = 4;
-const nothing = new Uint8Array(0);
+const PAUSES_MAX = 4;
+const NOTHING = new Uint8Array(0);
 
 /** What the sender reports to its connection. */
 export interface SenderOwner {
@@ -54,10 +59,10 @@ export interface SenderLimits {
  */
 export class Sender {
   readonly out: OutputBuffer;
-  readonly encoder = new HpackEncoder(headerTableBytes);
+  readonly encoder = new HpackEncoder(HEADER_TABLE_BYTES);
   /** How much may still be sent on the connection, bytes. */
-  window = initialWindowBytes;
-  frameMaxBytes = frameBytesLeast;
+  window = INITIAL_WINDOW_BYTES;
+  frameMaxBytes = FRAME_BYTES_LEAST;
   /** Bytes in the queues of all streams. */
   queuedBytes = 0;
   #queuedItems = 0;
@@ -88,7 +93,7 @@ export class Sender {
 
   /** Memory of the queues of all streams, bytes. */
   get queueCostBytes(): number {
-    return this.queuedBytes + this.#queuedItems * queuedItemBytes;
+    return this.queuedBytes + this.#queuedItems * QUEUED_ITEM_BYTES;
   }
 
   /** True when `takeOutput` may return something. */
@@ -126,7 +131,7 @@ export class Sender {
   data(stream: H2Stream, parts: MessageParts, endStream: boolean): boolean {
     const size = parts.prefix.length + parts.end - parts.start;
     if (this.#fits(stream, size)) {
-      this.out.reserve(frameHeaderBytes + size);
+      this.out.reserve(FRAME_HEADER_BYTES + size);
       this.#writeData(stream, parts, size, endStream);
       this.#traffic();
       if (endStream) {
@@ -147,9 +152,9 @@ export class Sender {
     const size = parts.prefix.length + parts.end - parts.start;
     const fixed = headerBlock.length + trailerBlock.length;
     if (this.#fits(stream, size)) {
-      this.out.reserve(3 * frameHeaderBytes + fixed + size);
+      this.out.reserve(3 * FRAME_HEADER_BYTES + fixed + size);
       this.#writeHeaders(stream.id, headerBlock, false);
-      this.out.reserve(2 * frameHeaderBytes + trailerBlock.length + size);
+      this.out.reserve(2 * FRAME_HEADER_BYTES + trailerBlock.length + size);
       this.#writeData(stream, parts, size, false);
       this.#writeHeaders(stream.id, trailerBlock, true);
       stream.endQueued = true;
@@ -165,9 +170,9 @@ export class Sender {
   source(stream: H2Stream, parts: SourceParts): void {
     if (parts.prefix.length > 0) {
       const { prefix } = parts;
-      this.#queueBytes(stream, { prefix, bytes: nothing, start: 0, end: 0 }, prefix.length, false);
+      this.#queueBytes(stream, { prefix, bytes: NOTHING, start: 0, end: 0 }, prefix.length, false);
     }
-    this.#push(stream, new SendItem(ItemKind.source, nothing, parts.source, parts.totalBytes));
+    this.#push(stream, new SendItem(ItemKind.source, NOTHING, parts.source, parts.totalBytes));
     if (parts.trailerBlock === null) stream.wantsWritable = true;
     else this.#queueHeaders(stream, parts.trailerBlock, true);
     this.#wake(stream);
@@ -187,7 +192,7 @@ export class Sender {
 
   /** Adds connection window from the peer. @returns false when it becomes larger than allowed. */
   addWindow(bytes: number): boolean {
-    if (this.window + bytes > windowMaxBytes) return false;
+    if (this.window + bytes > WINDOW_MAX_BYTES) return false;
     this.window += bytes;
     if (this.window > 0) this.#readyAll(this.#starved);
     return true;
@@ -198,7 +203,7 @@ export class Sender {
    * larger than allowed.
    */
   addStreamWindow(stream: H2Stream, bytes: number): boolean {
-    if (stream.sendWindow + bytes > windowMaxBytes) return false;
+    if (stream.sendWindow + bytes > WINDOW_MAX_BYTES) return false;
     stream.sendWindow += bytes;
     if (stream.queue.length > 0) this.#wake(stream);
     return true;
@@ -218,9 +223,9 @@ export class Sender {
     this.#untilMs = untilMs;
     this.#readyAll(this.#paused);
     this.#takeTurns(this.#limits.outputHighWaterBytes);
-    const mostBytes = burstSlabBytes - 2 * turnBytes;
+    const mostBytes = BURST_SLAB_BYTES - 2 * TURN_BYTES;
     if (untilMs === 0 || this.#ready.head === null || this.#isTurnOver(mostBytes)) return;
-    this.out.reserve(burstSlabBytes - this.out.pending);
+    this.out.reserve(BURST_SLAB_BYTES - this.out.pending);
     this.#takeTurns(mostBytes);
   }
 
@@ -243,7 +248,7 @@ export class Sender {
   }
 
   #isTurnOver(pendingBytes: number): boolean {
-    if (this.out.pending >= pendingBytes || this.#pauses >= pausesMax) return true;
+    if (this.out.pending >= pendingBytes || this.#pauses >= PAUSES_MAX) return true;
     return this.#untilMs > 0 && this.#limits.nowMs() >= this.#untilMs;
   }
 
@@ -279,7 +284,7 @@ export class Sender {
       stream.queue.length === 0 &&
       size <= this.frameMaxBytes &&
       (size === 0 || (size <= stream.sendWindow && size <= this.window)) &&
-      (this.#ready.head === null || size <= smallMessageBytes) &&
+      (this.#ready.head === null || size <= SMALL_MESSAGE_BYTES) &&
       !this.outputFull
     );
   }
@@ -310,8 +315,8 @@ export class Sender {
     if (item?.kind !== ItemKind.bytes || item.bytes.length - item.end < size) {
       // Only a second message shows that there are several, so only then room for more is
       // allocated.
-      const isShared = item?.kind === ItemKind.bytes && size < pieceBytesLeast / 2;
-      const room = isShared ? pieceBytesLeast : size;
+      const isShared = item?.kind === ItemKind.bytes && size < PIECE_BYTES_LEAST / 2;
+      const room = isShared ? PIECE_BYTES_LEAST : size;
       item = new SendItem(ItemKind.bytes, this.#limits.slabs.take(room));
       item.end = 0;
       this.#push(stream, item);
@@ -360,7 +365,7 @@ export class Sender {
       this.#starved.push(stream);
       return;
     }
-    const room = Math.min(turnBytes, this.frameMaxBytes, stream.sendWindow, this.window);
+    const room = Math.min(TURN_BYTES, this.frameMaxBytes, stream.sendWindow, this.window);
     const size = owed === 0 ? 0 : Math.min(owed, room);
     if (item.source !== undefined) this.#sourceTurn(stream, item, size);
     else this.#bytesTurn(stream, item, size);
@@ -369,7 +374,7 @@ export class Sender {
   #bytesTurn(stream: H2Stream, item: SendItem, size: number): void {
     const { out } = this;
     const last = item.start + size === item.end;
-    out.reserve(frameHeaderBytes + size);
+    out.reserve(FRAME_HEADER_BYTES + size);
     const flags = last && item.endStream ? Flag.endStream : 0;
     out.frameHeader(size, FrameType.data, flags, stream.id);
     copyBytes(item.bytes, item.start, item.start + size, out.bytes, out.end);
@@ -384,8 +389,8 @@ export class Sender {
     const { out } = this;
     const source = item.source!;
     if (size > 0) {
-      out.reserve(frameHeaderBytes + size);
-      const read = source.read(out.bytes, out.end + frameHeaderBytes, size);
+      out.reserve(FRAME_HEADER_BYTES + size);
+      const read = source.read(out.bytes, out.end + FRAME_HEADER_BYTES, size);
       if (read === 0) {
         this.#pauses += 1;
         this.#paused.push(stream);

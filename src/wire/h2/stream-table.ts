@@ -7,11 +7,11 @@ export const ClosedHow = { unknown: 0, ended: 1, resetByPeer: 2, resetByUs: 3 } 
  * Size of the arrays at the start. At least this many closed streams are remembered, for late
  * frames.
  */
-const placesLeast = 128;
+const PLACES_LEAST = 128;
 /** Largest size of the arrays; when there are more live streams, some are kept in a map. */
-const placesMost = 4096;
+const PLACES_MOST = 4096;
 /** How many records of closed streams are kept for new ones. */
-const spareMax = 256;
+const SPARE_MAX = 256;
 
 /**
  * The live streams of a connection by id, and how recent ones have ended.
@@ -21,10 +21,10 @@ const spareMax = 256;
  */
 export class StreamTable {
   live = 0;
-  #places: (H2Stream | undefined)[] = new Array(placesLeast).fill(undefined);
-  #mask = placesLeast - 1;
-  #closedIds = new Int32Array(placesLeast);
-  #closedHow = new Uint8Array(placesLeast);
+  #places: (H2Stream | undefined)[] = new Array(PLACES_LEAST).fill(undefined);
+  #mask = PLACES_LEAST - 1;
+  #closedIds = new Int32Array(PLACES_LEAST);
+  #closedHow = new Uint8Array(PLACES_LEAST);
   readonly #elsewhere = new Map<number, H2Stream>();
   readonly #spare: H2Stream[] = [];
 
@@ -38,7 +38,7 @@ export class StreamTable {
   open(id: number, sendWindow: number, receiveWindow: number): H2Stream {
     const stream = this.#spare.pop() ?? new H2Stream();
     stream.begin(id, sendWindow, receiveWindow);
-    if (this.live >= this.#mask && this.#mask + 1 < placesMost) this.#grow();
+    if (this.live >= this.#mask && this.#mask + 1 < PLACES_MOST) this.#grow();
     const place = (id >>> 1) & this.#mask;
     const settled = this.#places[place];
     if (settled !== undefined) this.#elsewhere.set(settled.id, settled);
@@ -56,7 +56,7 @@ export class StreamTable {
     this.remember(id, how);
     this.live--;
     stream.id = 0;
-    if (this.#spare.length < spareMax) this.#spare.push(stream);
+    if (this.#spare.length < SPARE_MAX) this.#spare.push(stream);
   }
 
   /**

@@ -47,7 +47,7 @@ export class ChunkedBody {
    * set all of them before its next call.
    */
   append(count: number): number {
-    if (this.#end + count + TAIL_BYTES > this.bytes.length) this.#makeRoom(count);
+    if (this.#end + count + TAIL_BYTES > this.bytes.length) this.#ensureCapacity(count);
     const at = this.#end;
     this.#end += count;
     return at;
@@ -85,7 +85,7 @@ export class ChunkedBody {
   }
 
   /** Goes on in a new buffer, as the connection may still be sending from this one. */
-  #makeRoom(count: number): void {
+  #ensureCapacity(count: number): void {
     if (this.#end - this.#start + count > COPIED_BYTES_MAX) this.#seal();
     const moved = this.bytes.subarray(this.#start, this.#end);
     const needed = moved.length + count;

@@ -7,7 +7,7 @@ import { startServer } from "../ctl/servers.ts";
 import { expectEqual } from "../utl/started.ts";
 import { bboltCheck, SKEIN } from "../utl/tools.ts";
 
-/** Writes under way at a time. Each has keys of its own, so their order does not matter. */
+/** Writes in flight at a time. Each has keys of its own, so their order does not matter. */
 const LANES = 250;
 const KEYS_PER_LANE = 80;
 const DELETE_CHANCE = 0.3;

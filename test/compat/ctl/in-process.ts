@@ -31,7 +31,7 @@ function ioOf({ stdin = "", env = {} }: Step, out: Buffer[], err: Buffer[]): Io 
     wallMs: () => Date.now(),
     newFile,
     readFile: (path) => readFileSync(path, "utf8"),
-    askSecret: needsProcess,
+    promptSecret: needsProcess,
     runProgram: needsProcess,
     interruption: needsProcess,
   };

@@ -45,7 +45,7 @@ class Lanes {
 const ALARM = "/etcdserverpb.Maintenance/Alarm";
 const ACTIVATE = 1;
 /** Commands that start programs or wait for signals. They need a process of their own. */
-const LASTING: ReadonlySet<string> = new Set(["watch", "lock", "elect", "make-mirror"]);
+const LONG_LIVED: ReadonlySet<string> = new Set(["watch", "lock", "elect", "make-mirror"]);
 /**
  * Every fifth command of skeinctl runs as a process, as users start it; the others run in this one,
  * which is ten times as fast.
@@ -68,7 +68,7 @@ function runTool(tool: Tool, step: Step, identity: Identity, at: number): Promis
   const endpoints = step.ownEndpoints === true ? [] : [`--endpoints=${endpoint}`];
   const own = [...endpoints, ...step.args.map((arg) => arg.replace("DIRECTORY", directory))];
   const isHere = tool.partner !== undefined && at % PROCESS_EVERY !== 0;
-  if (isHere && !step.args.some((arg) => LASTING.has(arg))) return runHere(step, own);
+  if (isHere && !step.args.some((arg) => LONG_LIVED.has(arg))) return runHere(step, own);
   const args = [...tool.prefix, ...own];
   const { ETCDCTL_API: _api, ...rest } = process.env;
   // Without ETCDCTL_API: etcdctl 3.4 uses version 3 by default, and 3.7 would print a warning.

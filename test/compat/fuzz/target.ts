@@ -3,7 +3,7 @@
  * service behind it that answers in every possible way. It talks to the suite over the channel of
  * `fork`.
  */
-import type { RpcMethod, RpcService, ReplySink, Token } from "../../../src/rpc/rpc.ts";
+import type { RpcMethod, RpcService, ReplySink, CallId } from "../../../src/rpc/rpc.ts";
 import { LetterSource } from "../../../src/edge/testing/stub-service.ts";
 import { serveWith } from "../../../src/edge/testing/test-server.ts";
 import { Inbound } from "../../../src/wire/h2/inbound.ts";
@@ -46,7 +46,7 @@ const METHODS: readonly RpcMethod[] = [
 class VariedService implements RpcService {
   readonly methods = METHODS;
   /** The method of each call that was neither answered nor cancelled yet. */
-  readonly live = new Map<Token, number>();
+  readonly live = new Map<CallId, number>();
   readonly sources = new Set<LetterSource>();
   #sink!: ReplySink;
   readonly #bytes = new Uint8Array(70_000).fill(120);
@@ -55,68 +55,68 @@ class VariedService implements RpcService {
     this.#sink = sink;
   }
 
-  request(methodId: number, token: Token, bytes: Uint8Array, start: number, end: number): void {
-    this.live.set(token, methodId);
+  request(methodId: number, callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    this.live.set(callId, methodId);
     let sum = methodId;
     for (let i = start; i < end; i++) sum = (sum * 31 + bytes[i]!) & 0xffff;
-    if (METHODS[methodId]?.kind === "serverStream") return this.#stream(token, sum);
+    if (METHODS[methodId]?.kind === "serverStream") return this.#stream(callId, sum);
     switch (sum % 8) {
       case 0:
-        return void setTimeout(() => this.#reply(token, sum), sum % 20);
+        return void setTimeout(() => this.#reply(callId, sum), sum % 20);
       case 1:
-        return this.#end(token, sum % 17 || 2);
+        return this.#end(callId, sum % 17 || 2);
       case 2:
         // The call ends by itself when the source has been read.
-        this.live.delete(token);
-        return this.#sink.replyFrom(token, sum * 16, this.#source(sum * 16));
+        this.live.delete(callId);
+        return this.#sink.replyFrom(callId, sum * 16, this.#source(sum * 16));
       case 3:
-        return sum % 3 === 0 ? undefined : this.#reply(token, 70_000);
+        return sum % 3 === 0 ? undefined : this.#reply(callId, 70_000);
       default:
-        return this.#reply(token, sum % 2000);
+        return this.#reply(callId, sum % 2000);
     }
   }
 
-  open(methodId: number, token: Token): void {
-    this.live.set(token, methodId);
+  open(methodId: number, callId: CallId): void {
+    this.live.set(callId, methodId);
   }
 
-  message(token: Token, bytes: Uint8Array, start: number, end: number): void {
-    const methodId = this.live.get(token);
+  message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const methodId = this.live.get(callId);
     if (methodId === undefined) throw new Error("a message for a call that has ended");
     if (METHODS[methodId]?.kind === "clientStream") return;
     const sum = end > start ? bytes[start]! + end - start : 0;
-    if (sum % 11 === 10) this.#end(token, 14);
-    else this.#sink.send(token, this.#bytes, 0, (sum * 37) % 9000);
+    if (sum % 11 === 10) this.#end(callId, 14);
+    else this.#sink.send(callId, this.#bytes, 0, (sum * 37) % 9000);
   }
 
-  halfClose(token: Token): void {
-    const methodId = this.live.get(token);
+  halfClose(callId: CallId): void {
+    const methodId = this.live.get(callId);
     if (methodId === undefined) throw new Error("half-close of a call that has ended");
-    if (METHODS[methodId]?.kind === "clientStream") this.#reply(token, 10);
-    else this.#end(token, 0);
+    if (METHODS[methodId]?.kind === "clientStream") this.#reply(callId, 10);
+    else this.#end(callId, 0);
   }
 
-  cancel(token: Token): void {
-    this.live.delete(token);
+  cancel(callId: CallId): void {
+    this.live.delete(callId);
   }
 
-  writable(token: Token): void {
-    if (METHODS[this.live.get(token) ?? -1]?.kind === "serverStream") this.#end(token, 0);
+  writable(callId: CallId): void {
+    if (METHODS[this.live.get(callId) ?? -1]?.kind === "serverStream") this.#end(callId, 0);
   }
 
-  #reply(token: Token, size: number): void {
-    if (this.live.delete(token)) this.#sink.reply(token, this.#bytes, 0, size);
+  #reply(callId: CallId, size: number): void {
+    if (this.live.delete(callId)) this.#sink.reply(callId, this.#bytes, 0, size);
   }
 
-  #end(token: Token, code: number): void {
-    if (this.live.delete(token)) this.#sink.finish(token, code as 0, "as it is, 100 %: ä");
+  #end(callId: CallId, code: number): void {
+    if (this.live.delete(callId)) this.#sink.finish(callId, code as 0, "as it is, 100 %: ä");
   }
 
-  #stream(token: Token, sum: number): void {
-    for (let i = sum % 5; i > 0; i--) this.#sink.send(token, this.#bytes, 0, (sum * i) % 30_000);
-    if (sum % 2 === 0) return this.#end(token, 0);
+  #stream(callId: CallId, sum: number): void {
+    for (let i = sum % 5; i > 0; i--) this.#sink.send(callId, this.#bytes, 0, (sum * i) % 30_000);
+    if (sum % 2 === 0) return this.#end(callId, 0);
     const size = sum * 4 + 1;
-    this.#sink.sendFrom(token, size, this.#source(size));
+    this.#sink.sendFrom(callId, size, this.#source(size));
   }
 
   #source(size: number): LetterSource {
@@ -144,7 +144,7 @@ Inbound.prototype.frame = function (frame): boolean {
 
 const service = new VariedService();
 const served = await serveWith(service);
-const { door } = served;
+const { server } = served;
 
 function report(): TargetReport {
   globalThis.gc?.();
@@ -153,14 +153,14 @@ function report(): TargetReport {
     // `external` includes array buffers.
     heapBytes: heapUsed + external,
     rssBytes: rss,
-    connections: door.connections,
-    calls: door.calls,
-    memoryUsedBytes: door.memoryUsedBytes,
-    headerBytes: door.core.headerBudget.takenBytes,
+    connections: server.connections,
+    calls: server.calls,
+    memoryUsedBytes: server.memoryUsedBytes,
+    headerBytes: server.core.headerBudget.takenBytes,
     serviceCalls: service.live.size,
     sources: service.sources.size,
-    handled: door.counters.handled.reduce((sum, count) => sum + count, 0),
-    dropped: Object.fromEntries(door.counters.dropped),
+    handled: server.counters.handled.reduce((sum, count) => sum + count, 0),
+    dropped: Object.fromEntries(server.counters.dropped),
     framesReached,
     framesTaken,
   };

@@ -132,8 +132,8 @@ async function story(
     const unstored = Math.max(0, users.revision - storedAuthRevision(dataDir));
     // etcd ignores the file with page checksums, so it is out of date after etcd has written. Skein
     // must notice that.
-    const hasSums = existsSync(path.join(dataDir, "member", "db.sums"));
-    if (life > 0 && !hasSums) throw new Error(`life ${life}: the page checksums are gone`);
+    const hasChecksums = existsSync(path.join(dataDir, "member", "db.sums"));
+    if (life > 0 && !hasChecksums) throw new Error(`life ${life}: the page checksums are gone`);
     const isCheckpointDue = !isEtcd && !isKill;
     if (isCheckpointDue && !existsSync(path.join(dataDir, "member", "db.index"))) {
       throw new Error(`life ${life}: no checkpoint of the index is left to become stale`);
@@ -162,7 +162,7 @@ async function killUnderLoad(
   const acknowledged = new Map<string, number>();
   const unanswered = new Set<string>();
   const failures: unknown[] = [];
-  const underWay = Promise.withResolvers<void>();
+  const inFlight = Promise.withResolvers<void>();
   let next = 0;
   let isOver = false;
   const worker = async (): Promise<void> => {
@@ -170,17 +170,17 @@ async function killUnderLoad(
       const key = `${BURST}${life} ${(next += 1)}`;
       try {
         acknowledged.set(key, (await client.kv.put(key, key)).header.revision);
-        if (acknowledged.size >= BURST_ACKS_MIN) underWay.resolve();
+        if (acknowledged.size >= BURST_ACKS_MIN) inFlight.resolve();
       } catch (error) {
         if (!isOver) failures.push(error);
         unanswered.add(key);
-        underWay.resolve();
+        inFlight.resolve();
         return;
       }
     }
   };
   const load = Promise.all(Array.from({ length: BURST_AT_ONCE }, worker));
-  await underWay.promise;
+  await inFlight.promise;
   const burstMs = BURST_MS + prng.below(BURST_MS);
   const endMs = performance.now() + burstMs;
   try {

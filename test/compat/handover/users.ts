@@ -15,7 +15,7 @@ const HASHES = ["aGFzaA==", "aGFzaA", "a-_A", "!"];
 const REFUSALS = [2, 3, 9];
 /** Beyond this, etcd's order of a role's permissions with the same key is not defined. */
 const PERMISSIONS_MAX = 12;
-/** Requests that are under way when etcd is killed. */
+/** Requests that are in flight when etcd is killed. */
 const RUSHED = 30;
 
 type Fields = readonly (readonly [number, Value])[];

@@ -58,7 +58,7 @@ export class Stage {
   readonly #waiting = new Map<string, Waiting>();
   readonly #observers = new Map<string, LiveCall>();
   /** All calls that may stay open, including those of which the same key was requested again. */
-  readonly #lasting: LiveCall[] = [];
+  readonly #longLived: LiveCall[] = [];
 
   /** `isEtcd`: the server has a watcher for each call that waits or observes. */
   constructor(endpoint: string, isEtcd: boolean) {
@@ -86,7 +86,7 @@ export class Stage {
    */
   async #hasAllWatchers(): Promise<boolean> {
     const { all, behind } = await watcherCounts(this.#endpoint);
-    const wanted = this.#lasting.filter((call) => !call.isOver).length;
+    const wanted = this.#longLived.filter((call) => !call.isOver).length;
     if (this.#isEtcd && all !== wanted) return false;
     return behind === 0;
   }
@@ -123,7 +123,7 @@ export class Stage {
         return this.#call(`${ELECTION}/Leader`, [1, step.name]);
       case "observe": {
         const call = this.#call(`${ELECTION}/Observe`, [1, step.name]);
-        this.#lasting.push(call);
+        this.#longLived.push(call);
         this.#observers.set(step.name, call);
         return null;
       }
@@ -147,7 +147,7 @@ export class Stage {
     const prefix = `${step.name}/`;
     const key = prefix + step.lease.toString(16);
     const call = new LiveCall(this.#session, path, request);
-    this.#lasting.push(call);
+    this.#longLived.push(call);
     this.#waiting.set(idOf(step), { call, prefix, key, created: null, isGivenUp: false });
     return null;
   }

@@ -47,7 +47,7 @@ const OPERATIONS: readonly Call[] = [
   ["Lease/LeaseRevoke", message([1, 7])],
 ];
 
-const UPKEEP: readonly Call[] = [
+const MAINTENANCE: readonly Call[] = [
   ["KV/Compact", compaction(10, true)],
   ["Maintenance/Defragment", NOTHING],
   ["Maintenance/Hash", NOTHING],
@@ -61,7 +61,7 @@ const COUNTED = new RegExp(
   "u",
 );
 
-/** Series that are above 0 after UPKEEP, and a snapshot of the log. */
+/** Series that are above 0 after MAINTENANCE, and a snapshot of the log. */
 const RAISED = [
   "etcd_debugging_mvcc_db_compaction_last",
   "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds_sum",
@@ -157,7 +157,7 @@ test("each metric of etcd is served and counts alike, or is listed as left out",
     assert.deepEqual(rises(before[1], after[1]), rises(before[0], after[0]));
   });
 
-  await Promise.all([send(etcd, UPKEEP), send(skein, UPKEEP)]);
+  await Promise.all([send(etcd, MAINTENANCE), send(skein, MAINTENANCE)]);
   await eventually(async () => {
     const [theirs, ours] = await both();
     const removed = "etcd_debugging_mvcc_db_compaction_keys_total";

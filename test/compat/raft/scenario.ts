@@ -246,12 +246,12 @@ class ScenarioWriter {
 
   /** Reports the result of a snapshot; preferably of one that is being sent. */
   reportSnapshot(): void {
-    const underWay = this.#environment.nodes.flatMap(({ id, raw }) =>
+    const inFlight = this.#environment.nodes.flatMap(({ id, raw }) =>
       raw.core.tracker.peers
         .filter(({ state }) => state === ProgressState.snapshot)
         .map((peer) => `${id} ${peer.id}`),
     );
-    const about = underWay.at(this.#prng.below(Math.max(1, underWay.length)));
+    const about = inFlight.at(this.#prng.below(Math.max(1, inFlight.length)));
     const failed = this.#prng.chance(0.5) ? " failed=true" : "";
     this.#push(`report-snapshot ${about ?? `${this.id()} ${this.id()}`}${failed}`);
   }

@@ -7,7 +7,7 @@ import { Pulse } from "./pulse.ts";
 
 const PREFIX = "campaign/";
 const CLIENTS = 4;
-/** Number of requests that are under way through one client. */
+/** Number of requests that are in flight through one client. */
 const WORKERS_PER_CLIENT = 4;
 /** More keys than workers, so that only few writes of the same key are in doubt at a time. */
 const KEYS = 40;

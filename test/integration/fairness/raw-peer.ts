@@ -2,7 +2,7 @@ import { once } from "node:events";
 import net from "node:net";
 import { FrameType, readUint32 } from "../../../src/wire/h2/frames.ts";
 import { encodeConstantBlock, type FieldInput } from "../../../src/wire/h2/hpack/encoder.ts";
-import { preface, settings } from "../../../src/wire/h2/testing/raw-frames.ts";
+import { PREFACE, settings } from "../../../src/wire/h2/testing/raw-frames.ts";
 
 const FRAME_HEADER_BYTES = 9;
 const INITIAL_WINDOW_SETTING = 4;
@@ -56,7 +56,7 @@ export class RawPeer {
     const peer = new RawPeer(socket);
     if (isReading) socket.on("data", (chunk: Buffer) => peer.#take(chunk));
     else socket.pause();
-    await peer.send(preface, settings([INITIAL_WINDOW_SETTING, windowBytes]));
+    await peer.send(PREFACE, settings([INITIAL_WINDOW_SETTING, windowBytes]));
     return peer;
   }
 

@@ -172,7 +172,7 @@ export class Campaign {
     for (const observer of this.#observers) {
       while (isBehind(observer) && performance.now() < deadlineMs) {
         observer.readOn();
-        observer.askProgress();
+        observer.requestProgress();
         await new Promise((resolve) => setTimeout(resolve, POLL_MS));
       }
     }

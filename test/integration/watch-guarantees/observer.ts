@@ -72,7 +72,7 @@ export class Observer {
   }
 
   /** Requests a progress report. The server may not answer. */
-  askProgress(): void {
+  requestProgress(): void {
     this.#call?.send(progressRequest());
   }
 
@@ -100,7 +100,7 @@ export class Observer {
     }
     const chance = this.#prng.float();
     if (chance < CHANCES.reconnect) this.connect(this.#endpoint);
-    else if (chance < CHANCES.progress) this.askProgress();
+    else if (chance < CHANCES.progress) this.requestProgress();
     else if (this.#options.isSlow && !this.#isPaused && chance < 2 * CHANCES.progress) {
       this.#isPaused = true;
       this.#call?.pause();

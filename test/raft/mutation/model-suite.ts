@@ -4,12 +4,12 @@ import { pathToFileURL } from "node:url";
 import type { LongResult } from "../../../scripts/long.ts";
 import { explore } from "../../../src/raft/testing/model/explore.ts";
 import { CUT_WORLDS, WHOLE_WORLDS } from "../../../src/raft/testing/model/worlds.ts";
-import { type Mistake, readMistakes, withMistake } from "../../mutation/mutant.ts";
+import { type Mutant, readMutants, withMutant } from "../../mutation/mutant.ts";
 
 const EXPLORER = "src/raft/testing/model/explore.ts";
 
 /** The mistakes that the model check must find, each with a world that shows it early. */
-const WORLD_BY_MISTAKE: Readonly<Record<string, string>> = {
+const WORLD_BY_MUTANT: Readonly<Record<string, string>> = {
   "anchor-not-checked": "a third leader",
   "heartbeat-commits-own-tail": "heartbeats",
   "older-term-by-counting": "a third leader",
@@ -22,30 +22,30 @@ const WORLD_BY_MISTAKE: Readonly<Record<string, string>> = {
 
 /** Plants mistakes in the Raft core. The model check must find each of them; it needs no seed. */
 export async function run(): Promise<LongResult> {
-  const mistakes = readMistakes(path.join(import.meta.dirname, "mutants"));
-  const wanted = Object.entries(WORLD_BY_MISTAKE);
+  const mutants = readMutants(path.join(import.meta.dirname, "mutants"));
+  const wanted = Object.entries(WORLD_BY_MUTANT);
   let passed = 0;
   for (const [name, world] of wanted) {
-    const mistake = mistakes.find((each) => each.name === name);
-    assert.ok(mistake !== undefined, `no mistake ${name}`);
-    if (await isFound(mistake, world)) passed += 1;
+    const mutant = mutants.find((each) => each.name === name);
+    assert.ok(mutant !== undefined, `no mistake ${name}`);
+    if (await isFound(mutant, world)) passed += 1;
   }
   return { passed, failed: wanted.length - passed };
 }
 
-async function isFound(mistake: Mistake, world: string): Promise<boolean> {
+async function isFound(mutant: Mutant, world: string): Promise<boolean> {
   const bounds = WHOLE_WORLDS[world] ?? CUT_WORLDS[world];
   assert.ok(bounds !== undefined, `no world ${world}`);
-  const copy = await withMistake<{ readonly explore: typeof explore }>(
-    mistake,
+  const copy = await withMutant<{ readonly explore: typeof explore }>(
+    mutant,
     (root) => import(pathToFileURL(path.join(root, EXPLORER)).href),
   );
   const startMs = performance.now();
   const { states, violation } = copy.explore(bounds);
   const seconds = (performance.now() - startMs) / 1000;
-  const line = `${mistake.name}: "${world}", ${states} states, ${seconds.toFixed(1)} s`;
+  const line = `${mutant.name}: "${world}", ${states} states, ${seconds.toFixed(1)} s`;
   if (violation === null) {
-    console.log(`NOT FOUND  ${line}. ${mistake.what}`);
+    console.log(`NOT FOUND  ${line}. ${mutant.what}`);
     return false;
   }
   const unplanted = explore({ ...bounds, statesMax: states + 1 });

@@ -1,15 +1,15 @@
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
-import { huntMistakes } from "../../mutation/hunt.ts";
+import { huntMutants } from "../../mutation/hunt.ts";
 import { TROUBLE_MS_MAX } from "../../sim/raft/run.ts";
 
 /** Plants mistakes in the Raft core. The suite `sim` must find each of them. */
 export function run(options: LongOptions): Promise<LongResult> {
   const hunt = {
-    mistakesDir: path.join(import.meta.dirname, "mutants"),
+    mutantsDir: path.join(import.meta.dirname, "mutants"),
     worker: "test/sim/raft/worker.ts",
     troubleMsMax: TROUBLE_MS_MAX,
     seedsMax: { ci: 300, full: 10_000 },
   };
-  return huntMistakes(hunt, options);
+  return huntMutants(hunt, options);
 }

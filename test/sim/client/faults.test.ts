@@ -66,7 +66,7 @@ test("a write that was given up and comes late does not keep the lock for ever",
   await world.until(new Mutex(other, "m").lock({ timeoutMs: 20_000 }));
 });
 
-test("who gives up while the answer is under way leaves no key behind", async () => {
+test("who gives up while the answer is in flight leaves no key behind", async () => {
   const world = await ClientWorld.start(2);
   const [one, two] = [world.connect(), world.connect()];
   const session = await world.until(Session.open(one, { ttl: 30 }));
@@ -115,7 +115,7 @@ test("of those who wait one gives up, one loses its session, one its key", async
     waiting.push(locking);
     await world.until(world.sleep(10));
   }
-  const [quitting, losing, robbing, lasting] = waiting;
+  const [quitting, losing, robbing, longLived] = waiting;
   stop.abort();
   await assert.rejects(world.until(quitting!), isEtcd("Canceled"));
   await world.until(world.sleep(10));
@@ -125,7 +125,7 @@ test("of those who wait one gives up, one loses its session, one its key", async
   await world.until(client.kv.delete(`m/${robbed!.id.toString(16)}`));
   await world.until(lock.unlock());
   await assert.rejects(world.until(robbing!), NotOwnerError);
-  const own = await world.until(lasting!);
+  const own = await world.until(longLived!);
   assert.deepEqual(await keysOf(world, client), [own.key]);
 });
 

@@ -145,7 +145,7 @@ test("a body that throws, and a signal, leave nothing behind", async () => {
   client.close();
 });
 
-test("of several reads under way all may fail: only the transaction does", async () => {
+test("of several reads in flight all may fail: only the transaction does", async () => {
   const world = await ClientWorld.start(SEED);
   const client = world.connect();
   const failing = transact(client, async (txn) => {

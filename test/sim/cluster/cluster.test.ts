@@ -140,7 +140,7 @@ test("who leads alone after a power loss answers no read without what it acknowl
   assert.equal(world.get(world.newLeader(), "a"), "1");
 });
 
-test("a read that comes while others are under way does not wait for the next tick", () => {
+test("a read that comes while others are in flight does not wait for the next tick", () => {
   const world = new ClusterWorld(92, 3);
   world.start();
   const leader = world.newLeader();

@@ -161,7 +161,7 @@ test("a change of membership that is refused gives no lease its time anew", () =
   const { memberId } = member.replica.start;
   const peerURLs = [peerUrl(leader.name)];
   const update = encodeMemberUpdateRequestToBytes({ id: memberId, peerURLs });
-  // While one change is under way, the second becomes an empty entry, like the first entry of a
+  // While one change is in flight, the second becomes an empty entry, like the first entry of a
   // term.
   for (let i = 0; i < 2; i += 1) member.call("Cluster/MemberUpdate", update, () => {});
   assert.ok(world.clock.runUntil(() => member.replica.group.appliedIndex === lastIndex + 2, 1000));

@@ -102,12 +102,12 @@ export class ClusterCrowd {
     const id = this.#leases;
     this.#waiting += 1;
     const grant = encodeLeaseGrantRequestToBytes({ id, ttl: TTL_S });
-    this.#insist("Lease/LeaseGrant", grant, () => this.#lock(id));
+    this.#retry("Lease/LeaseGrant", grant, () => this.#lock(id));
   }
 
   #lock(lease: bigint): void {
     const request = encodeLockRequestToBytes({ name: utf8(NAME), lease });
-    this.#insist("v3lockpb.Lock/Lock", request, () => {
+    this.#retry("v3lockpb.Lock/Lock", request, () => {
       this.given += 1;
       if (this.#holder !== null) this.problems.push(`${this.#holder} and ${lease} hold it`);
       this.#holder = lease;
@@ -118,14 +118,14 @@ export class ClusterCrowd {
   #unlock(lease: bigint): void {
     if (this.#holder === lease) this.#holder = null;
     const request = encodeUnlockRequestToBytes({ key: utf8(`${NAME}/${lease.toString(16)}`) });
-    this.#insist("v3lockpb.Lock/Unlock", request, () => {
+    this.#retry("v3lockpb.Lock/Unlock", request, () => {
       this.#waiting -= 1;
       this.#later(REST_MS_MAX, () => this.#begin());
     });
   }
 
   /** Sends a request to one member after another until one has carried it out. */
-  #insist(method: string, request: Uint8Array, done: () => void): void {
+  #retry(method: string, request: Uint8Array, done: () => void): void {
     /** Functions that cancel the calls without an answer. */
     const calls = new Set<() => void>();
     let isDone = false;

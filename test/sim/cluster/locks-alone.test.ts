@@ -7,10 +7,10 @@ import {
 import { encodeClusterVersionSetRequestToBytes } from "../../../src/proto/gen/membershippb.ts";
 import { encodeLockRequestToBytes } from "../../../src/proto/gen/v3lockpb.ts";
 import { RequestField } from "../../../src/service/propose/proposer.ts";
-import type { Token } from "../../../src/rpc/rpc.ts";
+import type { CallId } from "../../../src/rpc/rpc.ts";
 import { ClusterWorld, type Machine, peerUrl } from "./world.ts";
 
-function lock({ member }: Machine, lease: bigint): Token {
+function lock({ member }: Machine, lease: bigint): CallId {
   const request = encodeLockRequestToBytes({ name: Buffer.from("l"), lease });
   return member!.call("v3lockpb.Lock/Lock", request, () => {});
 }

@@ -10,14 +10,14 @@ import {
   encodeLockRequestToBytes,
   encodeUnlockRequestToBytes,
 } from "../../../src/proto/gen/v3lockpb.ts";
-import type { Token } from "../../../src/rpc/rpc.ts";
+import type { CallId } from "../../../src/rpc/rpc.ts";
 import type { Outcome } from "../sim-member.ts";
 import { ClusterWorld, type Machine } from "./world.ts";
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 interface Call {
-  readonly token: Token;
+  readonly callId: CallId;
   outcome: Outcome | null;
 }
 
@@ -37,8 +37,8 @@ function begin(
   request: Uint8Array,
   answered: () => void = () => {},
 ): Call {
-  const call: { token: Token; outcome: Outcome | null } = { token: 0, outcome: null };
-  call.token = member!.call(method, request, (outcome) => {
+  const call: { callId: CallId; outcome: Outcome | null } = { callId: 0, outcome: null };
+  call.callId = member!.call(method, request, (outcome) => {
     call.outcome = outcome;
     answered();
   });
@@ -75,7 +75,7 @@ test("a client asks again as the lock comes free, and ends its first call: it ha
     const unlock = encodeUnlockRequestToBytes({ key: utf8("l/1") });
     other.member!.call("v3lockpb.Lock/Unlock", unlock, () => {});
     world.clock.runFor(waitMs);
-    const second = lock(other, 2n, () => other.member!.cancel(first.token));
+    const second = lock(other, 2n, () => other.member!.cancel(first.callId));
     world.clock.runFor(2000);
     assert.ok(second.outcome?.ok, `asked again after ${waitMs} ms`);
     assert.equal(world.get(other, "l/2"), "", `asked again after ${waitMs} ms`);
@@ -96,7 +96,7 @@ test("a call given up at a member that is cut off takes no lock that was won els
     assert.ok(world.call(leader, "v3lockpb.Lock/Unlock", unlock).ok);
     assert.ok(world.clock.runUntil(() => second.outcome !== null, 5000));
     assert.ok(second.outcome?.ok);
-    other.member!.cancel(first.token);
+    other.member!.cancel(first.callId);
     world.clock.runFor(cutOffMs);
     world.network.heal();
     world.clock.runFor(10_000);
@@ -115,7 +115,7 @@ test("a call at a follower is given up as the lock comes free: others go on", ()
     const unlock = encodeUnlockRequestToBytes({ key: utf8("l/1") });
     leader.member!.call("v3lockpb.Lock/Unlock", unlock, () => {});
     world.clock.runFor(waitMs);
-    other.member!.cancel(first.token);
+    other.member!.cancel(first.callId);
     const isHeld = first.outcome !== null;
     world.clock.runFor(1000);
     assert.equal(world.get(leader, "l/2"), isHeld ? "" : undefined, `after ${waitMs} ms`);
@@ -131,7 +131,7 @@ test("a client at a follower asks twice and gives both up: it leaves no key", ()
     world.clock.runFor(1000);
     const second = lock(other, 2n);
     world.clock.runFor(waitMs);
-    for (const { token } of [first, second]) other.member!.cancel(token);
+    for (const { callId } of [first, second]) other.member!.cancel(callId);
     world.clock.runFor(1000);
     assert.equal(world.get(leader, "l/2"), undefined, `given up after ${waitMs} ms`);
   }
@@ -143,7 +143,7 @@ for (const [what, claim] of Object.entries({ lock, campaign })) {
       const { world, leader, other } = worldOf(87);
       const holder = claim(leader, 1n);
       assert.ok(world.clock.runUntil(() => holder.outcome !== null, 5000));
-      const giveUpSecond = (): void => other.member!.cancel(second.token);
+      const giveUpSecond = (): void => other.member!.cancel(second.callId);
       const first = claim(leader, 2n, giveUpSecond);
       world.clock.runFor(100);
       const second = claim(other, 2n);
@@ -171,7 +171,7 @@ for (const [what, claim] of Object.entries({ lock, campaign })) {
       world.clock.runFor(100);
       const second = claim(leader, 2n);
       world.clock.runFor(waitMs);
-      other.member!.cancel(first.token);
+      other.member!.cancel(first.callId);
       world.clock.runFor(100);
       const next = claim(leader, 3n);
       const unlock = encodeUnlockRequestToBytes({ key: utf8("l/1") });
@@ -200,7 +200,7 @@ test("a call that was not told in time that its key is there leaves none", () =>
   assert.ok(!second.outcome?.ok);
   world.network.heal();
   world.clock.runFor(5000);
-  leader.member!.cancel(first.token);
+  leader.member!.cancel(first.callId);
   world.clock.runFor(1000);
   assert.equal(world.get(leader, "l/2"), undefined);
 });
@@ -213,7 +213,7 @@ test("who waits for a leadership whose key is gone does not lead", () => {
   world.clock.runFor(100);
   const second = campaign(other, 2n);
   world.clock.runFor(100);
-  other.member!.cancel(second.token);
+  other.member!.cancel(second.callId);
   world.clock.runFor(100);
   const next = campaign(leader, 3n);
   world.clock.runFor(100);

@@ -142,7 +142,7 @@ test("a damaged segment that no start needs does not keep a member from taking a
 test("a leader that is none any more sends no state: the next one's is all that comes", () => {
   const world = new ClusterWorld(73, 3, { config: { snapshotCatchupEntries: 2 } });
   const { leader, late } = withLate(world);
-  // More data than can be under way at a time.
+  // More data than can be in flight at a time.
   for (let i = 0; i < 20; i += 1) {
     assert.ok(world.put(leader, `large${i}`, "x".repeat(1024 * 1024)).ok);
   }

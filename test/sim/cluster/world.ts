@@ -38,7 +38,6 @@ export interface Machine {
   state: "new" | "existing";
 }
 
-/** Options of `ClusterWorld`. */
 interface ClusterOptions {
   readonly logger?: Logger;
   readonly config?: Partial<MemberConfig>;
@@ -193,7 +192,7 @@ export class ClusterWorld {
         network: this.network.host(machine.name),
         seed: this.#seed * 1000 + this.#lives,
         onFatal: (error) => this.onFatal(machine, error),
-        onStateReplaced: () => this.#reopen(machine),
+        onSnapshotInstalled: () => this.#reopen(machine),
         ...(this.#logger === undefined ? {} : { logger: this.#logger.with({ m: machine.name }) }),
         ...this.tuning,
         config: this.#configOf(machine),

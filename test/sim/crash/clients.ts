@@ -11,7 +11,7 @@ import {
   encodePutRequestToBytes,
   encodeTxnRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
-import { WIRE_ERRORS } from "../../../src/service/errors.ts";
+import { WIRE_ERRORS } from "../../../src/rpc/errors.ts";
 import { Code } from "../../../src/rpc/rpc.ts";
 import type { SimMember } from "../sim-member.ts";
 import type { Ledger } from "./ledger.ts";
@@ -28,7 +28,6 @@ const TIMEOUT_TEXTS: ReadonlySet<string> = new Set([
   WIRE_ERRORS.leaderless.message,
 ]);
 
-/** Options of `Clients`. */
 export interface ClientsOptions {
   readonly member: SimMember;
   readonly ledger: Ledger;

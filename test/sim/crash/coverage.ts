@@ -16,7 +16,7 @@ export class Coverage {
   #bytesBefore = 0;
 
   /** True when all kinds of upkeep of the log have happened. */
-  get hasLogUpkeep(): boolean {
+  get hasLogMaintenance(): boolean {
     return this.#missing.size === 0;
   }
 

@@ -27,7 +27,6 @@ const DEFRAGMENTATION_ANSWERS = 10;
  */
 const MORE_ANSWERS_MAX = 1000;
 
-/** Options of `crashAtEveryStep`. */
 export interface ScenarioOptions extends LifeOptions {
   readonly seed: number;
   /** Number of requests that are answered in each of the two lives, at least. */
@@ -65,7 +64,8 @@ export async function crashAtEveryStep(options: ScenarioOptions): Promise<readon
     await lookAtAll();
     const target = ledger.acknowledged + options.answers;
     const isEnough = (): boolean =>
-      ledger.acknowledged >= target + (at === 0 || coverage.hasLogUpkeep ? 0 : MORE_ANSWERS_MAX);
+      ledger.acknowledged >=
+      target + (at === 0 || coverage.hasLogMaintenance ? 0 : MORE_ANSWERS_MAX);
     // In bursts, with checks between them, since each copy of the machine takes memory.
     while (!isEnough() && !life.isOver) {
       life.loadBurst(prng);

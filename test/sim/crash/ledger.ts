@@ -20,7 +20,7 @@ export interface Verdict {
 /**
  * Records the requests and acknowledgements in all lives of one member. After a restart, the store
  * must contain everything that was acknowledged, at its revision. After that may come requests that
- * were under way, each as a whole and only once. There must be nothing else, and the hash must be
+ * were in flight, each as a whole and only once. There must be nothing else, and the hash must be
  * that of a simple model.
  */
 export class Ledger {
@@ -28,7 +28,7 @@ export class Ledger {
   readonly #known = new Map<number, Request>();
   /** Requests of this life without an answer. */
   readonly #pending = new Set<Request>();
-  /** Number of compactions under way at each revision. One may be refused because of another. */
+  /** Number of compactions in flight at each revision. One may be refused because of another. */
   readonly #pendingCompactions = new Map<number, number>();
   /** The highest revision of an acknowledged compaction; -1 before the first. */
   #compacted = -1;
@@ -99,7 +99,7 @@ export class Ledger {
   }
 
   /**
-   * To be called when a new life begins. Requests under way that are not in the store must never
+   * To be called when a new life begins. Requests in flight that are not in the store must never
    * appear later.
    */
   adopt(store: KvStore, { found }: Verdict): void {
@@ -134,7 +134,7 @@ export class Ledger {
   }
 }
 
-/** Finds a request under way that makes exactly these changes. */
+/** Finds a request in flight that makes exactly these changes. */
 function matching(
   model: Model,
   pending: ReadonlySet<Request>,

@@ -11,7 +11,6 @@ const SHORT_LIFE = { chance: 0.25, answers: 1 } as const;
 /** The share of processes that are asked to defragment when their clients begin. */
 const DEFRAGMENTATION_CHANCE = 0.3;
 
-/** Options of `runRandomWorld`. */
 export interface RandomWorldOptions extends LifeOptions {
   readonly seed: number;
   readonly crashes: number;

@@ -67,7 +67,7 @@ function makeSnapshot(prng: Prng, options: RestoreScenario) {
   life.verify();
   life.load(prng, options.answers);
   life.close();
-  // Requests that were under way may have taken effect; a second start finds out which did.
+  // Requests that were in flight may have taken effect; a second start finds out which did.
   const reopened = new Life(world, life.ledger, prng.uint32(), options);
   reopened.verify();
   reopened.close();

@@ -62,7 +62,7 @@ function makeOrigin(seed: number): Origin {
   const first = started(world, ledger);
   first.load(new Prng(seed), FILL_ANSWERS, { compact: false });
   first.close();
-  // A second start finds out which of the requests under way have taken effect.
+  // A second start finds out which of the requests in flight have taken effect.
   const life = started(world, ledger);
   const revision = ledger.lastRevision;
   ledger.askedCompaction(revision);

@@ -9,7 +9,7 @@ import { type Region, regionsOf } from "./regions.ts";
 import type { Tally } from "./tally.ts";
 import { bytesOf, copyOf, type Outcome, type Target, truncate, tryStart } from "./target.ts";
 
-const SUMS_PATH = "data/member/db.sums";
+const CHECKSUMS_PATH = "data/member/db.sums";
 
 /** A database before its damage. */
 class Original {
@@ -75,21 +75,26 @@ class Original {
 }
 
 /**
- * Damages each byte of the database in turn, and cuts the file at each length. With `hasSums`,
+ * Damages each byte of the database in turn, and cuts the file at each length. With `hasChecksums`,
  * Skein's checksums of the pages exist; otherwise they are missing, as after etcd has written.
  */
 export function damageDatabase(
   whole: Target,
   tally: Tally,
-  { turns, hasSums }: { readonly turns: Iterable<number>; readonly hasSums: boolean },
+  { turns, hasChecksums }: { readonly turns: Iterable<number>; readonly hasChecksums: boolean },
 ): void {
-  const target = hasSums ? whole : withoutSums(whole);
+  const target = hasChecksums ? whole : withoutChecksums(whole);
   const original = new Original(target);
   const { bytes, regions } = original;
   for (const at of turns) {
     if (at >= bytes.length) break;
     for (const mask of masksOf(bytes[at]!, at)) {
-      tally.database(regions[at]!, `byte ${at} mask ${mask}`, original.tryFlip(at, mask), hasSums);
+      tally.database(
+        regions[at]!,
+        `byte ${at} mask ${mask}`,
+        original.tryFlip(at, mask),
+        hasChecksums,
+      );
     }
     const cut = copyOf(target);
     truncate(cut.disk, DB_PATH, at);
@@ -104,23 +109,23 @@ export function damageDatabase(
  * Damages each byte of the file with the checksums. Whether they are still used or not, the data
  * must be the same.
  */
-export function damageSums(target: Target, tally: Tally, turns: Iterable<number>): void {
-  const bytes = bytesOf(target.disk, SUMS_PATH);
+export function damageChecksums(target: Target, tally: Tally, turns: Iterable<number>): void {
+  const bytes = bytesOf(target.disk, CHECKSUMS_PATH);
   for (const at of turns) {
     if (at >= bytes.length) break;
     const world = copyOf(target);
-    world.disk.flip(SUMS_PATH, at, 1 << (at % 8));
-    tally.sums(`flip at ${at}`, tryStart(world, target, SUMS_PATH));
+    world.disk.flip(CHECKSUMS_PATH, at, 1 << (at % 8));
+    tally.checksums(`flip at ${at}`, tryStart(world, target, CHECKSUMS_PATH));
     const cut = copyOf(target);
-    truncate(cut.disk, SUMS_PATH, at);
-    tally.sums(`cut at ${at}`, tryStart(cut, target, SUMS_PATH));
+    truncate(cut.disk, CHECKSUMS_PATH, at);
+    tally.checksums(`cut at ${at}`, tryStart(cut, target, CHECKSUMS_PATH));
   }
 }
 
-function withoutSums(target: Target): Target {
+function withoutChecksums(target: Target): Target {
   const { disk } = copyOf(target);
-  disk.unlinkSync(SUMS_PATH);
-  disk.syncDirSync(SUMS_PATH.slice(0, SUMS_PATH.lastIndexOf("/")));
+  disk.unlinkSync(CHECKSUMS_PATH);
+  disk.syncDirSync(CHECKSUMS_PATH.slice(0, CHECKSUMS_PATH.lastIndexOf("/")));
   return { ...target, disk };
 }
 

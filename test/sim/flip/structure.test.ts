@@ -21,7 +21,7 @@ const SHORTER_SEED = 3;
 
 function assertNoneServed(target: Target, turns: readonly number[]): void {
   const tally = new Tally(isContent);
-  damageDatabase(target, tally, { turns, hasSums: false });
+  damageDatabase(target, tally, { turns, hasChecksums: false });
   const { passed, failed } = tally.finish();
   assert.equal(failed, 0);
   assert.ok(passed > 0);

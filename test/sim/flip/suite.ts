@@ -1,13 +1,13 @@
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
-import { damageDatabase, damageSums, isContent } from "./database.ts";
+import { damageDatabase, damageChecksums, isContent } from "./database.ts";
 import { damageLog } from "./log.ts";
 import { Tally } from "./tally.ts";
 import { makeTarget } from "./target.ts";
 
 /** One byte in this many is damaged, starting from one that the seed determines. */
 const STRIDES = {
-  ci: { log: 67, database: 199, sums: 7 },
-  full: { log: 1, database: 1, sums: 1 },
+  ci: { log: 67, database: 199, checksums: 7 },
+  full: { log: 1, database: 1, checksums: 1 },
 } as const;
 
 /**
@@ -31,10 +31,10 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const isWanted = (part: string): boolean => parts.length === 0 || parts.includes(part);
   if (isWanted("log")) damageLog(target, tally, turns(seed, strides.log, share));
   if (isWanted("database")) {
-    for (const hasSums of [true, false]) {
-      damageDatabase(target, tally, { turns: turns(seed, strides.database, share), hasSums });
+    for (const hasChecksums of [true, false]) {
+      damageDatabase(target, tally, { turns: turns(seed, strides.database, share), hasChecksums });
     }
-    damageSums(target, tally, turns(seed, strides.sums, share));
+    damageChecksums(target, tally, turns(seed, strides.checksums, share));
   }
   return tally.finish();
 }

@@ -36,10 +36,10 @@ export class Tally {
    * Records damage of the database. Without checksums, wrong keys and values may be served, and a
    * stale page may be taken for the right one.
    */
-  database(region: Region, where: string, outcome: Outcome, hasSums: boolean): void {
-    this.#count(`database ${hasSums ? "with" : "without"} sums, ${region}`, outcome);
+  database(region: Region, where: string, outcome: Outcome, hasChecksums: boolean): void {
+    this.#count(`database ${hasChecksums ? "with" : "without"} sums, ${region}`, outcome);
     const isBad = outcome.kind === "wrong" || outcome.kind === "shorter";
-    const isMissed = hasSums
+    const isMissed = hasChecksums
       ? isBad || outcome.kind === "stale"
       : isBad && !this.#isContent(region);
     if (isMissed || isNeverAllowed(outcome)) {
@@ -48,7 +48,7 @@ export class Tally {
   }
 
   /** Records damage of the checksums, which must not have any effect. */
-  sums(where: string, outcome: Outcome): void {
+  checksums(where: string, outcome: Outcome): void {
     this.#count("sums", outcome);
     if (outcome.kind !== "whole") this.fail(`sums, ${where}: ${JSON.stringify(outcome)}`);
   }

@@ -89,7 +89,7 @@ export function makeTarget(seed: number): Target {
   life.member.die();
   const reader = new BoltReader(disk, disk.openSync(DB_PATH, {}), DB_PATH);
   const inFile = lastMain(reader);
-  // A second start shows which of the requests under way have taken effect.
+  // A second start shows which of the requests in flight have taken effect.
   const clock = new VirtualClock();
   const copy = { clock, disk: disk.fork("kill", { clock, seed: 1 }) };
   const again = new Life(copy, life.ledger, 1, OPTIONS);

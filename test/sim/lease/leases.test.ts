@@ -90,7 +90,7 @@ test("keep-alives of one call are answered in order, and end with it", () => {
   assert.ok(world.grant(1n, 20).ok);
   const answers: string[] = [];
   let end = "";
-  const token = world.member.open(
+  const callId = world.member.open(
     "Lease/LeaseKeepAlive",
     (bytes) => {
       const { id, ttl } = decodeLeaseKeepAliveResponse(bytes, 0, bytes.length);
@@ -101,9 +101,9 @@ test("keep-alives of one call are answered in order, and end with it", () => {
     },
   );
   for (const id of [1n, 2n, 1n, -1n, 1n]) {
-    world.member.send(token, encodeLeaseKeepAliveRequestToBytes({ id }));
+    world.member.send(callId, encodeLeaseKeepAliveRequestToBytes({ id }));
   }
-  world.member.halfClose(token);
+  world.member.halfClose(callId);
   world.clock.runUntil(() => end !== "", 10_000);
   assert.deepEqual(answers, ["1:20", "2:0", "1:20", "-1:0", "1:20"]);
   assert.equal(end, "code 0");
@@ -128,7 +128,7 @@ test("10,000 leases that end at once delay no put, and are gone within a second"
   };
   for (let lease = 1; lease <= leases; lease += 1) {
     grant(lease);
-    // In parts, as the member limits the number of requests that are under way.
+    // In parts, as the member limits the number of requests that are in flight.
     if (lease % 1000 === 0) assert.ok(clock.runUntil(() => granted === lease, 60_000));
   }
   // Gives all leases the same time of expiry.
@@ -282,10 +282,10 @@ test("a keep-alive while a checkpoint is on its way to the disk clears that, too
     "a checkpoint",
   );
   const promised: number[] = [];
-  const token = world.member.open("Lease/LeaseKeepAlive", (bytes) => {
+  const callId = world.member.open("Lease/LeaseKeepAlive", (bytes) => {
     promised.push(decodeLeaseKeepAliveResponse(bytes, 0, bytes.length).ttl);
   });
-  world.member.send(token, encodeLeaseKeepAliveRequestToBytes({ id: 1n }));
+  world.member.send(callId, encodeLeaseKeepAliveRequestToBytes({ id: 1n }));
   group.durable = durable;
   durable();
   assert.ok(world.clock.runUntil(() => promised.length > 0, 1000));

@@ -133,7 +133,7 @@ class Run {
     lease.latestMs = Math.max(lease.latestMs, world.nowMs + lease.ttlMs + LATE_MS);
   }
 
-  /** Crashes the member while no request is under way. Its own background work may be. */
+  /** Crashes the member while no request is in flight. Its own background work may be. */
   crash(): void {
     const { world, model, prng } = this;
     const mode = prng.below(2) === 0 ? "kill" : "power";

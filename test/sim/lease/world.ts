@@ -123,15 +123,15 @@ export class LeaseWorld {
   /** Renews a lease and returns the time to live in the answer. */
   keepAlive(id: bigint): number {
     let ttl: number | null = null;
-    const token = this.member.open("Lease/LeaseKeepAlive", (message) => {
+    const callId = this.member.open("Lease/LeaseKeepAlive", (message) => {
       ttl = decodeLeaseKeepAliveResponse(message, 0, message.length).ttl;
     });
-    this.member.send(token, encodeLeaseKeepAliveRequestToBytes({ id }));
+    this.member.send(callId, encodeLeaseKeepAliveRequestToBytes({ id }));
     assert.ok(
       this.clock.runUntil(() => ttl !== null, LIMIT_MS),
       "keep-alive is not answered",
     );
-    this.member.cancel(token);
+    this.member.cancel(callId);
     return ttl!;
   }
 

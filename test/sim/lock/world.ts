@@ -14,7 +14,7 @@ import {
   encodeLockRequestToBytes,
   encodeUnlockRequestToBytes,
 } from "../../../src/proto/gen/v3lockpb.ts";
-import type { Token } from "../../../src/rpc/rpc.ts";
+import type { CallId } from "../../../src/rpc/rpc.ts";
 import { LeaseWorld, utf8 } from "../lease/world.ts";
 import type { Outcome } from "../sim-member.ts";
 
@@ -22,7 +22,7 @@ const LIMIT_MS = 60_000;
 
 /** The state of a call of Lock or Campaign. */
 export interface Attempt {
-  readonly token: Token;
+  readonly callId: CallId;
   /** The outcome; null while the call waits. */
   outcome: Outcome | null;
 }
@@ -69,8 +69,8 @@ export class LockWorld extends LeaseWorld {
     return values;
   }
 
-  cancel({ token }: Attempt): void {
-    this.member.cancel(token);
+  cancel({ callId }: Attempt): void {
+    this.member.cancel(callId);
   }
 
   /** Waits until a call is answered and returns its outcome. */
@@ -85,8 +85,8 @@ export class LockWorld extends LeaseWorld {
     request: Uint8Array,
     answered: (attempt: Attempt) => void = () => {},
   ): Attempt {
-    const attempt: { token: Token; outcome: Outcome | null } = { token: 0, outcome: null };
-    attempt.token = this.member.call(method, request, (outcome) => {
+    const attempt: { callId: CallId; outcome: Outcome | null } = { callId: 0, outcome: null };
+    attempt.callId = this.member.call(method, request, (outcome) => {
       attempt.outcome = outcome;
       answered(attempt);
     });

@@ -1,15 +1,15 @@
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
-import { huntMistakes } from "../../mutation/hunt.ts";
+import { huntMutants } from "../../mutation/hunt.ts";
 import { TROUBLE_MS } from "../cluster/simulation/run.ts";
 
 /** Plants mistakes that concern whole members. The suite `siege` must find each of them. */
 export function run(options: LongOptions): Promise<LongResult> {
   const hunt = {
-    mistakesDir: path.join(import.meta.dirname, "mutants"),
+    mutantsDir: path.join(import.meta.dirname, "mutants"),
     worker: "test/sim/cluster/simulation/worker.ts",
     troubleMsMax: TROUBLE_MS,
     seedsMax: { ci: 100, full: 1000 },
   };
-  return huntMistakes(hunt, options);
+  return huntMutants(hunt, options);
 }

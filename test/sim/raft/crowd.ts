@@ -15,7 +15,7 @@ const RETRY_MS = 12;
 const RETRIES_MAX = 2;
 /**
  * Most crowds send their requests together, at each multiple of this time in ms, so that many are
- * under way at once.
+ * in flight at once.
  */
 const BEAT_MS = 200;
 const LATE_MS_MAX = 4;
@@ -48,7 +48,7 @@ interface Client {
   number: number;
   /** The last known value of each register. */
   readonly seen: number[];
-  /** The request under way; null when there is none. */
+  /** The request in flight; null when there is none. */
   call: Call | null;
 }
 
@@ -86,7 +86,7 @@ export class Crowd {
     return this.#waiting.size === 0;
   }
 
-  /** Stops making requests. Those under way are still answered. */
+  /** Stops making requests. Those in flight are still answered. */
   stop(): void {
     this.#isStopped = true;
   }
@@ -106,7 +106,7 @@ export class Crowd {
     this.#pause();
   }
 
-  /** Makes a request for each client that has none under way. */
+  /** Makes a request for each client that has none in flight. */
   #ask(): readonly Uint8Array[] {
     const { clock, prng, committed } = this.#options;
     const requests: Uint8Array[] = [];

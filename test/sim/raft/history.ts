@@ -10,7 +10,7 @@ export interface Acknowledged {
   readonly revision: number;
 }
 
-/** A request under way. */
+/** A request in flight. */
 export interface Call {
   readonly request: Request;
   readonly callMs: number;

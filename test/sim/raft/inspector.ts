@@ -157,7 +157,7 @@ export class Inspector {
       const isOwn = core.state === StateType.leader && term === core.term;
       if (isOwn && view.lastChange > core.log.applied) {
         const both = `${view.lastChange} and ${index}`;
-        throw new Violation("answer", `${name} has two changes under way, at ${both}`);
+        throw new Violation("answer", `${name} has two changes in flight, at ${both}`);
       }
       view.lastChange = index;
     }

@@ -49,7 +49,7 @@ export class LogFile {
   /** True when the next write puts everything into a new file. */
   #isAnew = false;
   #waiting: (() => void)[] = [];
-  /** The last write under way: the functions waiting for it, and whether it includes a sync. */
+  /** The last write in flight: the functions waiting for it, and whether it includes a sync. */
   #last: { readonly waiting: (() => void)[]; readonly syncs: boolean } | null = null;
   /** The content that the file will have after all writes. */
   readonly kept: Kept;
@@ -113,7 +113,7 @@ export class LogFile {
     if ((this.#isBusy && this.#gathers) || (this.#waiting.length === 0 && !this.#isAnew)) return;
     const waiting = this.#waiting;
     if (this.#last !== null && this.#addsNothingTo(this.#last)) {
-      // When nothing new has to be written, wait for the write under way. Otherwise a slow disk
+      // When nothing new has to be written, wait for the write in flight. Otherwise a slow disk
       // would have a long queue of useless syncs.
       this.#last.waiting.push(...waiting);
       this.#waiting = [];

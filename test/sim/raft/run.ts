@@ -59,7 +59,7 @@ class Run {
   readonly #history: History;
   readonly #operator: Operator;
   readonly #isLeaseBased: boolean;
-  /** Functions that end the faults which are under way. */
+  /** Functions that end the faults which are in flight. */
   readonly #ends = new Set<() => void>();
   #faults = 0;
   #isCalm = false;

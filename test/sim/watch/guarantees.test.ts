@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../src/base/prng.ts";
-import type { Token } from "../../../src/rpc/rpc.ts";
+import type { CallId } from "../../../src/rpc/rpc.ts";
 import { WatchJudge, type Watched } from "./judge.ts";
 import { type Change, WatchLedger } from "./ledger.ts";
 import { WatchWorld } from "./world.ts";
@@ -15,7 +15,7 @@ const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 class Client {
   readonly judge: WatchJudge;
   readonly #world: WatchWorld;
-  #token: Token = 0;
+  #callId: CallId = 0;
   #taken = 0;
 
   constructor(world: WatchWorld, watched: Watched, from: number) {
@@ -27,26 +27,26 @@ class Client {
   connect(): void {
     const { judge } = this;
     const { key, end, prevKv, without } = judge.watched;
-    this.#token = this.#world.open();
+    this.#callId = this.#world.open();
     this.#taken = 0;
     judge.began();
     const filters = without === null ? [] : [without === "put" ? 0 : 1];
     const range = end === null ? {} : { rangeEnd: utf8(end) };
-    this.#world.watch(this.#token, key, { ...range, prevKv, filters, startRevision: judge.next });
+    this.#world.watch(this.#callId, key, { ...range, prevKv, filters, startRevision: judge.next });
   }
 
   disconnect(): void {
-    this.#world.member.replica.service.router.cancel(this.#token);
+    this.#world.member.replica.service.router.cancel(this.#callId);
   }
 
-  askProgress(): void {
-    this.#world.say(this.#token, { case: "progressRequest", value: {} });
+  requestProgress(): void {
+    this.#world.say(this.#callId, { case: "progressRequest", value: {} });
   }
 
   /** Reads up to `bytes` and checks the messages that are complete. */
   read(bytes: number): void {
-    this.#world.sink.take(this.#token, bytes);
-    const responses = this.#world.responses(this.#token).slice(this.#taken);
+    this.#world.sink.take(this.#callId, bytes);
+    const responses = this.#world.responses(this.#callId).slice(this.#taken);
     this.#taken += responses.length;
     for (const response of responses) {
       if (this.judge.take(response) !== "compacted") continue;
@@ -110,7 +110,7 @@ function tryAll(valueBytesMax: number): void {
     world.clock.runFor(prng.below(3));
     const client = clients[prng.below(clients.length)]!;
     if (prng.chance(0.3)) client.read(prng.below(10 * valueBytesMax));
-    if (prng.chance(0.1)) client.askProgress();
+    if (prng.chance(0.1)) client.requestProgress();
     if (prng.chance(0.03)) {
       client.disconnect();
       client.connect();
@@ -122,7 +122,7 @@ function tryAll(valueBytesMax: number): void {
   const last = ledger.complete;
   for (const [at, client] of clients.entries()) {
     for (let tries = 0; client.judge.next <= last && tries < 100; tries += 1) {
-      client.askProgress();
+      client.requestProgress();
       world.clock.runFor(50);
       client.read(1e9);
     }

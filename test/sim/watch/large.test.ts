@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { WatchResponse } from "../../../src/proto/gen/etcdserverpb.ts";
-import type { Token } from "../../../src/rpc/rpc.ts";
+import type { CallId } from "../../../src/rpc/rpc.ts";
 import { WATCHER_MEMORY_MAX_BYTES } from "../../../src/service/watch/watch-service.ts";
 import { WatchWorld } from "./world.ts";
 
@@ -15,35 +15,35 @@ const LARGE = 200_000;
 
 /**
  * Creates a watcher of `k` with `prevKv` and sends it an event with two large values. Returns while
- * that is under way.
+ * that is in flight.
  */
-function underWay(world: WatchWorld): Token {
-  const token = world.open();
+function inFlight(world: WatchWorld): CallId {
+  const callId = world.open();
   world.put("k", "a".repeat(LARGE));
-  world.watch(token, "k", { prevKv: true });
-  world.drain(token);
+  world.watch(callId, "k", { prevKv: true });
+  world.drain(callId);
   world.put("k", "b".repeat(LARGE));
   world.clock.runFor(50);
-  return token;
+  return callId;
 }
 
 /**
  * Deletes keys with 6 MB of values, whose events go in fragments to the watchers 5 and 6. Returns
- * while that is under way.
+ * while that is in flight.
  */
-function fragmentsUnderWay(world: WatchWorld): Token {
-  const token = world.open();
+function fragmentsInFlight(world: WatchWorld): CallId {
+  const callId = world.open();
   for (let at = 0; at < 6000; at += 100) {
     const keys = Array.from({ length: 100 }, (_, i) => `k${at + i}`);
     world.putAll(keys, "v".repeat(1000));
   }
   for (const watchId of [5n, 6n]) {
-    world.watch(token, "k", { ...ALL, prevKv: true, fragment: true, watchId });
+    world.watch(callId, "k", { ...ALL, prevKv: true, fragment: true, watchId });
   }
-  world.drain(token);
+  world.drain(callId);
   world.delete("k", "l");
   world.clock.runFor(500);
-  return token;
+  return callId;
 }
 
 const kindOf = ({ watchId, created, canceled, fragment, events }: WatchResponse): string => {
@@ -54,13 +54,13 @@ const kindOf = ({ watchId, created, canceled, fragment, events }: WatchResponse)
 test("what was before an event is kept while its reader goes on, whatever is compacted", () => {
   for (const takenBefore of [0, 10, 300_000]) {
     const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
-    const token = underWay(world);
-    world.sink.take(token, takenBefore);
+    const callId = inFlight(world);
+    world.sink.take(callId, takenBefore);
     world.compact(world.revision);
     world.clock.runFor(5000);
-    world.drain(token);
-    assert.equal(world.reader(token).end, null);
-    const [event] = world.responses(token).at(-1)!.events;
+    world.drain(callId);
+    assert.equal(world.reader(callId).end, null);
+    const [event] = world.responses(callId).at(-1)!.events;
     assert.equal(event!.kv!.value.length, LARGE);
     assert.equal(event!.prevKv!.value.length, LARGE, `after ${takenBefore} bytes`);
   }
@@ -69,34 +69,34 @@ test("what was before an event is kept while its reader goes on, whatever is com
 test("who does not read for long loses what was compacted, and holds up nothing", () => {
   for (const takenBefore of [0, 10, 300_000]) {
     const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
-    const token = underWay(world);
-    world.sink.take(token, takenBefore);
+    const callId = inFlight(world);
+    world.sink.take(callId, takenBefore);
     world.clock.runFor(40_000);
     const { revision } = world;
     world.compact(revision);
     world.clock.runFor(5000);
     const { store } = world.member.replica;
     assert.equal(store.finishedCompactRevision, revision, "compaction does not wait");
-    world.sink.take(token, 1e9);
-    assert.match(world.reader(token).end ?? "", /compacted/, `after ${takenBefore} bytes`);
+    world.sink.take(callId, 1e9);
+    assert.match(world.reader(callId).end ?? "", /compacted/, `after ${takenBefore} bytes`);
   }
 });
 
 test("who does not read for long goes on when nothing was compacted", () => {
   const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
-  const token = underWay(world);
-  world.sink.take(token, 300_000);
+  const callId = inFlight(world);
+  world.sink.take(callId, 300_000);
   world.clock.runFor(90_000);
-  world.drain(token);
-  assert.equal(world.responses(token).at(-1)!.events[0]!.prevKv!.value.length, LARGE);
+  world.drain(callId);
+  assert.equal(world.responses(callId).at(-1)!.events[0]!.prevKv!.value.length, LARGE);
 });
 
 test("a call that ends lets go of the history of its large delivery", () => {
   const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
-  const token = underWay(world);
-  world.sink.take(token, 10);
-  const { source } = world.reader(token).queue[0]!;
-  world.member.replica.service.router.cancel(token);
+  const callId = inFlight(world);
+  world.sink.take(callId, 10);
+  const { source } = world.reader(callId).queue[0]!;
+  world.member.replica.service.router.cancel(callId);
   assert.equal(source!.read(new Uint8Array(100), 0, 100), -1, "nothing is read any more");
   const { revision } = world;
   world.compact(revision);
@@ -107,7 +107,7 @@ test("a call that ends lets go of the history of its large delivery", () => {
 test("answers that wait for the end of a large delivery take what watchers may take", () => {
   for (const isRead of [true, false]) {
     const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
-    const token = underWay(world);
+    const callId = inFlight(world);
     const { watch } = world.member.replica.service;
     const before = watch.memoryBytes;
     const room = 100_000;
@@ -115,16 +115,16 @@ test("answers that wait for the end of a large delivery take what watchers may t
     watch.memoryBytes += taken;
     // Refused, and so no watchers.
     for (let i = 0; i < (isRead ? 100 : 1000); i += 1) {
-      world.watch(token, "k", { startRevision: -1 });
+      world.watch(callId, "k", { startRevision: -1 });
     }
     assert.ok(watch.memoryBytes > before + taken + room / 2);
-    if (isRead) world.drain(token);
+    if (isRead) world.drain(callId);
     world.clock.runFor(100);
-    const { end } = world.reader(token);
+    const { end } = world.reader(callId);
     if (isRead) assert.equal(end, null);
     else assert.match(end ?? "", /too many answers/);
     assert.equal(
-      world.responses(token).filter(({ canceled }) => canceled).length,
+      world.responses(callId).filter(({ canceled }) => canceled).length,
       isRead ? 100 : 0,
     );
     assert.equal(watch.memoryBytes, isRead ? before + taken : taken);
@@ -134,13 +134,13 @@ test("answers that wait for the end of a large delivery take what watchers may t
 test("no event follows the answer to a cancellation, and none is told as another watcher's", () => {
   for (const isTaking of [true, false]) {
     const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
-    const token = fragmentsUnderWay(world);
-    if (isTaking) world.sink.take(token, 1000);
-    const before = world.responses(token).length;
-    world.say(token, { case: "cancelRequest", value: { watchId: 5n } });
-    world.watch(token, "other", { watchId: 5n });
-    world.drain(token);
-    const kinds = world.responses(token).slice(before).map(kindOf);
+    const callId = fragmentsInFlight(world);
+    if (isTaking) world.sink.take(callId, 1000);
+    const before = world.responses(callId).length;
+    world.say(callId, { case: "cancelRequest", value: { watchId: 5n } });
+    world.watch(callId, "other", { watchId: 5n });
+    world.drain(callId);
+    const kinds = world.responses(callId).slice(before).map(kindOf);
     const end = kinds.indexOf("5 canceled");
     assert.ok(
       kinds.slice(0, end).every((kind) => kind === "5 fragment events"),
@@ -152,46 +152,46 @@ test("no event follows the answer to a cancellation, and none is told as another
     assert.ok(others.length > 2, "the other watcher goes on");
     assert.ok(others.every((kind) => kind.startsWith("6 ") && kind.endsWith(" events")));
     world.put("other", "v");
-    world.drain(token);
-    const last = world.responses(token).slice(-2).map(kindOf).toSorted();
+    world.drain(callId);
+    const last = world.responses(callId).slice(-2).map(kindOf).toSorted();
     assert.deepEqual(last, ["5 whole events"].concat(others.at(-1)!).toSorted());
   }
 });
 
 test("a cancellation before it is known where the first fragment ends", () => {
   const world = new WatchWorld({ seed: SEED, lookMs: 0.2 });
-  const token = fragmentsUnderWay(world);
-  world.drain(token);
+  const callId = fragmentsInFlight(world);
+  world.drain(callId);
   for (let at = 0; at < 600; at += 20) {
     const keys = Array.from({ length: 20 }, (_, i) => `k${at + i}`);
     world.putAll(keys, "v".repeat(10_000));
   }
-  world.drain(token);
-  const before = world.responses(token).length;
+  world.drain(callId);
+  const before = world.responses(callId).length;
   world.delete("k", "l");
-  const reader = world.reader(token);
+  const reader = world.reader(callId);
   const isMeasured = (): boolean => reader.isInputHeld && reader.queue.length === 0;
   assert.ok(world.clock.runUntil(isMeasured, 10_000), "it is being measured");
-  world.say(token, { case: "cancelRequest", value: { watchId: 5n } });
-  world.say(token, { case: "cancelRequest", value: { watchId: 6n } });
-  world.drain(token);
+  world.say(callId, { case: "cancelRequest", value: { watchId: 5n } });
+  world.say(callId, { case: "cancelRequest", value: { watchId: 6n } });
+  world.drain(callId);
   assert.ok(!reader.isInputHeld);
-  const kinds = world.responses(token).slice(before).map(kindOf);
+  const kinds = world.responses(callId).slice(before).map(kindOf);
   assert.deepEqual(kinds, ["5 canceled", "6 canceled"]);
 });
 
 test("nothing comes between fragments: clients put together what follows each other", () => {
   const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
-  const token = fragmentsUnderWay(world);
-  const before = world.responses(token).length;
-  world.sink.take(token, 1000);
+  const callId = fragmentsInFlight(world);
+  const before = world.responses(callId).length;
+  world.sink.take(callId, 1000);
   for (let i = 0; i < 5; i += 1) {
-    world.watch(token, "other");
-    world.sink.take(token, 1_000_000);
+    world.watch(callId, "other");
+    world.sink.take(callId, 1_000_000);
     world.clock.runFor(50);
   }
-  world.drain(token);
-  const responses = world.responses(token).slice(before);
+  world.drain(callId);
+  const responses = world.responses(callId).slice(before);
   assert.equal(responses.filter(({ created }) => created).length, 5);
   const gaps = responses.filter((one, at) => {
     const previous = responses[at - 1];
@@ -204,26 +204,26 @@ test("nothing comes between fragments: clients put together what follows each ot
 
 test("who does not read a large delivery is not asked for more", () => {
   const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
-  const token = underWay(world);
-  assert.ok(world.reader(token).isInputHeld);
-  world.drain(token);
-  assert.ok(!world.reader(token).isInputHeld);
+  const callId = inFlight(world);
+  assert.ok(world.reader(callId).isInputHeld);
+  world.drain(callId);
+  assert.ok(!world.reader(callId).isInputHeld);
 });
 
 test("room that is told of without need starts no second message", () => {
   const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
-  const token = fragmentsUnderWay(world);
+  const callId = fragmentsInFlight(world);
   const { router } = world.member.replica.service;
   for (let i = 0; i < 200; i += 1) {
-    router.writable(token);
-    router.writable(token);
+    router.writable(callId);
+    router.writable(callId);
     world.clock.runFor(1);
-    const sources = world.reader(token).queue.filter(({ source }) => source !== null);
+    const sources = world.reader(callId).queue.filter(({ source }) => source !== null);
     assert.ok(sources.length <= 1, "one at a time");
-    world.sink.take(token, 200_000);
+    world.sink.take(callId, 200_000);
   }
-  world.drain(token);
-  assert.equal(world.responses(token).flatMap(({ events }) => events).length, 12_000);
+  world.drain(callId);
+  assert.equal(world.responses(callId).flatMap(({ events }) => events).length, 12_000);
 });
 
 test("many watchers of large values on one stream: none is looked for again and again", () => {
@@ -233,14 +233,14 @@ test("many watchers of large values on one stream: none is looked for again and 
   ] as const) {
     const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
     const { store } = world.member.replica;
-    const token = world.open();
+    const callId = world.open();
     const keys = Array.from({ length: count }, (_, at) => `k${1000 + at}`);
     for (const key of keys) {
       world.put(key, key.repeat(bytes / key.length));
-      world.watch(token, key, { prevKv: true });
+      world.watch(callId, key, { prevKv: true });
     }
-    world.drain(token);
-    const before = world.responses(token).length;
+    world.drain(callId);
+    const before = world.responses(callId).length;
     let valuesRead = 0;
     const readKeyValue = store.readKeyValue.bind(store);
     store.readKeyValue = (state, out) => {
@@ -248,8 +248,8 @@ test("many watchers of large values on one stream: none is looked for again and 
       return readKeyValue(state, out);
     };
     world.delete("k", "l");
-    world.drain(token);
-    const told = world.responses(token).slice(before);
+    world.drain(callId);
+    const told = world.responses(callId).slice(before);
     const values = told.map(({ events }) => Buffer.from(events[0]!.prevKv!.value).toString());
     const expected = keys.map((key) => key.repeat(bytes / key.length));
     assert.ok(told.every(({ events }) => events.length === 1));
@@ -263,16 +263,16 @@ test("many watchers of large values on one stream: none is looked for again and 
 test("memory of watchers is given back as it was taken", () => {
   const world = new WatchWorld({ seed: SEED });
   const { watch } = world.member.replica.service;
-  const token = world.open();
+  const callId = world.open();
   const ranges = [{}, ALL, { key: new Uint8Array(0), ...ALL }, { rangeEnd: Uint8Array.of(0x6c) }];
-  for (const range of ranges) world.watch(token, "k", { ...range, watchId: 5n });
+  for (const range of ranges) world.watch(callId, "k", { ...range, watchId: 5n });
   for (const range of ranges) {
-    world.say(token, { case: "cancelRequest", value: { watchId: 5n } });
-    world.watch(token, "k", { ...range, watchId: 5n });
+    world.say(callId, { case: "cancelRequest", value: { watchId: 5n } });
+    world.watch(callId, "k", { ...range, watchId: 5n });
   }
-  for (const range of ranges) world.watch(token, "k", range);
+  for (const range of ranges) world.watch(callId, "k", range);
   assert.ok(watch.memoryBytes > 5 * 700);
-  world.member.replica.service.router.cancel(token);
+  world.member.replica.service.router.cancel(callId);
   world.clock.runFor(100);
   assert.equal(watch.memoryBytes, 0);
 });

@@ -36,17 +36,17 @@ test("progress never goes back behind events, whenever it is asked for", () => {
       store.put(newSpan(utf8("k")), newSpan(utf8("v")), 0n);
       store.end();
     };
-    const tokens = Array.from({ length: STREAMS }, () => world.open());
-    for (const token of tokens) for (let i = 0; i < 50; i += 1) world.watch(token, "k");
-    world.drain(...tokens);
+    const callIds = Array.from({ length: STREAMS }, () => world.open());
+    for (const callId of callIds) for (let i = 0; i < 50; i += 1) world.watch(callId, "k");
+    world.drain(...callIds);
     for (let round = 0; round < ROUNDS; round += 1) {
       write();
-      for (const token of tokens) world.say(token, { case: "progressRequest", value: {} });
+      for (const callId of callIds) world.say(callId, { case: "progressRequest", value: {} });
       write();
-      world.drain(...tokens);
+      world.drain(...callIds);
     }
-    for (const token of tokens) {
-      assert.equal(reportsOf(world.responses(token)), ROUNDS, "each is answered");
+    for (const callId of callIds) {
+      assert.equal(reportsOf(world.responses(callId)), ROUNDS, "each is answered");
     }
   }
 });

@@ -1,4 +1,4 @@
-import type { ByteSource, ReplySink, Token } from "../../../src/rpc/rpc.ts";
+import type { ByteSource, ReplySink, CallId } from "../../../src/rpc/rpc.ts";
 
 /**
  * Number of bytes that the network side queues for a stream before it reports that there is no room
@@ -35,27 +35,27 @@ export class StreamReader {
 
 /** A network side with queues like the real one, whose clients read only when `take` is called. */
 export class StreamSink implements ReplySink {
-  readonly readers = new Map<Token, StreamReader>();
+  readonly readers = new Map<CallId, StreamReader>();
   /** Set by the test to the functions of the service. */
-  writable: (token: Token) => void = () => {};
-  cancel: (token: Token) => void = () => {};
+  writable: (callId: CallId) => void = () => {};
+  cancel: (callId: CallId) => void = () => {};
 
-  reply(token: Token, bytes: Uint8Array, start: number, end: number): void {
-    const reader = this.readers.get(token);
+  reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const reader = this.readers.get(callId);
     if (reader === undefined) return;
     reader.messages.push(bytes.slice(start, end));
     reader.end = "ok";
   }
 
-  replyFrom(token: Token, totalBytes: number, source: ByteSource): void {
+  replyFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
     const bytes = new Uint8Array(totalBytes);
     for (let at = 0; at < totalBytes;) at += source.read(bytes, at, totalBytes - at);
     source.release();
-    this.reply(token, bytes, 0, totalBytes);
+    this.reply(callId, bytes, 0, totalBytes);
   }
 
-  send(token: Token, bytes: Uint8Array, start: number, end: number): boolean {
-    const reader = this.readers.get(token)!;
+  send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
+    const reader = this.readers.get(callId)!;
     if (reader.end !== null) return true;
     reader.queue.push({ bytes: bytes.slice(start, end), source: null, taken: 0 });
     const { queuedBytes } = reader;
@@ -65,22 +65,22 @@ export class StreamSink implements ReplySink {
     return false;
   }
 
-  sendFrom(token: Token, totalBytes: number, source: ByteSource): void {
-    const reader = this.readers.get(token)!;
+  sendFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
+    const reader = this.readers.get(callId)!;
     reader.queue.push({ bytes: new Uint8Array(totalBytes), source, taken: 0 });
     reader.wantsWritable = true;
   }
 
-  holdInput(token: Token, isHeld: boolean): void {
-    this.readers.get(token)!.isInputHeld = isHeld;
+  holdInput(callId: CallId, isHeld: boolean): void {
+    this.readers.get(callId)!.isInputHeld = isHeld;
   }
 
-  finish(token: Token, _code: number, message: string): void {
-    const reader = this.readers.get(token);
+  finish(callId: CallId, _code: number, message: string): void {
+    const reader = this.readers.get(callId);
     if (reader !== undefined) reader.end = message === "" ? "ok" : message;
   }
 
-  isCrowded(): boolean {
+  isUnderMemoryPressure(): boolean {
     return false;
   }
 
@@ -93,8 +93,8 @@ export class StreamSink implements ReplySink {
   }
 
   /** Lets the client read up to `bytesMax` bytes. Returns how many it has read. */
-  take(token: Token, bytesMax: number): number {
-    const reader = this.readers.get(token)!;
+  take(callId: CallId, bytesMax: number): number {
+    const reader = this.readers.get(callId)!;
     let left = bytesMax;
     while (left > 0 && reader.queue.length > 0 && reader.end === null) {
       const item = reader.queue[0]!;
@@ -103,7 +103,7 @@ export class StreamSink implements ReplySink {
       if (read < 0) {
         reader.end = item.source?.failure?.message ?? "failed";
         item.source?.release();
-        this.cancel(token);
+        this.cancel(callId);
         break;
       }
       // The source has nothing yet; it must be asked again in a later turn.
@@ -115,15 +115,15 @@ export class StreamSink implements ReplySink {
       reader.queue.shift();
       reader.messages.push(item.bytes);
     }
-    this.#tellRoom(token, reader);
+    this.#reportCapacity(callId, reader);
     return bytesMax - left;
   }
 
-  #tellRoom(token: Token, reader: StreamReader): void {
+  #reportCapacity(callId: CallId, reader: StreamReader): void {
     const isSourceLeft = reader.queue.some(({ source }) => source !== null);
     if (!reader.wantsWritable || isSourceLeft) return;
     if (reader.queuedBytes > HIGH_WATER_BYTES / 2) return;
     reader.wantsWritable = false;
-    this.writable(token);
+    this.writable(callId);
   }
 }

@@ -35,7 +35,7 @@ test("stalled and slow readers delay nobody, have a bounded queue, learn of comp
   const world = new WatchWorld({ seed: SEED, lookMs: 0.05 });
   const prng = new Prng(SEED);
   const [fast, slow, stalled] = [world.open(), world.open(), world.open()];
-  for (const token of [fast, slow, stalled]) world.watch(token, "k", ALL);
+  for (const callId of [fast, slow, stalled]) world.watch(callId, "k", ALL);
   world.drain(fast, slow, stalled);
   const value = "v".repeat(1000);
   const wanted: string[] = [];
@@ -58,12 +58,12 @@ test("stalled and slow readers delay nobody, have a bounded queue, learn of comp
       world.compact(compactedAt);
     }
   }
-  for (const token of [slow, stalled]) {
-    assert.ok(world.reader(token).queuedBytesMost <= QUEUE_BYTES_MAX, "the queue is bounded");
+  for (const callId of [slow, stalled]) {
+    assert.ok(world.reader(callId).queuedBytesMost <= QUEUE_BYTES_MAX, "the queue is bounded");
   }
   world.drain(fast, slow, stalled);
-  for (const token of [fast, slow, stalled]) {
-    const responses = world.responses(token);
+  for (const callId of [fast, slow, stalled]) {
+    const responses = world.responses(callId);
     const told = eventsOf(responses);
     assert.deepEqual(told, wanted.slice(0, told.length), `seed ${SEED}: what is told`);
     checkWhole(responses);
@@ -81,19 +81,19 @@ test("stalled and slow readers delay nobody, have a bounded queue, learn of comp
 test("a reader that stalled for a while gets what it missed, once and in order", () => {
   const world = new WatchWorld({ seed: SEED, lookMs: 0.05 });
   const prng = new Prng(SEED);
-  const token = world.open();
-  world.watch(token, "k", ALL);
+  const callId = world.open();
+  world.watch(callId, "k", ALL);
   const wanted: string[] = [];
   for (let step = 0; step < 800; step += 1) {
     const key = `k${prng.below(20)}`;
     world.put(key, "v".repeat(prng.below(2000)));
     wanted.push(`0 ${key} @${world.revision}`);
-    if (prng.chance(0.02)) world.drain(token);
-    else if (prng.chance(0.3)) world.sink.take(token, prng.below(3000));
+    if (prng.chance(0.02)) world.drain(callId);
+    else if (prng.chance(0.3)) world.sink.take(callId, prng.below(3000));
   }
-  world.drain(token);
-  assert.deepEqual(eventsOf(world.responses(token)), wanted, `seed ${SEED}`);
-  checkWhole(world.responses(token));
+  world.drain(callId);
+  assert.deepEqual(eventsOf(world.responses(callId)), wanted, `seed ${SEED}`);
+  checkWhole(world.responses(callId));
 });
 
 test("many events of one revision are one message, or fragments below the limit", () => {
@@ -117,9 +117,9 @@ test("many events of one revision are one message, or fragments below the limit"
   assert.deepEqual(eventsOf(one), [...wanted, after]);
   assert.equal(one.length, 2);
   const limit = maxRequestBytes + 512 * 1024;
-  for (const token of [cut, late]) {
-    const sizes = world.reader(token).messages.map(({ length }) => length);
-    const responses = world.responses(token);
+  for (const callId of [cut, late]) {
+    const sizes = world.reader(callId).messages.map(({ length }) => length);
+    const responses = world.responses(callId);
     assert.deepEqual(eventsOf(responses), [...wanted, after], `seed ${SEED}: fragments`);
     const pieces = responses.filter(({ events }) => events.length > 1);
     assert.deepEqual(
@@ -138,19 +138,19 @@ test("many events of one revision are one message, or fragments below the limit"
 
 test("progress is told on request when all are caught up, and never before their events", () => {
   const world = new WatchWorld({ seed: SEED, lookMs: 0.05 });
-  const token = world.open();
-  const ask = (): void => world.say(token, { case: "progressRequest", value: {} });
+  const callId = world.open();
+  const ask = (): void => world.say(callId, { case: "progressRequest", value: {} });
   ask();
-  world.drain(token);
-  assert.equal(world.responses(token).length, 0, "no watcher, no answer");
+  world.drain(callId);
+  assert.equal(world.responses(callId).length, 0, "no watcher, no answer");
   for (let i = 0; i < 300; i += 1) world.put("k", "v".repeat(1000));
-  world.watch(token, "k", { startRevision: 2 });
+  world.watch(callId, "k", { startRevision: 2 });
   ask();
-  world.drain(token);
+  world.drain(callId);
   // The watcher had not caught up when progress was requested, and the request is not answered
   // later.
-  assert.ok(world.responses(token).every(({ watchId }) => watchId === 0n));
-  for (const { header } of world.responses(token)) {
+  assert.ok(world.responses(callId).every(({ watchId }) => watchId === 0n));
+  for (const { header } of world.responses(callId)) {
     assert.equal(header!.revision, 301, "history comes with the revision of its time");
   }
   const asked: number[] = [];
@@ -159,8 +159,8 @@ test("progress is told on request when all are caught up, and never before their
     asked.push(world.revision);
     ask();
   }
-  world.drain(token);
-  const responses = world.responses(token);
+  world.drain(callId);
+  const responses = world.responses(callId);
   let told = 0;
   for (const { watchId, events, header } of responses) {
     if (events.length > 0) told = events.at(-1)!.kv!.modRevision;
@@ -171,25 +171,25 @@ test("progress is told on request when all are caught up, and never before their
     answers.map(({ header }) => header!.revision),
     asked,
   );
-  world.watch(token, "k", { startRevision: world.revision + 2 });
+  world.watch(callId, "k", { startRevision: world.revision + 2 });
   ask();
-  world.drain(token);
-  assert.equal(world.responses(token).length, responses.length + 1, "one is to begin later");
+  world.drain(callId);
+  assert.equal(world.responses(callId).length, responses.length + 1, "one is to begin later");
 });
 
 test("progress is told from time to time to those who had no event", () => {
   const config = { watchProgressNotifyIntervalMs: 1000 };
   const world = new WatchWorld({ seed: SEED, config });
-  const token = world.open();
-  world.watch(token, "busy", { progressNotify: true });
-  world.watch(token, "quiet", { progressNotify: true });
-  world.watch(token, "mute");
+  const callId = world.open();
+  world.watch(callId, "busy", { progressNotify: true });
+  world.watch(callId, "quiet", { progressNotify: true });
+  world.watch(callId, "mute");
   for (let i = 0; i < 50; i += 1) {
     world.put("busy", "v");
     world.clock.runFor(100);
-    world.sink.take(token, 1e9);
+    world.sink.take(callId, 1e9);
   }
-  const reports = world.responses(token).filter((one) => !one.created && one.events.length === 0);
+  const reports = world.responses(callId).filter((one) => !one.created && one.events.length === 0);
   assert.ok(reports.length >= 4 && reports.length <= 5, `${reports.length} reports in 5 s`);
   for (const { watchId, header } of reports) {
     assert.equal(watchId, 1n);
@@ -200,12 +200,12 @@ test("progress is told from time to time to those who had no event", () => {
 test("a call that ends takes its watchers with it", () => {
   const world = new WatchWorld({ seed: SEED });
   const { watch } = world.member.replica.service;
-  const token = world.open();
-  for (let i = 0; i < 500; i += 1) world.watch(token, `k${i}`, { startRevision: i % 3 });
-  world.drain(token);
+  const callId = world.open();
+  for (let i = 0; i < 500; i += 1) world.watch(callId, `k${i}`, { startRevision: i % 3 });
+  world.drain(callId);
   assert.equal(watch.hub.watchers, 500);
   assert.equal(watch.streams, 1);
-  world.member.replica.service.router.cancel(token);
+  world.member.replica.service.router.cancel(callId);
   world.clock.runFor(100);
   assert.equal(watch.hub.watchers, 0);
   assert.equal(watch.streams, 0);
@@ -214,17 +214,17 @@ test("a call that ends takes its watchers with it", () => {
 
 test("who does not read its answers is not answered without end", () => {
   const world = new WatchWorld({ seed: SEED });
-  const token = world.open();
-  for (let i = 0; !world.reader(token).isInputHeld; i += 1) {
+  const callId = world.open();
+  for (let i = 0; !world.reader(callId).isInputHeld; i += 1) {
     assert.ok(i < 10_000, "asked without end");
-    world.watch(token, "k");
+    world.watch(callId, "k");
   }
-  const { length } = world.reader(token).queue;
-  for (let i = 0; i < 100; i += 1) world.say(token, { case: "progressRequest", value: {} });
-  assert.equal(world.reader(token).queue.length, length);
-  world.drain(token);
-  assert.ok(!world.reader(token).isInputHeld);
+  const { length } = world.reader(callId).queue;
+  for (let i = 0; i < 100; i += 1) world.say(callId, { case: "progressRequest", value: {} });
+  assert.equal(world.reader(callId).queue.length, length);
+  world.drain(callId);
+  assert.ok(!world.reader(callId).isInputHeld);
   world.put("k", "v");
-  world.drain(token);
-  assert.equal(eventsOf(world.responses(token)).length, length);
+  world.drain(callId);
+  assert.equal(eventsOf(world.responses(callId)).length, length);
 });

@@ -16,7 +16,7 @@ import {
   type WatchResponse,
 } from "../../../src/proto/gen/etcdserverpb.ts";
 import type { MemberConfig } from "../../../src/replica/config.ts";
-import type { Token } from "../../../src/rpc/rpc.ts";
+import type { CallId } from "../../../src/rpc/rpc.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { SimMember } from "../sim-member.ts";
@@ -25,7 +25,6 @@ import { StreamReader, StreamSink } from "./stream-sink.ts";
 const LIMIT_MS = 60_000;
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-/** Options of `WatchWorld`. */
 export interface WorldOptions {
   readonly seed: number;
   /** Time in ms that passes with each look at the clock. With it, long work is done in slices. */
@@ -39,7 +38,7 @@ export class WatchWorld {
   readonly sink = new StreamSink();
   readonly member: SimMember;
   readonly #methods = new Map<string, number>();
-  #nextToken = 1;
+  #nextCallId = 1;
 
   constructor({ seed, lookMs = 0, config = {} }: WorldOptions) {
     const { clock, sink } = this;
@@ -47,8 +46,8 @@ export class WatchWorld {
     this.member = new SimMember({ clock, disk, seed, lookMs, config });
     const { router } = this.member.replica.service;
     router.bind(sink);
-    sink.writable = (token) => router.writable(token);
-    sink.cancel = (token) => router.cancel(token);
+    sink.writable = (callId) => router.writable(callId);
+    sink.cancel = (callId) => router.cancel(callId);
     router.methods.forEach(({ service, name }, id) => this.#methods.set(`${service}/${name}`, id));
     assert.ok(clock.runUntil(() => this.member.replica.isReady, LIMIT_MS));
   }
@@ -58,33 +57,33 @@ export class WatchWorld {
   }
 
   /** Opens a Watch call. */
-  open(): Token {
-    const token = this.#begin();
-    this.member.replica.service.router.open(this.#methods.get("etcdserverpb.Watch/Watch")!, token);
-    return token;
+  open(): CallId {
+    const callId = this.#begin();
+    this.member.replica.service.router.open(this.#methods.get("etcdserverpb.Watch/Watch")!, callId);
+    return callId;
   }
 
   /** Sends a request on a Watch call. */
-  say(token: Token, requestUnion: WatchRequest["requestUnion"]): void {
+  say(callId: CallId, requestUnion: WatchRequest["requestUnion"]): void {
     const bytes = encodeWatchRequestToBytes({ requestUnion });
     const buffer = new Uint8Array(bytes.length + 2).fill(0xee);
     buffer.set(bytes, 1);
-    this.member.replica.service.router.message(token, buffer, 1, bytes.length + 1);
+    this.member.replica.service.router.message(callId, buffer, 1, bytes.length + 1);
     buffer.fill(0xdd);
   }
 
-  watch(token: Token, key: string, changes: Partial<WatchCreateRequest> = {}): void {
+  watch(callId: CallId, key: string, changes: Partial<WatchCreateRequest> = {}): void {
     const value = { ...createWatchCreateRequest(), key: utf8(key), ...changes };
-    this.say(token, { case: "createRequest", value });
+    this.say(callId, { case: "createRequest", value });
   }
 
-  reader(token: Token): StreamReader {
-    return this.sink.readers.get(token)!;
+  reader(callId: CallId): StreamReader {
+    return this.sink.readers.get(callId)!;
   }
 
   /** The responses that a client has received, decoded. */
-  responses(token: Token): WatchResponse[] {
-    return this.reader(token).messages.map((bytes) => decodeWatchResponse(bytes, 0, bytes.length));
+  responses(callId: CallId): WatchResponse[] {
+    return this.reader(callId).messages.map((bytes) => decodeWatchResponse(bytes, 0, bytes.length));
   }
 
   put(key: string, value: string | Uint8Array): void {
@@ -116,28 +115,28 @@ export class WatchWorld {
   }
 
   /** Lets clients read until nothing more comes. */
-  drain(...tokens: Token[]): void {
+  drain(...callIds: CallId[]): void {
     for (let quiet = 0; quiet < 3;) {
       this.clock.runFor(200);
       let taken = 0;
-      for (const token of tokens) taken += this.sink.take(token, 1e9);
+      for (const callId of callIds) taken += this.sink.take(callId, 1e9);
       quiet = taken === 0 ? quiet + 1 : 0;
     }
   }
 
-  #begin(): Token {
-    const token = this.#nextToken++;
-    this.sink.readers.set(token, new StreamReader());
-    return token;
+  #begin(): CallId {
+    const callId = this.#nextCallId++;
+    this.sink.readers.set(callId, new StreamReader());
+    return callId;
   }
 
   #done(method: string, request: Uint8Array): void {
-    const token = this.#begin();
+    const callId = this.#begin();
     const id = this.#methods.get(`etcdserverpb.${method}`)!;
-    this.member.replica.service.router.request(id, token, request, 0, request.length);
-    const reader = this.reader(token);
+    this.member.replica.service.router.request(id, callId, request, 0, request.length);
+    const reader = this.reader(callId);
     assert.ok(this.clock.runUntil(() => reader.end !== null, LIMIT_MS));
     assert.equal(reader.end, "ok");
-    this.sink.readers.delete(token);
+    this.sink.readers.delete(callId);
   }
 }

@@ -18,7 +18,7 @@ import { ENDPOINT } from "./endpoint.ts";
 import { GET } from "./get.ts";
 import { GLOBAL_FLAGS } from "./global-flags.ts";
 import { MEMBER } from "./member.ts";
-import { notServedGroup } from "./unsupported.ts";
+import { unsupportedGroup } from "./unsupported.ts";
 import { PUT } from "./put.ts";
 import { TXN } from "./txn.ts";
 
@@ -85,7 +85,7 @@ export function rootCommand(version: string): Command {
       WATCH,
       ALARM,
       DEFRAG,
-      notServedGroup("downgrade", "Commands about downgrades", {
+      unsupportedGroup("downgrade", "Commands about downgrades", {
         group: MAINTENANCE,
         children: ["cancel", "enable", "validate"],
       }),
@@ -96,19 +96,19 @@ export function rootCommand(version: string): Command {
       ELECT,
       LEASE,
       LOCK,
-      notServedGroup("auth", "Commands about authentication", {
+      unsupportedGroup("auth", "Commands about authentication", {
         group: AUTHENTICATION,
         children: ["disable", "enable", "status"],
       }),
-      notServedGroup("role", "Commands about roles", {
+      unsupportedGroup("role", "Commands about roles", {
         group: AUTHENTICATION,
         children: ["add", "delete", "get", "grant-permission", "list", "revoke-permission"],
       }),
-      notServedGroup("user", "Commands about users", {
+      unsupportedGroup("user", "Commands about users", {
         group: AUTHENTICATION,
         children: ["add", "delete", "get", "grant-role", "list", "passwd", "revoke-role"],
       }),
-      notServedGroup("check", "Measures a cluster", {
+      unsupportedGroup("check", "Measures a cluster", {
         group: UTILITY,
         children: ["datascale", "perf"],
       }),

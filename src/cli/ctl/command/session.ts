@@ -1,4 +1,4 @@
-import { Client, codeNames, EtcdError } from "../../../client/index.ts";
+import { Client, CODE_NAMES, EtcdError } from "../../../client/index.ts";
 import type { RetryNotice } from "../../../client/index.ts";
 import { certificates, identity } from "../access.ts";
 import type { Invocation } from "../command-tree.ts";
@@ -35,7 +35,7 @@ export function errorText(error: unknown): string {
   if (["context deadline exceeded", "context canceled"].includes(error.message)) {
     return error.message;
   }
-  const name = codeNames[error.grpcCode] ?? `Code(${error.grpcCode})`;
+  const name = CODE_NAMES[error.grpcCode] ?? `Code(${error.grpcCode})`;
   return toByteString(`rpc error: code = ${name} desc = ${error.message}`);
 }
 

@@ -2,7 +2,7 @@ import type { Command } from "../command-tree.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 
 /** A command of etcdctl that this tool does not have yet: it says so and fails. */
-export function notServed(name: string, summary: string, group?: string): Command {
+export function unsupported(name: string, summary: string, group?: string): Command {
   return {
     name,
     summary: `${summary} (not yet served)`,
@@ -13,7 +13,7 @@ export function notServed(name: string, summary: string, group?: string): Comman
 }
 
 /** A group of such commands. */
-export function notServedGroup(
+export function unsupportedGroup(
   name: string,
   summary: string,
   how: { readonly group: string; readonly children: readonly string[] },
@@ -22,6 +22,6 @@ export function notServedGroup(
     name,
     summary: `${summary} (not yet served)`,
     group: how.group,
-    children: how.children.map((child) => notServed(child, `${name} ${child}`)),
+    children: how.children.map((child) => unsupported(child, `${name} ${child}`)),
   };
 }

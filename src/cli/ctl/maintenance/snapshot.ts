@@ -11,7 +11,7 @@ import { log } from "../log.ts";
 /** etcdctl's exit code when a snapshot could not be saved. */
 const EXIT_NOT_SAVED = 5;
 /** A snapshot consists of whole pages and a digest of 32 bytes. */
-const IMAGE_UNIT_BYTES = 512;
+const SNAPSHOT_UNIT_BYTES = 512;
 const DIGEST_BYTES = 32;
 /** How often a long download reports its progress, ms. */
 const PROGRESS_MS = 5000;
@@ -60,7 +60,7 @@ async function save(invocation: Invocation, session: Session, path: string): Pro
     // Unless the flag is given, a snapshot may take as long as it needs.
     const options = flags.changed("command-timeout") ? { timeoutMs } : {};
     const { bytes, version } = await receive(io, client, file, options);
-    if (bytes % IMAGE_UNIT_BYTES !== DIGEST_BYTES) {
+    if (bytes % SNAPSHOT_UNIT_BYTES !== DIGEST_BYTES) {
       throw new ToolError(EXIT_NOT_SAVED, `sha256 checksum not found [bytes: ${bytes}]`);
     }
     file.finish();

@@ -1,5 +1,5 @@
 import {
-  codeNames,
+  CODE_NAMES,
   GrpcCode,
   WatchCanceledError,
   WatchCompactedError,
@@ -57,7 +57,7 @@ function cancelText(error: WatchCanceledError): string {
   const { grpcCode, message } = error;
   const isBare = error instanceof WatchCompactedError || grpcCode === GrpcCode.unknown;
   return toByteString(
-    isBare ? message : `rpc error: code = ${codeNames[grpcCode]} desc = ${message}`,
+    isBare ? message : `rpc error: code = ${CODE_NAMES[grpcCode]} desc = ${message}`,
   );
 }
 

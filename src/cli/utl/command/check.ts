@@ -1,6 +1,6 @@
 import { readCompactionMarks } from "../../../state/mvcc/store/compaction.ts";
 import type { BackendReader } from "../../../storage/backend/backend.ts";
-import { checkImage, type CheckStage } from "../../../storage/restore/snapshot-check.ts";
+import { checkSnapshot, type CheckStage } from "../../../storage/restore/snapshot-check.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { type Command, type Invocation, textFlag } from "../command-line.ts";
 import { openLocked } from "../open-database.ts";
@@ -24,7 +24,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
     const onProgress = (stage: CheckStage, done: number, total: number): void =>
       progress.show(STAGE_TEXTS[stage], done, total);
     const compactedOf = (reader: BackendReader): number => readCompactionMarks(reader).scheduled;
-    const report = checkImage({ disk, file, path, newDigest, onProgress, compactedOf });
+    const report = checkSnapshot({ disk, file, path, newDigest, onProgress, compactedOf });
     progress.end();
     world.out(reportText(path, report, format));
     const count = report.problems.length;

@@ -3,7 +3,7 @@ import type { KvStore } from "../../../state/mvcc/store/store.ts";
 import { crc32c } from "../../../base/crc32c.ts";
 import { checkDatabase } from "../../../storage/bolt/pages/check.ts";
 import { CountedPages } from "../../../storage/restore/counted-pages.ts";
-import { ImageError } from "../../../storage/restore/snapshot-file.ts";
+import { SnapshotFileError } from "../../../storage/restore/snapshot-file.ts";
 import { ReadOnlyBackend } from "../../../storage/restore/read-only-backend.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { type Command, type Invocation, textFlag } from "../command-line.ts";
@@ -54,7 +54,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
       pages.countAnew();
     };
     const { problems } = checkDatabase(pages);
-    if (problems.length > 0) throw new ImageError(`the database is damaged: ${problems[0]}`);
+    if (problems.length > 0) throw new SnapshotFileError(`the database is damaged: ${problems[0]}`);
     begin("reading keys");
     const store = openStore({ backend: new ReadOnlyBackend(pages), hashSeed });
     begin("hashing");

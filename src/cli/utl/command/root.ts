@@ -1,5 +1,5 @@
 import type { FlagSpec } from "../../common/flags.ts";
-import { type Command, notServed, type RootCommand } from "../command-line.ts";
+import { type Command, unsupported, type RootCommand } from "../command-line.ts";
 import { CHECK } from "./check.ts";
 import { DEFRAG } from "./defrag.ts";
 import { HASHKV } from "./hashkv.ts";
@@ -44,10 +44,10 @@ export function rootCommand(version: string): RootCommand {
     flags: GLOBAL_FLAGS,
     children: [
       CHECK,
-      notServed("completion", "Writes a completion script for a shell"),
+      unsupported("completion", "Writes a completion script for a shell"),
       DEFRAG,
       HASHKV,
-      notServed("migrate", "Changes the storage version of a data directory"),
+      unsupported("migrate", "Changes the storage version of a data directory"),
       {
         name: "snapshot",
         summary: "Commands about snapshot files",

@@ -6,7 +6,7 @@ import { type Command, type Invocation, textFlag } from "../command-line.ts";
 import { clusterOf } from "../initial-cluster.ts";
 import { logInfo } from "../log.ts";
 import { quoted } from "../print/print.ts";
-import { warnOfSums } from "../open-database.ts";
+import { warnOfChecksums } from "../open-database.ts";
 import { Progress } from "../progress.ts";
 import type { World } from "../world.ts";
 
@@ -148,7 +148,7 @@ function run(invocation: Invocation): Promise<number> {
   const paths = { path: source, "wal-dir": walDir, "data-dir": dataDir };
   const places = { ...paths, "snap-dir": `${dataDir}/member/snap` };
   logInfo(world, "restoring snapshot", places);
-  warnOfSums(world, source);
+  warnOfChecksums(world, source);
   try {
     restore(work);
   } catch (error) {

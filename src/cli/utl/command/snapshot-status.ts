@@ -1,7 +1,10 @@
 import { checkDatabase } from "../../../storage/bolt/pages/check.ts";
 import { CountedPages } from "../../../storage/restore/counted-pages.ts";
-import { ImageError } from "../../../storage/restore/snapshot-file.ts";
-import { imageStatus, type ImageStatus } from "../../../storage/restore/snapshot-status.ts";
+import { SnapshotFileError } from "../../../storage/restore/snapshot-file.ts";
+import {
+  readSnapshotStatus,
+  type SnapshotStatus,
+} from "../../../storage/restore/snapshot-status.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { type Command, type Invocation, textFlag } from "../command-line.ts";
 import { openLocked } from "../open-database.ts";
@@ -9,8 +12,8 @@ import { formatOf, statusText } from "../print/print.ts";
 import { Progress } from "../progress.ts";
 import type { World } from "../world.ts";
 
-/** Reads the status. @throws ImageError with etcd's text when pages are damaged. */
-function statusOf(world: World, file: number, path: string): ImageStatus {
+/** Reads the status. @throws SnapshotFileError with etcd's text when pages are damaged. */
+function statusOf(world: World, file: number, path: string): SnapshotStatus {
   const progress = new Progress(world);
   const pagesOf = (what: string): CountedPages =>
     new CountedPages(world.disk, file, path, (done, total) => progress.show(what, done, total));
@@ -18,9 +21,9 @@ function statusOf(world: World, file: number, path: string): ImageStatus {
     const { problems } = checkDatabase(pagesOf("checking pages"));
     if (problems.length > 0) {
       const found = `${problems.length} errors found.\n${problems.join("\n")}`;
-      throw new ImageError(`snapshot file integrity check failed. ${found}`);
+      throw new SnapshotFileError(`snapshot file integrity check failed. ${found}`);
     }
-    return imageStatus(pagesOf("reading pages"));
+    return readSnapshotStatus(pagesOf("reading pages"));
   } finally {
     progress.end();
   }

@@ -1,6 +1,6 @@
 import { humanBytes } from "../../../base/units.ts";
-import type { ImageReport } from "../../../storage/restore/snapshot-check.ts";
-import type { ImageStatus } from "../../../storage/restore/snapshot-status.ts";
+import type { SnapshotReport } from "../../../storage/restore/snapshot-check.ts";
+import type { SnapshotStatus } from "../../../storage/restore/snapshot-status.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { renderTable } from "../../common/table.ts";
 import { fromByteString, goJsonString, goQuote } from "../../go/go-text.ts";
@@ -53,7 +53,7 @@ function render(sheet: Sheet, format: Format): string {
 }
 
 /** The output of `snapshot status`. `version` is a byte string. */
-export function statusText(status: ImageStatus, format: Format): string {
+export function statusText(status: SnapshotStatus, format: Format): string {
   const { hash, revision, totalKey, totalSize, version } = status;
   const json =
     `{"hash":${hash},"revision":${revision},"totalKey":${totalKey},` +
@@ -100,7 +100,7 @@ export function hashText({ hash, hashRevision, compactRevision }: KvHash, format
 }
 
 /** The output of `check`: one line for each problem, or a summary; in JSON everything. */
-export function reportText(file: string, report: ImageReport, format: Format): string {
+export function reportText(file: string, report: SnapshotReport, format: Format): string {
   if (format === "json") return `${JSON.stringify({ file, ...report })}\n`;
   if (format !== "simple") {
     throw new ToolError(Exit.badFeature, `${format} not supported as output format`);

@@ -22,7 +22,6 @@ const SLOW_READS_MAX = 7;
 /** What the types of Node lack. */
 declare const WebAssembly: { Memory: new (size: { initial: number }) => { buffer: ArrayBuffer } };
 
-/** Options of `NodeScan`. */
 export interface NodeScanOptions {
   /** Stays its owner's, and has to be open for each `bytesAt`. */
   readonly fd: number;

@@ -3,7 +3,7 @@ import { type Snapshot, UNLIMITED } from "../../types.ts";
 import { CommandError, firstId, parseBool, parseNumber, parseUint } from "../arguments.ts";
 import type { Directive } from "../data-file.ts";
 import type { Environment } from "./environment.ts";
-import { TestNode, type TestNodeOptions } from "./scenario-node.ts";
+import { ScenarioNode, type TestNodeOptions } from "./scenario-node.ts";
 
 /** Options of a node that a file can set. */
 type Settings = Partial<{ -readonly [Key in keyof TestNodeOptions]: TestNodeOptions[Key] }>;
@@ -49,7 +49,7 @@ export function addNodes(environment: Environment, directive: Directive): void {
   }
   for (let made = 0; made < count; made += 1) {
     const id = BigInt(environment.nodes.length + 1);
-    const node = new TestNode({
+    const node = new ScenarioNode({
       id,
       electionTicks: 3,
       heartbeatTicks: 1,

@@ -3,7 +3,7 @@ import { isLocalThread } from "../../types.ts";
 import type { MessageType } from "../../message.ts";
 import { DataFileError } from "../data-file.ts";
 import { Output } from "./output.ts";
-import type { TestNode } from "./scenario-node.ts";
+import type { ScenarioNode } from "./scenario-node.ts";
 
 /** Selects messages on the network. */
 export interface Selection {
@@ -18,12 +18,12 @@ export interface Selection {
 export class Environment {
   readonly output = new Output();
   /** The node at position n has id n + 1. */
-  readonly nodes: TestNode[] = [];
+  readonly nodes: ScenarioNode[] = [];
   /** In the order in which they were sent. */
   messages: Message[] = [];
 
   /** The node with this id. @throws DataFileError when there is none. */
-  node(id: bigint): TestNode {
+  node(id: bigint): ScenarioNode {
     const node = this.nodes[Number(id) - 1];
     if (node === undefined) throw new DataFileError(`there is no node ${id}`);
     return node;

@@ -6,12 +6,12 @@ import { isLocalThread } from "../../types.ts";
 import { bareIds } from "../arguments.ts";
 import type { Directive } from "../data-file.ts";
 import type { Environment } from "./environment.ts";
-import type { TestNode } from "./scenario-node.ts";
+import type { ScenarioNode } from "./scenario-node.ts";
 
 /** A step that is done for one node at a time, with its heading in the output. */
 interface Step {
   readonly heading: string;
-  run(environment: Environment, node: TestNode): void;
+  run(environment: Environment, node: ScenarioNode): void;
 }
 
 const READY: Step = { heading: "handling Ready", run: processReady };
@@ -52,7 +52,7 @@ function forEachNode(environment: Environment, directive: Directive, step: Step)
  * Takes a Ready, prints it and does what it asks for. In asynchronous mode the work for storage is
  * left to the threads.
  */
-export function processReady({ output, messages }: Environment, node: TestNode): void {
+export function processReady({ output, messages }: Environment, node: ScenarioNode): void {
   const ready = node.raw.ready();
   output.write(describeReady(ready));
   if (!node.isAsync) {
@@ -68,7 +68,7 @@ export function processReady({ output, messages }: Environment, node: TestNode):
 }
 
 /** Does one piece of work of the append thread, then sends its responses. */
-export function processAppend(environment: Environment, node: TestNode): void {
+export function processAppend(environment: Environment, node: ScenarioNode): void {
   const work = node.appendWork.shift();
   if (work === undefined) {
     environment.output.write("no append work to perform");
@@ -81,7 +81,7 @@ export function processAppend(environment: Environment, node: TestNode): void {
 }
 
 /** Does one piece of work of the apply thread, then sends its responses. */
-export function processApply(environment: Environment, node: TestNode): void {
+export function processApply(environment: Environment, node: ScenarioNode): void {
   const work = node.applyWork.shift();
   if (work === undefined) {
     environment.output.write("no apply work to perform");

@@ -29,7 +29,6 @@ class HistoryStorage extends MemoryStorage {
   }
 }
 
-/** Options of `TestNode`. */
 export type TestNodeOptions = Omit<RaftConfig, "storage"> & {
   /** The first snapshot of its history. */
   readonly snapshot: Snapshot;
@@ -41,7 +40,7 @@ export type TestNodeOptions = Omit<RaftConfig, "storage"> & {
  * One member: the core, its storage, and the work that its append and apply threads have to do. The
  * state of the application is a text, to which each applied entry adds its data.
  */
-export class TestNode {
+export class ScenarioNode {
   readonly id: bigint;
   readonly electionTicks: number;
   readonly heartbeatTicks: number;

@@ -3,7 +3,7 @@ import { DataFileError, type Directive } from "../data-file.ts";
 import { deliver } from "./deliver.ts";
 import type { Environment, Selection } from "./environment.ts";
 import { processAppend, processApply, processReady } from "./process.ts";
-import type { TestNode } from "./scenario-node.ts";
+import type { ScenarioNode } from "./scenario-node.ts";
 
 /**
  * Passes after which the nodes are said to go on for ever. Twenty are many. A log that was
@@ -32,10 +32,10 @@ export function stabilize(environment: Environment, directive: Directive): void 
 }
 
 /** Does each kind of work for all nodes before the next kind; true when there was any. */
-function pass(environment: Environment, nodes: readonly TestNode[]): boolean {
+function pass(environment: Environment, nodes: readonly ScenarioNode[]): boolean {
   const { output } = environment;
   let isBusy = false;
-  const doWork = (node: TestNode, heading: string, work: () => void): void => {
+  const doWork = (node: ScenarioNode, heading: string, work: () => void): void => {
     isBusy = true;
     output.write(`> ${node.id} ${heading}\n`);
     output.indented(work);

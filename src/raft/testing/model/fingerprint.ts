@@ -1,7 +1,7 @@
 import type { Message } from "../../message.ts";
 import type { ProgressTracker } from "../../tracker/tracker.ts";
 import { type Entry, StateType } from "../../types.ts";
-import type { AsyncSeat } from "../async-test-node.ts";
+import type { AsyncTestNode } from "../async-test-node.ts";
 
 /** Everything that matters about a message, as a text. */
 export function messageText(message: Message): string {
@@ -25,10 +25,10 @@ export function entryText({ type, term, index, data }: Entry): string {
  * votes, is included only in that role. Which peers were recently active is left out: it matters
  * only for snapshots and for the check of the quorum, which the model does not have.
  */
-export function memberText(seat: AsyncSeat): string {
-  const { core } = seat.node;
+export function memberText(testNode: AsyncTestNode): string {
+  const { core } = testNode.node;
   const { log, tracker } = core;
-  const { hardState, confState } = seat.storage.initialState();
+  const { hardState, confState } = testNode.storage.initialState();
   const ledPeers = core.state === StateType.leader ? tracker.peers : [];
   const peers = ledPeers.map((peer) =>
     [
@@ -47,14 +47,14 @@ export function memberText(seat: AsyncSeat): string {
     [core.term, core.vote, core.lead, core.state, core.transferee, core.pendingConfIndex].join(),
     [log.committed, log.window.applying, log.applied].join(),
     [log.unstable.offset, log.unstable.offsetInProgress].join(),
-    entriesOf(seat).map(entryText).join(),
+    entriesOf(testNode).map(entryText).join(),
     String(tracker.config.voters) + tracker.config.learners.join() + tracker.config.autoLeave,
     peers.join(";"),
     core.state === StateType.candidate ? votesText(tracker) : "",
     [hardState.term, hardState.vote, hardState.commit].join(),
     [...confState.voters, "-", ...confState.votersOutgoing].join(),
-    durableEntriesOf(seat).map(entryText).join(),
-    seat.writes.map(messageText).join(";"),
+    durableEntriesOf(testNode).map(entryText).join(),
+    testNode.writes.map(messageText).join(";"),
   ].join("|");
 }
 
@@ -63,13 +63,13 @@ function votesText({ voterIds, votes }: ProgressTracker): string {
 }
 
 /** The log of a member, with entries that are not durable. */
-export function entriesOf({ node }: AsyncSeat): readonly Entry[] {
+export function entriesOf({ node }: AsyncTestNode): readonly Entry[] {
   const { log } = node.core;
   return log.entriesFrom(log.firstIndex(), Infinity)!;
 }
 
 /** The log that a member would have after a crash. */
-export function durableEntriesOf({ storage }: AsyncSeat): readonly Entry[] {
+export function durableEntriesOf({ storage }: AsyncTestNode): readonly Entry[] {
   const last = storage.lastIndex();
   return last === 0 ? [] : storage.entries(1, last + 1, Infinity)!;
 }

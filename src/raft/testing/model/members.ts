@@ -5,7 +5,7 @@ import { Message, MessageType } from "../../message.ts";
 import { NO_DATA, NONE, StateType } from "../../types.ts";
 import type { Raft } from "../../core/raft.ts";
 import { step } from "../../core/step.ts";
-import { AsyncSeat } from "../async-test-node.ts";
+import { AsyncTestNode } from "../async-test-node.ts";
 import { durableEntriesOf, entriesOf, entryText, memberText, messageText } from "./fingerprint.ts";
 import { Interner } from "./interner.ts";
 
@@ -76,7 +76,7 @@ export class Members {
 
   /** The state of member `member` (from 0 on) at the start. */
   start(member: number): number {
-    return this.#intern(this.#seat(member), member, []);
+    return this.#intern(this.#testNode(member), member, []);
   }
 
   get stateCount(): number {
@@ -94,63 +94,63 @@ export class Members {
   }
 
   #ask({ member, path }: MemberState, input: number): Outcome {
-    const seat = this.#seat(member);
-    for (const earlier of path) this.#play(seat, earlier);
-    const messages = this.#play(seat, input);
-    for (const message of messages) checkVote(seat, message);
+    const testNode = this.#testNode(member);
+    for (const earlier of path) this.#play(testNode, earlier);
+    const messages = this.#play(testNode, input);
+    for (const message of messages) checkVote(testNode, message);
     const sent = messages.map((content) => {
       const [sender, receiver] = [Number(content.from) - 1, Number(content.to) - 1];
       return this.messages.intern(messageText(content), { content, sender, receiver });
     });
-    return { state: this.#intern(seat, member, [...path, input]), sent };
+    return { state: this.#intern(testNode, member, [...path, input]), sent };
   }
 
-  #seat(member: number): AsyncSeat {
+  #testNode(member: number): AsyncTestNode {
     // One entry per message, so that more can happen between them.
     const config = { bytesPerMessageMax: 0 };
-    return new AsyncSeat({ id: this.#voters[member]!, voters: this.#voters, config });
+    return new AsyncTestNode({ id: this.#voters[member]!, voters: this.#voters, config });
   }
 
-  #play(seat: AsyncSeat, input: number): readonly Message[] {
-    const { node } = seat;
+  #play(testNode: AsyncTestNode, input: number): readonly Message[] {
+    const { node } = testNode;
     if (input === Input.campaign) {
       node.campaign();
     } else if (input === Input.beat) {
       const beat = new Message(MessageType.beat, NONE);
-      beat.from = seat.id;
+      beat.from = testNode.id;
       step(node.core, beat);
     } else if (input === Input.propose) {
       node.propose(new Uint8Array([1]));
     } else if (input === Input.change) {
       node.proposeConfChange(encodeConfChangeV2(REMOVE_LAST));
     } else if (input === Input.sync) {
-      seat.syncOne();
+      testNode.syncOne();
     } else if (input === Input.crash) {
-      seat.crash();
+      testNode.crash();
     } else {
       node.step(this.messages.value(input - MESSAGE).content);
     }
-    return seat.send();
+    return testNode.send();
   }
 
-  #intern(seat: AsyncSeat, member: number, path: readonly number[]): number {
-    const { core } = seat.node;
-    const log = entriesOf(seat);
+  #intern(testNode: AsyncTestNode, member: number, path: readonly number[]): number {
+    const { core } = testNode.node;
+    const log = entriesOf(testNode);
     const texts = log.map(entryText);
-    const durable = durableEntriesOf(seat).map(entryText);
+    const durable = durableEntriesOf(testNode).map(entryText);
     const ledTerm = core.state === StateType.leader ? core.term : 0;
-    return this.#states.intern(`${member}|${memberText(seat)}`, {
+    return this.#states.intern(`${member}|${memberText(testNode)}`, {
       member,
       path,
       outcomes: [],
       look: this.#looks.intern(JSON.stringify([ledTerm, texts, durable]), null),
       term: core.term,
-      durableTerm: seat.storage.initialState().hardState.term,
+      durableTerm: testNode.storage.initialState().hardState.term,
       isLeader: core.state === StateType.leader,
       isCandidate: core.state === StateType.candidate,
       commit: core.log.committed,
       matched: this.#voters.map((id) => matchedOf(core, id)),
-      writes: seat.writes.length,
+      writes: testNode.writes.length,
       log: texts,
       logTerms: log.map(({ term }) => term),
       durable,
@@ -160,7 +160,7 @@ export class Members {
 }
 
 /** A vote is on the disk before it is sent, unless a later term is (paper, figure 2). */
-function checkVote({ storage }: AsyncSeat, { type, reject, term, to }: Message): void {
+function checkVote({ storage }: AsyncTestNode, { type, reject, term, to }: Message): void {
   if (type !== MessageType.voteResp || reject) return;
   const { hardState } = storage.initialState();
   const isKept = hardState.term > term || (hardState.term === term && hardState.vote === to);

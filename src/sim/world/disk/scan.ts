@@ -7,7 +7,6 @@ const UNCACHED_CHANCE = 0.5;
 /** A read takes up to this many times the bytes that are asked for. */
 const AHEAD_FACTOR_MAX = 3;
 
-/** Options of `VirtualScan`. */
 export interface VirtualScanOptions {
   readonly prng: Prng;
   /** As `Disk.readSync`. */

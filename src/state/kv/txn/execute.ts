@@ -27,7 +27,7 @@ const TXN_REPLY_BYTES_MAX = 256 * 1024 * 1024;
 /** Why a transaction has no reply: it would be too large, or what it reads was compacted away. */
 export type TxnFailure = "replyTooLarge" | "compacted";
 
-/** A transaction under way. */
+/** A transaction in flight. */
 export interface TxnRun {
   readonly wanted: boolean;
   /** The revision that it reads if it writes nothing. */
@@ -101,7 +101,7 @@ export class Executor {
   }
 
   /** False when earlier operations have used up the limit. A single operation has none. */
-  #hasRoom(run: TxnRun): boolean {
+  #hasCapacity(run: TxnRun): boolean {
     if (run.replyBytes > this.#replyBytesMax) run.failure = "replyTooLarge";
     return run.failure === null;
   }
@@ -185,7 +185,8 @@ export class Executor {
   }
 
   #rangeOfKey(request: RangeRequest, run: TxnRun): OpResult {
-    if (!run.wanted || !this.#hasRoom(run)) return { op: "range", revision: 0, body: NO_CHUNKS };
+    if (!run.wanted || !this.#hasCapacity(run))
+      return { op: "range", revision: 0, body: NO_CHUNKS };
     this.#store.counts.ranges += 1;
     const out = this.#out;
     out.reset();
@@ -196,7 +197,8 @@ export class Executor {
   }
 
   *#range(request: RangeRequest, run: TxnRun): Steps<OpResult> {
-    if (!run.wanted || !this.#hasRoom(run)) return { op: "range", revision: 0, body: NO_CHUNKS };
+    if (!run.wanted || !this.#hasCapacity(run))
+      return { op: "range", revision: 0, body: NO_CHUNKS };
     this.#store.counts.ranges += 1;
     const out = new ChunkWriter();
     const reader = new RangeReader(this.#store);
@@ -212,7 +214,8 @@ export class Executor {
   }
 
   *#delete(request: DeleteRangeRequest, run: TxnRun): Steps<OpResult> {
-    const prevKvs = run.wanted && request.prevKv && this.#hasRoom(run) ? new ChunkWriter() : null;
+    const prevKvs =
+      run.wanted && request.prevKv && this.#hasCapacity(run) ? new ChunkWriter() : null;
     const deleted = yield* this.deleteInSteps(request, prevKvs);
     const chunks = prevKvs === null ? NO_CHUNKS : chunksOf(prevKvs);
     run.replyBytes += chunks.bytes;

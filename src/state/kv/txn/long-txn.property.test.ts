@@ -17,7 +17,7 @@ import { ProtoError } from "../../../proto/wire.ts";
 import { txnCost } from "../gate.ts";
 import { finish } from "../steps.ts";
 import { isLongTxn, LongTxn } from "./long-txn.ts";
-import { surveyTxn } from "./prescan.ts";
+import { prescanTxn } from "./prescan.ts";
 import { OpTag, TxnTag } from "./tags.ts";
 
 const field = (tag: number, body: Uint8Array): Uint8Array => {
@@ -100,7 +100,7 @@ test("read in steps, a transaction is what it is when decoded at once", () => {
     fc.property(txn, damages, (made, list) => {
       const bytes = list.reduce(damaged, made);
       const whole = tried(() => decodeTxnRequest(bytes, 0, bytes.length));
-      const cost = tried(() => finish(surveyTxn(bytes, 0, bytes.length)));
+      const cost = tried(() => finish(prescanTxn(bytes, 0, bytes.length)));
       if (typeof whole === "string") return assert.equal(cost, whole);
       assert.equal(cost, txnCost(whole));
       const long = new LongTxn(bytes, 0, bytes.length);
@@ -140,7 +140,7 @@ test("nesting that the decoder refuses is refused in the same words; what is ser
     if (level === 998 || level === 999 || level === 1000 || level > 4990) {
       const at = deep;
       const whole = tried(() => txnCost(decodeTxnRequest(at, 0, at.length)));
-      const cost = tried(() => finish(surveyTxn(at, 0, at.length)));
+      const cost = tried(() => finish(prescanTxn(at, 0, at.length)));
       assert.equal(cost, whole);
       costs.push(cost);
     }

@@ -8,7 +8,7 @@ import {
 import { Cursor, enter, leave, ProtoError } from "../../../proto/wire.ts";
 import { readLength, readTag, skipField } from "../../../proto/wire.ts";
 import type { Steps } from "../steps.ts";
-import { Pace } from "./step-counter.ts";
+import { StepCounter } from "./step-counter.ts";
 import { OpTag, TxnTag } from "./tags.ts";
 
 /** Shorter transactions are always decoded at once: that takes a millisecond at most. */
@@ -28,7 +28,7 @@ export function isLongTxn(bytes: Uint8Array, start: number, end: number): boolea
     return countTxn(new Cursor(bytes, start, end), FIELDS_AT_ONCE) < 0;
   } catch (error) {
     if (!(error instanceof ProtoError)) throw error;
-    // Malformed: `surveyTxn` will report it.
+    // Malformed: `prescanTxn` will report it.
     return true;
   }
 }
@@ -74,16 +74,16 @@ export class LongTxn implements TxnRequest {
   readonly success: RequestOp[] = [];
   readonly failure: RequestOp[] = [];
   /** Shared with the transactions inside it, and with the code that works on it. */
-  readonly pace: Pace;
+  readonly counter: StepCounter;
   readonly #bytes: Uint8Array;
   /** Starts and ends of its bytes: a field may come in several pieces. */
   readonly #pieces: number[];
 
-  /** Takes `bytes[start, end)`, which must not change and must have passed `surveyTxn`. */
-  constructor(bytes: Uint8Array, start: number, end: number, pace = new Pace()) {
+  /** Takes `bytes[start, end)`, which must not change and must have passed `prescanTxn`. */
+  constructor(bytes: Uint8Array, start: number, end: number, counter = new StepCounter()) {
     this.#bytes = bytes;
     this.#pieces = [start, end];
-    this.pace = pace;
+    this.counter = counter;
   }
 
   /** Length of its longest list, also while it is not open. */
@@ -98,7 +98,7 @@ export class LongTxn implements TxnRequest {
         if (tag === TxnTag.compare) compares += 1;
         else if (tag === TxnTag.success) successes += 1;
         else if (tag === TxnTag.failure) failures += 1;
-        if (this.pace.isDue()) yield;
+        if (this.counter.isDue()) yield;
       }
     }
     return Math.max(compares, successes, failures);
@@ -116,7 +116,7 @@ export class LongTxn implements TxnRequest {
           skipField(c, tag);
           if (tag === TxnTag.compare) mergeTxnRequest(this, this.#cursor(start, c.pos));
         }
-        if (this.pace.isDue()) yield;
+        if (this.counter.isDue()) yield;
       }
     }
   }
@@ -138,7 +138,7 @@ export class LongTxn implements TxnRequest {
         skipField(c, tag);
         mergeRequestOp(op, this.#cursor(start, c.pos));
       }
-      if (this.pace.isDue()) yield;
+      if (this.counter.isDue()) yield;
     }
     leave(c, outer);
   }
@@ -152,7 +152,7 @@ export class LongTxn implements TxnRequest {
       request.value.#pieces.push(start, c.pos);
       return;
     }
-    const value = new LongTxn(this.#bytes, start, c.pos, this.pace);
+    const value = new LongTxn(this.#bytes, start, c.pos, this.counter);
     op.request = { case: "requestTxn", value };
   }
 

@@ -11,7 +11,7 @@ import type { RequestError } from "../errors.ts";
 import type { Steps } from "../steps.ts";
 import type { Comparer } from "./compare.ts";
 import { LongTxn } from "./long-txn.ts";
-import { Pace } from "./step-counter.ts";
+import { StepCounter } from "./step-counter.ts";
 
 /** Knows which leases exist: the lessor. */
 export interface Leases {
@@ -47,7 +47,7 @@ export function* planTxn(
     if (inner?.case === "requestTxn") {
       steps.push({ op: null, nested: yield* planTxn(inner.value, comparer, revision) });
     } else steps.push({ op, nested: null });
-    if (long?.pace.isDue() === true) yield;
+    if (long?.counter.isDue() === true) yield;
   }
   long?.close();
   return { succeeded, steps };
@@ -61,7 +61,7 @@ export class PlanChecker {
   readonly #store: KvStore;
   readonly #leases: Leases;
   readonly #state = newKeyState();
-  readonly #pace = new Pace();
+  readonly #counter = new StepCounter();
 
   constructor(store: KvStore, leases: Leases) {
     this.#store = store;
@@ -83,7 +83,7 @@ export class PlanChecker {
       const error =
         nested !== null ? yield* this.checkInSteps(nested, revision) : this.#checkOp(op, revision);
       if (error !== null) return error;
-      if (this.#pace.isDue()) yield;
+      if (this.#counter.isDue()) yield;
     }
     return null;
   }

@@ -1,7 +1,7 @@
 import { Cursor, enter, leave, readLength, readTag, skipField } from "../../../proto/wire.ts";
 import { putCost, TXN_NESTING_MAX } from "../gate.ts";
 import type { Steps } from "../steps.ts";
-import { Pace } from "./step-counter.ts";
+import { StepCounter } from "./step-counter.ts";
 import { OpTag, TxnTag } from "./tags.ts";
 
 /** PutRequest.key and .value. */
@@ -49,15 +49,15 @@ class Level {
  * Reads `bytes[start, end)` as a TxnRequest and makes nothing of it; returns what `txnCost` says of
  * it. @throws ProtoError as decodeTxnRequest.
  */
-export function* surveyTxn(bytes: Uint8Array, start: number, end: number): Steps<number> {
-  const pace = new Pace();
-  const survey = new Survey(bytes, start, end);
-  while (survey.next()) if (pace.isDue()) yield;
-  return survey.cost();
+export function* prescanTxn(bytes: Uint8Array, start: number, end: number): Steps<number> {
+  const counter = new StepCounter();
+  const prescan = new Prescan(bytes, start, end);
+  while (prescan.next()) if (counter.isDue()) yield;
+  return prescan.cost();
 }
 
 /** Goes through a transaction field by field, on a stack of its own: it may nest 10,000 levels. */
-class Survey {
+class Prescan {
   readonly #c: Cursor;
   /** Used again and again; those up to `#depth` are being read. */
   readonly #levels: Level[] = [new Level()];

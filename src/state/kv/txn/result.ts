@@ -2,7 +2,7 @@ import type { ByteWriter } from "../../../base/byte-writer.ts";
 import { varintSize } from "../../../base/byte-writer.ts";
 import type { ChunkWriter } from "../../../base/chunk-writer.ts";
 import type { Steps } from "../steps.ts";
-import { Pace } from "./step-counter.ts";
+import { StepCounter } from "./step-counter.ts";
 
 /** Encoded bytes in pieces, since there may be very many. They must not change any more. */
 export interface Chunks {
@@ -88,14 +88,14 @@ export function writeTxnResult(result: TxnResult, out: ResultWriter): void {
 export function* writeTxnResultInSteps(
   result: TxnResult,
   out: ResultWriter,
-  pace = new Pace(),
+  counter = new StepCounter(),
 ): Steps<void> {
   writeSucceeded(result, out);
   for (const one of result.responses) {
     writeOpHead(one, out);
-    if (one.op === "txn") yield* writeTxnResultInSteps(one.result, out, pace);
+    if (one.op === "txn") yield* writeTxnResultInSteps(one.result, out, counter);
     else writeInner(one, out);
-    if (pace.isDue()) yield;
+    if (counter.isDue()) yield;
   }
 }
 

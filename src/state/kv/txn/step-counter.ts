@@ -2,7 +2,7 @@
 const PIECES_PER_STEP = 512;
 
 /** Tells work that consists of many small pieces when to let others have their turn. */
-export class Pace {
+export class StepCounter {
   #done = 0;
 
   /** To be asked once for each piece: true when a step is full. */

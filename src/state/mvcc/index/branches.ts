@@ -1,4 +1,4 @@
-import type { MemoryImage } from "../../../base/memory-dump.ts";
+import type { MemoryDump } from "../../../base/memory-dump.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import { Slab } from "../../../base/slab.ts";
 import { copyBytes } from "../../../base/byte-writer.ts";
@@ -39,8 +39,8 @@ export class Branches {
     return (this.#nodes.length - this.#free.length) * each + this.separators.capacityBytes;
   }
 
-  /** See `MemoryImage`. */
-  mirror(image: MemoryImage): void {
+  /** See `MemoryDump`. */
+  mirror(image: MemoryDump): void {
     this.separators.mirror(image);
     image.list(this.#free);
     const free = new Set(this.#free);

@@ -1,4 +1,4 @@
-import type { MemoryImage } from "../../../base/memory-dump.ts";
+import type { MemoryDump } from "../../../base/memory-dump.ts";
 import { unpackVersion } from "./records.ts";
 import { FLAG_TOMBSTONE } from "./records.ts";
 
@@ -60,8 +60,8 @@ export class History {
     return this.#changeCount * CHANGE_BYTES;
   }
 
-  /** See `MemoryImage`. */
-  mirror(image: MemoryImage): void {
+  /** See `MemoryDump`. */
+  mirror(image: MemoryDump): void {
     this.#changeCount = image.number(this.#changeCount);
     image.list(this.#tops);
     image.list(this.#free);

@@ -1,5 +1,5 @@
 import { assert } from "../../../base/assert.ts";
-import type { MemoryImage } from "../../../base/memory-dump.ts";
+import type { MemoryDump } from "../../../base/memory-dump.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import type { Records } from "./records.ts";
 
@@ -56,8 +56,8 @@ export class KeyHash {
     return this.#pages.length * PAGE_BUCKETS * 4;
   }
 
-  /** See `MemoryImage`. */
-  mirror(image: MemoryImage): void {
+  /** See `MemoryDump`. */
+  mirror(image: MemoryDump): void {
     this.#buckets = image.number(this.#buckets);
     this.#low = image.number(this.#low);
     this.#count = image.number(this.#count);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MemoryImage } from "../../../base/memory-dump.ts";
+import { MemoryDump } from "../../../base/memory-dump.ts";
 import { Prng } from "../../../base/prng.ts";
 import { copyOfSpan, newSpan } from "../../../base/span.ts";
 import { newKeyState } from "../types.ts";
@@ -81,10 +81,10 @@ function work(seed: number, shape: (n: number) => string, hashMask: number, step
 
 /** A copy, made as from a checkpoint. */
 function mirrored(index: KeyIndex): KeyIndex {
-  const saved = new MemoryImage();
+  const saved = new MemoryDump();
   index.mirror(saved);
   const copy = new KeyIndex(0);
-  const image = new MemoryImage(saved.numbers);
+  const image = new MemoryDump(saved.numbers);
   copy.mirror(image);
   image.pieces.forEach((piece, at) => piece.set(saved.pieces[at]));
   return copy;

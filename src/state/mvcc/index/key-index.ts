@@ -1,5 +1,5 @@
 import { assert } from "../../../base/assert.ts";
-import type { MemoryImage } from "../../../base/memory-dump.ts";
+import type { MemoryDump } from "../../../base/memory-dump.ts";
 import { copyBytes } from "../../../base/byte-writer.ts";
 import { inSteps, type Sliced } from "../../../base/sliced.ts";
 import { Slab } from "../../../base/slab.ts";
@@ -108,8 +108,8 @@ export class KeyIndex {
     return records.inUseBytes + history.inUseBytes + this.#keys.liveBytes + ordered;
   }
 
-  /** See `MemoryImage`. */
-  mirror(image: MemoryImage): void {
+  /** See `MemoryDump`. */
+  mirror(image: MemoryDump): void {
     this.#seed = image.number(this.#seed);
     this.#hashMask = image.number(this.#hashMask);
     this.#liveCount = image.number(this.#liveCount);

@@ -1,4 +1,4 @@
-import type { MemoryImage } from "../../../base/memory-dump.ts";
+import type { MemoryDump } from "../../../base/memory-dump.ts";
 
 /** Keys of one leaf. Larger leaves cost moves on insert, smaller ones steps on seek. */
 export const LEAF_KEYS_MAX = 128;
@@ -45,8 +45,8 @@ export class Leaves {
     return (this.#top - 1 - this.#freeCount) * LEAF_BYTES;
   }
 
-  /** See `MemoryImage`. */
-  mirror(image: MemoryImage): void {
+  /** See `MemoryDump`. */
+  mirror(image: MemoryDump): void {
     this.#top = image.number(this.#top);
     this.#freeHead = image.number(this.#freeHead);
     this.#freeCount = image.number(this.#freeCount);

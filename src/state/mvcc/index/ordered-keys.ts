@@ -1,5 +1,5 @@
 import { assert } from "../../../base/assert.ts";
-import type { MemoryImage } from "../../../base/memory-dump.ts";
+import type { MemoryDump } from "../../../base/memory-dump.ts";
 import type { Slab } from "../../../base/slab.ts";
 import { newSpan } from "../../../base/span.ts";
 import type { ByteSpan } from "../../../base/span.ts";
@@ -70,8 +70,8 @@ export class OrderedKeys {
     return this.leaves.inUseBytes + this.#branches.separators.liveBytes;
   }
 
-  /** See `MemoryImage`. */
-  mirror(image: MemoryImage): void {
+  /** See `MemoryDump`. */
+  mirror(image: MemoryDump): void {
     this.#root = image.number(this.#root);
     this.leaves.mirror(image);
     this.#branches.mirror(image);

@@ -1,4 +1,4 @@
-import type { MemoryImage } from "../../../base/memory-dump.ts";
+import type { MemoryDump } from "../../../base/memory-dump.ts";
 
 /** Records in one typed array; a growing index allocates chunks, it never copies what it has. */
 const CHUNK_SHIFT = 14;
@@ -66,8 +66,8 @@ export class Records {
     return (this.#top - 1 - this.#freeCount) * RECORD_BYTES;
   }
 
-  /** See `MemoryImage`. */
-  mirror(image: MemoryImage): void {
+  /** See `MemoryDump`. */
+  mirror(image: MemoryDump): void {
     this.#top = image.number(this.#top);
     this.#freeHead = image.number(this.#freeHead);
     this.#freeCount = image.number(this.#freeCount);

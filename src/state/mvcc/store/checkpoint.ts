@@ -4,10 +4,10 @@
  * never synced: what is not whole fails a checksum. See docs/decisions/0014-index-checkpoint.md.
  */
 import { crc32c, crc32cUpdate } from "../../../base/crc32c.ts";
-import { MemoryImage } from "../../../base/memory-dump.ts";
+import { MemoryDump } from "../../../base/memory-dump.ts";
 import type { Sliced } from "../../../base/sliced.ts";
 import type { Disk, FileId } from "../../../platform/disk.ts";
-import { sectorSum } from "../../../storage/bolt/checksums/page-checksum.ts";
+import { sectorChecksum } from "../../../storage/bolt/checksums/page-checksum.ts";
 import { KeyIndex } from "../index/key-index.ts";
 import type { RestoredIndex } from "./restore.ts";
 
@@ -35,7 +35,7 @@ export function* writeCheckpoint(
   { index, lastMain }: RestoredIndex,
   fingerprint: string,
 ): Sliced<void> {
-  const image = new MemoryImage();
+  const image = new MemoryDump();
   index.mirror(image);
   const sums: number[] = [];
   let offset = 0;
@@ -79,7 +79,7 @@ export function* readCheckpoint(
   { lastMain, numbers, sums }: Table,
 ): Sliced<RestoredIndex | null> {
   const index = new KeyIndex(0);
-  const image = new MemoryImage(numbers);
+  const image = new MemoryDump(numbers);
   index.mirror(image);
   let offset = 0;
   for (const [at, piece] of image.pieces.entries()) {
@@ -97,6 +97,6 @@ function bytesOf({ buffer, byteOffset, byteLength }: Uint32Array): Uint8Array {
 /** The fast sum of pages takes four words at a time; a CRC goes on over the rest. */
 function sumOf(piece: Uint32Array): number {
   const whole = piece.length - (piece.length % 4);
-  const sum = sectorSum(new Int32Array(piece.buffer, piece.byteOffset, whole), 0, whole);
+  const sum = sectorChecksum(new Int32Array(piece.buffer, piece.byteOffset, whole), 0, whole);
   return crc32cUpdate(sum, bytesOf(piece), whole * 4, piece.byteLength);
 }

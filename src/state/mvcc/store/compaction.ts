@@ -67,7 +67,7 @@ export class Compaction {
   /** The hash that is computed on the way to `#hashedTarget`, if any. */
   #hash: CompactionHash | null = null;
   #hashedTarget = NEVER_COMPACTED;
-  /** As in etcd, only of compactions that were scheduled when none was under way. */
+  /** As in etcd, only of compactions that were scheduled when none was in flight. */
   readonly hashes = new CompactedHashes();
   /** Stored changes that were deleted. */
   removedChanges = 0;

@@ -145,7 +145,7 @@ export class IndexCursor implements RangeCursor {
    * Collects the entries behind the last one in its leaf, as long as each is the newest change of
    * its key and fits. Returns the room that is left. Most entries of a list come this short way.
    */
-  #gatherInLeaf(countMax: number, roomBytes: number): number {
+  #gatherInLeaf(countMax: number, availableBytes: number): number {
     const { batch, index } = this.#space;
     const { records, tree } = index;
     const { mains, subs } = batch;
@@ -155,7 +155,7 @@ export class IndexCursor implements RangeCursor {
     const slots = tree.leaves.words(leaf);
     const revision = this.#revision;
     let slot = tree.leaves.slotBase(leaf) + at;
-    let room = roomBytes;
+    let room = availableBytes;
     let { count } = batch;
     for (const last = Math.min(countMax, count + end - at); count < last; count++) {
       const record = slots[slot++];

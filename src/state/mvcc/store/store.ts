@@ -15,7 +15,6 @@ export const VIEW_IDLE_MAX_MS = 30_000;
  */
 export const VIEW_PROGRESS_BYTES = 1024 * 1024;
 
-/** Options of `openStore`. */
 export interface KvStoreOptions {
   /** The store is rebuilt from its contents; nobody else may write its `key` bucket. */
   readonly backend: Backend;

@@ -8,14 +8,13 @@ import type { Watcher } from "./watcher.ts";
  */
 const NEAR_REVISIONS = 10_000;
 /**
- * Passes of each kind: one under way, and one for watchers that need earlier revisions than it
+ * Passes of each kind: one in flight, and one for watchers that need earlier revisions than it
  * still has to read.
  */
 const PASSES_PER_LANE = 2;
 /** Watchers that are moved in one step: 0.1 ms. */
 const WATCHERS_PER_STEP = 64;
 
-/** Options of `CatchUp`. */
 export interface CatchUpOptions extends Omit<PassOptions, "isLive"> {
   readonly live: Pass;
   /** A watcher has caught up with the live ones; it goes on at its `from`. */
@@ -74,7 +73,7 @@ class Lane {
   readonly #options: CatchUpOptions;
   readonly #store: KvStore;
   readonly #runs: Run[] = [];
-  /** Watchers that need earlier revisions than any pass under way still has to read. */
+  /** Watchers that need earlier revisions than any pass in flight still has to read. */
   #waiting = new Set<Watcher>();
   #next = 0;
 
@@ -197,7 +196,7 @@ class Lane {
   }
 
   #takeOut(pass: Pass, watcher: Watcher): void {
-    if (watcher.interest !== null) watcher.from = pass.position + 1;
+    if (watcher.subscription !== null) watcher.from = pass.position + 1;
     pass.leave(watcher);
   }
 }

@@ -10,7 +10,6 @@ const WATCHERS_PER_STEP = 64;
 /** Number of kinds of work besides that for live watchers; they take turns. */
 const OTHER_WORK = 4;
 
-/** Options of `WatchHub`. */
 export interface WatchHubOptions {
   readonly store: KvStore;
   /** Any number, which clients cannot know. */
@@ -195,7 +194,7 @@ export class WatchHub {
   /** It paused for too long, so its history may be compacted away. */
   #evictLive(): void {
     for (let watcher = this.#live.first; watcher !== null; watcher = this.#live.first) {
-      if (watcher.interest !== null) watcher.from = this.#live.position + 1;
+      if (watcher.subscription !== null) watcher.from = this.#live.position + 1;
       // Watchers that wait for a future revision are not behind.
       else if (watcher.from > this.#store.currentRevision) break;
       this.#live.leave(watcher);

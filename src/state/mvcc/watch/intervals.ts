@@ -1,9 +1,9 @@
 import { type ByteSpan, compareSpans, newSpan } from "../../../base/span.ts";
-import { type Interest, NO_END, type WatchSpec } from "./watcher.ts";
+import { type Subscription, NO_END, type WatchSpec } from "./watcher.ts";
 
 /** Interests in one range, in a balanced tree by (key, end). */
 interface Node {
-  interests: Interest;
+  subscriptions: Subscription;
   readonly key: Uint8Array;
   readonly end: Uint8Array;
   left: Node | null;
@@ -23,37 +23,37 @@ export class Intervals {
   readonly #b = newSpan();
 
   /** The interests in exactly this range, linked by `next`; null when there are none. */
-  find({ key, end }: WatchSpec): Interest | null {
+  find({ key, end }: WatchSpec): Subscription | null {
     let node = this.#root;
     while (node !== null) {
       const order = this.#compare(key, end!, node);
-      if (order === 0) return node.interests;
+      if (order === 0) return node.subscriptions;
       node = order < 0 ? node.left : node.right;
     }
     return null;
   }
 
-  /** Makes `interests` (linked by `next`) those of their range; null `interests` removes it. */
-  set({ key, end }: WatchSpec, interests: Interest | null): void {
+  /** Makes `subscriptions` (linked by `next`) those of their range; null `subscriptions` removes it. */
+  set({ key, end }: WatchSpec, subscriptions: Subscription | null): void {
     this.#root =
-      interests === null
+      subscriptions === null
         ? this.#remove(this.#root, key, end!)
-        : this.#put(this.#root, key, end!, interests);
+        : this.#put(this.#root, key, end!, subscriptions);
   }
 
   /** Appends every interest whose range has `key` to `found`. */
-  stab(key: ByteSpan, found: Interest[]): void {
+  stab(key: ByteSpan, found: Subscription[]): void {
     this.#stab(this.#root, key, found);
   }
 
-  #stab(from: Node | null, key: ByteSpan, found: Interest[]): void {
+  #stab(from: Node | null, key: ByteSpan, found: Subscription[]): void {
     let node = from;
     while (node !== null && this.#isBelow(key, node.maxEnd)) {
       this.#stab(node.left, key, found);
       setSpan(this.#a, node.key);
       if (compareSpans(this.#a, key) > 0) return;
       if (this.#isBelow(key, node.end)) {
-        for (let one: Interest | null = node.interests; one !== null; one = one.next) {
+        for (let one: Subscription | null = node.subscriptions; one !== null; one = one.next) {
           found.push(one);
         }
       }
@@ -84,17 +84,17 @@ export class Intervals {
     return compareSpans(this.#a, this.#b);
   }
 
-  #put(node: Node | null, key: Uint8Array, end: Uint8Array, interests: Interest): Node {
+  #put(node: Node | null, key: Uint8Array, end: Uint8Array, subscriptions: Subscription): Node {
     if (node === null) {
-      return { interests, key, end, left: null, right: null, height: 1, maxEnd: end };
+      return { subscriptions, key, end, left: null, right: null, height: 1, maxEnd: end };
     }
     const order = this.#compare(key, end, node);
     if (order === 0) {
-      node.interests = interests;
+      node.subscriptions = subscriptions;
       return node;
     }
-    if (order < 0) node.left = this.#put(node.left, key, end, interests);
-    else node.right = this.#put(node.right, key, end, interests);
+    if (order < 0) node.left = this.#put(node.left, key, end, subscriptions);
+    else node.right = this.#put(node.right, key, end, subscriptions);
     return this.#balanced(node);
   }
 
@@ -120,19 +120,19 @@ export class Intervals {
     const lean = heightOf(node.left) - heightOf(node.right);
     if (lean > 1) {
       const left = node.left!;
-      if (heightOf(left.left) < heightOf(left.right)) node.left = this.#turnLeft(left);
-      return this.#turnRight(node);
+      if (heightOf(left.left) < heightOf(left.right)) node.left = this.#rotateLeft(left);
+      return this.#rotateRight(node);
     }
     if (lean < -1) {
       const right = node.right!;
-      if (heightOf(right.right) < heightOf(right.left)) node.right = this.#turnRight(right);
-      return this.#turnLeft(node);
+      if (heightOf(right.right) < heightOf(right.left)) node.right = this.#rotateRight(right);
+      return this.#rotateLeft(node);
     }
     this.#sumUp(node);
     return node;
   }
 
-  #turnRight(node: Node): Node {
+  #rotateRight(node: Node): Node {
     const top = node.left!;
     node.left = top.right;
     top.right = node;
@@ -141,7 +141,7 @@ export class Intervals {
     return top;
   }
 
-  #turnLeft(node: Node): Node {
+  #rotateLeft(node: Node): Node {
     const top = node.right!;
     node.right = top.left;
     top.left = node;

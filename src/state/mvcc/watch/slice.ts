@@ -1,8 +1,8 @@
 import { ByteWriter } from "../../../base/byte-writer.ts";
 import type { KvStore, ReadView } from "../store/store.ts";
 import { EventEncoder } from "./event-encoder.ts";
-import type { Interests } from "./subscriptions.ts";
-import { type Delivery, type Interest, WatchFlag, type Watcher } from "./watcher.ts";
+import type { Subscriptions } from "./subscriptions.ts";
+import { type Delivery, type Subscription, WatchFlag, type Watcher } from "./watcher.ts";
 import type { ChangeCursor } from "../../../storage/backend/backend.ts";
 
 /**
@@ -46,9 +46,9 @@ export class Slice implements Delivery {
   /** Bytes of all events, kept in memory or not, each form counted once. */
   bytes = 0;
   readonly encoder: EventEncoder;
-  readonly #interests: Interests;
-  readonly #touched: Interest[] = [];
-  readonly #found: Interest[] = [];
+  readonly #subscriptions: Subscriptions;
+  readonly #touched: Subscription[] = [];
+  readonly #found: Subscription[] = [];
   /** Encoded events, one behind the other. */
   readonly #arena = new ByteWriter();
   readonly #starts: number[] = [];
@@ -60,13 +60,13 @@ export class Slice implements Delivery {
   readonly #forms: number[] = [-1, -1];
   readonly #sizes: number[] = [0, 0];
   readonly #joined = new ByteWriter();
-  #interestAt = 0;
+  #subscriptionAt = 0;
   #watcherAt = 0;
   #lastRevision = 0;
 
-  constructor(store: KvStore, interests: Interests) {
+  constructor(store: KvStore, subscriptions: Subscriptions) {
     this.encoder = new EventEncoder(store);
-    this.#interests = interests;
+    this.#subscriptions = subscriptions;
   }
 
   get isEmpty(): boolean {
@@ -81,7 +81,7 @@ export class Slice implements Delivery {
     this.last = 0;
     this.revisions = this.bytes = 0;
     this.#lastRevision = 0;
-    this.#interestAt = this.#watcherAt = 0;
+    this.#subscriptionAt = this.#watcherAt = 0;
     this.#arena.reset();
     this.#starts.length = this.#ends.length = 0;
     this.#linkEvents.length = this.#nextLinks.length = 0;
@@ -92,38 +92,40 @@ export class Slice implements Delivery {
     const { encoder } = this;
     encoder.load(cursor);
     const found = this.#found;
-    this.#interests.match(encoder.key, found);
+    this.#subscriptions.match(encoder.key, found);
     if (found.length === 0) return;
     const unwanted = encoder.isDelete ? WatchFlag.noDelete : WatchFlag.noPut;
     for (let form = 0; form < FORMS; form += 1) {
       this.#forms[form] = -1;
       this.#sizes[form] = 0;
     }
-    for (const interest of found) {
-      const { flags } = interest.spec;
-      if ((flags & unwanted) === 0) this.#link(interest, (flags & WatchFlag.prevKv) === 0 ? 0 : 1);
+    for (const subscription of found) {
+      const { flags } = subscription.spec;
+      if ((flags & unwanted) === 0)
+        this.#link(subscription, (flags & WatchFlag.prevKv) === 0 ? 0 : 1);
     }
   }
 
-  #link(interest: Interest, form: number): void {
+  #link(subscription: Subscription, form: number): void {
     const { encoder } = this;
     if (this.#sizes[form] === 0) {
       this.#sizes[form] = encoder.size(form === 1);
       this.bytes += this.#sizes[form]!;
     }
-    if (interest.events === 0) {
-      this.#touched.push(interest);
-      interest.eventMain = encoder.main;
-      interest.eventSub = encoder.sub;
+    if (subscription.events === 0) {
+      this.#touched.push(subscription);
+      subscription.eventMain = encoder.main;
+      subscription.eventSub = encoder.sub;
     }
-    interest.events += 1;
-    interest.eventBytes += this.#sizes[form]!;
+    subscription.events += 1;
+    subscription.eventBytes += this.#sizes[form]!;
     if (encoder.main !== this.#lastRevision) {
       this.#lastRevision = encoder.main;
       this.revisions += 1;
     }
-    interest.isHeld &&= interest.eventBytes <= HELD_EVENT_BYTES_MAX && this.#hasRoom(form);
-    if (!interest.isHeld) return;
+    subscription.isHeld &&=
+      subscription.eventBytes <= HELD_EVENT_BYTES_MAX && this.#hasCapacity(form);
+    if (!subscription.isHeld) return;
     if (this.#forms[form] === -1) {
       this.#forms[form] = this.#starts.push(this.#arena.length) - 1;
       encoder.write(form === 1, this.#arena);
@@ -131,12 +133,12 @@ export class Slice implements Delivery {
     }
     const link = this.#linkEvents.push(this.#forms[form]!) - 1;
     this.#nextLinks.push(-1);
-    if (interest.lastLink === -1) interest.firstLink = link;
-    else this.#nextLinks[interest.lastLink] = link;
-    interest.lastLink = link;
+    if (subscription.lastLink === -1) subscription.firstLink = link;
+    else this.#nextLinks[subscription.lastLink] = link;
+    subscription.lastLink = link;
   }
 
-  #hasRoom(form: number): boolean {
+  #hasCapacity(form: number): boolean {
     if (this.#forms[form] !== -1) return true;
     return this.#arena.length + this.#sizes[form]! <= SLICE_HELD_BYTES_MAX;
   }
@@ -147,10 +149,10 @@ export class Slice implements Delivery {
    */
   flush(deliveriesMax: number, refused: (watcher: Watcher) => void): boolean {
     let left = deliveriesMax;
-    while (this.#interestAt < this.#touched.length) {
-      const interest = this.#touched[this.#interestAt]!;
-      const { watchers } = interest;
-      if (this.#watcherAt === 0 || this.body === null) this.#putTogether(interest);
+    while (this.#subscriptionAt < this.#touched.length) {
+      const subscription = this.#touched[this.#subscriptionAt]!;
+      const { watchers } = subscription;
+      if (this.#watcherAt === 0 || this.body === null) this.#putTogether(subscription);
       const cost = this.#costOfDelivery();
       for (; this.#watcherAt < watchers.length; this.#watcherAt += 1) {
         if (left === 0) return false;
@@ -159,8 +161,8 @@ export class Slice implements Delivery {
         left = Math.max(0, left - cost);
         if (!watcher.owner.deliver(watcher, this)) refused(watcher);
       }
-      this.#done(interest);
-      this.#interestAt += 1;
+      this.#done(subscription);
+      this.#subscriptionAt += 1;
       this.#watcherAt = 0;
     }
     this.#touched.length = 0;
@@ -174,27 +176,27 @@ export class Slice implements Delivery {
 
   /** Drops everything that was added. */
   abandon(): void {
-    for (const interest of this.#touched) this.#done(interest);
+    for (const subscription of this.#touched) this.#done(subscription);
     this.#touched.length = 0;
   }
 
-  #done(interest: Interest): void {
-    interest.firstLink = interest.lastLink = -1;
-    interest.events = interest.eventBytes = 0;
-    interest.isHeld = true;
-    this.#interests.closeUp(interest);
+  #done(subscription: Subscription): void {
+    subscription.firstLink = subscription.lastLink = -1;
+    subscription.events = subscription.eventBytes = 0;
+    subscription.isHeld = true;
+    this.#subscriptions.closeUp(subscription);
   }
 
   /** Fills in the fields of Delivery for the watchers of an interest. */
-  #putTogether(interest: Interest): void {
-    this.eventMain = interest.eventMain;
-    this.eventSub = interest.eventSub;
-    this.events = interest.events;
-    this.eventBytes = interest.eventBytes;
+  #putTogether(subscription: Subscription): void {
+    this.eventMain = subscription.eventMain;
+    this.eventSub = subscription.eventSub;
+    this.events = subscription.events;
+    this.eventBytes = subscription.eventBytes;
     this.body = null;
-    if (!interest.isHeld) return;
+    if (!subscription.isHeld) return;
     const arena = this.#arena.bytes;
-    const { firstLink } = interest;
+    const { firstLink } = subscription;
     if (this.#nextLinks[firstLink] === -1) {
       const event = this.#linkEvents[firstLink]!;
       this.body = arena.subarray(this.#starts[event]!, this.#ends[event]!);

@@ -3,9 +3,9 @@ import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { compareSpans, newSpan } from "../../../base/span.ts";
 import { hashKey } from "../index/key-hash.ts";
-import { Interests } from "./subscriptions.ts";
+import { Subscriptions } from "./subscriptions.ts";
 import { StartHeap } from "./start-heap.ts";
-import { type Interest, NO_END, Watcher, type WatchOwner, type WatchSpec } from "./watcher.ts";
+import { type Subscription, NO_END, Watcher, type WatchOwner, type WatchSpec } from "./watcher.ts";
 
 const SEED = Number(process.env["SEED"] ?? 20_261_122);
 const NOBODY: WatchOwner = { liveWatchers: 0, deliver: () => true, compacted: () => {} };
@@ -34,34 +34,34 @@ function holds({ key, end }: WatchSpec, at: Uint8Array): boolean {
 
 test("who wants a key is found as if everybody was asked", () => {
   const prng = new Prng(SEED);
-  const interests = new Interests(SEED);
+  const subscriptions = new Subscriptions(SEED);
   const all = new Set<Watcher>();
-  const found: Interest[] = [];
+  const found: Subscription[] = [];
   for (let step = 0; step < 20_000; step += 1) {
     // It grows, shrinks to nothing, and grows again.
     const isGrowing = step % 8000 < 4000;
     const joins = prng.chance(isGrowing ? 0.7 : 0.3);
     if (joins) {
       const watcher = new Watcher(NOBODY, randomSpec(prng));
-      interests.join(watcher);
+      subscriptions.join(watcher);
       all.add(watcher);
     } else if (all.size > 0) {
       const [watcher] = prng.chance(0.5) ? all : [...all].slice(-1);
-      interests.leave(watcher!);
+      subscriptions.leave(watcher!);
       all.delete(watcher!);
     }
-    assert.equal(interests.watchers, all.size);
+    assert.equal(subscriptions.watchers, all.size);
     if (step % 20 > 0) continue;
     const key = randomKey(prng);
-    interests.match(newSpan(key), found);
+    subscriptions.match(newSpan(key), found);
     const told = new Set(found.flatMap(({ watchers }) => watchers));
     const wanted = [...all].filter(({ spec }) => holds(spec, key));
     assert.equal(told.size, wanted.length, `seed ${SEED}, step ${step}`);
     for (const watcher of wanted) assert.ok(told.has(watcher), `seed ${SEED}, step ${step}`);
     assert.equal(new Set(found).size, found.length, "an interest is found once");
   }
-  for (const watcher of all) interests.leave(watcher);
-  assert.equal(interests.first, null);
+  for (const watcher of all) subscriptions.leave(watcher);
+  assert.equal(subscriptions.first, null);
 });
 
 test("keys of the same hash are told apart", () => {
@@ -76,38 +76,38 @@ test("keys of the same hash are told apart", () => {
     if (other === undefined) byHash.set(hash, key);
     else if (!Buffer.from(other).equals(key)) pairs.push([other, key]);
   }
-  const interests = new Interests(SEED);
-  const found: Interest[] = [];
+  const subscriptions = new Subscriptions(SEED);
+  const found: Subscription[] = [];
   for (const pair of pairs) {
     const watchers = pair.map((key) => new Watcher(NOBODY, { key, end: null, flags: 0 }));
-    for (const watcher of watchers) interests.join(watcher);
+    for (const watcher of watchers) subscriptions.join(watcher);
     for (const [at, key] of pair.entries()) {
-      interests.match(newSpan(key), found);
+      subscriptions.match(newSpan(key), found);
       assert.deepEqual(
         found.map(({ watchers: [one] }) => one),
         [watchers[at]],
       );
     }
-    interests.leave(watchers[0]!);
-    interests.match(newSpan(pair[1]), found);
+    subscriptions.leave(watchers[0]!);
+    subscriptions.match(newSpan(pair[1]), found);
     assert.equal(found.length, 1);
-    interests.match(newSpan(pair[0]), found);
+    subscriptions.match(newSpan(pair[0]), found);
     assert.equal(found.length, 0);
   }
 });
 
 test("who wants the same is one interest", () => {
-  const interests = new Interests(1);
+  const subscriptions = new Subscriptions(1);
   const spec = (flags: number): WatchSpec => ({ key: Uint8Array.of(1), end: null, flags });
-  for (const flags of [0, 0, 4, 4]) interests.join(new Watcher(NOBODY, spec(flags)));
-  const found: Interest[] = [];
-  interests.match(newSpan(Uint8Array.of(1)), found);
+  for (const flags of [0, 0, 4, 4]) subscriptions.join(new Watcher(NOBODY, spec(flags)));
+  const found: Subscription[] = [];
+  subscriptions.match(newSpan(Uint8Array.of(1)), found);
   const sizes = found.map(({ watchers }) => watchers.length);
   assert.deepEqual(sizes, [2, 2]);
 });
 
 test("100,000 watchers of single keys and prefixes: a change looks at few of them", () => {
-  const interests = new Interests(SEED);
+  const subscriptions = new Subscriptions(SEED);
   let looks = 0;
   /** Bytes that count how often somebody asks for their length: each comparison does. */
   const counted = (text: string): Uint8Array => {
@@ -122,12 +122,12 @@ test("100,000 watchers of single keys and prefixes: a change looks at few of the
   for (let i = 0; i < 50_000; i += 1) {
     const key = counted(`/registry/pods/${i}/`);
     const end = counted(`/registry/pods/${i}0`);
-    interests.join(new Watcher(NOBODY, { key, end: null, flags: 0 }));
-    interests.join(new Watcher(NOBODY, { key, end, flags: 0 }));
+    subscriptions.join(new Watcher(NOBODY, { key, end: null, flags: 0 }));
+    subscriptions.join(new Watcher(NOBODY, { key, end, flags: 0 }));
   }
-  const found: Interest[] = [];
+  const found: Subscription[] = [];
   looks = 0;
-  interests.match(newSpan(Buffer.from("/registry/pods/777/x")), found);
+  subscriptions.match(newSpan(Buffer.from("/registry/pods/777/x")), found);
   assert.equal(found.length, 1);
   // A balanced tree of 50,000 ranges is at most 23 high; each node costs three looks.
   assert.ok(looks > 0 && looks < 100, `${looks} looks`);

@@ -2,7 +2,7 @@ import { assert } from "../../../base/assert.ts";
 import { type ByteSpan, compareSpans, newSpan } from "../../../base/span.ts";
 import { hashKey } from "../index/key-hash.ts";
 import { Intervals } from "./intervals.ts";
-import { Interest, type Watcher, type WatchSpec } from "./watcher.ts";
+import { Subscription, type Watcher, type WatchSpec } from "./watcher.ts";
 
 /** Tables of single keys: each grows on its own, so that no growing takes a millisecond. */
 const TABLES = 64;
@@ -11,14 +11,14 @@ const TABLES = 64;
  * Finds the watchers of one pass that a key matters to: single keys through a hash, ranges through
  * a tree of intervals. Joining and leaving are O(log n).
  */
-export class Interests {
+export class Subscriptions {
   readonly #seed: number;
   /** The first interest of each hash bucket; the others follow by `next`. */
-  readonly #singles: Map<number, Interest>[] = [];
+  readonly #singles: Map<number, Subscription>[] = [];
   readonly #ranges = new Intervals();
   readonly #key = newSpan();
   #singleCount = 0;
-  #first: Interest | null = null;
+  #first: Subscription | null = null;
   #watchers = 0;
 
   /** `seed`: any number, which clients cannot know. */
@@ -33,23 +33,23 @@ export class Interests {
   }
 
   /** One of the interests; null when there are none. */
-  get first(): Interest | null {
+  get first(): Subscription | null {
     return this.#first;
   }
 
   /** Adds a watcher. */
   join(watcher: Watcher): void {
     this.#watchers += 1;
-    const interest = this.#find(watcher.spec);
-    if (interest === null) {
-      watcher.interest = this.#add(watcher);
+    const subscription = this.#find(watcher.spec);
+    if (subscription === null) {
+      watcher.subscription = this.#add(watcher);
       watcher.place = 0;
       return;
     }
     // Watchers of the same range share its bytes.
-    watcher.spec = interest.spec;
-    watcher.interest = interest;
-    watcher.place = interest.watchers.push(watcher) - 1;
+    watcher.spec = subscription.spec;
+    watcher.subscription = subscription;
+    watcher.place = subscription.watchers.push(watcher) - 1;
   }
 
   /**
@@ -57,15 +57,15 @@ export class Interests {
    * iterates over them; `closeUp` follows.
    */
   leave(watcher: Watcher): void {
-    const { interest, place } = watcher;
-    assert(interest !== null, "watch: a watcher leaves where it is not");
-    const { watchers } = interest;
-    watcher.interest = null;
+    const { subscription, place } = watcher;
+    assert(subscription !== null, "watch: a watcher leaves where it is not");
+    const { watchers } = subscription;
+    watcher.subscription = null;
     watcher.place = -1;
     this.#watchers -= 1;
-    if (interest.events > 0) {
+    if (subscription.events > 0) {
       watchers[place] = null;
-      interest.holes += 1;
+      subscription.holes += 1;
       return;
     }
     const last = watchers.pop()!;
@@ -73,13 +73,13 @@ export class Interests {
       watchers[place] = last;
       last!.place = place;
     }
-    if (watchers.length === 0) this.#drop(interest);
+    if (watchers.length === 0) this.#drop(subscription);
   }
 
   /** Closes the gaps that `leave` left in an interest; one without watchers is dropped. */
-  closeUp(interest: Interest): void {
-    if (interest.holes === 0) return;
-    const { watchers } = interest;
+  closeUp(subscription: Subscription): void {
+    if (subscription.holes === 0) return;
+    const { watchers } = subscription;
     let to = 0;
     for (const watcher of watchers) {
       if (watcher === null) continue;
@@ -88,12 +88,12 @@ export class Interests {
       to += 1;
     }
     watchers.length = to;
-    interest.holes = 0;
-    if (to === 0) this.#drop(interest);
+    subscription.holes = 0;
+    if (to === 0) this.#drop(subscription);
   }
 
   /** Fills `found` with the interests that a change of `key` matters to. */
-  match(key: ByteSpan, found: Interest[]): void {
+  match(key: ByteSpan, found: Subscription[]): void {
     found.length = 0;
     if (this.#singleCount > 0) {
       const hash = hashKey(key, this.#seed);
@@ -105,7 +105,7 @@ export class Interests {
     this.#ranges.stab(key, found);
   }
 
-  #isKey({ spec }: Interest, key: ByteSpan): boolean {
+  #isKey({ spec }: Subscription, key: ByteSpan): boolean {
     if (spec.key.length !== key.end - key.start) return false;
     this.#setKey(spec.key);
     return compareSpans(this.#key, key) === 0;
@@ -117,12 +117,12 @@ export class Interests {
     this.#key.end = bytes.length;
   }
 
-  #chain(spec: WatchSpec, hash: number): Interest | null {
+  #chain(spec: WatchSpec, hash: number): Subscription | null {
     if (spec.end !== null) return this.#ranges.find(spec);
     return this.#singles[hash % TABLES]!.get(hash) ?? null;
   }
 
-  #setChain(spec: WatchSpec, hash: number, first: Interest | null): void {
+  #setChain(spec: WatchSpec, hash: number, first: Subscription | null): void {
     if (spec.end !== null) this.#ranges.set(spec, first);
     else if (first === null) this.#singles[hash % TABLES]!.delete(hash);
     else this.#singles[hash % TABLES]!.set(hash, first);
@@ -134,7 +134,7 @@ export class Interests {
     return hashKey(this.#key, this.#seed);
   }
 
-  #find(spec: WatchSpec): Interest | null {
+  #find(spec: WatchSpec): Subscription | null {
     let one = this.#chain(spec, this.#hash(spec));
     for (; one !== null; one = one.next) {
       if (one.spec.flags !== spec.flags) continue;
@@ -143,32 +143,32 @@ export class Interests {
     return null;
   }
 
-  #add(first: Watcher): Interest {
+  #add(first: Watcher): Subscription {
     const { spec } = first;
     const hash = this.#hash(spec);
-    const interest = new Interest(first, hash);
-    interest.next = this.#chain(spec, hash);
-    this.#setChain(spec, hash, interest);
+    const subscription = new Subscription(first, hash);
+    subscription.next = this.#chain(spec, hash);
+    this.#setChain(spec, hash, subscription);
     if (spec.end === null) this.#singleCount += 1;
-    interest.after = this.#first;
-    if (this.#first !== null) this.#first.before = interest;
-    this.#first = interest;
-    return interest;
+    subscription.after = this.#first;
+    if (this.#first !== null) this.#first.before = subscription;
+    this.#first = subscription;
+    return subscription;
   }
 
-  #drop(interest: Interest): void {
-    const { spec, hash, before, after } = interest;
+  #drop(subscription: Subscription): void {
+    const { spec, hash, before, after } = subscription;
     if (before === null) this.#first = after;
     else before.after = after;
     if (after !== null) after.before = before;
     if (spec.end === null) this.#singleCount -= 1;
     const first = this.#chain(spec, hash);
-    if (first === interest) {
-      this.#setChain(spec, hash, interest.next);
+    if (first === subscription) {
+      this.#setChain(spec, hash, subscription.next);
       return;
     }
     let one = first!;
-    while (one.next !== interest) one = one.next!;
-    one.next = interest.next;
+    while (one.next !== subscription) one = one.next!;
+    one.next = subscription.next;
   }
 }

@@ -1,10 +1,10 @@
 import { assert } from "../../../base/assert.ts";
 import type { ChangeCursor } from "../../../storage/backend/backend.ts";
 import type { KvStore, ReadView } from "../store/store.ts";
-import { Interests } from "./subscriptions.ts";
+import { Subscriptions } from "./subscriptions.ts";
 import { Slice } from "./slice.ts";
 import { StartHeap } from "./start-heap.ts";
-import type { Interest, Watcher, WatcherHome } from "./watcher.ts";
+import type { Subscription, Watcher, WatcherHome } from "./watcher.ts";
 
 /** Stored changes looked at in one step: 0.1 to 0.3 ms. */
 const CHANGES_PER_STEP = 128;
@@ -21,7 +21,6 @@ const SLICE_BYTES = 32 * 1024;
  */
 const SINGLE_REVISIONS_MAX = 16;
 
-/** Options of `Pass`. */
 export interface PassOptions {
   readonly store: KvStore;
   readonly hashSeed: number;
@@ -40,19 +39,19 @@ export interface PassOptions {
  * joined its events, in slices of whole revisions. There is one pass for new changes, and some for
  * watchers that catch up.
  *
- * Invariant: all watchers in `#interests` have had every event up to `position`, and of later ones
- * only those of the slice under way.
+ * Invariant: all watchers in `#subscriptions` have had every event up to `position`, and of later ones
+ * only those of the slice in flight.
  */
 export class Pass implements WatcherHome {
   /** All events up to this revision were sent. */
   position: number;
   readonly #options: PassOptions;
-  readonly #interests: Interests;
+  readonly #subscriptions: Subscriptions;
   readonly #scheduled = new StartHeap<Watcher>();
   readonly #slice: Slice;
   readonly #cursor: ChangeCursor;
   #state: "idle" | "gathering" | "flushing" = "idle";
-  /** The slice under way goes no further. */
+  /** The slice in flight goes no further. */
   #limit = 0;
   /** True when each revision with events is a slice of its own. */
   #isSingle = false;
@@ -66,8 +65,8 @@ export class Pass implements WatcherHome {
     const { store, hashSeed } = options;
     this.#options = options;
     this.position = position;
-    this.#interests = new Interests(hashSeed);
-    this.#slice = new Slice(store, this.#interests);
+    this.#subscriptions = new Subscriptions(hashSeed);
+    this.#slice = new Slice(store, this.#subscriptions);
     this.#cursor = store.newChangeCursor();
   }
 
@@ -92,14 +91,14 @@ export class Pass implements WatcherHome {
 
   /** True when no watcher is in it or waits for it. */
   get isEmpty(): boolean {
-    return this.#interests.watchers === 0 && this.#scheduled.size === 0;
+    return this.#subscriptions.watchers === 0 && this.#scheduled.size === 0;
   }
 
   /** One of the watchers in it or waiting for it; null when there are none. Only between slices. */
   get first(): Watcher | null {
-    const interest: Interest | null = this.#interests.first;
-    if (interest === null) return this.#scheduled.peek() ?? null;
-    return interest.watchers[interest.watchers.length - 1]!;
+    const subscription: Subscription | null = this.#subscriptions.first;
+    if (subscription === null) return this.#scheduled.peek() ?? null;
+    return subscription.watchers[subscription.watchers.length - 1]!;
   }
 
   /** Adds a watcher for which `canTake` is true: it gets all events from `watcher.from` on. */
@@ -107,7 +106,7 @@ export class Pass implements WatcherHome {
     assert(this.canTake(watcher.from), "watch: a watcher joins a pass that is beyond it");
     watcher.home = this;
     if (this.#state === "idle" && watcher.from === this.position + 1) {
-      this.#interests.join(watcher);
+      this.#subscriptions.join(watcher);
       this.#options.onJoined(watcher);
       return;
     }
@@ -122,8 +121,8 @@ export class Pass implements WatcherHome {
 
   leave(watcher: Watcher): void {
     watcher.home = null;
-    if (watcher.interest === null) this.#scheduled.remove(watcher);
-    else this.#interests.leave(watcher);
+    if (watcher.subscription === null) this.#scheduled.remove(watcher);
+    else this.#subscriptions.leave(watcher);
   }
 
   /** Sets the position; only while the pass is empty. */
@@ -192,7 +191,7 @@ export class Pass implements WatcherHome {
     this.#limit = next === undefined ? target : Math.min(target, next.from - 1);
     this.#isSingle = this.#options.isLive && target - this.position <= SINGLE_REVISIONS_MAX;
     // No watcher is in it: skip to the revision where the next one joins.
-    if (this.#interests.watchers === 0) {
+    if (this.#subscriptions.watchers === 0) {
       this.#advance(this.#limit);
       return;
     }
@@ -253,7 +252,7 @@ export class Pass implements WatcherHome {
     for (let next = this.#scheduled.peek(); next !== undefined; next = this.#scheduled.peek()) {
       if (next.from > position + 1) return;
       this.#scheduled.remove(next);
-      this.#interests.join(next);
+      this.#subscriptions.join(next);
       this.#options.onJoined(next);
     }
   }

@@ -95,7 +95,7 @@ export class Watcher {
   /** The pass it has joined. */
   home: WatcherHome | null = null;
   /** Set while the pass is sending it events. */
-  interest: Interest | null = null;
+  subscription: Subscription | null = null;
   /** Its index among the interest's watchers, or in the heap of scheduled ones. */
   place = -1;
 
@@ -109,17 +109,17 @@ export class Watcher {
  * Watchers of a pass that want the same events: they are matched, and the events collected, only
  * once.
  */
-export class Interest {
+export class Subscription {
   readonly spec: WatchSpec;
   readonly hash: number;
   /** Null: removed while their events were on the way. */
   readonly watchers: (Watcher | null)[];
   holes = 0;
   /** Others in the same bucket, or of the same range. */
-  next: Interest | null = null;
+  next: Subscription | null = null;
   /** Neighbours in the list of all. */
-  before: Interest | null = null;
-  after: Interest | null = null;
+  before: Subscription | null = null;
+  after: Subscription | null = null;
   /** Its events in the present slice: first and last link of the slice's list, −1 for none. */
   firstLink = -1;
   lastLink = -1;

@@ -8,7 +8,7 @@ import {
   pageFlags,
 } from "../pages/format.ts";
 import { isRevisionKey, mainAt, REVISION_BYTES, subAt } from "../pages/revision-key.ts";
-import { copySectorSums, SECTOR_BYTES } from "../checksums/page-checksum.ts";
+import { copySectorChecksums, SECTOR_BYTES } from "../checksums/page-checksum.ts";
 
 /**
  * Only pages of this size are noted. Nearly all files have it, as it is the page size of memory.
@@ -64,7 +64,7 @@ export class LeafPlaces {
   readonly #chunks: (Chunk | undefined)[] = [];
 
   /**
-   * Notes page `id`; `pageSum` must have been called for it last. Forgets it when it cannot be
+   * Notes page `id`; `pageChecksum` must have been called for it last. Forgets it when it cannot be
    * noted.
    */
   note(id: number, bytes: Uint8Array, start: number, pageBytes: number): void {
@@ -97,7 +97,7 @@ export class LeafPlaces {
     chunk.halves[bounds + 1 + count] = end;
     chunk.halves[bounds] = count;
     chunk.words[at + CLOCK_WORD] = 0;
-    copySectorSums(chunk.words, at, SECTORS);
+    copySectorChecksums(chunk.words, at, SECTORS);
   }
 
   /** To be called when page `id` gets other contents. */
@@ -139,7 +139,7 @@ export class LeafPlaces {
   }
 
   /** Checksum of a sector of page `id`, for which `find` returned true. */
-  sectorSum(id: number, sector: number): number {
+  sectorChecksum(id: number, sector: number): number {
     const chunk = this.#chunks[Math.floor(id / NOTES_PER_CHUNK)]!;
     return chunk.words[(id % NOTES_PER_CHUNK) * NOTE_WORDS + sector]!;
   }

@@ -7,7 +7,7 @@ import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
 import { type BoltBackend, openBolt } from "../tree/bolt-backend.ts";
 import { BoltError } from "../pages/error.ts";
-import type { FileImage } from "../pages/file-snapshot.ts";
+import type { FileSnapshot } from "../pages/file-snapshot.ts";
 
 const SEEDS = 20;
 const PATH = "/db";
@@ -54,7 +54,7 @@ class Rig {
   }
 
   /** Reads as a transfer does; `between` is called before each piece. */
-  scanned(image: FileImage, between = (): void => {}): Uint8Array {
+  scanned(image: FileSnapshot, between = (): void => {}): Uint8Array {
     const all = new Uint8Array(image.totalBytes);
     for (let at = 0; at < all.length; at += PIECE_BYTES) {
       let isDelivered = false;
@@ -73,7 +73,7 @@ class Rig {
   readParts(): { readonly scanned: number; readonly here: number } {
     const { disk } = this;
     const readSync = disk.readSync.bind(disk);
-    const image = this.backend.openImage();
+    const image = this.backend.openSnapshot();
     const parts = { scanned: 0, here: 0 };
     disk.readSync = (file, target, ...place) => {
       const bytes = readSync(file, target, ...place);
@@ -90,7 +90,7 @@ class Rig {
   }
 }
 
-function plainly(image: FileImage): Uint8Array {
+function plainly(image: FileSnapshot): Uint8Array {
   const all = new Uint8Array(image.totalBytes);
   image.read(all);
   image.close();
@@ -101,17 +101,17 @@ test("a scanned image is that of its moment, also of pages that are not written 
   for (let seed = 1; seed <= SEEDS; seed += 1) {
     const rig = new Rig(seed);
     // Each commit leaves old pages behind; they are kept, so that the last two get their places.
-    const keepers: FileImage[] = [];
+    const keepers: FileSnapshot[] = [];
     for (let commits = 0; commits < 10; commits += 1) {
       rig.write(20);
       rig.settle();
-      keepers.push(rig.backend.openImage());
+      keepers.push(rig.backend.openSnapshot());
     }
     for (const keeper of keepers) keeper.close();
     rig.write(1);
     rig.write(20);
-    const wanted = plainly(rig.backend.openImage());
-    const got = rig.scanned(rig.backend.openImage(), () => rig.write(3));
+    const wanted = plainly(rig.backend.openSnapshot());
+    const got = rig.scanned(rig.backend.openSnapshot(), () => rig.write(3));
     assert.equal(Buffer.compare(got, wanted), 0, `seed ${seed}`);
   }
 });
@@ -139,8 +139,8 @@ test("between such pages the others are scanned, and all are sent as they are", 
     rig.write(3000, () => 1000);
   }
   rig.reopen();
-  const wanted = plainly(rig.backend.openImage());
-  assert.equal(Buffer.compare(rig.scanned(rig.backend.openImage()), wanted), 0);
+  const wanted = plainly(rig.backend.openSnapshot());
+  assert.equal(Buffer.compare(rig.scanned(rig.backend.openSnapshot()), wanted), 0);
   const { scanned } = rig.readParts();
   assert.ok(scanned > 0.6, String(scanned));
 });
@@ -149,8 +149,8 @@ test("a page that was damaged on the disk does not get into a scanned image", ()
   const rig = new Rig(1);
   rig.write(300, () => 1000);
   rig.reopen();
-  const sound = plainly(rig.backend.openImage());
+  const sound = plainly(rig.backend.openSnapshot());
   rig.reopen();
   rig.disk.flip(PATH, Buffer.from(sound).indexOf(new Uint8Array(100).fill(150)), 1);
-  assert.throws(() => rig.scanned(rig.backend.openImage()), BoltError);
+  assert.throws(() => rig.scanned(rig.backend.openSnapshot()), BoltError);
 });

@@ -1,19 +1,18 @@
 import { copyOf } from "../../../base/span.ts";
 import { type FileScan, SCAN_BYTES_MAX } from "../../../platform/disk.ts";
 import { pageOverflow } from "../pages/format.ts";
-import { pageSum } from "../checksums/page-checksum.ts";
-import type { PageSums } from "../checksums/page-checksums.ts";
+import { pageChecksum } from "../checksums/page-checksum.ts";
+import type { PageChecksums } from "../checksums/page-checksums.ts";
 
 const NO_BYTES = new Uint8Array(0);
 
-/** Options of `PageScan`. */
 export interface PageScanOptions {
   readonly pageBytes: number;
-  readonly sums: PageSums;
+  readonly checksums: PageChecksums;
   readonly openScan: () => FileScan;
   /**
    * Pages that the file does not have at the beginning. In their places it may have older ones,
-   * which `sums` still vouches for.
+   * which `checksums` still vouches for.
    */
   readonly unwritten: ReadonlySet<number>;
   /** Reads a page in the usual way: it waits for the disk, and reports damage. */
@@ -69,14 +68,14 @@ export class PageScan {
   }
 
   #scanned(id: number): Uint8Array | null {
-    const { pageBytes, sums, unwritten } = this.#options;
+    const { pageBytes, checksums, unwritten } = this.#options;
     const window = this.#window;
     const start = (id - this.#first) * pageBytes;
     if (start < 0 || start + pageBytes > window.length || unwritten.has(id)) return null;
     const end = start + (1 + pageOverflow(window, start)) * pageBytes;
     if (end > window.length) return null;
     const page = window.subarray(start, end);
-    if (pageSum(page) !== sums.get(id)) return null;
+    if (pageChecksum(page) !== checksums.get(id)) return null;
     return page.length === pageBytes ? page : copyOf(page);
   }
 }

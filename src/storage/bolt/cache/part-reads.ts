@@ -1,5 +1,5 @@
 import { type ByteSpan, newSpan } from "../../../base/span.ts";
-import { SECTOR_BYTES, sectorSum } from "../checksums/page-checksum.ts";
+import { SECTOR_BYTES, sectorChecksum } from "../checksums/page-checksum.ts";
 import { CHANGE_READS_MAX } from "../../backend/backend.ts";
 import { mainAt, subAt } from "../pages/revision-key.ts";
 import type { LeafPlace, LeafPlaces } from "./leaf-places.ts";
@@ -70,8 +70,8 @@ export class PartReads {
     this.#readAt(this.#target, id * PAGE_BYTES + first * SECTOR_BYTES);
     for (let i = 0; i < sectors; i++) {
       const word = (at + i * SECTOR_BYTES) >> 2;
-      const sum = sectorSum(this.#words, word, word + SECTOR_BYTES / 4);
-      if (sum !== this.#places.sectorSum(id, first + i)) return "damaged";
+      const sum = sectorChecksum(this.#words, word, word + SECTOR_BYTES / 4);
+      if (sum !== this.#places.sectorChecksum(id, first + i)) return "damaged";
     }
     return this.#show(this.#bytes, at - first * SECTOR_BYTES, main, sub, out) ? "found" : "unknown";
   }

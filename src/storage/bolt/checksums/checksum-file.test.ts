@@ -4,8 +4,8 @@ import { checkDatabase } from "../pages/check.ts";
 import { type Meta, readMark } from "../pages/meta.ts";
 import { PageFile } from "../pages/page-file.ts";
 import { contentOf, RandomWriter } from "../../testing/random-writer.ts";
-import { DB, SummedDatabase, SUMS } from "../../testing/checksummed-database.ts";
-import { PageSums } from "./page-checksums.ts";
+import { DB, ChecksummedDatabase, CHECKSUMS } from "../../testing/checksummed-database.ts";
+import { PageChecksums } from "./page-checksums.ts";
 import { crcOf, encodeHead, encodeRecord, RecordKind, runOf } from "./checksum-records.ts";
 
 const SEED = 20261121;
@@ -18,7 +18,7 @@ const CEASELESS = { outgrownBytes: 0, outgrownPageBytes: 0, partPages: 60 };
 const BATCHES = 20;
 
 /** Opens the database, commits some batches and closes it; returns the contents. */
-function writeOn(world: SummedDatabase, writer: RandomWriter, batches: number): string {
+function writeOn(world: ChecksummedDatabase, writer: RandomWriter, batches: number): string {
   const backend = world.open();
   let state = contentOf(backend);
   for (let i = 0; i < batches; i += 1) {
@@ -29,14 +29,14 @@ function writeOn(world: SummedDatabase, writer: RandomWriter, batches: number): 
   return state;
 }
 
-function contentIn(world: SummedDatabase): string {
+function contentIn(world: ChecksummedDatabase): string {
   const backend = world.open();
   const content = contentOf(backend);
   world.close(backend);
   return content;
 }
 
-function metaOf({ disk }: SummedDatabase): Meta {
+function metaOf({ disk }: ChecksummedDatabase): Meta {
   const file = disk.openSync(DB, {});
   const { meta } = new PageFile(disk, file, DB);
   disk.closeSync(file);
@@ -44,7 +44,7 @@ function metaOf({ disk }: SummedDatabase): Meta {
 }
 
 /** Opens the database, checks that it has the contents `state`, and returns what was logged. */
-function reopen(world: SummedDatabase, state: string, message: string): string[] {
+function reopen(world: ChecksummedDatabase, state: string, message: string): string[] {
   world.said = [];
   assert.equal(contentIn(world), state, message);
   return world.said;
@@ -52,7 +52,7 @@ function reopen(world: SummedDatabase, state: string, message: string): string[]
 
 test(`sums are kept over starts, however often the file is written anew (seed ${SEED})`, () => {
   for (const tuning of [{}, OFTEN, { ...OFTEN, partPages: 15 }] as Partial<typeof OFTEN>[]) {
-    const world = new SummedDatabase(SEED, tuning);
+    const world = new ChecksummedDatabase(SEED, tuning);
     const writer = new RandomWriter(SEED);
     for (let round = 0; round < 6; round += 1) {
       const state = writeOn(world, writer, 20);
@@ -60,13 +60,13 @@ test(`sums are kept over starts, however often the file is written anew (seed ${
     }
     const { endPage } = metaOf(world);
     const bytesMax = (tuning.outgrownBytes ?? 300_000) + endPage * 16 + 20_000;
-    const { length } = world.read(SUMS);
+    const { length } = world.read(CHECKSUMS);
     assert.ok(length < bytesMax, `${length} bytes for ${endPage} pages`);
   }
 });
 
 test("whoever else writes the database makes the sums stale", () => {
-  const world = new SummedDatabase(SEED);
+  const world = new ChecksummedDatabase(SEED);
   const writer = new RandomWriter(SEED);
   writeOn(world, writer, 10);
   for (let round = 0; round < 5; round += 1) {
@@ -81,26 +81,26 @@ test("whoever else writes the database makes the sums stale", () => {
 });
 
 test("those of a database that was cut since are longer than it, and count", () => {
-  const world = new SummedDatabase(SEED);
+  const world = new ChecksummedDatabase(SEED);
   const state = writeOn(world, new RandomWriter(SEED), 5);
   const { txid, endPage, pageBytes } = metaOf(world);
   const mark = readMark(world.read(DB), (txid % 2) * pageBytes);
-  const sums = new PageSums();
+  const checksums = new PageChecksums();
   const parts: Uint8Array[] = [encodeHead(pageBytes)];
   const add = (kind: number, pages: number): void => {
     const head = { kind, txid, mark: kind === RecordKind.commit ? mark : 0 };
-    parts.push(encodeRecord(head, runOf(0, pages, sums), crcOf(parts.at(-1)!)));
+    parts.push(encodeRecord(head, runOf(0, pages, checksums), crcOf(parts.at(-1)!)));
   };
   // What a database of 8 GiB may have: sixteen bytes for each of two million pages.
   for (let i = 0; i < 128; i += 1) add(RecordKind.part, 64 * 1024);
   add(RecordKind.commit, endPage);
-  world.write(SUMS, Buffer.concat(parts));
+  world.write(CHECKSUMS, Buffer.concat(parts));
   assert.deepEqual(reopen(world, state, "cut"), []);
 });
 
 test("sums of another database, or of a file that is gone, are not taken", () => {
   const worlds = [1, 2].map((seed) => {
-    const world = new SummedDatabase(SEED);
+    const world = new ChecksummedDatabase(SEED);
     return { world, state: writeOn(world, new RandomWriter(seed), 1) };
   });
   const [first, second] = worlds;
@@ -108,12 +108,12 @@ test("sums of another database, or of a file that is gone, are not taken", () =>
   assert.equal(metaOf(first!.world).txid, metaOf(second!.world).txid);
   first!.world.write(DB, files[1]!);
   assert.match(reopen(first!.world, second!.state, "swapped").join(), /another database/);
-  second!.world.disk.unlinkSync(SUMS);
+  second!.world.disk.unlinkSync(CHECKSUMS);
   assert.match(reopen(second!.world, second!.state, "gone").join(), /there are none/);
 });
 
 test("a copy of the database from before is that commit's, and goes on from there", () => {
-  const world = new SummedDatabase(SEED);
+  const world = new ChecksummedDatabase(SEED);
   const writer = new RandomWriter(SEED);
   const before = writeOn(world, writer, 5);
   const copy = world.read(DB);
@@ -131,25 +131,25 @@ test("a copy of the database from before is that commit's, and goes on from ther
 });
 
 test("every flip and every truncation of the sums: no start is refused, no page called bad", () => {
-  const world = new SummedDatabase(SEED, { outgrownBytes: 600, outgrownPageBytes: 1 });
+  const world = new ChecksummedDatabase(SEED, { outgrownBytes: 600, outgrownPageBytes: 1 });
   const state = writeOn(world, new RandomWriter(SEED), 5);
-  const sound = world.read(SUMS);
+  const sound = world.read(CHECKSUMS);
   assert.deepEqual(reopen(world, state, "sound"), []);
   let dropped = 0;
   for (let at = 0; at < sound.length; at += 1) {
-    world.disk.flip(SUMS, at, 1 << (at % 8));
+    world.disk.flip(CHECKSUMS, at, 1 << (at % 8));
     dropped += reopen(world, state, `flip at ${at} of ${sound.length}`).length;
-    world.disk.flip(SUMS, at, 1 << (at % 8));
+    world.disk.flip(CHECKSUMS, at, 1 << (at % 8));
   }
   assert.equal(dropped, sound.length);
   for (let length = 0; length < sound.length; length += 1) {
-    world.write(SUMS, sound.subarray(0, length));
+    world.write(CHECKSUMS, sound.subarray(0, length));
     assert.equal(reopen(world, state, `cut at ${length}`).length, 1, `cut at ${length}`);
   }
   for (const tail of [1, 20, 600]) {
     const longer = new Uint8Array(sound.length + tail).fill(tail);
     longer.set(sound);
-    world.write(SUMS, longer);
+    world.write(CHECKSUMS, longer);
     assert.deepEqual(reopen(world, state, `${tail} bytes behind`), []);
   }
 });
@@ -158,7 +158,7 @@ for (const mode of ["kill", "power"] as const) {
   test(`a crash by ${mode} after any step: the sums are those of the commit found`, () => {
     let steps = 0;
     for (let isOver = false; !isOver; steps += 1) {
-      const world = new SummedDatabase(SEED + steps, CEASELESS);
+      const world = new ChecksummedDatabase(SEED + steps, CEASELESS);
       const writer = new RandomWriter(SEED);
       const backend = world.open();
       writer.states.set(0, contentOf(backend));
@@ -186,7 +186,7 @@ for (const mode of ["kill", "power"] as const) {
 }
 
 /** Asserts that the next start notices a flipped bit in any page of the trees. */
-function assertCovered(world: SummedDatabase, steps: number): void {
+function assertCovered(world: ChecksummedDatabase, steps: number): void {
   const file = world.disk.openSync(DB, {});
   const pages = new PageFile(world.disk, file, DB);
   const { isTreePage, pages: count } = checkDatabase(pages);
@@ -214,7 +214,7 @@ test("where sums cannot be written, commits are durable, and sums come back", ()
     // Of the other kinds there are few operations; the first syncDir belongs to the opening.
     const places = { write: [0, 1, 2, 5], sync: [0, 1, 2, 5], syncDir: [1] };
     for (const after of op in places ? places[op as keyof typeof places] : [0]) {
-      const world = new SummedDatabase(SEED, { ...OFTEN, retryCommits: 10 });
+      const world = new ChecksummedDatabase(SEED, { ...OFTEN, retryCommits: 10 });
       const writer = new RandomWriter(SEED);
       writeOn(world, writer, 3);
       const path = op === "syncDir" ? "/" : "db.sums";
@@ -240,7 +240,7 @@ test("where sums cannot be written, commits are durable, and sums come back", ()
 });
 
 test("after a failure sums are kept again by the same process", () => {
-  const world = new SummedDatabase(SEED, { retryCommits: 10 });
+  const world = new ChecksummedDatabase(SEED, { retryCommits: 10 });
   const writer = new RandomWriter(SEED);
   world.disk.faults.add({ op: "write", path: "db.sums", code: "ENOSPC", after: 4 });
   const state = writeOn(world, writer, 40);

@@ -1,8 +1,8 @@
 import { crc32cUpdate } from "../../../base/crc32c.ts";
 import { type Disk, DiskError, type DiskOp, type FileId } from "../../../platform/disk.ts";
 import type { Logger } from "../../../platform/logger.ts";
-import { type CommitId, loadSums } from "./load-checksums.ts";
-import type { PageSums } from "./page-checksums.ts";
+import { type CommitId, loadChecksums } from "./load-checksums.ts";
+import type { PageChecksums } from "./page-checksums.ts";
 import {
   crcOf,
   encodeHead,
@@ -15,7 +15,7 @@ import {
 } from "./checksum-records.ts";
 
 /** When and how the file of checksums is written anew. */
-export interface SumTuning {
+export interface ChecksumTuning {
   /** It is written anew when it has more than this many bytes per page of the database, */
   readonly outgrownPageBytes: number;
   /** and more than this many bytes. */
@@ -26,7 +26,7 @@ export interface SumTuning {
   readonly retryCommits: number;
 }
 
-const TUNING: SumTuning = {
+const TUNING: ChecksumTuning = {
   // Four times what is needed: the file stays below half a percent of the database.
   outgrownPageBytes: 16,
   outgrownBytes: 256 * 1024,
@@ -36,18 +36,18 @@ const TUNING: SumTuning = {
   retryCommits: 600,
 };
 
-/** Options of `SumFile`: where it is, and the log for when it cannot be used or written. */
-export interface SumFileOptions {
+/** Options of `ChecksumFile`: where it is, and the log for when it cannot be used or written. */
+export interface ChecksumFileOptions {
   readonly disk: Disk;
   /** Path of the file. No other program may write it or `<path>.new`. */
   readonly path: string;
   readonly logger?: Logger;
   /** What differs from the tuning for a running member. */
-  readonly tuning?: Partial<SumTuning>;
+  readonly tuning?: Partial<ChecksumTuning>;
 }
 
 /** A commit that is about to be written. */
-export interface SummedCommit {
+export interface ChecksummedCommit {
   readonly txid: number;
   readonly endPage: number;
   /** The numbers of all pages that it writes, ascending; without overflow pages. */
@@ -72,10 +72,10 @@ interface Target {
  * mark, or another one. A failure here never harms the commit; the file then just has no record for
  * it.
  */
-export class SumFile {
-  readonly #options: SumFileOptions;
-  readonly #tuning: SumTuning;
-  readonly #sums: PageSums;
+export class ChecksumFile {
+  readonly #options: ChecksumFileOptions;
+  readonly #tuning: ChecksumTuning;
+  readonly #checksums: PageChecksums;
   readonly #pageBytes: number;
   readonly #directory: string;
   /** The file in use, whose last record is that of the last commit; null when there is none. */
@@ -94,17 +94,17 @@ export class SumFile {
   #life = 0;
 
   /**
-   * Loads the checksums for the commit that the database file holds into `sums`; blocks. From then
-   * on the caller must keep `sums` right for the newest tree.
+   * Loads the checksums for the commit that the database file holds into `checksums`; blocks. From then
+   * on the caller must keep `checksums` right for the newest tree.
    */
-  constructor(options: SumFileOptions, last: CommitId, sums: PageSums) {
+  constructor(options: ChecksumFileOptions, last: CommitId, checksums: PageChecksums) {
     this.#options = options;
     this.#tuning = { ...TUNING, ...options.tuning };
-    this.#sums = sums;
+    this.#checksums = checksums;
     this.#pageBytes = last.pageBytes;
     const { disk, path, logger } = options;
     this.#directory = path.slice(0, path.lastIndexOf("/")) || "/";
-    const loaded = loadSums({ disk, path, sums }, last);
+    const loaded = loadChecksums({ disk, path, checksums }, last);
     if (loaded !== null && "reason" in loaded) {
       const { reason, isExpected } = loaded;
       const level = isExpected ? "info" : "warn";
@@ -130,7 +130,7 @@ export class SumFile {
    * Submits the writes that make the checksums of a commit durable; the caller submits the commit
    * after them. Returns the mark for its meta page, 0 for none.
    */
-  commit(commit: SummedCommit): number {
+  commit(commit: ChecksummedCommit): number {
     this.#txid = commit.txid;
     if (this.#restCommits > 0) {
       this.#restCommits -= 1;
@@ -138,7 +138,7 @@ export class SumFile {
     }
     this.#beginIfDue(commit.endPage);
     if (this.#current === null && this.#next === null) return 0;
-    const runs = runsOf(commit.ids, this.#sums);
+    const runs = runsOf(commit.ids, this.#checksums);
     const ops: DiskOp[] = [];
     this.#addPart(commit, ops);
     const mark = this.#nextMark(commit, runs);
@@ -202,11 +202,11 @@ export class SumFile {
    * Adds the checksums of some more pages to the new file. They count once a commit record follows
    * the last of them.
    */
-  #addPart({ txid, endPage }: SummedCommit, ops: DiskOp[]): void {
+  #addPart({ txid, endPage }: ChecksummedCommit, ops: DiskOp[]): void {
     const next = this.#next;
     if (next === null || this.#nextPage >= endPage) return;
     const end = Math.min(endPage, this.#nextPage + this.#tuning.partPages);
-    const runs = runOf(this.#nextPage, end, this.#sums);
+    const runs = runOf(this.#nextPage, end, this.#checksums);
     ops.push(...append(next, { kind: RecordKind.part, txid, mark: 0 }, runs));
     this.#nextPage = end;
   }
@@ -215,14 +215,14 @@ export class SumFile {
    * The mark continues that of the last commit, so it depends on everything since the file was
    * made.
    */
-  #nextMark({ endPage }: SummedCommit, runs: Uint8Array): number {
+  #nextMark({ endPage }: ChecksummedCommit, runs: Uint8Array): number {
     if (this.#current === null && this.#nextPage < endPage) return 0;
     const before = this.#current === null ? this.#next!.crc : this.#mark;
     this.#mark = crc32cUpdate(before, runs, 0, runs.length) || 1;
     return this.#mark;
   }
 
-  #appendToNext(commit: SummedCommit, runs: Uint8Array, mark: number, ops: DiskOp[]): void {
+  #appendToNext(commit: ChecksummedCommit, runs: Uint8Array, mark: number, ops: DiskOp[]): void {
     const next = this.#next!;
     const { txid } = commit;
     const isWhole = this.#nextPage >= commit.endPage;

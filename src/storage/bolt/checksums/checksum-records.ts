@@ -1,8 +1,8 @@
 import { crc32cUpdate } from "../../../base/crc32c.ts";
 import { readU32, readU64, writeU32, writeU64 } from "../pages/format.ts";
 import type { Meta } from "../pages/meta.ts";
-import { pageSum } from "./page-checksum.ts";
-import type { PageSums } from "./page-checksums.ts";
+import { pageChecksum } from "./page-checksum.ts";
+import type { PageChecksums } from "./page-checksums.ts";
 
 /** The format of the file of page checksums, docs/bolt.md. All numbers are little-endian. */
 
@@ -35,7 +35,7 @@ export interface RecordHead {
 }
 
 /** A record as it was read. */
-export interface SumRecord extends RecordHead {
+export interface ChecksumRecord extends RecordHead {
   readonly runsStart: number;
   readonly runsEnd: number;
   /** Where the next record begins. */
@@ -54,7 +54,7 @@ export function encodeHead(pageBytes: number): Uint8Array {
   writeU32(head, 8, VERSION);
   writeU32(head, 12, pageBytes);
   // This has another value where the machine's byte order is another one.
-  writeU32(head, 16, pageSum(head.slice(0, 16)));
+  writeU32(head, 16, pageChecksum(head.slice(0, 16)));
   writeU32(head, 20, crc32cUpdate(0, head, 0, 20));
   return head;
 }
@@ -71,7 +71,7 @@ export function isHead(bytes: Uint8Array, pageBytes: number): boolean {
 }
 
 /** The checksums of the pages `ids`, which ascend, as runs; all of them must be known. */
-export function runsOf(ids: readonly number[], sums: PageSums): Uint8Array {
+export function runsOf(ids: readonly number[], checksums: PageChecksums): Uint8Array {
   const runs = new Uint8Array(ids.length * (RUN_HEAD_BYTES + 4));
   let at = 0;
   for (let i = 0; i < ids.length;) {
@@ -79,7 +79,8 @@ export function runsOf(ids: readonly number[], sums: PageSums): Uint8Array {
     const head = at;
     at += RUN_HEAD_BYTES;
     let count = 0;
-    for (; ids[i] === first + count; i++, count++, at += 4) writeU32(runs, at, sums.get(ids[i]!));
+    for (; ids[i] === first + count; i++, count++, at += 4)
+      writeU32(runs, at, checksums.get(ids[i]!));
     writeU32(runs, head, first);
     writeU32(runs, head + 4, count);
   }
@@ -87,12 +88,12 @@ export function runsOf(ids: readonly number[], sums: PageSums): Uint8Array {
 }
 
 /** One run with the pages [first, end); unknown checksums are included as 0. */
-export function runOf(first: number, end: number, sums: PageSums): Uint8Array {
+export function runOf(first: number, end: number, checksums: PageChecksums): Uint8Array {
   const run = new Uint8Array(RUN_HEAD_BYTES + (end - first) * 4);
   writeU32(run, 0, first);
   writeU32(run, 4, end - first);
   for (let id = first; id < end; id++) {
-    writeU32(run, RUN_HEAD_BYTES + (id - first) * 4, sums.get(id));
+    writeU32(run, RUN_HEAD_BYTES + (id - first) * 4, checksums.get(id));
   }
   return run;
 }
@@ -111,19 +112,19 @@ export function encodeRecord(head: RecordHead, runs: Uint8Array, crc: number): U
 }
 
 /** A whole file with the checksums of all pages of one commit, and the mark for its meta page. */
-export function encodeSumFile(
+export function encodeChecksumFile(
   { txid, endPage, pageBytes }: Pick<Meta, "txid" | "endPage" | "pageBytes">,
-  sums: PageSums,
+  checksums: PageChecksums,
 ): { readonly bytes: Uint8Array; readonly mark: number } {
   const head = encodeHead(pageBytes);
-  const runs = runOf(0, endPage, sums);
+  const runs = runOf(0, endPage, checksums);
   const mark = crc32cUpdate(0, runs, 0, runs.length) || 1;
   const record = encodeRecord({ kind: RecordKind.commit, txid, mark }, runs, crcOf(head));
   return { bytes: Buffer.concat([head, record]), mark };
 }
 
 /** The record at `at`, after one with checksum `crc`; null when it is cut off or damaged. */
-export function readRecord(bytes: Uint8Array, at: number, crc: number): SumRecord | null {
+export function readRecord(bytes: Uint8Array, at: number, crc: number): ChecksumRecord | null {
   const runsStart = at + RECORD_HEAD_BYTES;
   if (runsStart > bytes.length) return null;
   const runsEnd = runsStart + readU32(bytes, at + 4);
@@ -135,12 +136,16 @@ export function readRecord(bytes: Uint8Array, at: number, crc: number): SumRecor
   return { kind, txid, mark: readU32(bytes, at + 16), runsStart, runsEnd, end, crc: found };
 }
 
-/** Puts the checksums of a record into `sums`. */
-export function readRuns(bytes: Uint8Array, record: SumRecord, sums: PageSums): void {
+/** Puts the checksums of a record into `checksums`. */
+export function readRuns(
+  bytes: Uint8Array,
+  record: ChecksumRecord,
+  checksums: PageChecksums,
+): void {
   for (let at = record.runsStart; at < record.runsEnd;) {
     const first = readU32(bytes, at);
     const count = readU32(bytes, at + 4);
     at += RUN_HEAD_BYTES;
-    for (let id = first; id < first + count; id++, at += 4) sums.set(id, readU32(bytes, at));
+    for (let id = first; id < first + count; id++, at += 4) checksums.set(id, readU32(bytes, at));
   }
 }

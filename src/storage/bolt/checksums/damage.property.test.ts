@@ -5,7 +5,7 @@ import { checkDatabase } from "../pages/check.ts";
 import { BoltError } from "../pages/error.ts";
 import { PageFile } from "../pages/page-file.ts";
 import { contentOf, RandomWriter } from "../../testing/random-writer.ts";
-import { DB, SummedDatabase } from "../../testing/checksummed-database.ts";
+import { DB, ChecksummedDatabase } from "../../testing/checksummed-database.ts";
 
 const SEED = 20261121;
 const PAGE_BYTES = 1024;
@@ -14,7 +14,7 @@ const PAGES_MAX = 24;
 
 /** A small database, what it holds, and what it held one commit before. */
 interface Small {
-  readonly world: SummedDatabase;
+  readonly world: ChecksummedDatabase;
   readonly state: string;
   readonly before: string;
   readonly pages: number;
@@ -22,7 +22,7 @@ interface Small {
 }
 
 function smallDatabase(seed: number): Small {
-  const world = new SummedDatabase(seed);
+  const world = new ChecksummedDatabase(seed);
   const writer = new RandomWriter(seed);
   const backend = world.open();
   const states: string[] = [];

@@ -1,5 +1,5 @@
 import { type Disk, DiskError, type FileId } from "../../../platform/disk.ts";
-import type { PageSums } from "./page-checksums.ts";
+import type { PageChecksums } from "./page-checksums.ts";
 import {
   crcOf,
   HEAD_BYTES,
@@ -7,7 +7,7 @@ import {
   readRecord,
   readRuns,
   RecordKind,
-  type SumRecord,
+  type ChecksumRecord,
 } from "./checksum-records.ts";
 
 /**
@@ -28,17 +28,17 @@ export interface CommitId {
 }
 
 /** Where checksums are loaded from, and what they are loaded into. */
-export interface SumSource {
+export interface ChecksumSource {
   readonly disk: Disk;
   readonly path: string;
   /** Empty; filled when the file can be used. */
-  readonly sums: PageSums;
+  readonly checksums: PageChecksums;
   /** True for a program that will not add to the file. */
   readonly isReadOnly?: boolean;
 }
 
 /** Why a file of checksums cannot be used. */
-export interface UselessSums {
+export interface UnusableChecksums {
   readonly reason: string;
   /**
    * True when nothing is wrong: another program wrote the database last, as at each change from
@@ -48,7 +48,7 @@ export interface UselessSums {
 }
 
 /** A file that has the checksums of the wanted commit. There may be more behind `endBytes`. */
-export interface LoadedSums {
+export interface LoadedChecksums {
   /** Still open; for writing, unless `isReadOnly`. */
   readonly file: FileId;
   readonly endBytes: number;
@@ -57,7 +57,7 @@ export interface LoadedSums {
 }
 
 /** Where the checksums of the database `member/snap/db` are: `member/db.sums`. */
-export function sumsPathOf(database: string): string {
+export function checksumsPathOf(database: string): string {
   const dir = database.slice(0, database.lastIndexOf("/") + 1);
   return dir.endsWith("/snap/") ? `${dir.slice(0, -"snap/".length)}db.sums` : `${dir}../db.sums`;
 }
@@ -66,7 +66,10 @@ export function sumsPathOf(database: string): string {
  * Loads the checksums of all pages as of the commit `last`; ignores records written after it.
  * Returns why the file cannot be used, or null when there is none and none is expected. Blocks.
  */
-export function loadSums(source: SumSource, last: CommitId): LoadedSums | UselessSums | null {
+export function loadChecksums(
+  source: ChecksumSource,
+  last: CommitId,
+): LoadedChecksums | UnusableChecksums | null {
   const { disk, path } = source;
   try {
     if (!disk.existsSync(path)) return last.mark === 0 ? null : useless("there are none");
@@ -87,18 +90,18 @@ export function loadSums(source: SumSource, last: CommitId): LoadedSums | Useles
   }
 }
 
-function useless(reason: string): UselessSums {
+function useless(reason: string): UnusableChecksums {
   return { reason, isExpected: false };
 }
 
-function loadFrom(file: FileId, source: SumSource, last: CommitId): LoadedSums | string {
-  const { disk, sums } = source;
+function loadFrom(file: FileId, source: ChecksumSource, last: CommitId): LoadedChecksums | string {
+  const { disk, checksums } = source;
   const size = disk.sizeSync(file);
   if (size > CUT_BYTES_MAX + last.endPage * PAGE_BYTES_MAX) return `the file has ${size} bytes`;
   const bytes = new Uint8Array(size);
   const read = disk.readSync(file, bytes, 0);
   if (read < size || !isHead(bytes, last.pageBytes)) return "the file begins with something else";
-  const records: SumRecord[] = [];
+  const records: ChecksumRecord[] = [];
   let found = 0;
   let [at, crc] = [HEAD_BYTES, crcOf(bytes.subarray(0, HEAD_BYTES))];
   for (;;) {
@@ -112,11 +115,11 @@ function loadFrom(file: FileId, source: SumSource, last: CommitId): LoadedSums |
   if (found === 0) {
     return at < size ? `the file is damaged at byte ${at}` : "they are those of another database";
   }
-  for (const record of records.slice(0, found)) readRuns(bytes, record, sums);
+  for (const record of records.slice(0, found)) readRuns(bytes, record, checksums);
   const { end, crc: lastCrc } = records[found - 1]!;
   return { file, endBytes: end, crc: lastCrc };
 }
 
-function isOf(record: SumRecord, { txid, mark }: CommitId): boolean {
+function isOf(record: ChecksumRecord, { txid, mark }: CommitId): boolean {
   return record.kind === RecordKind.commit && record.txid === txid && record.mark === mark;
 }

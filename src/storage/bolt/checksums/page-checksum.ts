@@ -16,7 +16,7 @@ const PRIME_3 = 0xc2b2_ae3d | 0;
 const LANES = 4;
 
 /**
- * Checksums of the sectors of the page that was summed last, for `copySectorSums`; and the words of
+ * Checksums of the sectors of the page that was summed last, for `copySectorChecksums`; and the words of
  * its buffer, where the next page mostly is, too. All files of a process share this memory.
  */
 const last: Record<"sectors" | "words", Int32Array> = {
@@ -31,32 +31,32 @@ const last: Record<"sectors" | "words", Int32Array> = {
  * of four bytes is always noticed; other damage is missed in one of 2^32 cases. The length of
  * `page` must be a multiple of 16 bytes.
  */
-export function pageSum(page: Uint8Array): number {
+export function pageChecksum(page: Uint8Array): number {
   const { buffer, byteOffset, length } = page;
-  if (byteOffset % 4 !== 0) return pageSum(new Uint8Array(page));
+  if (byteOffset % 4 !== 0) return pageChecksum(new Uint8Array(page));
   if (last.words.buffer !== buffer) last.words = new Int32Array(buffer, 0, buffer.byteLength >>> 2);
-  return wordsSum(last.words, byteOffset >>> 2, (byteOffset + length) >>> 2);
+  return wordsChecksum(last.words, byteOffset >>> 2, (byteOffset + length) >>> 2);
 }
 
-/** `pageSum` of the words [start, end). */
-export function wordsSum(words: Int32Array, start: number, end: number): number {
+/** `pageChecksum` of the words [start, end). */
+export function wordsChecksum(words: Int32Array, start: number, end: number): number {
   const count = Math.ceil((end - start) / SECTOR_WORDS);
   const filled = Math.ceil(count / LANES) * LANES;
   if (filled > last.sectors.length) last.sectors = new Int32Array(filled * 2);
   const { sectors } = last;
   let sector = 0;
   for (let at = start; at < end; at += SECTOR_WORDS, sector += 1) {
-    sectors[sector] = sectorSum(words, at, Math.min(at + SECTOR_WORDS, end));
+    sectors[sector] = sectorChecksum(words, at, Math.min(at + SECTOR_WORDS, end));
   }
   for (; sector < filled; sector += 1) sectors[sector] = 0;
-  const sum = sectorSum(sectors, 0, filled) >>> 0;
+  const sum = sectorChecksum(sectors, 0, filled) >>> 0;
   return sum === 0 ? 1 : sum;
 }
 
 /**
  * XXH32 of `words[start, end)`, as a signed number. The number of words must be a multiple of four.
  */
-export function sectorSum(words: Int32Array, start: number, end: number): number {
+export function sectorChecksum(words: Int32Array, start: number, end: number): number {
   let a = (PRIME_1 + PRIME_2) | 0;
   let b = PRIME_2;
   let c = 0;
@@ -73,7 +73,7 @@ export function sectorSum(words: Int32Array, start: number, end: number): number
 }
 
 /** Copies the checksums of the first `count` sectors of the page that was summed last. */
-export function copySectorSums(into: Int32Array, at: number, count: number): void {
+export function copySectorChecksums(into: Int32Array, at: number, count: number): void {
   for (let i = 0; i < count; i++) into[at + i] = last.sectors[i]!;
 }
 

@@ -1,23 +1,23 @@
 /** Stands for a checksum that is not known; no page has it. */
-export const UNKNOWN_SUM = 0;
+export const UNKNOWN_CHECKSUM = 0;
 
 /** The checksums of a file's pages in memory: 4 bytes per page. */
-export class PageSums {
-  #sums = new Uint32Array(1024);
+export class PageChecksums {
+  #checksums = new Uint32Array(1024);
 
-  /** The checksum of page `id`, or UNKNOWN_SUM. */
+  /** The checksum of page `id`, or UNKNOWN_CHECKSUM. */
   get(id: number): number {
-    return id < this.#sums.length ? this.#sums[id]! : UNKNOWN_SUM;
+    return id < this.#checksums.length ? this.#checksums[id]! : UNKNOWN_CHECKSUM;
   }
 
   set(id: number, sum: number): void {
-    if (id >= this.#sums.length) this.#grow(id + 1);
-    this.#sums[id] = sum;
+    if (id >= this.#checksums.length) this.#grow(id + 1);
+    this.#checksums[id] = sum;
   }
 
   #grow(count: number): void {
-    const grown = new Uint32Array(Math.max(count, this.#sums.length * 2));
-    grown.set(this.#sums);
-    this.#sums = grown;
+    const grown = new Uint32Array(Math.max(count, this.#checksums.length * 2));
+    grown.set(this.#checksums);
+    this.#checksums = grown;
   }
 }

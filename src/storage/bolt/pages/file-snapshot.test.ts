@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FileImage } from "./file-snapshot.ts";
+import { FileSnapshot } from "./file-snapshot.ts";
 import { META_PAGES, NO_PAGE } from "./format.ts";
 
 const PAGE_BYTES = 4096;
@@ -23,7 +23,7 @@ test("an image is read in pieces, and a large page is not copied for each of the
   const single = new CountedBytes(PAGE_BYTES).fill(7);
   const endPage = META_PAGES + largePages + 1;
   let isClosed = false;
-  const image = new FileImage({
+  const image = new FileSnapshot({
     source: {
       pageBytes: PAGE_BYTES,
       prepare: () => true,
@@ -57,7 +57,7 @@ test("an image is read in pieces, and a large page is not copied for each of the
 
 test("free pages are not fetched", () => {
   const fetched: number[] = [];
-  const image = new FileImage({
+  const image = new FileSnapshot({
     source: {
       pageBytes: PAGE_BYTES,
       prepare: (id) => fetched.push(id) > 0,

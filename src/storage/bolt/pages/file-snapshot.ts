@@ -4,8 +4,7 @@ import type { PageScan } from "../cache/page-scan.ts";
 import { META_PAGES } from "./format.ts";
 import { type Meta, writeMeta } from "./meta.ts";
 
-/** Options of `FileImage`. */
-export interface FileImageOptions {
+export interface FileSnapshotOptions {
   /** Gives the pages of trees; the image closes it. */
   readonly source: Pick<PageScan, "pageBytes" | "prepare" | "once" | "close">;
   /** The meta page of the commit that the image shows. */
@@ -21,9 +20,9 @@ export interface FileImageOptions {
  * that differ in their transaction numbers only, then all pages. Pages that belong to no tree are
  * sent as zeros, so that deleted data does not get out.
  */
-export class FileImage {
+export class FileSnapshot {
   readonly totalBytes: number;
-  readonly #options: FileImageOptions;
+  readonly #options: FileSnapshotOptions;
   readonly #pageBytes: number;
   /** Page that is read next. */
   #next = 0;
@@ -32,7 +31,7 @@ export class FileImage {
   readonly #zeros: Uint8Array;
   #isClosed = false;
 
-  constructor(options: FileImageOptions) {
+  constructor(options: FileSnapshotOptions) {
     this.#options = options;
     this.#pageBytes = options.source.pageBytes;
     this.totalBytes = options.meta.endPage * this.#pageBytes;

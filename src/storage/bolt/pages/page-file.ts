@@ -6,8 +6,8 @@ import { LeafPlaces } from "../cache/leaf-places.ts";
 import { PageCache } from "../cache/page-cache.ts";
 import { FRAME_LOADS_MIN, PageFrames } from "../cache/page-frames.ts";
 import { PartReads } from "../cache/part-reads.ts";
-import { pageSum, wordsSum } from "../checksums/page-checksum.ts";
-import { type PageSums, UNKNOWN_SUM } from "../checksums/page-checksums.ts";
+import { pageChecksum, wordsChecksum } from "../checksums/page-checksum.ts";
+import { type PageChecksums, UNKNOWN_CHECKSUM } from "../checksums/page-checksums.ts";
 import { BoltError } from "./error.ts";
 import {
   elementAt,
@@ -60,7 +60,7 @@ type PageSet = Pick<ReadonlySet<number>, "has">;
 const NO_PAGES: PageSet = { has: () => false };
 
 /** The error for a page that is not as it was written. */
-const WRONG_SUM = "page does not match its checksum";
+const WRONG_CHECKSUM = "page does not match its checksum";
 
 /**
  * The pages of a database file, read through Disk, checked when they are read, and kept in memory
@@ -86,7 +86,7 @@ export class PageFile implements PageSource {
   readonly #parts: PartReads;
   readonly #framed = newSpan();
   readonly #ahead: ReadAhead;
-  #sums: PageSums | null = null;
+  #checksums: PageChecksums | null = null;
   #runWords: Int32Array | null = null;
   /** What was read only to have it in the processor's cache; kept, or it would not be read. */
   touched = 0;
@@ -166,12 +166,12 @@ export class PageFile implements PageSource {
   }
 
   glimpse(id: number, main: number, sub: number, out: ByteSpan): boolean {
-    if (this.#sums === null) return false;
+    if (this.#checksums === null) return false;
     if (this.#frames.find(id, this.#framed))
       return this.#parts.pick(this.#framed, id, main, sub, out);
     if (this.#cache.has(id)) return false;
     const found = this.#parts.read(id, main, sub, out);
-    if (found === "damaged") throw this.damaged(id, WRONG_SUM);
+    if (found === "damaged") throw this.damaged(id, WRONG_CHECKSUM);
     return found === "found";
   }
 
@@ -242,7 +242,7 @@ export class PageFile implements PageSource {
   }
 
   /**
-   * Notes that page `id` is about to be written as it is in `bytes`; `pageSum` must have been
+   * Notes that page `id` is about to be written as it is in `bytes`; `pageChecksum` must have been
    * called for them last. To be called for every page that is written, before it is read from the
    * disk.
    */
@@ -283,22 +283,22 @@ export class PageFile implements PageSource {
   }
 
   /**
-   * From now on every page that is read must have the checksum that `sums` has for it. For a page
+   * From now on every page that is read must have the checksum that `checksums` has for it. For a page
    * without one, the checksum of what was read is added.
    */
-  verifyWith(sums: PageSums): void {
-    this.#sums = sums;
+  verifyWith(checksums: PageChecksums): void {
+    this.#checksums = checksums;
   }
 
   /** What is wrong with page `id`, of which `bytes` were read; null when nothing is. */
   problem(id: number, bytes: Uint8Array): string | null {
-    const sums = this.#sums;
-    const sum = sums === null ? UNKNOWN_SUM : pageSum(bytes);
-    const known = sums === null ? UNKNOWN_SUM : sums.get(id);
-    if (known !== UNKNOWN_SUM && known !== sum) return WRONG_SUM;
+    const checksums = this.#checksums;
+    const sum = checksums === null ? UNKNOWN_CHECKSUM : pageChecksum(bytes);
+    const known = checksums === null ? UNKNOWN_CHECKSUM : checksums.get(id);
+    if (known !== UNKNOWN_CHECKSUM && known !== sum) return WRONG_CHECKSUM;
     const problem = pageProblem(bytes, 0, bytes.length, { id, endPage: this.endPage });
-    if (problem !== null || sums === null) return problem;
-    sums.set(id, sum);
+    if (problem !== null || checksums === null) return problem;
+    checksums.set(id, sum);
     this.note(id, bytes);
     return null;
   }
@@ -321,13 +321,14 @@ export class PageFile implements PageSource {
   /** Reads the pages [first, end) with one call, and keeps those that have their checksums. */
   #loadRun(first: number, end: number): void {
     const { pageBytes } = this;
-    if (end - first < 2 || end > this.endPage || this.#sums === null) return;
+    if (end - first < 2 || end > this.endPage || this.#checksums === null) return;
     const words = (this.#runWords ??= new Int32Array(RUN_BYTES_MAX / 4));
     const run = new Uint8Array(words.buffer, 0, (end - first) * pageBytes);
     this.#read(run, first);
     for (let id = first, at = 0; id < end; id++, at += pageBytes) {
       if (pageOverflow(run, at) !== 0) continue;
-      if (this.#sums.get(id) !== wordsSum(words, at >> 2, (at + pageBytes) >> 2)) continue;
+      if (this.#checksums.get(id) !== wordsChecksum(words, at >> 2, (at + pageBytes) >> 2))
+        continue;
       this.#frames.load(id, this.#framed);
       copyBytes(run, at, at + pageBytes, this.#framed.bytes, this.#framed.start);
     }
@@ -341,16 +342,16 @@ export class PageFile implements PageSource {
 
   #check(bytes: Uint8Array, id: number): void {
     // When the checksum is known and right, the page was checked before.
-    if (this.#sums !== null && this.#sums.get(id) === pageSum(bytes)) return;
+    if (this.#checksums !== null && this.#checksums.get(id) === pageChecksum(bytes)) return;
     const problem = this.problem(id, bytes);
     if (problem !== null) throw this.damaged(id, problem);
   }
 
   #checkFrame({ bytes, start, end }: ByteSpan, id: number): void {
-    const sums = this.#sums;
-    if (sums !== null) {
+    const checksums = this.#checksums;
+    if (checksums !== null) {
       const words = this.#frames.wordsOf(id);
-      if (sums.get(id) === wordsSum(words, start >> 2, end >> 2)) return;
+      if (checksums.get(id) === wordsChecksum(words, start >> 2, end >> 2)) return;
     }
     const problem = this.problem(id, copyOf(bytes, start, end));
     if (problem !== null) throw this.damaged(id, problem);

@@ -5,12 +5,12 @@ import type { Clock } from "../../../platform/clock.ts";
 import type { Disk, DiskError, DiskOp, FileId } from "../../../platform/disk.ts";
 import { ARENA_BYTES, PageArenas } from "../cache/page-arenas.ts";
 import { PageScan } from "../cache/page-scan.ts";
-import { pageSum } from "../checksums/page-checksum.ts";
-import type { PageSums } from "../checksums/page-checksums.ts";
-import type { SumFile } from "../checksums/checksum-file.ts";
+import { pageChecksum } from "../checksums/page-checksum.ts";
+import type { PageChecksums } from "../checksums/page-checksums.ts";
+import type { ChecksumFile } from "../checksums/checksum-file.ts";
 import { NO_PAGE, PAGE_HEADER_BYTES, writeU32, writeU64 } from "./format.ts";
 import { FileLength } from "./file-length.ts";
-import { FileImage } from "./file-snapshot.ts";
+import { FileSnapshot } from "./file-snapshot.ts";
 import { FreedPages, type FreedRun, FreePages } from "./free-pages.ts";
 import { writeMark, writeMeta } from "./meta.ts";
 import type { PageFile } from "./page-file.ts";
@@ -50,7 +50,6 @@ interface Commit {
   beganMs: number;
 }
 
-/** Options of `PageStore`. */
 export interface PageStoreOptions {
   readonly disk: Disk;
   readonly file: FileId;
@@ -60,9 +59,9 @@ export interface PageStoreOptions {
   /** Called when page `id` is allocated: it gets other contents. */
   readonly onNewPage: (id: number) => void;
   /** Gets the checksums of all pages that are written. */
-  readonly sums: PageSums;
+  readonly checksums: PageChecksums;
   /** Makes the checksums durable with each commit; null: they are only in memory. */
-  readonly sumFile: SumFile | null;
+  readonly checksumFile: ChecksumFile | null;
   /**
    * Lets long work pause between turns of the event loop; without it, each commit is prepared in
    * one go.
@@ -294,16 +293,16 @@ export class PageStore implements TreePages, PageSource {
   }
 
   /** The whole file at the last commit, whose newest tree is at `rootPage`. */
-  image(rootPage: number): FileImage {
+  image(rootPage: number): FileSnapshot {
     const unused = this.#free.copy();
     this.#freed.forEach(({ id, count }) => unused.add(id, count));
     const { endPage } = this.#file;
     const { pageBytes } = this;
     const pin = this.pin();
-    const { disk, file, sums } = this.#options;
+    const { disk, file, checksums } = this.#options;
     const unwritten = new Set(this.#unwritten.keys());
-    const scan = { pageBytes, sums, unwritten, openScan: () => disk.scan(file) };
-    return new FileImage({
+    const scan = { pageBytes, checksums, unwritten, openScan: () => disk.scan(file) };
+    return new FileSnapshot({
       source: new PageScan({ ...scan, once: (id) => this.once(id) }),
       meta: { pageBytes, rootPage, freeListPage: NO_PAGE, endPage, txid: this.#txid },
       isUsed: (id) => !unused.has(id),
@@ -386,7 +385,7 @@ export class PageStore implements TreePages, PageSource {
     this.#options.onCommit?.(commit.spillMs, this.#nowMs() - commit.beganMs);
     this.durableBatch = commit.batch;
     this.#length.committed(commit.txid, commit.endPage);
-    this.#options.sumFile?.committed(commit);
+    this.#options.checksumFile?.committed(commit);
     this.#inTurns(this.#finishing(commit));
   }
 
@@ -414,7 +413,7 @@ export class PageStore implements TreePages, PageSource {
    * commit.
    */
   *#opsOf(commit: Commit): Sliced<DiskOp[]> {
-    const { file, sums, sumFile } = this.#options;
+    const { file, checksums, checksumFile } = this.#options;
     const { pageBytes } = this;
     const ops: DiskOp[] = [];
     const before = this.#length.bytes;
@@ -436,7 +435,7 @@ export class PageStore implements TreePages, PageSource {
       do {
         const page = commit.pages.get(ids[i]!)!;
         staging.set(page, at);
-        sums.set(ids[i]!, pageSum(page));
+        checksums.set(ids[i]!, pageChecksum(page));
         this.#file.note(ids[i]!, page);
         at += page.length;
         i += 1;
@@ -453,7 +452,7 @@ export class PageStore implements TreePages, PageSource {
     const end = at + pageBytes;
     const meta = { pageBytes, rootPage, freeListPage: NO_PAGE, endPage, txid };
     writeMeta(staging.subarray(at, end), txid % 2, meta);
-    writeMark(staging.subarray(at, end), sumFile?.commit({ txid, endPage, ids }) ?? 0);
+    writeMark(staging.subarray(at, end), checksumFile?.commit({ txid, endPage, ids }) ?? 0);
     const offset = (txid % 2) * pageBytes;
     ops.push({ op: "write", file, bytes: staging, start: at, end, offset }, { op: "sync", file });
     return ops;

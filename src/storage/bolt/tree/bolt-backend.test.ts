@@ -185,7 +185,7 @@ test("freed pages are used again: the file does not grow with every commit", () 
     world.clock.runFor(20);
     sizes.push(backend.sizeBytes);
   }
-  // The size varies with the commits under way, so the largest sizes are compared.
+  // The size varies with the commits in flight, so the largest sizes are compared.
   const most = (from: number, to: number): number => Math.max(...sizes.slice(from, to));
   assert.ok(most(200, 400) <= most(0, 200), `${most(200, 400)} bytes, before ${most(0, 200)}`);
   assert.ok(backend.sizeInUseBytes < 300_000, `${backend.sizeInUseBytes} in use`);

@@ -26,12 +26,12 @@ import { BoltError } from "../pages/error.ts";
 import { NO_PAGE, pageOverflow } from "../pages/format.ts";
 import { MergedBucketCursor, MergedChangeCursor } from "./merged-cursors.ts";
 import type { BatchView } from "./merged-cursors.ts";
-import type { FileImage } from "../pages/file-snapshot.ts";
+import type { FileSnapshot } from "../pages/file-snapshot.ts";
 import { fillDatabase, newDatabase } from "../pages/new-database.ts";
 import { PageFile } from "../pages/page-file.ts";
 import { type CommitObserver, PageStore } from "../pages/page-store.ts";
-import { PageSums } from "../checksums/page-checksums.ts";
-import { SumFile, type SumFileOptions } from "../checksums/checksum-file.ts";
+import { PageChecksums } from "../checksums/page-checksums.ts";
+import { ChecksumFile, type ChecksumFileOptions } from "../checksums/checksum-file.ts";
 import { PlainOverlay } from "./plain-overlay.ts";
 import { RevisionBranches } from "./revision-branches.ts";
 import { KEY_BUCKET, readRevisionKey, REVISION_BYTES } from "../pages/revision-key.ts";
@@ -54,7 +54,6 @@ const DELETE_WORK = 8;
 /** Name for the tree that holds the buckets, beside the names of buckets, which are never empty. */
 const TOP_TREE = "";
 
-/** Options of `openBolt`. */
 export interface BoltOptions {
   readonly disk: Disk;
   /** The file, e.g. `<data>/member/snap/db`; made when it is not there. */
@@ -68,7 +67,7 @@ export interface BoltOptions {
    * Where the checksums of pages are kept between starts. Without that file they are only known for
    * pages that were read or written since the opening.
    */
-  readonly sums?: Omit<SumFileOptions, "disk">;
+  readonly checksums?: Omit<ChecksumFileOptions, "disk">;
   /** Gets all stored changes while the opening reads them. */
   readonly sink?: ChangeSink;
   /** The sink gets nothing if the database has this `fingerprint`. */
@@ -107,7 +106,7 @@ export interface BoltBackend extends Backend {
    * The bytes of the whole file at the last commit, to be called right after `commit` (asserted).
    * The image stays readable until it is closed.
    */
-  openImage(): FileImage;
+  openSnapshot(): FileSnapshot;
   /** Closes the file; what was not committed is lost. Call it only when `isIdle`. */
   close(): void;
 }
@@ -126,23 +125,26 @@ export function* openingBolt(options: BoltOptions): Sliced<BoltBackend> {
   const { disk, path, sink } = options;
   if (!disk.existsSync(path)) newDatabase(disk, path);
   const file = disk.openSync(path, { write: true });
-  let sumFile: SumFile | null = null;
+  let checksumFile: ChecksumFile | null = null;
   try {
     if (!disk.tryLockSync(file, "flock")) throw lockedError(path);
     if (disk.sizeSync(file) === 0) fillDatabase(disk, file);
     const pages = new PageFile(disk, file, path, options.frameBytesMax);
     makeDurable(disk, path, file, pages);
-    const sums = new PageSums();
-    pages.verifyWith(sums);
+    const checksums = new PageChecksums();
+    pages.verifyWith(checksums);
     const last = { ...pages.meta, mark: pages.mark };
-    sumFile =
-      options.sums === undefined ? null : new SumFile({ disk, ...options.sums }, last, sums);
-    const isKnown = typeof options.known === "string" && options.known === sumFile?.fingerprint;
+    checksumFile =
+      options.checksums === undefined
+        ? null
+        : new ChecksumFile({ disk, ...options.checksums }, last, checksums);
+    const isKnown =
+      typeof options.known === "string" && options.known === checksumFile?.fingerprint;
     const visitor = sink === undefined || isKnown ? null : new ChangeLeaves(sink);
     const report = yield* checkingDatabase(pages, visitor);
-    return new FileBackend(options, { file, pages, sums, sumFile, report });
+    return new FileBackend(options, { file, pages, checksums, checksumFile, report });
   } catch (error) {
-    sumFile?.close();
+    checksumFile?.close();
     disk.closeSync(file);
     throw error;
   }
@@ -176,8 +178,8 @@ function lockedError(file: string): BoltError {
 interface Opened {
   readonly file: FileId;
   readonly pages: PageFile;
-  readonly sums: PageSums;
-  readonly sumFile: SumFile | null;
+  readonly checksums: PageChecksums;
+  readonly checksumFile: ChecksumFile | null;
   readonly report: CheckReport;
 }
 
@@ -186,7 +188,7 @@ class FileBackend implements BoltBackend, BatchView {
   readonly #file: FileId;
   readonly #store: PageStore;
   readonly #branches = new RevisionBranches();
-  readonly #sumFile: SumFile | null;
+  readonly #checksumFile: ChecksumFile | null;
   readonly #clock: Clock | null;
   readonly #overlays = new Map<PlainBucket, PlainOverlay>();
   readonly appended = new ChangeOverlay();
@@ -207,10 +209,10 @@ class FileBackend implements BoltBackend, BatchView {
 
   constructor(options: BoltOptions, opened: Opened) {
     const { disk, onFailure, clock, onCommit } = options;
-    const { file, pages, sumFile } = opened;
+    const { file, pages, checksumFile } = opened;
     this.#disk = disk;
     this.#file = file;
-    this.#sumFile = sumFile;
+    this.#checksumFile = checksumFile;
     this.wasOurs = pages.mark !== 0;
     const { rootPage, freeListPage } = pages.meta;
     const { problems, problemPage, isTreePage } = opened.report;
@@ -267,11 +269,11 @@ class FileBackend implements BoltBackend, BatchView {
   }
 
   get fingerprint(): string | null {
-    return this.#sumFile?.fingerprint ?? null;
+    return this.#checksumFile?.fingerprint ?? null;
   }
 
   get isIdle(): boolean {
-    return this.#store.isIdle && (this.#sumFile?.isIdle ?? true);
+    return this.#store.isIdle && (this.#checksumFile?.isIdle ?? true);
   }
 
   get(bucket: PlainBucket, key: Uint8Array, out: ByteSpan): boolean {
@@ -360,7 +362,7 @@ class FileBackend implements BoltBackend, BatchView {
     return this.#store.release();
   }
 
-  openImage(): FileImage {
+  openSnapshot(): FileSnapshot {
     assert(!this.#isChanged && this.#pendingOps === 0, "bolt: an image of what is not committed");
     return this.#store.image(this.#topPage);
   }
@@ -379,8 +381,8 @@ class FileBackend implements BoltBackend, BatchView {
   }
 
   close(): void {
-    assert(this.isIdle, "bolt: closed while a commit is under way");
-    this.#sumFile?.close();
+    assert(this.isIdle, "bolt: closed while a commit is in flight");
+    this.#checksumFile?.close();
     this.#disk.closeSync(this.#file);
   }
 

@@ -73,7 +73,7 @@ test("an image has a large page whole, whatever is written between its pieces", 
       out.bytes.set(value, out.start);
     }
     backend.commit();
-    const image = backend.openImage();
+    const image = backend.openSnapshot();
     const pieces: Uint8Array[] = [];
     for (let left = image.totalBytes; left > 0;) {
       const piece = new Uint8Array(32 * 1024);

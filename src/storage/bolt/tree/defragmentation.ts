@@ -1,7 +1,7 @@
 import { CUT_BYTES_MAX } from "../pages/file-length.ts";
 import type { TreePages } from "../pages/page-builder.ts";
 import type { PageStore } from "../pages/page-store.ts";
-import { PageSurvey, type SurveyOptions } from "./page-prescan.ts";
+import { PagePrescan, type PrescanOptions } from "./page-prescan.ts";
 import { fillOf, type Rework } from "./tree-writer.ts";
 
 /** Pages that one commit moves: a MiB, which the disk can write between two syncs of the log. */
@@ -35,7 +35,7 @@ const SETTLE_COMMITS_MORE = 4;
 const PASSES = ["large", "loose", "large", "room", "fill", "single", "fill", "single"] as const;
 type Pass = (typeof PASSES)[number];
 /** The kind of pages that each pass writes anew. */
-const WANTED: Readonly<Record<Pass, SurveyOptions["wanted"]>> = {
+const WANTED: Readonly<Record<Pass, PrescanOptions["wanted"]>> = {
   large: "large",
   loose: "loose",
   room: "single",
@@ -84,7 +84,7 @@ export class Defragmentation {
   #endBefore = 0;
   #slicePages = 0;
   /** Free pages in front of the boundary that a slice needs. */
-  #roomPages = 0;
+  #capacityPages = 0;
   readonly #fillBytes: { readonly rising: number; readonly other: number };
   /** Pages of large values for which the last pass "large" found no room. */
   #misfitPages = 0;
@@ -140,29 +140,29 @@ export class Defragmentation {
     const trees = this.#trees;
     const name = trees.names[this.#tree];
     if (name === undefined) return this.#endPass();
-    const room = this.#store.freeBelow(this.#boundary, this.#roomPages);
-    if (room < this.#roomPages) return this.#awaitRoom();
+    const room = this.#store.freeBelow(this.#boundary, this.#capacityPages);
+    if (room < this.#capacityPages) return this.#awaitCapacity();
     this.#isStuck = false;
     const root = trees.rootPage(name);
     if (root === null) {
       this.#nextTree();
       return "working";
     }
-    const survey = new PageSurvey(this.#surveyOptions(name, isOver));
-    survey.run(root, this.#from);
-    this.#misfitPages += survey.misfitPages;
-    if (survey.opens.size > 0 || survey.moves.size > 0) {
-      trees.rework(name, survey, this.#pagesOf(survey));
-      this.#moved += survey.pages + survey.opens.size;
+    const prescan = new PagePrescan(this.#prescanOptions(name, isOver));
+    prescan.run(root, this.#from);
+    this.#misfitPages += prescan.misfitPages;
+    if (prescan.opens.size > 0 || prescan.moves.size > 0) {
+      trees.rework(name, prescan, this.#pagesOf(prescan));
+      this.#moved += prescan.pages + prescan.opens.size;
     }
-    if (survey.resume === null) this.#nextTree();
-    else this.#from = survey.resume;
+    if (prescan.resume === null) this.#nextTree();
+    else this.#from = prescan.resume;
     if (this.#moved < COMMIT_PAGES_MAX) return "working";
     this.#moved = 0;
     return "commit";
   }
 
-  #surveyOptions(name: string, isOver: () => boolean): SurveyOptions {
+  #prescanOptions(name: string, isOver: () => boolean): PrescanOptions {
     const { rising, other } = this.#fillBytes;
     return {
       store: this.#store,
@@ -179,7 +179,7 @@ export class Defragmentation {
   /**
    * The pages for the tree writer. It uses the leaves that the survey has read, and caches none.
    */
-  #pagesOf({ leaves }: PageSurvey): TreePages {
+  #pagesOf({ leaves }: PagePrescan): TreePages {
     const store = this.#store;
     return {
       pageBytes: store.pageBytes,
@@ -193,7 +193,7 @@ export class Defragmentation {
    * Moved pages free their old places when the commit is durable, so this asks for one. If that did
    * not help, a reader still needs them, and the pass ends.
    */
-  #awaitRoom(): DefragmentationState {
+  #awaitCapacity(): DefragmentationState {
     if (this.#isStuck) {
       this.#isStuck = false;
       return this.#endPass();
@@ -225,8 +225,8 @@ export class Defragmentation {
       this.#usedMax = used;
       this.#endBefore = store.endPage;
       this.#slicePages = partOf(used, SLICE_PAGES);
-      this.#roomPages = this.#slicePages + partOf(used, RESERVE_PAGES);
-      this.#boundary = used + Math.ceil(used / SPARE_PART) + this.#roomPages;
+      this.#capacityPages = this.#slicePages + partOf(used, RESERVE_PAGES);
+      this.#boundary = used + Math.ceil(used / SPARE_PART) + this.#capacityPages;
       if (this.#isWanted(PASSES[this.#pass]!)) return true;
     }
     return false;
@@ -238,7 +238,7 @@ export class Defragmentation {
     if (pass === "large") this.#misfitPages = 0;
     if ((pass === "room" || pass === "fill") && this.#misfitPages === 0) return false;
     // There must be room for a slice in front of the part that is to become free.
-    if (pass === "room") this.#boundary += this.#roomPages - this.#misfitPages;
+    if (pass === "room") this.#boundary += this.#capacityPages - this.#misfitPages;
     return this.#store.endPage > this.#boundary;
   }
 

@@ -27,8 +27,7 @@ const SAVED_PART = 8;
 /** Bytes of leaves that one slice reads, about: a single value may be as large as many others. */
 const SLICE_BYTES_MAX = 1024 * 1024;
 
-/** Options of `PageSurvey`. */
-export interface SurveyOptions {
+export interface PrescanOptions {
   readonly store: PageStore;
   /** Pages from this one on should move to the front. */
   readonly boundary: number;
@@ -55,7 +54,7 @@ export interface SurveyOptions {
  * Chooses the pages of one tree that the next slice of a defragmentation writes anew: from a key
  * on, as many as fit into the slice.
  */
-export class PageSurvey implements Rework {
+export class PagePrescan implements Rework {
   readonly opens = new Set<number>();
   readonly moves = new Set<number>();
   /** The leaves that it has read, so that the writer need not read them again. */
@@ -67,12 +66,12 @@ export class PageSurvey implements Rework {
   pages = 0;
   /** Pages of large leaves that were left out, as there are not enough free pages side by side. */
   misfitPages = 0;
-  readonly #options: SurveyOptions;
+  readonly #options: PrescanOptions;
   #visits = 0;
   #bytes = 0;
   #isFull = false;
 
-  constructor(options: SurveyOptions) {
+  constructor(options: PrescanOptions) {
     this.#options = options;
   }
 

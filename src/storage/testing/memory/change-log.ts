@@ -72,7 +72,7 @@ export class ChangeLog {
     setWord(bytes, start, main % TWO_32);
     setWord(bytes, start + 4, Math.floor(main / TWO_32));
     setWord(bytes, start + 8, sub);
-    this.#pageWithRoom(main).append(main, sub, change.isTombstone, location);
+    this.#pageWithSpace(main).append(main, sub, change.isTombstone, location);
     this.#lastMain = main;
     this.#lastSub = sub;
     out.bytes = bytes;
@@ -181,7 +181,7 @@ export class ChangeLog {
     return low;
   }
 
-  #pageWithRoom(main: number): ChangePage {
+  #pageWithSpace(main: number): ChangePage {
     const last = this.#pages.length - 1;
     if (last >= 0 && this.#pages[last].count < PAGE_ENTRIES) return this.#pages[last];
     const page = new ChangePage();

@@ -1,8 +1,12 @@
-import { continuationFreeFrames, continuationLeastBytes, headerBlockFreeBytes } from "../limits.ts";
+import {
+  CONTINUATION_FREE_FRAMES,
+  CONTINUATION_LEAST_BYTES,
+  HEADER_BLOCK_FREE_BYTES,
+} from "../limits.ts";
 import type { HeaderBudget } from "../types.ts";
 
 /** A buffer up to this size is kept for the next block in several frames. */
-const keptBytes = 16 * 1024;
+const KEPT_BYTES = 16 * 1024;
 
 /**
  * Collects a header block that comes in several frames (RFC 9113 §4.3). Limits its size, the number
@@ -36,7 +40,7 @@ export class HeaderAssembly {
   /** Adds a part of the block; false when a limit is exceeded. */
   add(from: Uint8Array, start: number, end: number): boolean {
     const total = this.length + end - start;
-    const framesMax = continuationFreeFrames + total / continuationLeastBytes;
+    const framesMax = CONTINUATION_FREE_FRAMES + total / CONTINUATION_LEAST_BYTES;
     if (++this.#frames > framesMax || total > this.#maxBytes) return false;
     if (total > this.bytes.length && !this.#grow(total)) return false;
     this.bytes.set(from.subarray(start, end), this.length);
@@ -50,12 +54,12 @@ export class HeaderAssembly {
     this.length = 0;
     this.#budget.takenBytes -= this.#chargedBytes;
     this.#chargedBytes = 0;
-    if (this.bytes.length > keptBytes) this.bytes = new Uint8Array(0);
+    if (this.bytes.length > KEPT_BYTES) this.bytes = new Uint8Array(0);
   }
 
   #grow(total: number): boolean {
     const size = Math.max(1024, 2 * total);
-    const charge = Math.max(0, size - headerBlockFreeBytes);
+    const charge = Math.max(0, size - HEADER_BLOCK_FREE_BYTES);
     const more = charge - this.#chargedBytes;
     if (more > 0) {
       if (this.#budget.takenBytes + more > this.#budget.maxBytes) return false;

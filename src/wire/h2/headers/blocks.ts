@@ -1,7 +1,7 @@
 import type { H2Core } from "../core.ts";
-import { HeaderCheck, interim, malformed } from "./check.ts";
+import { HeaderCheck, INTERIM, MALFORMED } from "./check.ts";
 import { HpackDecoder } from "../hpack/decoder.ts";
-import { sendQueueRefuseBytes } from "../limits.ts";
+import { SEND_QUEUE_REFUSE_BYTES } from "../limits.ts";
 import type { H2Stream } from "../stream.ts";
 import { ClosedHow } from "../stream-table.ts";
 import { ErrorCode } from "../types.ts";
@@ -116,11 +116,11 @@ export class HeaderBlocks {
     if (frame.selfDependent) return ErrorCode.protocolError;
     // grpc-go answers this to a list above its limit.
     if (this.decoder.list.truncated) return ErrorCode.frameSizeError;
-    if (contentLength === malformed) return ErrorCode.protocolError;
+    if (contentLength === MALFORMED) return ErrorCode.protocolError;
     if (frame.endStream && contentLength > 0) return ErrorCode.protocolError;
     const full =
       core.streams.live >= core.config.maxConcurrentStreams ||
-      core.sender.queueCostBytes > sendQueueRefuseBytes;
+      core.sender.queueCostBytes > SEND_QUEUE_REFUSE_BYTES;
     return full ? ErrorCode.refusedStream : ErrorCode.noError;
   }
 
@@ -128,8 +128,8 @@ export class HeaderBlocks {
     const core = this.#core;
     const { id } = stream;
     const contentLength = this.#check.response(this.decoder.list);
-    const early = contentLength === interim;
-    if (contentLength === malformed || (early && endStream)) {
+    const early = contentLength === INTERIM;
+    if (contentLength === MALFORMED || (early && endStream)) {
       return core.streamError(stream, ErrorCode.protocolError);
     }
     if (!early) {

@@ -34,7 +34,7 @@ export const HeaderKind = {
 } as const;
 
 /** Bytes that a field counts in addition to its characters (RFC 7541 §4.1, RFC 9113 §6.5.2). */
-export const entryOverheadBytes = 32;
+export const ENTRY_OVERHEAD_BYTES = 32;
 
 /** A decoded field. As all fields are of this one class, reading their properties is fast. */
 export class DecodedField implements HeaderField {
@@ -49,7 +49,7 @@ export class DecodedField implements HeaderField {
     this.name = name;
     this.value = value;
     this.kind = kind;
-    this.sizeBytes = name.length + value.length + entryOverheadBytes;
+    this.sizeBytes = name.length + value.length + ENTRY_OVERHEAD_BYTES;
   }
 }
 
@@ -59,7 +59,7 @@ for (const c of "!#$%&'*+-.^_`|~0123456789abcdefghijklmnopqrstuvwxyz") {
   NAME_CHARACTERS[c.charCodeAt(0)] = 1;
 }
 
-const specialNames: ReadonlyMap<string, number> = new Map([
+const SPECIAL_NAMES: ReadonlyMap<string, number> = new Map([
   ["connection", HeaderKind.connectionSpecific],
   ["keep-alive", HeaderKind.connectionSpecific],
   ["proxy-connection", HeaderKind.connectionSpecific],
@@ -110,7 +110,7 @@ function classifyPseudoValue(kind: number, value: string): number {
 
 /** The kind of a field: a set of `HeaderKind` bits. */
 export function classifyField(name: string, value: string): number {
-  let kind = specialNames.get(name) ?? 0;
+  let kind = SPECIAL_NAMES.get(name) ?? 0;
   if (kind === 0) {
     if (name.charCodeAt(0) === 0x3a) kind = HeaderKind.pseudo | HeaderKind.unknownPseudo;
     else if (name === "te" && value !== "trailers") kind = HeaderKind.connectionSpecific;

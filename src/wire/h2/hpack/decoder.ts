@@ -3,21 +3,21 @@ import { DynamicTable } from "./dynamic-table.ts";
 import { DecodedList } from "./header-list.ts";
 import { huffmanDecode, huffmanDecodedMax } from "./huffman.ts";
 import { latin1Text } from "./latin1.ts";
-import { staticCount, staticFields } from "./static-table.ts";
+import { STATIC_COUNT, STATIC_FIELDS } from "./static-table.ts";
 
 /** The table size that every connection starts with (RFC 9113 §6.5.2). */
-const initialTableBytes = 4096;
+const INITIAL_TABLE_BYTES = 4096;
 /** Size of the buffer that is kept for decoding Huffman strings; longer strings get their own. */
-const scratchBytes = 1024;
+const SCRATCH_BYTES = 1024;
 /**
  * How many more bytes of a block are decoded once its list is too large. Their fields are dropped,
  * but the dynamic table needs them. (Go's server decodes the rest of the frame.)
  */
-const surplusBytesMax = 16 * 1024;
+const SURPLUS_BYTES_MAX = 16 * 1024;
 /**
  * Largest integer (length or index) that is accepted, in bits: more is beyond any limit of ours.
  */
-const integerBitsMax = 28;
+const INTEGER_BITS_MAX = 28;
 
 /**
  * Decodes the header blocks of one direction of a connection (RFC 7541). After a failure it must
@@ -33,10 +33,10 @@ export class HpackDecoder {
    * The static fields, made when first needed. Each connection has its own, as their `tag` belongs
    * to the connection.
    */
-  readonly #statics: (DecodedField | undefined)[] = new Array(staticCount + 1).fill(undefined);
-  readonly #scratch = new Uint8Array(scratchBytes);
+  readonly #statics: (DecodedField | undefined)[] = new Array(STATIC_COUNT + 1).fill(undefined);
+  readonly #scratch = new Uint8Array(SCRATCH_BYTES);
   /** Largest size that the peer may give its table. */
-  #allowedBytes = initialTableBytes;
+  #allowedBytes = INITIAL_TABLE_BYTES;
   /**
    * True when the peer has acknowledged a smaller table, but has not announced it in a block yet
    * (§4.2).
@@ -49,7 +49,7 @@ export class HpackDecoder {
   /** @param maxListBytes fields beyond this sum are dropped and `list.truncated` is set. */
   constructor(maxListBytes: number) {
     this.list = new DecodedList(maxListBytes);
-    this.#table = new DynamicTable(initialTableBytes);
+    this.#table = new DynamicTable(INITIAL_TABLE_BYTES);
   }
 
   /**
@@ -96,7 +96,7 @@ export class HpackDecoder {
       }
       if (field === undefined) return false;
       list.add(field);
-      if (list.truncated && end - this.#at > surplusBytesMax) {
+      if (list.truncated && end - this.#at > SURPLUS_BYTES_MAX) {
         this.isFlood = true;
         return false;
       }
@@ -118,8 +118,8 @@ export class HpackDecoder {
   }
 
   #field(index: number): DecodedField | undefined {
-    if (index > staticCount) {
-      const age = index - staticCount - 1;
+    if (index > STATIC_COUNT) {
+      const age = index - STATIC_COUNT - 1;
       return age < this.#table.count ? this.#table.at(age) : undefined;
     }
     return index === 0 ? undefined : this.#static(index);
@@ -128,7 +128,7 @@ export class HpackDecoder {
   #static(index: number): DecodedField {
     let field = this.#statics[index];
     if (field === undefined) {
-      const [name, value] = staticFields[index];
+      const [name, value] = STATIC_FIELDS[index];
       field = new DecodedField(name, value, classifyField(name, value));
       this.#statics[index] = field;
     }
@@ -163,7 +163,7 @@ export class HpackDecoder {
     this.#at += length;
     if (!huffman) return latin1Text(block, start, this.#at);
     const room = huffmanDecodedMax(length);
-    const into = room <= scratchBytes ? this.#scratch : new Uint8Array(room);
+    const into = room <= SCRATCH_BYTES ? this.#scratch : new Uint8Array(room);
     const decoded = huffmanDecode(block, start, this.#at, into);
     return decoded < 0 ? undefined : latin1Text(into, 0, decoded);
   }
@@ -173,7 +173,7 @@ export class HpackDecoder {
     const full = (1 << prefixBits) - 1;
     let value = block[this.#at++] & full;
     if (value < full) return value;
-    for (let shift = 0; shift < integerBitsMax; shift += 7) {
+    for (let shift = 0; shift < INTEGER_BITS_MAX; shift += 7) {
       if (this.#at >= this.#end) return -1;
       const next = block[this.#at++];
       value += (next & 0x7f) << shift;

@@ -4,7 +4,7 @@ import { DecodedField } from "../headers/kind.ts";
  * Evicted entries up to this size stay in the ring until their place is needed. Every request has
  * one such entry (`grpc-timeout`), and clearing its place would cost more than it frees.
  */
-const keptSizeBytes = 128;
+const KEPT_SIZE_BYTES = 128;
 
 /**
  * The dynamic table of a decoder: a ring of decoded fields, newest first (RFC 7541 §2.3.2).
@@ -61,7 +61,7 @@ export class DynamicTable {
       const place = (this.#head - this.count) & this.#mask;
       const size = this.#sizes[place];
       this.sizeBytes -= size;
-      if (size > keptSizeBytes) this.#ring[place] = this.#vacant;
+      if (size > KEPT_SIZE_BYTES) this.#ring[place] = this.#vacant;
       this.count--;
     }
   }

@@ -1,6 +1,6 @@
-import { entryOverheadBytes } from "../headers/kind.ts";
+import { ENTRY_OVERHEAD_BYTES } from "../headers/kind.ts";
 import { huffmanEncode, huffmanLength } from "./huffman.ts";
-import { staticCount, staticNames } from "./static-table.ts";
+import { STATIC_COUNT, STATIC_NAMES } from "./static-table.ts";
 
 /**
  * How tables treat a field (RFC 7541 §6.2): `index` adds it to the dynamic table, for values that
@@ -12,10 +12,10 @@ export type Indexing = "index" | "literal" | "never";
 export type FieldInput = readonly [name: string, value: string, indexing?: Indexing];
 
 /** Names whose values are secrets: `never` is their default (RFC 7541 §7.1.3). */
-const secretNames: ReadonlySet<string> = new Set(["authorization", "cookie", "token"]);
+const SECRET_NAMES: ReadonlySet<string> = new Set(["authorization", "cookie", "token"]);
 
 function fieldSize(name: string, value: string): number {
-  return name.length + value.length + entryOverheadBytes;
+  return name.length + value.length + ENTRY_OVERHEAD_BYTES;
 }
 
 /** The bytes of one encoded block; grows by doubling. */
@@ -75,7 +75,7 @@ class BlockBuffer {
 export function encodeConstantBlock(fields: readonly FieldInput[]): Uint8Array {
   const block = new BlockBuffer();
   for (const field of fields) {
-    const known = staticNames.get(field[0]);
+    const known = STATIC_NAMES.get(field[0]);
     const index = known?.values.get(field[1]);
     if (index !== undefined) block.integer(0x80, 7, index);
     else block.literal(indexingOf(field) === "never" ? 0x10 : 0, 4, known?.index ?? 0, field);
@@ -84,7 +84,7 @@ export function encodeConstantBlock(fields: readonly FieldInput[]): Uint8Array {
 }
 
 function indexingOf(field: FieldInput): Indexing {
-  return field[2] ?? (secretNames.has(field[0]) ? "never" : "index");
+  return field[2] ?? (SECRET_NAMES.has(field[0]) ? "never" : "index");
 }
 
 /**
@@ -201,7 +201,7 @@ export class HpackEncoder {
 
   #field(field: FieldInput): void {
     const [name, value] = field;
-    const known = staticNames.get(name);
+    const known = STATIC_NAMES.get(name);
     const staticIndex = known?.values.get(value);
     if (staticIndex !== undefined) {
       this.#block.integer(0x80, 7, staticIndex);
@@ -224,7 +224,7 @@ export class HpackEncoder {
   }
 
   #indexOf(number: number): number {
-    return staticCount + 1 + this.#inserted - number;
+    return STATIC_COUNT + 1 + this.#inserted - number;
   }
 
   #insert(field: FieldInput): void {

@@ -2,9 +2,9 @@ import type { HeaderField, HeaderList } from "../types.ts";
 import type { DecodedField } from "../headers/kind.ts";
 
 /** An array longer than this is dropped after its block. */
-const keptFieldsMax = 128;
+const KEPT_FIELDS_MAX = 128;
 /** … nor are fields of more bytes, as a connection may then be idle for ever. */
-const keptFieldsMaxBytes = 8192;
+const KEPT_FIELDS_MAX_BYTES = 8192;
 
 /** The fields that a decoder has found in a block; used again for the next block. */
 export class DecodedList implements HeaderList {
@@ -21,7 +21,7 @@ export class DecodedList implements HeaderList {
   }
 
   clear(): void {
-    if (this.fields.length > keptFieldsMax) this.fields = [];
+    if (this.fields.length > KEPT_FIELDS_MAX) this.fields = [];
     this.count = 0;
     this.sizeBytes = 0;
     this.truncated = false;
@@ -29,7 +29,7 @@ export class DecodedList implements HeaderList {
 
   /** Who was given the list is done with it. */
   release(): void {
-    if (this.sizeBytes > keptFieldsMaxBytes) this.fields = [];
+    if (this.sizeBytes > KEPT_FIELDS_MAX_BYTES) this.fields = [];
   }
 
   add(field: DecodedField): void {

@@ -5,7 +5,7 @@
 
 /** Code length in bits of each octet, and of EOS (256). */
 // prettier-ignore
-const codeBits: readonly number[] = [
+const CODE_BITS: readonly number[] = [
   13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28,
   28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 28,
   6, 10, 10, 12, 13, 6, 8, 11, 10, 10, 8, 11, 8, 6, 6, 6,
@@ -25,40 +25,40 @@ const codeBits: readonly number[] = [
   30,
 ];
 
-const symbolCount = 257;
-const eos = 256;
-const longestBits = 30;
+const SYMBOL_COUNT = 257;
+const EOS = 256;
+const LONGEST_BITS = 30;
 /**
  * Codes up to this length are found by one table lookup; they cover all that usual headers have.
  */
-const shortBits = 8;
+const SHORT_BITS = 8;
 
 /** The code of each symbol. */
-const CODES = new Uint32Array(symbolCount);
+const CODES = new Uint32Array(SYMBOL_COUNT);
 /**
  * For each length: the first code, the number of codes, and where their symbols begin in
  * `SYMBOLS_IN_ORDER`.
  */
-const FIRST_CODE = new Uint32Array(longestBits + 1);
-const CODES_OF_LENGTH = new Uint32Array(longestBits + 1);
-const FIRST_PLACE = new Uint32Array(longestBits + 1);
-const SYMBOLS_IN_ORDER = new Uint16Array(symbolCount);
+const FIRST_CODE = new Uint32Array(LONGEST_BITS + 1);
+const CODES_OF_LENGTH = new Uint32Array(LONGEST_BITS + 1);
+const FIRST_PLACE = new Uint32Array(LONGEST_BITS + 1);
+const SYMBOLS_IN_ORDER = new Uint16Array(SYMBOL_COUNT);
 /** By the next 8 bits: symbol << 4 | length; 0 when the code is longer. */
-const SHORT_CODES = new Uint16Array(1 << shortBits);
+const SHORT_CODES = new Uint16Array(1 << SHORT_BITS);
 
 function buildTables(): void {
   let code = 0;
   let place = 0;
-  for (let bits = 1; bits <= longestBits; bits++) {
+  for (let bits = 1; bits <= LONGEST_BITS; bits++) {
     code *= 2;
     FIRST_CODE[bits] = code;
     FIRST_PLACE[bits] = place;
-    for (let symbol = 0; symbol < symbolCount; symbol++) {
-      if (codeBits[symbol] !== bits) continue;
+    for (let symbol = 0; symbol < SYMBOL_COUNT; symbol++) {
+      if (CODE_BITS[symbol] !== bits) continue;
       CODES[symbol] = code;
       SYMBOLS_IN_ORDER[place++] = symbol;
-      if (bits <= shortBits) {
-        const spare = shortBits - bits;
+      if (bits <= SHORT_BITS) {
+        const spare = SHORT_BITS - bits;
         const from = code << spare;
         SHORT_CODES.fill((symbol << 4) | bits, from, from + (1 << spare));
       }
@@ -95,16 +95,16 @@ export function huffmanDecode(
       window = (window << 8) | from[next++];
       bits += 8;
     }
-    if (bits < shortBits) break;
-    const entry = SHORT_CODES[(window >>> (bits - shortBits)) & 0xff];
+    if (bits < SHORT_BITS) break;
+    const entry = SHORT_CODES[(window >>> (bits - SHORT_BITS)) & 0xff];
     if (entry !== 0) {
       bits -= entry & 15;
       into[at++] = entry >>> 4;
       continue;
     }
-    let code = (window >>> (bits - shortBits)) & 0xff;
-    let length = shortBits;
-    bits -= shortBits;
+    let code = (window >>> (bits - SHORT_BITS)) & 0xff;
+    let length = SHORT_BITS;
+    bits -= SHORT_BITS;
     for (;;) {
       if (bits === 0) {
         if (next === end) return -1;
@@ -112,16 +112,16 @@ export function huffmanDecode(
         bits = 8;
       }
       code = (code << 1) | ((window >>> --bits) & 1);
-      if (++length > longestBits) return -1;
+      if (++length > LONGEST_BITS) return -1;
       if (code - FIRST_CODE[length] < CODES_OF_LENGTH[length]) break;
     }
     const symbol = SYMBOLS_IN_ORDER[FIRST_PLACE[length] + code - FIRST_CODE[length]];
-    if (symbol === eos) return -1;
+    if (symbol === EOS) return -1;
     into[at++] = symbol;
   }
   // Fewer than 8 bits are left: complete short codes, then ones as padding.
   while (bits > 0) {
-    const spare = shortBits - bits;
+    const spare = SHORT_BITS - bits;
     const entry = SHORT_CODES[((window << spare) | ((1 << spare) - 1)) & 0xff];
     if (entry === 0 || (entry & 15) > bits) break;
     bits -= entry & 15;
@@ -134,7 +134,7 @@ export function huffmanDecode(
 /** Length in octets of the Huffman code of a latin1 string. */
 export function huffmanLength(text: string): number {
   let bits = 0;
-  for (let i = 0; i < text.length; i++) bits += codeBits[text.charCodeAt(i) & 0xff];
+  for (let i = 0; i < text.length; i++) bits += CODE_BITS[text.charCodeAt(i) & 0xff];
   return (bits + 7) >>> 3;
 }
 
@@ -144,7 +144,7 @@ export function huffmanEncode(text: string, into: Uint8Array, at: number): numbe
   let bits = 0;
   for (let i = 0; i < text.length; i++) {
     const symbol = text.charCodeAt(i) & 0xff;
-    let length = codeBits[symbol];
+    let length = CODE_BITS[symbol];
     let code = CODES[symbol];
     if (length > 16) {
       // At most 7 bits are left in the window. In two halves a long code keeps it below 32 bits.

@@ -1,8 +1,8 @@
-const text = String.fromCharCode;
+const TEXT = String.fromCharCode;
 
 /** The type of `Buffer.prototype.latin1Slice`, which works for any byte array. */
 type Slice = (this: Uint8Array, start: number, end: number) => string;
-const latin1Slice = (Buffer.prototype as unknown as { latin1Slice: Slice }).latin1Slice;
+const LATIN1_SLICE = (Buffer.prototype as unknown as { latin1Slice: Slice }).latin1Slice;
 
 /**
  * `bytes[start, end)` as a text with one character for each byte. Short ones are made without
@@ -16,22 +16,22 @@ export function latin1Text(bytes: Uint8Array, start: number, end: number): strin
     case 0:
       return "";
     case 1:
-      return text(b[i]);
+      return TEXT(b[i]);
     case 2:
-      return text(b[i], b[i + 1]);
+      return TEXT(b[i], b[i + 1]);
     case 3:
-      return text(b[i], b[i + 1], b[i + 2]);
+      return TEXT(b[i], b[i + 1], b[i + 2]);
     case 4:
-      return text(b[i], b[i + 1], b[i + 2], b[i + 3]);
+      return TEXT(b[i], b[i + 1], b[i + 2], b[i + 3]);
     case 5:
-      return text(b[i], b[i + 1], b[i + 2], b[i + 3], b[i + 4]);
+      return TEXT(b[i], b[i + 1], b[i + 2], b[i + 3], b[i + 4]);
     case 6:
-      return text(b[i], b[i + 1], b[i + 2], b[i + 3], b[i + 4], b[i + 5]);
+      return TEXT(b[i], b[i + 1], b[i + 2], b[i + 3], b[i + 4], b[i + 5]);
     case 7:
-      return text(b[i], b[i + 1], b[i + 2], b[i + 3], b[i + 4], b[i + 5], b[i + 6]);
+      return TEXT(b[i], b[i + 1], b[i + 2], b[i + 3], b[i + 4], b[i + 5], b[i + 6]);
     case 8:
-      return text(b[i], b[i + 1], b[i + 2], b[i + 3], b[i + 4], b[i + 5], b[i + 6], b[i + 7]);
+      return TEXT(b[i], b[i + 1], b[i + 2], b[i + 3], b[i + 4], b[i + 5], b[i + 6], b[i + 7]);
     default:
-      return latin1Slice.call(bytes, start, end);
+      return LATIN1_SLICE.call(bytes, start, end);
   }
 }

@@ -1,5 +1,5 @@
 /** The static table of RFC 7541, appendix A. Indexes begin at 1; entry 0 is not used. */
-export const staticFields: readonly (readonly [name: string, value: string])[] = [
+export const STATIC_FIELDS: readonly (readonly [name: string, value: string])[] = [
   ["", ""],
   [":authority", ""],
   [":method", "GET"],
@@ -65,7 +65,7 @@ export const staticFields: readonly (readonly [name: string, value: string])[] =
 ];
 
 /** Number of entries; the first dynamic entry has the index after it. */
-export const staticCount = staticFields.length - 1;
+export const STATIC_COUNT = STATIC_FIELDS.length - 1;
 
 /** What the static table has for a name: its first index, and the index of each of its values. */
 export interface StaticName {
@@ -75,8 +75,8 @@ export interface StaticName {
 
 function buildNames(): ReadonlyMap<string, StaticName> {
   const names = new Map<string, { index: number; values: Map<string, number> }>();
-  for (let index = 1; index <= staticCount; index++) {
-    const [name, value] = staticFields[index];
+  for (let index = 1; index <= STATIC_COUNT; index++) {
+    const [name, value] = STATIC_FIELDS[index];
     let entry = names.get(name);
     if (entry === undefined) names.set(name, (entry = { index, values: new Map() }));
     if (value !== "") entry.values.set(value, index);
@@ -85,4 +85,4 @@ function buildNames(): ReadonlyMap<string, StaticName> {
 }
 
 /** Static entries by name, for encoders. */
-export const staticNames: ReadonlyMap<string, StaticName> = buildNames();
+export const STATIC_NAMES: ReadonlyMap<string, StaticName> = buildNames();

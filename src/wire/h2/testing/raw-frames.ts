@@ -1,4 +1,4 @@
-import { clientPreface, Flag, FrameType, readUint31, readUint32, writeUint32 } from "../frames.ts";
+import { CLIENT_PREFACE, Flag, FrameType, readUint31, readUint32, writeUint32 } from "../frames.ts";
 import { encodeConstantBlock, type FieldInput } from "../hpack/encoder.ts";
 
 /** A frame as tests write and read it. */
@@ -55,7 +55,7 @@ export function parseFrames(bytes: Uint8Array): RawFrame[] {
   return frames;
 }
 
-export const preface: Uint8Array = new Uint8Array(Buffer.from(clientPreface, "latin1"));
+export const PREFACE: Uint8Array = new Uint8Array(Buffer.from(CLIENT_PREFACE, "latin1"));
 
 /** SETTINGS with the given values. */
 export function settings(...pairs: readonly (readonly [number, number])[]): Uint8Array {

@@ -84,11 +84,11 @@ export class Watching {
       stream.say(bytes, revisions.compacted);
       return before ?? this.settle(revisions);
     }
-    // This request arrives while events are still being sent; those in `#askProgress` come after
+    // This request arrives while events are still being sent; those in `#requestProgress` come after
     // them.
     stream.say(bytes, revisions.compacted);
     const before = await this.settleSurely(revisions);
-    return before ?? this.#askProgress(stream, revisions);
+    return before ?? this.#requestProgress(stream, revisions);
   }
 
   /** Waits until all watchers have received all events. Returns null, or the difference. */
@@ -120,7 +120,7 @@ export class Watching {
     return unlike;
   }
 
-  async #askProgress(stream: StreamPair, revisions: Revisions): Promise<Unlike | null> {
+  async #requestProgress(stream: StreamPair, revisions: Revisions): Promise<Unlike | null> {
     const isDue = stream.isProgressDue(revisions.now);
     // Not compared for equality with `now`: the answer to Campaign may have a lower revision than
     // the value it has written.

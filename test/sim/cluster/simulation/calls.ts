@@ -57,7 +57,7 @@ export class Calls {
     const machine = this.#anyone();
     const member = machine?.member ?? null;
     let isOver = false;
-    let token = 0;
+    let callId = 0;
     const end = (outcome: Outcome | null): void => {
       if (isOver) return;
       isOver = true;
@@ -68,7 +68,7 @@ export class Calls {
     // A member that stands still finds the request in its socket later, even if the client has
     // gone.
     member?.process.complete(() => {
-      token = member.call(method, request, end);
+      callId = member.call(method, request, end);
     });
     const giveUpMs = clock.monotonicMs() + PATIENCE_MS;
     const look = (): void => {
@@ -79,7 +79,7 @@ export class Calls {
         return;
       }
       end(null);
-      if (isLate) member?.process.complete(() => member.cancel(token));
+      if (isLate) member?.process.complete(() => member.cancel(callId));
     };
     clock.startTimer(LOOK_MS, look);
   }
@@ -96,12 +96,12 @@ export class Calls {
     const { clock } = this.#world;
     const machine = this.#anyone(to);
     const member = machine?.member ?? null;
-    let token = 0;
+    let callId = 0;
     let isOver = false;
     const end = (): void => {
       if (isOver) return;
       isOver = true;
-      member?.process.complete(() => member.cancel(token));
+      member?.process.complete(() => member.cancel(callId));
       onEnd();
     };
     const take = (message: Uint8Array): void => {
@@ -109,7 +109,7 @@ export class Calls {
     };
     const send = (message: Uint8Array): void => {
       member?.process.complete(() => {
-        if (!isOver) member.send(token, message);
+        if (!isOver) member.send(callId, message);
       });
     };
     const untilMs = clock.monotonicMs() + patienceMs;
@@ -121,7 +121,7 @@ export class Calls {
     // In a later step, so that the caller has the returned object before the first message arrives.
     clock.startTimer(0, () => {
       member?.process.complete(() => {
-        if (!isOver) token = member.open(method, take, end);
+        if (!isOver) callId = member.open(method, take, end);
       });
       send(request);
       look();

@@ -103,7 +103,7 @@ export class Clients {
     for (let at = 0; at < count; at += 1) this.#live();
   }
 
-  /** Stops making requests. Answers that are under way still count. */
+  /** Stops making requests. Answers that are in flight still count. */
   stop(): void {
     this.#isOver = true;
   }

@@ -16,7 +16,7 @@ import {
   stall,
   tatters,
 } from "../../../../src/sim/workload/nemeses.ts";
-import { shortReigns } from "../../../../src/sim/workload/short-terms.ts";
+import { shortTerms } from "../../../../src/sim/workload/short-terms.ts";
 import { type Draw, mix } from "../../../../src/sim/workload/timeline.ts";
 import type { SimMember } from "../../sim-member.ts";
 import { DISK_MS, type Field, type Host } from "./field.ts";
@@ -150,7 +150,7 @@ function victimOn(field: Field, prng: Prng): Host {
 }
 
 /** The kinds of faults in a siege. */
-export const SIEGE_FAULTS: readonly string[] = [
+export const CLUSTER_FAULTS: readonly string[] = [
   ...["kill", "power", "relapse", "changed places", "blackout", "stall", "long stall", "skew"],
   ...["isolation", "partition", "one-way cut", "bridge", "tatters", "slow link", "reset"],
   ...["disk error", "slow disk", "hanging disk", "short reigns"],
@@ -160,7 +160,7 @@ export const SIEGE_FAULTS: readonly string[] = [
  * Draws a fault. Crashed, stalled and isolated machines are more frequent than other faults.
  * `isSkewed`: clocks may run at other speeds; as few runs allow that, such faults come often there.
  */
-export function siegeFaults(field: Field, isSkewed: boolean): Draw<Fault<SimMember>> {
+export function clusterFaults(field: Field, isSkewed: boolean): Draw<Fault<SimMember>> {
   const often = [crash<SimMember>("kill"), crash<SimMember>("power"), stall<SimMember>()];
   often.push(longStall(field), relapse(field), changePlaces(field), isolate(), diskError(field));
   const rarely = [
@@ -170,7 +170,7 @@ export function siegeFaults(field: Field, isSkewed: boolean): Draw<Fault<SimMemb
     reset(field),
   ];
   rarely.push(partition(), oneWay(), bridge(), tatters(), slowLink());
-  const hurried = isSkewed ? [skew<SimMember>(), shortReigns<SimMember>()] : [];
+  const hurried = isSkewed ? [skew<SimMember>(), shortTerms<SimMember>()] : [];
   return mix(
     ...hurried.map((draw) => [6, draw] as const),
     ...often.map((draw) => [2, draw] as const),

@@ -41,7 +41,7 @@ export class Operator {
     this.#tally = tally;
   }
 
-  /** True when no task is under way. */
+  /** True when no task is in flight. */
   get isIdle(): boolean {
     return this.#task === null;
   }

@@ -28,10 +28,10 @@ export function callUp(member: SimMember): Answers {
       ? String(decodeHashKVResponse(outcome.message, 0, outcome.message.length).hash)
       : outcome.text;
   });
-  const token = member.open("Lease/LeaseKeepAlive", (bytes) => {
+  const callId = member.open("Lease/LeaseKeepAlive", (bytes) => {
     answers.ttl = decodeLeaseKeepAliveResponse(bytes, 0, bytes.length).ttl;
-    member.cancel(token);
+    member.cancel(callId);
   });
-  member.send(token, encodeLeaseKeepAliveRequestToBytes({ id: NO_LEASE }));
+  member.send(callId, encodeLeaseKeepAliveRequestToBytes({ id: NO_LEASE }));
   return answers;
 }

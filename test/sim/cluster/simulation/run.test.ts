@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SIEGE_FAULTS } from "./faults.ts";
+import { CLUSTER_FAULTS } from "./faults.ts";
 import { runPlan, TROUBLE_MS } from "./run.ts";
 
 const SEED = Number(process.env["SEED"] ?? 1);
@@ -11,12 +11,12 @@ test(`a cluster of whole members survives a seed, twice in the same way (SEED=${
   assert.equal(outcome.wrong, null, outcome.message);
   assert.equal(runPlan(plan).hash, outcome.hash);
   const counts = new Map(outcome.counts);
-  assert.ok(SIEGE_FAULTS.some((kind) => counts.has(kind)));
+  assert.ok(CLUSTER_FAULTS.some((kind) => counts.has(kind)));
   assert.ok(counts.get("put")! > 0 && counts.get("read")! > 0);
 });
 
 test("without faults every request is answered", () => {
-  const plan = { seed: SEED, without: [...SIEGE_FAULTS, "operator"], troubleMsMax: 3000 };
+  const plan = { seed: SEED, without: [...CLUSTER_FAULTS, "operator"], troubleMsMax: 3000 };
   const { wrong, message, counts } = runPlan(plan);
   assert.equal(wrong, null, message);
   assert.equal(new Map(counts).get("in doubt"), 0);

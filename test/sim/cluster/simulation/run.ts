@@ -11,7 +11,7 @@ import { ClusterWorld } from "../world.ts";
 import { Calls } from "./calls.ts";
 import { Chronicle } from "./chronicle.ts";
 import { Clients } from "./clients.ts";
-import { siegeFaults } from "./faults.ts";
+import { clusterFaults } from "./faults.ts";
 import { DISK_MS, Field, type Host } from "./field.ts";
 import { Holders } from "./holders.ts";
 import { LeaseBook } from "./lease-book.ts";
@@ -58,7 +58,7 @@ const REST_STEPS_MAX = 2000;
 const PROBLEMS_SHOWN = 5;
 
 /** One siege: a cluster of whole members under load, with one fault after another. */
-class Siege {
+class ClusterSimulation {
   readonly #plan: Plan;
   readonly #prng: Prng;
   readonly #tally = new Tally();
@@ -75,7 +75,7 @@ class Siege {
    * holds any.
    */
   readonly #isSkewed: boolean;
-  /** Ends each of the faults that are under way. */
+  /** Ends each of the faults that are in flight. */
   readonly #ends = new Set<() => void>();
   #hash = 0;
   /** Number of steps that the world has taken. */
@@ -141,7 +141,7 @@ class Siege {
       this.#world.clock.startTimer(prng.below(TROUBLE_MS), () => this.#clients.rush());
     }
     if (!this.#plan.without.includes("operator")) this.#operator.start();
-    this.#play(every(prng.fork(), FAULT_GAP_MS, siegeFaults(this.#field, this.#isSkewed)));
+    this.#play(every(prng.fork(), FAULT_GAP_MS, clusterFaults(this.#field, this.#isSkewed)));
     this.#runFor(Math.min(TROUBLE_MS, this.#plan.troubleMsMax));
     this.#field.isCalm = true;
     for (const end of this.#ends) end();
@@ -309,5 +309,5 @@ function show({ name, running }: Host): string {
 
 /** Runs one siege. The plan determines everything that happens. */
 export function runPlan(plan: Plan): Outcome {
-  return new Siege(plan).run();
+  return new ClusterSimulation(plan).run();
 }

@@ -1,7 +1,7 @@
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../../scripts/long.ts";
 import { runSeeds } from "../../seeds/suite.ts";
-import { SIEGE_FAULTS } from "./faults.ts";
+import { CLUSTER_FAULTS } from "./faults.ts";
 import { runPlan, TROUBLE_MS } from "./run.ts";
 
 /** Runs clusters of whole members under load and faults, in virtual time; see docs/cluster.md. */
@@ -13,7 +13,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     seeds: { ci: 200, full: 5000 },
     twiceEvery: { ci: 20, full: 20 },
     troubleMsMax: TROUBLE_MS,
-    faults: SIEGE_FAULTS,
+    faults: CLUSTER_FAULTS,
     happenings: [
       ...["put", "create", "swap", "delete", "compact"],
       ...["get", "read", "read stale", "read the past"],

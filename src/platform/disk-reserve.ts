@@ -1,4 +1,4 @@
-import type { Disk } from "../../platform/disk.ts";
+import type { Disk } from "./disk.ts";
 
 /**
  * Writes are refused while less than this is free on a file system of the member (128 MiB): it has
@@ -61,7 +61,7 @@ export class DiskReserve {
    * that writes there would stop, again with each attempt. Where less than the reserve is free it
    * may still have most of that: the deletions that are to make room come with it.
    */
-  get roomBytes(): number {
+  get availableBytes(): number {
     const freeBytes = this.#freeBytes;
     return freeBytes - Math.min(DISK_RESERVE_BYTES, freeBytes / DISK_RESERVE_PART);
   }

@@ -1,6 +1,6 @@
 import type { RequestError } from "../state/kv/errors.ts";
 import type { ProtoError } from "../proto/wire.ts";
-import { Code } from "../rpc/rpc.ts";
+import { Code } from "./rpc.ts";
 
 /** An expected failure as the client sees it. */
 export interface WireError {
