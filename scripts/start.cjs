@@ -45,12 +45,22 @@ const env = {
   NODE_COMPILE_CACHE: path.join(root, "node_modules", ".cache", "skein"),
   ...process.env,
 };
+/** Covers the time before the program has installed its own SIGUSR1 listener. */
+const NO_DEBUGGER = "--disable-sigusr1";
 const MODULES = `--require=${path.join(__dirname, "own-modules.cjs")}`;
 
 /** Becomes the program in `file`, a path below the root, with the arguments of this process. */
 function start(file) {
   const main = path.join(root, file);
-  const args = [...HEAP, HELPERS, MODULES, ...process.execArgv, main, ...process.argv.slice(2)];
+  const args = [
+    ...HEAP,
+    HELPERS,
+    NO_DEBUGGER,
+    MODULES,
+    ...process.execArgv,
+    main,
+    ...process.argv.slice(2),
+  ];
   if (process.platform === "win32" || process.execve === undefined) {
     process.exitCode = spawnSync(process.execPath, args, { env, stdio: "inherit" }).status ?? 1;
   } else {

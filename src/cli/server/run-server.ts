@@ -9,7 +9,7 @@ import { bannerText } from "./banner.ts";
 import type { LogSettings } from "./flags/interpret.ts";
 import type { Note } from "./flags/note.ts";
 import { startCollections } from "./garbage-collection.ts";
-import { dieBy, letSignalsEnd, nextStopSignal } from "./signals.ts";
+import { dieBy, ignoreUserSignals, letSignalsEnd, nextStopSignal } from "./signals.ts";
 import { explainFault, explainStartFailure } from "./start-failure.ts";
 import { ownVersion } from "./versions.ts";
 
@@ -51,6 +51,7 @@ export async function runServer(
   { config, log, notes }: ServerSettings,
   newPlatform: (logger: NodeLogger) => NodePlatform,
 ): Promise<void> {
+  ignoreUserSignals();
   const logger = await openLog(log);
   // It must not matter when the reader of the banner has closed the pipe.
   process.stdout.on("error", () => {});

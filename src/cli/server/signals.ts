@@ -4,6 +4,14 @@ const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
 export type StopSignal = (typeof STOP_SIGNALS)[number];
 
 /**
+ * Ignores the user signals, as etcd does. Without a listener, SIGUSR1 opens Node's unauthenticated
+ * debugger and SIGUSR2 ends the process.
+ */
+export function ignoreUserSignals(): void {
+  for (const signal of ["SIGUSR1", "SIGUSR2"]) process.on(signal, () => {});
+}
+
+/**
  * Resolves with the first signal that asks the program to stop. Another one then ends the program
  * at once, for operators who do not want to wait.
  */
