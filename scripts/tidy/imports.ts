@@ -126,7 +126,7 @@ function rankProblem(from: string, to: string, typeOnly: boolean): string | unde
   return `${own} may not import ${toNode ? "platform/node" : other}`;
 }
 
-/** Cycles between files over imports that remain at run time (Tarjan's components). */
+/** Cycles between files, type imports included (Tarjan's components). */
 function findCycles(project: Project): readonly Finding[] {
   const byPath = new Map(project.sources.map((source) => [source.path, source]));
   const order = new Map<string, number>();
@@ -138,8 +138,8 @@ function findCycles(project: Project): readonly Finding[] {
     order.set(file, place);
     low.set(file, place);
     stack.push(file);
-    for (const { target, typeOnly } of byPath.get(file)!.imports) {
-      if (typeOnly || target === undefined || !byPath.has(target)) continue;
+    for (const { target } of byPath.get(file)!.imports) {
+      if (target === undefined || !byPath.has(target)) continue;
       if (!order.has(target)) visit(target);
       if (stack.includes(target)) low.set(file, Math.min(low.get(file)!, low.get(target)!));
     }
