@@ -15,8 +15,8 @@ function rulesBroken(files: Files, withDead = false): readonly string[] {
 
 const lines = (count: number): string => "//\n".repeat(count);
 const doc = "/** Doc. */\n";
-const many = (count: number, folder: string): Files =>
-  Object.fromEntries(Array.from({ length: count }, (_, index) => [`${folder}/f${index}.ts`, ""]));
+const many = (count: number, folder: string, text = ""): Files =>
+  Object.fromEntries(Array.from({ length: count }, (_, index) => [`${folder}/f${index}.ts`, text]));
 
 /** Each row: what it shows, the rule that must fire (or none), the files. */
 const CASES: readonly (readonly [string, string | null, Files])[] = [
@@ -55,7 +55,7 @@ const CASES: readonly (readonly [string, string | null, Files])[] = [
   [
     "the tool sees only the client",
     "imports",
-    { "src/cli/ctl/a.ts": 'import "../../mvcc/b.ts";', "src/mvcc/b.ts": "" },
+    { "src/cli/ctl/a.ts": 'import "../../storage/b.ts";', "src/storage/b.ts": "" },
   ],
   [
     "one program does not see another",
@@ -65,7 +65,7 @@ const CASES: readonly (readonly [string, string | null, Files])[] = [
   [
     "the real platform is not for layers",
     "imports",
-    { "src/mvcc/a.ts": 'import "../platform/node/b.ts";', "src/platform/node/b.ts": "" },
+    { "src/storage/a.ts": 'import "../platform/node/b.ts";', "src/platform/node/b.ts": "" },
   ],
   [
     "interfaces of the platform do not know their twins",
@@ -83,11 +83,11 @@ const CASES: readonly (readonly [string, string | null, Files])[] = [
   ["net in a socket adapter", null, { "src/client/node-socket.ts": 'import "node:net";' }],
   ["net elsewhere in the client", "imports", { "src/client/kv.ts": 'import "node:net";' }],
   ["fs in a socket adapter", "imports", { "src/client/node-socket.ts": 'import "node:fs";' }],
-  ["a package in a layer", "imports", { "src/mvcc/a.ts": 'import "yaml";' }],
+  ["a package in a layer", "imports", { "src/storage/a.ts": 'import "yaml";' }],
   [
     "code that imports a test's twin",
     "imports",
-    { "src/mvcc/a.ts": 'import "./testing/b.ts";', "src/mvcc/testing/b.ts": "" },
+    { "src/storage/a.ts": 'import "./testing/b.ts";', "src/storage/testing/b.ts": "" },
   ],
   [
     "a test that imports anything",
@@ -105,7 +105,7 @@ const CASES: readonly (readonly [string, string | null, Files])[] = [
   ],
   [
     "a cycle of types only",
-    null,
+    "cycle",
     { "src/base/a.ts": 'import type { B } from "./b.ts";', "src/base/b.ts": 'import "./a.ts";' },
   ],
   ["the longest file", null, { "scripts/a.ts": lines(LIMITS.fileLines) }],
@@ -117,12 +117,30 @@ const CASES: readonly (readonly [string, string | null, Files])[] = [
   ["a long golden value", null, { "scripts/a.ts": `const a = "${"x".repeat(120)}";\n` }],
   ["too many parameters", "size", { "scripts/a.ts": "function f(a, b, c, d, e, g) {}" }],
   ["too many files in a folder", "size", many(LIMITS.folderFiles + 1, "src/base")],
-  ["tests do not count", null, { ...many(15, "src/base"), "src/base/a.test.ts": "" }],
+  [
+    "tests do not count",
+    null,
+    { ...many(LIMITS.folderFiles, "src/base"), "src/base/a.test.ts": "" },
+  ],
+  ["a member folder at its limit", null, many(3, "src/member", lines(500))],
+  ["a member folder too large", "size", many(4, "src/member", lines(376))],
+  ["an unused package", "dependencies", { "package.json": '{"devDependencies":{"a":"1"}}' }],
+  [
+    "a runtime package that only tests use",
+    "dependencies",
+    { "package.json": '{"dependencies":{"a":"1"}}', "src/cli/a.test.ts": 'import "a";' },
+  ],
+  [
+    "a package that is loaded on demand",
+    null,
+    { "package.json": '{"dependencies":{"a":"1"}}', "src/cli/a.ts": 'require("a/b");' },
+  ],
+  ["an options type", null, { "src/base/a.ts": "export interface AOptions {}" }],
   ["too deep", "size", { "src/base/b/c/d/a.ts": "" }],
   ["generated code is as long as it is", null, { "src/proto/gen/a.ts": lines(900) }],
   ["camelCase", "kebab-case", { "src/base/someThing.ts": "" }],
   ["a leftover", "leftover", { "src/base/a.ts": `// ${"TO"}${"DO"}: later` }],
-  ["the wall clock", "globals", { "src/mvcc/a.ts": "const now = () => Date.now();" }],
+  ["the wall clock", "globals", { "src/storage/a.ts": "const now = () => Date.now();" }],
   ["a timer", "globals", { "src/wire/a.ts": "setTimeout(() => {}, 1);" }],
   ["chance", "globals", { "src/raft/a.ts": "const r = () => Math.random();" }],
   ["a way around", "globals", { "src/raft/a.ts": "globalThis.x();" }],
@@ -134,8 +152,8 @@ const CASES: readonly (readonly [string, string | null, Files])[] = [
   ],
   ["a parameter of that name", null, { "src/wire/a.ts": "const f = (process) => process;" }],
   ["timers in the platform", null, { "src/platform/node/a.ts": "setTimeout(() => {}, 1);" }],
-  ["an async function", "promises", { "src/apply/a.ts": "const f = async () => {};" }],
-  ["a promise", "promises", { "src/lease/a.ts": "const f = () => Promise.resolve();" }],
+  ["an async function", "promises", { "src/state/apply/a.ts": "const f = async () => {};" }],
+  ["a promise", "promises", { "src/state/lease/a.ts": "const f = () => Promise.resolve();" }],
   ["a promise elsewhere", null, { "src/service/a.ts": "const f = async () => {};" }],
   ["an export without words", "docs", { "src/base/a.ts": "export const a = 1;" }],
   ["a comment that is none", "docs", { "src/base/a.ts": "// Doc.\nexport const a = 1;" }],

@@ -1,10 +1,11 @@
 /**
- * `node scripts/tidy.ts`: the style of the house as a program: ranks and imports, sizes, names,
- * docs, state, links. Prints `path:line: [rule] message`; what the rules are is in scripts/tidy/.
+ * `node scripts/tidy.ts`: checks import layers, dependencies, sizes, names, doc comments, module
+ * state and links. Prints `path:line: [rule] message`. The rules are in scripts/tidy/.
  */
 import { readFileSync } from "node:fs";
 import { globSync } from "node:fs";
 import path from "node:path";
+import { checkDependencies } from "./tidy/dependencies.ts";
 import { checkExports } from "./tidy/exports.ts";
 import { checkImports } from "./tidy/imports.ts";
 import { checkCitations, checkMarkdown } from "./tidy/markdown.ts";
@@ -20,6 +21,7 @@ export function tidy(texts: ReadonlyMap<string, string>): readonly Finding[] {
   const project = parseProject(texts);
   return [
     ...checkImports(project),
+    ...checkDependencies(project),
     ...checkSizes(project),
     ...checkNames(project),
     ...checkExports(project),

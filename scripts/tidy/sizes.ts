@@ -2,13 +2,15 @@ import type { Node } from "oxc-parser";
 import type { Finding, Project, SourceFile } from "./project.ts";
 import { isGenerated, isTest, walk } from "./project.ts";
 
-/** Hard limits of the house (CONTRIBUTING.md). */
+/** Size limits (CONTRIBUTING.md). */
 export const LIMITS = {
   fileLines: 500,
   functionLines: 70,
   lineColumns: 100,
   folderFiles: 25,
   folderDepth: 3,
+  /** All of src/member, without tests: it only composes the process. */
+  memberLines: 1500,
   /** Five, not four: `bytes, start, end` is one thing in three words. */
   parameters: 5,
 } as const;
@@ -16,6 +18,7 @@ export const LIMITS = {
 /** Lines of files and functions, columns, files in a folder, depth. */
 export function checkSizes(project: Project): readonly Finding[] {
   const findings: Finding[] = [];
+  let memberLines = 0;
   const filesIn = new Map<string, number>();
   for (const source of project.sources) {
     if (isGenerated(source.path)) continue;
@@ -35,7 +38,13 @@ export function checkSizes(project: Project): readonly Finding[] {
     const folder = source.path.slice(0, source.path.lastIndexOf("/"));
     const depth = folder.split("/").length - 1;
     if (depth > LIMITS.folderDepth) report(1, `${depth} folders deep below src`);
-    if (!isTest(source.path)) filesIn.set(folder, (filesIn.get(folder) ?? 0) + 1);
+    if (isTest(source.path)) continue;
+    filesIn.set(folder, (filesIn.get(folder) ?? 0) + 1);
+    if (source.path.startsWith("src/member/")) memberLines += count;
+  }
+  if (memberLines > LIMITS.memberLines) {
+    const message = `${memberLines} lines, the limit is ${LIMITS.memberLines}`;
+    findings.push({ path: "src/member", line: 1, rule: "size", message });
   }
   for (const [folder, count] of filesIn) {
     if (count > LIMITS.folderFiles) {

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import dns from "node:dns";
 import { once } from "node:events";
 import net from "node:net";
 import { test, type TestContext } from "node:test";
@@ -224,4 +225,20 @@ test("a Node without user buffers serves as well", async (t) => {
   await until(() => accepted[0]?.told.includes("end") === true);
   assert.equal(accepted[0]!.text, "as ever");
   accepted[0]!.socket.destroy();
+});
+
+test("localhost listens on 127.0.0.1 even when the resolver prefers ::1", async (t) => {
+  const { lookup } = dns;
+  t.mock.method(dns, "lookup", (host: string, ...rest: unknown[]) => {
+    Reflect.apply(lookup, dns, [host === "localhost" ? "::1" : host, ...rest]);
+  });
+  const listener = await new Promise<Listener | Error>((resolve) => {
+    const address = { kind: "tcp", host: "localhost", port: 0 } as const;
+    new NodeNetwork().listen(address, (socket) => socket.destroy(), resolve);
+  });
+  assert.ok(!(listener instanceof Error) && listener.address.kind === "tcp");
+  t.after(() => listener.close());
+  const client = net.connect(listener.address.port, "127.0.0.1");
+  await once(client, "connect");
+  client.destroy();
 });
