@@ -1,3 +1,4 @@
+import type { Sliced } from "../../base/sliced.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { TXN_NESTING_MAX } from "../../state/kv/gate.ts";
 import type {
@@ -8,7 +9,6 @@ import type {
   RequestOp,
   TxnRequest,
 } from "../../proto/gen/etcdserverpb.ts";
-import type { Steps } from "../../state/kv/steps.ts";
 import type { LongTxn } from "../../state/kv/txn/long-txn.ts";
 import { hasOverlap, hasOverlapInSteps } from "./overlap.ts";
 
@@ -49,7 +49,7 @@ export function checkTxn(request: TxnRequest, opsMax: number): RequestError | nu
 }
 
 /** As `checkTxn`, in steps, for a long transaction that is decoded level by level. */
-export function* checkLongTxn(txn: LongTxn, opsMax: number): Steps<RequestError | null> {
+export function* checkLongTxn(txn: LongTxn, opsMax: number): Sliced<RequestError | null> {
   const error = yield* checkLevel(txn, { opsMax, levels: TXN_NESTING_MAX });
   if (error !== null) return error;
   yield* txn.open();
@@ -60,7 +60,7 @@ export function* checkLongTxn(txn: LongTxn, opsMax: number): Steps<RequestError 
   return overlaps ? "duplicateKey" : null;
 }
 
-function* checkLevel(txn: LongTxn, allowance: Allowance): Steps<RequestError | null> {
+function* checkLevel(txn: LongTxn, allowance: Allowance): Sliced<RequestError | null> {
   const ops = yield* txn.longestList();
   if (ops > allowance.opsMax || allowance.levels === 0) return "tooManyOps";
   yield* txn.open();
@@ -77,7 +77,7 @@ function* checkOpsInSteps(
   ops: readonly RequestOp[],
   { counter }: LongTxn,
   nested: Allowance,
-): Steps<RequestError | null> {
+): Sliced<RequestError | null> {
   for (const op of ops) {
     const inner = op.request?.case === "requestTxn" ? op.request.value : null;
     // Transactions inside a long one are long ones, too.

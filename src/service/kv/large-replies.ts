@@ -1,4 +1,4 @@
-import type { Steps } from "../../state/kv/steps.ts";
+import type { Sliced } from "../../base/sliced.ts";
 import { type Chunks, type TxnResult, writeTxnResultInSteps } from "../../state/kv/txn/result.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { JobRunner } from "../jobs.ts";
@@ -47,7 +47,7 @@ export class LargeReplies {
     if (!this.#isRefused(callId, bytes)) this.#send(callId, [head, ...tail.parts], bytes);
   }
 
-  #goOn(callId: CallId, steps: Steps<void>, out: PartsWriter, bytes: number): boolean {
+  #goOn(callId: CallId, steps: Sliced<void>, out: PartsWriter, bytes: number): boolean {
     if (steps.next().done !== true) return false;
     out.flush();
     this.#send(callId, out.parts, bytes);

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
+import { inOneGo } from "../../base/sliced.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
 import fc from "fast-check";
 import { Quota } from "../../state/apply/quota.ts";
-import { finish } from "../../state/kv/steps.ts";
 import { LongTxn } from "../../state/kv/txn/long-txn.ts";
 import {
   createCompare,
@@ -60,7 +60,7 @@ test("checked in steps, a transaction is judged as when it is checked at once", 
     fc.property(txn, fc.integer({ min: 3, max: 9 }), (request, opsMax) => {
       const bytes = encodeTxnRequestToBytes(request);
       const long = new LongTxn(bytes, 0, bytes.length);
-      const error = finish(checkLongTxn(long, opsMax));
+      const error = inOneGo(checkLongTxn(long, opsMax));
       assert.equal(error, checkTxn(request, opsMax));
       seen.set(String(error), (seen.get(String(error)) ?? 0) + 1);
     }),

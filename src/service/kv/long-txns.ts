@@ -1,6 +1,6 @@
+import type { Sliced } from "../../base/sliced.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import type { Quota } from "../../state/apply/quota.ts";
-import type { Steps } from "../../state/kv/steps.ts";
 import { LongTxn } from "../../state/kv/txn/long-txn.ts";
 import { prescanTxn } from "../../state/kv/txn/prescan.ts";
 import { ProtoError } from "../../proto/wire.ts";
@@ -32,7 +32,7 @@ export class LongTxns {
   readonly #options: LongTxnsOptions;
   /** In the order in which they came; the first is being checked. */
   readonly #waiting = new Map<CallId, Waiting>();
-  #steps: Steps<void> | null = null;
+  #steps: Sliced<void> | null = null;
   #isScheduled = false;
 
   constructor(options: LongTxnsOptions) {
@@ -77,7 +77,7 @@ export class LongTxns {
     return false;
   }
 
-  *#check({ callId, bytes }: Waiting): Steps<void> {
+  *#check({ callId, bytes }: Waiting): Sliced<void> {
     const { quota, maxTxnOps, refuseForSpace, fail, accept } = this.#options;
     if (!quota.hasCapacity(yield* prescanTxn(bytes, 0, bytes.length)))
       return refuseForSpace(callId);

@@ -1,5 +1,5 @@
+import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import { bytesToKeyText } from "../../base/text.ts";
-import { finish, type Steps } from "../../state/kv/steps.ts";
 import { LongTxn } from "../../state/kv/txn/long-txn.ts";
 import { StepCounter } from "../../state/kv/txn/step-counter.ts";
 import type { RequestOp } from "../../proto/gen/etcdserverpb.ts";
@@ -40,7 +40,7 @@ class DeletedKeys {
    * The union of this and `other`, merged in one pass, as nested transactions may delete very many
    * ranges.
    */
-  *joined(other: DeletedKeys, counter: StepCounter): Steps<DeletedKeys> {
+  *joined(other: DeletedKeys, counter: StepCounter): Sliced<DeletedKeys> {
     if (other.size === 0) return this;
     if (this.size === 0) return other;
     const all = new DeletedKeys();
@@ -96,14 +96,14 @@ interface Touched {
  * delete in another conflict only if the delete comes first.
  */
 export function hasOverlap(ops: readonly RequestOp[]): boolean {
-  return fewPutsOverlap(ops) ?? finish(touchedKeys(ops, new StepCounter())) === null;
+  return fewPutsOverlap(ops) ?? inOneGo(touchedKeys(ops, new StepCounter())) === null;
 }
 
 /** As `hasOverlap`, in steps; long transactions are opened on the way. */
 export function* hasOverlapInSteps(
   ops: readonly RequestOp[],
   counter: StepCounter,
-): Steps<boolean> {
+): Sliced<boolean> {
   return (yield* touchedKeys(ops, counter)) === null;
 }
 
@@ -136,7 +136,7 @@ function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
 /**
  * Null at an overlap. Deletes of the level come first, then nested txns in order, then its puts.
  */
-function* touchedKeys(ops: readonly RequestOp[], counter: StepCounter): Steps<Touched | null> {
+function* touchedKeys(ops: readonly RequestOp[], counter: StepCounter): Sliced<Touched | null> {
   const touched: Touched = { puts: new Set(), deletes: new DeletedKeys() };
   for (const { request } of ops) {
     if (request?.case !== "requestDeleteRange") continue;
@@ -174,7 +174,7 @@ function* mergeNested(
   then: Touched,
   otherwise: Touched,
   counter: StepCounter,
-): Steps<boolean> {
+): Sliced<boolean> {
   const [nested, fewer] =
     then.puts.size >= otherwise.puts.size
       ? [then.puts, otherwise.puts]

@@ -1,6 +1,6 @@
+import type { Sliced } from "../../base/sliced.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { RangeReader } from "../../state/kv/range/range-reader.ts";
-import type { Steps } from "../../state/kv/steps.ts";
 import { Comparer } from "../../state/kv/txn/compare.ts";
 import { Executor, type TxnRun } from "../../state/kv/txn/execute.ts";
 import { type Leases, PlanChecker, planTxn, type TxnPlan } from "../../state/kv/txn/plan.ts";
@@ -128,7 +128,7 @@ export class ReadTxns {
     );
   }
 
-  *#steps(request: TxnRequest, revision: number, txn: ReadTxn): Steps<TxnResult | RequestError> {
+  *#steps(request: TxnRequest, revision: number, txn: ReadTxn): Sliced<TxnResult | RequestError> {
     // The first step is taken even in a turn that has no time left, so it reads nothing.
     if (txn.view !== null) yield;
     const plan = yield* planTxn(request, this.#comparer, revision);
@@ -194,7 +194,7 @@ interface ReadTxnOptions {
   readonly memory: ReplyMemory;
   /** Bytes that it holds besides its reply. */
   readonly heldBytes: number;
-  readonly steps: (txn: ReadTxn) => Steps<TxnResult | RequestError>;
+  readonly steps: (txn: ReadTxn) => Sliced<TxnResult | RequestError>;
   /** Not called after `cancel`. */
   readonly finished: (result: TxnResult | RequestError) => void;
 }
@@ -205,7 +205,7 @@ class ReadTxn implements Job {
   /** Null until its plan is made. */
   run: TxnRun | null = null;
   readonly #options: ReadTxnOptions;
-  readonly #steps: Steps<TxnResult | RequestError>;
+  readonly #steps: Sliced<TxnResult | RequestError>;
   #takenBytes = 0;
   #isOver = false;
 

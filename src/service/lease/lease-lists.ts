@@ -1,4 +1,4 @@
-import type { Steps } from "../../state/kv/steps.ts";
+import type { Sliced } from "../../base/sliced.ts";
 import type { ByteWriter } from "../../base/byte-writer.ts";
 import { NO_SLOT } from "../../state/lease/lease-table.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
@@ -51,7 +51,7 @@ export class LeaseLists {
   keys(callId: CallId, head: ByteWriter, slot: number): void {
     const { lessor } = this.#options;
     const lease = { slot, life: lessor.lifeOf(slot) };
-    const write = (body: ListBody): Steps<void> => writeKeys(this.#options, lease, body);
+    const write = (body: ListBody): Sliced<void> => writeKeys(this.#options, lease, body);
     if (lessor.keyCountOf(slot) <= AT_ONCE_KEYS && this.#answer(callId, head, write)) return;
     this.#wait(callId, head, `${slot}/${lease.life}`, write);
   }
@@ -59,7 +59,7 @@ export class LeaseLists {
   /** Answers with `head` and all leases, those that expire first at the front. */
   leases(callId: CallId, head: ByteWriter): void {
     const { lessor } = this.#options;
-    const write = (body: ListBody): Steps<void> => writeLeases(lessor, body);
+    const write = (body: ListBody): Sliced<void> => writeLeases(lessor, body);
     if (lessor.size <= AT_ONCE_LEASES && this.#answer(callId, head, write)) return;
     this.#wait(callId, head, `${NO_SLOT}`, write);
   }
@@ -71,7 +71,7 @@ export class LeaseLists {
   }
 
   /** Tries to answer at once; false, with `head` unchanged, when one step is not enough. */
-  #answer(callId: CallId, head: ByteWriter, write: (body: ListBody) => Steps<void>): boolean {
+  #answer(callId: CallId, head: ByteWriter, write: (body: ListBody) => Sliced<void>): boolean {
     if (this.#turn.isOver()) return false;
     const headBytes = head.length;
     const isWritten = write({ out: head, workBytes: 0 }).next().done === true;
@@ -84,7 +84,7 @@ export class LeaseLists {
     callId: CallId,
     head: ByteWriter,
     what: string,
-    write: (body: ListBody) => Steps<void>,
+    write: (body: ListBody) => Sliced<void>,
   ): void {
     let list = this.#queue.get(what);
     if (list === undefined) {

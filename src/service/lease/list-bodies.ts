@@ -1,5 +1,5 @@
+import type { Sliced } from "../../base/sliced.ts";
 import { SlicedSort } from "../../state/kv/range/sliced-sort.ts";
-import type { Steps } from "../../state/kv/steps.ts";
 import type { ByteWriter } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
 import { newLeaseId } from "../../state/lease/lease-id.ts";
@@ -32,7 +32,7 @@ export interface ListBody {
 }
 
 /** Writes all leases as LeaseLeasesResponse has them, those that expire first at the front. */
-export function* writeLeases(lessor: Lessor, body: ListBody): Steps<void> {
+export function* writeLeases(lessor: Lessor, body: ListBody): Sliced<void> {
   const slotsEnd = lessor.slotsEnd;
   body.workBytes = slotsEnd * SORTED_LEASE_BYTES;
   if (slotsEnd > STEP_ELEMENTS) yield;
@@ -68,7 +68,7 @@ export function* writeKeys(
   { lessor, store }: { readonly lessor: Lessor; readonly store: KvStore },
   { slot, life }: { readonly slot: number; readonly life: number },
   { out }: ListBody,
-): Steps<void> {
+): Sliced<void> {
   if (lessor.lifeOf(slot) !== life) return;
   const collected = lessor.keyCountOf(slot) <= COLLECTED_KEYS_MAX ? lessor.keysOf(slot) : undefined;
   const end = collected?.length ?? lessor.keyIdsEnd;

@@ -1,4 +1,4 @@
-import type { Steps } from "../../state/kv/steps.ts";
+import type { Sliced } from "../../base/sliced.ts";
 import { ChunkWriter } from "../../base/chunk-writer.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { Job } from "../jobs.ts";
@@ -12,7 +12,7 @@ import type { ListBody } from "./list-bodies.ts";
 const STEP_REPLIES = 16;
 
 export interface SharedListOptions {
-  readonly write: (body: ListBody) => Steps<void>;
+  readonly write: (body: ListBody) => Sliced<void>;
   readonly sink: () => ReplySink;
   readonly memory: ReplyMemory;
   /** The call has its reply or its error; not called for those that were cancelled. */
@@ -29,7 +29,7 @@ export class SharedList implements Job {
   /** The head of the reply for each waiting call. */
   readonly #waiting = new Map<CallId, Uint8Array>();
   #body: { readonly out: ChunkWriter; workBytes: number } | null = null;
-  #steps: Steps<void> | null = null;
+  #steps: Sliced<void> | null = null;
   #parts: readonly Uint8Array[] | null = null;
   #refusal: WireError | null = null;
   #heldBytes = 0;

@@ -57,9 +57,9 @@ export class WatchProgress {
   advanced(): void {
     const due = this.#due;
     if (due.length === 0) return;
-    const { position, isTelling } = this.#options.hub;
+    const { position, isDelivering } = this.#options.hub;
     // A watcher that has just got newer events must not be told of an older revision.
-    if (isTelling) return;
+    if (isDelivering) return;
     let done = 0;
     while (done < due.length && due[done]!.revision <= position) done += 1;
     for (const { run } of due.splice(0, done)) run();

@@ -331,7 +331,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     // The events are compacted: the hub will notice that, and report it.
     if (typeof view === "string") return;
     const body = readMissed(store, watcher.spec, missed);
-    hub.wasTold(watcher, missed.last);
+    hub.advanceParked(watcher, missed.last);
     this.#tell(watcher, { ...missed, first: missed.eventMain, body, view, isLive: false });
     view.close();
   }

@@ -1,3 +1,4 @@
+import type { Sliced } from "../../base/sliced.ts";
 import type { AuthStore } from "../auth/auth-store.ts";
 import { ChunkWriter } from "../../base/chunk-writer.ts";
 import { newSpan } from "../../base/span.ts";
@@ -33,7 +34,7 @@ import { MembershipEntries } from "./membership-entries.ts";
 import { newPutEntry, ownId, peekPutKey, PutEntryReader } from "./put-entry.ts";
 import type { Quota } from "./quota.ts";
 import type { ApplyEvents, ApplyObserver, ApplyResults } from "./results.ts";
-import { STEP_BYTES, type Steps } from "../kv/steps.ts";
+import { STEP_BYTES } from "../kv/steps.ts";
 import { Comparer } from "../kv/txn/compare.ts";
 import { Executor, hasSeveralOperations, readsFirst } from "../kv/txn/execute.ts";
 import { type LongTxnEntry, readLongTxnEntry } from "../kv/txn/long-entry.ts";
@@ -101,7 +102,7 @@ export class Applier implements StateMachine {
   readonly #prefetch: Prefetch;
   readonly #key = newSpan();
   /** A deletion or transaction that takes longer than a slice, and goes on in the next one. */
-  #long: Steps<void> | null = null;
+  #long: Sliced<void> | null = null;
   /** The entry is a put that has read the earlier value, which may have a megabyte. */
   #hasReadValue = false;
 
@@ -243,7 +244,7 @@ export class Applier implements StateMachine {
   }
 
   /** Goes on with a long entry; false when the slice is over before it is done. */
-  #goOn(long: Steps<void>, deadlineMs: number): boolean {
+  #goOn(long: Sliced<void>, deadlineMs: number): boolean {
     const { clock } = this.#options;
     do {
       if (long.next().done === true) {
@@ -254,7 +255,7 @@ export class Applier implements StateMachine {
     return false;
   }
 
-  *#applyTxn(requestId: number, request: TxnRequest, cost: number): Steps<void> {
+  *#applyTxn(requestId: number, request: TxnRequest, cost: number): Sliced<void> {
     const store = this.#store;
     const plan = yield* planTxn(request, this.#comparer, store.currentRevision);
     // etcd reads for the compares in one transaction of its store, and writes in another.
@@ -276,7 +277,7 @@ export class Applier implements StateMachine {
     else this.#results.txn(requestId, revision, result);
   }
 
-  *#applyLongTxn(data: Uint8Array, { rest, start, end }: LongTxnEntry): Steps<void> {
+  *#applyLongTxn(data: Uint8Array, { rest, start, end }: LongTxnEntry): Sliced<void> {
     const requestId = ownId(this.#options.memberId, rest.header?.id ?? rest.id);
     this.#times?.begin("txn", requestId);
     const cost = yield* prescanTxn(data, start, end);
@@ -285,7 +286,7 @@ export class Applier implements StateMachine {
     else yield* this.#applyTxn(requestId, new LongTxn(data, start, end), cost);
   }
 
-  *#applyDelete(requestId: number, request: DeleteRangeRequest): Steps<void> {
+  *#applyDelete(requestId: number, request: DeleteRangeRequest): Sliced<void> {
     const prevKvs = request.prevKv && this.#results.wants(requestId) ? new ChunkWriter() : null;
     this.#store.begin();
     const deleted = yield* this.#executor.deleteInSteps(request, prevKvs);
@@ -305,7 +306,7 @@ export class Applier implements StateMachine {
     else this.#results.leaseGranted(requestId, this.#store.currentRevision, granted);
   }
 
-  *#applyRevoke(requestId: number, id: bigint): Steps<void> {
+  *#applyRevoke(requestId: number, id: bigint): Sliced<void> {
     const revision = yield* this.#leases.revokeInSteps(id);
     if (typeof revision === "string") this.#fail(requestId, revision);
     else this.#results.leaseRevoked(requestId, revision);

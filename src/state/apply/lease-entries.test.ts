@@ -8,7 +8,7 @@ import { VirtualClock } from "../../sim/world/clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { type LeaseRecord, readLeases } from "../../storage/schema/leases.ts";
 import { LeaseEntries } from "./lease-entries.ts";
-import { finish, STEP_KEYS } from "../kv/steps.ts";
+import { STEP_KEYS } from "../kv/steps.ts";
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 
@@ -61,7 +61,7 @@ test("a revocation deletes the keys in bytewise order, in one revision, and the 
   for (const key of ["b", "a\0", "ab", "a", "c", "moved"]) put(key, 5n);
   put("moved", 6n);
   put("c", 0n);
-  const revision = finish(entries.revokeInSteps(5n));
+  const revision = inOneGo(entries.revokeInSteps(5n));
   assert.equal(revision, store.currentRevision);
   const deleted: string[] = [];
   const out = newSpan();
@@ -72,13 +72,13 @@ test("a revocation deletes the keys in bytewise order, in one revision, and the 
   assert.equal(store.keyCount, 2);
   assert.deepEqual(stored(), [{ id: 6n, ttl: 10, remaining: 0 }]);
   assert.deepEqual(told, [10, 10, 5n]);
-  assert.equal(finish(entries.revokeInSteps(5n)), "leaseNotFound");
+  assert.equal(inOneGo(entries.revokeInSteps(5n)), "leaseNotFound");
 });
 
 test("a revocation without keys is no revision; one of very many is cut into steps", () => {
   const { entries, store, put } = rig();
   entries.grant({ id: 5n, ttl: 10 });
-  assert.equal(finish(entries.revokeInSteps(5n)), 1);
+  assert.equal(inOneGo(entries.revokeInSteps(5n)), 1);
   entries.grant({ id: 5n, ttl: 10 });
   const keys = 5000;
   for (let key = 0; key < keys; key += 1) put(`k${(key * 7) % keys}`, 5n);

@@ -1,3 +1,4 @@
+import type { Sliced } from "../../base/sliced.ts";
 import { newSpan } from "../../base/span.ts";
 import { NO_SLOT } from "../lease/lease-table.ts";
 import type { Lessor } from "../lease/lessor.ts";
@@ -8,7 +9,6 @@ import type { Backend } from "../../storage/backend/backend.ts";
 import { removeLease, writeLease } from "../../storage/schema/leases.ts";
 import type { RequestError } from "../kv/errors.ts";
 import { sortedKeysOf } from "./lease-keys.ts";
-import type { Steps } from "../kv/steps.ts";
 
 /** Keys that one step deletes: a deletion costs several times what a look at a key does. */
 const STEP_DELETIONS = 100;
@@ -60,7 +60,7 @@ export class LeaseEntries {
    * Deletes the lease and its keys, in bytewise order and at one revision. Returns the revision
    * after it.
    */
-  *revokeInSteps(id: bigint): Steps<number | RequestError> {
+  *revokeInSteps(id: bigint): Sliced<number | RequestError> {
     const { lessor, store, backend, events } = this.#options;
     const slot = lessor.find(id);
     if (slot === NO_SLOT) return "leaseNotFound";

@@ -1,10 +1,11 @@
+import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import type { ByteWriter } from "../../../base/byte-writer.ts";
 import { varintSize } from "../../../base/byte-writer.ts";
 import { type ByteSpan, newSpan } from "../../../base/span.ts";
 import type { FramedCopy, KvStore, RangeCursor, RangeMeasure } from "../../mvcc/store/store.ts";
 import { type KeyRange, type KeyState, newKeyState } from "../../mvcc/types.ts";
 import type { RangeRequest } from "../../../proto/gen/etcdserverpb.ts";
-import { finish, STEP_BYTES, STEP_KEYS, type Steps } from "../steps.ts";
+import { STEP_BYTES, STEP_KEYS } from "../steps.ts";
 import { withoutValue } from "./key-value.ts";
 import { planRange, SortTarget } from "./range-plan.ts";
 import { StateTable } from "./state-table.ts";
@@ -86,14 +87,14 @@ export class RangeReader {
       this.#writeOne(range, revision, out);
       return;
     }
-    finish(this.writeInSteps(request, revision, out));
+    inOneGo(this.writeInSteps(request, revision, out));
   }
 
   /**
    * As `write`, in steps; false, with some entries appended, when the revision was compacted away
    * meanwhile. Until it is finished nobody else may use this reader and `out`.
    */
-  *writeInSteps(request: RangeRequest, revision: number, out: ByteWriter): Steps<boolean> {
+  *writeInSteps(request: RangeRequest, revision: number, out: ByteWriter): Sliced<boolean> {
     const range = keyRangeOf(request);
     const plan = planRange(request);
     const kvsMax = request.countOnly ? 0 : plan.isPlain ? plan.limit : 0;
@@ -169,7 +170,7 @@ export class RangeReader {
   }
 
   /** Writes the entries that were measured, in key order. */
-  *#writePlain(request: RangeRequest, out: ByteWriter): Steps<boolean> {
+  *#writePlain(request: RangeRequest, out: ByteWriter): Sliced<boolean> {
     const measure = this.#measure;
     const cursor = this.#cursor;
     let bytesLeft = request.keysOnly ? measure.framedKeysBytes : measure.framedBytes;
@@ -194,7 +195,7 @@ export class RangeReader {
     return true;
   }
 
-  *#collect(table: StateTable, readMax: number): Steps<boolean> {
+  *#collect(table: StateTable, readMax: number): Sliced<boolean> {
     const cursor = this.#cursor;
     cursor.skipsLeft = STEP_KEYS;
     for (let read = 0; read < readMax;) {
@@ -209,7 +210,7 @@ export class RangeReader {
     return true;
   }
 
-  *#writeTable(request: RangeRequest, table: StateTable, out: ByteWriter): Steps<boolean> {
+  *#writeTable(request: RangeRequest, table: StateTable, out: ByteWriter): Sliced<boolean> {
     const keysOnly = keysOnlyOf(request);
     let stepBytes = 0;
     for (let place = 0; place < table.length; place += 1) {

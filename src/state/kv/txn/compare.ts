@@ -1,3 +1,4 @@
+import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import { newSpan } from "../../../base/span.ts";
 import { compareBytes } from "../../../base/text.ts";
 import type { KvStore } from "../../mvcc/store/store.ts";
@@ -5,7 +6,7 @@ import { type KeyState, newKeyState } from "../../mvcc/types.ts";
 import type { Compare } from "../../../proto/gen/etcdserverpb.ts";
 import { leaseOf, valueOf } from "../range/key-value.ts";
 import { keyRangeOf } from "../range/range-reader.ts";
-import { finish, STEP_BYTES, STEP_KEYS, type Steps } from "../steps.ts";
+import { STEP_BYTES, STEP_KEYS } from "../steps.ts";
 import { StepCounter } from "./step-counter.ts";
 
 const Result = { equal: 0, greater: 1, less: 2, notEqual: 3 } as const;
@@ -27,11 +28,11 @@ export class Comparer {
 
   /** True when every compare holds; an empty list does. */
   holdAll(compares: readonly Compare[]): boolean {
-    return finish(this.holdAllInSteps(compares, this.#store.currentRevision));
+    return inOneGo(this.holdAllInSteps(compares, this.#store.currentRevision));
   }
 
   /** As `holdAll`, in steps and at `revision`, which has to stay readable meanwhile. */
-  *holdAllInSteps(compares: readonly Compare[], revision: number): Steps<boolean> {
+  *holdAllInSteps(compares: readonly Compare[], revision: number): Sliced<boolean> {
     for (const compare of compares) {
       this.#store.counts.ranges += 1;
       const holds =
@@ -49,7 +50,7 @@ export class Comparer {
     return found ? this.#holdsFor(compare, this.#state) : holdsForNothing(compare);
   }
 
-  *#holdsForRange(compare: Compare, revision: number): Steps<boolean> {
+  *#holdsForRange(compare: Compare, revision: number): Sliced<boolean> {
     const cursor = this.#store.newCursor();
     cursor.open(keyRangeOf(compare), revision);
     cursor.skipsLeft = STEP_KEYS;

@@ -1,3 +1,4 @@
+import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import { ByteWriter } from "../../../base/byte-writer.ts";
 import { ChunkWriter } from "../../../base/chunk-writer.ts";
 import { copyOf, copyOfSpan, newSpan } from "../../../base/span.ts";
@@ -9,7 +10,7 @@ import type {
   RequestOp,
 } from "../../../proto/gen/etcdserverpb.ts";
 import { keyRangeOf, RangeReader } from "../range/range-reader.ts";
-import { finish, STEP_BYTES, STEP_KEYS, type Steps } from "../steps.ts";
+import { STEP_BYTES, STEP_KEYS } from "../steps.ts";
 import type { TxnPlan, TxnStep } from "./plan.ts";
 import { chunksOf, newTxnResult, NO_CHUNKS, type OpResult, type TxnResult } from "./result.ts";
 
@@ -69,7 +70,7 @@ export class Executor {
 
   /** Runs the steps in order, depth first, all at once. */
   run(plan: TxnPlan, wanted: boolean): TxnResult | TxnFailure {
-    return finish(this.runInSteps(plan, this.newRun(wanted)));
+    return inOneGo(this.runInSteps(plan, this.newRun(wanted)));
   }
 
   /** `wanted`: somebody reads the result; `revision`: what it reads when nothing is written. */
@@ -78,12 +79,12 @@ export class Executor {
   }
 
   /** As `run`, in steps. If the reply fails, all writes are made nevertheless. */
-  *runInSteps(plan: TxnPlan, run: TxnRun): Steps<TxnResult | TxnFailure> {
+  *runInSteps(plan: TxnPlan, run: TxnRun): Sliced<TxnResult | TxnFailure> {
     const result = yield* this.#runPlan(plan, run);
     return run.failure ?? result;
   }
 
-  *#runPlan(plan: TxnPlan, run: TxnRun): Steps<TxnResult> {
+  *#runPlan(plan: TxnPlan, run: TxnRun): Sliced<TxnResult> {
     const responses: OpResult[] = [];
     let stepFromBytes = run.replyBytes;
     for (const step of plan.steps) {
@@ -136,7 +137,7 @@ export class Executor {
   }
 
   /** Deletes all of a range; appends their earlier KeyValues to `prevKvs` unless it is null. */
-  *deleteInSteps(request: DeleteRangeRequest, prevKvs: ByteWriter | null): Steps<number> {
+  *deleteInSteps(request: DeleteRangeRequest, prevKvs: ByteWriter | null): Sliced<number> {
     this.#store.counts.deletes += 1;
     if (request.prevKv) this.#store.counts.ranges += 1;
     for (let deleted = 0; ;) {
@@ -176,7 +177,7 @@ export class Executor {
     }
   }
 
-  *#runOther({ op, nested }: TxnStep, run: TxnRun): Steps<OpResult> {
+  *#runOther({ op, nested }: TxnStep, run: TxnRun): Sliced<OpResult> {
     if (nested !== null) return { op: "txn", result: yield* this.#runPlan(nested, run) };
     const { request } = op;
     if (request?.case === "requestDeleteRange") return yield* this.#delete(request.value, run);
@@ -196,7 +197,7 @@ export class Executor {
     return { op: "range", revision: this.#revisionSoFar(run), body };
   }
 
-  *#range(request: RangeRequest, run: TxnRun): Steps<OpResult> {
+  *#range(request: RangeRequest, run: TxnRun): Sliced<OpResult> {
     if (!run.wanted || !this.#hasCapacity(run))
       return { op: "range", revision: 0, body: NO_CHUNKS };
     this.#store.counts.ranges += 1;
@@ -213,7 +214,7 @@ export class Executor {
     return this.#isReadOnly ? run.revision : this.#store.readRevision;
   }
 
-  *#delete(request: DeleteRangeRequest, run: TxnRun): Steps<OpResult> {
+  *#delete(request: DeleteRangeRequest, run: TxnRun): Sliced<OpResult> {
     const prevKvs =
       run.wanted && request.prevKv && this.#hasCapacity(run) ? new ChunkWriter() : null;
     const deleted = yield* this.deleteInSteps(request, prevKvs);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { inOneGo } from "../../../base/sliced.ts";
 import {
   type Compare,
   createRangeRequest,
@@ -15,7 +16,6 @@ import {
 import { damage, damaged } from "../../../proto/testing/mutate.ts";
 import { ProtoError } from "../../../proto/wire.ts";
 import { txnCost } from "../gate.ts";
-import { finish } from "../steps.ts";
 import { isLongTxn, LongTxn } from "./long-txn.ts";
 import { prescanTxn } from "./prescan.ts";
 import { OpTag, TxnTag } from "./tags.ts";
@@ -82,7 +82,7 @@ function tried<T>(read: () => T): T | string {
 
 /** All of it, in ordinary objects. */
 function opened(long: TxnRequest): TxnRequest {
-  if (long instanceof LongTxn) finish(long.open());
+  if (long instanceof LongTxn) inOneGo(long.open());
   const { compare: compares, success, failure } = long;
   return { compare: [...compares], success: success.map(openedOp), failure: failure.map(openedOp) };
 }
@@ -100,13 +100,13 @@ test("read in steps, a transaction is what it is when decoded at once", () => {
     fc.property(txn, damages, (made, list) => {
       const bytes = list.reduce(damaged, made);
       const whole = tried(() => decodeTxnRequest(bytes, 0, bytes.length));
-      const cost = tried(() => finish(prescanTxn(bytes, 0, bytes.length)));
+      const cost = tried(() => inOneGo(prescanTxn(bytes, 0, bytes.length)));
       if (typeof whole === "string") return assert.equal(cost, whole);
       assert.equal(cost, txnCost(whole));
       const long = new LongTxn(bytes, 0, bytes.length);
       const { compare: compares, success, failure } = whole;
       const longest = Math.max(compares.length, success.length, failure.length);
-      assert.equal(finish(long.longestList()), longest);
+      assert.equal(inOneGo(long.longestList()), longest);
       assert.deepEqual(opened(long), whole);
       long.close();
       assert.deepEqual([long.compare, long.success, long.failure], [[], [], []]);
@@ -140,7 +140,7 @@ test("nesting that the decoder refuses is refused in the same words; what is ser
     if (level === 998 || level === 999 || level === 1000 || level > 4990) {
       const at = deep;
       const whole = tried(() => txnCost(decodeTxnRequest(at, 0, at.length)));
-      const cost = tried(() => finish(prescanTxn(at, 0, at.length)));
+      const cost = tried(() => inOneGo(prescanTxn(at, 0, at.length)));
       assert.equal(cost, whole);
       costs.push(cost);
     }

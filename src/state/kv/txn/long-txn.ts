@@ -1,3 +1,4 @@
+import type { Sliced } from "../../../base/sliced.ts";
 import {
   type Compare,
   mergeRequestOp,
@@ -7,7 +8,6 @@ import {
 } from "../../../proto/gen/etcdserverpb.ts";
 import { Cursor, enter, leave, ProtoError } from "../../../proto/wire.ts";
 import { readLength, readTag, skipField } from "../../../proto/wire.ts";
-import type { Steps } from "../steps.ts";
 import { StepCounter } from "./step-counter.ts";
 import { OpTag, TxnTag } from "./tags.ts";
 
@@ -87,7 +87,7 @@ export class LongTxn implements TxnRequest {
   }
 
   /** Length of its longest list, also while it is not open. */
-  *longestList(): Steps<number> {
+  *longestList(): Sliced<number> {
     let compares = 0;
     let successes = 0;
     let failures = 0;
@@ -105,7 +105,7 @@ export class LongTxn implements TxnRequest {
   }
 
   /** Fills its lists. */
-  *open(): Steps<void> {
+  *open(): Sliced<void> {
     for (const c of this.#cursors()) {
       while (c.pos < c.end) {
         const start = c.pos;
@@ -126,7 +126,7 @@ export class LongTxn implements TxnRequest {
     this.compare.length = this.success.length = this.failure.length = 0;
   }
 
-  *#openOp(list: RequestOp[], c: Cursor): Steps<void> {
+  *#openOp(list: RequestOp[], c: Cursor): Sliced<void> {
     const op: RequestOp = { request: undefined };
     list.push(op);
     const outer = enter(c, readLength(c));

@@ -1,3 +1,4 @@
+import type { Sliced } from "../../../base/sliced.ts";
 import { newSpan } from "../../../base/span.ts";
 import type { KvStore } from "../../mvcc/store/store.ts";
 import { newKeyState } from "../../mvcc/types.ts";
@@ -8,7 +9,6 @@ import type {
   TxnRequest,
 } from "../../../proto/gen/etcdserverpb.ts";
 import type { RequestError } from "../errors.ts";
-import type { Steps } from "../steps.ts";
 import type { Comparer } from "./compare.ts";
 import { LongTxn } from "./long-txn.ts";
 import { StepCounter } from "./step-counter.ts";
@@ -37,7 +37,7 @@ export function* planTxn(
   request: TxnRequest,
   comparer: Comparer,
   revision: number,
-): Steps<TxnPlan> {
+): Sliced<TxnPlan> {
   const long = request instanceof LongTxn ? request : null;
   if (long !== null) yield* long.open();
   const succeeded = yield* comparer.holdAllInSteps(request.compare, revision);
@@ -78,7 +78,10 @@ export class PlanChecker {
   }
 
   /** As `check`, in steps, for plans of very many operations. */
-  *checkInSteps(plan: TxnPlan, revision = this.#store.currentRevision): Steps<RequestError | null> {
+  *checkInSteps(
+    plan: TxnPlan,
+    revision = this.#store.currentRevision,
+  ): Sliced<RequestError | null> {
     for (const { op, nested } of plan.steps) {
       const error =
         nested !== null ? yield* this.checkInSteps(nested, revision) : this.#checkOp(op, revision);

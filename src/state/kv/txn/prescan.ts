@@ -1,6 +1,6 @@
+import type { Sliced } from "../../../base/sliced.ts";
 import { Cursor, enter, leave, readLength, readTag, skipField } from "../../../proto/wire.ts";
 import { putCost, TXN_NESTING_MAX } from "../gate.ts";
-import type { Steps } from "../steps.ts";
 import { StepCounter } from "./step-counter.ts";
 import { OpTag, TxnTag } from "./tags.ts";
 
@@ -49,7 +49,7 @@ class Level {
  * Reads `bytes[start, end)` as a TxnRequest and makes nothing of it; returns what `txnCost` says of
  * it. @throws ProtoError as decodeTxnRequest.
  */
-export function* prescanTxn(bytes: Uint8Array, start: number, end: number): Steps<number> {
+export function* prescanTxn(bytes: Uint8Array, start: number, end: number): Sliced<number> {
   const counter = new StepCounter();
   const prescan = new Prescan(bytes, start, end);
   while (prescan.next()) if (counter.isDue()) yield;

@@ -1,7 +1,7 @@
+import type { Sliced } from "../../../base/sliced.ts";
 import type { ByteWriter } from "../../../base/byte-writer.ts";
 import { varintSize } from "../../../base/byte-writer.ts";
 import type { ChunkWriter } from "../../../base/chunk-writer.ts";
-import type { Steps } from "../steps.ts";
 import { StepCounter } from "./step-counter.ts";
 
 /** Encoded bytes in pieces, since there may be very many. They must not change any more. */
@@ -89,7 +89,7 @@ export function* writeTxnResultInSteps(
   result: TxnResult,
   out: ResultWriter,
   counter = new StepCounter(),
-): Steps<void> {
+): Sliced<void> {
   writeSucceeded(result, out);
   for (const one of result.responses) {
     writeOpHead(one, out);

@@ -77,7 +77,7 @@ export class WatchHub {
   }
 
   /** True when some live watchers may have had later events than `position`. */
-  get isTelling(): boolean {
+  get isDelivering(): boolean {
     return this.#live.isFlushing;
   }
 
@@ -121,7 +121,7 @@ export class WatchHub {
   }
 
   /** The owner of a parked watcher has sent it all events up to `revision`. */
-  wasTold(watcher: Watcher, revision: number): void {
+  advanceParked(watcher: Watcher, revision: number): void {
     assert(watcher.state === "parked", "watch: only who is parked can be told by others");
     watcher.from = revision + 1;
   }
