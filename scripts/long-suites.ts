@@ -27,7 +27,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   "mutation-raft": {
     module: "test/raft/mutation/suite.ts",
-    what: "mistakes put into copies of the Raft core: which seed finds each; --only PATTERN",
+    what: "mutants of the Raft core: which seed finds each; --only PATTERN",
     inCi: false,
   },
   model: {
@@ -37,7 +37,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   "mutation-model": {
     module: "test/raft/mutation/model-suite.ts",
-    what: "mistakes put into copies of the Raft core, which the model check alone must find",
+    what: "mutants of the Raft core, which the model check alone must find",
     inCi: false,
   },
   fuzz: {
@@ -62,7 +62,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   "mutation-differential": {
     module: "test/compat/differential/mutation/suite.ts",
-    what: "faults planted in copies of the source, one at a time, until differential sees each",
+    what: "mutants of the server, one at a time, until differential sees each",
     inCi: false,
   },
   clients: {
@@ -162,7 +162,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   "mutation-cluster": {
     module: "test/sim/mutation/suite.ts",
-    what: "mistakes put into copies of the members: which seed of siege finds each; --only PATTERN",
+    what: "mutants of the members: which seed of cluster-sim finds each; --only PATTERN",
     inCi: false,
   },
   faults: {

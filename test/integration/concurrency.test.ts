@@ -172,7 +172,9 @@ for (const label of ["skein", "etcd"]) {
     const server = await startServer(program);
     t.after(() => server.kill());
     await t.test("one owner, then the next", (each) => oneOwner(each, server));
-    await t.test("those who share a session take turns", (each) => oneSession(each, server));
+    await t.test("mutexes that share a session exclude each other", (each) =>
+      oneSession(each, server),
+    );
     await t.test("many who want it at once", (each) => contended(each, server));
     await t.test("all see who leads", (each) => leaders(each, server));
     await t.test("etcdctl lock", async (each) => {

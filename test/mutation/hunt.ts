@@ -4,16 +4,16 @@ import type { LongOptions, LongResult, LongSize } from "../../scripts/long.ts";
 import { type Done, type Job, WORKER_FLAGS } from "../sim/seeds/worker.ts";
 import { type Mutant, readMutants, withMutant } from "./mutant.ts";
 
-/** Number of mistakes that are tested at the same time. */
+/** Number of mutants that are tested at the same time. */
 const WORKERS = 2;
 
-/** Which mistakes to plant, and which simulator must find them. */
+/** Which mutants to test, and which simulator must find them. */
 export interface Hunt {
   readonly mutantsDir: string;
   /** Path of the worker process, relative to the root of the clone. */
   readonly worker: string;
   readonly troubleMsMax: number;
-  /** A mistake that this many seeds do not find shows a gap in the tests. */
+  /** A mutant that this many seeds do not find shows a gap in the tests. */
   readonly seedsMax: Readonly<Record<LongSize, number>>;
 }
 
@@ -24,9 +24,9 @@ interface Found {
 }
 
 /**
- * Plants each mistake in a copy of the sources and runs the simulator there until a seed fails.
+ * Applies each mutant to a copy of the sources and runs the simulator there until a seed fails.
  *
- * - `--only PATTERN`: only mistakes whose name matches
+ * - `--only PATTERN`: only mutants whose name matches
  * - `--seeds N`: at most this many seeds for each
  */
 export async function huntMutants(

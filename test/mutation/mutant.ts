@@ -13,8 +13,8 @@ interface Change {
 }
 
 /**
- * A programming mistake to plant. Its file begins with a description. Then it has, for each place,
- * a line `=== FILE`, the text to replace, a line `=>` and the new text.
+ * A deliberate bug that a test suite must find. Its file begins with a description. Then it has,
+ * for each place, a line `=== FILE`, the text to replace, a line `=>` and the new text.
  */
 export interface Mutant {
   readonly name: string;
@@ -22,7 +22,7 @@ export interface Mutant {
   readonly changes: readonly Change[];
 }
 
-/** Reads all mistakes in the folder `dir`. */
+/** Reads all mutants in the folder `dir`. */
 export function readMutants(dir: string): readonly Mutant[] {
   const files = readdirSync(dir).toSorted();
   return files.map((file) => {
@@ -42,7 +42,7 @@ function parseChange(place: string): Change {
  * Applies the changes and returns the new texts by file. `textOf` returns the original ones.
  * @throws Error when a text to replace does not occur exactly once.
  */
-export function planted(
+export function applyMutant(
   { name, changes }: Mutant,
   textOf: (file: string) => string,
 ): ReadonlyMap<string, string> {
@@ -63,11 +63,11 @@ export function sourceOf(file: string): string {
 }
 
 /**
- * Copies the sources, plants the mistake, calls `use` with the root of the copy, and removes it.
+ * Copies the sources, applies the mutant, calls `use` with the root of the copy, and removes it.
  */
 export async function withMutant<T>(mutant: Mutant, use: (root: string) => Promise<T>): Promise<T> {
-  const texts = planted(mutant, sourceOf);
-  const copy = mkdtempSync(path.join(tmpdir(), "skein-planted-"));
+  const texts = applyMutant(mutant, sourceOf);
+  const copy = mkdtempSync(path.join(tmpdir(), "skein-mutant-"));
   try {
     for (const each of COPIED)
       cpSync(path.join(ROOT, each), path.join(copy, each), { recursive: true });

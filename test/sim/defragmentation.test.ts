@@ -95,12 +95,13 @@ test("Defragment answers when the file has shrunk, without a header as etcd does
 
 for (const when of ["before", "after"]) {
   test(`it shrinks the file if a snapshot from ${when} the compaction ends while it waits`, () => {
-    let image: DatabaseSnapshot | null = null;
-    const open = ({ replica }: SimMember): void => void (image ??= replica.storage.openSnapshot());
+    let snapshot: DatabaseSnapshot | null = null;
+    const open = ({ replica }: SimMember): void =>
+      void (snapshot ??= replica.storage.openSnapshot());
     const world = new World(20_000, when === "before" ? open : undefined);
     open(world.member);
     const bytes = world.fileBytes;
-    world.clock.startTimer(3000, () => image!.close());
+    world.clock.startTimer(3000, () => snapshot!.close());
     world.call(DEFRAGMENT, NO_BYTES);
     assert.ok(world.fileBytes < bytes / 4, `${bytes}, then ${world.fileBytes}`);
   });

@@ -134,7 +134,7 @@ class World {
   }
 }
 
-test("what has no room is refused before it is proposed", () => {
+test("a write over the quota is refused before it is proposed", () => {
   const world = new World();
   const { replica } = world.member;
   const puts = world.fill();
@@ -167,7 +167,7 @@ test("a hundred refused at once raise one alarm, and hear of it after", () => {
   assert.equal(replica.group.lastIndex, indexBefore + 1);
 });
 
-test("what was proposed in time and has no room is done, and refused", () => {
+test("a write that exceeds the quota only at apply is applied, and answered with an error", () => {
   const world = new World();
   const { replica } = world.member;
   const outcomes: Outcome[] = [];
@@ -185,7 +185,7 @@ test("what was proposed in time and has no room is done, and refused", () => {
   assert.equal(replica.store.currentRevision, 31);
 });
 
-test("while the alarm is raised only what makes room goes on", () => {
+test("while the alarm is raised only requests that free space are accepted", () => {
   const world = new World();
   const { replica } = world.member;
   const { memberId } = replica.start;
@@ -285,7 +285,7 @@ test("while CORRUPT is raised nothing is changed, and it goes before NOSPACE", (
   assert.ok(world.call("Put", put("k", 1)).ok);
 });
 
-test("who has no room is told so even when the alarm cannot be raised", () => {
+test("a write over the quota is refused even when the alarm cannot be raised", () => {
   const world = new World();
   const { replica } = world.member;
   world.fill();
@@ -358,7 +358,7 @@ function fillDisk(capacityBytes: number, reserveBytes: number): void {
   assert.deepEqual(fatal, []);
 }
 
-test("writes are refused before the disk is full, and go on when there is room again", () => {
+test("writes are refused before the disk is full, and go on when there is free space", () => {
   fillDisk(2 * DISK_RESERVE_PART * DISK_RESERVE_BYTES, DISK_RESERVE_BYTES);
 });
 

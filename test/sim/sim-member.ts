@@ -33,7 +33,7 @@ const NO_NETWORK: Network = {
   },
 };
 
-/** Receives the replies of a service and passes them to the caller with the same token. */
+/** Receives the replies of a service and passes them to the caller with the same call id. */
 class SimSink implements ReplySink {
   readonly waiting = new Map<CallId, (outcome: Outcome) => void>();
   /** Functions that receive the messages of each stream. */
@@ -234,7 +234,7 @@ export class SimMember {
       onSnapshotInstalled:
         options.onSnapshotInstalled ??
         ((): void => {
-          throw new Error("a state from nobody");
+          throw new Error("a single member cannot receive a Raft snapshot");
         }),
     };
     const { walSegmentBytes } = options;
@@ -263,7 +263,7 @@ export class SimMember {
 
   /**
    * Makes a call. `method` is a method of KV, or `Service/Method`, or `package.Service/Method`.
-   * Returns the token of the call. `done` gets the outcome; it is never called when the process
+   * Returns the call id of the call. `done` gets the outcome; it is never called when the process
    * dies. `onMessage` gets the messages of a stream.
    */
   call(

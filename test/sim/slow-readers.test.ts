@@ -243,13 +243,13 @@ test("RangeStream: small chunks are no progress, however many are taken", () => 
 });
 
 /**
- * Most records that the server may look at in one turn of the event loop or one read. That takes
+ * Most records that the server may look at in one event-loop iteration or one read. That takes
  * well below 1 ms.
  */
 const VISITS_MAX = 9000;
 const ABSENT_KEYS = 30_000;
 
-test("no turn passes over all the keys that are absent at the revision", () => {
+test("no event-loop iteration passes over all the keys that are absent at the revision", () => {
   const world = new World(0.5);
   const { clock, sink, member } = world;
   const there = ["a", ...Array.from({ length: 29 }, (_, i) => `${name(i * 1000 + 500)}!`), "z"];
@@ -289,10 +289,10 @@ test("no turn passes over all the keys that are absent at the revision", () => {
     while (reader.end === null) {
       passed("before");
       if (reader.source === null) clock.step();
-      passed(`${what}, a turn`);
-      // Reads until there is nothing more in this turn, as the network side does.
+      passed(`${what}, an iteration`);
+      // Reads until there is nothing more in this event-loop iteration, as the network side does.
       while (sink.take(callId, 65_536) > 0);
-      passed(`${what}, the reads of a turn`);
+      passed(`${what}, the reads of an iteration`);
     }
     assert.equal(reader.end, "ok", what);
   }

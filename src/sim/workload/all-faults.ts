@@ -37,5 +37,5 @@ export const FAULT_KINDS: readonly string[] = [
   ...["kill", "power", "blackout", "stall", "skew"],
   ...["isolation", "partition", "one-way cut", "bridge", "tatters"],
   ...["slow disk", "slow link", "loss", "duplication", "reorder"],
-  ...["hanging disk", "short reigns"],
+  ...["hanging disk", "short terms"],
 ];

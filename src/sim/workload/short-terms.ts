@@ -25,7 +25,7 @@ const FRANTIC_CHANCE = 0.3;
  * again.
  */
 export function shortTerms<P>(): Draw<Fault<P>> {
-  return fault("short reigns", (arena, prng) => {
+  return fault("short terms", (arena, prng) => {
     const turmoil = new Turmoil(arena, prng);
     return () => turmoil.end();
   });

@@ -26,6 +26,6 @@ test("methods are listed by type, in order, once", () => {
   );
   assert.equal(
     describe("A client", report),
-    "### A client\n\n- KV: Get, Put\n- not served yet, users: Auth.On\n",
+    "### A client\n\n- KV: Get, Put\n- not supported yet, users: Auth.On\n",
   );
 });

@@ -10,8 +10,8 @@ export type Report = readonly string[];
 export type Unserved = Readonly<Record<string, string>>;
 
 /**
- * Compares a report with the list of methods that are not served yet. It is a failure when another
- * method is not served, or when one on the list works: then it has to be removed there.
+ * Compares a report with the list of methods that are not supported yet. It is a failure when
+ * another method is not supported, or when one on the list works: then it has to be removed there.
  */
 export function judge(report: Report, unserved: Unserved): Report {
   return report.map((line) => {
@@ -36,8 +36,8 @@ export function count(lines: Report): LongResult {
 }
 
 /**
- * Formats a judged report for docs/clients.md: the methods by type, and those that are not served
- * by the reason.
+ * Formats a judged report for docs/clients.md: the methods by type, and those that are not
+ * supported by the reason.
  */
 export function describe(title: string, report: Report): string {
   const lists = new Map<string, Set<string>>();
@@ -45,7 +45,7 @@ export function describe(title: string, report: Report): string {
     const [, outcome, methods, rest] = METHODS.exec(line) ?? [];
     for (const method of methods?.split(", ") ?? []) {
       const [type, name] = method.split(".") as [string, string];
-      const reason = `not served yet, ${rest?.split(": ").at(-1)}`;
+      const reason = `not supported yet, ${rest?.split(": ").at(-1)}`;
       const [label, word] = outcome === "ok" ? [type, name] : [reason, method];
       lists.set(label, (lists.get(label) ?? new Set()).add(word));
     }

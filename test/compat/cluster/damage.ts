@@ -82,8 +82,8 @@ async function valueAt(member: Process): Promise<string> {
 }
 
 /**
- * Replaces text in the member's database file, as a bad disk might. The file with Skein's page sums
- * is removed, since it would reveal the change.
+ * Replaces text in the member's database file, as a bad disk might. The file with Skein's page
+ * checksums is removed, since it would reveal the change.
  */
 function rewrite({ dataDir }: Process, from: string, to: string): void {
   const file = path.join(dataDir, "member", "snap", "db");

@@ -34,7 +34,7 @@ export async function run({ size }: LongOptions): Promise<LongResult> {
     return {
       makers,
       flags: CHECKED,
-      work: (cluster: ProcessCluster) => siege(cluster, SIZES[size]),
+      work: (cluster: ProcessCluster) => killLeaders(cluster, SIZES[size]),
     };
   });
   const all = [...runs, { makers: DAMAGE_MAKERS, flags: DAMAGE_FLAGS, work: findDamaged }];
@@ -55,7 +55,7 @@ export async function run({ size }: LongOptions): Promise<LongResult> {
   return { passed: all.length - failed, failed };
 }
 
-async function siege(
+async function killLeaders(
   cluster: ProcessCluster,
   { kills, writers }: { readonly kills: number; readonly writers: number },
 ): Promise<string> {

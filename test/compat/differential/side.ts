@@ -33,7 +33,7 @@ export interface Answer extends WireAnswer {
 }
 
 /** One member and the connections to it. */
-interface Door {
+interface Endpoint {
   readonly server: RunningServer;
   readonly wire: Wire;
   /** For calls with several requests. */
@@ -45,32 +45,32 @@ interface Door {
  * servers have chosen.
  */
 export class Side {
-  readonly #doors: readonly Door[];
+  readonly #endpoints: readonly Endpoint[];
   readonly #names = new Map<bigint, string>();
   #chosen = 0n;
   #elected = 0n;
 
-  private constructor(doors: readonly Door[]) {
-    this.#doors = doors;
+  private constructor(endpoints: readonly Endpoint[]) {
+    this.#endpoints = endpoints;
   }
 
   /** Connects to all servers. @throws Error when one of them does not accept connections. */
   static async connect(servers: readonly RunningServer[]): Promise<Side> {
-    const doors = servers.map(async (server): Promise<Door> => {
+    const endpoints = servers.map(async (server): Promise<Endpoint> => {
       const wire = await Wire.connect(server.endpoint);
       return { server, wire, client: new RawClient(server.endpoint) };
     });
-    return new Side(await Promise.all(doors));
+    return new Side(await Promise.all(endpoints));
   }
 
   /** Number of members. */
   get size(): number {
-    return this.#doors.length;
+    return this.#endpoints.length;
   }
 
   /** The connection to a member. */
   wireOf(member: number): Wire {
-    return this.#door(member).wire;
+    return this.#endpoint(member).wire;
   }
 
   /** Waits until a member has everything that any member has acknowledged. */
@@ -81,7 +81,7 @@ export class Side {
   /** True when all members still answer. */
   async isAlive(): Promise<boolean> {
     const { path } = CALLS.Status;
-    const answers = this.#doors.map(({ wire }) => wire.call(path, new Uint8Array(0)));
+    const answers = this.#endpoints.map(({ wire }) => wire.call(path, new Uint8Array(0)));
     return (await Promise.all(answers)).every(isAlive);
   }
 
@@ -89,10 +89,10 @@ export class Side {
     const spec: CallSpec = CALLS[step.call];
     const all = { ...position, chosen: this.#chosen, elected: this.#elected };
     const request = applyDamage(encode(spec.request, step.fields, all), step.damage);
-    const door = this.#door(step.member ?? 0);
-    const answer = await send(door, spec, request);
+    const endpoint = this.#endpoint(step.member ?? 0);
+    const answer = await send(endpoint, spec, request);
     if (step.call === "LeaseGrant" && answer.code === 0) {
-      await this.#granted(door, request, answer);
+      await this.#granted(endpoint, request, answer);
     }
     if (step.call === "Campaign" && answer.code === 0) {
       this.#elected = numberIn(parse(answer.messages[0]!).get(2)![0] as Uint8Array, 3);
@@ -121,7 +121,7 @@ export class Side {
   }
 
   async stop(): Promise<void> {
-    const stopped = this.#doors.map(({ server, wire, client }) => {
+    const stopped = this.#endpoints.map(({ server, wire, client }) => {
       client.close();
       wire.close();
       // The members of a cluster are killed, since an orderly stop would first hand over the
@@ -142,15 +142,15 @@ export class Side {
     }
   }
 
-  #door(member: number): Door {
-    return this.#doors[member % this.size]!;
+  #endpoint(member: number): Endpoint {
+    return this.#endpoints[member % this.size]!;
   }
 
   /**
    * Gives a lease id that the server has chosen a name, which is the same on both sides. Also
    * revokes the lease when it would expire soon.
    */
-  async #granted({ wire }: Door, request: Uint8Array, { messages }: WireAnswer): Promise<void> {
+  async #granted({ wire }: Endpoint, request: Uint8Array, { messages }: WireAnswer): Promise<void> {
     const asked = numberIn(request, 2);
     const id = numberIn(messages[0]!, 2);
     if (asked === 0n && id > 0n && !this.#names.has(id)) {
@@ -163,7 +163,7 @@ export class Side {
 }
 
 function send(
-  { wire, client }: Door,
+  { wire, client }: Endpoint,
   { path, isStream }: CallSpec,
   request: Uint8Array,
 ): Promise<WireAnswer> {

@@ -87,7 +87,7 @@ export const LOCK_GROUP: Group = {
 
 /** Calls of locks and elections while the NOSPACE alarm is raised. */
 export const LOCK_ALARM_GROUP: Group = {
-  name: "locks and elections without room",
+  name: "locks and elections over the quota",
   setup: [
     ...SETUP,
     lock([1, "l"], [2, LEASE]),

@@ -98,7 +98,7 @@ export const ORDER_GROUP: Group = {
       FAIL.emptyKey,
     ),
     row(
-      "txn: nested count in its turn",
+      "txn: nested count in order",
       calls.txn({
         success: [op.put({}), op.txn({ success: times(129, () => op.range({ key: "a" })) })],
       }),

@@ -4,7 +4,7 @@ import type { Mutant } from "./mutate.ts";
 
 /** How a mutant is sent, apart from its bytes. */
 interface Manner {
-  /** Largest number of bytes per write. Each write happens in its own turn of the event loop. */
+  /** Largest number of bytes per write. Each write happens in its own event-loop iteration. */
   readonly pieceBytes: number;
   /**
    * How the connection ends after the last byte. `end`: half-close; `destroy`: close at once;
@@ -71,7 +71,7 @@ function chooseManner(prng: Prng): Manner {
 }
 
 /**
- * After this many small pieces, the rest is sent at once. A turn of the event loop for each of
+ * After this many small pieces, the rest is sent at once. An event-loop iteration for each of
  * thousands of bytes would take seconds.
  */
 const SMALL_PIECES_MAX = 300;

@@ -137,11 +137,13 @@ const FRAME_CHANGES: Readonly<Record<string, Change>> = {
   pad: (prng, frames) => {
     const frame = some(prng, frames);
     const padding = prng.below(256);
-    const room = prng.chance(0.7) ? padding : prng.below(padding + 1);
+    const paddingBytes = prng.chance(0.7) ? padding : prng.below(padding + 1);
     frame.flags |= 8;
     setPayload(
       frame,
-      new Uint8Array(Buffer.concat([[padding], frame.payload, new Uint8Array(room)].map(toBuffer))),
+      new Uint8Array(
+        Buffer.concat([[padding], frame.payload, new Uint8Array(paddingBytes)].map(toBuffer)),
+      ),
     );
   },
   split: (prng, frames) => {

@@ -168,7 +168,7 @@ function report(): TargetReport {
 
 process.on("message", () => {
   // Some objects are only released by finalizers after a first collection, so a second one follows
-  // a turn later.
+  // one event-loop iteration later.
   globalThis.gc?.();
   setImmediate(() => process.send?.(report()));
 });

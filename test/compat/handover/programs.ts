@@ -26,7 +26,7 @@ export function databaseOf(dataDir: string): string {
   return path.join(dataDir, "member", "snap", "db");
 }
 
-/** Starts a server, lets `use` work with it, and stops it in order. */
+/** Starts a server, lets `use` work with it, and shuts it down gracefully. */
 export async function withServer<T>(
   program: ServerProgram,
   dataDir: string,

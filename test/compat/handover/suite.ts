@@ -45,7 +45,7 @@ const BURST_ACKS_MIN = 32;
 const BURST_MS = 200;
 
 /**
- * Lets etcd and Skein use one data directory in turn, ended in order or by `kill -9`. Each must
+ * Lets etcd and Skein use one data directory in turn, ended gracefully or by `kill -9`. Each must
  * find all keys, values, revisions, leases, users and roles of the other, and the same hash.
  * `bbolt check` must accept the file, and neither may start while the other is running, not even
  * when both are started at once.

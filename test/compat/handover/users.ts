@@ -47,7 +47,7 @@ export class HandedUsers {
     return this.#expected?.revision ?? 1;
   }
 
-  /** Turns to the next server, and checks that it reports what the one before has left. */
+  /** Switches to the next server, and checks that it reports what the one before has left. */
   async meet(endpoint: string): Promise<void> {
     this.#connect(endpoint);
     const found = await this.#report();

@@ -40,7 +40,7 @@ struct run {
   struct conn *conns;
   int nconns, epoll, reopened;
   uint64_t started, finished, limit, varied;
-  bool measuring, stopping, exhausted, paced, abandoned;
+  bool measuring, stopping, exhausted, throttled, abandoned;
   int64_t now, due_ns, period_ns;
   struct hist hist;
   uint64_t bytes_in, ok_in_window, by_status[STATUS_COUNT];
@@ -81,7 +81,7 @@ static void on_done(void *ctx, struct conn *c, struct call *call, int status) {
     r->ok_in_window++;
     hist_add(&r->hist, r->now - call->start_ns);
   }
-  if (!r->paced) start_call(r, c, r->now);
+  if (!r->throttled) start_call(r, c, r->now);
 }
 
 static void watch(struct run *r, struct conn *c, int op) {
@@ -115,7 +115,7 @@ static void flush(struct run *r, struct conn *c) {
   if (!c->closed && c->want_write != wanted) watch(r, c, EPOLL_CTL_MOD);
 }
 
-/* Paced: starts every call that is due, each timed from the moment it was due. */
+/* Throttled: starts every call that is due, each timed from the moment it was due. */
 static void start_due(struct run *r) {
   for (int i = 0, full = 0; r->due_ns <= r->now && !r->stopping; i++) {
     struct conn *c = &r->conns[i % r->nconns];
@@ -131,7 +131,7 @@ static void start_due(struct run *r) {
 
 static void fill(struct run *r, struct conn *c) {
   r->now = clock_ns();
-  while (!r->paced && start_call(r, c, r->now)) {}
+  while (!r->throttled && start_call(r, c, r->now)) {}
   flush(r, c);
 }
 
@@ -202,7 +202,7 @@ static void loop(struct run *r, struct window *w) {
     heard = r->finished;
     if (r->reopened > REOPEN_MAX) break;
     if (r->now - heard_at > silence && r->o->stall == STALL_NONE) break;
-    if (r->paced) {
+    if (r->throttled) {
       start_due(r);
       /* A late call waits for an answer to free a slot. A timer would fire at once, again and
        * again, and take a core from the server just when that is behind. */
@@ -227,8 +227,8 @@ static bool run_load(struct run *r, const struct options *o, struct work *work, 
   r->o = o;
   r->work = work;
   r->limit = o->count > 0 ? o->count : UINT64_MAX;
-  r->paced = o->rate > 0;
-  r->period_ns = r->paced ? (int64_t)(1e9 / o->rate) : 0;
+  r->throttled = o->rate > 0;
+  r->period_ns = r->throttled ? (int64_t)(1e9 / o->rate) : 0;
   r->epoll = epoll_create1(EPOLL_CLOEXEC);
   r->nconns = o->conns;
   r->conns = calloc((size_t)o->conns, sizeof *r->conns);

@@ -129,14 +129,14 @@ function differences(etcd: Scrape, skein: Scrape): string[] {
   return [...etcd.families].flatMap(([name, theirs]) => {
     const ours = skein.families.get(name);
     if (ours === undefined) return listed.test(name) ? [] : [`${name} is missing`];
-    if (listed.test(name)) return [`${name} is served, and listed as left out`];
+    if (listed.test(name)) return [`${name} is exported, and listed as left out`];
     if (ours.help === theirs.help) return [`${name} has etcd's help text`];
     const [a, b] = [shapeOf(theirs), shapeOf(ours)];
     return a === b ? [] : [`${name}: etcd ${a}, Skein ${b}`];
   });
 }
 
-test("each metric of etcd is served and counts alike, or is listed as left out", async (t) => {
+test("each metric of etcd is exported and counts alike, or is listed as left out", async (t) => {
   const command = needOracle(t, "etcd", "3.7");
   if (command === undefined) return;
   const start = async (program: ServerProgram): Promise<string> => {

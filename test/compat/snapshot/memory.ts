@@ -8,7 +8,7 @@ import { SKEIN } from "../utl/tools.ts";
 
 const MIB = 1024 * 1024;
 const DATABASE_MIB = 256;
-/** Room for both caches of pages and the young heap to fill (64 MiB), and half as much again. */
+/** Enough for both caches of pages and the young heap to fill (64 MiB), and half as much again. */
 const GROWTH_MIB_MAX = 96;
 /** Each MiB of the database has values of these sizes: some share a page, some need many. */
 const VALUE_BYTES: readonly number[] = [

@@ -103,9 +103,9 @@ async function skeinctlSave(server: RunningServer, file: string): Promise<void> 
 async function inspect(file: string, client: Client): Promise<string> {
   const name = path.basename(file);
   const bytes = readFileSync(file);
-  const image = `${file}.image`;
-  writeFileSync(image, bytes.subarray(0, bytes.length - DIGEST_BYTES));
-  bboltCheck(image);
+  const database = `${file}.database`;
+  writeFileSync(database, bytes.subarray(0, bytes.length - DIGEST_BYTES));
+  bboltCheck(database);
   const status = ["snapshot", "status", file, "-w", "json"];
   const [theirs, ours] = [await etcdutl()(status), await skeinutl()(status)];
   expectEqual(`${name}: status`, ours, theirs);

@@ -179,17 +179,20 @@ class Scenario {
   /** Both tools must refuse to restore damaged snapshots, with the same error. */
   async #damage(): Promise<void> {
     const good = readFileSync(this.#files.atEnd);
-    const image = good.length - 32;
+    const dbBytes = good.length - 32;
     const flipped = Buffer.from(good);
-    flipped[8192 + this.#prng.below(image - 8192)]! ^= 1 + this.#prng.below(255);
+    flipped[8192 + this.#prng.below(dbBytes - 8192)]! ^= 1 + this.#prng.below(255);
     const wrongDigest = Buffer.from(good);
-    wrongDigest[image + this.#prng.below(32)]! ^= 0x10;
+    wrongDigest[dbBytes + this.#prng.below(32)]! ^= 0x10;
     const cases: Readonly<Record<string, Buffer>> = {
       flipped,
       wrongDigest,
-      "last page missing": Buffer.concat([good.subarray(0, image - 4096), good.subarray(image)]),
+      "last page missing": Buffer.concat([
+        good.subarray(0, dbBytes - 4096),
+        good.subarray(dbBytes),
+      ]),
       "cut at a page": good.subarray(0, 4096 * 3),
-      "without digest": good.subarray(0, image),
+      "without digest": good.subarray(0, dbBytes),
       "cut in the digest": good.subarray(0, good.length - 5),
     };
     for (const [what, bytes] of Object.entries(cases)) {

@@ -1,6 +1,6 @@
 import { execFile, spawnSync } from "node:child_process";
 import path from "node:path";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextIteration } from "node:timers/promises";
 import { promisify } from "node:util";
 import { realWorld } from "../../../src/cli/utl/program.ts";
 import { runUtl } from "../../../src/cli/utl/run.ts";
@@ -63,7 +63,7 @@ export function etcdutl(): Tool {
   const command = needProgram("etcdutl", "3.7");
   return async (args) => {
     // Or a hundred of these in a row would let the calls of other scenarios pass their deadlines.
-    await nextTurn();
+    await nextIteration();
     const { status, stdout, stderr } = spawnSync(command, args, {
       encoding: "utf8",
       timeout: TIMEOUT_MS,

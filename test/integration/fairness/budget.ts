@@ -20,7 +20,7 @@ const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
  */
 export const COPIED_KEY = "budget/copied";
 export const COPIED_VALUE_BYTES = 16_000;
-/** A key whose replies wait for a turn, and are copied only as long as there is much room. */
+/** A key whose replies wait for a time slice, and are copied only while much memory is free. */
 export const LARGE_KEY = "budget/large";
 export const LARGE_VALUE_BYTES = 60_000;
 /**
@@ -136,7 +136,7 @@ function stalled(
     });
 }
 
-/** Sends 240 lists, for which the budget of calls has just room, and reads none of the replies. */
+/** Sends 240 lists, which just fit into the budget of calls, and reads none of the replies. */
 function longEnds(block: Uint8Array): (port: number) => Promise<readonly RawPeer[]> {
   const message = listRequest({}, LONG_END_BYTES);
   return (port) =>

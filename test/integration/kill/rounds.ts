@@ -145,9 +145,9 @@ async function load(
   };
   const writers = Array.from({ length: CLIENTS }, async (_, number) => {
     const client = connections[number % CONNECTIONS]!;
-    for (let turn = 0; !isOver; turn += 1) {
+    for (let sequence = 0; !isOver; sequence += 1) {
       // A write that the kill makes fail may have happened. The history allows for both.
-      await writeOnce(prng, client, history, `${round}.${number}.${turn}`).catch(
+      await writeOnce(prng, client, history, `${round}.${number}.${sequence}`).catch(
         (error: unknown) => {
           const done = history.acknowledged - before;
           return finish(`a write failed after ${done} of ${acks} acknowledged: ${String(error)}`);

@@ -8,7 +8,7 @@ import { type Mutant, readMutants, withMutant } from "../../mutation/mutant.ts";
 
 const EXPLORER = "src/raft/testing/model/explore.ts";
 
-/** The mistakes that the model check must find, each with a world that shows it early. */
+/** The mutants that the model check must find, each with a world that shows it early. */
 const WORLD_BY_MUTANT: Readonly<Record<string, string>> = {
   "anchor-not-checked": "a third leader",
   "heartbeat-commits-own-tail": "heartbeats",
@@ -20,14 +20,14 @@ const WORLD_BY_MUTANT: Readonly<Record<string, string>> = {
   "vote-not-persisted": "a new leader and a proposal",
 };
 
-/** Plants mistakes in the Raft core. The model check must find each of them; it needs no seed. */
+/** Tests mutants of the Raft core. The model check must find each of them; it needs no seed. */
 export async function run(): Promise<LongResult> {
   const mutants = readMutants(path.join(import.meta.dirname, "mutants"));
   const wanted = Object.entries(WORLD_BY_MUTANT);
   let passed = 0;
   for (const [name, world] of wanted) {
     const mutant = mutants.find((each) => each.name === name);
-    assert.ok(mutant !== undefined, `no mistake ${name}`);
+    assert.ok(mutant !== undefined, `no mutant ${name}`);
     if (await isFound(mutant, world)) passed += 1;
   }
   return { passed, failed: wanted.length - passed };
@@ -48,8 +48,8 @@ async function isFound(mutant: Mutant, world: string): Promise<boolean> {
     console.log(`NOT FOUND  ${line}. ${mutant.what}`);
     return false;
   }
-  const unplanted = explore({ ...bounds, statesMax: states + 1 });
-  assert.equal(unplanted.violation, null, `"${world}" fails without a mistake`);
+  const unmutated = explore({ ...bounds, statesMax: states + 1 });
+  assert.equal(unmutated.violation, null, `"${world}" fails without a mutant`);
   console.log(`found  ${line}, ${violation.text}`);
   return true;
 }

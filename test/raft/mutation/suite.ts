@@ -3,7 +3,7 @@ import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { huntMutants } from "../../mutation/hunt.ts";
 import { TROUBLE_MS_MAX } from "../../sim/raft/run.ts";
 
-/** Plants mistakes in the Raft core. The suite `sim` must find each of them. */
+/** Tests mutants of the Raft core. The suite `sim` must find each of them. */
 export function run(options: LongOptions): Promise<LongResult> {
   const hunt = {
     mutantsDir: path.join(import.meta.dirname, "mutants"),

@@ -5,7 +5,7 @@ import { clusterOf, NAMES, ThreeMembers, url } from "./three-members.ts";
 
 const KEYS = 30;
 
-/** Three members that serve, and one that is about to take over the state of the leader. */
+/** Three members that serve, and one that is about to install a Raft snapshot. */
 async function withLate(world: ThreeMembers) {
   const members = await world.until(Promise.all(NAMES.map((name) => world.start(name))));
   const isLeader = ({ memberId, leader }: MemberStatus): boolean => memberId === leader;
@@ -16,7 +16,7 @@ async function withLate(world: ThreeMembers) {
   return { members, late, name };
 }
 
-/** Cuts member `name` off until it needs the whole state of `leader`. */
+/** Cuts member `name` off until it needs a Raft snapshot from `leader`. */
 async function leaveBehind(world: ThreeMembers, name: string, leader: string): Promise<void> {
   const others = NAMES.filter((each) => each !== name);
   world.net.partition([name], others);

@@ -12,13 +12,13 @@ import { VirtualSwitch } from "../../../src/sim/world/network.ts";
 import { ProcessClock } from "../../../src/sim/world/process-clock.ts";
 import { SeededRandom } from "../../../src/sim/world/random.ts";
 import { VirtualResolver } from "../../../src/sim/world/resolver.ts";
-import { turn, virtualPlatform } from "./world.ts";
+import { nextIteration, virtualPlatform } from "./world.ts";
 
 const SEED = Number(process.env["SEED"] ?? 20_261_220);
 const LIMIT_MS = 60_000;
 export const NAMES = ["m0", "m1", "m2"];
 
-/** Three whole members, doors included, in virtual time. */
+/** Three whole members, listeners included, in virtual time. */
 export class ThreeMembers {
   readonly clock = new VirtualClock();
   readonly net = new VirtualSwitch({ clock: this.clock, seed: SEED });
@@ -90,7 +90,7 @@ export class ThreeMembers {
   async untilTrue(condition: () => boolean): Promise<void> {
     const endMs = this.clock.monotonicMs() + LIMIT_MS;
     for (;;) {
-      await turn();
+      await nextIteration();
       if (condition()) return;
       assert.ok(this.clock.step(endMs), `seed ${SEED}: nothing happens any more`);
     }

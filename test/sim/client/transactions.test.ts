@@ -43,7 +43,7 @@ async function move(
   );
 }
 
-test(`transfers at the same time lose nothing, and see whole states (seed ${SEED})`, async () => {
+test(`concurrent transfers lose nothing and see consistent snapshots (seed ${SEED})`, async () => {
   const world = await ClientWorld.start(SEED);
   const clients = [world.connect(), world.connect(), world.connect()];
   const [first] = clients;

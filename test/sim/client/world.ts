@@ -87,7 +87,7 @@ export class ClientWorld {
     promise.then(settle, settle);
     const endMs = this.clock.monotonicMs() + limitMs;
     for (;;) {
-      await turn();
+      await nextIteration();
       if (isSettled) return promise;
       this.onStep();
       assert.ok(this.clock.step(endMs), "nothing happens any more");
@@ -126,7 +126,7 @@ export class ClientWorld {
 }
 
 /** Waits until all promises have continued that can. */
-export function turn(): Promise<void> {
+export function nextIteration(): Promise<void> {
   return new Promise((resolve) => void setImmediate(resolve));
 }
 

@@ -43,7 +43,7 @@ test("the leader dies: the others go on, and it catches up", () => {
   assert.deepEqual(world.fatal, []);
 });
 
-test("a member that the log cannot help gets the whole state, and goes on from there", () => {
+test("a follower that needs compacted entries receives a Raft snapshot and continues", () => {
   const world = new ClusterWorld(3, 3, { config: { snapshotCatchupEntries: 10 } });
   world.start();
   const leader = world.newLeader();

@@ -66,7 +66,9 @@ function assertTakesPart(world: ClusterWorld, machine: Machine): void {
   assert.deepEqual([world.fatal, world.replaced], [[], 1]);
 }
 
-/** Leaves a follower that has just taken over a state, whose database has some entries more. */
+/**
+ * Leaves a follower that has just installed a Raft snapshot, whose database has some entries more.
+ */
 function withLaterState(world: ClusterWorld): Machine {
   const leader = world.leader!;
   const late = world.machines.find((each) => each !== leader)!;
@@ -83,7 +85,7 @@ function withLaterState(world: ClusterWorld): Machine {
   return late;
 }
 
-test("a member goes on from a state that has more entries than etcd said, crash or not", () => {
+test("a member continues from a snapshot with more entries than etcd said, crash or not", () => {
   for (let lifeMs = 0; lifeMs < 8; lifeMs += 0.5) {
     const world = started(lifeMs * 2 + 1);
     const late = withLaterState(world);

@@ -38,7 +38,7 @@ function start(
   return { world, leader, others: world.machines.filter((machine) => machine !== leader) };
 }
 
-test("a leader dies: who had asked it hears so after the election, who asks then is served", () => {
+test("a leader dies: its pending requests fail after the election, and new ones succeed", () => {
   const { world, leader, others } = start(31);
   const lost = others.map((machine) => ask(machine, "lost"));
   // The writes are on their way to the leader.

@@ -176,7 +176,7 @@ test("the leader is removed: it stops, and the others choose another one", () =>
   assert.ok(world.put(next, "a", "1").ok);
 });
 
-test("who joins where the log was cut off gets the whole state", () => {
+test("a member that joins after log compaction receives a Raft snapshot", () => {
   const { world, first } = alone(14);
   for (let i = 0; i < 30; i += 1) assert.ok(world.put(first, `k${i}`, String(i)).ok);
   world.kill(first, "kill");

@@ -123,7 +123,7 @@ test("promotions count at the leader, whoever was asked", () => {
   assert.equal(read(other, "server_learner_promote_successes"), 0);
 });
 
-test("a whole state shows while it is sent, received and taken over", () => {
+test("metrics show a Raft snapshot while it is sent, received and installed", () => {
   const { world, leader, other } = started();
   const id = idOf(other);
   leaveBehind(world, other);

@@ -26,7 +26,7 @@ function hasReceived({ disk }: Machine): boolean {
   return disk.listSync(SNAP_DIR).some((name) => parseSnapDatabaseName(name) !== null);
 }
 
-test("a member may be stopped at any moment in which it takes over a state", () => {
+test("a member may be stopped at any moment in which it installs a Raft snapshot", () => {
   for (let steps = 0; steps < 12; steps += 1) {
     const world = new ClusterWorld(71, 3, {
       config: { snapshotCatchupEntries: 2 },
@@ -53,7 +53,7 @@ test("a member may be stopped at any moment in which it takes over a state", () 
   }
 });
 
-test("the power may fail at any moment in which a member takes over a state", () => {
+test("the power may fail at any moment in which a member installs a Raft snapshot", () => {
   for (let ms = 0, isThrough = false; !isThrough; ms += 2) {
     const world = new ClusterWorld(73 + ms, 3, {
       config: { snapshotCatchupEntries: 2 },
@@ -75,7 +75,7 @@ test("the power may fail at any moment in which a member takes over a state", ()
   }
 });
 
-test("a leader's state in which authentication is on is never served", () => {
+test("a Raft snapshot in which authentication is on is never served", () => {
   const world = new ClusterWorld(70, 3, { config: { snapshotCatchupEntries: 2 } });
   const { leader, late } = withLate(world);
   leader.member!.replica.storage.backend.put("auth", Buffer.from("authEnabled"), Uint8Array.of(1));
@@ -103,7 +103,7 @@ test("a leader whose state has a damaged page lets another one send it", () => {
   assert.equal(world.get(late, "first", true), "needle".repeat(500));
   // It would stop by itself at the next change of a damaged page.
   world.kill(damaged, "kill");
-  // The next leader may send another whole state; the member then starts anew.
+  // The next leader may send another Raft snapshot; the member then starts anew.
   const appliedOf = (machine?: Machine): number =>
     machine?.member?.replica.group.appliedIndex ?? -1;
   const isLevel = (): boolean => appliedOf(late) === appliedOf(world.leader);
@@ -115,7 +115,7 @@ test("a leader whose state has a damaged page lets another one send it", () => {
   assert.deepEqual(world.fatal, []);
 });
 
-test("a damaged segment that no start needs does not keep a member from taking a state", () => {
+test("a damaged segment that no start needs does not block a snapshot install", () => {
   const world = new ClusterWorld(77, 3, {
     config: { snapshotCatchupEntries: 2, snapshotCount: 10, maxWals: 0 },
   });
@@ -164,7 +164,7 @@ test("a leader that is none any more sends no state: the next one's is all that 
   assert.deepEqual(world.fatal, []);
 });
 
-test("a state that finds no room costs nobody else his: it comes when there is some", () => {
+test("a Raft snapshot that does not fit leaves the disk usable, and is installed later", () => {
   const world = new ClusterWorld(74, 3, {
     config: { snapshotCatchupEntries: 2 },
     diskBytes: 1024 * 1024 * 1024,
@@ -191,7 +191,7 @@ test("a state that finds no room costs nobody else his: it comes when there is s
   assert.deepEqual(world.fatal, []);
 });
 
-test("what is written while a member takes a state over comes from the log on the disk", () => {
+test("entries written during a snapshot install are sent from the log on the disk", () => {
   const world = new ClusterWorld(75, 3, {
     // Only two entries are kept in memory for slow members, and only the log segments that a
     // restart needs.
@@ -225,7 +225,7 @@ test("what is written while a member takes a state over comes from the log on th
   assert.deepEqual(world.fatal, []);
 });
 
-test("a state that was given up does not stand in the way of a forced new cluster", () => {
+test("an abandoned Raft snapshot does not block a forced new cluster", () => {
   const world = new ClusterWorld(76, 3, {
     config: { snapshotCatchupEntries: 2 },
     diskMs: { min: 0.1, max: 0.1 },
@@ -234,7 +234,7 @@ test("a state that was given up does not stand in the way of a forced new cluste
   const stateIndex = leader.member!.replica.group.appliedIndex;
   world.start([late]);
   assert.ok(world.clock.runUntil(() => hasReceived(late), 30_000));
-  // The record of the state is in the log, the commit index that makes it count is not.
+  // The snapshot record is in the log, the commit index that makes it count is not.
   const { wal } = late.member!.replica.storage;
   const ticket = wal.durableTicket();
   assert.ok(world.clock.runUntil(() => wal.durableTicket() > ticket, 1000));
@@ -243,7 +243,7 @@ test("a state that was given up does not stand in the way of a forced new cluste
   world.start([late]);
   world.newLeader();
   const { group, storage } = late.member!.replica;
-  assert.ok(group.lastIndex < stateIndex, "the state was given up");
+  assert.ok(group.lastIndex < stateIndex, "the snapshot was abandoned");
   while (group.lastIndex < stateIndex + 3) assert.ok(world.put(late, "own", "1").ok);
   assert.ok(storage.committer.durable.index < stateIndex);
   world.config = {};

@@ -57,7 +57,7 @@ export class ClusterWorld {
   onFatal = (_machine: Machine, error: Error): void => void this.fatal.push(error);
   /** Starts a member again whose state was replaced by the leader's. */
   restart = (machine: Machine): void => this.start([machine]);
-  /** Number of members whose whole state was replaced by the leader's. */
+  /** Number of members that installed a Raft snapshot. */
   replaced = 0;
   /** Options for members from their next start on. */
   tuning: Partial<SimMemberOptions> = {};

@@ -1,7 +1,7 @@
 import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { DB_PATH } from "./bbolt.ts";
 
-/** The upkeep of the log, each kind with the step of the disk that shows it. */
+/** The maintenance of the log, each kind with the step of the disk that shows it. */
 const LOG_STEPS: Readonly<Record<string, RegExp>> = {
   "cut of a segment": /^rename .*\/wal\/\d+\.tmp$/,
   "snapshot of the log": /^rename .*\/snap\/.*\.snap\b/,
@@ -15,7 +15,7 @@ export class Coverage {
   /** The length of the database before the last step, if that step has set it; otherwise 0. */
   #bytesBefore = 0;
 
-  /** True when all kinds of upkeep of the log have happened. */
+  /** True when all kinds of maintenance of the log have happened. */
   get hasLogMaintenance(): boolean {
     return this.#missing.size === 0;
   }

@@ -94,8 +94,8 @@ function defragmentOnline(life: Life, prng: Prng): void {
 }
 
 /**
- * The first defragmentation cuts off the room for growth, far from any page. Only one after it can
- * cut where the commit before still has pages, when a compaction has just given them up.
+ * The first defragmentation cuts off the preallocated space, far from any page. Only one after it
+ * can cut where the commit before still has pages, when a compaction has just given them up.
  */
 function defragmentBesideCompaction(life: Life): void {
   const { ledger } = life;

@@ -41,7 +41,7 @@ export interface Shape {
 /** Options that all lives of a test share. */
 export interface LifeOptions {
   readonly shape: Shape;
-  /** Wraps the disk, to plant a fault between it and the member. */
+  /** Wraps the disk, to inject a fault between it and the member. */
   readonly wrapDisk?: ((disk: VirtualDisk) => Disk) | undefined;
 }
 

@@ -75,8 +75,8 @@ function makeSnapshot(prng: Prng, options: RestoreScenario) {
   const file = disk.openSync(DB_PATH, {});
   const { endPage, pageBytes } = new PageFile(disk, file, DB_PATH);
   disk.closeSync(file);
-  const image = bytesOf(disk, DB_PATH).subarray(0, endPage * pageBytes);
-  const snapshot = Buffer.concat([image, createHash("sha256").update(image).digest()]);
+  const database = bytesOf(disk, DB_PATH).subarray(0, endPage * pageBytes);
+  const snapshot = Buffer.concat([database, createHash("sha256").update(database).digest()]);
   return { snapshot, ledger: life.ledger };
 }
 

@@ -10,7 +10,7 @@ import { VITAL_FILES, type VitalFile } from "./vital.ts";
  * sync, later ones succeed although the pages that were not written are lost, as on Linux.
  */
 const CODES = ["EIO", "EROFS"] as const;
-/** Two more that mean the same, so they take turns. */
+/** Two more that mean the same, so they alternate. */
 const NO_SPACE_CODES = ["ENOSPC", "EDQUOT"] as const;
 /** Operations that are counted separately: those that only read, and those that are rare. */
 const OTHER_POINTS: readonly FaultPoint[] = ["open", "read", "lock", "sync", "rename", "unlink"];
@@ -58,7 +58,7 @@ interface Work {
 }
 
 /** Which operations of a kind fail. */
-interface Turns {
+interface Sampling {
   readonly first: number;
   readonly stride: number;
   /** True when each operation fails in every way; otherwise in one way each. */
@@ -75,20 +75,20 @@ class Campaign {
   #acknowledged = 0;
 
   /** Goes through all kinds of operations. It is a failure when no fault has hit the work. */
-  everyOperation(work: Work, turns: Turns): void {
+  everyOperation(work: Work, sampling: Sampling): void {
     const before = this.#hits;
-    for (const op of [undefined, ...OTHER_POINTS]) this.#inTurn(work, op, turns);
+    for (const op of [undefined, ...OTHER_POINTS]) this.#failEach(work, op, sampling);
     const hits = this.#hits - before;
     process.stdout.write(`  ${work.name}, seed ${work.seed}: ${hits} calls failed\n`);
     if (hits === 0) this.#failures.push(`${work.name}: no call failed`);
   }
 
   /** Lets one operation after another fail, until the work has no more of them. */
-  #inTurn(work: Work, op: FaultPoint | undefined, { first, stride, all }: Turns): void {
-    for (let after = first, turn = 0; ; after += stride, turn += 1) {
-      const codes = [NO_SPACE_CODES[(work.seed + turn) % NO_SPACE_CODES.length]!, ...CODES];
+  #failEach(work: Work, op: FaultPoint | undefined, { first, stride, all }: Sampling): void {
+    for (let after = first, attempt = 0; ; after += stride, attempt += 1) {
+      const codes = [NO_SPACE_CODES[(work.seed + attempt) % NO_SPACE_CODES.length]!, ...CODES];
       const ways = codes.flatMap((code) => TIMES.map((times) => ({ code, times })));
-      const chosen = all ? ways : [ways[turn % ways.length]!];
+      const chosen = all ? ways : [ways[attempt % ways.length]!];
       let hits = 0;
       for (const way of chosen) hits += this.#fail(work, { ...(op ? { op } : {}), after, ...way });
       if (hits === 0) return;

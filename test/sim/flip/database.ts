@@ -81,12 +81,12 @@ class Original {
 export function damageDatabase(
   whole: Target,
   tally: Tally,
-  { turns, hasChecksums }: { readonly turns: Iterable<number>; readonly hasChecksums: boolean },
+  { offsets, hasChecksums }: { readonly offsets: Iterable<number>; readonly hasChecksums: boolean },
 ): void {
   const target = hasChecksums ? whole : withoutChecksums(whole);
   const original = new Original(target);
   const { bytes, regions } = original;
-  for (const at of turns) {
+  for (const at of offsets) {
     if (at >= bytes.length) break;
     for (const mask of masksOf(bytes[at]!, at)) {
       tally.database(
@@ -109,9 +109,9 @@ export function damageDatabase(
  * Damages each byte of the file with the checksums. Whether they are still used or not, the data
  * must be the same.
  */
-export function damageChecksums(target: Target, tally: Tally, turns: Iterable<number>): void {
+export function damageChecksums(target: Target, tally: Tally, offsets: Iterable<number>): void {
   const bytes = bytesOf(target.disk, CHECKSUMS_PATH);
-  for (const at of turns) {
+  for (const at of offsets) {
     if (at >= bytes.length) break;
     const world = copyOf(target);
     world.disk.flip(CHECKSUMS_PATH, at, 1 << (at % 8));

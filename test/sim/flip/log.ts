@@ -13,16 +13,16 @@ const SECTOR_BYTES = 512;
 const WORD_BYTES = 8;
 
 /** Damages each byte of each log segment in turn, and cuts each segment at each length. */
-export function damageLog(target: Target, tally: Tally, turns: Iterable<number>): void {
+export function damageLog(target: Target, tally: Tally, offsets: Iterable<number>): void {
   const names = target.disk.listSync(WAL_DIR).filter((name) => name.endsWith(".wal"));
   const segments = names.map((name) => {
     const path = `${WAL_DIR}/${name}`;
     return { path, bytes: bytesOf(target.disk, path) };
   });
   const total = segments.reduce((sum, { bytes }) => sum + bytes.length, 0);
-  for (const turn of turns) {
-    if (turn >= total) break;
-    let at = turn;
+  for (const position of offsets) {
+    if (position >= total) break;
+    let at = position;
     const segment = segments.find(({ bytes }) => {
       if (at < bytes.length) return true;
       at -= bytes.length;

@@ -19,37 +19,37 @@ const KEY_LENGTH_BEFORE_END = 8;
 /** With it, one of the shorter values is still a KeyValue. */
 const SHORTER_SEED = 3;
 
-function assertNoneServed(target: Target, turns: readonly number[]): void {
+function assertNoneServed(target: Target, offsets: readonly number[]): void {
   const tally = new Tally(isContent);
-  damageDatabase(target, tally, { turns, hasChecksums: false });
+  damageDatabase(target, tally, { offsets, hasChecksums: false });
   const { passed, failed } = tally.finish();
   assert.equal(failed, 0);
   assert.ok(passed > 0);
 }
 
-test(`no damaged name or header of a bucket is served, even without sums (seed ${SEED})`, () => {
+test(`no damaged name or header of a bucket is served without checksums (seed ${SEED})`, () => {
   const target = makeTarget(SEED);
   const regions = regionsOf(bytesOf(target.disk, DB_PATH));
-  const turns = regions.flatMap((region, at) => (RARE.has(region) ? [at] : []));
-  assertNoneServed(target, turns);
+  const offsets = regions.flatMap((region, at) => (RARE.has(region) ? [at] : []));
+  assertNoneServed(target, offsets);
 });
 
-test("no leaf is served without its pairs or with a shorter last one, even without sums", () => {
+test("no leaf is served without its pairs or with a shorter last one (no checksums)", () => {
   const target = makeTarget(SHORTER_SEED);
   const regions = regionsOf(bytesOf(target.disk, DB_PATH));
-  const turns = regions.flatMap((region, at) => {
+  const offsets = regions.flatMap((region, at) => {
     const isCount = region === "page header" && at % PAGE_BYTES === COUNT_AT;
     const isLastLength = region === "elements" && regions[at + LENGTH_BYTES] !== "elements";
     return isCount || isLastLength ? [at] : [];
   });
-  assertNoneServed(target, turns);
+  assertNoneServed(target, offsets);
 });
 
-test("no entry is lost because the last key of a leaf has become longer, even without sums", () => {
+test("no entry is lost because the last key of a leaf has become longer (no checksums)", () => {
   const target = makeTarget(SEED);
   const regions = regionsOf(bytesOf(target.disk, DB_PATH));
-  const turns = regions.flatMap((region, at) =>
+  const offsets = regions.flatMap((region, at) =>
     region === "elements" && regions[at + 1] !== "elements" ? [at + 1 - KEY_LENGTH_BEFORE_END] : [],
   );
-  assertNoneServed(target, turns);
+  assertNoneServed(target, offsets);
 });

@@ -29,12 +29,15 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const parts = args.filter((arg) => !arg.includes("/"));
   const share = shareOf(args.find((arg) => arg.includes("/")) ?? "1/1");
   const isWanted = (part: string): boolean => parts.length === 0 || parts.includes(part);
-  if (isWanted("log")) damageLog(target, tally, turns(seed, strides.log, share));
+  if (isWanted("log")) damageLog(target, tally, offsets(seed, strides.log, share));
   if (isWanted("database")) {
     for (const hasChecksums of [true, false]) {
-      damageDatabase(target, tally, { turns: turns(seed, strides.database, share), hasChecksums });
+      damageDatabase(target, tally, {
+        offsets: offsets(seed, strides.database, share),
+        hasChecksums,
+      });
     }
-    damageChecksums(target, tally, turns(seed, strides.checksums, share));
+    damageChecksums(target, tally, offsets(seed, strides.checksums, share));
   }
   return tally.finish();
 }
@@ -51,6 +54,6 @@ function shareOf(text: string): Share {
   return { place: number - 1, count };
 }
 
-function* turns(seed: number, stride: number, { place, count }: Share): Generator<number> {
+function* offsets(seed: number, stride: number, { place, count }: Share): Generator<number> {
   for (let at = (seed % stride) + place * stride; ; at += stride * count) yield at;
 }

@@ -37,7 +37,7 @@ export class Tally {
    * stale page may be taken for the right one.
    */
   database(region: Region, where: string, outcome: Outcome, hasChecksums: boolean): void {
-    this.#count(`database ${hasChecksums ? "with" : "without"} sums, ${region}`, outcome);
+    this.#count(`database ${hasChecksums ? "with" : "without"} checksums, ${region}`, outcome);
     const isBad = outcome.kind === "wrong" || outcome.kind === "shorter";
     const isMissed = hasChecksums
       ? isBad || outcome.kind === "stale"
@@ -49,8 +49,8 @@ export class Tally {
 
   /** Records damage of the checksums, which must not have any effect. */
   checksums(where: string, outcome: Outcome): void {
-    this.#count("sums", outcome);
-    if (outcome.kind !== "whole") this.fail(`sums, ${where}: ${JSON.stringify(outcome)}`);
+    this.#count("checksums", outcome);
+    if (outcome.kind !== "whole") this.fail(`checksums, ${where}: ${JSON.stringify(outcome)}`);
   }
 
   fail(message: string): void {

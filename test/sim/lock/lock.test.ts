@@ -50,7 +50,7 @@ test("who gives up waiting leaves no key, and those behind go on", () => {
   assert.equal(keyOf(world.settle(third!)), "l/3");
 });
 
-test("a holder whose lease ends makes room", () => {
+test("a holder whose lease ends releases the lock", () => {
   const world = worldWith(2);
   const [first, second] = [1n, 2n].map((lease) => world.lock("l", lease));
   world.settle(first!);

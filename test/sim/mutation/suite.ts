@@ -3,7 +3,7 @@ import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { huntMutants } from "../../mutation/hunt.ts";
 import { TROUBLE_MS } from "../cluster/simulation/run.ts";
 
-/** Plants mistakes that concern whole members. The suite `siege` must find each of them. */
+/** Tests mutants of whole members. The suite `cluster-sim` must find each of them. */
 export function run(options: LongOptions): Promise<LongResult> {
   const hunt = {
     mutantsDir: path.join(import.meta.dirname, "mutants"),

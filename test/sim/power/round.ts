@@ -33,7 +33,7 @@ export interface PowerOptions {
   readonly acksMax: number;
   /** The ways in which processes end. */
   readonly modes: readonly CrashMode[];
-  /** Wraps the disk, to plant a fault between it and the member. */
+  /** Wraps the disk, to inject a fault between it and the member. */
   readonly wrapDisk?: (disk: VirtualDisk) => Disk;
 }
 

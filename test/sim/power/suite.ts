@@ -13,7 +13,7 @@ const ACKS_MAX = 1500;
  */
 const ROUNDS_PER_WORLD = 10;
 /** Without syncs of the log, a loss must be detected within this many crashes. */
-const PLANTED_ROUNDS_MAX = 20;
+const MUTANT_ROUNDS_MAX = 20;
 
 /**
  * Crashes a member under load in simulated worlds. Then does the same without syncs, to prove that
@@ -42,16 +42,16 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
       for (const problem of result.problems.slice(0, 5)) process.stdout.write(`  ${problem}\n`);
     }
   }
-  const planted = runPowerWorld({
+  const mutated = runPowerWorld({
     seed,
-    crashes: PLANTED_ROUNDS_MAX,
+    crashes: MUTANT_ROUNDS_MAX,
     acksMin: 100,
     acksMax: 200,
     modes: ["power"],
     wrapDisk: withoutSync,
   });
-  const isFound = planted.problems.length > 0;
-  const found = isFound ? `found at crash ${planted.crashes}` : "NOT found";
+  const isFound = mutated.problems.length > 0;
+  const found = isFound ? `found at crash ${mutated.crashes}` : "NOT found";
   process.stdout.write(
     `power: ${passed} crashes, ${acknowledged} acknowledged writes verified; ` +
       `without fdatasync the loss was ${found}\n`,

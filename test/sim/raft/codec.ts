@@ -29,7 +29,7 @@ export function numberOf(id: bigint): number {
   return ID_BYTES[0]! | ID_BYTES[7]!;
 }
 
-/** Encodes numbers below 2^32 for a `Reader`, with `spareBytes` of room behind them. */
+/** Encodes numbers below 2^32 for a `Reader`, with `spareBytes` of capacity behind them. */
 export function pack(numbers: readonly number[], spareBytes = 0): Uint8Array {
   let length = spareBytes;
   for (let i = 0; i < numbers.length; i += 1) length += varintSize(numbers[i]!);
@@ -39,7 +39,7 @@ export function pack(numbers: readonly number[], spareBytes = 0): Uint8Array {
   return bytes;
 }
 
-/** Writes a number at `at`, where there is room for it; returns its end. */
+/** Writes a number at `at`, which must be within the capacity; returns its end. */
 function putNumber(bytes: Uint8Array, at: number, number: number): number {
   let end = at;
   let rest = number;
@@ -160,7 +160,7 @@ export function readSnapshot(from: Reader): Snapshot {
  */
 export function encodeMessage(out: ByteWriter, message: Message): void {
   out.reset();
-  // An empty writer has room for these numbers.
+  // An empty writer has capacity for these numbers.
   const { bytes } = out;
   bytes[0] = message.type;
   bytes[1] = numberOf(message.to);

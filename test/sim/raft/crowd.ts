@@ -55,14 +55,14 @@ interface Client {
 /**
  * Several clients on one host. Their requests at one moment are sent together, which costs the
  * simulated world hardly more than a single one; each gets its own answer. When a member does not
- * answer, they turn to another one.
+ * answer, they switch to another one.
  */
 export class Crowd {
   readonly #options: CrowdOptions;
   readonly #post: Post;
   readonly #draw: Draw<(client: Client) => Request>;
   readonly #clients: readonly Client[];
-  /** The client that waits for the answer with this token. */
+  /** The client that waits for the answer with this call id. */
   readonly #waiting = new Map<number, Client>();
   readonly #lateMsMax: number;
   #host = "";
@@ -122,7 +122,7 @@ export class Crowd {
   }
 
   /**
-   * Sends requests, or tries again later. `token` is that of the first one: when it was given up,
+   * Sends requests, or tries again later. `callId` is that of the first one: when it was given up,
    * so were the others, and nothing is sent.
    */
   #send(bytes: Uint8Array, token: number, retries: number): void {

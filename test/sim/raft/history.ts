@@ -48,7 +48,12 @@ export class History {
     if (request.kind === "read") {
       if (outcome === null) return;
       const earlierMs = callMs - this.#staleMs;
-      this.#add(request.key, { callMs: earlierMs, returnMs, reads: outcome.before, writes: null });
+      this.#add(request.key, {
+        callMs: earlierMs,
+        returnMs,
+        reads: outcome.before,
+        writes: null,
+      });
       if (this.#staleMs > 0) return;
       this.#spans.push({ callMs, returnMs, revision: outcome.revision, isWrite: false });
     } else if (request.kind === "command") {

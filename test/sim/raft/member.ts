@@ -81,7 +81,7 @@ export class Member {
   readonly #out = new ByteWriter();
   readonly #snippets = new Snippets();
   #isCompacting = false;
-  #isInTurn = false;
+  #isCollecting = false;
   readonly #applying = new Queue<() => void>();
   /** Index of the last snapshot that was received from a leader. */
   restoredIndex = 0;
@@ -149,18 +149,20 @@ export class Member {
     });
   }
 
-  /** Processes all input. A busy member first collects what arrives within one turn. */
+  /**
+   * Processes all input. A busy member first collects what arrives within one event-loop iteration.
+   */
   #work(): void {
     this.#onChange();
-    const { turnMs } = this.#tuning;
-    if (turnMs === 0) {
+    const { iterationMs } = this.#tuning;
+    if (iterationMs === 0) {
       this.#requests.handOver();
       return this.#loop.work();
     }
-    if (this.#isInTurn) return;
-    this.#isInTurn = true;
-    this.#outside.clock.startTimer(turnMs, () => {
-      this.#isInTurn = false;
+    if (this.#isCollecting) return;
+    this.#isCollecting = true;
+    this.#outside.clock.startTimer(iterationMs, () => {
+      this.#isCollecting = false;
       this.#onChange();
       this.#requests.handOver();
       this.#loop.work();
@@ -168,8 +170,8 @@ export class Member {
   }
 
   /**
-   * At most one tick per turn, and after everything that has already arrived. Otherwise a member
-   * that stood still would take its own pause for one of its leader.
+   * At most one tick per event-loop iteration, and after everything that has already arrived.
+   * Otherwise a member that stood still would take its own pause for one of its leader.
    */
   #armTick(): void {
     const { clock } = this.#outside;
@@ -276,7 +278,10 @@ export class Member {
     return { data: this.registers.save(), metadata: { confState, index: applied, term } };
   }
 
-  /** Compacts in a later turn, so that the inspector can see the applied entries before. */
+  /**
+   * Compacts in a later event-loop iteration, so that the inspector can see the applied entries
+   * before.
+   */
   #compactLater(): void {
     const { snapshotEntries, keptEntries } = this.#tuning;
     const grown = this.registers.applied - this.#log.kept.snapshot.metadata.index;

@@ -88,7 +88,7 @@ export class Requests {
   readonly #commands = new Map<number, Waiting>();
   /** Reads that wait for a read index, by the number in their context. */
   readonly #reads = new Map<number, readonly Waiting[]>();
-  /** Requests that arrived in this turn. */
+  /** Requests that arrived in this event-loop iteration. */
   #proposed: { readonly data: Uint8Array; readonly waiting: Waiting }[] = [];
   #asked: Waiting[] = [];
   /** Reads with a read index. They are answered when that index is applied. */
@@ -135,8 +135,8 @@ export class Requests {
   }
 
   /**
-   * Passes on the requests of this turn: all commands in one proposal, and all reads with one read
-   * index.
+   * Passes on the requests of this event-loop iteration: all commands in one proposal, and all
+   * reads with one read index.
    */
   handOver(): void {
     const proposed = this.#proposed;

@@ -45,7 +45,7 @@ const LEASE_SLACK_MS = 1300;
  * Faults that break leases: clocks differ, or old answers count as new. They are left out when
  * reads rely on a lease.
  */
-const BREAKS_LEASES: ReadonlySet<string> = new Set(["stall", "skew", "reorder", "short reigns"]);
+const BREAKS_LEASES: ReadonlySet<string> = new Set(["stall", "skew", "reorder", "short terms"]);
 
 /** One simulated life of a group. */
 class Run {

@@ -26,7 +26,7 @@ export interface Tuning {
   /** Longest time to apply a batch, in ms. */
   readonly applyMs: number;
   /** How long a member collects input before it processes it, in ms. */
-  readonly turnMs: number;
+  readonly iterationMs: number;
   /**
    * True to collect entries while the disk is busy and write them together; false to write each
    * batch separately.
@@ -66,7 +66,7 @@ export function drawTuning(prng: Prng): Tuning {
     keptEntries: pick(prng, [0, 5, 50]),
     // With asynchronous writes, slow applying delays nothing else, so it may take longer.
     applyMs: pick(prng, asyncStorageWrites ? [0, 5, 20, 60] : [0, 0, 20]),
-    turnMs: pick(prng, [0, 2, 5, 10]),
+    iterationMs: pick(prng, [0, 2, 5, 10]),
     gathersWrites: prng.chance(0.3),
     commitLags: prng.chance(0.3),
   };

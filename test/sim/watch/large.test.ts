@@ -110,14 +110,14 @@ test("answers that wait for the end of a large delivery take what watchers may t
     const callId = inFlight(world);
     const { watch } = world.member.replica.service;
     const before = watch.memoryBytes;
-    const room = 100_000;
-    const taken = WATCHER_MEMORY_MAX_BYTES - room - before;
+    const freeBytes = 100_000;
+    const taken = WATCHER_MEMORY_MAX_BYTES - freeBytes - before;
     watch.memoryBytes += taken;
     // Refused, and so no watchers.
     for (let i = 0; i < (isRead ? 100 : 1000); i += 1) {
       world.watch(callId, "k", { startRevision: -1 });
     }
-    assert.ok(watch.memoryBytes > before + taken + room / 2);
+    assert.ok(watch.memoryBytes > before + taken + freeBytes / 2);
     if (isRead) world.drain(callId);
     world.clock.runFor(100);
     const { end } = world.reader(callId);
@@ -210,7 +210,7 @@ test("who does not read a large delivery is not asked for more", () => {
   assert.ok(!world.reader(callId).isInputHeld);
 });
 
-test("room that is told of without need starts no second message", () => {
+test("a spurious drain notification starts no second message", () => {
   const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
   const callId = fragmentsInFlight(world);
   const { router } = world.member.replica.service;

@@ -1,7 +1,7 @@
 import type { ByteSource, ReplySink, CallId } from "../../../src/rpc/rpc.ts";
 
 /**
- * Number of bytes that the network side queues for a stream before it reports that there is no room
+ * Number of bytes that the network side queues for a stream before it reports backpressure
  * (edge/grpc/limits.ts).
  */
 const HIGH_WATER_BYTES = 64 * 1024;
@@ -106,7 +106,7 @@ export class StreamSink implements ReplySink {
         this.cancel(callId);
         break;
       }
-      // The source has nothing yet; it must be asked again in a later turn.
+      // The source has nothing yet; it must be asked again in a later event-loop iteration.
       if (read === 0 && count > 0) break;
       item.taken += read;
       left -= read;

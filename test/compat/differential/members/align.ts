@@ -64,8 +64,8 @@ async function lead({ side, ids, leader }: Cluster, target: bigint | null): Prom
 }
 
 async function look(side: Side): Promise<Cluster> {
-  const doors = Array.from({ length: side.size }, (_, member) => side.wireOf(member));
-  const answers = await Promise.all(doors.map((wire) => wire.call(CALLS.Status.path, NOTHING)));
+  const wires = Array.from({ length: side.size }, (_, member) => side.wireOf(member));
+  const answers = await Promise.all(wires.map((wire) => wire.call(CALLS.Status.path, NOTHING)));
   const states = answers.map(({ messages: [status = NOTHING] }) => {
     const header = (parse(status).get(1)?.[0] ?? NOTHING) as Uint8Array;
     const [server, storage] = [2, 11].map((at) => seriesOf(parse(status).get(at)?.[0]));

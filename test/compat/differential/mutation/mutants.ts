@@ -1,7 +1,7 @@
-/** A fault that can be planted in Skein's source. */
-export interface Fault {
+/** A deliberate bug, as a list of edits to Skein's source. */
+export interface Mutant {
   readonly name: string;
-  /** Number of members in each cluster; for faults that a single server does not show. */
+  /** Number of members in each cluster; for mutants that a single server does not show. */
   readonly members?: number;
   readonly edits: readonly Edit[];
 }
@@ -14,128 +14,128 @@ interface Edit {
   readonly to: string;
 }
 
-const fault = (name: string, file: string, from: string, to: string): Fault => ({
+const mutant = (name: string, file: string, from: string, to: string): Mutant => ({
   name,
   edits: [{ file, from, to }],
 });
 
-const clusterFault = (...args: Parameters<typeof fault>): Fault => ({
-  ...fault(...args),
+const clusterMutant = (...args: Parameters<typeof mutant>): Mutant => ({
+  ...mutant(...args),
   members: 3,
 });
 
-/** All faults. Each is planted alone, in a copy of the source. */
-export const FAULTS: readonly Fault[] = [
-  fault(
+/** All mutants. Each is applied alone, to a copy of the source. */
+export const MUTANTS: readonly Mutant[] = [
+  mutant(
     "a range has its end in it",
     "state/mvcc/store/range-bounds.ts",
     "borrow(range.end, this.#end)",
     "borrow(newSpan(Uint8Array.of(...range.end.bytes, 0)), this.#end)",
   ),
-  fault(
+  mutant(
     "keys counted after the limit",
     "service/range/range-service.ts",
     "writeRangeEnd(out, measure.count > measure.kvs, measure.count)",
     "writeRangeEnd(out, measure.count > measure.kvs, measure.kvs)",
   ),
-  fault(
+  mutant(
     "a compare of leases that always holds",
     "state/kv/txn/compare.ts",
     "return holds(compare.result, this.#compareLease(compare, state));",
     "return true;",
   ),
-  fault(
+  mutant(
     "a put without lease does not detach the key",
     "state/mvcc/store/key-writer.ts",
     "if (hadLease || lease !== NO_LEASE)",
     "if (lease !== NO_LEASE)",
   ),
-  fault(
+  mutant(
     "a revocation that takes two revisions",
     "state/apply/lease-entries.ts",
     "store.delete(key);",
     "store.delete(key);\n if (at === 0 && keyIds.length > 1) { store.end(); store.begin(); }",
   ),
-  fault(
+  mutant(
     "a revoked lease left in the database",
     "state/apply/lease-entries.ts",
     "removeLease(backend, id);",
     "",
   ),
-  fault(
+  mutant(
     "a keep-alive answered with a second less",
     "state/lease/lessor.ts",
     "this.renewed += 1;\n    return ttl;",
     "this.renewed += 1;\n    return ttl - 1;",
   ),
-  fault(
+  mutant(
     "progress told though a watcher is behind or lost",
     "service/watch/watch-stream.ts",
     "if (size === 0 || this.liveWatchers !== size) return false;",
     "if (size === 0) return false;",
   ),
-  fault(
+  mutant(
     "the revision at the end of a response lost when catching up",
     "state/mvcc/watch/watcher-group.ts",
     "this.#gathered(Math.min(this.#limit, main - 1));",
     "this.#gathered(Math.min(this.#limit, this.#isSingle ? main - 1 : main));",
   ),
-  fault(
+  mutant(
     "fragments that do not say that more follows",
     "service/watch/large-delivery.ts",
     "this.#eventsLeft > 0 ? this.#fragmentHead : this.#options.head(false)",
     "this.#options.head(false)",
   ),
-  fault(
+  mutant(
     "prev_kv of the event's own revision",
     "state/mvcc/watch/event-encoder.ts",
     "store.find(this.key, this.main - 1, this.#state)",
     "store.find(this.key, this.main, this.#state)",
   ),
-  fault(
+  mutant(
     "filters that leave out the other kind",
     "state/mvcc/watch/slice.ts",
     "encoder.isDelete ? WatchFlag.noDelete : WatchFlag.noPut",
     "encoder.isDelete ? WatchFlag.noPut : WatchFlag.noDelete",
   ),
-  fault(
+  mutant(
     "the first event missed by who watches from the past",
     "state/mvcc/watch/hub.ts",
     "else this.#catchUp.add(watcher);",
     "else {\n watcher.from = Math.min(watcher.from + 1, currentRevision);\n" +
       " this.#catchUp.add(watcher);\n }",
   ),
-  fault(
+  mutant(
     "a start at the compacted revision refused",
     "state/mvcc/watch/hub.ts",
     "if (watcher.from < compactRevision)",
     "if (watcher.from <= compactRevision)",
   ),
-  fault(
+  mutant(
     "who waits for a revision to come told one too early",
     "state/mvcc/watch/watcher-group.ts",
     "if (next.from > position + 1) return;",
     "if (next.from > position + 2) return;",
   ),
-  fault(
+  mutant(
     "ids of cancelled watchers given again",
     "service/watch/watch-stream.ts",
     "const id = this.#nextId;\n    this.#nextId += 1n;",
     "const id = this.#nextId;",
   ),
-  clusterFault(
+  clusterMutant(
     "a member that reads without asking whether it has everything",
     "consensus/group/group.ts",
     "core.state === StateType.leader &&\n      core.tracker.decidesAlone(core.id) &&\n",
     "",
   ),
-  clusterFault(
+  clusterMutant(
     "a lease that is not there looked for without end",
     "service/lease/keep-alives.ts",
     "const again = (): void => this.#again(call, high, low, true);",
     "const again = (): void => this.#again(call, high, low, false);",
   ),
-  clusterFault(
+  clusterMutant(
     "a follower that tells a lease's time by its own clock",
     "service/lease/lease-service.ts",
     "else if (lessor.isPrimary) {",

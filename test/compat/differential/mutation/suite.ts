@@ -5,45 +5,45 @@ import type { LongOptions, LongResult } from "../../../../scripts/long.ts";
 import { skeinAt } from "../../ctl/servers.ts";
 import { programsOf } from "../programs/program.ts";
 import { Pair } from "../pair.ts";
-import { type Fault, FAULTS } from "./mutants.ts";
+import { type Mutant, MUTANTS } from "./mutants.ts";
 
 const ROOT = path.join(import.meta.dirname, "../../../..");
-/** A fault that this many programs do not show counts as not found. */
+/** A mutant that this many programs do not show counts as not found. */
 const PROGRAMS_MAX = 200;
-/** Number of programs that must agree without any fault, before the others are planted. */
+/** Number of programs that must agree on the unchanged source before any mutant is tested. */
 const CONTROL_PROGRAMS = 25;
 
 /**
- * Tests the differential tester: plants each fault in a copy of the source and runs random programs
- * until one shows it. Prints rows for TRACK_RECORD.md. With `--only WORD`, only faults whose name
- * contains the word are planted, and the run without a fault is left out.
+ * Tests the differential tester: applies each mutant to a copy of the source and runs random
+ * programs until one shows it. Prints a table row per mutant. With `--only WORD`, only mutants
+ * whose name contains the word are tested, and the run without a mutant is left out.
  */
 export async function run({ seed, args }: LongOptions): Promise<LongResult> {
   const at = args.indexOf("--only");
-  const faults = FAULTS.filter(({ name }) => at < 0 || name.includes(args[at + 1]!));
+  const mutants = MUTANTS.filter(({ name }) => at < 0 || name.includes(args[at + 1]!));
   const before = at < 0 ? await seek(ROOT, seed, { programs: CONTROL_PROGRAMS }) : null;
-  if (before !== null) throw new Error(`nothing is planted, and there is ${before}`);
+  if (before !== null) throw new Error(`the unchanged source differs from etcd at ${before}`);
   let passed = 0;
-  for (const fault of faults) {
-    const dir = plant(fault);
+  for (const mutant of mutants) {
+    const dir = mutatedCopy(mutant);
     try {
-      const found = await seek(dir, seed, { programs: PROGRAMS_MAX, members: fault.members });
+      const found = await seek(dir, seed, { programs: PROGRAMS_MAX, members: mutant.members });
       if (found !== null) passed += 1;
       const where = `seed ${seed}, ${found ?? "NOT FOUND"}`;
-      console.log(`| ${fault.name} | \`npm run long -- planted\` | ${where} |`);
+      console.log(`| ${mutant.name} | \`npm run long -- mutation-differential\` | ${where} |`);
     } finally {
       rmSync(dir, { recursive: true, force: true });
     }
   }
-  return { passed, failed: faults.length - passed };
+  return { passed, failed: mutants.length - passed };
 }
 
 /**
- * Makes a copy of the source with the fault and returns its path. @throws Error when a line to be
+ * Makes a copy of the source with the mutant and returns its path. @throws Error when a line to be
  * replaced does not occur exactly once.
  */
-function plant({ name, edits }: Fault): string {
-  const dir = mkdtempSync(path.join(tmpdir(), "planted-"));
+function mutatedCopy({ name, edits }: Mutant): string {
+  const dir = mkdtempSync(path.join(tmpdir(), "mutant-"));
   for (const each of ["src", "scripts", "package.json"]) {
     cpSync(path.join(ROOT, each), path.join(dir, each), { recursive: true });
   }

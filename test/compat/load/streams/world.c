@@ -85,8 +85,8 @@ static void flush(struct world *w, struct conn *c) {
     add(w, c->fd, (uint32_t)c->index, EPOLL_CTL_MOD, EPOLLIN | (c->want_write ? EPOLLOUT : 0));
 }
 
-/* One turn; false when stdin has ended. */
-static bool turn(struct world *w) {
+/* One event-loop iteration; false when stdin has ended. */
+static bool poll_once(struct world *w) {
   struct epoll_event events[EVENTS];
   int n = epoll_wait(w->epoll, events, EVENTS, TURN_MS);
   bool goes_on = true;
@@ -112,7 +112,7 @@ bool serve_until(struct world *w, bool (*over)(struct world *w), double seconds_
   while (!over(w)) {
     for (int i = 0; i < w->nconns; i++)
       if (w->conns[i].out_len > 0 && !w->conns[i].want_write) flush(w, &w->conns[i]);
-    turn(w);
+    poll_once(w);
     if (w->now > deadline) return false;
   }
   return true;
@@ -155,7 +155,7 @@ void hold(struct world *w, uint64_t count) {
   printf("{\"ready\":%" PRIu64 "}\n", count);
   fflush(stdout);
   add(w, 0, STDIN, EPOLL_CTL_ADD, EPOLLIN);
-  while (turn(w)) {}
+  while (poll_once(w)) {}
 }
 
 void print_result(const struct world *w, const struct window *window, uint64_t ops,

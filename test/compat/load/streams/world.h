@@ -15,7 +15,7 @@ struct options {
   uint32_t count;    /* watchers or leases in all */
   uint32_t keys;     /* watcher i watches key i % keys; 0: all of them everything */
   uint32_t value;    /* bytes of a put's value */
-  uint32_t inflight; /* renewals under way on each call */
+  uint32_t inflight; /* renewals in flight on each call */
   double rate;       /* puts a second; 0: the next when all have been told of the last */
   double seconds, warmup;
   uint64_t from, until; /* catch-up: revisions */
@@ -50,11 +50,11 @@ int64_t clock_ns(void);
 void world_open(struct world *w, const struct options *o, const struct mode *mode);
 void world_close(struct world *w);
 /* Serves connections until `over` says so; false: it did not within so many seconds. `over` is
- * asked after each turn and may start requests. */
+ * asked after each event-loop iteration and may start requests. */
 bool serve_until(struct world *w, bool (*over)(struct world *w), double seconds_max);
 /* Has the loop wake at a time of clock_ns. */
 void wake_at(struct world *w, int64_t at_ns);
-/* Begins a single request; false when too many are under way. `body` as h2_start has it. */
+/* Begins a single request; false when too many are in flight. `body` as h2_start has it. */
 bool ask(struct world *w, const char *path, int path_id, uint64_t number, const uint8_t *body,
          size_t n);
 /* Opens the call of connection `i`, from 0 on. */

@@ -56,7 +56,7 @@ interface Request {
   readonly refused?: (error: string) => void;
 }
 
-/** What all clients of a siege share. */
+/** What all clients of a cluster simulation share. */
 export interface Surroundings {
   readonly clock: VirtualClock;
   readonly calls: Calls;

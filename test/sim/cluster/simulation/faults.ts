@@ -149,11 +149,11 @@ function victimOn(field: Field, prng: Prng): Host {
   return field.machines.find((host) => host.name === name)!;
 }
 
-/** The kinds of faults in a siege. */
+/** The kinds of faults in a cluster simulation. */
 export const CLUSTER_FAULTS: readonly string[] = [
   ...["kill", "power", "relapse", "changed places", "blackout", "stall", "long stall", "skew"],
   ...["isolation", "partition", "one-way cut", "bridge", "tatters", "slow link", "reset"],
-  ...["disk error", "slow disk", "hanging disk", "short reigns"],
+  ...["disk error", "slow disk", "hanging disk", "short terms"],
 ];
 
 /**

@@ -99,7 +99,7 @@ export class Host implements Victim<SimMember> {
  */
 export const DISK_MS = { min: 0.5, max: 8 } as const;
 
-/** All machines of a siege, with the operations that faults need. */
+/** All machines of a cluster simulation, with the operations that faults need. */
 export class Field implements Arena<SimMember> {
   readonly world: ClusterWorld;
   readonly weather = calmWeather();

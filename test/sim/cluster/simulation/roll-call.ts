@@ -9,7 +9,7 @@ import type { SimMember } from "../../sim-member.ts";
 /** Id of a lease that does not exist. */
 const NO_LEASE = 1n << 40n;
 
-/** The answers of a member at the end of a siege; null while there is none. */
+/** The answers of a member at the end of a cluster simulation; null while there is none. */
 export interface Answers {
   hash: string | null;
   /** Answer to a renewal of the lease that does not exist, in seconds. */

@@ -35,7 +35,7 @@ const WATCHERS = 3;
 const RUSHES = 2;
 /**
  * Time limit for the cluster to reach one state after the faults, in ms. It may need elections and
- * transfers of the whole state.
+ * Raft snapshots.
  */
 const CONVERGENCE_MS = 30_000;
 /**
@@ -57,7 +57,7 @@ const REST_MS = 500;
 const REST_STEPS_MAX = 2000;
 const PROBLEMS_SHOWN = 5;
 
-/** One siege: a cluster of whole members under load, with one fault after another. */
+/** One cluster simulation: a cluster of whole members under load, with one fault after another. */
 class ClusterSimulation {
   readonly #plan: Plan;
   readonly #prng: Prng;
@@ -223,7 +223,7 @@ class ClusterSimulation {
     if (new Set(hashes).size > 1) problems.push(`hashes differ: ${hashes.join(", ")}`);
     if (answers.some(({ ttl }) => ttl !== 0)) problems.push("a lease that nobody has was renewed");
     this.#tally.count("lease expired", this.#chronicle.leases.expired);
-    this.#tally.count("whole state", this.#world.replaced);
+    this.#tally.count("Raft snapshot", this.#world.replaced);
     this.#tally.count("in doubt", this.#calls.inDoubt);
     this.#tally.count("refused", this.#calls.refused);
     if (problems.length === 0) return;
@@ -307,7 +307,7 @@ function show({ name, running }: Host): string {
   return `${name}: ${log}, ${keys}`;
 }
 
-/** Runs one siege. The plan determines everything that happens. */
+/** Runs one cluster simulation. The plan determines everything that happens. */
 export function runPlan(plan: Plan): Outcome {
   return new ClusterSimulation(plan).run();
 }

@@ -20,7 +20,7 @@ export function run(options: LongOptions): Promise<LongResult> {
       ...["lease granted", "lease renewed", "lease revoked", "lease expired", "lease looked at"],
       ...["watch events", "watch resumed", "watch compacted", "watch progress"],
       ...["member added", "learner promoted", "member removed", "machine lost", "leader moved"],
-      ...["whole state", "stopped by its disk", "stopped when removed"],
+      ...["Raft snapshot", "stopped by its disk", "stopped when removed"],
     ],
   };
   return runSeeds(suite, options);

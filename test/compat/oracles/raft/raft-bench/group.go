@@ -15,8 +15,8 @@ const (
 	keptEntries = 2_000
 )
 
-// A seat is one member with its log in memory.
-type seat struct {
+// A testNode is one member with its log in memory.
+type testNode struct {
 	node    *raft.RawNode
 	storage *raft.MemoryStorage
 	applied uint64
@@ -24,7 +24,7 @@ type seat struct {
 
 // A group lives in one process: what a member sends is stepped by the others in the same round.
 type group struct {
-	seats    []*seat
+	nodes    []*testNode
 	messages int
 	inbox    []*raftpb.Message
 	spare    []*raftpb.Message
@@ -52,7 +52,7 @@ func newGroup() *group {
 		})
 		must(err)
 		must(node.Bootstrap(peers))
-		g.seats = append(g.seats, &seat{node: node, storage: storage})
+		g.nodes = append(g.nodes, &testNode{node: node, storage: storage})
 	}
 	g.settle()
 	must(g.leader().Campaign())
@@ -60,13 +60,13 @@ func newGroup() *group {
 	return g
 }
 
-func (g *group) leader() *raft.RawNode { return g.seats[0].node }
+func (g *group) leader() *raft.RawNode { return g.nodes[0].node }
 
 // settle goes on until nobody has anything to do.
 func (g *group) settle() {
 	for busy := true; busy; {
 		busy = false
-		for _, each := range g.seats {
+		for _, each := range g.nodes {
 			if each.node.HasReady() {
 				busy = true
 				g.work(each)
@@ -79,12 +79,12 @@ func (g *group) settle() {
 		g.inbox, g.spare = g.spare[:0], inbox
 		g.messages += len(inbox)
 		for _, message := range inbox {
-			must(g.seats[message.GetTo()-1].node.Step(message))
+			must(g.nodes[message.GetTo()-1].node.Step(message))
 		}
 	}
 }
 
-func (g *group) work(s *seat) {
+func (g *group) work(s *testNode) {
 	ready := s.node.Ready()
 	if !raft.IsEmptyHardState(ready.HardState) {
 		must(s.storage.SetHardState(ready.HardState))

@@ -41,7 +41,7 @@ func main() {
 		panic(err)
 	}
 	runtime.GOMAXPROCS(1)
-	// Each row is made when its turn comes: others' groups are no work for the collector.
+	// Each row is built just before it runs, so the collector does not scan the other rows.
 	for _, prepare := range []func() row{
 		func() row { return replication("put 1", 1) },
 		func() row { return replication("put 64", 64) },
@@ -88,8 +88,8 @@ func idle() row {
 	}
 	return row{"idle", groups, func() int {
 		for _, each := range groups {
-			for _, seat := range each.seats {
-				seat.node.Tick()
+			for _, member := range each.nodes {
+				member.node.Tick()
 			}
 			each.settle()
 		}
