@@ -13,7 +13,7 @@ const START = "<!-- flags: written by scripts/docs-flags.ts -->";
 const END = "<!-- end of flags -->";
 
 const STATUS: Readonly<Record<FlagSpec["status"], string>> = {
-  served: "yes",
+  supported: "yes",
   ignored: "not yet: warns",
   refused: "not yet: refuses",
 };
@@ -31,7 +31,7 @@ export function flagTables(): string {
   const tables = SECTIONS.map((name) => {
     const rows = FLAGS.filter((flag) => flag.section === name).map(row);
     const head =
-      "| flag | default | served | key in the file | what it does |\n|---|---|---|---|---|";
+      "| flag | default | supported | key in the file | what it does |\n|---|---|---|---|---|";
     return `### ${name}\n\n${head}\n${rows.join("\n")}\n`;
   });
   return `${START}\n\n${tables.join("\n")}\n${END}`;

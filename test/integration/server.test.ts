@@ -128,7 +128,7 @@ const SHORT: readonly {
     argv: ["--cert-file=x"],
     ending: "exit 1",
     stdout: /^$/,
-    stderr: /"error":"--cert-file is known but not yet served/,
+    stderr: /"error":"--cert-file is known but not supported/,
   },
 ];
 

@@ -7,19 +7,16 @@ export interface BannerOptions {
   readonly config: MemberConfig;
   /** The client URLs, with the ports that are really used. */
   readonly clientUrls: readonly string[];
-  /**
-   * True when npm has started the server. Then skeinctl is not on the path, but a script of the
-   * package.
-   */
+  /** True under `npm start`, where skeinctl is an npm script and not on the PATH. */
   readonly fromNpm: boolean;
 }
 
-/** A URL to connect to; one that stands for all interfaces cannot be used for that. */
+/** Replaces a wildcard listen address with one that a client can dial. */
 function reachable(url: string): string {
   return url.replace(/\/\/(0\.0\.0\.0|\[::\]|localhost)(?=:)/, "//127.0.0.1");
 }
 
-/** A few lines for the person who has started the server: what runs where, and commands to try. */
+/** The startup banner: addresses, data directory and commands to try. */
 export function bannerText({ version, config, clientUrls, fromNpm }: BannerOptions): string {
   const endpoint = reachable(clientUrls[0] ?? "");
   const isDefault = endpoint === "http://127.0.0.1:2379";

@@ -7,51 +7,51 @@ const MIB = 1024 * 1024;
 function newWorld() {
   const world = { busy: 0, live: 100 * MIB, garbage: 0, collections: 0 };
   const collection = new IdleCollection({
-    busyPart: () => world.busy,
+    utilization: () => world.busy,
     bytes: () => world.live + world.garbage,
     collect: () => {
       world.collections += 1;
       world.garbage = 0;
     },
   });
-  const look = (times: number): void => {
-    for (let i = 0; i < times; i += 1) collection.look();
+  const check = (times: number): void => {
+    for (let i = 0; i < times; i += 1) collection.check();
   };
-  return { world, look };
+  return { world, check };
 }
 
-test("garbage is collected once nobody has asked for anything for five seconds", () => {
-  const { world, look } = newWorld();
+test("garbage is collected after five idle seconds", () => {
+  const { world, check } = newWorld();
   world.garbage = 80 * MIB;
   world.busy = 0.2;
-  look(20);
+  check(20);
   assert.equal(world.collections, 0, "under load");
   world.busy = 0.001;
-  look(4);
+  check(4);
   world.busy = 0.01;
-  look(1);
+  check(1);
   world.busy = 0.001;
-  look(4);
+  check(4);
   assert.equal(world.collections, 0, "somebody asked meanwhile");
-  look(1);
+  check(1);
   assert.equal(world.collections, 1);
-  look(100);
+  check(100);
   assert.equal(world.collections, 1, "there is nothing more");
 });
 
-test("what is little, or lives, is no reason", () => {
-  const { world, look } = newWorld();
+test("little garbage or live memory does not trigger a collection", () => {
+  const { world, check } = newWorld();
   world.garbage = 20 * MIB;
-  look(50);
+  check(50);
   assert.equal(world.collections, 0);
   // More memory is in use now, which only a collection can find out; afterwards it is known.
   world.live += 500 * MIB;
-  look(50);
+  check(50);
   assert.equal(world.collections, 1);
   world.live -= 300 * MIB;
-  look(50);
+  check(50);
   world.garbage = 30 * MIB;
-  look(50);
+  check(50);
   assert.equal(world.collections, 2);
 });
 
@@ -59,7 +59,7 @@ test("garbage is collected once after each flood of calls, and not after a usual
   let collections = 0;
   const flood = new FloodCollection(() => (collections += 1));
   const counts = [127, 0, 128, 224, 16, 15, 0, 200, 0].map((mib) => {
-    flood.look(mib * MIB);
+    flood.check(mib * MIB);
     return collections;
   });
   assert.deepEqual(counts, [0, 0, 0, 0, 0, 1, 1, 1, 2]);

@@ -2,26 +2,26 @@ import { performance } from "node:perf_hooks";
 import v8 from "node:v8";
 import vm from "node:vm";
 
-/** How often the memory is checked, ms. */
-const LOOK_MS = 1000;
-/** The server is idle when its event loop works less than this part of the time, */
-const IDLE_PART = 0.01;
-/** in this many checks, one after the other. */
-const IDLE_LOOKS = 5;
+/** Interval of the idle check, in ms. */
+const IDLE_CHECK_MS = 1000;
+/** The server counts as idle while event-loop utilization is below this fraction. */
+const IDLE_UTILIZATION = 0.01;
+/** Consecutive idle checks before a collection. */
+const IDLE_CHECKS = 5;
 /** Garbage is collected only if there may be at least this many bytes of it. */
 const GARBAGE_MIN = 24 * 1024 * 1024;
-/** Calls that hold this many bytes, over half of their budget, are a flood; */
+/** A flood starts when in-flight calls hold this many bytes. */
 const FLOOD_BYTES = 128 * 1024 * 1024;
-/** it is over when they hold less than this. */
-const EBB_BYTES = 16 * 1024 * 1024;
-/** How often that is checked, ms: the next flood takes several times as long to come in. */
-const FLOOD_LOOK_MS = 100;
+/** A flood ends when in-flight calls hold fewer bytes than this. */
+const FLOOD_END_BYTES = 16 * 1024 * 1024;
+/** Interval of the flood check, in ms. A new flood takes several intervals to build up. */
+const FLOOD_CHECK_MS = 100;
 
-/** What an IdleCollection uses of the process. */
+/** The process statistics and controls that `IdleCollection` needs. */
 export interface ProcessMemory {
-  /** The part of the time since the last call in which the event loop has worked, 0 to 1. */
-  busyPart(): number;
-  /** Bytes in use on the heap and in buffers outside of it, with garbage. */
+  /** Event-loop utilization since the previous call, from 0 to 1. */
+  utilization(): number;
+  /** Heap and external bytes in use, including garbage. */
   bytes(): number;
   /** Collects all garbage, which blocks the process for about 20 ms. */
   collect(): void;
@@ -33,30 +33,30 @@ export interface ProcessMemory {
  */
 export class IdleCollection {
   readonly #memory: ProcessMemory;
-  #idleLooks = 0;
-  #floor: number;
+  #idleChecks = 0;
+  #baselineBytes: number;
 
   constructor(memory: ProcessMemory) {
     this.#memory = memory;
-    this.#floor = memory.bytes();
+    this.#baselineBytes = memory.bytes();
   }
 
   /** To be called once a second. */
-  look(): void {
-    const isIdle = this.#memory.busyPart() < IDLE_PART;
-    this.#idleLooks = isIdle ? this.#idleLooks + 1 : 0;
+  check(): void {
+    const isIdle = this.#memory.utilization() < IDLE_UTILIZATION;
+    this.#idleChecks = isIdle ? this.#idleChecks + 1 : 0;
     const bytes = this.#memory.bytes();
-    this.#floor = Math.min(this.#floor, bytes);
-    if (this.#idleLooks < IDLE_LOOKS || bytes < this.#floor + GARBAGE_MIN) return;
+    this.#baselineBytes = Math.min(this.#baselineBytes, bytes);
+    if (this.#idleChecks < IDLE_CHECKS || bytes < this.#baselineBytes + GARBAGE_MIN) return;
     this.#memory.collect();
-    this.#floor = this.#memory.bytes();
-    this.#idleLooks = 0;
+    this.#baselineBytes = this.#memory.bytes();
+    this.#idleChecks = 0;
   }
 }
 
 /**
- * Frees what a flood of calls has held, as soon as it is over. V8 has just seen all that alive and
- * would let the next flood pile up on top of it, and the C library keeps the sum.
+ * Collects garbage as soon as a flood of calls ends. V8 has just seen those buffers alive, so it
+ * would let the next flood accumulate on top of them, and malloc would retain that peak.
  */
 export class FloodCollection {
   readonly #collect: () => void;
@@ -66,22 +66,22 @@ export class FloodCollection {
     this.#collect = collect;
   }
 
-  /** To be called again and again with the bytes that calls hold. */
-  look(callBytes: number): void {
+  /** Call periodically with the bytes held by in-flight calls. */
+  check(callBytes: number): void {
     if (callBytes >= FLOOD_BYTES) this.#isFlooded = true;
-    if (!this.#isFlooded || callBytes >= EBB_BYTES) return;
+    if (!this.#isFlooded || callBytes >= FLOOD_END_BYTES) return;
     this.#isFlooded = false;
     this.#collect();
   }
 }
 
-/** From now on, collects the garbage of this process when it is idle, and after a flood. */
+/** Starts the timers that collect garbage when the process is idle and after a flood. */
 export function startCollections(callBytes: () => number): void {
   const memory = memoryOfProcess();
   const idle = new IdleCollection(memory);
-  setInterval(() => idle.look(), LOOK_MS).unref();
+  setInterval(() => idle.check(), IDLE_CHECK_MS).unref();
   const flood = new FloodCollection(() => memory.collect());
-  setInterval(() => flood.look(callBytes()), FLOOD_LOOK_MS).unref();
+  setInterval(() => flood.check(callBytes()), FLOOD_CHECK_MS).unref();
 }
 
 function memoryOfProcess(): ProcessMemory {
@@ -89,7 +89,7 @@ function memoryOfProcess(): ProcessMemory {
   const collect = vm.runInNewContext("gc") as () => void;
   let before = performance.eventLoopUtilization();
   return {
-    busyPart: () => {
+    utilization: () => {
       const now = performance.eventLoopUtilization();
       const { utilization } = performance.eventLoopUtilization(now, before);
       before = now;

@@ -23,9 +23,9 @@ Every flag can also be given as a variable: --data-dir is ETCD_DATA_DIR.
 }
 
 const UNSUPPORTED: Readonly<Record<FlagSpec["status"], string>> = {
-  served: "",
-  ignored: " (not yet served: no effect)",
-  refused: " (not yet served: refused)",
+  supported: "",
+  ignored: " (not supported: no effect)",
+  refused: " (not supported: refused)",
 };
 
 function lines(flag: FlagSpec): string {

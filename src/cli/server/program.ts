@@ -33,7 +33,7 @@ const SURROUNDINGS: Surroundings = {
 };
 
 /** Logs why the program cannot start with these flags, and ends it. */
-async function complain(
+async function logAndExit(
   level: "warn" | "fatal",
   last: Note,
   notes: readonly Note[] = [],
@@ -46,7 +46,10 @@ async function complain(
   process.exit(EXIT_FAILURE);
 }
 
-/** Does what command line and environment ask for. `newPlatform`: see `runServer`. */
+/**
+ * Entry point of `skein`: acts on the command line and environment. For `newPlatform`, see
+ * `runServer`.
+ */
 export async function runProgram(newPlatform = nodePlatform): Promise<void> {
   const outcome = interpret(process.argv.slice(2), SURROUNDINGS);
   switch (outcome.kind) {
@@ -68,7 +71,7 @@ export async function runProgram(newPlatform = nodePlatform): Promise<void> {
       process.exitCode = EXIT_FAILURE;
       return;
     case "conflict":
-      return complain("fatal", {
+      return logAndExit("fatal", {
         level: "error",
         message: SHADOWED,
         fields: { "environment-variable": outcome.variable },
@@ -76,10 +79,11 @@ export async function runProgram(newPlatform = nodePlatform): Promise<void> {
     case "invalid": {
       const fields = { error: outcome.message };
       const message = "failed to verify flags";
-      return complain("warn", { level: "warn", message, fields }, outcome.notes);
+      return logAndExit("warn", { level: "warn", message, fields }, outcome.notes);
     }
     case "run":
-      // Node would do it at the exit, and the start after a crash would compile everything again.
+      // Node flushes the cache only at exit, so a restart after a crash would compile everything
+      // again.
       flushCompileCache();
       return runServer(outcome, newPlatform);
   }

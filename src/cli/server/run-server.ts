@@ -9,7 +9,12 @@ import { bannerText } from "./banner.ts";
 import type { LogSettings } from "./flags/interpret.ts";
 import type { Note } from "./flags/note.ts";
 import { startCollections } from "./garbage-collection.ts";
-import { dieBy, ignoreUserSignals, letSignalsEnd, nextStopSignal } from "./signals.ts";
+import {
+  exitWithSignal,
+  ignoreUserSignals,
+  restoreDefaultSignals,
+  nextStopSignal,
+} from "./signals.ts";
 import { explainFault, explainStartFailure } from "./start-failure.ts";
 import { ownVersion } from "./versions.ts";
 
@@ -23,7 +28,7 @@ export interface ServerSettings {
 
 /** Exit code after a failure to start, and after an error that ends the member. */
 const EXIT_FAILURE = 1;
-/** Exit code after a bug of ours, the same as Go's after a panic. */
+/** Exit code after an internal error; the same as Go's after a panic. */
 const EXIT_CRASH = 2;
 
 /**
@@ -31,8 +36,8 @@ const EXIT_CRASH = 2;
  * and the process ends.
  */
 export async function openLog(log: LogSettings): Promise<NodeLogger> {
-  const isPerson = log.format === "auto" && process.stderr.isTTY;
-  const format = isPerson || log.format === "console" ? "console" : "json";
+  const isTerminal = log.format === "auto" && process.stderr.isTTY;
+  const format = isTerminal || log.format === "console" ? "console" : "json";
   try {
     return createNodeLogger({ outputs: log.outputs, level: log.level, format });
   } catch (error) {
@@ -44,8 +49,8 @@ export async function openLog(log: LogSettings): Promise<NodeLogger> {
 }
 
 /**
- * Runs one member until a signal or an error ends it, then ends the process. After a signal the
- * member finishes its current calls first. `newPlatform` makes the world that it runs in.
+ * Runs one member until a signal or a fatal error, then exits the process. A signal triggers a
+ * graceful shutdown. `newPlatform` creates the member's platform.
  */
 export async function runServer(
   { config, log, notes }: ServerSettings,
@@ -53,10 +58,10 @@ export async function runServer(
 ): Promise<void> {
   ignoreUserSignals();
   const logger = await openLog(log);
-  // It must not matter when the reader of the banner has closed the pipe.
+  // A closed stdout pipe must not stop the server.
   process.stdout.on("error", () => {});
   process.on("uncaughtException", (error) => {
-    letSignalsEnd();
+    restoreDefaultSignals();
     const fault = explainFault(error);
     if (fault === null) {
       logger.fatal("a bug of Skein stops the process", { error: error.stack ?? error.message });
@@ -81,11 +86,11 @@ export async function runServer(
   const started = starting.catch((error: unknown) => failToStart(error, logger));
   const member = await Promise.race([signal, started]);
   if (typeof member === "string") {
-    // The member may have to wait long for the others of its cluster. Its files are complete at any
-    // moment.
+    // Startup may wait indefinitely for a quorum. Exiting now is safe: the files are always
+    // crash-consistent.
     logger.log("info", "received signal before it served", { signal: signalText(member) });
     await logger.close();
-    dieBy(member);
+    exitWithSignal(member);
     return;
   }
   if (!log.outputs.includes("stdout")) {
@@ -96,14 +101,14 @@ export async function runServer(
   startCollections(() => member.callBytes());
   const end = await Promise.race([signal, member.closed]);
   if (typeof end !== "string") {
-    letSignalsEnd();
+    restoreDefaultSignals();
     const { message, remedy } = explainStartFailure(end ?? "closed");
     logger.fatal("the member stopped", {
       error: message,
       remedy: remedy === "" ? undefined : remedy,
     });
     await logger.close();
-    // A member that was removed has ended as it should, and must not be started again.
+    // A removed member exits with 0, so that a supervisor does not restart it.
     process.exit(end instanceof RemovedError ? 0 : EXIT_FAILURE);
   }
   logger.log("info", "received signal; shutting down", { signal: signalText(end) });
@@ -111,7 +116,7 @@ export async function runServer(
   logger.log("info", "closed", {});
   platform.close();
   await logger.close();
-  dieBy(end);
+  exitWithSignal(end);
 }
 
 /** Go's name of a signal, as etcd logs it. */
@@ -120,7 +125,7 @@ function signalText(signal: "SIGINT" | "SIGTERM"): string {
 }
 
 async function failToStart(error: unknown, logger: NodeLogger): Promise<never> {
-  letSignalsEnd();
+  restoreDefaultSignals();
   const { message, remedy } = explainStartFailure(error);
   logger.fatal("cannot start", { error: message, remedy: remedy === "" ? undefined : remedy });
   await logger.close();

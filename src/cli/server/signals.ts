@@ -26,10 +26,10 @@ export function nextStopSignal(): Promise<StopSignal> {
 }
 
 /**
- * From now on signals end the process at once. To be called when the program stops by itself, as it
- * may then wait for a thread or an output that never finishes.
+ * Restores the default action of the stop signals. Call this before a fatal exit, which may hang on
+ * a blocked thread or log output.
  */
-export function letSignalsEnd(): void {
+export function restoreDefaultSignals(): void {
   for (const each of STOP_SIGNALS) process.removeAllListeners(each);
 }
 
@@ -37,7 +37,7 @@ export function letSignalsEnd(): void {
  * Ends the process as `signal` would have, so that a shell sees 130 or 143. Process 1 has no
  * default reaction to signals, so it exits with 0, as etcd does.
  */
-export function dieBy(signal: StopSignal): void {
+export function exitWithSignal(signal: StopSignal): void {
   if (process.pid === 1) process.exit(0);
   process.kill(process.pid, signal);
 }

@@ -13,7 +13,7 @@ test("faults of the disk are told apart, with what to do", () => {
   }
 });
 
-test("damage found in the midst of work is no bug, everything else is", () => {
+test("corruption found at run time is explained; other errors are bugs", () => {
   const damage = new BoltError({ code: "damaged", message: "page 7 is odd", file: "/data/db" });
   assert.match(explainFault(damage)!.message, /page 7 is odd .*\/data\/db/);
   assert.equal(explainFault(new TypeError("x is not a function")), null);

@@ -18,10 +18,7 @@ export function explainStartFailure(error: unknown): StartFailure {
   return { message: error instanceof Error ? error.message : String(error), remedy: "" };
 }
 
-/**
- * Explains an error that was thrown while a page of the database was read: the disk has failed, or
- * returned other bytes than were written. Null for every other error, which is a bug.
- */
+/** Explains a disk failure or database corruption. Returns null for any other error. */
 export function explainFault(error: unknown): StartFailure | null {
   if (error instanceof BoltError) return { message: error.message, remedy: error.remedy };
   if (!(error instanceof DiskError)) return null;

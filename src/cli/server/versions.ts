@@ -3,18 +3,18 @@ import { readFileSync } from "node:fs";
 import path from "node:path";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 
-const root = path.join(import.meta.dirname, "..", "..", "..");
+const PACKAGE_ROOT = path.join(import.meta.dirname, "..", "..", "..");
 
 /** Skein's own version, from package.json. */
 export function ownVersion(): string {
-  const text = readFileSync(path.join(root, "package.json"), "utf8");
+  const text = readFileSync(path.join(PACKAGE_ROOT, "package.json"), "utf8");
   return (JSON.parse(text) as { version: string }).version;
 }
 
 /** The commit of the clone that this runs from; `unknown` outside of a clone. */
 function commit(): string {
   try {
-    return execFileSync("git", ["-C", root, "rev-parse", "--short=12", "HEAD"], {
+    return execFileSync("git", ["-C", PACKAGE_ROOT, "rev-parse", "--short=12", "HEAD"], {
       encoding: "utf8",
       stdio: ["ignore", "pipe", "ignore"],
     }).trim();

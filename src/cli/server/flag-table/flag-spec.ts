@@ -15,10 +15,10 @@ export type FlagKind =
   | "gates";
 
 /**
- * What happens today when a flag is set. `ignored`: the member starts with a warning. `refused`: it
- * does not start, as it would be unsafe without the effect of the flag.
+ * What happens when a flag is set. `ignored`: the member starts with a warning. `refused`: the
+ * member does not start, because ignoring the flag would be unsafe.
  */
-export type FlagStatus = "served" | "ignored" | "refused";
+export type FlagStatus = "supported" | "ignored" | "refused";
 
 /** The sections of the help text, in its order. */
 export const SECTIONS = [
@@ -69,7 +69,7 @@ type Row = readonly [
   extras?: FlagExtras,
 ];
 
-/** Makes flags of the rows of one section. */
+/** Expands the table rows of one help section into flag definitions. */
 export function section(name: Section, rows: readonly Row[]): readonly FlagSpec[] {
   return rows.map(([flag, kind, defaultText, doc, extras = {}]) => ({
     name: flag,
@@ -77,7 +77,7 @@ export function section(name: Section, rows: readonly Row[]): readonly FlagSpec[
     defaultText,
     doc,
     section: name,
-    status: extras.status ?? "served",
+    status: extras.status ?? "supported",
     fileKey: extras.file === "-" ? null : (extras.file ?? flag).split("."),
     choices: extras.choices ?? [],
     deprecation: extras.deprecation ?? null,

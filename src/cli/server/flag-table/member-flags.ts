@@ -9,7 +9,7 @@ const IGNORED = { status: "ignored" } as const;
 export const MEMBER_FLAGS = section("Member", [
   ["name", "string", "default", "Name of this member, unique in its cluster."],
   ["data-dir", "string", "", "Data directory; <name>.etcd when empty."],
-  ["wal-dir", "string", "", "Directory of the log; <data-dir>/member/wal when empty."],
+  ["wal-dir", "string", "", "Directory of the WAL; <data-dir>/member/wal when empty."],
   ["snapshot-count", "uint64", "10000", "Applied entries between raft snapshots."],
   [
     "snapshot-catchup-entries",
@@ -22,7 +22,7 @@ export const MEMBER_FLAGS = section("Member", [
     "election-timeout",
     "uint",
     "1000",
-    "Silence of the leader before an election, in milliseconds; at least 5 ticks, at most 50000.",
+    "Time without a heartbeat before an election, in ms; at least 5 ticks, at most 50000.",
   ],
   [
     "initial-election-tick-advance",
@@ -30,12 +30,7 @@ export const MEMBER_FLAGS = section("Member", [
     "true",
     "Skips most of the first election timeout at start.",
   ],
-  [
-    "listen-peer-urls",
-    "urls",
-    LOCAL_PEER,
-    "Where to listen for other members; only when there are some.",
-  ],
+  ["listen-peer-urls", "urls", LOCAL_PEER, "Where to listen for other members."],
   [
     "listen-client-urls",
     "urls",
@@ -50,7 +45,7 @@ export const MEMBER_FLAGS = section("Member", [
     "Snapshot files kept, 0 for all.",
     { deprecation: "--max-snapshots is deprecated and will go in v3.8." },
   ],
-  ["max-wals", "uint", "5", "Log files kept, 0 for all."],
+  ["max-wals", "uint", "5", "WAL files kept, 0 for all."],
   ["memory-mlock", "bool", "false", "Keeps all memory in RAM.", IGNORED],
   [
     "quota-backend-bytes",
@@ -62,20 +57,20 @@ export const MEMBER_FLAGS = section("Member", [
     "backend-bbolt-freelist-type",
     "string",
     "",
-    "map (the default) or array: only checked, nothing depends on it.",
+    "map (the default) or array: accepted, but has no effect.",
   ],
-  ["backend-batch-interval", "duration", "0s", "Longest time to a commit; 0 is 100ms."],
-  ["backend-batch-limit", "int", "0", "Most operations in a commit; 0 is 10000."],
+  ["backend-batch-interval", "duration", "0s", "Maximum delay of a commit; 0 is 100ms."],
+  ["backend-batch-limit", "int", "0", "Maximum operations per commit; 0 is 10000."],
   ["max-txn-ops", "uint", "128", "Operations in one branch of a transaction."],
   ["max-request-bytes", "uint", "1572864", "Largest request that is accepted."],
-  ["max-concurrent-streams", "uint32", "4294967295", "Calls at a time on one connection."],
+  ["max-concurrent-streams", "uint32", "4294967295", "Concurrent calls per connection."],
   [
     "grpc-keepalive-min-time",
     "duration",
     "5s",
     "A client that pings more often than this is disconnected.",
   ],
-  ["grpc-keepalive-interval", "duration", "2h", "Silence before the server pings, 0 for never."],
+  ["grpc-keepalive-interval", "duration", "2h", "Idle time before the server pings; 0 disables."],
   [
     "grpc-keepalive-timeout",
     "duration",
@@ -111,7 +106,7 @@ export const MEMBER_FLAGS = section("Member", [
     "Write timeout of peer connections, at least 5s.",
     { status: "ignored", file: "-" },
   ],
-  ["feature-gates", "gates", "", "NAME=true|false pairs, see the features below."],
+  ["feature-gates", "gates", "", "Comma-separated NAME=true|false pairs."],
   ["config-file", "string", "", "YAML file; every other flag and variable is then ignored."],
   ["version", "bool", "false", "Prints versions and stops.", { file: "-" }],
 ]);
@@ -122,7 +117,7 @@ export const CLUSTERING_FLAGS = section("Clustering", [
     "initial-advertise-peer-urls",
     "urls",
     LOCAL_PEER,
-    "Peer URLs of this member, told to the cluster; they and the token make its id.",
+    "Peer URLs advertised to the cluster; they determine the member id.",
   ],
   [
     "initial-cluster",
@@ -137,12 +132,12 @@ export const CLUSTERING_FLAGS = section("Clustering", [
     "new, or existing to join a running cluster.",
     { choices: ["new", "existing"] },
   ],
-  ["initial-cluster-token", "string", "etcd-cluster", "Keeps clusters apart that look the same."],
+  ["initial-cluster-token", "string", "etcd-cluster", "Makes cluster and member ids unique."],
   [
     "advertise-client-urls",
     "urls",
     LOCAL_CLIENT,
-    "Client URLs told to clients; the listen URLs when only those are set.",
+    "Client URLs advertised to clients; the listen URLs when only those are set.",
   ],
   [
     "discovery-token",
@@ -163,7 +158,7 @@ export const CLUSTERING_FLAGS = section("Clustering", [
     "discovery-fallback",
     "enum",
     "exit",
-    "exit; proxy is gone.",
+    "Only exit is supported.",
     { choices: ["exit", "proxy"], status: "ignored", file: "-" },
   ],
   [
@@ -177,7 +172,7 @@ export const CLUSTERING_FLAGS = section("Clustering", [
     "strict-reconfig-check",
     "bool",
     "true",
-    "Refuses changes of members that would lose the quorum.",
+    "Refuses membership changes that would lose the quorum.",
   ],
   [
     "max-cluster-version",
@@ -186,7 +181,7 @@ export const CLUSTERING_FLAGS = section("Clustering", [
     "Not in etcd. Lets the cluster's version rise to 3.5, 3.6 or 3.7; empty: it stays.",
     { choices: MAX_CLUSTER_VERSIONS },
   ],
-  ["pre-vote", "bool", "true", "Asks whether it could win before it starts an election."],
+  ["pre-vote", "bool", "true", "Runs Raft's pre-vote phase before an election."],
   ["auto-compaction-mode", "string", "periodic", "periodic or revision."],
   [
     "auto-compaction-retention",
@@ -207,7 +202,7 @@ export const CLUSTERING_FLAGS = section("Clustering", [
   ],
 ]);
 
-/** The other settings of the discovery client. All are refused, as discovery is not served. */
+/** The other settings of the discovery client. All are refused: discovery is not supported. */
 function discoveryRows(): Parameters<typeof section>[1] {
   const row = (name: string, kind: "duration" | "bool" | "string", text: string, file: string) =>
     [

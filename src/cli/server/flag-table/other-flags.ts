@@ -12,8 +12,8 @@ function tls(block: "client" | "peer", key: string): { status: "refused"; file: 
  * unsafe to start without it.
  */
 export const SECURITY_FLAGS = section("Security", [
-  ["cert-file", "string", "", "Certificate of the client door.", tls("client", "cert-file")],
-  ["key-file", "string", "", "Key of the client door.", tls("client", "key-file")],
+  ["cert-file", "string", "", "Certificate of the client listener.", tls("client", "cert-file")],
+  ["key-file", "string", "", "Key of the client listener.", tls("client", "key-file")],
   [
     "client-cert-file",
     "string",
@@ -51,8 +51,8 @@ export const SECURITY_FLAGS = section("Security", [
     tls("client", "trusted-ca-file"),
   ],
   ["auto-tls", "bool", "false", "Makes a certificate of its own.", tls("client", "auto-tls")],
-  ["peer-cert-file", "string", "", "Certificate of the peer door.", tls("peer", "cert-file")],
-  ["peer-key-file", "string", "", "Key of the peer door.", tls("peer", "key-file")],
+  ["peer-cert-file", "string", "", "Certificate of the peer listener.", tls("peer", "cert-file")],
+  ["peer-key-file", "string", "", "Key of the peer listener.", tls("peer", "key-file")],
   [
     "peer-client-cert-file",
     "string",
@@ -161,27 +161,27 @@ export const TRACING_FLAGS = section("Tracing", [
   ["distributed-tracing-address", "string", "localhost:4317", "The collector.", IGNORED],
   ["distributed-tracing-service-name", "string", "etcd", "Name in the traces.", IGNORED],
   ["distributed-tracing-instance-id", "string", "", "Instance in the traces.", IGNORED],
-  ["distributed-tracing-sampling-rate", "int", "0", "Requests traced of a million.", IGNORED],
+  ["distributed-tracing-sampling-rate", "int", "0", "Samples per million requests.", IGNORED],
 ]);
 
 /** Checks, compaction and other background work. */
 export const FEATURE_FLAGS = section("Features", [
-  ["corrupt-check-time", "duration", "0s", "Time between comparisons of all members; 0 never."],
+  ["corrupt-check-time", "duration", "0s", "Interval of the corruption check; 0 disables."],
   [
     "compact-hash-check-time",
     "duration",
     "1m0s",
-    "Time between comparisons of what compactions left.",
+    "Interval at which the leader compares the members' compaction hashes.",
   ],
-  ["compaction-batch-limit", "int", "0", "Revisions in one step; 0 is 1000."],
-  ["compaction-sleep-interval", "duration", "0s", "Rest between steps; 0 is 10ms."],
-  ["watch-progress-notify-interval", "duration", "0s", "Time between reports; 0 is 10m."],
+  ["compaction-batch-limit", "int", "0", "Revisions per compaction batch; 0 is 1000."],
+  ["compaction-sleep-interval", "duration", "0s", "Pause between batches; 0 is 10ms."],
+  ["watch-progress-notify-interval", "duration", "0s", "Notification interval; 0 is 10m."],
   ["downgrade-check-time", "duration", "5s", "Time between downgrade checks.", IGNORED],
   [
     "bootstrap-defrag-threshold-megabytes",
     "uint",
     "0",
-    "Defragments after the start when that frees as much; 0 never.",
+    "Defragments at startup if that frees at least this many MB; 0 disables.",
   ],
   ["max-learners", "int", "1", "Learners that the cluster accepts."],
 ]);
@@ -189,7 +189,7 @@ export const FEATURE_FLAGS = section("Features", [
 /** Flags that can lose data. */
 export const UNSAFE_FLAGS = section("Unsafe", [
   ["force-new-cluster", "bool", "false", "Starts as a cluster of one from its data."],
-  ["unsafe-no-fsync", "bool", "false", "Does not wait for the disk: loses writes."],
+  ["unsafe-no-fsync", "bool", "false", "Disables fsync; a power loss can lose writes."],
 ]);
 
 /** Flags of old releases that etcd still accepts, silently and without an effect. */

@@ -17,9 +17,8 @@ export function dataDirOf(settings: Settings): string {
 }
 
 /**
- * The URLs that are advertised to clients. When only the listen URLs are given, etcd does not
- * start. Here they are advertised, except for those that stand for all interfaces: then it is
- * etcd's error.
+ * The URLs advertised to clients. Unlike etcd, Skein defaults them to the listen URLs. A wildcard
+ * listen address cannot be advertised, and gets etcd's error.
  */
 export function advertiseClientUrls(settings: Settings): Parsed<readonly MemberUrl[]> {
   const listens = settings.urls("listen-client-urls");
@@ -37,8 +36,8 @@ export function advertiseClientUrls(settings: Settings): Parsed<readonly MemberU
 }
 
 /**
- * The members in `--initial-cluster`. If only `--name` is given this is the member itself, at its
- * advertised URLs. Empty when DNS has the members.
+ * The members in `--initial-cluster`. If only `--name` is given, the cluster is this member at its
+ * advertised URLs. Empty with DNS discovery.
  */
 export function initialCluster(settings: Settings): Parsed<readonly InitialMember[]> {
   if (settings.text("discovery-srv") !== "") return { value: [] };
@@ -151,7 +150,7 @@ function storageSettings(settings: Settings) {
   };
 }
 
-/** Time between two progress reports to a watcher, ms: at least 100, and ten minutes for 0. */
+/** Interval of watch progress notifications, in ms: at least 100; 0 means ten minutes. */
 function watchProgressInterval(settings: Settings): number {
   const intervalMs = settings.number("watch-progress-notify-interval") || 600_000;
   return Math.max(intervalMs, 100);

@@ -25,7 +25,7 @@ const URL_LABELS: Readonly<Record<string, string>> = {
  * durations as integer nanoseconds, URLs as comma separated strings.
  */
 export function readConfigFile(text: string): FileResult {
-  // Loaded only now: its seventy modules would delay every start.
+  // Loaded lazily: the parser's seventy modules would slow down every start.
   const { parse } = createRequire(import.meta.url)("yaml") as typeof Yaml;
   let root: unknown;
   try {
@@ -139,7 +139,7 @@ function fileValue(flag: FlagSpec, found: unknown): Parsed<Value> {
       }
       return { value: flag.kind === "list" ? found.map(String) : found.map(String).sort() };
     case "enum":
-      // A version, which YAML takes for a number.
+      // YAML parses an unquoted version as a number.
       if (flag.name === "max-cluster-version" && typeof found === "number") {
         return { value: String(found) };
       }

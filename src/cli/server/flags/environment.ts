@@ -7,8 +7,8 @@ import { parseValue } from "./values.ts";
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 /**
- * Values from the environment. `error` and `conflict` end the start, the first with a log line of
- * level warn, the second with one of level fatal.
+ * Flag values from the environment. `error` (logged as warn) and `conflict` (logged as fatal) both
+ * abort startup.
  */
 export type EnvironmentResult = { readonly notes: Note[] } & (
   | { readonly values: Map<string, Value> }
@@ -17,7 +17,7 @@ export type EnvironmentResult = { readonly notes: Note[] } & (
 );
 
 /**
- * Images and deployments set this variable for other purposes; etcd warns, and does not use it as a
+ * Container images set this variable for other purposes. Like etcd, warn and do not treat it as a
  * flag.
  */
 const VERSION_VARIABLE = "ETCD_VERSION";
@@ -61,12 +61,12 @@ export function readEnvironment(
   for (const [variable, text] of Object.entries(env)) {
     if (shadowed.has(variable)) return { notes, conflict: variable };
     if (!variable.startsWith("ETCD_") || used.has(variable)) continue;
-    notes.push(strange(variable, text ?? ""));
+    notes.push(unusedVariableNote(variable, text ?? ""));
   }
   return error === null ? { notes, values } : { notes, error };
 }
 
-function strange(variable: string, text: string): Note {
+function unusedVariableNote(variable: string, text: string): Note {
   if (variable === VERSION_VARIABLE) {
     const fields = { key: variable, value: text };
     return { level: "warn", message: "cannot set special environment variable", fields };

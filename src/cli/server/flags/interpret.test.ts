@@ -221,15 +221,15 @@ const REFUSED = [
   ["--auto-tls", "--auto-tls"],
   ["--peer-auto-tls", "--peer-auto-tls"],
   ["--auth-token=jwt,sign-method=RS256", "--auth-token"],
-  ["--listen-metrics-urls=https://127.0.0.1:1", "TLS is not yet served"],
-  ["--listen-client-http-urls=https://127.0.0.1:1", "TLS is not yet served"],
+  ["--listen-metrics-urls=https://127.0.0.1:1", "TLS is not supported"],
+  ["--listen-client-http-urls=https://127.0.0.1:1", "TLS is not supported"],
   ["--listen-client-http-urls=http://localhost:2379", "on the same url http://localhost:2379"],
   ["--discovery-cacert=a", "--discovery-cacert"],
-  ["--listen-client-urls=https://127.0.0.1:1", "TLS is not yet served"],
-  ["--listen-client-urls=unixs:///s", "TLS is not yet served"],
+  ["--listen-client-urls=https://127.0.0.1:1", "TLS is not supported"],
+  ["--listen-client-urls=unixs:///s", "TLS is not supported"],
 ] as const;
 
-test("what only DNS can tell is left to the member", () => {
+test("checks that need DNS are left to the member", () => {
   assert.deepEqual(configOf(["--discovery-srv=a", "--name=x"]).initialCluster, []);
   configOf(["--initial-cluster=default=http://a.example:1"]);
   const local = "--initial-cluster=default=http://127.0.0.1:2380";
@@ -254,12 +254,12 @@ test("versions and ciphers of TLS do no harm where there is none", () => {
   configOf(["--config-file=f"], { file: lines.join("\n") });
   assert.match(
     reasonOf(["--tls-min-version=TLS1.3", "--listen-client-urls=https://127.0.0.1:1"]),
-    /TLS is not yet/,
+    /TLS is not supported/,
   );
 });
 
 test("a flag without effect is warned about by name, at its default it is not", () => {
-  assert.match(warnings(["--memory-mlock"]).join(), /known but not yet served.*--memory-mlock/);
+  assert.match(warnings(["--memory-mlock"]).join(), /known but not supported.*--memory-mlock/);
   assert.deepEqual(warnings(["--memory-mlock=false"]), []);
   assert.match(warnings(["--max-snapshots=5"]).join(), /deprecated/);
 });
@@ -276,7 +276,7 @@ test("flags that etcd's scripts pass are taken, also those without effect", () =
   assert.equal(warnings(flags).length, flags.length);
 });
 
-test("a flag that has its effect is not said to have none", () => {
+test("a supported flag causes no warning", () => {
   const flags = ["--unsafe-no-fsync", "--pre-vote=false", "--snapshot-catchup-entries=10"];
   assert.deepEqual(warnings([...flags, "--initial-election-tick-advance=false"]), []);
 });
@@ -297,7 +297,7 @@ const HINTS = [
 ] as const;
 
 for (const [flag, hint] of HINTS) {
-  test(`a flag nobody knows: ${flag}`, () => {
+  test(`unknown flag: ${flag}`, () => {
     const outcome = read([flag]);
     assert.ok(outcome.kind === "usage");
     assert.equal(outcome.message, `flag provided but not defined: -${flag.slice(2)}`);
@@ -312,8 +312,8 @@ test("help and version win over what comes with them", () => {
   assert.equal(read(["--version=false"]).kind, "run");
 });
 
-test("etcd's other programs are named as not served", () => {
-  assert.match(reasonOf(["gateway", "start"]), /gateway is not yet served/);
+test("etcd's other programs are named as not supported", () => {
+  assert.match(reasonOf(["gateway", "start"]), /gateway is not supported/);
 });
 
 test("max-cluster-version is one of three, in a file also without quotes", () => {

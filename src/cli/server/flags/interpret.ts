@@ -29,7 +29,7 @@ export interface Surroundings {
 export interface LogSettings {
   readonly outputs: readonly string[];
   readonly level: string;
-  /** `auto` when it is not configured: console for a person at a terminal, else json. */
+  /** `auto` when not configured: console format on a terminal, otherwise JSON. */
   readonly format: "json" | "console" | "auto";
 }
 
@@ -43,10 +43,7 @@ export type Interpretation =
   | { readonly kind: "plain"; readonly message: string }
   /** A variable conflicts with a flag: write one log line of level fatal; exit with 1. */
   | { readonly kind: "conflict"; readonly variable: string }
-  /**
-   * The configuration is wrong, or asks for something that is not served: write a log line; exit
-   * with 1.
-   */
+  /** The configuration is invalid or not supported: log the reason; exit with 1. */
   | { readonly kind: "invalid"; readonly message: string; readonly notes: readonly Note[] }
   | {
       readonly kind: "run";
@@ -58,7 +55,7 @@ export type Interpretation =
 /** Reads the whole configuration of the server, with etcd's order of precedence and of errors. */
 export function interpret(argv: readonly string[], around: Surroundings): Interpretation {
   if (argv[0] === "gateway" || argv[0] === "grpc-proxy") {
-    return { kind: "plain", message: `skein ${argv[0]} is not yet served` };
+    return { kind: "plain", message: `skein ${argv[0]} is not supported` };
   }
   const line = parseCommandLine(argv);
   if (line.kind === "help") return { kind: "help" };

@@ -1,6 +1,6 @@
 import type { LogFields, LogLevel } from "../../../platform/logger.ts";
 
-/** A log line that has to wait until there is a logger, as the flags decide how to log. */
+/** A log line that is deferred until the flags have configured the logger. */
 export interface Note {
   readonly level: LogLevel;
   readonly message: string;

@@ -22,7 +22,7 @@ export function parseRetention(mode: string, text: string): Parsed<AutoCompactio
   const duration = parseDurationMs(text, goQuote(text));
   if ("error" in duration) return { error: `error parsing CompactionRetention: ${duration.error}` };
   const ms = duration.value;
-  // etcd would start, and compact everything all the time, or to revisions that do not exist.
+  // etcd accepts a negative value, and then compacts continuously or to future revisions.
   if (ms < 0) return { error: `--auto-compaction-retention must not be negative (set to ${text})` };
   if (ms === 0) return { value: { mode: "off" } };
   if (!isRevision) return { value: { mode: "periodic", retentionMs: ms } };

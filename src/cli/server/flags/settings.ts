@@ -8,7 +8,7 @@ import { defaultValue } from "./values.ts";
  */
 export class Settings {
   readonly #given: ReadonlyMap<string, Value>;
-  /** The configuration file that they came from; empty for flags and environment. */
+  /** Path of the configuration file; empty if the values came from flags and environment. */
   readonly file: string;
 
   constructor(given: ReadonlyMap<string, Value>, file = "") {

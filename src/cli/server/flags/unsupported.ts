@@ -5,20 +5,19 @@ import { LISTEN_FLAGS } from "./validate.ts";
 import { isLoopback } from "../../common/urls.ts";
 
 /**
- * Why Skein does not start with this configuration although etcd would, or null: it asks for
- * protection or for a kind of cluster that Skein does not have yet. The text names the flag and
- * says what to do.
+ * The error for a configuration that etcd accepts but Skein does not support, or null. The message
+ * names the flag and the remedy.
  */
 export function refusal(settings: Settings): string | null {
   for (const name of settings.names()) {
     if (findFlag(name)!.status === "refused" && settings.isChanged(name)) {
-      const why = "known but not yet served, and to start without it would be unsafe";
+      const why = "known but not supported, and to start without it would be unsafe";
       return `--${name} is ${why}; remove it`;
     }
   }
   for (const name of LISTEN_FLAGS) {
     const tls = settings.urls(name).find(({ scheme }) => scheme === "https" || scheme === "unixs");
-    if (tls !== undefined) return `--${name}: TLS is not yet served (${tls.text}); use http`;
+    if (tls !== undefined) return `--${name}: TLS is not supported (${tls.text}); use http`;
   }
   return null;
 }
@@ -32,7 +31,7 @@ export function ignoredNotes(settings: Settings): readonly Note[] {
       notes.push({ level: "warn", message: flag.deprecation, fields: {} });
     }
     if (flag.status !== "ignored" || !settings.isChanged(name)) continue;
-    const message = "flag is known but not yet served; it has no effect";
+    const message = "flag is known but not supported; it has no effect";
     notes.push({ level: "warn", message, fields: { flag: `--${name}` } });
   }
   return notes;

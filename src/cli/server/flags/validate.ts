@@ -86,10 +86,7 @@ function checkUrls(settings: Settings): string | null {
   return `${flag} must be in the format ${forms} (${clientCause})`;
 }
 
-/**
- * With discovery the default of `--initial-cluster` does not count, so only a given one is a
- * conflict.
- */
+/** Only an explicit `--initial-cluster` conflicts with discovery; its default does not. */
 function checkBootstrap(settings: Settings): string | null {
   const state = settings.text("initial-cluster-state");
   if (state !== "new" && state !== "existing") return `unexpected clusterState "${state}"`;

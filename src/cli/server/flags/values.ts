@@ -66,7 +66,7 @@ export function parseValue(flag: FlagSpec, text: string): Parsed<Value> {
   }
 }
 
-/** The value of a flag that nobody has set. */
+/** The value of a flag that is not set. */
 export function defaultValue(flag: FlagSpec): Value {
   const parsed = parseValue(flag, flag.defaultText);
   if ("error" in parsed) throw new Error(`default of --${flag.name}: ${parsed.error}`);
