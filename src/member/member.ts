@@ -1,6 +1,7 @@
 import { assert } from "../base/assert.ts";
 import { type PeerMetrics, registerPeerMetrics } from "../consensus/transport/peer-metrics.ts";
 import type { Platform } from "../platform/platform.ts";
+import { type ProcessPlatform, withResources } from "../platform/sched/resources.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import { checkBeforeServing } from "../replica/corruption/initial-check.ts";
 import { faultFields } from "../replica/disk-fault.ts";
@@ -96,7 +97,7 @@ class RunningMember implements Member {
   clientUrls: readonly string[] = [];
   /** As given, or with what the start found out: the initial cluster, the ports. */
   #config: MemberConfig;
-  readonly #platform: Platform;
+  readonly #platform: ProcessPlatform;
   readonly #tuning: ReplicaTuning;
   readonly #waits: StartWaits;
   /** They outlast a replica: else nobody would ever see that a state was received. */
@@ -118,7 +119,8 @@ class RunningMember implements Member {
 
   constructor(config: MemberConfig, platform: Platform, tuning: ReplicaTuning) {
     this.#config = config;
-    this.#platform = guardedPlatform(platform, (error) => this.#fail(error));
+    const guarded = guardedPlatform(platform, (error) => this.#fail(error));
+    this.#platform = withResources(guarded, config.memoryLimitBytes);
     this.#tuning = tuning;
     this.#waits = new StartWaits(this.#platform);
     this.#peerMetrics = registerPeerMetrics(platform.metrics);

@@ -20,6 +20,8 @@ export interface Platform {
   readonly clientNetwork?: Network;
   /** How many connections the peer port may have; no limit without it. */
   readonly peerConnectionsMax?: number;
+  /** The memory limit of the cgroup or the machine; unlimited if absent. */
+  readonly memoryLimitBytes?: number;
   readonly resolver: Resolver;
   readonly random: Random;
   readonly crypto: Crypto;

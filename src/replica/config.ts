@@ -94,6 +94,8 @@ export interface MemberConfig {
 
   /** Size of the backend at which writes are refused; negative is no quota. */
   readonly quotaBackendBytes: number;
+  /** The memory that the process may use; 0 is the limit of its cgroup or machine. */
+  readonly memoryLimitBytes: number;
   readonly backendBatchIntervalMs: number;
   readonly backendBatchLimitOps: number;
   readonly bootstrapDefragThresholdBytes: number;
@@ -197,6 +199,7 @@ const DEFAULT_BEHAVIOUR = {
   snapshotCatchupEntries: 5000,
   maxSnapshots: 5,
   maxWals: 5,
+  memoryLimitBytes: 0,
   quotaBackendBytes: DEFAULT_QUOTA_BACKEND_BYTES,
   backendBatchIntervalMs: 100,
   backendBatchLimitOps: 10_000,

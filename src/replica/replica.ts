@@ -9,6 +9,11 @@ import { type PeerMetrics, registerPeerMetrics } from "../consensus/transport/pe
 import type { Lessor } from "../state/lease/lessor.ts";
 import type { KvStore } from "../state/mvcc/store/store.ts";
 import type { Platform } from "../platform/platform.ts";
+import {
+  type ProcessPlatform,
+  releaseResources,
+  scopeResources,
+} from "../platform/sched/resources.ts";
 import type { AutoCompactor } from "./compactor/auto-compactor.ts";
 import { proposalTimeoutMs } from "../service/propose/proposer.ts";
 import { Service } from "../service/service.ts";
@@ -53,12 +58,13 @@ export interface ReplicaTuning {
  * @throws StartError, BoltError, WalError, DiskError.
  */
 export function* openingReplica(
-  platform: Platform,
+  shared: ProcessPlatform,
   config: MemberConfig,
   events: ReplicaEvents,
   tuning: ReplicaTuning = {},
-  peerMetrics: PeerMetrics = registerPeerMetrics(platform.metrics),
+  peerMetrics: PeerMetrics = registerPeerMetrics(shared.metrics),
 ): Sliced<Replica> {
+  const platform = scopeResources(shared);
   let replica: Replica | null = null;
   const { walSegmentBytes } = tuning;
   const wal = {
@@ -82,13 +88,14 @@ export function* openingReplica(
     // Nobody else has them yet, and their locks would refuse the next start in this process.
     opened?.start.wal.close(() => {});
     opened?.backend.close();
+    releaseResources(platform);
     throw namingDatabase(error, config);
   }
 }
 
 /** What a replica is made of. */
 interface ReplicaParts {
-  readonly platform: Platform;
+  readonly platform: ProcessPlatform;
   readonly config: MemberConfig;
   readonly events: ReplicaEvents;
   readonly opened: OpenedStorage;
@@ -112,7 +119,7 @@ export class Replica {
   readonly service: Service;
   readonly group: Group;
   readonly lateHeartbeats: LateHeartbeats;
-  readonly #platform: Platform;
+  readonly #platform: ProcessPlatform;
   readonly #config: MemberConfig;
   readonly #events: ReplicaEvents;
   readonly #transfer: SnapshotTransfer;
@@ -228,6 +235,7 @@ export class Replica {
     this.storage.stop();
     this.service.stop();
     this.storage.close((error) => {
+      releaseResources(this.#platform);
       const closers = this.#closers!;
       this.#closers = null;
       for (const done of closers) done(error);
@@ -289,6 +297,8 @@ export class Replica {
     const { memberId, clusterId } = this.start;
     const { maxTxnOps, maxRequestBytes, electionTimeoutMs } = this.#config;
     return new Service({
+      scheduler: platform.scheduler.scope(),
+      memory: platform.memory,
       ...{ clock, random, logger, newSha256: () => platform.crypto.newSha256() },
       ...{ memberId, clusterId, membership, alarms, lessor, store, backend, quota },
       ...{ maxTxnOps, maxRequestBytes, electionTimeoutMs },

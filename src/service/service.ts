@@ -10,6 +10,8 @@ import type { Clock } from "../platform/clock.ts";
 import type { Digest } from "../platform/crypto.ts";
 import type { Logger } from "../platform/logger.ts";
 import type { Random } from "../platform/random.ts";
+import type { MemoryBudget } from "../platform/sched/memory-budget.ts";
+import type { Scheduler } from "../platform/sched/scheduler.ts";
 import type { ResponseHeader } from "../proto/gen/etcdserverpb.ts";
 import type { BackendRoot } from "../storage/backend/backend.ts";
 import { AuthService } from "./auth/auth-service.ts";
@@ -52,6 +54,9 @@ const READ_BASE_MS = 5000;
 
 export interface ServiceOptions {
   readonly clock: Clock;
+  /** A scope for this service alone, which `stop` stops. */
+  readonly scheduler: Scheduler;
+  readonly memory: MemoryBudget;
   readonly random: Random;
   readonly store: KvStore;
   readonly consensus: Consensus;
@@ -242,6 +247,7 @@ export class Service {
     this.hashes.stop();
     this.watch.stop();
     this.jobs.stop();
+    this.#options.scheduler.stop();
   }
 
   #route(

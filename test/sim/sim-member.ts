@@ -9,6 +9,7 @@ import type { Disk } from "../../src/platform/disk.ts";
 import type { Logger } from "../../src/platform/logger.ts";
 import type { Network } from "../../src/platform/network.ts";
 import type { Platform } from "../../src/platform/platform.ts";
+import { withResources } from "../../src/platform/sched/resources.ts";
 import type { AutoCompaction } from "../../src/replica/compactor/auto-compactor.ts";
 import type { ByteSource, Code, ReplySink, CallId } from "../../src/rpc/rpc.ts";
 import type { VirtualClock } from "../../src/sim/world/clock.ts";
@@ -239,7 +240,7 @@ export class SimMember {
     };
     const { walSegmentBytes } = options;
     const tuning = walSegmentBytes === undefined ? {} : { walSegmentBytes };
-    this.replica = inOneGo(openingReplica(platform, config, events, tuning));
+    this.replica = inOneGo(openingReplica(withResources(platform), config, events, tuning));
     const { router } = this.replica.service;
     router.bind(this.#sink);
     this.#sink.writable = (callId) => router.writable(callId);

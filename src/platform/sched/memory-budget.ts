@@ -1,0 +1,206 @@
+// Bounds the memory that load can make a process hold. See docs/memory.md.
+
+import type { MetricsRegistry } from "../../base/metrics/registry.ts";
+
+const MIB = 1024 * 1024;
+/** What Node, our code and the young generation of the heap take before there is any data. */
+const RUNTIME_BYTES = 96 * MIB;
+/** The budget's part of the rest. The other part is for the key index and uncollected garbage. */
+const BUDGET_FRACTION = 0.5;
+/** The smallest budget: room for a few requests of the default maximum size. */
+const TOTAL_BYTES_MIN = 16 * MIB;
+/** The largest budget. Longer queues would add latency and no throughput. */
+const TOTAL_BYTES_MAX = 1024 * MIB;
+/** An account can use this part of its cap even if other accounts have used up the total. */
+const GUARANTEED_FRACTION = 1 / 8;
+
+/**
+ * The cap of each account in MiB: `max` with the largest budget, proportionally less with a smaller
+ * one, and at least `min`. The caps add up to more than the total, as few accounts are full at once.
+ */
+const ACCOUNTS = {
+  /** Client connections: calls, their requests, and replies that are not sent yet. */
+  connections: { max: 224, min: 16 },
+  /** Incomplete HTTP/2 header blocks. */
+  headers: { max: 64, min: 2 },
+  /** Linearizable reads that wait for a read index. */
+  pendingReads: { max: 64, min: 2 },
+  /** Large ranges in progress: four million entries to sort or filter. */
+  ranges: { max: 256, min: 4 },
+  /** Large values that range replies cache while they are sent. */
+  rangeValues: { max: 32, min: 2 },
+  /** Other large replies: transactions, deleted ranges, lease lists. */
+  replies: { max: 256, min: 4 },
+  /** Some 700,000 watchers. */
+  watchers: { max: 512, min: 8 },
+  /** Some 60,000 lock waiters and election observers. */
+  locks: { max: 64, min: 2 },
+  /** Proposals that are not committed yet. */
+  proposals: { max: 128, min: 16 },
+  /** Raft entries that are kept in memory for slow followers. */
+  raftLog: { max: 32, min: 2 },
+  /** Messages queued for other members; see `peerQueueBytesMax`. */
+  peerQueues: { max: 64, min: 16 },
+  /** WAL records that are not durable yet: a tenth of a second of writing. */
+  wal: { max: 16, min: 4 },
+  /** Changes to the database that are not committed yet. */
+  backendBatch: { max: 64, min: 4 },
+  /** Cached database pages. */
+  pageCache: { max: 64, min: 4 },
+} as const;
+
+/** What memory is used for. */
+export type AccountName = keyof typeof ACCOUNTS;
+
+/** The counter of an account, or of the whole budget. */
+interface Balance {
+  readonly capBytes: number;
+  usedBytes: number;
+}
+
+/** One component's handle on an account. All handles of the same name share the account's cap. */
+export class MemoryAccount {
+  #account: Balance;
+  #total: Balance;
+  #heldBytes = 0;
+
+  /** Use `MemoryBudget.account`. */
+  constructor(account: Balance, total: Balance) {
+    this.#account = account;
+    this.#total = total;
+  }
+
+  /** The account's fixed upper bound. */
+  get capBytes(): number {
+    return this.#account.capBytes;
+  }
+
+  /** What the account may hold now: its cap, or less while other accounts use up the total. */
+  get limitBytes(): number {
+    const { capBytes, usedBytes } = this.#account;
+    const leftByOthers = this.#total.capBytes - this.#total.usedBytes + usedBytes;
+    return Math.min(capBytes, Math.max(leftByOthers, capBytes * GUARANTEED_FRACTION));
+  }
+
+  /** What all handles of the account hold. */
+  get usedBytes(): number {
+    return this.#account.usedBytes;
+  }
+
+  /** What this handle holds. */
+  get heldBytes(): number {
+    return this.#heldBytes;
+  }
+
+  /**
+   * Takes `bytes` for a request that holds `ownBytes` already, or returns false. A request that is
+   * alone in the account always succeeds, whatever its size.
+   */
+  tryTake(bytes: number, ownBytes = 0): boolean {
+    const { usedBytes } = this.#account;
+    if (usedBytes > ownBytes && usedBytes + bytes > this.limitBytes) return false;
+    this.take(bytes);
+    return true;
+  }
+
+  /** Counts memory that cannot be refused, even beyond the limit. */
+  take(bytes: number): void {
+    this.#heldBytes += bytes;
+    this.#account.usedBytes += bytes;
+    this.#total.usedBytes += bytes;
+  }
+
+  release(bytes: number): void {
+    this.take(-bytes);
+  }
+
+  /** Sets what this handle holds, for a component that keeps its own count. */
+  set(bytes: number): void {
+    this.take(bytes - this.#heldBytes);
+  }
+
+  /** Returns what this handle holds to the budget. Late calls no longer affect the budget. */
+  close(): void {
+    const usedBytes = this.#heldBytes;
+    this.#account.usedBytes -= usedBytes;
+    this.#total.usedBytes -= usedBytes;
+    this.#account = { capBytes: this.#account.capBytes, usedBytes };
+    this.#total = { capBytes: this.#total.capBytes, usedBytes };
+  }
+}
+
+/** The memory budget of a process, or a scope of it. */
+export class MemoryBudget {
+  /** The memory limit of the process, from which the budget is derived. */
+  readonly limitBytes: number;
+  #total: Balance;
+  #accounts = new Map<AccountName, Balance>();
+  readonly #handles: MemoryAccount[] = [];
+
+  /** `caps` replaces the caps of single accounts, in bytes, for tests. */
+  constructor(limitBytes = Infinity, caps: Partial<Record<AccountName, number>> = {}) {
+    this.limitBytes = limitBytes;
+    const availableBytes = Math.floor((limitBytes - RUNTIME_BYTES) * BUDGET_FRACTION);
+    const totalBytes = Math.min(Math.max(availableBytes, TOTAL_BYTES_MIN), TOTAL_BYTES_MAX);
+    this.#total = { capBytes: totalBytes, usedBytes: 0 };
+    for (const name of Object.keys(ACCOUNTS) as AccountName[]) {
+      const { min, max } = ACCOUNTS[name];
+      const capBytes = Math.max(min, Math.floor((max * totalBytes) / TOTAL_BYTES_MAX)) * MIB;
+      this.#accounts.set(name, { capBytes: caps[name] ?? capBytes, usedBytes: 0 });
+    }
+  }
+
+  /** What all accounts together may hold. */
+  get totalBytes(): number {
+    return this.#total.capBytes;
+  }
+
+  /** What all accounts together hold, in all scopes. */
+  get usedBytes(): number {
+    return this.#total.usedBytes;
+  }
+
+  /** What may be queued for one peer: a slow one must leave space for the other three of five. */
+  get peerQueueBytesMax(): number {
+    return this.capBytes("peerQueues") / 4;
+  }
+
+  /** The fixed upper bound of an account. */
+  capBytes(name: AccountName): number {
+    return this.#accounts.get(name)!.capBytes;
+  }
+
+  /** Opens a handle that lives as long as this scope: one per component, not per request. */
+  account(name: AccountName): MemoryAccount {
+    const handle = new MemoryAccount(this.#accounts.get(name)!, this.#total);
+    this.#handles.push(handle);
+    return handle;
+  }
+
+  /** A view of the same budget that can be closed by itself, as for one replica. */
+  scope(): MemoryBudget {
+    const child = new MemoryBudget(this.limitBytes);
+    child.#total = this.#total;
+    child.#accounts = this.#accounts;
+    return child;
+  }
+
+  /** Returns everything that the handles of this scope hold. */
+  close(): void {
+    for (const handle of this.#handles.splice(0)) handle.close();
+  }
+
+  /** Registers the `skein_memory_*` metrics. */
+  registerMetrics(metrics: MetricsRegistry): void {
+    const single = (name: string, help: string, bytes: number): void =>
+      metrics.gauge({ name, help }).set(bytes);
+    const byAccount = (name: string, help: string, field: keyof Balance): void =>
+      metrics.collected({ name, help, type: "gauge", labels: ["account"] }, (emit) => {
+        for (const [account, balance] of this.#accounts) emit(balance[field], [account]);
+      });
+    single("skein_memory_limit_bytes", "The memory limit of the process.", this.limitBytes);
+    single("skein_memory_budget_bytes", "Memory that all accounts share.", this.totalBytes);
+    byAccount("skein_memory_cap_bytes", "Memory that an account may hold.", "capBytes");
+    byAccount("skein_memory_used_bytes", "Memory that an account holds.", "usedBytes");
+  }
+}

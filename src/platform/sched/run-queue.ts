@@ -1,0 +1,97 @@
+import { Queue } from "../../base/queue.ts";
+
+/** Work that is done in short steps, so that it does not block the event loop. */
+export interface Task {
+  /**
+   * Works for well below a millisecond, or until `deadlineMs`. Returns true when the task is done.
+   * A task that has to wait returns true, and is added again when it can continue: the simulator's
+   * time stands still while a task is queued. Both times are monotonic.
+   */
+  step(deadlineMs: number, nowMs: number): boolean;
+}
+
+/** A position in the queue. `task` is null once the task is dropped. */
+interface Slot {
+  task: Task | null;
+}
+
+/**
+ * Tasks that run round robin. A run queue is itself a task, so queues nest, and all tasks of an
+ * inner queue together get as many steps as one task of the outer queue:
+ *
+ *     priority ─┬─ replica 1 ─┬─ compaction
+ *               │             └─ client A ─── range, range, range
+ *               └─ replica 2 ─── client B ─── range
+ */
+export class RunQueue implements Task {
+  readonly #slots = new Queue<Slot>();
+  readonly #slotOf = new Map<Task, Slot>();
+  readonly #onRunnable: (queue: RunQueue) => void;
+  readonly #onEmpty: (() => void) | undefined;
+  /** The task whose step is running, unless that step has dropped it. */
+  #running: Task | null = null;
+
+  /** `onRunnable` must arrange for a call of `step`. `onEmpty` follows a step that left no task. */
+  constructor(onRunnable: (queue: RunQueue) => void, onEmpty?: () => void) {
+    this.#onRunnable = onRunnable;
+    this.#onEmpty = onEmpty;
+  }
+
+  get size(): number {
+    return this.#slotOf.size;
+  }
+
+  /** Appends `task`, unless it is queued already. */
+  add(task: Task): void {
+    if (this.#slotOf.has(task)) return;
+    const slot = { task };
+    this.#slotOf.set(task, slot);
+    this.#slots.push(slot);
+    this.#onRunnable(this);
+  }
+
+  /** Removes `task` in amortized constant time, and keeps no reference to it. */
+  drop(task: Task): void {
+    if (this.#running === task) this.#running = null;
+    const slot = this.#slotOf.get(task);
+    if (slot === undefined) return;
+    this.#slotOf.delete(task);
+    slot.task = null;
+    if (this.#slots.size <= 2 * this.size) return;
+    for (let left = this.#slots.size; left > 0; left -= 1) {
+      const next = this.#slots.shift()!;
+      if (next.task !== null) this.#slots.push(next);
+    }
+  }
+
+  /** Runs one step of the first task. A task that throws is dropped; the others stay runnable. */
+  step(deadlineMs: number, nowMs: number): true {
+    const task = this.#shift();
+    this.#running = task;
+    try {
+      if (task !== null && !task.step(deadlineMs, nowMs) && this.#running === task) this.add(task);
+    } finally {
+      this.#running = null;
+      if (this.size > 0) this.#onRunnable(this);
+      else this.#onEmpty?.();
+    }
+    return true;
+  }
+
+  /** Drops all tasks. */
+  clear(): void {
+    this.#running = null;
+    this.#slots.clear();
+    this.#slotOf.clear();
+  }
+
+  #shift(): Task | null {
+    while (this.#slots.size > 0) {
+      const { task } = this.#slots.shift()!;
+      if (task === null) continue;
+      this.#slotOf.delete(task);
+      return task;
+    }
+    return null;
+  }
+}

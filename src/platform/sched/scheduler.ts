@@ -1,0 +1,214 @@
+// Shares the event loop among all work that could block it. See
+// docs/decisions/0020-scheduler-and-memory-budget.md.
+
+import type { Sliced } from "../../base/sliced.ts";
+import type { Clock } from "../clock.ts";
+import { RunQueue, type Task } from "./run-queue.ts";
+import { TransferThrottle, type Writes } from "./transfer-throttle.ts";
+
+export type { Task } from "./run-queue.ts";
+
+/**
+ * The time budget of one event-loop iteration, in ms by priority. A higher priority has a longer
+ * slice but never takes the slice of another, so none starves. The sum is below 10 ms, a tenth of
+ * the default heartbeat interval.
+ */
+export const SLICE_MS = {
+  /** Parsing and dispatching requests: some 600 of the smallest. */
+  input: 3,
+  /** Writing small replies: those of 50 to 100 connections. */
+  output: 2,
+  /** Applying committed entries. */
+  apply: 1,
+  /** Answering short reads and HTTP requests. */
+  request: 1,
+  /** Delivering new events to synced watchers. */
+  watch: 1,
+  /** Compressing replies and writing large ones. */
+  bulk: 0.5,
+  /** Everything long: large ranges, unsynced watchers, hashes, compaction, transfers. */
+  background: 0.5,
+} as const;
+
+/** The kind of a piece of work, which decides its share of each event-loop iteration. */
+export type Priority = keyof typeof SLICE_MS;
+
+/** Runs the tasks of one priority, for one slice in each event-loop iteration. */
+class Lane {
+  readonly queue = new RunQueue(() => this.#schedule());
+  readonly #clock: Clock;
+  readonly #sliceMs: number;
+  readonly #defer: (slice: () => void) => void;
+  /** The end of the current slice; 0 if none has begun. */
+  #deadlineMs = 0;
+  #isScheduled = false;
+
+  constructor(clock: Clock, sliceMs: number, defer = (slice: () => void) => clock.defer(slice)) {
+    this.#clock = clock;
+    this.#sliceMs = sliceMs;
+    this.#defer = defer;
+  }
+
+  hasTime(): boolean {
+    const nowMs = this.#clock.monotonicMs();
+    if (this.#deadlineMs !== 0) return nowMs < this.#deadlineMs;
+    this.#deadlineMs = nowMs + this.#sliceMs;
+    this.#schedule();
+    return true;
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    this.#defer(this.#endIteration);
+  }
+
+  readonly #endIteration = (): void => {
+    try {
+      if (this.queue.size > 0) this.#runSlice();
+    } finally {
+      this.#deadlineMs = 0;
+      this.#isScheduled = false;
+      if (this.queue.size > 0) this.#schedule();
+    }
+  };
+
+  #runSlice(): void {
+    let nowMs = this.#clock.monotonicMs();
+    this.#deadlineMs = nowMs + this.#sliceMs;
+    do {
+      this.queue.step(this.#deadlineMs, nowMs);
+      if (this.queue.size === 0) return;
+      nowMs = this.#clock.monotonicMs();
+    } while (nowMs < this.#deadlineMs);
+  }
+}
+
+/** The tasks that one scope has in one lane. */
+interface ScopeQueue {
+  readonly queue: RunQueue;
+  readonly owners: Map<unknown, RunQueue>;
+}
+
+/**
+ * The scheduler of a process, or a scope of it. Within a priority, steps go round robin over the
+ * scopes, then over the owners of a scope, then over the tasks of an owner.
+ */
+export class Scheduler {
+  readonly #clock: Clock;
+  #lanes = {} as Record<Priority, Lane>;
+  readonly #queues = new Map<Priority, ScopeQueue>();
+  readonly #ownerQueueOf = new WeakMap<Task, RunQueue>();
+  readonly #children = new Set<Scheduler>();
+  #parent: Scheduler | null = null;
+  #isStopped = false;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+    for (const priority of Object.keys(SLICE_MS) as Priority[]) {
+      this.#lanes[priority] = new Lane(clock, SLICE_MS[priority]);
+    }
+  }
+
+  /**
+   * Runs `task` until it is done, never inside this call. Does nothing if the task is queued
+   * already with this priority and owner. All tasks of one `owner`, such as a client's address,
+   * together get as many steps as one task without an owner.
+   */
+  add(task: Task, priority: Priority = "background", owner?: unknown): void {
+    if (this.#isStopped) return;
+    const tasks = this.#queues.get(priority) ?? this.#newScopeQueue(priority);
+    if (owner === undefined) return tasks.queue.add(task);
+    const queue = tasks.owners.get(owner) ?? newOwnerQueue(tasks, owner);
+    this.#ownerQueueOf.set(task, queue);
+    queue.add(task);
+  }
+
+  /** Removes a task of this scope, if it is queued, so that its memory is free at once. */
+  drop(task: Task): void {
+    this.#ownerQueueOf.get(task)?.drop(task);
+    for (const { queue } of this.#queues.values()) queue.drop(task);
+  }
+
+  /**
+   * Whether work of `priority` may still be done inline in this event-loop iteration; otherwise the
+   * caller adds a task. The first call of an iteration starts the slice. Reads the clock once.
+   */
+  hasTime(priority: Priority): boolean {
+    return this.#lanes[priority].hasTime();
+  }
+
+  /**
+   * Runs a generator as a background task. An error goes to `failed`, or else to the event loop.
+   * Neither callback is called after `stop`.
+   */
+  run<T>(work: Sliced<T>, done: (result: T) => void, failed?: (error: unknown) => void): void {
+    const step = (): boolean => {
+      let next: IteratorResult<undefined, T>;
+      try {
+        next = work.next();
+      } catch (error) {
+        if (failed === undefined) throw error;
+        failed(error);
+        return true;
+      }
+      if (next.done === true) done(next.value);
+      return next.done === true;
+    };
+    this.add({ step });
+  }
+
+  /** A scheduler on the same time budget that can be stopped by itself, as for one replica. */
+  scope(): Scheduler {
+    const child = new Scheduler(this.#clock);
+    child.#lanes = this.#lanes;
+    child.#parent = this;
+    child.#isStopped = this.#isStopped;
+    this.#children.add(child);
+    return child;
+  }
+
+  /**
+   * A scope for long transfers: its background tasks yield to `writes` (see `TransferThrottle`).
+   * Stop it when it is no longer needed.
+   */
+  throttled(writes: () => Writes): Scheduler {
+    const clock = this.#clock;
+    const throttle = new TransferThrottle({ clock, writes });
+    const background = new Lane(clock, SLICE_MS.background, (slice) => throttle.next(slice));
+    const child = this.scope();
+    child.#lanes = { ...this.#lanes, background };
+    return child;
+  }
+
+  /** Drops all tasks of this scope and of the scopes made from it, and ignores new ones. */
+  stop(): void {
+    this.#isStopped = true;
+    for (const child of this.#children) child.stop();
+    for (const { queue, owners } of this.#queues.values()) {
+      for (const owned of owners.values()) owned.clear();
+      queue.clear();
+    }
+    this.#queues.clear();
+    if (this.#parent !== null) this.#parent.#children.delete(this);
+  }
+
+  #newScopeQueue(priority: Priority): ScopeQueue {
+    const lane = this.#lanes[priority];
+    const tasks = { queue: new RunQueue((queue) => lane.queue.add(queue)), owners: new Map() };
+    this.#queues.set(priority, tasks);
+    return tasks;
+  }
+}
+
+function newOwnerQueue({ queue, owners }: ScopeQueue, owner: unknown): RunQueue {
+  const owned: RunQueue = new RunQueue(
+    () => queue.add(owned),
+    () => {
+      queue.drop(owned);
+      owners.delete(owner);
+    },
+  );
+  owners.set(owner, owned);
+  return owned;
+}
