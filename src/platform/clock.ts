@@ -14,11 +14,11 @@ export interface Clock {
   startTimer(delayMs: number, callback: () => void): TimerHandle;
   /** Cancels a timer; handles of timers that have run, and unknown ones, are ignored. */
   cancelTimer(handle: TimerHandle): void;
-  /** Calls `callback` once, after the events of sockets and disk that are already due. */
+  /** Calls `callback` once, after the socket and disk events that are already pending. */
   defer(callback: () => void): void;
   /**
-   * Lets the threads and processes that wait for this core run first. Takes less than a tenth of a
-   * millisecond where there are none. Virtual time has no cores, and goes without.
+   * Yields the CPU to other runnable threads and processes. Takes under 0.1 ms if there are none.
+   * The simulated clock does not implement it.
    */
   stepAside?(): void;
 }

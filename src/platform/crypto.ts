@@ -4,11 +4,11 @@
 export interface Crypto {
   /** SHA-1 of `bytes`, 20 bytes; only for etcd's ids of members and clusters. */
   sha1(bytes: Uint8Array): Uint8Array;
-  /** A new SHA-256 that gets its input piece by piece, for the digest of a snapshot. */
+  /** Creates an incremental SHA-256 hash, used for snapshot digests. */
   newSha256(): Digest;
 }
 
-/** A hash that gets its input piece by piece. */
+/** An incremental hash. */
 export interface Digest {
   update(bytes: Uint8Array): void;
   /** Returns the digest. To be called once, at the end. */

@@ -1,16 +1,16 @@
 import type { Disk } from "./disk.ts";
 
 /**
- * Writes are refused while less than this is free on a file system of the member (128 MiB): it has
- * to hold what is written all the same. A log segment (64 MB), a step of the database file's growth
- * (16 MiB), what the disk is behind with at full load between two looks, and then the deletions and
- * compactions that are to make room.
+ * Client writes are refused while a file system of the member has less free space than this. The
+ * reserve covers writes that cannot be refused: a WAL segment (64 MB), one growth step of the
+ * database file (16 MiB), the writes between two checks at full load, and the deletions and
+ * compactions that free space.
  */
 export const DISK_RESERVE_BYTES = 128 * 1024 * 1024;
 /**
- * But at most this part of the file system: on one of less than a GiB the reserve would be most of
- * it, and etcd serves there. A tmpfs of 100 MiB keeps 12.5 MiB, which is what the disk is behind
- * with at full load, and some; the log is written as it is needed, not a segment at a time.
+ * The reserve is capped at the file system's size divided by this, because etcd also runs on file
+ * systems below 1 GiB. A 100 MiB tmpfs reserves 12.5 MiB. That covers the pending writes at full
+ * load, since the WAL grows in small steps and not by whole segments.
  */
 export const DISK_RESERVE_PART = 8;
 
@@ -19,7 +19,7 @@ interface FileSystem {
   readonly reserveBytes: number;
 }
 
-/** How much room is left on the file systems of a member; asked once a tick. */
+/** Tracks the free space on a member's file systems. Refreshed once per tick. */
 export class DiskReserve {
   readonly #disk: Disk;
   readonly #systems: readonly FileSystem[];
@@ -33,11 +33,11 @@ export class DiskReserve {
       const part = disk.capacityBytesSync(dir) / DISK_RESERVE_PART;
       return { dir, reserveBytes: Math.min(DISK_RESERVE_BYTES, part) };
     });
-    this.look();
+    this.refresh();
   }
 
-  /** Asks the system, which takes a few microseconds. */
-  look(): void {
+  /** Queries the operating system, which takes a few microseconds. */
+  refresh(): void {
     this.#freeBytes = Number.POSITIVE_INFINITY;
     this.#isShort = false;
     for (const { dir, reserveBytes } of this.#systems) {
@@ -47,7 +47,7 @@ export class DiskReserve {
     }
   }
 
-  /** Free bytes at the last look, on the file system with the least room. */
+  /** The lowest free space of all file systems at the last check, in bytes. */
   get freeBytes(): number {
     return this.#freeBytes;
   }
@@ -57,9 +57,9 @@ export class DiskReserve {
   }
 
   /**
-   * How large a state sent by a leader may be: never all the room, or the log and everything else
-   * that writes there would stop, again with each attempt. Where less than the reserve is free it
-   * may still have most of that: the deletions that are to make room come with it.
+   * The largest Raft snapshot that the member may receive, in bytes. Some space always stays free,
+   * or every transfer attempt would make WAL writes fail. A snapshot may use most of the reserve,
+   * because it may contain the deletions that free space.
    */
   get availableBytes(): number {
     const freeBytes = this.#freeBytes;

@@ -1,11 +1,11 @@
-/** The id of an open file; it is never used again for another one. */
+/** The id of an open file. Ids are never reused. */
 export type FileId = number;
 
 /** `code` is the POSIX name of the error: ENOSPC, EIO, EROFS, ENOENT, EACCES, EEXIST … */
 export class DiskError extends Error {
   override readonly name = "DiskError";
   readonly code: string;
-  /** The path that the failed operation was about; for an open file, the path at its opening. */
+  /** The path of the failed operation. For an open file, the path it was opened with. */
   readonly path: string;
 
   constructor(code: string, path: string, operation: string) {
@@ -16,10 +16,11 @@ export class DiskError extends Error {
 }
 
 /**
- * One operation of a list. Offsets and lengths are bytes. `write` writes `bytes[start, end)` at
- * `offset`, all of it or it fails. `sync` is fdatasync: it makes the data durable, and the size
- * that is needed to read it. `syncDir` makes renames, creations and removals in a directory
- * durable. `allocate` extends the file with zeros to `lengthBytes`, and reserves the space.
+ * One operation of a list passed to `Disk.submit`. Offsets and lengths are in bytes.
+ * - `write` writes all of `bytes[start, end)` at `offset`, or fails.
+ * - `sync` is fdatasync: it makes the data and the file size durable.
+ * - `syncDir` makes renames, creations and removals in a directory durable.
+ * - `allocate` extends the file with zeros to `lengthBytes`, which reserves the space.
  */
 export type DiskOp =
   | {
@@ -39,14 +40,12 @@ export type DiskOp =
   | { readonly op: "close"; readonly file: FileId };
 
 /**
- * Kinds of locks, which do not see each other. "flock" is flock(2), which etcd takes on `snap/db`;
- * "record" is an open-file-description lock (F_OFD_SETLK), which it takes on segments of the log.
+ * "flock" is flock(2), which etcd takes on `snap/db`. "record" is an open-file-description lock
+ * (F_OFD_SETLK), which etcd takes on WAL segments. The two kinds do not exclude each other.
  */
 export type LockKind = "flock" | "record";
 
-/**
- * `error` is that of the first operation that failed, or null. Operations after it were not tried.
- */
+/** Receives the error of the first failed operation, or null. Later operations were skipped. */
 export type DiskDone = (error: DiskError | null) => void;
 
 /** How a file is opened; reading is always allowed. */
@@ -58,22 +57,24 @@ export interface OpenOptions {
   readonly exclusive?: boolean;
 }
 
-/** Most bytes that a scan can be asked for at once. */
+/** The largest `count` that `FileScan.bytesAt` accepts. */
 export const SCAN_BYTES_MAX = 512 * 1024;
 
 /**
- * Reads much of a file once, from front to end, without waiting for the disk. It reports no errors,
- * and what is written while it is open may be seen or not: the reader has to check what it gets.
+ * Reads a file sequentially without blocking on the disk. A scan reports no errors and may or may
+ * not see concurrent writes, so the caller must validate the data.
  */
 export interface FileScan {
   /**
-   * The bytes from `offset` on, valid until the next call: `count` or more, fewer at the end of the
-   * file and where it cannot be read. Null when the disk has to deliver them first. Then `onReady`
-   * is called, never inside this call, and the same question will get bytes. Until then every
-   * question gets null, and no call of its own.
+   * Returns at least `count` bytes from `offset`, valid until the next call. Returns fewer at the
+   * end of the file or on a read error.
+   *
+   * Returns null if the data must first be read from disk. `onReady` is then called asynchronously,
+   * and the same request succeeds. Calls made in between return null and their `onReady` is
+   * ignored.
    */
   bytesAt(offset: number, count: number, onReady: () => void): Uint8Array | null;
-  /** Also while it waits: `onReady` is not called then. */
+  /** Ends the scan and cancels a pending `onReady`. */
   close(): void;
 }
 
@@ -129,11 +130,11 @@ export interface Disk {
   removeTreeSync(path: string): void;
   syncDirSync(path: string): void;
   /**
-   * Takes an exclusive lock on the whole file without waiting; false when another open file has it.
-   * The lock lasts until the file is closed or the process ends, in whatever way. Default for
-   * `kind`: "flock". May take milliseconds (a child process).
-   * @throws DiskError ENOTSUP when the system has no such lock, ENOLCK when there is no way to take
-   * it on this machine.
+   * Tries to take an exclusive lock on the whole file; returns false if another open file holds it.
+   * The lock is released when the file is closed or the process exits. `kind` defaults to "flock".
+   * May spawn a child process, which takes milliseconds.
+   * @throws DiskError ENOTSUP if the system lacks this kind of lock, ENOLCK if no tool to take it
+   *   is installed.
    */
   tryLockSync(file: FileId, kind?: LockKind): boolean;
 }

@@ -1,4 +1,4 @@
-/** The result of decompression: the bytes, or why there are none. */
+/** The decompressed bytes, or the reason for the failure. */
 export type Unpacked = Uint8Array | "corrupt" | "tooLarge";
 
 /** gzip on the calling thread, for data so small that it takes at most milliseconds. */

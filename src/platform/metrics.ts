@@ -12,11 +12,11 @@ export interface Gauge {
 
 /** A distribution over fixed upper bounds (inclusive). */
 export interface Histogram {
-  /** `count`: how often the value occurred; default once. */
+  /** Records `value` `count` times (default 1). */
   observe(value: number, count?: number): void;
 }
 
-/** Begins to time something; returns what to call at its end. Not for single requests. */
+/** Starts a measurement and returns the function that ends it. Allocates: avoid on hot paths. */
 export type Stopwatch = () => () => void;
 
 /** A stopwatch that puts seconds into `histogram`. */
@@ -27,7 +27,7 @@ export function stopwatch(clock: Clock, histogram: Histogram): Stopwatch {
   };
 }
 
-/** What every metric has. */
+/** The name and help text of a metric. */
 export interface MetricOptions {
   /** Name as Prometheus shows it, e.g. `etcd_server_has_leader`. */
   readonly name: string;

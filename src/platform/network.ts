@@ -19,14 +19,11 @@ export interface SocketHandler {
 export interface ByteSocket {
   readonly remoteAddress: string;
   /**
-   * True: bytes that `write` can pass on at once are copied before it returns. Then a buffer can be
-   * used again as soon as `queuedBytes()` is 0. Otherwise the socket keeps all buffers.
+   * If true, the caller may reuse a written buffer as soon as `queuedBytes()` is 0. Otherwise the
+   * socket takes ownership of every buffer passed to `write`.
    */
   readonly copiesOnWrite?: boolean;
-  /**
-   * Sets the handler. To be called in the same turn of the event loop in which the socket was
-   * received.
-   */
+  /** Sets the handler. Must be called in the event-loop iteration that delivered the socket. */
   attach(handler: SocketHandler): void;
   /**
    * Queues bytes, which must not change afterwards. False when the queue is above its high-water

@@ -16,7 +16,7 @@ export interface Platform {
   readonly clock: Clock;
   readonly disk: Disk;
   readonly network: Network;
-  /** For listeners of clients, who may not take all there is; absent: `network`. */
+  /** The network for client listeners, with a connection limit. Defaults to `network`. */
   readonly clientNetwork?: Network;
   /** How many connections the peer port may have; no limit without it. */
   readonly peerConnectionsMax?: number;

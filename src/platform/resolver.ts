@@ -1,4 +1,4 @@
-/** The place of a service, from an SRV record of DNS (RFC 2782). */
+/** The target of a DNS SRV record (RFC 2782). */
 export interface ServiceRecord {
   /** A host name, without a dot at the end. */
   readonly host: string;

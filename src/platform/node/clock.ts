@@ -3,7 +3,7 @@ import type { Clock, TimerHandle } from "../clock.ts";
 /** Largest delay of a Node timer; longer ones would run after 1 ms. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
 
-/** Node has no `sched_yield`. The shortest sleep does the same; the system adds some 50 µs. */
+/** Node has no `sched_yield`. A minimal sleep has the same effect; the OS adds about 50 µs. */
 const STEP_ASIDE_MS = 0.01;
 const NEVER_NOTIFIED = new Int32Array(new SharedArrayBuffer(4));
 
@@ -65,7 +65,7 @@ export class NodeClock implements Clock {
   #fire(handle: TimerHandle): void {
     const pending = this.#timers.get(handle);
     if (pending === undefined) return;
-    // Node compares with the time of its event loop, and may call up to a millisecond too early.
+    // Node uses the event loop's cached time, so a timer can fire up to 1 ms early.
     const leftMs = pending.dueMs - performance.now();
     if (leftMs > 0) {
       pending.timeout = this.#arm(handle, leftMs);

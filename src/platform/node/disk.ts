@@ -23,10 +23,7 @@ import { NodeScan } from "./disk/scan.ts";
 interface OpenFile {
   readonly fd: number;
   readonly path: string;
-  /**
-   * True when a list that closes the file was submitted: its descriptor may soon belong to another
-   * file.
-   */
+  /** True once a close has been submitted. The descriptor may then be reused for another file. */
   closing: boolean;
 }
 
@@ -42,9 +39,10 @@ const OPERATION: Readonly<Record<DiskOp["op"], string>> = {
 };
 
 /**
- * The file system of the machine. Blocking calls run here, lists on a thread of their own: in
- * Node's thread pool, password hashing could delay the log. If that thread dies every list fails
- * with EIO. Scans do use the pool: no write waits for them.
+ * The real file system. Blocking calls run on the caller's thread. Submitted lists run on a
+ * dedicated disk thread, because password hashing in Node's thread pool could delay WAL writes. If
+ * the disk thread dies, every list fails with EIO. Scans use the pool, since no write waits for
+ * them.
  */
 export class NodeDisk implements Disk {
   readonly #files = new Map<FileId, OpenFile>();
@@ -222,7 +220,7 @@ export class NodeDisk implements Disk {
 
   #open(file: FileId): OpenFile {
     const open = this.#files.get(file);
-    // The text is made only when it is needed: every read comes by here.
+    // Every read passes here, so build the message only on failure.
     if (open === undefined || open.closing) assert(false, `file ${file} is not open`);
     return open;
   }
@@ -277,7 +275,7 @@ export class NodeDisk implements Disk {
   }
 }
 
-/** A text as words of the ring: its length, then its UTF-16 units. */
+/** Encodes a string for the ring: its length, then its UTF-16 code units. */
 function units(text: string): number[] {
   return [text.length, ...Array.from({ length: text.length }, (_, i) => text.charCodeAt(i))];
 }

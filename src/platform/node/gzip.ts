@@ -2,7 +2,7 @@ import { constants, gunzipSync, gzipSync } from "node:zlib";
 import type { Gzip, Unpacked } from "../gzip.ts";
 
 /** The fastest level, as this runs on the event loop; text still becomes 3 to 5 times smaller. */
-const level = constants.Z_BEST_SPEED;
+const LEVEL = constants.Z_BEST_SPEED;
 
 /** gzip by zlib on the calling thread, for data so small that it takes at most milliseconds. */
 export class NodeGzip implements Gzip {
@@ -19,6 +19,6 @@ export class NodeGzip implements Gzip {
 
   /** Compresses `bytes[start, end)`. */
   pack(bytes: Uint8Array, start: number, end: number): Uint8Array {
-    return gzipSync(bytes.subarray(start, end), { level });
+    return gzipSync(bytes.subarray(start, end), { level: LEVEL });
   }
 }

@@ -1,14 +1,8 @@
-/**
- * The limits that etcd uses for zap: of equal messages within a second the first hundred are
- * written, then every hundredth.
- */
+/** etcd's zap sampling: per message and second, log the first 100 lines, then every 100th. */
 const FIRST_LINES = 100;
 const THEN_EVERY = 100;
 const WINDOW_MS = 1000;
-/**
- * Messages are constants, so there are few; if there are more than this, a bug must not use up
- * memory.
- */
+/** Bounds memory if a bug produces variable messages. Normally messages are a few constants. */
 const MESSAGES_MAX = 4096;
 
 /** Drops most lines of a message that is repeated very often, so that they do not fill the disk. */

@@ -1,10 +1,10 @@
 import fs from "node:fs";
 
-/** Most characters that wait for an output; further lines are lost. */
+/** Maximum characters queued per output. Further lines are dropped. */
 const QUEUE_CHARS_MAX = 4 * 1024 * 1024;
-/** How soon an output that took nothing is tried again, ms. */
+/** Delay before retrying a write after EAGAIN, in ms. */
 const RETRY_MS = 100;
-/** How long a process that ends waits for its outputs, ms. */
+/** How long an exiting process waits for its outputs to drain, in ms. */
 const CLOSE_TIMEOUT_MS = 1000;
 
 const STANDARD_FDS: ReadonlyMap<string, 1 | 2> = new Map([
@@ -70,8 +70,8 @@ function openOutput(output: string): number {
 }
 
 /**
- * One output, written without blocking. No failure of it, such as a closed pipe or a full disk, may
- * stop the member; those lines are lost.
+ * One output, written asynchronously. A failure such as a closed pipe or a full disk drops lines
+ * but never stops the member.
  */
 class LineSink {
   readonly #fd: number;
@@ -105,7 +105,7 @@ class LineSink {
 
   flush(): void {
     clearTimeout(this.#retry);
-    // Bytes that Node's thread is just writing are not written again.
+    // Skip the bytes of a write that is still in flight.
     let rest: Uint8Array = this.#retry === undefined ? NO_BYTES : this.#unwritten;
     rest = Buffer.concat([rest, Buffer.from(this.#queue)]);
     this.#queue = "";

@@ -1,6 +1,5 @@
 import pino from "pino";
 import type { LogFields, Logger, LogLevel } from "../logger.ts";
-import { consoleLine } from "./logger-console.ts";
 import { LineSampler } from "./logger-sampler.ts";
 import { LineSinks } from "./logger-sinks.ts";
 
@@ -18,10 +17,7 @@ export interface NodeLogger extends Logger {
   fatal(message: string, fields?: LogFields): void;
   /** Writes all lines and closes the outputs; then the process may end. */
   close(): Promise<void>;
-  /**
-   * Writes as much as possible with blocking calls, for a process that ends at once because of a
-   * bug.
-   */
+  /** Flushes synchronously, best effort. Used when the process crashes. */
   flush(): void;
 }
 
@@ -84,7 +80,7 @@ class PinoLogger implements NodeLogger {
   }
 }
 
-/** JSON has no numbers of 64 bits, so they are written as decimal texts. */
+/** Converts bigints to decimal strings, because JSON numbers cannot hold 64 bits exactly. */
 function writable(fields: LogFields): LogFields {
   let copy: LogFields | null = null;
   for (const [key, value] of Object.entries(fields)) {
@@ -105,4 +101,21 @@ export function timestamp(now: Date): string {
   const hours = String(Math.floor(size / 60)).padStart(2, "0");
   const minutes = String(size % 60).padStart(2, "0");
   return `${micros}${offsetMinutes < 0 ? "-" : "+"}${hours}${minutes}`;
+}
+
+/**
+ * Converts a JSON line to the console format of zap: time, level and message, separated by tabs,
+ * then the other fields as JSON. A line that is not JSON stays as it is.
+ */
+function consoleLine(line: string): string {
+  let record: Record<string, unknown>;
+  try {
+    record = JSON.parse(line) as Record<string, unknown>;
+  } catch {
+    return line;
+  }
+  const { level, ts, msg, ...fields } = record;
+  const head = `${String(ts)}\t${String(level)}\t${String(msg)}`;
+  const isEmpty = Object.keys(fields).length === 0;
+  return isEmpty ? `${head}\n` : `${head}\t${JSON.stringify(fields)}\n`;
 }

@@ -5,11 +5,11 @@ import type { Address, ByteSocket, Listener, Network, SocketHandler } from "../n
 
 /** How many connections may wait to be accepted: more than a burst of 1,000 clients. */
 const LISTEN_BACKLOG = 4096;
-/** Time limit for connecting, ms. The system itself would try for minutes, less and less often. */
+/** Connect timeout, in ms. The OS alone would keep retrying for minutes. */
 const CONNECT_MS = 5000;
 /**
- * After this much silence, ms, the system checks whether the other side still exists, as for etcd.
- * Otherwise a client that lost its power would keep its watches and locks for ever.
+ * Idle time before TCP keepalive probes start, in ms, as in etcd. Without probes, a client that
+ * lost power would keep its watches and locks forever.
  */
 const PROBE_AFTER_MS = 30_000;
 
@@ -55,7 +55,7 @@ export class NodeNetwork implements Network {
     server.once("error", fail);
     server.listen(listenOptions(address), () => {
       server.off("error", fail);
-      // Errors of accept, such as EMFILE, pass; the kernel keeps the connection in its queue.
+      // Accept errors such as EMFILE are transient; the connection stays in the backlog.
       server.on("error", () => {});
       ready({ address: boundAddress(server, address), close: () => void server.close() });
     });
@@ -97,10 +97,7 @@ export class NodeSocket implements ByteSocket {
   readonly #input: SharedInput;
   #handler: SocketHandler | null = null;
   #error: string | null = null;
-  /**
-   * Bytes that were written past the stream's queue, and that the operating system has not taken
-   * yet.
-   */
+  /** Bytes that bypassed the stream's queue and that the OS has not accepted yet. */
   #inFlightBytes = 0;
   #owesDrain = false;
 

@@ -71,7 +71,7 @@ function registerTraffic(metrics: Metrics): void {
   counter("transmit", "out of", "OutOctets");
 }
 
-/** One column of the kernel's counts for IP; 0 when the system does not tell. */
+/** One of the kernel's IP counters; 0 if unavailable. */
 function ipStatistic(column: string): number {
   const [names = [], values = []] = procText("net/netstat")
     .split("\n")
@@ -80,7 +80,7 @@ function ipStatistic(column: string): number {
   return Number(values[names.indexOf(column)] ?? 0);
 }
 
-/** A file that the system has about this process; empty when there is none. */
+/** Reads a file in /proc/self; empty if unavailable. */
 function procText(name: string): string {
   try {
     return readFileSync(`/proc/self/${name}`, "utf8");
@@ -109,7 +109,7 @@ function registerLoopDelay(
   };
 }
 
-/** Number of open files; 0 when the system does not tell. */
+/** Number of open file descriptors; 0 if unavailable. */
 function openDescriptors(): number {
   try {
     return readdirSync("/proc/self/fd").length;
@@ -118,7 +118,7 @@ function openDescriptors(): number {
   }
 }
 
-/** Most files and sockets that may be open; 0 when the system does not tell. */
+/** The file descriptor limit; 0 if unavailable. */
 export function maxDescriptors(): number {
   return Number(/^Max open files\s+(\d+)/mu.exec(procText("limits"))?.[1] ?? 0);
 }

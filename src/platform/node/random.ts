@@ -6,7 +6,7 @@ import type { Random } from "../random.ts";
  */
 const BLOCK_WORDS = 1024;
 
-/** Random numbers of the operating system, which are good enough for tokens and ids. */
+/** Cryptographically secure random numbers, suitable for auth tokens and ids. */
 export class NodeRandom implements Random {
   readonly #block = new Uint32Array(BLOCK_WORDS);
   #used = BLOCK_WORDS;

@@ -2,17 +2,13 @@ import dns from "node:dns";
 import { lookupErrorText } from "../../base/lookup-error.ts";
 import type { Resolver, ServiceRecord } from "../resolver.ts";
 
-/**
- * How long to wait for an answer, ms, and how often to ask each server: the values of Go's
- * resolver.
- */
+/** DNS timeout in ms, and attempts per server. Both match Go's resolver. */
 const ANSWER_MS = 5000;
 const TRIES = 2;
 
 /**
- * DNS with the machine's settings. If `servers` (`address` or `address:port`) are given, they are
- * asked for SRV records instead of the machine's. Hosts are always looked up as for a connection,
- * with the machine's hosts file.
+ * DNS with the system's settings. `servers` (`address` or `address:port`) overrides the name
+ * servers for SRV queries only. Host lookups always use the system resolver and hosts file.
  */
 export class NodeResolver implements Resolver {
   readonly #dns = new dns.Resolver({ timeout: ANSWER_MS, tries: TRIES });

@@ -2,8 +2,8 @@ import net from "node:net";
 import type { SocketHandler } from "../network.ts";
 
 /**
- * Bytes that are queued in the process before `write` returns false. This keeps a fast reader busy
- * for a turn of the event loop (2 Gbit/s for 1 ms). A reader that stalls costs this memory, too.
+ * `write` returns false above this many queued bytes. It is enough for one event-loop iteration of
+ * a fast reader (1 ms at 2 Gbit/s). Each stalled reader holds this much memory.
  */
 export const WRITE_HIGH_WATER_BYTES = 256 * 1024;
 
@@ -11,33 +11,29 @@ export const WRITE_HIGH_WATER_BYTES = 256 * 1024;
 const READ_BYTES = 64 * 1024;
 
 /** All sockets read into this buffer. The handler may use what has arrived until the next read. */
-const shared = Buffer.allocUnsafeSlow(READ_BYTES);
+const READ_BUFFER = Buffer.allocUnsafeSlow(READ_BYTES);
 
-/**
- * Views of the first bytes, up to this length, are kept for the next read: most requests have one
- * of few sizes.
- */
+/** Views up to this length are cached, because most requests have one of a few sizes. */
 const KEPT_VIEW_BYTES = 2048;
 
 /** `views[n]` has the first n bytes. Making a new view takes as long as parsing a frame. */
-const views: (Uint8Array | undefined)[] = new Array(KEPT_VIEW_BYTES + 1).fill(undefined);
+const VIEWS: (Uint8Array | undefined)[] = new Array(KEPT_VIEW_BYTES + 1).fill(undefined);
 
 function firstBytes(length: number): Uint8Array {
-  const view = views[length];
+  const view = VIEWS[length];
   if (view !== undefined) return view;
-  const made = new Uint8Array(shared.buffer, shared.byteOffset, length);
-  if (length <= KEPT_VIEW_BYTES) views[length] = made;
+  const made = new Uint8Array(READ_BUFFER.buffer, READ_BUFFER.byteOffset, length);
+  if (length <= KEPT_VIEW_BYTES) VIEWS[length] = made;
   return made;
 }
 
 /**
- * The input of one socket, for the option `onread` of `net.Socket`: all sockets read into one
- * buffer. Otherwise Node allocates 64 KiB for every read, shortens them, and passes the data
- * through a stream. That takes a fifth of the CPU time of a small request that comes alone
- * (docs/decisions/0005-shared-read-buffer.md).
+ * The `onread` option of a `net.Socket`, which makes all sockets read into one buffer. By default
+ * Node allocates 64 KiB per read, shrinks it and passes it through a stream. That costs a fifth of
+ * the CPU time of a single small request (docs/decisions/0005-shared-read-buffer.md).
  */
 export class SharedInput implements net.OnReadOpts {
-  readonly buffer = shared;
+  readonly buffer = READ_BUFFER;
   /** Gets the data; to be set before the socket reads. */
   handler: SocketHandler | null = null;
 
@@ -56,9 +52,9 @@ interface WithHandle {
 }
 
 /**
- * A socket with the connection of `accepted`, which must be paused, that reads through `input`.
- * Servers of Node have no option `onread`, so the connection's handle moves to a new socket. If
- * this version of Node has no such handles, the events of the stream are used, which is slower.
+ * Returns a socket that reads the paused connection `accepted` through `input`. Node's servers have
+ * no `onread` option, so the handle is moved to a new socket. Falls back to the slower "data"
+ * events if this Node version's handles do not support that.
  */
 export function withSharedInput(accepted: net.Socket, input: SharedInput): net.Socket {
   const holder = accepted as unknown as WithHandle;

@@ -166,7 +166,7 @@ export class ReplicaStorage {
 
   /** To be called once a tick, before anything that writes: asks how much room the disk has. */
   measureFreeSpace(): void {
-    this.#reserve.look();
+    this.#reserve.refresh();
   }
 
   /** To be called once a tick: does the work that is due, unless an entry is half applied. */

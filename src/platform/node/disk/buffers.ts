@@ -1,8 +1,8 @@
 import type { BufferMessage } from "./ring.ts";
 
 /**
- * Size of the smallest staging buffer, and of the largest that is kept for the next copy. Staging
- * buffers hold copies of bytes that the disk thread cannot read directly.
+ * Minimum size of a staging buffer, and maximum size of one that is pooled. A staging buffer is a
+ * shared-memory copy of bytes that the disk thread cannot access.
  */
 const STAGING_BYTES_MIN = 4096;
 const STAGING_BYTES_MAX = 1024 * 1024;
@@ -10,7 +10,7 @@ const STAGING_BYTES_MAX = 1024 * 1024;
 /** Bytes of unused staging buffers that are kept; the others are left to the garbage collector. */
 const STAGING_IDLE_BYTES_MAX = 4 * 1024 * 1024;
 
-/** Gives ids to the buffers that the disk thread knows, and copies bytes that it cannot see. */
+/** Registers shared buffers with the disk thread, and stages bytes that are not shared. */
 export class DiskBuffers {
   readonly #send: (message: BufferMessage) => void;
   readonly #ids = new WeakMap<SharedArrayBuffer, number>();

@@ -9,8 +9,8 @@ import type { BufferMessage, FailureMessage, WorkerInput } from "./ring.ts";
 const MASK = RING_WORDS - 1;
 const HOUR_MS = 3_600_000;
 
-/** The longest time for which a quiet event loop stands still: a few syncs of a good disk. */
-const STAND_MS_MAX = 1;
+/** How long an otherwise idle event loop may block on the disk: a few syncs of a fast disk. */
+const BLOCK_MS_MAX = 1;
 
 /** The thread runs little code, so a small heap is enough and saves memory. */
 const HEAP_LIMITS = { maxOldGenerationSizeMb: 32, maxYoungGenerationSizeMb: 4 };
@@ -21,23 +21,21 @@ const HEAP_LIMITS = { maxOldGenerationSizeMb: 32, maxYoungGenerationSizeMb: 4 };
 export type ListDone = (failure: FailureMessage | null) => void;
 
 /**
- * The member's side of the disk thread: sends operations through a ring in shared memory, and calls
- * the callbacks in order. Operations without room in the ring wait here. The process stays alive as
- * long as lists are not done.
+ * The main thread's end of the channel to the disk thread. Sends operations through a ring buffer
+ * in shared memory and runs the callbacks in order. Operations queue here while the ring is full.
+ * Pending lists keep the process alive.
  */
 export class DiskChannel {
   readonly #worker: Worker;
   readonly #control: Int32Array;
   readonly #ring: Float64Array;
   readonly #errors: MessagePort;
-  /** Operations that had no room in the ring, as words. */
+  /** Encoded operations that did not fit in the ring. */
   readonly #waiting = new Queue<readonly number[]>();
   readonly #lists = new Queue<ListDone>();
   /** Failures by the number of their list; see `FailureMessage.list`. */
   readonly #failures = new Map<number, FailureMessage>();
-  /**
-   * Holds the process while lists are not done; to do so by the thread takes four calls into C++.
-   */
+  /** Keeps the process alive while lists are pending. Using the worker costs four C++ calls. */
   readonly #keepAlive = setInterval(() => {}, HOUR_MS).unref();
   readonly #loop = new QuietLoop();
   #tail = 0;
@@ -102,8 +100,8 @@ export class DiskChannel {
     const isLone = this.#lists.size === 1 && !this.#watching;
     if (isLone && this.#loop.isQuiet(performance.nodeTiming.uvMetricsInfo)) {
       this.#watching = true;
-      // What this turn still has to send goes first.
-      setImmediate(this.#stand);
+      // Let this event-loop iteration send its output before we block.
+      setImmediate(this.#block);
     } else {
       this.#watch();
     }
@@ -143,9 +141,9 @@ export class DiskChannel {
     this.#publish();
   }
 
-  /** Waits for the thread on the spot, which is quicker than to be woken through the event loop. */
-  readonly #stand = (): void => {
-    Atomics.wait(this.#control, Control.done, this.#done, STAND_MS_MAX);
+  /** Blocks until the disk thread is done. This is faster than a wake-up through the event loop. */
+  readonly #block = (): void => {
+    Atomics.wait(this.#control, Control.done, this.#done, BLOCK_MS_MAX);
     this.#wake();
   };
 
@@ -157,8 +155,8 @@ export class DiskChannel {
     if (this.#watching || this.#lists.size === 0) return;
     this.#watching = true;
     this.#keepAlive.ref();
-    // The thread finishes a list longer than the ring only if the rest follows, so this looks for
-    // room every millisecond.
+    // A list longer than the ring cannot finish until we push the rest, so poll for free space
+    // every millisecond.
     const timeoutMs = this.#waiting.size > 0 ? 1 : undefined;
     const wait = Atomics.waitAsync(this.#control, Control.done, this.#done, timeoutMs);
     if (wait.async) void wait.value.then(this.#woken);
@@ -182,7 +180,7 @@ export class DiskChannel {
   }
 
   #deliver(): void {
-    // Read first: the failures of all lists up to here have been counted before.
+    // Load `done` before `failed`: the disk thread counts a failure before it finishes the list.
     const done = Atomics.load(this.#control, Control.done);
     this.#takeFailures();
     while (this.#done !== done) {
@@ -212,7 +210,7 @@ export class DiskChannel {
     return failure;
   }
 
-  /** The thread is dead. What it had not finished fails: nobody knows what has reached the disk. */
+  /** Fails all unfinished lists after the disk thread died. Their effect on disk is unknown. */
   #die(): void {
     if (this.#dead) return;
     this.#dead = true;

@@ -4,11 +4,11 @@ import { DiskError } from "../../disk.ts";
 import type { LockKind } from "../../disk.ts";
 
 /**
- * Node has neither flock(2) nor fcntl(2). Both kinds of locks belong to the open file, not to the
- * process. So a child process, which inherits our descriptor as its number 3, takes the lock and
- * ends. The lock stays until our last descriptor is closed, so it also ends when we are killed.
+ * A command that locks descriptor 3. Node has neither flock(2) nor fcntl(2), but both kinds of lock
+ * belong to the open file and not to the process. So a child process inherits our descriptor, takes
+ * the lock and exits. The lock is held until we close the descriptor or are killed.
  */
-interface Way {
+interface LockCommand {
   readonly command: string;
   readonly args: readonly string[];
 }
@@ -30,7 +30,7 @@ const PERL_FLOCK = [
   "exit($!{EAGAIN} ? 1 : 3)",
 ].join(" ");
 
-const WAYS: Readonly<Record<LockKind, readonly Way[]>> = {
+const LOCK_COMMANDS: Readonly<Record<LockKind, readonly LockCommand[]>> = {
   flock: [
     { command: "flock", args: ["-x", "-n", "3"] },
     { command: "perl", args: ["-e", PERL_FLOCK] },
@@ -62,7 +62,7 @@ const NO_SUCH_LOCK: ReadonlySet<unknown> = new Set([
   "EOPNOTSUPP",
   "ENOLCK",
 ]);
-/** The exit code of the Perl programs in that case. */
+/** Exit code of the Perl scripts when the system does not support the lock. */
 const PERL_NO_SUCH_LOCK = 3;
 
 /**
@@ -98,16 +98,18 @@ export function tryLockByChild(
   fd: number,
   kind: LockKind,
   path: string,
-  ways = WAYS[kind],
+  tools = LOCK_COMMANDS[kind],
 ): boolean {
   if (kind === "record" && process.platform !== "linux") {
     throw new DiskError("ENOTSUP", path, "lock");
   }
-  for (const way of ways) {
-    const result = spawnSync(way.command, way.args, { stdio: ["ignore", "ignore", "ignore", fd] });
+  for (const tool of tools) {
+    const result = spawnSync(tool.command, tool.args, {
+      stdio: ["ignore", "ignore", "ignore", fd],
+    });
     if (result.status === 0) return true;
     if (result.status === 1) return false;
-    if (result.status === PERL_NO_SUCH_LOCK && way.command === "perl") {
+    if (result.status === PERL_NO_SUCH_LOCK && tool.command === "perl") {
       throw new DiskError("ENOTSUP", path, "lock");
     }
   }

@@ -3,9 +3,8 @@ import { dirname } from "node:path";
 import { DiskError } from "../../disk.ts";
 
 /**
- * The zeros with which files are extended. Allocated only once: a load extends the log a hundred
- * times a second, and for each 64 MiB of new buffers V8 would collect the whole heap, which takes
- * 10 to 18 ms.
+ * Zeros for extending files, allocated once. Under load the WAL is extended 100 times a second, and
+ * V8 runs a full GC (10 to 18 ms) for every 64 MiB of new buffers.
  */
 const ZEROS = new Uint8Array(256 * 1024);
 
@@ -46,8 +45,8 @@ function isDirectory(path: string): boolean {
 }
 
 /**
- * Opens a file, or makes it accessible to its owner only. Reads do not update its time of access
- * where the system allows that (Linux, for the owner): the check is a tenth of a small read.
+ * Opens a file; a new file gets mode 0600. Uses O_NOATIME where permitted (on Linux, for the
+ * owner), which saves a tenth of the cost of a small read.
  */
 export function openFile(path: string, flags: number): number {
   try {
@@ -58,7 +57,7 @@ export function openFile(path: string, flags: number): number {
   }
 }
 
-/** Writes all of `bytes[start, end)`, even if the system takes it in parts. */
+/** Writes all of `bytes[start, end)`, continuing after short writes. */
 export function writeAll(
   fd: number,
   bytes: Uint8Array,
@@ -98,10 +97,10 @@ export function syncDirectory(path: string): void {
   }
 }
 
-/** What link(2) says on a file system without hard links. */
+/** Errors of link(2) on a file system without hard links. */
 const NO_LINKS: ReadonlySet<string> = new Set(["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS"]);
 
-/** See `Disk.renameExclusiveSync`. Without hard links all it can do is to look first. */
+/** See `Disk.renameExclusiveSync`. Without hard links, the check and the rename are not atomic. */
 export function renameExclusive(from: string, to: string): void {
   try {
     fs.linkSync(from, to);

@@ -3,9 +3,9 @@ import { test } from "node:test";
 import { LISTS_PER_PROBE, QuietLoop } from "./quiet-loop.ts";
 
 /** What the loop does from one list to the next, by whether it stood for the last one. */
-type Load = (hasStood: boolean) => { turns: number; requests: number };
+type Load = (hasStood: boolean) => { iterations: number; requests: number };
 
-const LONE: Load = () => ({ turns: 3, requests: 1 });
+const LONE: Load = () => ({ iterations: 3, requests: 1 });
 
 /** Returns a function that sends lists under a load, and says for how many the loop stood. */
 function newLoop(): (count: number, load: Load) => number {
@@ -15,8 +15,8 @@ function newLoop(): (count: number, load: Load) => number {
   return (count, load) => {
     let stands = 0;
     for (let list = 0; list < count; list++) {
-      const { turns, requests } = load(hasStood);
-      counts.loopCount += turns;
+      const { iterations, requests } = load(hasStood);
+      counts.loopCount += iterations;
       counts.events += requests + (hasStood ? 0 : 1);
       if (!hasStood) loop.wokenByDisk();
       hasStood = loop.isQuiet(counts);
@@ -32,8 +32,8 @@ test("the loop stands for most writes of a client that is alone", () => {
 
 test("it stops at the first request of another, and beside work that goes on in turns", () => {
   const others = [
-    { turns: 3, requests: 2 },
-    { turns: 9, requests: 1 },
+    { iterations: 3, requests: 2 },
+    { iterations: 9, requests: 1 },
   ];
   for (const other of others) {
     const send = newLoop();
@@ -48,7 +48,7 @@ test("it stops at the first request of another, and beside work that goes on in 
 test("requests that gather on one connection while it stands are noticed", () => {
   const send = newLoop();
   send(20, LONE);
-  const shared: Load = (hasStood) => ({ turns: 3, requests: hasStood ? 1 : 2 });
+  const shared: Load = (hasStood) => ({ iterations: 3, requests: hasStood ? 1 : 2 });
   send(LISTS_PER_PROBE, shared);
   assert.equal(send(100, shared), 0);
 });

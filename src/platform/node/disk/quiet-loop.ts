@@ -1,43 +1,44 @@
-/** What the event loop has done since it began, as libuv counts it. */
+/** libuv's cumulative event-loop counters. */
 export interface LoopCounts {
-  /** Turns. */
+  /** Event-loop iterations. */
   readonly loopCount: number;
   /** Sockets that were ready, and wake-ups by other threads. */
   readonly events: number;
 }
 
-/** A lone request is one event, and takes three turns from one list to the next. */
+/** A single sequential client causes one event and three iterations between two lists. */
 const EVENTS_MAX = 1;
-const TURNS_MAX = 4;
+const ITERATIONS_MAX = 4;
 
-/** Quiet lists in a row from which the next is expected to be quiet too. */
+/** After this many consecutive quiet lists, we expect the next one to be quiet too. */
 const QUIET_LISTS_MIN = 4;
 
 /**
- * One list in so many is left to the loop however quiet it is. Requests that share a connection
- * gather while the loop stands, and then count as one event: only a loop that runs sees them.
+ * Every nth list is awaited without blocking, to detect concurrency. While the loop is blocked,
+ * concurrent requests on one connection pile up and look like a single event.
  */
 export const LISTS_PER_PROBE = 16;
 
 /**
- * Tells whether the event loop serves nobody but the one who waits for the disk, so that it may
- * stand still for the time of a sync (docs/decisions/0018-waiting-for-a-lone-write.md).
+ * Detects that the only active request is the one waiting for the disk. The event loop may then
+ * block during the sync (docs/decisions/0018-waiting-for-a-lone-write.md).
  */
 export class QuietLoop {
-  #turns = 0;
+  #iterations = 0;
   #events = 0;
   #quietLists = 0;
 
-  /** To be called for each list that finds the disk idle. True when nobody else is expected. */
+  /** Call for each list submitted to an idle disk. Returns true if no other work is expected. */
   isQuiet({ loopCount, events }: LoopCounts): boolean {
-    const wasQuiet = loopCount - this.#turns <= TURNS_MAX && events - this.#events <= EVENTS_MAX;
-    this.#turns = loopCount;
+    const wasQuiet =
+      loopCount - this.#iterations <= ITERATIONS_MAX && events - this.#events <= EVENTS_MAX;
+    this.#iterations = loopCount;
     this.#events = events;
     this.#quietLists = wasQuiet ? this.#quietLists + 1 : 0;
     return this.#quietLists >= QUIET_LISTS_MIN && this.#quietLists % LISTS_PER_PROBE !== 0;
   }
 
-  /** The disk thread has woken the loop: that event was nobody's request. */
+  /** Discounts a wake-up by the disk thread, which is not a request. */
   wokenByDisk(): void {
     this.#events += 1;
   }

@@ -8,7 +8,7 @@ import type { MessagePort } from "node:worker_threads";
  * Invariant: TAIL moves by whole operations, so the disk thread never sees a part of one.
  */
 
-/** Size of the ring, a power of two; it has room for about 2,700 writes. */
+/** Size of the ring, a power of two. It holds about 2,700 writes. */
 export const RING_WORDS = 16384;
 
 /** Positions of the control words: counters of 32 bits, which wrap around. */
@@ -65,10 +65,7 @@ export interface WorkerInput {
   readonly errors: MessagePort;
 }
 
-/**
- * Sent to the disk thread: a buffer that operations will use, or the id of one that they will not
- * use any more.
- */
+/** Registers a shared buffer with the disk thread, or unregisters it if `buffer` is null. */
 export type BufferMessage =
   | { readonly id: number; readonly buffer: SharedArrayBuffer }
   | { readonly id: number; readonly buffer: null };

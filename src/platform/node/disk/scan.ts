@@ -8,44 +8,44 @@ const BLOCK_BYTES = 4096;
 const WASM_PAGE_BYTES = 64 * 1024;
 /** Bytes of one direct read. Syncs of the log may have to wait behind it. */
 const DIRECT_BYTES = 2 * SCAN_BYTES_MAX;
-/** A read that is faster than this, 2 GB/s, has found its bytes in memory. */
+/** A read faster than this (2 GB/s) counts as a page cache hit. */
 const MEMORY_BYTES_PER_MS = 2_000_000;
-/** On a slow machine so has one that takes less than this many times as long as its repetition. */
+/** For slow machines: a read is also a hit if repeating it is less than this many times faster. */
 const REPETITION_FACTOR = 4;
-/** One that is slower than 100 MB/s has not, and is not repeated: the disk may be failing. */
+/** A read slower than this (100 MB/s) is a miss. It is not repeated: the disk may be failing. */
 const DISK_BYTES_PER_MS = 100_000;
-/** Slow reads before the first direct one: a single one may only have lost its core. */
+/** Slow reads before we switch to direct reads. A single one may just have been preempted. */
 const SLOW_READS_MIN = 2;
-/** After n slow reads come 2^n direct ones; n is counted up to this. */
+/** n slow reads are followed by 2^n direct reads. This is the cap on n. */
 const SLOW_READS_MAX = 7;
 
-/** What the types of Node lack. */
+/** Missing from Node's type definitions. */
 declare const WebAssembly: { Memory: new (size: { initial: number }) => { buffer: ArrayBuffer } };
 
 export interface NodeScanOptions {
-  /** Stays its owner's, and has to be open for each `bytesAt`. */
+  /** Owned by the caller. Must be open during every `bytesAt` call. */
   readonly fd: number;
   readonly path: string;
   readonly monotonicMs: () => number;
 }
 
 /**
- * Reads on the spot what the system has in its cache. The rest is read on another thread, and past
- * the cache (O_DIRECT) where the system can: to fill the cache costs ten times the CPU time, and
- * pushes out pages that requests need. Node cannot ask what is cached, so it goes by how long reads
- * take (docs/decisions/0019-snapshots-bypass-the-cache.md).
+ * Reads cached data synchronously, and other data on the thread pool with O_DIRECT where supported.
+ * Filling the OS page cache would cost ten times the CPU and evict pages that requests need. Node
+ * cannot query the cache, so hits are inferred from read latency
+ * (docs/decisions/0019-snapshots-bypass-the-cache.md).
  */
 export class NodeScan implements FileScan {
   readonly #options: NodeScanOptions;
   readonly #buffer = alignedBuffer(DIRECT_BYTES);
-  /** The buffer stands for the bytes [#start, #end) of the file, and has the first `#filled`. */
+  /** The buffer covers file bytes [#start, #end). Only its first `#filled` bytes are valid. */
   #start = 0;
   #end = 0;
   #filled = 0;
   #slowReads = 0;
   #directReadsLeft = 0;
-  /** A descriptor of its own for the other thread; null until it is needed. */
-  #besideFd: number | null = null;
+  /** A separate descriptor for asynchronous reads, opened on first use. */
+  #asyncFd: number | null = null;
   #canBeDirect = fs.constants.O_DIRECT !== undefined;
   #isReading = false;
   #isClosed = false;
@@ -58,20 +58,20 @@ export class NodeScan implements FileScan {
     if (this.#isReading) return null;
     if (offset < this.#start || offset + count > this.#end) {
       const start = offset - (offset % BLOCK_BYTES);
-      if (this.#directReadsLeft > 0 && this.#readBeside(start, onReady)) return null;
-      this.#readHere(offset, count);
+      if (this.#directReadsLeft > 0 && this.#readAsync(start, onReady)) return null;
+      this.#readSync(offset, count);
     }
     return this.#buffer.subarray(Math.min(offset - this.#start, this.#filled), this.#filled);
   }
 
   close(): void {
     this.#isClosed = true;
-    // Else the read could end in another file that gets the same descriptor.
-    if (!this.#isReading) this.#closeBesideFd();
+    // If we closed it now, the pending read could hit another file that reuses the descriptor.
+    if (!this.#isReading) this.#closeAsyncFd();
   }
 
-  /** Reads on the spot, and decides how the next reads are made. */
-  #readHere(offset: number, count: number): void {
+  /** Reads synchronously, and uses the latency to choose the mode of the next reads. */
+  #readSync(offset: number, count: number): void {
     const tookMs = this.#timedRead(offset, count);
     const isSlow =
       tookMs > count / DISK_BYTES_PER_MS ||
@@ -90,23 +90,23 @@ export class NodeScan implements FileScan {
     try {
       this.#filled = fs.readSync(fd, this.#buffer, 0, count, offset);
     } catch {
-      // Who needs the bytes will read them, and meet the error.
+      // The caller falls back to an ordinary read, which reports the error.
     }
     return monotonicMs() - beganMs;
   }
 
   /** Begins a read on another thread; false when the file cannot be opened for that. */
-  #readBeside(start: number, onReady: () => void): boolean {
-    this.#besideFd ??= this.#open();
-    if (this.#besideFd === null) return false;
+  #readAsync(start: number, onReady: () => void): boolean {
+    this.#asyncFd ??= this.#open();
+    if (this.#asyncFd === null) return false;
     this.#directReadsLeft -= 1;
     this.#isReading = true;
-    fs.read(this.#besideFd, this.#buffer, 0, DIRECT_BYTES, start, (error, filled) => {
+    fs.read(this.#asyncFd, this.#buffer, 0, DIRECT_BYTES, start, (error, filled) => {
       this.#isReading = false;
       this.#setWindow(start, DIRECT_BYTES, error === null ? filled : 0);
-      // Some file systems refuse only the reads.
+      // Some file systems accept O_DIRECT on open and then fail the reads.
       if (error !== null) this.#canBeDirect = false;
-      if (error !== null || this.#isClosed) this.#closeBesideFd();
+      if (error !== null || this.#isClosed) this.#closeAsyncFd();
       if (!this.#isClosed) onReady();
     });
     return true;
@@ -127,16 +127,16 @@ export class NodeScan implements FileScan {
     }
   }
 
-  #closeBesideFd(): void {
+  #closeAsyncFd(): void {
     // Nothing was written, so an error here would mean nothing.
-    if (this.#besideFd !== null) fs.close(this.#besideFd, () => {});
-    this.#besideFd = null;
+    if (this.#asyncFd !== null) fs.close(this.#asyncFd, () => {});
+    this.#asyncFd = null;
   }
 }
 
 /**
- * Memory that begins at a page, as direct reads need it. In Node only that of WebAssembly does;
- * where there is none, the first direct read fails, and the others go through the cache.
+ * Allocates page-aligned memory for direct reads. In Node only WebAssembly memory is aligned.
+ * Without WebAssembly the first direct read fails, and later reads use the page cache.
  */
 function alignedBuffer(bytes: number): Uint8Array {
   try {

@@ -123,6 +123,6 @@ class DiskThread {
   }
 }
 
-// Each thread keeps its own compiled modules, and would save them only if it ends in order.
+// Each thread has its own compile cache, which Node saves only on a clean exit.
 flushCompileCache();
 new DiskThread(workerData as WorkerInput).run();
