@@ -4,7 +4,7 @@ export class AssertionError extends Error {
 }
 
 /**
- * Stops the program at a broken invariant, in production too (design: programmer errors crash).
+ * Checks an invariant, in production too: programmer errors crash the process.
  * @throws AssertionError when `condition` is false.
  */
 export function assert(condition: boolean, message: string): asserts condition {
@@ -12,14 +12,17 @@ export function assert(condition: boolean, message: string): asserts condition {
 }
 
 /**
- * As a failed `assert`, for hot paths whose message has values in it: `assert` would make that text
- * at every call. @throws AssertionError always.
+ * Fails an assertion. Use it on hot paths where `assert` would format its message on every call.
+ * @throws AssertionError always.
  */
 export function panic(message: string): never {
   throw new AssertionError(message);
 }
 
-/** Marks a place that no value can reach. @throws AssertionError always. */
+/**
+ * Marks an unreachable branch, for exhaustiveness checks.
+ * @throws AssertionError always.
+ */
 export function unreachable(value: never): never {
   throw new AssertionError(`unreachable: ${String(value)}`);
 }

@@ -1,17 +1,17 @@
 import { ByteWriter } from "./byte-writer.ts";
 
-/** Size of a chunk: small enough that to make one (its bytes are zeroed) is not felt. */
+/** Small enough that allocating and zeroing a chunk causes no noticeable pause. */
 const CHUNK_BYTES = 256 * 1024;
 
 /**
- * A ByteWriter for what may become very large: instead of growing it goes on in a further chunk.
- * `bytes` and `length` are those of the last chunk. Not to be reset.
+ * A ByteWriter for very large output: it starts a new chunk instead of reallocating. `bytes` and
+ * `length` refer to the last chunk. Do not call `reset`.
  */
 export class ChunkWriter extends ByteWriter {
   readonly #full: Uint8Array[] = [];
   #fullBytes = 0;
 
-  /** All that was written, bytes. */
+  /** Total bytes written. */
   get totalBytes(): number {
     return this.#fullBytes + this.length;
   }
@@ -25,7 +25,7 @@ export class ChunkWriter extends ByteWriter {
     this.length = 0;
   }
 
-  /** All that was written, in order. It is not copied: nothing may be written after this. */
+  /** Returns the chunks in order, without copying. Do not write afterwards. */
   chunks(): readonly Uint8Array[] {
     return [...this.#full, this.bytes.subarray(0, this.length)];
   }

@@ -4,8 +4,8 @@ const POLYNOMIAL = 0x82f63b78;
 /** Bytes per step of the main loop; one table of 256 words for each (slicing by 16: 16 KiB). */
 const SLICES = 16;
 
-/** `tN` is for a byte that N more follow in its step. With a name for each, V8 adds no offsets. */
-const [t0, t1, t2, t3, t4, t5, t6, t7, t8, t9, t10, t11, t12, t13, t14, t15] = buildTables();
+/** Table `TN` is for a byte followed by N more in its step. Separate names avoid offset adds. */
+const [T0, T1, T2, T3, T4, T5, T6, T7, T8, T9, T10, T11, T12, T13, T14, T15] = buildTables();
 
 function buildTables(): Int32Array[] {
   const t = new Int32Array(SLICES * 256);
@@ -30,33 +30,33 @@ export function crc32c(bytes: Uint8Array, start = 0, end = bytes.length): number
 export function crc32cUpdate(crc: number, bytes: Uint8Array, start: number, end: number): number {
   let c = ~crc;
   let i = start;
-  // What depends on the step before comes last, so that the processor need not wait for it.
+  // Terms that depend on the previous step come last, so the CPU can start on the others early.
   for (const stop = end - SLICES; i <= stop; i += SLICES) {
     c =
-      t0[bytes[i + 15]] ^
-      t1[bytes[i + 14]] ^
-      t2[bytes[i + 13]] ^
-      t3[bytes[i + 12]] ^
-      t4[bytes[i + 11]] ^
-      t5[bytes[i + 10]] ^
-      t6[bytes[i + 9]] ^
-      t7[bytes[i + 8]] ^
-      t8[bytes[i + 7]] ^
-      t9[bytes[i + 6]] ^
-      t10[bytes[i + 5]] ^
-      t11[bytes[i + 4]] ^
-      t12[(c >>> 24) ^ bytes[i + 3]] ^
-      t13[((c >>> 16) ^ bytes[i + 2]) & 0xff] ^
-      t14[((c >>> 8) ^ bytes[i + 1]) & 0xff] ^
-      t15[(c ^ bytes[i]) & 0xff];
+      T0[bytes[i + 15]] ^
+      T1[bytes[i + 14]] ^
+      T2[bytes[i + 13]] ^
+      T3[bytes[i + 12]] ^
+      T4[bytes[i + 11]] ^
+      T5[bytes[i + 10]] ^
+      T6[bytes[i + 9]] ^
+      T7[bytes[i + 8]] ^
+      T8[bytes[i + 7]] ^
+      T9[bytes[i + 6]] ^
+      T10[bytes[i + 5]] ^
+      T11[bytes[i + 4]] ^
+      T12[(c >>> 24) ^ bytes[i + 3]] ^
+      T13[((c >>> 16) ^ bytes[i + 2]) & 0xff] ^
+      T14[((c >>> 8) ^ bytes[i + 1]) & 0xff] ^
+      T15[(c ^ bytes[i]) & 0xff];
   }
-  for (; i < end; i++) c = t0[(c ^ bytes[i]) & 0xff] ^ (c >>> 8);
+  for (; i < end; i++) c = T0[(c ^ bytes[i]) & 0xff] ^ (c >>> 8);
   return ~c >>> 0;
 }
 
 /**
- * `crc32cUpdate` for many pieces of the same bytes, of which `view` is a view: a quarter less time.
- * `start` and `end` count from where the view begins.
+ * Like `crc32cUpdate`, but about 25% faster for callers that keep a DataView of the buffer. `start`
+ * and `end` are relative to the view.
  */
 export function crc32cOfView(crc: number, view: DataView, start: number, end: number): number {
   let c = ~crc;
@@ -67,27 +67,27 @@ export function crc32cOfView(crc: number, view: DataView, start: number, end: nu
     const word2 = view.getInt32(i + 8, true);
     const word3 = view.getInt32(i + 12, true);
     c =
-      t0[word3 >>> 24] ^
-      t1[(word3 >>> 16) & 0xff] ^
-      t2[(word3 >>> 8) & 0xff] ^
-      t3[word3 & 0xff] ^
-      t4[word2 >>> 24] ^
-      t5[(word2 >>> 16) & 0xff] ^
-      t6[(word2 >>> 8) & 0xff] ^
-      t7[word2 & 0xff] ^
-      t8[word1 >>> 24] ^
-      t9[(word1 >>> 16) & 0xff] ^
-      t10[(word1 >>> 8) & 0xff] ^
-      t11[word1 & 0xff] ^
-      t12[word0 >>> 24] ^
-      t13[(word0 >>> 16) & 0xff] ^
-      t14[(word0 >>> 8) & 0xff] ^
-      t15[word0 & 0xff];
+      T0[word3 >>> 24] ^
+      T1[(word3 >>> 16) & 0xff] ^
+      T2[(word3 >>> 8) & 0xff] ^
+      T3[word3 & 0xff] ^
+      T4[word2 >>> 24] ^
+      T5[(word2 >>> 16) & 0xff] ^
+      T6[(word2 >>> 8) & 0xff] ^
+      T7[word2 & 0xff] ^
+      T8[word1 >>> 24] ^
+      T9[(word1 >>> 16) & 0xff] ^
+      T10[(word1 >>> 8) & 0xff] ^
+      T11[word1 & 0xff] ^
+      T12[word0 >>> 24] ^
+      T13[(word0 >>> 16) & 0xff] ^
+      T14[(word0 >>> 8) & 0xff] ^
+      T15[word0 & 0xff];
   }
   for (; i + 4 <= end; i += 4) {
     c ^= view.getInt32(i, true);
-    c = t0[c >>> 24] ^ t1[(c >>> 16) & 0xff] ^ t2[(c >>> 8) & 0xff] ^ t3[c & 0xff];
+    c = T0[c >>> 24] ^ T1[(c >>> 16) & 0xff] ^ T2[(c >>> 8) & 0xff] ^ T3[c & 0xff];
   }
-  for (; i < end; i++) c = t0[(c ^ view.getUint8(i)) & 0xff] ^ (c >>> 8);
+  for (; i < end; i++) c = T0[(c ^ view.getUint8(i)) & 0xff] ^ (c >>> 8);
   return ~c >>> 0;
 }

@@ -1,4 +1,4 @@
-/** Why a name was not found, by the codes of DNS libraries; Go's words. */
+/** Go's error text for each DNS error code. */
 const REASONS: Readonly<Record<string, string>> = {
   ENOTFOUND: "no such host",
   ENODATA: "no such host",
@@ -11,9 +11,8 @@ const REASONS: Readonly<Record<string, string>> = {
 };
 
 /**
- * What Go's resolver, and so etcd, says of a name that was not found: `lookup a.example on
- * 10.0.0.2:53: no such host`. `server` is an address, with its port unless that is 53; `code` is
- * one of Node's (`ENOTFOUND` …).
+ * Formats a DNS failure as Go and etcd do: `lookup a.example on 10.0.0.2:53: no such host`. The
+ * port of `server` defaults to 53. `code` is a Node error code such as `ENOTFOUND`.
  */
 export function lookupErrorText(name: string, server: string | undefined, code: string): string {
   const where = server === undefined ? "" : ` on ${withPort(server)}`;

@@ -1,10 +1,12 @@
 import { assert } from "./assert.ts";
 
 /**
- * A packed structure as numbers and pieces of memory, to be saved and brought back. The structure
- * has one method for both directions, `mirror(image)`, so that they cannot disagree: it passes each
- * of its numbers through the image, allocates what it then lacks, and names its memory. To bring
- * it back, a new structure mirrors an image with the saved numbers, and the pieces are filled.
+ * Describes a packed data structure as scalars and memory regions, so it can be saved and restored.
+ *
+ * One method of the structure, `mirror(dump)`, handles both directions, so they cannot diverge. It
+ * passes each scalar through the dump, allocates any missing memory, and adds its memory to
+ * `pieces`. To restore, call `mirror` on an empty structure with the saved numbers, then fill
+ * `pieces`.
  */
 export class MemoryDump {
   readonly numbers: number[] = [];
@@ -12,15 +14,15 @@ export class MemoryDump {
   readonly pieces: Uint32Array[] = [];
   readonly #saved: readonly number[] | null;
 
-  /** `saved`: the `numbers` of an earlier image, to bring that back. */
+  /** To restore, pass the `numbers` of an earlier dump as `saved`. */
   constructor(saved: readonly number[] | null = null) {
     this.#saved = saved;
   }
 
-  /** Returns what a number is to be: `present`, or the saved one. */
+  /** Records a scalar. Returns `present` when saving, and the saved value when restoring. */
   number(present: number): number {
     const value = this.#saved === null ? present : this.#saved[this.numbers.length];
-    assert(value !== undefined, "image: fewer numbers than its structure has");
+    assert(value !== undefined, "memory dump: fewer numbers than its structure has");
     this.numbers.push(value);
     return value;
   }
@@ -32,7 +34,7 @@ export class MemoryDump {
     values.length = length;
   }
 
-  /** Names all of `chunks`, after calling `addChunk` until they are as many as were saved. */
+  /** Adds `chunks` to `pieces`. When restoring, first calls `addChunk` for each missing chunk. */
   chunks(chunks: readonly Uint32Array[], addChunk: () => void): void {
     const length = this.number(chunks.length);
     while (chunks.length < length) addChunk();

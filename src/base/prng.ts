@@ -10,7 +10,7 @@ export class Prng {
   #c: number;
   #counter = 1;
 
-  /** Any finite number; its integer part modulo 2^64 counts. */
+  /** `seed` is any finite number. Its integer part modulo 2^64 is used. */
   constructor(seed: number) {
     this.#a = 0x9e3779b9;
     this.#b = Math.floor(seed / 0x1_0000_0000) | 0;
@@ -54,7 +54,7 @@ export class Prng {
     for (let i = 0; i < target.length; i++) target[i] = this.uint32() >>> 24;
   }
 
-  /** A generator of its own, so that one part drawing more does not change another part. */
+  /** Derives an independent generator, so one component's draws do not affect another's. */
   fork(): Prng {
     return new Prng(this.uint32() * 0x20_0000 + (this.uint32() >>> 11));
   }

@@ -1,4 +1,4 @@
-/** A first-in first-out queue on a growing ring: O(1), and nothing shifted is kept. */
+/** A FIFO queue on a growable ring buffer. Amortized O(1); removed items are not retained. */
 export class Queue<T> {
   #ring: (T | undefined)[] = new Array<T | undefined>(16).fill(undefined);
   #head = 0;

@@ -1,18 +1,18 @@
 import { assert } from "./assert.ts";
 import type { MemoryDump } from "./memory-dump.ts";
 
-/** 1 MiB: one allocation does not pause, and a thousand of them hold a gigabyte. */
+/** 1 MiB: small enough to allocate without a pause, large enough to keep the segment count low. */
 const SEGMENT_BYTES = 1 << 20;
 /** A larger block gets a segment of its own, so that a segment's unused tail is below a quarter. */
 const BLOCK_BYTES_MAX = SEGMENT_BYTES / 4;
 /** Empty segments kept for reuse instead of going back to the collector. */
 const SPARE_SEGMENTS_MAX = 4;
-/** Before each block: its length, the top bit set once it is free. */
+/** Each block is preceded by its length. The top bit marks a freed block. */
 const HEADER_BYTES = 4;
 const FREED = 0x8000_0000;
-/** Reclaiming begins when more than this share of the live bytes is waste … */
+/** Reclaiming starts only when waste exceeds this fraction of the live bytes. */
 const WASTE_SHARE_MAX = 1 / 3;
-/** … and more than this at all. */
+/** Waste up to this size is never reclaimed. */
 const WASTE_BYTES_MAX = 4 * SEGMENT_BYTES;
 
 interface Segment {
@@ -20,17 +20,17 @@ interface Segment {
   readonly words: Uint32Array;
   /** Bytes handed out so far, headers and padding included. */
   usedBytes: number;
-  /** Of those in blocks that are not free. */
+  /** The part of `usedBytes` that has not been freed. */
   liveBytes: number;
 }
 
 /**
- * Blocks of bytes outside the garbage-collected heap: bump allocation in segments, a segment is
- * reused once all its blocks are free, and `reclaim` empties sparse ones by asking the owner to
- * move what lives there. A block is named by a location: a number in [1, 2^32), 0 never.
+ * An off-heap allocator. Blocks are bump-allocated in segments, and a segment is reused once all
+ * its blocks are free. `reclaim` empties sparse segments by having the owner move their live
+ * blocks. A block is identified by its location, a number in [1, 2^32).
  *
- * Invariant S1: waste after `reclaim` has run to its end ≤ max(4 MiB, a third of the live bytes)
- * and the unused tail of the segment being filled.
+ * Invariant S1: after `reclaim` has finished, waste is at most max(4 MiB, live bytes / 3) plus the
+ * unused tail of the current segment.
  */
 export class Slab {
   readonly #segments: (Segment | null)[] = [];
@@ -46,8 +46,8 @@ export class Slab {
   #victimAt = 0;
 
   /**
-   * Blocks begin at multiples of 2^unitShift bytes, 2 to 6. The larger, the more padding and the
-   * more memory can be named: 2^(32 + unitShift) bytes.
+   * Blocks are aligned to 2^unitShift bytes, with `unitShift` in [2, 6]. A larger value costs more
+   * padding but addresses more memory: 2^(32 + unitShift) bytes.
    */
   constructor(unitShift: number) {
     assert(unitShift >= 2 && unitShift <= 6, "slab: unit out of range");
@@ -67,18 +67,18 @@ export class Slab {
   }
 
   /** See `MemoryDump`. */
-  mirror(image: MemoryDump): void {
-    this.#current = image.number(this.#current);
-    this.#liveBytes = image.number(this.#liveBytes);
-    image.list(this.#freeIndexes);
-    const count = image.number(this.#segments.length);
+  mirror(dump: MemoryDump): void {
+    this.#current = dump.number(this.#current);
+    this.#liveBytes = dump.number(this.#liveBytes);
+    dump.list(this.#freeIndexes);
+    const count = dump.number(this.#segments.length);
     for (let index = 0; index < count; index++) {
-      const size = image.number(this.#segments[index]?.bytes.length ?? 0);
+      const size = dump.number(this.#segments[index]?.bytes.length ?? 0);
       const segment = (this.#segments[index] ??= size === 0 ? null : this.#newSegment(size));
       if (segment === null) continue;
-      segment.usedBytes = image.number(segment.usedBytes);
-      segment.liveBytes = image.number(segment.liveBytes);
-      image.pieces.push(segment.words);
+      segment.usedBytes = dump.number(segment.usedBytes);
+      segment.liveBytes = dump.number(segment.liveBytes);
+      dump.pieces.push(segment.words);
     }
   }
 
@@ -113,7 +113,7 @@ export class Slab {
     return segment.words[(((location & this.#unitMask) << this.#unitShift) >>> 2) - 1];
   }
 
-  /** Gives the block back. Its bytes stay readable until the next `alloc`. */
+  /** Frees the block. Its bytes stay readable until the next `alloc`. */
   free(location: number): void {
     const index = location >>> this.#indexShift;
     const segment = this.#segments[index]!;
@@ -227,7 +227,7 @@ export class Slab {
       const at = this.#victimAt;
       const size = ((header & ~FREED) + HEADER_BYTES + unitBytes - 1) & -unitBytes;
       this.#victimAt = at + size;
-      // Skipping a free block costs something too: without it a pass over them has no bound.
+      // Charge for skipped free blocks too, or a long run of them would be unbounded work.
       spent += header >= FREED ? unitBytes : size;
       if (header < FREED) move(((index << this.#indexShift) | (at >>> this.#unitShift)) >>> 0);
     }

@@ -1,6 +1,6 @@
 /**
- * Names bytes without owning or copying them: `bytes[start, end)`. Callers keep spans and refill
- * them, so a hot path makes no object per request. Who fills one says how long it stays valid.
+ * A reference to `bytes[start, end)` that does not own the memory. Hot paths reuse spans to avoid
+ * allocation. The function that fills a span documents how long it stays valid.
  */
 export interface ByteSpan {
   bytes: Uint8Array;
@@ -10,8 +10,8 @@ export interface ByteSpan {
 
 const EMPTY = new Uint8Array(0);
 /**
- * V8 keeps arrays up to this size among its objects, where they cost little. A view of one moves it
- * out of there, which takes ten times as long as a copy.
+ * V8 stores typed arrays up to this size on its heap. Taking a view moves the array off the heap,
+ * which is ten times slower than copying it.
  */
 const SMALL_ARRAY_BYTES = 64;
 
@@ -20,10 +20,7 @@ export function newSpan(bytes: Uint8Array = EMPTY): ByteSpan {
   return { bytes, start: 0, end: bytes.length };
 }
 
-/**
- * A copy of `bytes[start, end)`, which must lie within `bytes`, for whoever must keep them.
- * (`slice` of a Buffer is none.)
- */
+/** Copies `bytes[start, end)`, which must be in bounds. Unlike `slice`, it also copies a Buffer. */
 export function copyOf(bytes: Uint8Array, start = 0, end = bytes.length): Uint8Array {
   if (end - start > SMALL_ARRAY_BYTES) return new Uint8Array(bytes.subarray(start, end));
   const copy = new Uint8Array(end - start);
@@ -31,17 +28,17 @@ export function copyOf(bytes: Uint8Array, start = 0, end = bytes.length): Uint8A
   return copy;
 }
 
-/** `bytes[start, end)` to be read only: a view or a copy, whichever costs less. */
+/** Returns `bytes[start, end)` for reading: a view or a copy, whichever is cheaper. */
 export function partOf(bytes: Uint8Array, start: number, end: number): Uint8Array {
   return bytes.length > SMALL_ARRAY_BYTES ? bytes.subarray(start, end) : copyOf(bytes, start, end);
 }
 
-/** A copy of the bytes that `span` names, for whoever must keep them. */
+/** Copies the bytes of a span. */
 export function copyOfSpan({ bytes, start, end }: ByteSpan): Uint8Array {
   return copyOf(bytes, start, end);
 }
 
-/** All `parts` in one; a single one is returned as it is. */
+/** Concatenates `parts`. A single part is returned without copying. */
 export function joinBytes(parts: readonly Uint8Array[]): Uint8Array {
   if (parts.length === 1) return parts[0]!;
   const bytes = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));

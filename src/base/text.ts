@@ -1,9 +1,7 @@
 /** Arguments of one String.fromCharCode call; engines bound their number. */
 const CHUNK = 4096;
 
-/**
- * Bytes as a string of one character per byte: ordered like the bytes, so fit for sets and maps.
- */
+/** Converts bytes to a Latin-1 string, which sorts like the bytes and can be a Map or Set key. */
 export function bytesToKeyText(bytes: Uint8Array): string {
   if (bytes.length <= CHUNK) return String.fromCharCode.apply(null, bytes as unknown as number[]);
   let text = "";
@@ -26,13 +24,13 @@ export function compareBytes(a: Uint8Array, b: Uint8Array): number {
 const DAY_MS = 86_400_000;
 
 /**
- * Milliseconds since the Unix epoch as RFC 3339 has them, in UTC: `2026-11-21T09:48:51.729Z`. For
- * places that have no `Date`.
+ * Formats Unix milliseconds as RFC 3339 in UTC: `2026-11-21T09:48:51.729Z`. For layers that may not
+ * use `Date`.
  */
 export function utcText(wallMs: number): string {
   const days = Math.floor(wallMs / DAY_MS);
   const ms = Math.floor(wallMs - days * DAY_MS);
-  // Years that begin in March: the leap day is the last of a year, and of an era of 400 years.
+  // Count years from March, so the leap day falls at the end of a year and of a 400-year era.
   const sinceEra = days + 719_468;
   const era = Math.floor(sinceEra / 146_097);
   const day = sinceEra - era * 146_097;
@@ -53,8 +51,7 @@ export function utcText(wallMs: number): string {
 const TIME = /^(\d{4})-(\d\d)-(\d\d)T(\d\d):(\d\d):(\d\d(?:\.\d+)?)(?:Z|([+-])(\d\d):(\d\d))$/u;
 
 /**
- * A time of RFC 3339, in any zone, as milliseconds since the Unix epoch; null for a text of another
- * form. The ranges of its numbers are not checked.
+ * Parses an RFC 3339 time to Unix milliseconds; null if malformed. Field ranges are not checked.
  */
 export function wallMsOf(text: string): number | null {
   const match = TIME.exec(text);

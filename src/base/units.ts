@@ -3,7 +3,7 @@ function trimFraction(text: string): string {
   return text.includes(".") ? text.replace(/\.?0+$/, "") : text;
 }
 
-/** A span of time as Go's Duration prints it; `ms` may be fractional, nanoseconds count. */
+/** Formats `ms` like Go's `time.Duration`, with nanosecond precision. */
 export function durationText(ms: number): string {
   const ns = Math.round(ms * 1e6);
   if (ns === 0) return "0s";
@@ -22,7 +22,7 @@ export function durationText(ms: number): string {
 
 const SIZE_UNITS = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
 
-/** A size in decimal units with at most two digits that matter: `20 kB`, `2.1 GB`. */
+/** Formats a size in SI units, with one decimal below 10: `20 kB`, `2.1 GB`. */
 export function humanBytes(sizeBytes: number): string {
   if (sizeBytes < 10) return `${sizeBytes} B`;
   const power = Math.min(Math.floor(Math.log(sizeBytes) / Math.log(1000)), SIZE_UNITS.length - 1);

@@ -10,15 +10,15 @@ export const MESSAGE_DEPTH_MAX = 10_000;
 export const GROUP_DEPTH_MAX = 10_001;
 
 /**
- * How many recursive fields (a txn in a txn) are followed on the machine stack before the rest is
- * put aside: keeps the stack of any accepted message below about 30 KiB.
+ * Recursive fields (a txn in a txn) deeper than this are deferred to a queue. This keeps stack use
+ * below about 30 KiB for any accepted message.
  */
 const CHAIN_MAX = 64;
 
-/** Largest magnitude of a decoded `number`; beyond it values saturate (design: 64-bit numbers). */
+/** Largest magnitude of a decoded `number`. Larger values saturate. */
 export const NUMBER_MAX = 2 ** 53;
 
-/** Bytes or a message that cannot be decoded (or, for nesting, encoded): hostile input. */
+/** Input that cannot be decoded, or a message nested too deeply to encode. */
 export class ProtoError extends Error {
   override readonly name = "ProtoError";
 }
@@ -37,8 +37,8 @@ interface Deferred {
 }
 
 /**
- * Where a decoder stands: `bytes[pos, end)` is what is left of the message being read.
- * Reusable through `reset`; after a ProtoError its state means nothing until then.
+ * A decoder's position: `bytes[pos, end)` is the unread part of the current message. After a
+ * ProtoError, call `reset` before reusing the cursor.
  *
  * Invariant: pos <= end <= bytes.length.
  */
@@ -46,14 +46,14 @@ export class Cursor {
   bytes: Uint8Array;
   pos: number;
   end: number;
-  /** Messages entered and not left, the outermost included. */
+  /** Current nesting depth; 1 in the outermost message. */
   depth = 1;
   /** Recursive fields on the machine stack. */
   chain = 0;
   /** The two halves of the last 64-bit varint, as int32 (see `readPair`). */
   low = 0;
   high = 0;
-  /** Nested messages put aside at CHAIN_MAX. */
+  /** Nested messages that were deferred at CHAIN_MAX. */
   deferred: Deferred[] | undefined = undefined;
 
   /** @throws AssertionError unless 0 <= start <= end <= bytes.length. */
@@ -64,7 +64,10 @@ export class Cursor {
     this.end = end;
   }
 
-  /** Makes it stand at `start` of other bytes, as if new. @throws AssertionError as above. */
+  /**
+   * Reuses the cursor for other input.
+   * @throws AssertionError if the range is out of bounds.
+   */
   reset(bytes: Uint8Array, start: number, end: number): void {
     assert(start >= 0 && start <= end && end <= bytes.length, "cursor out of bounds");
     this.bytes = bytes;
@@ -77,9 +80,9 @@ export class Cursor {
 }
 
 /**
- * Steps past a length prefix and narrows the cursor to the `length` bytes after it, as a nested
- * message. Returns the end to give to `leave`. @throws ProtoError when it does not fit or nests
- * deeper than MESSAGE_DEPTH_MAX.
+ * Narrows the cursor to a nested message in the next `length` bytes. Returns the outer end, to be
+ * passed to `leave`.
+ * @throws ProtoError if the message is truncated or nested deeper than MESSAGE_DEPTH_MAX.
  */
 export function enter(c: Cursor, length: number): number {
   const outer = c.end;
@@ -101,8 +104,8 @@ export function tooDeep(): never {
 }
 
 /**
- * Reads the entered message with `merge`, or puts it aside for `drain` when the chain of recursive
- * fields is long. Order per target is kept, as whatever is put aside is read first in, first out.
+ * Decodes the entered message with `merge`, or defers it to `drain` if the recursion is deep. The
+ * queue is FIFO, so merges into the same target keep their order.
  */
 export function mergeRecursive<T>(c: Cursor, merge: (into: T, c: Cursor) => void, into: T): void {
   if (c.chain < CHAIN_MAX) {
@@ -116,7 +119,7 @@ export function mergeRecursive<T>(c: Cursor, merge: (into: T, c: Cursor) => void
   c.pos = c.end;
 }
 
-/** Reads everything that was put aside. Called once, when the outermost message is at its end. */
+/** Decodes all deferred messages. Call once, at the end of the outermost message. */
 export function drain(c: Cursor): void {
   const work = c.deferred;
   if (work === undefined) return;

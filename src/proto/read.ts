@@ -1,15 +1,15 @@
 import { type Cursor, GROUP_DEPTH_MAX, malformed, NUMBER_MAX, ProtoError } from "./cursor.ts";
 
-/** The value of every absent bytes field; never written to, as it has no byte. */
+/** The shared value of every absent bytes field. */
 export const EMPTY_BYTES: Uint8Array = new Uint8Array(0);
 
 const TWO_32 = 2 ** 32;
-/** First high half whose number is out of the exact range. */
+/** A value whose high 32 bits reach this is at least 2^53. */
 const HIGH_LIMIT = 2 ** 21;
-/** Texts up to this many bytes are decoded here, longer ones by the platform (measured). */
+/** Up to this length, a loop decodes ASCII faster than TextDecoder (measured). */
 const SHORT_TEXT_BYTES = 32;
 
-const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /**
  * Reads a varint of up to ten bytes into `c.low` and `c.high`.
@@ -46,7 +46,7 @@ function readHigh(c: Cursor): void {
   for (let shift = 3; shift < 32; shift += 7) {
     if (pos >= end) malformed();
     const b = bytes[pos++] as number;
-    // The tenth byte has room for one bit.
+    // The tenth byte holds only one bit.
     if (shift === 31 && b > 1) malformed();
     high |= (b & 0x7f) << shift;
     if (b < 0x80) break;
@@ -168,8 +168,8 @@ export function readLength(c: Cursor): number {
 }
 
 /**
- * Reads a bytes field as a view of the input: it lives and changes with the input's memory, so
- * what outlives the request must be copied. @throws ProtoError when cut off.
+ * Reads a bytes field as a view of the input. Copy it if it must outlive the input buffer.
+ * @throws ProtoError if truncated.
  */
 export function readBytes(c: Cursor): Uint8Array {
   const length = readLength(c);
@@ -199,7 +199,7 @@ export function readString(c: Cursor): string {
 
 function decodeText(bytes: Uint8Array, start: number, end: number): string {
   try {
-    return utf8.decode(bytes.subarray(start, end));
+    return UTF8.decode(bytes.subarray(start, end));
   } catch {
     throw new ProtoError("string field contains invalid UTF-8");
   }
@@ -232,11 +232,11 @@ function skipBytes(c: Cursor, length: number): void {
   c.pos += length;
 }
 
-/** Skips to behind the end of group `field`, with an own stack instead of recursion. */
+/** Skips past the end of group `field`, using an explicit stack instead of recursion. */
 function skipGroup(c: Cursor, field: number): void {
   const open = [field];
   while (open.length > 0) {
-    // Inside of groups Go lets field numbers up to 2^31 - 1 pass: high halves of up to 2 bits.
+    // Inside groups Go accepts field numbers up to 2^31 - 1, so a tag has up to 34 bits.
     readPair(c);
     if ((c.high & ~3) !== 0) malformed();
     const number = c.high * 2 ** 29 + (c.low >>> 3);

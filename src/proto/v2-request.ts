@@ -3,9 +3,9 @@ import { Cursor, readLength, readTag, skipField } from "./wire.ts";
 const METHOD_TAG = 2 * 8 + 2;
 
 /**
- * The method of a bare v2 request in a log of etcd up to 3.5: what field 2 of the payload says if
- * it is one of the methods that era had, else undefined (then it is an InternalRaftRequest).
- * Decodes nothing else, as such a payload may not parse as an InternalRaftRequest.
+ * Returns the method (field 2) if the entry payload is a bare v2 request, as etcd up to 3.5 wrote
+ * them. Returns undefined for an InternalRaftRequest. Call it before decoding, because a v2 request
+ * may not parse as an InternalRaftRequest.
  */
 export function peekV2Method(bytes: Uint8Array, start: number, end: number): string | undefined {
   const c = new Cursor(bytes, start, end);

@@ -1,6 +1,6 @@
 /**
- * The protobuf wire format by hand: what generated codecs are made of and what hand-written hot
- * paths use. No function here allocates unless it says so; all state is in the cursor passed in.
+ * Protobuf wire-format primitives for the generated codecs and hand-written hot paths. No function
+ * allocates unless it says so. All state is in the cursor.
  */
 export { Cursor, drain, enter, leave, malformed, mergeRecursive, ProtoError } from "./cursor.ts";
 export { GROUP_DEPTH_MAX, MESSAGE_DEPTH_MAX, NUMBER_MAX } from "./cursor.ts";
@@ -8,5 +8,5 @@ export { EMPTY_BYTES, readBytes, readLength, readPair, readString, readTag } fro
 export { readBool, readInt, readInt32, readInt64, readUint, readUint32 } from "./read.ts";
 export { readUint64, skipField } from "./read.ts";
 export { copyBytes, delimitedSize, ENCODE_DEPTH_MAX, finish, SizeTape, textSize } from "./write.ts";
-export { varint64Size, varintSize, writeBytes, writePair, writeTag, writeText } from "./write.ts";
-export { writeVarint, writeVarint64 } from "./write.ts";
+export { writeBytes, writeTag, writeText } from "./write.ts";
+export { varint64Size, varintSize, writePair, writeVarint, writeVarint64 } from "../base/varint.ts";

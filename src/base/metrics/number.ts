@@ -1,9 +1,6 @@
-/**
- * Go's shortest `'g'` form (strconv, which Prometheus' own writer uses) has an exponent from here
- * on.
- */
+/** Go's `'g'` format, which Prometheus uses, switches to scientific notation at this exponent. */
 const EXPONENT_FROM = 6;
-/** … and below this. */
+/** Exponents below this also use scientific notation. */
 const EXPONENT_BELOW = -4;
 
 /**

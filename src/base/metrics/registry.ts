@@ -43,8 +43,8 @@ export class MetricsRegistry {
   }
 
   /**
-   * A labelled family whose samples are asked for at each scrape: for counts kept in plain arrays.
-   * `collect` emits each label combination at most once.
+   * Registers a labelled family that is collected on each scrape, for counts kept in plain arrays.
+   * `collect` must emit each label combination at most once.
    */
   collected(
     options: Options & { readonly type: "gauge" | "counter"; readonly labels: readonly string[] },
@@ -74,7 +74,7 @@ export class MetricsRegistry {
     return this.#labelled("histogram", options, () => new HistogramCell(options.buckets));
   }
 
-  /** Returns what forgets all that is registered from now on: its owner is gone. */
+  /** Returns a function that unregisters every metric registered after this call. */
   mark(): () => void {
     const known = new Set(this.#families.keys());
     return () => {

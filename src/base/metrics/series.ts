@@ -26,7 +26,7 @@ export function labelText(names: readonly string[], values: readonly string[]): 
   return pairs.sort().join(",");
 }
 
-/** The sample line of `name` with ready label text. */
+/** Formats a sample line. `labels` is the result of `labelText`. */
 export function sampleLine(name: string, labels: string, value: string): string {
   return labels === "" ? `${name} ${value}` : `${name}{${labels}} ${value}`;
 }

@@ -19,9 +19,9 @@ export function toBase64(bytes: Uint8Array): string {
 }
 
 /**
- * Reads base64 as Go's protojson does: the URL alphabet when `-` or `_` occurs, else the standard
- * one; padding when and only when the length is a multiple of four; line ends are ignored; bits
- * left over at the end too. Undefined when it is not base64.
+ * Decodes base64 as Go's protojson does; undefined if invalid. Uses the URL alphabet if `-` or `_`
+ * occurs. Padding is expected only if the length is a multiple of four. Line breaks and trailing
+ * bits are ignored.
  */
 export function fromBase64(text: string): Uint8Array | undefined {
   const url = /[-_]/.test(text);

@@ -1,10 +1,10 @@
 /** A field as the JSON mapping sees it. */
 export interface FieldDescriptor {
-  /** The name in the .proto file: what is written. */
+  /** The name in the .proto file, used for output. */
   readonly name: string;
-  /** The lowerCamel name: also read. */
+  /** The lowerCamelCase name, also accepted on input. */
   readonly jsonName: string;
-  /** The property of our message; of the member's value when in a oneof. */
+  /** The TypeScript property name, or the `case` name for a oneof member. */
   readonly prop: string;
   readonly kind:
     | "bytes"
@@ -31,7 +31,7 @@ export interface FieldDescriptor {
 export interface MessageDescriptor {
   readonly create: () => object;
   readonly decode: (bytes: Uint8Array, start: number, end: number) => object;
-  /** Takes what `create` and `decode` give. */
+  /** Encodes a message returned by `create` or `decode`. */
   readonly encodeToBytes: (message: never) => Uint8Array;
   /** In ascending order of their numbers, which is that of their declaration. */
   readonly fields: readonly FieldDescriptor[];

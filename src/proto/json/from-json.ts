@@ -6,7 +6,7 @@ import { descriptorOf } from "./to-json.ts";
 
 type Plain = Record<string, unknown>;
 
-/** Longest text of a number that is looked at: more digits than any 64-bit integer has. */
+/** Maximum length of a number literal; far more than any 64-bit integer needs. */
 const NUMBER_TEXT_MAX = 400;
 
 /**
@@ -113,7 +113,7 @@ function integerOf(text: string): bigint | undefined {
   return sign === "-" ? -size : size;
 }
 
-/** Our number for revisions and the like (saturating), our bigint for ids. */
+/** Converts to a bigint for ids, and to a saturating number for other integers. */
 function toOurs(field: FieldDescriptor, value: bigint): number | bigint {
   if (field.kind === "uint64" || field.kind === "int64") return value;
   const number = Number(value);

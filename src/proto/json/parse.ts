@@ -13,7 +13,7 @@ export class JsonError extends Error {
   override readonly name = "JsonError";
 }
 
-/** A number as it was written, as 64 bits do not fit a double. */
+/** A number literal, kept as text because a double cannot hold 64 bits. */
 export class JsonNumber {
   readonly text: string;
 
@@ -22,7 +22,7 @@ export class JsonNumber {
   }
 }
 
-/** An object as it was written: names may occur twice, which is for the reader to refuse. */
+/** An object's members in input order. The consumer must reject duplicate names. */
 export class JsonObject {
   readonly members: [string, JsonValue][] = [];
 }
@@ -30,7 +30,7 @@ export class JsonObject {
 /** A JSON value as the mapping reads it. */
 export type JsonValue = null | boolean | string | JsonNumber | JsonObject | JsonValue[];
 
-/** Reads JSON values one after the other from a text, as a stream of requests has them. */
+/** Parses consecutive JSON values from a string, such as a stream of requests. */
 export class JsonReader {
   readonly #text: string;
   readonly #number = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
@@ -124,7 +124,7 @@ export class JsonReader {
     return this.#fail();
   }
 
-  /** The string that ends here; Go refuses halves of surrogate pairs, too. */
+  /** Unescapes the string literal just scanned. Rejects lone surrogates, as Go does. */
   #unescape(start: number): string {
     let text: string;
     try {

@@ -14,9 +14,9 @@ export function descriptorOf(fullName: string): MessageDescriptor {
 }
 
 /**
- * A message as compact JSON, as etcd's gateway writes it: names of the .proto file in its order,
- * 64-bit integers as decimal strings, bytes in padded base64, enums by name, whatever is zero or
- * empty left out (not so the members of a oneof and messages that are there).
+ * Encodes a message as compact JSON like etcd's gateway: .proto field names in declaration order,
+ * 64-bit integers as strings, bytes as padded base64, enums by name. Zero and empty values are
+ * omitted, except for oneof members and messages that are set.
  */
 export function toJson(descriptor: MessageDescriptor, message: object): string {
   const plain = message as Plain;

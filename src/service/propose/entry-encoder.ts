@@ -1,4 +1,5 @@
 import { copyBytes } from "../../base/byte-writer.ts";
+import { writePair, writeVarint } from "../../base/varint.ts";
 import { requestIdHigh, requestIdLow } from "./request-id.ts";
 
 /** One allocation serves many entries; freed when the last of them is applied. */
@@ -58,46 +59,20 @@ export class EntryEncoder {
     entry: { field: number; request: Uint8Array; start: number; end: number; requestId: number },
   ): number {
     const { field, request, start, end, requestId } = entry;
-    let at = writeVarint(target, from, field * 8 + 2);
-    at = writeVarint(target, at, end - start);
+    let at = writeVarint(field * 8 + 2, target, from);
+    at = writeVarint(end - start, target, at);
     copyBytes(request, start, end, target, at);
     at += end - start;
     target[at] = HEADER_TAG_0;
     target[at + 1] = HEADER_TAG_1;
     target[at + 3] = 0x08;
-    const idEnd = writeVarint64(
+    const idEnd = writePair(
+      requestIdLow(requestId),
+      requestIdHigh(this.#memberId, requestId),
       target,
       at + 4,
-      requestIdHigh(this.#memberId, requestId),
-      requestIdLow(requestId),
     );
     target[at + 2] = idEnd - at - 3;
     return idEnd;
   }
-}
-
-function writeVarint(target: Uint8Array, from: number, value: number): number {
-  let at = from;
-  let rest = value;
-  while (rest > 0x7f) {
-    target[at] = (rest & 0x7f) | 0x80;
-    at += 1;
-    rest >>>= 7;
-  }
-  target[at] = rest;
-  return at + 1;
-}
-
-function writeVarint64(target: Uint8Array, from: number, high: number, low: number): number {
-  let at = from;
-  let h = high;
-  let l = low;
-  while (h > 0 || l > 0x7f) {
-    target[at] = (l & 0x7f) | 0x80;
-    at += 1;
-    l = ((l >>> 7) | (h << 25)) >>> 0;
-    h >>>= 7;
-  }
-  target[at] = l;
-  return at + 1;
 }

@@ -1,4 +1,5 @@
 import { ByteWriter, varintSize } from "../../base/byte-writer.ts";
+import { writeVarint } from "../../base/varint.ts";
 import { PREFIX_BYTES, writePrefix } from "../../wire/grpc/message-reader.ts";
 import { type ReplySink, sendEach, type CallId } from "../../rpc/rpc.ts";
 import type { WatchId, WatchResponses } from "./responses.ts";
@@ -55,7 +56,7 @@ export class Outbox {
     const isSame = body === this.#lastBody && revision === this.#lastRevision;
     if (isSame && idBytes > 0 && idBytes === this.#idBytes) {
       batch.all(this.#last);
-      writeId(batch.bytes, start + this.#idAt, id.low);
+      writeVarint(id.low, batch.bytes, start + this.#idAt);
       return;
     }
     batch.reserve(PREFIX_BYTES);
@@ -90,14 +91,4 @@ export class Outbox {
 /** Bytes of an id as a varint; 0 for large ones, and for the id 0, which is not written. */
 function bytesOfId({ high, low }: WatchId): number {
   return high === 0 && low > 0 ? varintSize(low) : 0;
-}
-
-/** Replaces an id by another one with the same number of bytes. */
-function writeId(into: Uint8Array, at: number, id: number): void {
-  let [rest, to] = [id, at];
-  for (; rest > 0x7f; to += 1) {
-    into[to] = (rest & 0x7f) | 0x80;
-    rest >>>= 7;
-  }
-  into[to] = rest;
 }

@@ -1,6 +1,6 @@
 import { copyBytes } from "../../base/byte-writer.ts";
 import type { ByteSpan } from "../../base/span.ts";
-import { varintBytes } from "./index/framed-size.ts";
+import { varint64Size, varintSize, writeVarint, writeVarint64 } from "../../base/varint.ts";
 
 /**
  * The stored mvccpb.KeyValue: 1 key, 2 create_revision, 3 mod_revision, 4 version, 5 value, 6
@@ -12,8 +12,6 @@ const MOD_TAG = 0x18;
 const VERSION_TAG = 0x20;
 const VALUE_TAG = 0x2a;
 const LEASE_TAG = 0x30;
-const TWO_28 = 0x1000_0000;
-const LOW_7_BITS = 0x7fn;
 
 /** The numbers of a KeyValue; revisions and version are > 0 when the key exists. */
 export interface KeyValueNumbers {
@@ -26,15 +24,15 @@ export interface KeyValueNumbers {
 
 /** Size of an encoded KeyValue; `value` null for a KeyValue without value. */
 export function keyValueBytes(keyBytes: number, valueBytes: number, of: KeyValueNumbers): number {
-  const numbers = 3 + varintBytes(of.create) + varintBytes(of.mod) + varintBytes(of.version);
-  const value = valueBytes === 0 ? 0 : 1 + varintBytes(valueBytes) + valueBytes;
-  const lease = of.lease === 0n ? 0 : 1 + bigVarintBytes(of.lease);
+  const numbers = 3 + varintSize(of.create) + varintSize(of.mod) + varintSize(of.version);
+  const value = valueBytes === 0 ? 0 : 1 + varintSize(valueBytes) + valueBytes;
+  const lease = of.lease === 0n ? 0 : 1 + varint64Size(of.lease);
   return tombstoneBytes(keyBytes) + numbers + value + lease;
 }
 
 /** Size of what is stored for a deletion: a KeyValue with the key only. */
 export function tombstoneBytes(keyBytes: number): number {
-  return 1 + varintBytes(keyBytes) + keyBytes;
+  return 1 + varintSize(keyBytes) + keyBytes;
 }
 
 /** Writes a KeyValue at `out.start`; `out` has exactly its size. */
@@ -49,13 +47,13 @@ export function writeKeyValue(
   at = writeNumbers(bytes, at, of.create, of.mod, of.version);
   if (value.end > value.start) {
     bytes[at] = VALUE_TAG;
-    at = writeVarint(bytes, at + 1, value.end - value.start);
+    at = writeVarint(value.end - value.start, bytes, at + 1);
     copyBytes(value.bytes, value.start, value.end, bytes, at);
     at += value.end - value.start;
   }
   if (of.lease !== 0n) {
     bytes[at] = LEASE_TAG;
-    writeBigVarint(bytes, at + 1, of.lease);
+    writeVarint64(of.lease, bytes, at + 1);
   }
 }
 
@@ -63,7 +61,7 @@ export function writeKeyValue(
 export function writeTombstone(out: ByteSpan, key: ByteSpan): number {
   const { bytes } = out;
   bytes[out.start] = KEY_TAG;
-  const at = writeVarint(bytes, out.start + 1, key.end - key.start);
+  const at = writeVarint(key.end - key.start, bytes, out.start + 1);
   copyBytes(key.bytes, key.start, key.end, bytes, at);
   return at + key.end - key.start;
 }
@@ -78,27 +76,11 @@ export function writeNumbers(
 ): number {
   let at = offset;
   bytes[at] = CREATE_TAG;
-  at = writeVarint(bytes, at + 1, create);
+  at = writeVarint(create, bytes, at + 1);
   bytes[at] = MOD_TAG;
-  at = writeVarint(bytes, at + 1, mod);
+  at = writeVarint(mod, bytes, at + 1);
   bytes[at] = VERSION_TAG;
-  return writeVarint(bytes, at + 1, version);
-}
-
-/** Writes an integer in [0, 2^53) as a varint; returns where it ends. */
-export function writeVarint(bytes: Uint8Array, offset: number, value: number): number {
-  let at = offset;
-  let rest = value;
-  while (rest >= TWO_28) {
-    bytes[at++] = (rest % 128) | 0x80;
-    rest = Math.floor(rest / 128);
-  }
-  while (rest > 0x7f) {
-    bytes[at++] = (rest & 0x7f) | 0x80;
-    rest >>>= 7;
-  }
-  bytes[at++] = rest;
-  return at;
+  return writeVarint(version, bytes, at + 1);
 }
 
 /** What is read of a stored KeyValue; the spans point into it. */
@@ -216,24 +198,6 @@ function setSpan(span: ByteSpan, bytes: Uint8Array, start: number, length: numbe
   span.bytes = bytes;
   span.start = start;
   span.end = start + length;
-}
-
-function bigVarintBytes(value: bigint): number {
-  if (value < 0n) return 10;
-  if (value <= Number.MAX_SAFE_INTEGER) return varintBytes(Number(value));
-  let bytes = 1;
-  for (let rest = value; rest > LOW_7_BITS; rest >>= 7n) bytes += 1;
-  return bytes;
-}
-
-function writeBigVarint(bytes: Uint8Array, offset: number, value: bigint): void {
-  let at = offset;
-  let rest = BigInt.asUintN(64, value);
-  while (rest > LOW_7_BITS) {
-    bytes[at++] = Number(rest & LOW_7_BITS) | 0x80;
-    rest >>= 7n;
-  }
-  bytes[at] = Number(rest);
 }
 
 function readBigVarint(bytes: Uint8Array, start: number, end: number): bigint {

@@ -7,7 +7,7 @@ const NUMBER_BYTES = 8;
 /** The buckets whose keys are names that etcd has chosen. None of those begins with another. */
 const OF_FIXED_KEYS: ReadonlySet<Place["bucket"]> = new Set(["auth", "cluster", "meta"] as const);
 
-const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /**
  * A copy of the value at `place`; null when there is none.
@@ -55,7 +55,7 @@ export function keysOf(reader: BackendReader, bucket: Place["bucket"]): Uint8Arr
 /** A text in UTF-8. @throws SchemaError when it is not. */
 export function textOf(place: Place, value: Uint8Array): string {
   try {
-    return utf8.decode(value);
+    return UTF8.decode(value);
   } catch {
     throw new SchemaError(place, "the value is not UTF-8");
   }

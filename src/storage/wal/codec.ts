@@ -4,6 +4,7 @@
  * does not cover a record's type, so a payload read as the wrong message must be noticed here.
  */
 import { assert } from "../../base/assert.ts";
+import { varint64Size, writeVarint64 } from "../../base/varint.ts";
 import type { ConfState, Entry, HardState } from "../../raft/types.ts";
 import type { WalSnapshot } from "./types.ts";
 
@@ -206,9 +207,9 @@ export function decodeMetadataFields(bytes: Uint8Array): { nodeId: bigint; clust
 /** Appends the varint of an unsigned 64-bit number. */
 function pushVarint(out: number[], value: bigint): void {
   assert(value >= 0n && value < 1n << 64n, "a varint of 64 bits");
-  let rest = value;
-  for (; rest >= 0x80n; rest >>= 7n) out.push(Number(rest & 0x7fn) | 0x80);
-  out.push(Number(rest));
+  const bytes = new Uint8Array(varint64Size(value));
+  writeVarint64(value, bytes, 0);
+  out.push(...bytes);
 }
 
 /** walpb.Metadata as etcd 3.7 writes it. */

@@ -1,6 +1,7 @@
 import { assert } from "../../base/assert.ts";
 import { copyBytes } from "../../base/byte-writer.ts";
 import { crc32cUpdate } from "../../base/crc32c.ts";
+import { varintSize, writeVarint } from "../../base/varint.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { Entry, HardState } from "../../raft/types.ts";
 import { encodeState } from "./codec.ts";
@@ -76,9 +77,9 @@ export class FrameWriter {
     const head =
       (entry.type === 0 ? 0 : 2) +
       2 +
-      varintBytes(entry.term) +
-      varintBytes(entry.index) +
-      (length === 0 ? 0 : 1 + varintBytes(length));
+      varintSize(entry.term) +
+      varintSize(entry.index) +
+      (length === 0 ? 0 : 1 + varintSize(length));
     const bytes = this.#chunk;
     const body = this.#bodyAt(head + length);
     let at = body;
@@ -87,12 +88,12 @@ export class FrameWriter {
       bytes[at++] = entry.type;
     }
     bytes[at++] = 0x10;
-    at = putVarint(bytes, at, entry.term);
+    at = writeVarint(entry.term, bytes, at);
     bytes[at++] = 0x18;
-    at = putVarint(bytes, at, entry.index);
+    at = writeVarint(entry.index, bytes, at);
     if (length !== 0) {
       bytes[at++] = 0x22;
-      at = putVarint(bytes, at, length);
+      at = writeVarint(length, bytes, at);
       copyBytes(data, 0, length, bytes, at);
     }
     this.#finish(RecordType.entry, body, head + length);
@@ -105,12 +106,12 @@ export class FrameWriter {
     }
     const head = this.#voted.bytes;
     if (commit === 0) return this.record(RecordType.state, head);
-    const length = head.length + 1 + varintBytes(commit);
+    const length = head.length + 1 + varintSize(commit);
     this.#reserve(length + FRAME_OVERHEAD_BYTES);
     const body = this.#bodyAt(length);
     copyBytes(head, 0, head.length, this.#chunk, body);
     this.#chunk[body + head.length] = 0x18;
-    putVarint(this.#chunk, body + head.length + 1, commit);
+    writeVarint(commit, this.#chunk, body + head.length + 1);
     this.#finish(RecordType.state, body, length);
   }
 
@@ -130,7 +131,7 @@ export class FrameWriter {
     this.#chunk[at++] = 0x08;
     this.#chunk[at++] = RecordType.crc;
     this.#chunk[at++] = 0x10;
-    at = putVarint(this.#chunk, at, this.#crc);
+    at = writeVarint(this.#crc, this.#chunk, at);
     this.#close(at);
   }
 
@@ -159,7 +160,7 @@ export class FrameWriter {
 
   /** Where the payload begins if its record's checksum takes five bytes. */
   #bodyAt(length: number): number {
-    return this.#at + WORD_BYTES + 2 + 6 + 1 + varintBytes(length);
+    return this.#at + WORD_BYTES + 2 + 6 + 1 + varintSize(length);
   }
 
   /** Puts the record's fields before a payload written at `body`, and closes the frame. */
@@ -170,9 +171,9 @@ export class FrameWriter {
     bytes[at++] = 0x08;
     bytes[at++] = type;
     bytes[at++] = 0x10;
-    at = putVarint(bytes, at, this.#crc);
+    at = writeVarint(this.#crc, bytes, at);
     bytes[at++] = 0x1a;
-    at = putVarint(bytes, at, length);
+    at = writeVarint(length, bytes, at);
     // One checksum in 16 is shorter than five bytes.
     if (at !== body) bytes.copyWithin(at, body, body + length);
     this.#close(at + length);
@@ -213,31 +214,4 @@ export class FrameWriter {
     this.#runs.push({ bytes: this.#chunk, start: this.#from, end: this.#at, offset, last });
     this.#from = this.#at;
   }
-}
-
-function varintBytes(value: number): number {
-  if (value < 0x80) return 1;
-  if (value < 0x4000) return 2;
-  if (value < 0x20_0000) return 3;
-  let bytes = 4;
-  for (let rest = Math.floor(value / 0x1000_0000); rest > 0; rest = Math.floor(rest / 0x80)) {
-    bytes++;
-  }
-  return bytes;
-}
-
-/** Writes a varint at `at`; returns the position after it. */
-function putVarint(bytes: Uint8Array, at: number, value: number): number {
-  let rest = value;
-  let next = at;
-  while (rest >= 0x8000_0000) {
-    bytes[next++] = (rest % 0x80) | 0x80;
-    rest = Math.floor(rest / 0x80);
-  }
-  while (rest >= 0x80) {
-    bytes[next++] = (rest & 0x7f) | 0x80;
-    rest >>>= 7;
-  }
-  bytes[next++] = rest;
-  return next;
 }

@@ -1,10 +1,11 @@
 import { copyBytes } from "../../../base/byte-writer.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import { newSpan } from "../../../base/span.ts";
+import { writeVarint } from "../../../base/varint.ts";
 import { bareKeyValueBytes, framedBytes } from "../index/framed-size.ts";
 import { isTombstone } from "../index/history.ts";
 import type { TreePlace } from "../index/ordered-keys.ts";
-import { readKeyOf, writeNumbers, writeTombstone, writeVarint } from "../key-value.ts";
+import { readKeyOf, writeNumbers, writeTombstone } from "../key-value.ts";
 import type { KeyRange } from "../types.ts";
 import type { KeySpace } from "./key-space.ts";
 import { RangeBounds } from "./range-bounds.ts";
@@ -179,7 +180,7 @@ export class IndexCursor implements RangeCursor {
     let at = copy.offset;
     for (let i = 0; i < found; i++) {
       target[at] = tag;
-      at = writeVarint(target, at + 1, ends[i] - starts[i]);
+      at = writeVarint(ends[i] - starts[i], target, at + 1);
       copyBytes(bytes[i], starts[i], ends[i], target, at);
       at += ends[i] - starts[i];
     }
@@ -209,7 +210,7 @@ export class IndexCursor implements RangeCursor {
       }
       target[at] = tag;
       room.bytes = target;
-      room.start = writeVarint(target, at + 1, size);
+      room.start = writeVarint(size, target, at + 1);
       at = writeNumbers(target, writeTombstone(room, key), createRevision, modRevision, version);
       copy.kvs += 1;
       this.#consume();
