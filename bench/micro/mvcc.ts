@@ -83,7 +83,7 @@ function benchIndex(): void {
       const record = index.findOrAdd(use(i));
       keyBytes += span.end - span.start;
       change.main += 1;
-      index.lifeOfNextPut(record, change.main, life);
+      index.generationOfNextPut(record, change.main, life);
       index.apply(record, change, life);
     }
   });

@@ -38,7 +38,7 @@ interface Machine {
   readonly applier: Applier;
   readonly store: KvStore;
   readonly membership: Membership;
-  /** What was answered, one line each. */
+  /** The reported results, one per line. */
   readonly said: string[];
 }
 
@@ -109,7 +109,7 @@ function applyAll({ applier }: Machine, entries: readonly Entry[]): void {
   for (let at = 0; at < entries.length;) at += applier.apply(entries, at);
 }
 
-test("an entry that was applied is not applied again, those behind it are", () => {
+test("an entry that was applied is not applied again, later entries are", () => {
   const machine = newMachine();
   const entries = [put(1, "a"), put(2, "b"), put(3, "c")];
   applyAll(machine, entries.slice(0, 2));
@@ -128,14 +128,14 @@ test("a deletion of more keys than one step takes is one change", () => {
   assert.deepEqual(machine.said, [`deleted ${keys} ${keys + 1} at ${keys + 2}`]);
 });
 
-test("entries that hold nothing for this version are passed over", () => {
+test("entries without effect are skipped", () => {
   const machine = newMachine();
   const empty: Entry = { type: EntryType.normal, term: 2, index: 1, data: new Uint8Array(0) };
   applyAll(machine, [empty, entry(2, undefined), put(3, "a")]);
   assert.deepEqual(machine.said, ["put 3 at 2"]);
 });
 
-test("over the quota a write is done and refused, what costs nothing is only done", () => {
+test("over the quota a write is applied but fails; a write without cost succeeds", () => {
   const machine = newMachine(1);
   const all = { ...createDeleteRangeRequest(), key: utf8("a") };
   const reads = { ...createTxnRequest() };
@@ -160,7 +160,7 @@ test("over the quota a write is done and refused, what costs nothing is only don
   ]);
 });
 
-test("what room there is counts before a write, as in etcd", () => {
+test("the quota is checked against the size before a write, as in etcd", () => {
   const machine = newMachine(100_000);
   const large = { ...createPutRequest(), key: utf8("k"), value: new Uint8Array(60_000) };
   applyAll(machine, [
@@ -309,7 +309,7 @@ test("a transaction of very many operations is decoded, planned and applied in s
     assert.ok(slices < 1000, "it comes to an end");
     assert.equal(store.currentRevision, 1);
   }
-  // That is 104 for carrying it out, and the rest for reading and planning it.
+  // Execution takes 104 of these; the rest are for decoding and planning.
   assert.ok(slices >= 150, `${slices} slices`);
   while (applier.apply(entries, 1) === 0);
   assert.deepEqual(said, ["txn 1 at 2", "put 2 at 3"]);
@@ -317,13 +317,13 @@ test("a transaction of very many operations is decoded, planned and applied in s
   measure.open({ key: newSpan(utf8("k")), end: newSpan(utf8("l")) }, 2, 0);
   assert.ok(measure.step(1_000_000));
   assert.equal(measure.count, 4000);
-  // What it costs is known without it being decoded.
+  // The cost is known without decoding the transaction.
   refused.push(entry(4, { case: "txn", value: txn }));
   for (let done = 0; done < 2;) done += applier.apply(refused, done);
   assert.equal(said.at(-1), "failed 4: noSpace");
 });
 
-test("entries in the form of the first API set the cluster's version and a member's name", () => {
+test("entries of the v2 API set the cluster's version and a member's name", () => {
   const field = (tag: number, text: string): number[] => [tag, text.length, ...utf8(text)];
   const v2Put = (index: number, path: string, value: string): Entry => {
     const fields = [8, index, ...field(0x12, "PUT"), ...field(0x1a, path), ...field(0x22, value)];

@@ -49,11 +49,11 @@ import { readV2Put, type V2Entry } from "./v2-entry.ts";
 const SLICE_MS = 1;
 /** Small entries between two looks at the clock. */
 const CLOCK_EVERY_ENTRIES = 16;
-/** Entries whose keys are fetched together: alone, a put waits for memory six times in a row. */
+/** Entries whose keys are prefetched together. Without it a put takes six cache misses in a row. */
 const PREFETCH_ENTRIES = 32;
 const AlarmAction = { get: 0, activate: 1, deactivate: 2 } as const;
 
-/** Kinds of entries that change nothing here: reads, and what a member without peers ignores. */
+/** Entry kinds that are acknowledged but change no state: reads and downgrade requests. */
 const WITHOUT_EFFECT: ReadonlySet<string> = new Set([
   "range",
   "downgradeInfoSet",
@@ -61,11 +61,11 @@ const WITHOUT_EFFECT: ReadonlySet<string> = new Set([
 ]);
 
 export interface ApplierOptions {
-  /** Gets the results, for calls that wait on this member. */
+  /** This member's id, used to recognise the requests that it proposed. */
   readonly memberId: bigint;
   readonly clock: Clock;
   readonly store: KvStore;
-  /** The database below the store, for everything that is not a key. */
+  /** The database below the store, foreverything that is not a key. */
   readonly backend: Backend;
   readonly committer: Committer;
   readonly membership: Membership;
@@ -77,15 +77,19 @@ export interface ApplierOptions {
   readonly quota: Quota;
   /** For metrics. */
   readonly times?: ApplyObserver;
-  /** Most learners that a cluster may have. */
+  /** Maximum number of learners (`--max-learners`). */
   readonly learnersMax: number;
   /** Reports a change of membership to the Raft core; returns the configuration after it. */
   readonly applyConfChange: (change: ConfChangeV2) => ConfState;
 }
 
 /**
- * Turns committed entries into changes of the state. Deterministic: what it does depends only on
- * the entries and the state that they met. Readers see an entry's changes completely or not at all.
+ * Applies committed entries to the state, in log order and in time slices.
+ *
+ * Invariant: the state changes depend only on the entries and on the previous state.
+ * Invariant: an entry at or below the consistent index is never applied again.
+ * Invariant: readers see all of an entry's key changes or none of them.
+ * Invariant: the consistent index advances only while no store write is open.
  */
 export class Applier implements StateMachine {
   readonly #options: ApplierOptions;
@@ -101,9 +105,9 @@ export class Applier implements StateMachine {
   readonly #putEntry = newPutEntry();
   readonly #prefetch: Prefetch;
   readonly #key = newSpan();
-  /** A deletion or transaction that takes longer than a slice, and goes on in the next one. */
+  /** The unfinished delete, transaction or revoke, to be resumed in the next time slice. */
   #long: Sliced<void> | null = null;
-  /** The entry is a put that has read the earlier value, which may have a megabyte. */
+  /** The current entry is a put that read the previous value, which may be large. */
   #hasReadValue = false;
 
   constructor(options: ApplierOptions) {
@@ -133,7 +137,7 @@ export class Applier implements StateMachine {
       const entry = entries[at]!;
       if ((at - from) % PREFETCH_ENTRIES === 0) this.#prefetchKeys(entries, at);
       if (this.#long === null) this.#start(entry);
-      if (this.#long !== null && !this.#goOn(this.#long, deadlineMs)) break;
+      if (this.#long !== null && !this.#resume(this.#long, deadlineMs)) break;
       committer.advance(entry.index, entry.term);
       at += 1;
       const isLarge = this.#hasReadValue || entry.data.length >= STEP_BYTES;
@@ -155,7 +159,7 @@ export class Applier implements StateMachine {
   }
 
   #start(entry: Entry): void {
-    // What the backend already has is not applied twice.
+    // Log replay after a restart: the backend already contains this entry.
     if (entry.index <= this.#options.committer.consistentIndex) return;
     if (entry.type !== EntryType.normal) {
       this.#applyConfChange(entry);
@@ -243,8 +247,8 @@ export class Applier implements StateMachine {
     else this.#overQuota(requestId);
   }
 
-  /** Goes on with a long entry; false when the slice is over before it is done. */
-  #goOn(long: Sliced<void>, deadlineMs: number): boolean {
+  /** Resumes a long entry. Returns false if the time slice ends before the entry does. */
+  #resume(long: Sliced<void>, deadlineMs: number): boolean {
     const { clock } = this.#options;
     do {
       if (long.next().done === true) {
@@ -258,7 +262,7 @@ export class Applier implements StateMachine {
   *#applyTxn(requestId: number, request: TxnRequest, cost: number): Sliced<void> {
     const store = this.#store;
     const plan = yield* planTxn(request, this.#comparer, store.currentRevision);
-    // etcd reads for the compares in one transaction of its store, and writes in another.
+    // For the metrics: etcd uses one store transaction for the compares and one for the writes.
     if (request.compare.length > 1) store.counts.txns += 1;
     const isLong = request instanceof LongTxn;
     const error = isLong ? yield* this.#checker.checkInSteps(plan) : this.#checker.check(plan);
@@ -330,7 +334,7 @@ export class Applier implements StateMachine {
       this.#results.alarms(requestId, revision, alarms.list(alarm));
     } else if (action === AlarmAction.activate) {
       const raised = alarm === AlarmType.none ? [] : [alarms.activate(memberID, alarm)];
-      // Other numbers are no alarms in any version, and are ignored.
+      // Negative types are not alarms in any etcd version, so they are not persisted.
       for (const each of raised) if (each.type > 0) writeAlarm(backend, each);
       this.#results.alarms(requestId, revision, raised);
     } else if (action === AlarmAction.deactivate) {
@@ -366,7 +370,7 @@ export class Applier implements StateMachine {
     } else if (!WITHOUT_EFFECT.has(request.case)) {
       throw new Error(
         `entry ${entry.index} of the log is a ${request.case} request, which this version does ` +
-          "not have: to skip it would lose what was acknowledged",
+          "not support: skipping it would lose an acknowledged write",
       );
     }
     this.#results.done(requestId);
@@ -410,8 +414,8 @@ export class Applier implements StateMachine {
   }
 
   /**
-   * The write was applied all the same: the size of the database differs between members, their
-   * keys must not.
+   * Reports a write that exceeded the quota. The write has been applied anyway: database sizes
+   * differ between members, and must not make their keys diverge.
    */
   #overQuota(requestId: number): void {
     this.#times?.failed();

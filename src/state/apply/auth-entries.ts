@@ -15,10 +15,10 @@ export function isAuthRequest(request: Request): request is AuthRequest {
 }
 
 /**
- * Applies entry number `index` as etcd does while authentication is off. Neither alarms nor the
- * quota hold it back. Returns why a change failed, or null.
- * @throws Error, with nothing changed, when the entry switches authentication on or needs a
- * password to be hashed. The member has to stop then; etcd can go on from its directory.
+ * Applies the auth entry at `index` as etcd does while authentication is disabled. Alarms and the
+ * quota do not block it. Returns the error, or null on success.
+ * @throws Error, with nothing changed, if the entry enables authentication or contains a plain-text
+ * password. The member must then stop; etcd can still open its data directory.
  */
 export function applyAuth(
   authStore: AuthStore,
@@ -74,7 +74,7 @@ function hashIn(
   if (hashedPassword === "" && password !== "") {
     throw new Error(
       `entry ${index} of the log has a password in plain text, which this server cannot hash. ` +
-        "Start the directory with etcd, stop that in order once it serves, and try again.",
+        "Start the directory with etcd, shut it down gracefully once it is ready, and try again.",
     );
   }
   // Stricter than base64 in JSON: only the standard alphabet, and always with padding.

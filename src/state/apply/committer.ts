@@ -16,7 +16,7 @@ export const MAINTAIN_BYTES = 256 * 1024;
 
 const NOTHING_APPLIED: ConsistentIndex = { index: 0, term: 0 };
 
-/** When a batch is closed at the latest; operators may set it. There is also a limit of bytes. */
+/** Thresholds for committing a batch, set by the operator. COMMIT_BYTES_MAX applies as well. */
 export interface CommitLimits {
   /** Age of the oldest change in the batch, ms. */
   readonly intervalMs: number;
@@ -26,9 +26,12 @@ export interface CommitLimits {
 const LIMITS_DEFAULT: CommitLimits = { intervalMs: COMMIT_INTERVAL_MS, ops: COMMIT_OPS_MAX };
 
 /**
- * Decides when the backend's batch is closed, and puts the consistent index into it, so that data
- * and index are in one commit. A batch never ends inside an entry. One is on its way to the disk at
- * a time; meanwhile the next one gathers.
+ * Decides when to commit the backend's batch, and writes the consistent index into it. While one
+ * batch is being written to disk, the next one accumulates.
+ *
+ * Invariant: data and consistent index are committed together, never in the middle of an entry.
+ * Invariant: durable index <= index of the last committed batch <= consistent index.
+ * Invariant: the consistent index never decreases.
  */
 export class Committer {
   readonly #backend: Backend;
@@ -37,11 +40,11 @@ export class Committer {
   #term: number;
   #openedMs = 0;
   /**
-   * True after a fault in the middle of some work: an entry may have changed the state without its
-   * index being noted, so nothing more is committed.
+   * True after a fault. An entry may have changed the state without advancing the consistent index,
+   * so no further commit is allowed.
    */
   isSealed = false;
-  /** The batch that was closed last, and the last entry in it. */
+  /** The number of the last committed batch, and the last entry in it. */
   #batch = 0;
   #closed: ConsistentIndex;
   #durable: ConsistentIndex;
@@ -72,14 +75,14 @@ export class Committer {
     return this.#durable;
   }
 
-  /** True when the disk is too far behind: nothing more should be applied for now. */
+  /** Backpressure: true when apply must pause until the disk catches up. */
   get isBehind(): boolean {
     return this.#backend.pendingBytes >= OPEN_BYTES_MAX && !this.isFree;
   }
 
-  /** To be called when an entry is completely applied. */
+  /** Call when an entry is completely applied. */
   advance(index: number, term: number): void {
-    // An entry that comes again after a restart, and was skipped, must not lower the index.
+    // An entry that is replayed and skipped after a restart must not lower the index.
     if (index <= this.#index) return;
     this.#index = index;
     this.#term = term;
@@ -89,16 +92,16 @@ export class Committer {
     if (isDue && this.isFree) this.commit();
   }
 
-  /** To be called now and then, between entries: commits a batch that is old enough. */
+  /** Commits the batch if it is old enough. Call it periodically, between entries. */
   tick(nowMs: number): void {
-    // Entries without effect write nothing, but until they are covered the log is kept.
+    // No-op entries write nothing, but the log must be kept until a commit covers their index.
     const uncovered = this.#index - this.#closed.index;
     const isNothing = this.#backend.pendingOps === 0 && uncovered < this.#limits.ops;
     if (isNothing) this.#openedMs = nowMs;
     else if (nowMs - this.#openedMs >= this.#limits.intervalMs && this.isFree) this.commit();
   }
 
-  /** Cleans up a little, between entries; true while there is more to do. */
+  /** Runs one step of backend maintenance, between entries. Returns true if work remains. */
   maintain(): boolean {
     return this.#backend.maintain(MAINTAIN_BYTES);
   }
@@ -121,7 +124,7 @@ export class Committer {
     return this.#batch;
   }
 
-  /** True when no batch is on its way to the disk. */
+  /** True when no commit is in flight. */
   get isFree(): boolean {
     return this.#backend.durableBatch >= this.#batch;
   }

@@ -20,15 +20,15 @@ function rig(storesCheckpoints = true) {
     hashSeed: 1,
     onLeaseChange: (change) => lessor.leaseChanged(change),
   });
-  const told: (number | bigint)[] = [];
+  const reported: (number | bigint)[] = [];
   const entries = new LeaseEntries({
     clock: new VirtualClock(),
     store,
     backend,
     lessor,
     events: {
-      onLeaseGranted: (ttl) => told.push(ttl),
-      onLeaseRevoked: (id) => told.push(id),
+      onLeaseGranted: (ttl) => reported.push(ttl),
+      onLeaseRevoked: (id) => reported.push(id),
       storesCheckpoints: () => storesCheckpoints,
     },
   });
@@ -42,20 +42,20 @@ function rig(storesCheckpoints = true) {
     inOneGo(readLeases(backend, (lease) => leases.push(lease)));
     return leases;
   };
-  return { store, entries, lessor, told, put, stored };
+  return { store, entries, lessor, reported, put, stored };
 }
 
 test("a grant is stored as it was granted, a refused one is not", () => {
-  const { entries, stored, told } = rig();
+  const { entries, stored, reported } = rig();
   assert.deepEqual(entries.grant({ id: 5n, ttl: 1 }), { id: 5n, ttl: 2 });
   assert.equal(entries.grant({ id: 5n, ttl: 9 }), "leaseExists");
   assert.equal(entries.grant({ id: 6n, ttl: 9_000_000_001 }), "leaseTtlTooLarge");
   assert.deepEqual(stored(), [{ id: 5n, ttl: 2, remaining: 0 }]);
-  assert.deepEqual(told, [2]);
+  assert.deepEqual(reported, [2]);
 });
 
 test("a revocation deletes the keys in bytewise order, in one revision, and the lease", () => {
-  const { entries, store, put, stored, told } = rig();
+  const { entries, store, put, stored, reported } = rig();
   entries.grant({ id: 5n, ttl: 10 });
   entries.grant({ id: 6n, ttl: 10 });
   for (const key of ["b", "a\0", "ab", "a", "c", "moved"]) put(key, 5n);
@@ -71,7 +71,7 @@ test("a revocation deletes the keys in bytewise order, in one revision, and the 
   assert.deepEqual(deleted, ["a", "a\0", "ab", "b"]);
   assert.equal(store.keyCount, 2);
   assert.deepEqual(stored(), [{ id: 6n, ttl: 10, remaining: 0 }]);
-  assert.deepEqual(told, [10, 10, 5n]);
+  assert.deepEqual(reported, [10, 10, 5n]);
   assert.equal(inOneGo(entries.revokeInSteps(5n)), "leaseNotFound");
 });
 

@@ -1,5 +1,5 @@
 import type { Sliced } from "../../base/sliced.ts";
-import { newSpan } from "../../base/span.ts";
+import { compareSpans, newSpan } from "../../base/span.ts";
 import { NO_SLOT } from "../lease/lease-table.ts";
 import type { Lessor } from "../lease/lessor.ts";
 import type { KvStore } from "../mvcc/store/store.ts";
@@ -8,9 +8,10 @@ import type { LeaseCheckpointRequest, LeaseGrantRequest } from "../../proto/gen/
 import type { Backend } from "../../storage/backend/backend.ts";
 import { removeLease, writeLease } from "../../storage/schema/leases.ts";
 import type { RequestError } from "../kv/errors.ts";
-import { sortedKeysOf } from "./lease-keys.ts";
+import { SlicedSort } from "../kv/range/sliced-sort.ts";
+import { STEP_KEYS } from "../kv/steps.ts";
 
-/** Keys that one step deletes: a deletion costs several times what a look at a key does. */
+/** Keys deleted per step. Deleting a key costs several times as much as reading it. */
 const STEP_DELETIONS = 100;
 
 export interface LeaseEntriesOptions {
@@ -21,11 +22,11 @@ export interface LeaseEntriesOptions {
   readonly events: LeaseEvents;
 }
 
-/** Events of entries about leases. */
+/** Callbacks for applied lease entries. */
 export interface LeaseEvents {
-  /** A lease was granted with so many seconds to live. */
+  /** A lease was granted. */
   onLeaseGranted(ttlSeconds: number): void;
-  /** A lease is gone, and its keys with it. */
+  /** A lease was revoked and its keys were deleted. */
   onLeaseRevoked(id: bigint): void;
   /** True when the cluster's version allows stored checkpoints (etcd: from 3.6 on). */
   storesCheckpoints(): boolean;
@@ -38,7 +39,7 @@ export interface GrantedLease {
   readonly ttl: number;
 }
 
-/** Entries about leases: lessor, `lease` bucket and keys change together. */
+/** Applies lease entries. The lessor, the `lease` bucket and the keys change together. */
 export class LeaseEntries {
   readonly #options: LeaseEntriesOptions;
 
@@ -57,8 +58,8 @@ export class LeaseEntries {
   }
 
   /**
-   * Deletes the lease and its keys, in bytewise order and at one revision. Returns the revision
-   * after it.
+   * Deletes the lease and its keys, in key order and in one revision. Returns the resulting
+   * revision.
    */
   *revokeInSteps(id: bigint): Sliced<number | RequestError> {
     const { lessor, store, backend, events } = this.#options;
@@ -69,14 +70,14 @@ export class LeaseEntries {
     const key = newSpan();
     store.begin();
     for (let at = 0; at < keyIds.length; at += 1) {
-      // A key's id stays valid until that key is deleted, whatever happens to others.
+      // Deleting other keys does not invalidate this key's id.
       store.keyOf(keyIds[at]!, key);
       store.delete(key);
       if ((at + 1) % STEP_DELETIONS === 0) yield;
     }
     store.counts.deletes += keyIds.length;
     if (keyIds.length > 1) store.counts.txns += 1;
-    // In one batch with the last of the keys, as nothing is committed before the entry's end.
+    // This goes into the same batch as the deletes: no commit happens inside an entry.
     removeLease(backend, id);
     lessor.endRevoke(slot);
     const revision = store.end();
@@ -95,4 +96,26 @@ export class LeaseEntries {
       writeLease(backend, { id, ttl: lessor.ttlOf(slot), remaining: lessor.remainingOf(slot) });
     }
   }
+}
+
+/**
+ * Returns the ids of the lease's keys in key order. Needs eight bytes per key, because the keys are
+ * not copied. The store must not be written to until it finishes.
+ */
+function* sortedKeysOf(lessor: Lessor, slot: number, store: KvStore): Sliced<Uint32Array> {
+  const ids = new Uint32Array(lessor.keyCountOf(slot));
+  let id = lessor.firstKeyOf(slot);
+  for (let at = 0; at < ids.length; at += 1) {
+    ids[at] = id;
+    id = lessor.keyAfter(id);
+    if ((at + 1) % STEP_KEYS === 0) yield;
+  }
+  const [x, y] = [newSpan(), newSpan()];
+  const sort = new SlicedSort(ids, (idX, idY) => {
+    store.keyOf(idX, x);
+    store.keyOf(idY, y);
+    return compareSpans(x, y);
+  });
+  while (!sort.step(STEP_KEYS)) yield;
+  return sort.order;
 }

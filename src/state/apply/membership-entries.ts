@@ -9,22 +9,24 @@ import { removeMember, writeMember } from "../../storage/schema/members.ts";
 import { compareVersions, parseVersion, type Version } from "../../storage/schema/version.ts";
 import type { RequestError } from "../kv/errors.ts";
 
-/** Before this version, some releases of etcd propose the promotion of any id. */
+/** From this cluster version on, the leader checks that a promoted id is a known learner. */
 const CHECKS_PROMOTIONS: Version = { major: 3, minor: 6 };
 
-/** What changes of membership need. */
+/** The state that membership changes read and write. */
 export interface MembershipContext {
   readonly backend: Backend;
   readonly membership: Membership;
-  /** Most learners that a cluster may have. */
+  /** Maximum number of learners (`--max-learners`). */
   readonly learnersMax: number;
   /** Reports the change to the Raft core; returns the configuration after it. */
   readonly applyConfChange: (change: ReturnType<typeof asV2>) => ConfState;
 }
 
 /**
- * Configuration entries. Each member judges them by the membership at that point of the log, so all
- * decide alike. A refused one changes nothing, and the Raft core is told that it is done with.
+ * Applies configuration change entries. Every member validates a change against the membership at
+ * that log index, so all members reach the same decision.
+ *
+ * Invariant: every change is reported to the Raft core, a rejected one as a no-op.
  */
 export class MembershipEntries {
   readonly #context: MembershipContext;
@@ -34,12 +36,13 @@ export class MembershipEntries {
   }
 
   /**
-   * Applies the change of a configuration entry: the id of its request, and why it was refused.
-   * @throws Error for an entry that no etcd writes, or that shows the others to have other members.
+   * Applies one entry. Returns its request id and the reason for rejecting it, if any.
+   * @throws Error for a joint change, which etcd never writes, or if the entry shows that this
+   * member's membership has diverged from the cluster's.
    */
   apply(entry: Entry): { readonly id: bigint; readonly error: RequestError | null } {
     if (entry.type !== EntryType.confChange) {
-      throw new Error(`entry ${entry.index} of the log is a joint change, which etcd has not`);
+      throw new Error(`entry ${entry.index} of the log is a joint change, which etcd never writes`);
     }
     const change = decodeV1(entry.data);
     const { backend, membership, learnersMax, applyConfChange } = this.#context;
@@ -54,8 +57,8 @@ export class MembershipEntries {
   }
 
   /**
-   * A leader promotes only learners that it knows. So if this member never had that one, it has
-   * refused what the others took, and from now on would count another majority than they do.
+   * A leader only promotes learners that it knows. If this member does not know the learner, it
+   * rejected an addition that the others accepted, and would now compute a different quorum.
    */
   #requireKnownLearner({ nodeId, context }: ConfChange): void {
     const { membership, learnersMax } = this.#context;

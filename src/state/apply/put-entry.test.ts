@@ -18,7 +18,7 @@ function entryOf(key: Uint8Array, valueBytes: number): Uint8Array {
   return out.bytes.slice(0, out.length);
 }
 
-test(`the short key of a put is found at a glance, never beyond the entry (seed ${SEED})`, () => {
+test(`the short key of a put is peeked without reading past the entry (seed ${SEED})`, () => {
   const keys = fc.uint8Array({ minLength: 1, maxLength: 200, size: "max" });
   const property = fc.property(keys, fc.nat(20_000), fc.nat(210), (key, valueBytes, cut) => {
     const entry = entryOf(key, valueBytes);

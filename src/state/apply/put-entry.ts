@@ -13,7 +13,7 @@ const TAG_HEADER_ID = 0x08;
 const TWO_32 = 4294967296;
 const ID_HIGH_MASK = 0xffff;
 
-/** A log entry that holds a put, as `readPutEntry` found it; refilled by each call. */
+/** A decoded put entry. Each call of `PutEntryReader.read` overwrites it. */
 export interface PutEntry {
   request: PutRequest;
   /** Low 48 bits of the request id if this member proposed it, else 0. */
@@ -26,9 +26,8 @@ export function newPutEntry(): PutEntry {
 }
 
 /**
- * Reads the common form of an entry with a put: the request, then a header with only an id.
- * Anything else is left to the general decoder. Most entries of a log are puts, and this saves the
- * objects and the exact 64-bit id that the general decoder makes.
+ * Fast path for the usual put entry: the request, followed by a header with only an id. Most
+ * entries are puts, and this avoids the objects and the bigint that the general decoder allocates.
  */
 export class PutEntryReader {
   readonly #cursor = new Cursor(new Uint8Array(0), 0, 0);
@@ -64,8 +63,8 @@ export class PutEntryReader {
 }
 
 /**
- * Finds the key of a put at a glance, if it has less than 128 bytes; else false. Only a guess, as
- * the rest is not looked at: good for a prefetch. Never throws.
+ * Locates the key of a put entry without validating the rest, so use it only for prefetching.
+ * Returns false for other entries and for keys of 128 bytes or more. Never throws.
  */
 export function peekPutKey(data: Uint8Array, out: ByteSpan): boolean {
   const { length } = data;
@@ -80,14 +79,14 @@ export function peekPutKey(data: Uint8Array, out: ByteSpan): boolean {
   return out.end <= length;
 }
 
-/** The low 16 bits of its id, which are the highest 16 of the request ids that it gives. */
+/** The low 16 bits of a member id, which form the high 16 bits of that member's request ids. */
 function memberBitsOf(memberId: bigint): number {
   return Number(memberId & 0xffffn);
 }
 
 /**
- * Low 48 bits of a request id if `memberId` made it, else 0. All members count alike, so the low
- * bits alone could be those of another member's request.
+ * Returns the low 48 bits of a request id if `memberId` generated it, else 0. The low bits alone
+ * are not unique across members.
  */
 export function ownId(memberId: bigint, id: bigint): number {
   if (Number(id >> 48n) !== memberBitsOf(memberId)) return 0;

@@ -4,7 +4,7 @@ import { Quota } from "./quota.ts";
 
 const PLENTY = { freeBytes: Number.POSITIVE_INFINITY, isShort: false };
 
-test("refused exactly from size plus cost = quota on; what costs nothing never", () => {
+test("a request is refused once size + cost >= quota, unless its cost is 0", () => {
   const backend = { sizeBytes: 700, sizeInUseBytes: 100 };
   const quota = new Quota(backend, 1000, PLENTY);
   assert.equal(quota.hasCapacity(299), true);
@@ -20,7 +20,7 @@ test("a negative quota is none", () => {
   assert.equal(quota.configuredBytes, -7);
 });
 
-test("a disk that is about to be full has no room, whatever the quota", () => {
+test("a nearly full disk rejects writes, whatever the quota", () => {
   const disk = { freeBytes: 5, isShort: true };
   const quota = new Quota({ sizeBytes: 0, sizeInUseBytes: 0 }, -1, disk);
   assert.equal(quota.hasCapacity(1), false);

@@ -4,17 +4,16 @@ export interface SizedBackend {
   readonly sizeInUseBytes: number;
 }
 
-/** How much room is left on the disk. */
+/** Free space on the data directory's disk. */
 export interface DiskSpace {
   readonly freeBytes: number;
   readonly isShort: boolean;
 }
 
 /**
- * The quota of a member's backend (etcd: --quota-backend-bytes). As in etcd it counts the size of
- * the file, free pages included, so a compaction alone makes no room: defragmentation has to
- * follow. Beyond etcd, there is no room either when the disk is nearly full, whatever the quota: a
- * full disk would end the member.
+ * The backend quota (`--quota-backend-bytes`). As in etcd it limits the file size, including free
+ * pages, so space is recovered only by compaction followed by defragmentation. Unlike in etcd, a
+ * nearly full disk also counts as over quota, because a full disk would crash the member.
  */
 export class Quota {
   readonly #backend: SizedBackend;
@@ -28,7 +27,7 @@ export class Quota {
     this.configuredBytes = configuredBytes;
   }
 
-  /** True when this member has room for a request of this estimated cost (see gate.ts). */
+  /** True if a request of this estimated cost (see kv/gate.ts) fits within the quota. */
   hasCapacity(costBytes: number): boolean {
     if (costBytes === 0) return true;
     if (this.disk.isShort) return false;

@@ -4,15 +4,13 @@ import type { RequestError } from "../kv/errors.ts";
 import type { Chunks, TxnResult } from "../kv/txn/result.ts";
 
 /**
- * Gets the results of applied entries, for the calls that proposed them on this member. Request ids
- * are the low 48 bits.
+ * Receives the results of applied entries, for the calls that proposed them on this member. A
+ * `requestId` is the low 48 bits of the id. A `revision` is the store's revision after the entry.
  */
 export interface ApplyResults {
-  /** True when a call on this member waits for `requestId`: only then a reply is made. */
+  /** True if a call on this member waits for `requestId`. Otherwise no response need be built. */
   wants(requestId: number): boolean;
-  /**
-   * `prevKv`: encoded KeyValue, or null. `revision`: the store's after the change, as in all below.
-   */
+  /** `prevKv` is an encoded KeyValue, or null. */
   put(requestId: number, revision: number, prevKv: Uint8Array | null): void;
   /** `prevKvs`: framed as field 3 of the response. */
   deleted(requestId: number, revision: number, result: DeletedResult): void;
@@ -26,8 +24,8 @@ export interface ApplyResults {
   done(requestId: number): void;
   failed(requestId: number, error: RequestError): void;
   /**
-   * The write was applied although this member has no room for it. Its caller gets an error, once
-   * the alarm is raised that `ApplyEvents.onOverQuota` asked for just before.
+   * The write was applied although it exceeded the quota. The caller gets an error once the alarm
+   * requested by `ApplyEvents.onOverQuota` has been raised.
    */
   overQuota(requestId: number): void;
 }
@@ -38,12 +36,9 @@ export interface DeletedResult {
   readonly prevKvs: Chunks;
 }
 
-/**
- * Events of applied entries. They are called while an entry is applied, so they must not write to
- * the store.
- */
+/** Callbacks that run while an entry is applied. They must not write to the store. */
 export interface ApplyEvents extends LeaseEvents {
-  /** A compaction was accepted: its work has to begin. */
+  /** A compaction was scheduled, and its background work must be started. */
   onCompaction(): void;
   /** This member is over its quota: the NOSPACE alarm has to be proposed. */
   onOverQuota(): void;
@@ -53,7 +48,7 @@ export interface ApplyEvents extends LeaseEvents {
   onTermBegun(term: number): void;
 }
 
-/** Follows the work of apply, for metrics. It is called for each entry, so it has to be cheap. */
+/** Observes apply for metrics. It is called forevery entry, so it must be cheap. */
 export interface ApplyObserver {
   /** A put begins; `requestId` is 0 when another member proposed it. */
   beginPut(requestId: number): void;
@@ -61,6 +56,6 @@ export interface ApplyObserver {
   begin(kind: string, requestId: number): void;
   /** The request that began last has failed. */
   failed(): void;
-  /** The slice that began at `startMs` is over; `isWhole`: not in the middle of an entry. */
+  /** The time slice that began at `startMs` has ended. `isWhole`: it ended between entries. */
   sliceEnded(startMs: number, isWhole: boolean): void;
 }

@@ -34,7 +34,7 @@ test("a member publishes itself; its id keeps all 64 bits", () => {
   assert.deepEqual(readV2Put(bare), { kind: "publish", memberId: 1n, name: "", clientUrls: [] });
 });
 
-test("everything else means nothing", () => {
+test("other v2 entries have no effect", () => {
   for (const [path, value] of [
     ["/1/user/key", "x"],
     ["/0/members/xyz/attributes", "{}"],

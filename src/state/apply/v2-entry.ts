@@ -20,9 +20,9 @@ export type V2Entry =
 const NOTHING: V2Entry = { kind: "nothing" };
 
 /**
- * Reads a bare v2 request with method PUT, as older etcd has them in the log: two of its paths
- * still mean something.
- * @throws ProtoError when it is no message.
+ * Decodes a v2 PUT request from the log of an older etcd. Only two paths still have an effect:
+ * member attributes and the cluster version.
+ * @throws ProtoError if the bytes are malformed.
  */
 export function readV2Put(bytes: Uint8Array): V2Entry {
   const c = new Cursor(bytes, 0, bytes.length);

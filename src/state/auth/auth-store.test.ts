@@ -33,7 +33,7 @@ test("users, roles and their revision are stored in etcd's bytes", () => {
   }
 });
 
-test("what fails, or grants a role again, leaves the revision alone", () => {
+test("a failed change or a repeated role grant keeps the auth revision", () => {
   const authStore = withAlice();
   for (const [found, expected] of [
     [authStore.addUser("", hash), "userEmpty"],

@@ -22,7 +22,7 @@ import {
 import type { AuthError } from "./errors.ts";
 import { isValidRange, type KeyRange, withoutRange, withPermission } from "./permissions.ts";
 
-/** The name of the role that may do everything, and of the user who has to hold it. */
+/** The name of the root role and of the root user. */
 const ROOT = "root";
 const NO_BYTES = new Uint8Array(0);
 const EVERYTHING: Permission = {
@@ -38,9 +38,11 @@ const EVERYTHING: Permission = {
 export type HashSource = () => Uint8Array | null;
 
 /**
- * Users and roles, by etcd's rules for a cluster whose authentication is off. All state is in the
- * database. A change goes into its open batch, raises the revision by one and returns null; one
- * that fails returns the reason and changes nothing. Damaged records throw SchemaError.
+ * Stores users and roles, following etcd's rules for a cluster with authentication disabled. All
+ * state lives in the backend. A successful change writes to the open batch, increments the auth
+ * revision and returns null. Corrupt records throw SchemaError.
+ *
+ * Invariant: a method that returns an error has changed nothing.
  */
 export class AuthStore {
   readonly #backend: Backend;
@@ -69,14 +71,14 @@ export class AuthStore {
     return readUser(this.#backend, name)?.roles ?? "userNotFound";
   }
 
-  /** The permissions of a role, by key. For root that is everything, whatever it was granted. */
+  /** A role's permissions, sorted by key. The root role always has full access. */
   permissionsOf(name: string): Permission[] | AuthError {
     const role = readRole(this.#backend, name);
     if (role === null) return "roleNotFound";
     return name === ROOT ? [EVERYTHING] : role.keyPermission;
   }
 
-  /** Why authentication could not be switched on now; null when it could. */
+  /** Returns the reason why authentication cannot be enabled now, or null. */
   checkEnable(): AuthError | null {
     const root = readUser(this.#backend, ROOT);
     if (root === null) return "rootUserMissing";
@@ -95,7 +97,7 @@ export class AuthStore {
     return this.#saveWithPassword({ name: utf8(name), roles: [], options }, hash);
   }
 
-  /** For a user without a password it stores none, and still counts as a change. */
+  /** For a `noPassword` user no password is stored, but the auth revision still increases. */
   changePassword(name: string, hash: HashSource): AuthError | null {
     const user = readUser(this.#backend, name);
     return user === null ? "userNotFound" : this.#saveWithPassword(user, hash);
@@ -105,7 +107,7 @@ export class AuthStore {
     return removeUser(this.#backend, name) ? this.#changed() : "userNotFound";
   }
 
-  /** The role root need not exist. To grant a role again succeeds, and is no change. */
+  /** The root role can be granted without existing. Granting a role twice is a no-op. */
   grantRole(name: string, role: string): AuthError | null {
     const user = readUser(this.#backend, name);
     if (user === null) return "userNotFound";
@@ -128,7 +130,7 @@ export class AuthStore {
     return this.#saveRole({ name: utf8(name), keyPermission: [] });
   }
 
-  /** Also takes the role from all who hold it, as one change. */
+  /** Also revokes the role from all users, in one auth revision. */
   deleteRole(role: string): AuthError | null {
     const backend = this.#backend;
     if (!removeRole(backend, role)) return "roleNotFound";
@@ -139,7 +141,7 @@ export class AuthStore {
     return this.#changed();
   }
 
-  /** Counts as a change even when the role has this permission already. */
+  /** Increments the auth revision even if the role already has this permission. */
   grantPermission(name: string, granted: Permission | undefined): AuthError | null {
     if (granted === undefined) return "permissionNotGiven";
     if (!isValidRange(granted)) return "invalidAuthManagement";

@@ -2,8 +2,8 @@ import { compareBytes } from "../../base/text.ts";
 import type { Permission } from "../../proto/gen/authpb.ts";
 
 /**
- * The keys of a permission: `key` alone when `rangeEnd` is empty, all from `key` on when it is one
- * zero byte, else those up to `rangeEnd` (exclusive).
+ * The key range of a permission. An empty `rangeEnd` means only `key`, a single zero byte means all
+ * keys >= `key`, and anything else means [key, rangeEnd).
  */
 export type KeyRange = Pick<Permission, "key" | "rangeEnd">;
 
@@ -14,11 +14,11 @@ export function isValidRange({ key, rangeEnd }: KeyRange): boolean {
 }
 
 /**
- * Adds `granted` to a list that is sorted by key. As in etcd, it can replace only the first
- * permission with its key, so a range may come to be listed twice.
+ * Adds `granted` to a list sorted by key. As in etcd, only the first permission with the same key
+ * can be replaced, so a range may end up listed twice.
  *
- * Permissions with the same key stay in the order of their grants. That is etcd's order in lists of
- * up to twelve; in longer ones etcd leaves it to Go's unstable sort.
+ * Permissions with equal keys stay in grant order. This matches etcd for up to twelve permissions;
+ * beyond that etcd's order depends on Go's unstable sort.
  */
 export function withPermission(list: readonly Permission[], granted: Permission): Permission[] {
   const first = list.findIndex(({ key }) => compareBytes(key, granted.key) === 0);
@@ -26,7 +26,7 @@ export function withPermission(list: readonly Permission[], granted: Permission)
   return [...list, granted].toSorted((a, b) => compareBytes(a.key, b.key));
 }
 
-/** Leaves out all permissions for exactly this range; wider and narrower ones stay. */
+/** Removes all permissions for exactly this range. Overlapping ranges are kept. */
 export function withoutRange(list: readonly Permission[], range: KeyRange): Permission[] {
   return list.filter((each) => !isSameRange(each, range));
 }

@@ -15,12 +15,12 @@ export function putCost(keyBytes: number, valueBytes: number): number {
 }
 
 /**
- * Levels of transactions in transactions that are served, far above what `--max-txn-ops` lets
- * through by default: decoded requests may nest deeper than the machine stack bears.
+ * Maximum nesting depth of transactions, which prevents a stack overflow. It is far above what the
+ * default `--max-txn-ops` allows.
  */
 export const TXN_NESTING_MAX = 1000;
 
-/** The branch that costs more counts, nested transactions included. */
+/** Estimated bytes that a transaction adds: the costlier branch, including nested transactions. */
 export function txnCost(request: TxnRequest): number {
   return nestedCost(request, TXN_NESTING_MAX);
 }
@@ -42,7 +42,7 @@ function opsCost(ops: readonly RequestOp[], levels: number): number {
   return cost;
 }
 
-/** Estimated bytes that a request adds; 0 for requests that never need room. */
+/** Estimated bytes that a request adds; 0 for requests that are exempt from the quota. */
 export function requestCost(request: Request): number {
   switch (request.case) {
     case "put":
@@ -57,8 +57,8 @@ export function requestCost(request: Request): number {
 }
 
 /**
- * What alarms forbid, as the outer links of etcd's apply chain do. Alarms are replicated, so every
- * member decides alike.
+ * Returns the error if an active alarm forbids the request, like etcd's corrupt and capped
+ * appliers. Alarms are replicated, so all members reach the same decision.
  */
 export function refusedByAlarm(
   alarms: Alarms,

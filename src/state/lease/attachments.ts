@@ -1,6 +1,6 @@
 import { type LeaseTable, NO_SLOT } from "./lease-table.ts";
 
-/** Keys in one typed array; a growing store allocates chunks where keys have leases. */
+/** Keys per chunk. A chunk is allocated when the first of its keys gets a lease. */
 const CHUNK_SHIFT = 12;
 const CHUNK_KEYS = 1 << CHUNK_SHIFT;
 const CHUNK_MASK = CHUNK_KEYS - 1;
@@ -12,8 +12,10 @@ const NEXT = 1;
 const PREVIOUS = 2;
 
 /**
- * Which key has which lease: per lease a list of keys, linked both ways, in typed arrays by key id
- * (mvcc's LeaseChange.keyId). A key has at most one lease.
+ * The keys attached to each lease: one doubly linked list per lease, stored in typed arrays indexed
+ * by key id (`LeaseChange.keyId`).
+ *
+ * Invariant: a key is in at most one list, and the lease's `keyCount` is that list's length.
  */
 export class Attachments {
   readonly #table: LeaseTable;
@@ -29,7 +31,7 @@ export class Attachments {
     return chunk === undefined ? NO_SLOT : chunk[(keyId & CHUNK_MASK) * STRIDE + LEASE]!;
   }
 
-  /** Gives the key this lease instead of the one it had; NO_SLOT takes it away. */
+  /** Attaches the key to `slot`, detaching it from its previous lease. NO_SLOT only detaches. */
   set(keyId: number, slot: number): void {
     const before = this.leaseOf(keyId);
     if (before === slot) return;
@@ -37,12 +39,12 @@ export class Attachments {
     if (slot !== NO_SLOT) this.#link(keyId, slot);
   }
 
-  /** The key after this one in its lease's list, 0 at the end. `firstKey` of the table begins. */
+  /** The next key of the same lease, or 0. The list starts at `LeaseTable.firstKey`. */
   next(keyId: number): number {
     return this.#word(keyId, NEXT);
   }
 
-  /** Every key that has or had a lease has an id below it. */
+  /** Exclusive upper bound of the ids of all keys that were ever attached. */
   get keyIdsEnd(): number {
     return this.#chunks.length * CHUNK_KEYS;
   }

@@ -1,14 +1,14 @@
-/** Slots there is room for at first; doubled when full. */
+/** Initial capacity in slots; doubled when full. */
 const CAPACITY_INITIAL = 256;
 /** Not in the heap. */
 const NOWHERE = 0;
 
 /**
- * Slots by the time at which each is due: a binary heap that knows where each slot is, so that one
- * can be moved or taken out. Nothing is scanned.
+ * An indexed binary heap of lease slots, ordered by due time. It does not use base/heap.ts because
+ * typed arrays keep leases off the garbage-collected heap, and every keep-alive updates it.
  */
 export class DueHeap {
-  /** The heap, from 1. */
+  /** The heap array, 1-based. */
   #slots = new Uint32Array(CAPACITY_INITIAL);
   /** By slot: when it is due, and its place in the heap. */
   #dueMs = new Float64Array(CAPACITY_INITIAL);
@@ -19,7 +19,7 @@ export class DueHeap {
     return this.#size;
   }
 
-  /** When the first is due; Infinity when there is none. */
+  /** The earliest due time; Infinity if the heap is empty. */
   get firstMs(): number {
     return this.#size === 0 ? Number.POSITIVE_INFINITY : this.#dueMs[this.#slots[1]!]!;
   }
@@ -29,7 +29,7 @@ export class DueHeap {
     return this.#slots[1]!;
   }
 
-  /** Enters a slot (from 1), or moves it. */
+  /** Inserts a slot (>= 1), or updates its due time. */
   set(slot: number, dueMs: number): void {
     this.#reserve(slot);
     this.#dueMs[slot] = dueMs;
@@ -56,7 +56,7 @@ export class DueHeap {
     this.#places.fill(NOWHERE);
   }
 
-  /** Finds the place for `slot`, at `from` or above; those it passes go down. */
+  /** Sifts up from index `from`. Returns the index that is left free for `slot`. */
   #rise(from: number, slot: number): number {
     const dueMs = this.#dueMs[slot]!;
     let place = from;
@@ -70,7 +70,7 @@ export class DueHeap {
     return place;
   }
 
-  /** Puts `slot` at `from` or below; those it passes go up. */
+  /** Sifts down from index `from`, and stores `slot`. */
   #sink(from: number, slot: number): void {
     const dueMs = this.#dueMs[slot]!;
     let place = from;

@@ -4,12 +4,12 @@ import { leaseHash } from "./lease-hash.ts";
 
 const BITS = 8;
 const COUNT = 2 ** BITS;
-/** The buckets that so many ids have in a table. */
+/** Number of distinct buckets that the ids hash to. */
 const BUCKETS = 2 * COUNT ** 2;
-/** Random ids meet, too: 51,600 buckets of 65,536 ids. A weak hash has 256. */
+/** Random ids collide too: 65,536 ids fill 51,600 buckets. A weak hash fills 256. */
 const BUCKETS_MIN = 50_000;
 
-test("ids that are chosen to meet in the hash are spread as others are", () => {
+test("ids chosen to collide are spread like random ones", () => {
   for (const seed of [0x1234_5678, 0x9e37_79b9, 0xffff_ffff]) {
     const used = new Set<number>();
     for (let at = 0; at < COUNT ** 2; at += 1) {

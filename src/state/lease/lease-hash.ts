@@ -1,6 +1,6 @@
 /**
- * Hash of a lease id, 32 bits, unsigned. One half is mixed through before the other comes in, each
- * with a seed of its own: differences of the two do not cancel, whatever ids clients choose.
+ * Unsigned 32-bit hash of a lease id. The halves are mixed one after the other with separate seeds,
+ * so clients cannot choose ids whose differences cancel out.
  */
 export function leaseHash(high: number, low: number, seedLow: number, seedHigh: number): number {
   return mix(mix(low ^ seedLow) ^ high ^ seedHigh) >>> 0;

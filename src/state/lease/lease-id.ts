@@ -24,7 +24,7 @@ export function splitLeaseId(id: bigint, out: LeaseId): void {
   out.low = Number(BigInt.asIntN(32, id));
 }
 
-/** The id as the wire has it. */
+/** Joins the halves into a signed 64-bit id. */
 export function joinLeaseId(high: number, low: number): bigint {
   const number = high * TWO_32 + (low >>> 0);
   if (Number.isSafeInteger(number)) return BigInt(number);

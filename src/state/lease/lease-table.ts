@@ -1,20 +1,20 @@
 import { leaseHash } from "./lease-hash.ts";
 import { type LeaseId, splitLeaseId } from "./lease-id.ts";
 
-/** Leases there is room for at first; doubled when full. A power of two. */
+/** Initial capacity in leases, a power of two; doubled when full. */
 const CAPACITY_INITIAL = 256;
-/** Buckets of the hash per lease there is room for: chains stay short. */
+/** Keeps the load factor at or below 1/2, so that probe sequences stay short. */
 const BUCKETS_PER_LEASE = 2;
-/** A seed is two words: the low one, and what is above it. */
+/** The seed is split into two 32-bit words. */
 const WORD = 2 ** 32;
-/** An empty bucket, and no lease. */
+/** Means "no lease", and marks an empty bucket. */
 export const NO_SLOT = 0;
 
 /**
- * All leases in typed arrays, about 60 bytes each, found by id through a hash. A lease is named by
- * its slot, from 1; slots are used again. The heap of the process does not grow with leases.
+ * All leases, in typed arrays outside the garbage-collected heap (about 60 bytes each). A hash
+ * table maps a lease id to its slot. Slots start at 1 and are reused.
  *
- * Invariant: a free slot has `ttl` 0, and no bucket names it.
+ * Invariant: a free slot has `ttl` 0, and no bucket refers to it.
  */
 export class LeaseTable {
   #capacity = CAPACITY_INITIAL;
@@ -26,14 +26,14 @@ export class LeaseTable {
   ttl = new Float64Array(CAPACITY_INITIAL);
   /** Its remaining time at the last checkpoint, seconds; 0 when there was none. */
   remaining = new Float64Array(CAPACITY_INITIAL);
-  /** Checkpoints of it that are in the log, not applied yet. */
+  /** Number of checkpoints that are proposed but not yet applied. */
   checkpointing = new Uint16Array(CAPACITY_INITIAL);
-  /** When it expires, monotonic ms; Infinity while somebody else decides that. */
+  /** Expiry time in monotonic ms; Infinity unless this member is the primary. */
   expiryMs = new Float64Array(CAPACITY_INITIAL);
   /** The first attached key (see Attachments) and how many there are. */
   firstKey = new Uint32Array(CAPACITY_INITIAL);
   keyCount = new Uint32Array(CAPACITY_INITIAL);
-  /** Differs between two leases that had the same slot. */
+  /** Generation counter, which distinguishes leases that reuse a slot. */
   life = new Uint32Array(CAPACITY_INITIAL);
   readonly #free: number[] = [];
   readonly #seedLow: number;
@@ -48,12 +48,12 @@ export class LeaseTable {
     this.#seedHigh = Math.floor(seed / WORD) | 0;
   }
 
-  /** Leases there are. */
+  /** Number of leases. */
   get size(): number {
     return this.#size;
   }
 
-  /** Every slot is below it. */
+  /** Exclusive upper bound of the slots in use. */
   get top(): number {
     return this.#top;
   }
@@ -78,13 +78,13 @@ export class LeaseTable {
     }
   }
 
-  /** The same for an id as the wire has it. */
+  /** Like `find`, for a 64-bit id. */
   findId(id: bigint): number {
     splitLeaseId(id, this.#id);
     return this.find(this.#id.high, this.#id.low);
   }
 
-  /** Adds a lease that is not there, with all numbers but its ttl 0. */
+  /** Adds a lease without keys or expiry time, and returns its slot. The id must be new. */
   add(id: bigint, ttlSeconds: number): number {
     splitLeaseId(id, this.#id);
     const { high, low } = this.#id;
@@ -109,7 +109,7 @@ export class LeaseTable {
     const mask = buckets.length - 1;
     let hole = this.#hash(this.#high[slot]!, this.#low[slot]!) & mask;
     while (buckets[hole] !== slot) hole = (hole + 1) & mask;
-    // Entries that were displaced by this one move up.
+    // Backward-shift deletion: move later entries of the probe sequence into the hole.
     for (let at = (hole + 1) & mask; buckets[at] !== NO_SLOT; at = (at + 1) & mask) {
       const other = buckets[at]!;
       const home = this.#hash(this.#high[other]!, this.#low[other]!) & mask;

@@ -14,11 +14,11 @@ interface DumbLease {
   ttl: number;
   remaining: number;
   expiryMs: number;
-  /** Told of as expired. */
+  /** Already reported as expired. */
   isTold: boolean;
 }
 
-/** Leases in a Map, every question answered by looking at all of them. */
+/** Reference model: leases in a Map, with a linear scan forevery query. */
 class DumbLessor {
   readonly leases = new Map<bigint, DumbLease>();
   readonly leaseOf = new Map<number, bigint>();
@@ -136,7 +136,7 @@ class Run {
       assert.equal(answer, lease.ttl);
       const { expiryMs } = lease;
       twin.start(lease, 0, this.nowMs);
-      // Right after a promotion it has longer.
+      // Right after a promotion the lease still has its extension.
       lease.expiryMs = Math.max(lease.expiryMs, expiryMs);
     }
   }
@@ -149,12 +149,12 @@ class Run {
 
   expire(): void {
     const { lessor, twin, prng } = this;
-    const told: bigint[] = [];
+    const reported: bigint[] = [];
     const most = 1 + prng.below(30);
-    lessor.takeExpired(this.nowMs, most, told);
+    lessor.takeExpired(this.nowMs, most, reported);
     const all = twin.expired(this.nowMs);
-    assert.equal(told.length, Math.min(most, all.length));
-    for (const id of told) {
+    assert.equal(reported.length, Math.min(most, all.length));
+    for (const id of reported) {
       assert.ok(all.includes(id), `seed ${this.seed}: told of ${id}`);
       twin.leases.get(id)!.isTold = true;
       if (prng.below(3) === 0) {
@@ -193,7 +193,7 @@ class Run {
   }
 }
 
-test(`the lessor agrees with a dumb twin, ${STEPS} steps each of seeds ${SEEDS.join()}`, () => {
+test(`the lessor agrees with a reference model, ${STEPS} steps each of seeds ${SEEDS.join()}`, () => {
   for (const seed of SEEDS) {
     const run = new Run(seed);
     for (let step = 1; step <= STEPS; step += 1) {

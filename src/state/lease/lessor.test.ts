@@ -58,7 +58,7 @@ test("the least time to live is one and a half elections, in whole ticks", () =>
   assert.equal(ttlMinSeconds(50, 10), 1);
 });
 
-test("grants: raised to the least, refused above the most and where the id is taken", () => {
+test("grants: a short TTL is raised; a TTL above the maximum or a used id is refused", () => {
   const lessor = open();
   const ttlOf = (id: bigint, ttl: number): unknown => {
     const slot = lessor.grant(id, ttl, 0);
@@ -127,7 +127,7 @@ test("a key has the lease of its last put", () => {
   assert.deepEqual([...lessor.keysOf(again)], [], "a slot that is used again has no keys");
 });
 
-test("only the primary keeps time; a new one gives every lease all of it and an election", () => {
+test("only the primary tracks expiry; promotion gives the full TTL plus an extension", () => {
   const lessor = open();
   lessor.grant(1n, 10, 0);
   lessor.demote();
@@ -139,7 +139,7 @@ test("only the primary keeps time; a new one gives every lease all of it and an 
   assert.deepEqual(new Set(expired(lessor, 31_000)), new Set([1n, 2n]));
 });
 
-test("a renewal after a promotion takes nothing of what the last leader may have promised", () => {
+test("a renewal after a promotion does not shorten the extension", () => {
   const lessor = open();
   lessor.grant(1n, 2, 0);
   lessor.promote(1000, 8435);
@@ -148,7 +148,7 @@ test("a renewal after a promotion takes nothing of what the last leader may have
   assert.deepEqual(expired(lessor, 11_435), [1n]);
 });
 
-test("a new primary begins the time of many in steps, and knows at once when each ends", () => {
+test("a new primary starts timers in steps, but knows every expiry time at once", () => {
   const lessor = new Lessor({ hashSeed: 7, ttlMinSeconds: 2, hasCheckpoints: false });
   const count = 10_000;
   for (let id = 1; id <= count; id += 1) lessor.grant(BigInt(id), 10 + (id % 5), 0);
@@ -202,7 +202,7 @@ test("a hundred thousand leases take few bytes", () => {
   assert.equal(lessor.size, 100_000);
 });
 
-test("a checkpoint on its way holds renewals up, one that the log refused does not", () => {
+test("a pending checkpoint blocks renewals, a dropped one does not", () => {
   const lessor = new Lessor({ hashSeed: 7, ttlMinSeconds: 2, hasCheckpoints: true });
   lessor.promote(0, 0);
   lessor.grant(5n, 1000, 0);

@@ -6,34 +6,32 @@ import { LeaseTable, NO_SLOT } from "./lease-table.ts";
 import { TTL_MAX_S } from "./limits.ts";
 
 const MS_PER_S = 1000;
-/** Pause between two checkpoints of a lease; shorter leases have none (etcd). */
+/** Interval between checkpoints of a lease. As in etcd, shorter leases get none. */
 export const CHECKPOINT_INTERVAL_MS = 5 * 60 * MS_PER_S;
 
-/** Leases whose time begins in one step once this member is the primary: half a millisecond. */
+/** Lease timers started per step after a promotion: about 0.5 ms. */
 const STARTS_PER_STEP = 2048;
 
 /** Why a lease is not granted. */
 export type GrantError = "leaseNotFound" | "leaseTtlTooLarge" | "leaseExists";
 
-/** Results of `renew` that are no time to live. */
+/** Failure results of `renew`. They are negative, unlike a TTL. */
 export const Renewal = {
   /** The lease does not exist. */
   unknown: -1,
-  /** It has expired, or is being revoked: ask again once it is gone. */
+  /** The lease has expired or is being revoked. Retry after the revoke is applied. */
   ending: -2,
-  /**
-   * A checkpoint says that less is left, or is about to: it must be cleared first, through the log.
-   */
+  /** The lease has an applied or pending checkpoint, which must first be cleared through Raft. */
   checkpointed: -3,
-  /** Another member keeps the time. */
+  /** This member is not the primary. */
   notPrimary: -4,
 } as const;
 
-/** How a lessor works. */
+/** Settings that are fixed for the life of a lessor. */
 export interface LessorOptions {
   /** Up to 53 bits, unpredictable in production: so that clients cannot aim at one hash bucket. */
   readonly hashSeed: number;
-  /** Shorter leases are raised to it (see limits.ts). */
+  /** Shorter TTLs are raised to this value (see limits.ts). */
   readonly ttlMinSeconds: number;
   /** True when long leases get checkpoints (feature LeaseCheckpoint). */
   readonly hasCheckpoints: boolean;
@@ -55,33 +53,36 @@ export interface DueCheckpoint {
 }
 
 /**
- * Knows all leases, the keys of each, and on the leader (the primary) when each one expires. Leases
- * and their keys are replicated: they change only by entries of the log, alike on every member.
- * Expiry is not: only the primary keeps time, and revokes expired leases through the log. Time
- * comes as monotonic ms. Leases are named by slots (LeaseTable).
+ * Tracks all leases and their keys. The leader's lessor, the primary, also tracks expiry times.
+ * Times are monotonic ms, and leases are identified by their LeaseTable slot.
+ *
+ * Invariant: leases and attachments change only by applied entries, identically on all members.
+ * Invariant: expiry times are not replicated; both heaps are empty unless this is the primary.
+ * Invariant: a renewal never moves an expiry time earlier.
+ * Invariant: at most one lease is being revoked at a time.
  */
 export class Lessor {
   readonly #options: LessorOptions;
   readonly #table: LeaseTable;
   readonly #attachments: Attachments;
-  /** Leases by expiry, or by when a revocation that failed is tried again. */
+  /** Leases ordered by expiry time, or by the retry time of a failed revoke. */
   readonly #expiries = new DueHeap();
   readonly #checkpoints = new DueHeap();
   #isPrimary = false;
   /**
-   * When this member became the primary, what it gives each lease on top, and the first slot whose
-   * time has not begun yet: none before the last of them has passed, so it takes steps for that.
+   * Timers are started in steps after a promotion. These are the time of the promotion, the
+   * extension that each lease gets, and the first slot whose timer has not been started.
    */
   #promotedMs = 0;
   #extendMs = 0;
   #nextStart = Number.POSITIVE_INFINITY;
   /** The lease whose keys are being deleted. */
   #revoking = NO_SLOT;
-  /** How often each has happened, for metrics. */
+  /** Counters for metrics. */
   granted = 0;
   revoked = 0;
   renewed = 0;
-  /** How often this member became the primary: all leases had their time anew. */
+  /** Number of promotions to primary. Each one restarts all lease timers. */
   promotions = 0;
 
   constructor(options: LessorOptions) {
@@ -90,7 +91,7 @@ export class Lessor {
     this.#attachments = new Attachments(this.#table);
   }
 
-  /** Leases there are. */
+  /** Number of leases. */
   get size(): number {
     return this.#table.size;
   }
@@ -109,14 +110,14 @@ export class Lessor {
     return this.#table.findId(id);
   }
 
-  /** Adds a lease that is stored; its keys follow as `leaseChanged`. */
+  /** Adds a lease from the backend at startup. `leaseChanged` attaches its keys afterwards. */
   restore({ id, ttl, remaining }: StoredLease): void {
     if (this.has(id)) return;
     const slot = this.#table.add(id, Math.max(ttl, this.#options.ttlMinSeconds));
     this.#table.remaining[slot] = Math.max(0, remaining);
   }
 
-  /** Grants a lease; its slot, or why not. A TTL that is too short is raised to the least one. */
+  /** Grants a lease and returns its slot, or an error. A TTL below the minimum is raised. */
   grant(id: bigint, ttlSeconds: number, nowMs: number): number | GrantError {
     if (id === 0n) return "leaseNotFound";
     if (ttlSeconds > TTL_MAX_S) return "leaseTtlTooLarge";
@@ -128,14 +129,14 @@ export class Lessor {
   }
 
   /**
-   * The lease is being revoked: it still exists while its keys are deleted, perhaps in several
-   * slices, but is renewed no more.
+   * Starts a revoke. The lease exists until `endRevoke`, which may be several time slices later,
+   * but can no longer be renewed.
    */
   beginRevoke(slot: number): void {
     this.#revoking = slot;
   }
 
-  /** Forgets the lease, whose keys are deleted. */
+  /** Removes the lease after its keys have been deleted. */
   endRevoke(slot: number): void {
     this.#revoking = NO_SLOT;
     for (let key = this.#table.firstKey[slot]!; key !== 0; key = this.#table.firstKey[slot]!) {
@@ -168,7 +169,7 @@ export class Lessor {
     return this.#table.keyCount[slot]!;
   }
 
-  /** The first of the lease's keys, by id, and with `keyAfter` the others; 0 when there is none. */
+  /** The id of the lease's first key, or 0. Iterate with `keyAfter`. */
   firstKeyOf(slot: number): number {
     return this.#table.firstKey[slot]!;
   }
@@ -177,7 +178,7 @@ export class Lessor {
     return this.#attachments.next(keyId);
   }
 
-  /** Every key with a lease has an id below it, and every lease a slot below `slotsEnd`. */
+  /** Exclusive upper bound of the ids of attached keys. `slotsEnd` is the same for slots. */
   get keyIdsEnd(): number {
     return this.#attachments.keyIdsEnd;
   }
@@ -205,7 +206,7 @@ export class Lessor {
     return joinLeaseId(this.#table.high(slot), this.#table.low(slot));
   }
 
-  /** The same in halves. */
+  /** Like `idOf`, without allocating a bigint. */
   readId(slot: number, out: LeaseId): void {
     out.high = this.#table.high(slot);
     out.low = this.#table.low(slot);
@@ -218,7 +219,7 @@ export class Lessor {
 
   /** When it expires, monotonic ms; Infinity when this is not the primary. */
   expiryMsOf(slot: number): number {
-    return slot < this.#nextStart || this.#hasTime(slot)
+    return slot < this.#nextStart || this.#hasExpiry(slot)
       ? this.#table.expiryMs[slot]!
       : this.#promotedExpiryMs(slot);
   }
@@ -228,14 +229,14 @@ export class Lessor {
     return this.#table.remaining[slot]!;
   }
 
-  /** Differs between two leases that had the same slot, one after the other. */
+  /** Generation counter, which distinguishes leases that reuse a slot. */
   lifeOf(slot: number): number {
     return this.#table.life[slot]!;
   }
 
   /**
-   * Starts the time to live of the lease anew, and never shortens it; the halves of its id as
-   * signed numbers. Returns the granted time to live in seconds, or one of `Renewal`.
+   * Renews the lease whose id has the signed halves `high` and `low`. Returns the granted TTL in
+   * seconds, or a `Renewal` failure.
    */
   renew(high: number, low: number, nowMs: number): number {
     const table = this.#table;
@@ -246,8 +247,8 @@ export class Lessor {
     if (endMs <= nowMs || slot === this.#revoking) return Renewal.ending;
     if (table.remaining[slot]! > 0 || table.checkpointing[slot]! > 0) return Renewal.checkpointed;
     const ttl = table.ttl[slot]!;
-    // After a promotion it may have longer: the leader before, which did not know yet that it was
-    // replaced, may have promised more to somebody else.
+    // Keep the extension from a promotion: the previous leader may have renewed the lease before it
+    // noticed that it was deposed.
     const expiryMs = Math.max(endMs, nowMs + ttl * MS_PER_S);
     table.expiryMs[slot] = expiryMs;
     this.#expiries.set(slot, expiryMs);
@@ -256,14 +257,14 @@ export class Lessor {
   }
 
   /**
-   * This member keeps the time from now on: no lease ends earlier for that. `startMore` has to
-   * follow.
+   * Makes this member the primary and restarts all timers, extended by `extendMs`. The caller must
+   * then call `startMore` until it returns false.
    */
   promote(extendMs: number, nowMs: number): void {
     this.demote();
     this.#isPrimary = true;
     this.promotions += 1;
-    // Revocations from earlier terms are applied by now, or never will be.
+    // Checkpoints proposed in earlier terms have been applied by now, or never will be.
     this.#table.checkpointing.fill(0);
     this.#promotedMs = nowMs;
     this.#extendMs = extendMs;
@@ -271,19 +272,19 @@ export class Lessor {
     this.startMore();
   }
 
-  /** Enters some more leases among those that expire after a promotion; false when all are. */
+  /** Starts the next batch of timers after a promotion. Returns true if more remain. */
   startMore(): boolean {
     const end = Math.min(this.#nextStart + STARTS_PER_STEP, this.#table.top);
     for (let slot = this.#nextStart; slot < end; slot += 1) {
-      // Leases that were granted or renewed meanwhile have their time already.
-      if (this.#table.ttl[slot]! === 0 || this.#hasTime(slot)) continue;
+      // Leases granted or renewed since the promotion already have an expiry time.
+      if (this.#table.ttl[slot]! === 0 || this.#hasExpiry(slot)) continue;
       this.#start(slot, this.#extendMs, this.#promotedMs);
     }
     this.#nextStart = end < this.#table.top ? end : Number.POSITIVE_INFINITY;
     return end < this.#table.top;
   }
 
-  /** Another member keeps the time. */
+  /** Stops tracking expiry, because this member is no longer the primary. */
   demote(): void {
     this.#isPrimary = false;
     this.#nextStart = Number.POSITIVE_INFINITY;
@@ -298,18 +299,18 @@ export class Lessor {
   }
 
   /**
-   * Adds up to `most` expired leases to `into`, the earliest first. They are not returned again
+   * Adds up to `countMax` expired leases to `into`, the earliest first. They are not returned again
    * unless `retry` is called for them.
    */
-  takeExpired(nowMs: number, most: number, into: bigint[]): void {
-    for (let taken = 0; taken < most && this.#expiries.firstMs <= nowMs; taken += 1) {
+  takeExpired(nowMs: number, countMax: number, into: bigint[]): void {
+    for (let taken = 0; taken < countMax && this.#expiries.firstMs <= nowMs; taken += 1) {
       const slot = this.#expiries.first;
       this.#expiries.delete(slot);
       into.push(this.idOf(slot));
     }
   }
 
-  /** The revocation of an expired lease came to nothing: `takeExpired` tells of it again then. */
+  /** After a failed revoke, makes `takeExpired` return the lease again at `atMs`. */
   retry(id: bigint, atMs: number): void {
     const slot = this.find(id);
     if (slot === NO_SLOT || !this.#isPrimary) return;
@@ -317,11 +318,11 @@ export class Lessor {
   }
 
   /**
-   * Adds up to `most` checkpoints that are due to `into`. Each one has to end with `checkpoint` or
+   * Adds up to `countMax` checkpoints that are due to `into`. Each one has to end with `checkpoint` or
    * `dropCheckpoints`.
    */
-  takeCheckpoints(nowMs: number, most: number, into: DueCheckpoint[]): void {
-    while (into.length < most && this.#checkpoints.firstMs <= nowMs) {
+  takeCheckpoints(nowMs: number, countMax: number, into: DueCheckpoint[]): void {
+    while (into.length < countMax && this.#checkpoints.firstMs <= nowMs) {
       const slot = this.#checkpoints.first;
       const leftMs = this.#table.expiryMs[slot]! - nowMs;
       const remaining = Math.ceil(leftMs / MS_PER_S);
@@ -336,12 +337,12 @@ export class Lessor {
     }
   }
 
-  /** The checkpoints did not get into the log. */
+  /** Releases checkpoints whose proposal failed. */
   dropCheckpoints(due: readonly DueCheckpoint[]): void {
     for (const { id } of due) this.#checkpointed(this.find(id));
   }
 
-  /** A checkpoint was agreed on; `remaining` 0 clears it. The lease's slot, or NO_SLOT. */
+  /** Applies a checkpoint; `remaining` 0 clears it. Returns the lease's slot, or NO_SLOT. */
   checkpoint(id: bigint, remaining: number, nowMs: number): number {
     const slot = this.find(id);
     if (slot === NO_SLOT) return NO_SLOT;
@@ -352,11 +353,11 @@ export class Lessor {
   }
 
   #checkpointed(slot: number): void {
-    // Others' are not counted; NO_SLOT has none.
+    // The count is 0 for NO_SLOT and for checkpoints that another member proposed.
     if (this.#table.checkpointing[slot]! > 0) this.#table.checkpointing[slot]! -= 1;
   }
 
-  /** The time of a lease begins, with what a checkpoint left of it. */
+  /** Starts the lease's timer, from the checkpointed remaining TTL if there is one. */
   #start(slot: number, extendMs: number, nowMs: number): void {
     const expiryMs = nowMs + extendMs + this.#secondsLeft(slot) * MS_PER_S;
     this.#table.expiryMs[slot] = expiryMs;
@@ -364,11 +365,11 @@ export class Lessor {
     this.#scheduleCheckpoint(slot, nowMs);
   }
 
-  #hasTime(slot: number): boolean {
+  #hasExpiry(slot: number): boolean {
     return this.#table.expiryMs[slot]! !== Number.POSITIVE_INFINITY;
   }
 
-  /** When a lease expires whose time is about to begin. */
+  /** The expiry time of a lease that `startMore` has not reached yet. */
   #promotedExpiryMs(slot: number): number {
     return this.#promotedMs + this.#extendMs + this.#secondsLeft(slot) * MS_PER_S;
   }

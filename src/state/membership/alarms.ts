@@ -1,7 +1,7 @@
 /** Alarm types, numbers as on the wire. */
 export const AlarmType = { none: 0, noSpace: 1, corrupt: 2 } as const;
 
-/** A type's name in logs, metrics and status; the number of one that this version does not know. */
+/** The type's name for logs, metrics and status, or its number if it is unknown. */
 export function alarmName(type: number): string {
   if (type === AlarmType.noSpace) return "NOSPACE";
   return type === AlarmType.corrupt ? "CORRUPT" : String(type);
@@ -13,16 +13,16 @@ export interface Alarm {
   readonly type: number;
 }
 
-/** Most cleared alarms that are remembered: clients choose member ids and types freely. */
+/** Cleared alarms to remember. Bounded, because clients can choose any member id and type. */
 const CLEARED_MAX = 64;
 
 /** The replicated set of raised alarms. */
 export class Alarms {
   readonly #raised: Alarm[] = [];
-  /** Those that were cleared last, the oldest first: what metrics have to go on showing. */
+  /** Recently cleared alarms, oldest first. The metrics keep reporting them. */
   #cleared: Alarm[] = [];
 
-  /** Raises it; raising it again changes nothing. Returns the alarm. */
+  /** Raises an alarm and returns it. Idempotent. */
   activate(memberId: bigint, type: number): Alarm {
     const known = this.#find(memberId, type);
     if (known !== undefined) return known;
@@ -46,14 +46,14 @@ export class Alarms {
     return this.#raised.filter((alarm) => type === AlarmType.none || alarm.type === type);
   }
 
-  /** All that are raised, then the latest that were cleared in this process. */
+  /** The active alarms, followed by those recently cleared in this process. */
   seen(): Iterable<Alarm> {
     return [...this.#raised, ...this.#cleared];
   }
 
   /** True while any member raised this type. */
   active(type: number): boolean {
-    // Asked for every write, and hardly ever is there one.
+    // Called forevery write, so avoid the closure in the usual case of no alarms.
     return this.#raised.length > 0 && this.#raised.some((alarm) => alarm.type === type);
   }
 

@@ -13,8 +13,8 @@ type Refusal =
   | "tooManyLearners";
 
 /**
- * Why a change of the log has no effect on `membership`, or null (etcd:
- * ValidateConfigurationChange). `learnersMax`: most learners that the cluster may have.
+ * Returns the reason for rejecting a committed change, or null (etcd: ValidateConfigurationChange).
+ * `learnersMax` is the maximum number of learners.
  */
 export function refusalOfChange(
   membership: Membership,
@@ -25,7 +25,8 @@ export function refusalOfChange(
   const present = membership.get(nodeId);
   if (type === ConfChangeType.removeNode) {
     if (present === undefined) return "memberNotFound";
-    // Two removals may have passed their checks at once. etcd would stop here, at every start.
+    // Two concurrent removals can both pass the checks before proposal. Applying the second would
+    // make etcd panic at every start.
     return membership.isOnlyVoter(nodeId) ? "notEnoughStarted" : null;
   }
   const wanted = decodeMemberContext(context);
@@ -44,7 +45,7 @@ export function refusalOfChange(
   return wanted.isLearner && !isUpdate && learners >= learnersMax ? "tooManyLearners" : null;
 }
 
-/** Carries out a change that is not refused. */
+/** Applies a change that `refusalOfChange` has accepted. */
 export function applyChange(membership: Membership, { type, nodeId, context }: Change): void {
   if (type === ConfChangeType.removeNode) {
     membership.remove(nodeId);

@@ -4,21 +4,26 @@ import { type ConfState, NO_CONF_STATE } from "../../raft/types.ts";
 export interface ClusterMember {
   readonly id: bigint;
   readonly name: string;
-  /** In the order of the log: sorted when the member was added, but not when they were changed. */
+  /** In the order of the log entry: MemberAdd sorts them, MemberUpdate does not. */
   readonly peerUrls: readonly string[];
   /** Empty until the member published itself. */
   readonly clientUrls: readonly string[];
   readonly isLearner: boolean;
 }
 
-/** What a database keeps of the membership. */
+/** The membership as stored in the backend. */
 export interface StoredMembership {
   readonly members: readonly ClusterMember[];
   readonly removed: readonly bigint[];
   readonly clusterVersion: string | null;
 }
 
-/** The replicated membership: changed by applied entries only. */
+/**
+ * The replicated cluster membership.
+ *
+ * Invariant: after `restore`, only applied entries change it.
+ * Invariant: no applied change re-adds a removed id or removes the last voter.
+ */
 export class Membership {
   readonly #members = new Map<bigint, ClusterMember>();
   readonly #removed = new Set<bigint>();
@@ -28,32 +33,32 @@ export class Membership {
   changeIndex = 0;
   #hasLearners = false;
 
-  /** Some member is no voter yet: what every request may ask, as ids are slow to look up. */
+  /** True if any member is a learner. Cached, because a lookup by id is too slow per request. */
   get hasLearners(): boolean {
     return this.#hasLearners;
   }
 
-  /** Takes what a database says, at the start. */
+  /** Loads the stored membership at startup. */
   restore({ members, removed, clusterVersion }: StoredMembership): void {
     for (const id of removed) this.remove(id);
     for (const member of members) this.add(member);
     this.clusterVersion = clusterVersion;
   }
 
-  /** Puts `member` in place of what was known under its id. */
+  /** Adds `member`, or replaces the member with the same id. */
   add(member: ClusterMember): void {
     this.#members.set(member.id, member);
-    this.#lookForLearners();
+    this.#updateHasLearners();
   }
 
-  /** The id never comes back. */
+  /** Removes a member. Its id can never be used again. */
   remove(id: bigint): void {
     this.#members.delete(id);
     this.#removed.add(id);
-    this.#lookForLearners();
+    this.#updateHasLearners();
   }
 
-  #lookForLearners(): void {
+  #updateHasLearners(): void {
     this.#hasLearners = [...this.#members.values()].some(({ isLearner }) => isLearner);
   }
 
@@ -82,7 +87,7 @@ export class Membership {
     return voters.length === 1 && voters[0] === id;
   }
 
-  /** As the core has it: etcd changes one member at a time, so that there is no joint phase. */
+  /** The Raft configuration. It is never joint, because etcd changes one member at a time. */
   confState(): ConfState {
     const ids = (isLearner: boolean): bigint[] =>
       this.list()
@@ -99,13 +104,13 @@ export class Membership {
 
 /** The member, as the entry of a configuration change describes it. */
 export interface MemberContext extends ClusterMember {
-  /** The learner of this id becomes a voter; all else that is said does not count. */
+  /** Promotes the learner with this id. The other fields are then ignored. */
   readonly isPromote: boolean;
 }
 
 /**
- * The context of a configuration change, as etcd writes it: what is empty is left out, but not the
- * peer URLs. Ids go beyond 2^53, so the number is written as text.
+ * Encodes the context of a configuration change as etcd does: JSON that omits empty fields except
+ * the peer URLs. The id is formatted by hand because it can exceed 2^53.
  */
 export function encodeMemberContext(member: ClusterMember): Uint8Array {
   const rest = JSON.stringify({

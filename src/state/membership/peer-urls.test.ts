@@ -8,7 +8,7 @@ test("peer URLs are taken and refused as by etcd", () => {
   for (const url of fine) assert.deepEqual(readPeerUrls([url]), [url]);
   const bad = ["", "x", "http://x", "ftp://x:1", "http://x:1/a", "http://x:abc", "http://a b:1"];
   for (const url of bad) assert.equal(readPeerUrls(["http://x:1", url]), null, url);
-  // Members of etcd that are told of one of these do not start any more.
+  // An etcd member that applies one of these URLs can no longer start.
   const fatal = ["http://[10.0.0.1]:1", "http://a%20b:1", "http://a\u0001b:1", "http://x:1?\u007f"];
   for (const url of [...fatal, "unix://a:b"]) assert.equal(readPeerUrls([url]), null, url);
   assert.equal(readPeerUrls([]), null);

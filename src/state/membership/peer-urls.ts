@@ -1,4 +1,4 @@
-/** What Go reads as a name or an IPv4 address, or in brackets as an IPv6 address. */
+/** The host syntax of Go's URL parser: a name, an IPv4 address or a bracketed IPv6 address. */
 const HOST = String.raw`(?:[^\p{ASCII}]|[\w.~!$&'()*+,;=<>"\-])*`;
 const IPV6 = String.raw`\[[\da-fA-F]*:[\da-fA-F]*:[\da-fA-F.:]*(?:%25[\w.~\-]+)?\]`;
 /** Scheme, host and port, as etcd takes them: no path. */
@@ -9,8 +9,8 @@ const PEER_URL = new RegExp(
 const CONTROL = /\p{Cc}/u;
 
 /**
- * The URLs of a new member, sorted; null when there is none, or one that etcd would not take: it
- * ends for good when an entry of the log brings it such a URL.
+ * Validates and sorts the peer URLs of a new member. Returns null if the list is empty or etcd
+ * would reject a URL: such a URL in the log would crash an etcd member at every start.
  */
 export function readPeerUrls(given: readonly string[]): readonly string[] | null {
   const urls = given.map((url) => url.trim());

@@ -7,7 +7,7 @@ import {
   type VoterHealth,
 } from "./strict-checks.ts";
 
-/** One letter a voter, ids from 1 on: fine, `d` down for a while, `n` never started. */
+/** One letter per voter, with ids from 1: `d` is down, `n` never started, others are healthy. */
 function voters(letters: string): VoterHealth[] {
   return letters.split("").map((letter, at) => ({
     id: BigInt(at + 1),

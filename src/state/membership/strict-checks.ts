@@ -3,14 +3,14 @@ export interface VoterHealth {
   readonly id: bigint;
   /** True when it has started (and published its name). */
   readonly isStarted: boolean;
-  /** Reached without a failure for long enough to be counted on; this member always is. */
+  /** Connected without interruption for long enough. Always true for the local member. */
   readonly isConnected: boolean;
 }
 
 /** Why a change of membership is refused: it could cost the cluster its quorum. */
 export type StrictRefusal = "notEnoughStarted" | "unhealthyCluster";
 
-/** Whether a member may be added: the newcomer counts as one that is down. */
+/** Returns the reason to refuse adding a member, or null. The new member counts as down. */
 export function refusalOfAdd(
   voters: readonly VoterHealth[],
   isLearner: boolean,
@@ -23,7 +23,7 @@ export function refusalOfAdd(
   return isFirst || connected >= needed ? null : "unhealthyCluster";
 }
 
-/** Whether voter `id` may be removed; `isDown`: it is another one, and cannot be reached. */
+/** Returns the reason to refuse removing voter `id`, or null. `isDown`: it is unreachable. */
 export function refusalOfRemoval(
   voters: readonly VoterHealth[],
   id: bigint,
@@ -38,7 +38,7 @@ export function refusalOfRemoval(
   return connected - 1 >= quorumOf(voters.length - 1) ? null : "unhealthyCluster";
 }
 
-/** Whether a learner may become a voter. */
+/** Returns the reason to refuse promoting a learner, or null. */
 export function refusalOfPromotion(voters: readonly VoterHealth[]): StrictRefusal | null {
   const started = count(voters, ({ isStarted }) => isStarted) + 1;
   return started >= quorumOf(voters.length + 1) ? null : "notEnoughStarted";

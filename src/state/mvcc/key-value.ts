@@ -22,7 +22,7 @@ export interface KeyValueNumbers {
   lease: bigint;
 }
 
-/** Size of an encoded KeyValue; `value` null for a KeyValue without value. */
+/** Size of an encoded KeyValue. An empty value is omitted. */
 export function keyValueBytes(keyBytes: number, valueBytes: number, of: KeyValueNumbers): number {
   const numbers = 3 + varintSize(of.create) + varintSize(of.mod) + varintSize(of.version);
   const value = valueBytes === 0 ? 0 : 1 + varintSize(valueBytes) + valueBytes;
@@ -109,8 +109,8 @@ export function readKeyOf(stored: ByteSpan, out: ByteSpan): void {
 }
 
 /**
- * Reads a stored KeyValue. False when the bytes are not one: then the store they come from is
- * damaged. Unknown fields do not occur in what etcd or we write.
+ * Decodes a stored KeyValue. Returns false if it is malformed, which means that the store is
+ * corrupt. Neither etcd nor Skein writes unknown fields.
  */
 export function readKeyValue(stored: ByteSpan, out: KeyValueFields): boolean {
   const { bytes, end } = stored;
@@ -159,7 +159,7 @@ export function newStoredFields(): StoredFields {
   return { keyStart: 0, keyEnd: 0, create: 0, mod: 0, version: 0, hasLease: false };
 }
 
-/** As `readKeyValue` for a million of them, without value and exact lease. */
+/** A faster `readKeyValue` for bulk use, which skips the value and the lease id. */
 export function readStored(
   bytes: Uint8Array,
   start: number,

@@ -11,12 +11,12 @@ export const NO_LEASE = 0n;
 export type RevisionError = "compacted" | "future";
 
 /**
- * What the index knows of one key at one revision; each lookup fills it anew, without reading
- * values. All revisions and versions are < 2^53.
+ * The index's metadata for one key at one revision. Each lookup overwrites it. All revisions and
+ * versions are < 2^53.
  */
 export interface KeyState {
   modRevision: number;
-  /** Place of the change inside its revision, from 0. */
+  /** Sub-revision: the index of the change within its revision. */
   sub: number;
   createRevision: number;
   version: number;
@@ -57,13 +57,11 @@ export function rangeKind(range: KeyRange): RangeKind {
   return length === 1 && range.end.bytes[range.end.start] === 0 ? "fromKey" : "bounded";
 }
 
-/** A put or delete touched a key that had a lease or has one now (equal ones included). */
+/** A put or delete of a key that had a lease or has one now, even if it is the same lease. */
 export interface LeaseChange {
   /** Valid during the call only. */
   readonly key: ByteSpan;
-  /**
-   * A number for the key while it exists: above 0, small, and used again for other keys afterwards.
-   */
+  /** A small positive id, stable while the key exists and reused afterwards. */
   readonly keyId: number;
   /** The lease it has now; 0n for none. */
   readonly lease: bigint;

@@ -6,8 +6,8 @@ const TAG_VALUE = 0x2a;
 const TAG_LEASE = 0x30;
 
 /**
- * The value inside an encoded mvccpb.KeyValue of ours (canonical: ascending fields, no unknown
- * ones); an empty span when it has none.
+ * Locates the value in a stored mvccpb.KeyValue (fields ascending, none unknown). Returns an empty
+ * span if there is no value.
  */
 export function valueOf(encoded: ByteSpan): ByteSpan {
   const cursor = new Cursor(encoded.bytes, encoded.start, encoded.end);
@@ -26,7 +26,7 @@ export function valueOf(encoded: ByteSpan): ByteSpan {
   return { bytes: encoded.bytes, start: encoded.end, end: encoded.end };
 }
 
-/** Where the fields before the value end, and where the lease field (or nothing) begins. */
+/** Locates the bytes around the value field: those before `headEnd` and those from `tail` on. */
 export function withoutValue(encoded: ByteSpan): {
   readonly headEnd: number;
   readonly tail: number;

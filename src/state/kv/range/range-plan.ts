@@ -1,11 +1,11 @@
 import type { RangeRequest } from "../../../proto/gen/etcdserverpb.ts";
 
-/** Numbers of RangeRequest.SortOrder and SortTarget. */
+/** Numbers of RangeRequest.SortOrder. */
 export const SortOrder = { none: 0, ascend: 1, descend: 2 } as const;
 /** Numbers of RangeRequest.SortTarget. */
 export const SortTarget = { key: 0, version: 1, create: 2, mod: 3, value: 4 } as const;
 
-/** How a checked RangeRequest is to be carried out. */
+/** How to execute a validated RangeRequest. */
 export interface RangePlan {
   /** Entries come in key order, as the index has them, and none is filtered out. */
   readonly isPlain: boolean;
@@ -15,7 +15,7 @@ export interface RangePlan {
   readonly limit: number;
 }
 
-/** True when entries are kept or dropped by their revisions. */
+/** True if the request filters by create or mod revision. */
 export function hasFilter(request: RangeRequest): boolean {
   return (
     request.minModRevision !== 0 ||

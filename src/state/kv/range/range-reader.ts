@@ -46,7 +46,7 @@ export function keysOnlyOf({ keysOnly, sortTarget }: RangeRequest): KeysOnly {
   return { on: keysOnly, keepLease: sortTarget === SortTarget.value };
 }
 
-/** Where an entry goes. */
+/** The destination of an encoded entry. */
 export type EntryWriter = Pick<ByteWriter, "byte" | "varint" | "raw">;
 
 /** The keys that a request names. */
@@ -55,8 +55,8 @@ export function keyRangeOf(request: { key: Uint8Array; rangeEnd: Uint8Array }): 
 }
 
 /**
- * Runs a whole range and appends the reply without its header. For ranges inside transactions, and
- * for those known to be small.
+ * Executes a range request and appends the response without its header. Used for ranges inside
+ * transactions and for ranges known to be small.
  */
 export class RangeReader {
   readonly #store: KvStore;
@@ -80,7 +80,7 @@ export class RangeReader {
     this.#measure = store.newMeasure();
   }
 
-  /** Appends kvs, more and count of `request` read at `revision`, which was checked. */
+  /** Appends `kvs`, `more` and `count`. The caller has checked that `revision` is readable. */
   write(request: RangeRequest, revision: number, out: ByteWriter): void {
     const range = keyRangeOf(request);
     if (request.rangeEnd.length === 0 && this.#isOrdinary(request)) {
@@ -91,8 +91,8 @@ export class RangeReader {
   }
 
   /**
-   * As `write`, in steps; false, with some entries appended, when the revision was compacted away
-   * meanwhile. Until it is finished nobody else may use this reader and `out`.
+   * Like `write`, in steps. Returns false, leaving partial output, if the revision is compacted
+   * meanwhile. It needs exclusive use of this reader and of `out` until it finishes.
    */
   *writeInSteps(request: RangeRequest, revision: number, out: ByteWriter): Sliced<boolean> {
     const range = keyRangeOf(request);
@@ -175,12 +175,12 @@ export class RangeReader {
     const cursor = this.#cursor;
     let bytesLeft = request.keysOnly ? measure.framedKeysBytes : measure.framedBytes;
     const copy = this.#copy;
-    let room = STEP_BYTES;
+    let freeBytes = STEP_BYTES;
     for (let left = measure.kvs; left > 0;) {
-      out.reserve(Math.min(bytesLeft, room));
+      out.reserve(Math.min(bytesLeft, freeBytes));
       copy.target = out.bytes;
       copy.offset = out.length;
-      copy.limit = out.length + Math.min(bytesLeft, room);
+      copy.limit = out.length + Math.min(bytesLeft, freeBytes);
       copy.kvsMax = Math.min(left, STEP_KEYS);
       cursor.skipsLeft = STEP_KEYS;
       if (request.keysOnly) cursor.copyFramedKeys(copy);
@@ -189,7 +189,7 @@ export class RangeReader {
       bytesLeft -= copy.offset - out.length;
       out.length = copy.offset;
       if (cursor.isCompacted || (copy.isAtEnd && left > 0)) return false;
-      room = copy.kvs > 0 || cursor.isPaused ? STEP_BYTES : 2 * room;
+      freeBytes = copy.kvs > 0 || cursor.isPaused ? STEP_BYTES : 2 * freeBytes;
       if (left > 0) yield;
     }
     return true;

@@ -1,7 +1,6 @@
 /**
- * Sorts numbers (0 to count - 1, or given ones) by `compare`, in short steps: a stable merge sort,
- * bottom up, with two arrays of 4 bytes an element. Sorting a million entries at once would stop
- * everything else for a second.
+ * A stable bottom-up merge sort that runs in short steps, using 8 bytes per element. Sorting a
+ * million entries at once would block the event loop for a second.
  */
 export class SlicedSort {
   readonly #compare: (x: number, y: number) => number;
@@ -17,8 +16,8 @@ export class SlicedSort {
   #at = 0;
 
   /**
-   * `numbers`: how many, counted from 0, or an array that the sort takes over. `compare` gets two
-   * of the numbers and returns as for Array.sort; its answers must not change during the sort.
+   * `numbers` is either a count n, meaning 0 to n - 1, or an array that the sort takes ownership
+   * of. `compare` is as for Array.sort, and must stay consistent until the sort finishes.
    */
   constructor(numbers: number | Uint32Array, compare: (x: number, y: number) => number) {
     this.#compare = compare;

@@ -18,7 +18,7 @@ const SORT_BY_VALUE = 4;
 
 test("large values that are alike are compared a few in a step", () => {
   const store = openStore({ backend: openMemoryBackend(), hashSeed: 7 });
-  // They differ in their last byte, and two by two not at all.
+  // The values differ only in their last byte, and come in equal pairs.
   const last = (key: number): number => ((key * 7) % KEYS) >> 1;
   for (let key = 0; key < KEYS; key += 1) {
     const value = new Uint8Array(VALUE_BYTES);

@@ -6,22 +6,22 @@ import type { RangeRequest } from "../../../proto/gen/etcdserverpb.ts";
 import { valueOf } from "./key-value.ts";
 import { SlicedSort } from "./sliced-sort.ts";
 
-/** Rows are kept in pages: an array that doubles takes up to twice what `memoryBytes` says. */
+/** Rows are stored in pages, because a doubling array could use twice `memoryBytes`. */
 const PAGE_SHIFT = 8;
 const PAGE_ROWS = 1 << PAGE_SHIFT;
 const COLUMNS = 5;
 /** Bytes of a row, including what sorting needs: two indexes and the beginning of its value. */
 const ROW_BYTES = COLUMNS * 8 + 4 + 4 + 8;
-/** Number of comparisons of numbers between two looks at what is left of a step. */
-const MOVES_PER_LOOK = 8;
+/** Numeric comparisons between two checks of the step's budget. */
+const MOVES_PER_CHECK = 8;
 /** Reading this many bytes of values takes as long as one comparison of numbers. */
 const BYTES_PER_MOVE = 1024;
 /** How many bytes of a value fit exactly into a number. */
 const PREFIX_BYTES = 6;
 
 /**
- * Entries of a range that is sorted or filtered: 40 bytes each instead of an object, since the
- * whole range has to be in memory before the first entry of the reply is known.
+ * The entries of a sorted or filtered range, packed into 40 bytes each. The whole range must be in
+ * memory before the first entry of the response is known.
  */
 export class StateTable {
   readonly #request: RangeRequest;
@@ -30,7 +30,7 @@ export class StateTable {
   #count = 0;
   #order: Uint32Array | null = null;
   #sort: SlicedSort | null = null;
-  /** Beginnings of the values while they are sorted; -1: not read yet. */
+  /** Cached value prefixes while sorting by value; -1 means not read yet. */
   #prefixes: Float64Array | null = null;
   /** Bytes of values read since they were last counted. */
   #comparedBytes = 0;
@@ -68,7 +68,7 @@ export class StateTable {
     return this.#count > this.#plan.limit;
   }
 
-  /** Bytes that the rows take, those for sorting included; not the rest of the last page. */
+  /** Memory used by the rows and for sorting them, excluding the unused part of the last page. */
   get memoryBytes(): number {
     return this.#count * ROW_BYTES;
   }
@@ -78,11 +78,11 @@ export class StateTable {
     while (!this.stepSort(store, Number.POSITIVE_INFINITY));
   }
 
-  /** As `sort`, in steps of at most `movesMax` comparisons; true when it is finished. */
+  /** Like `sort`, in steps of at most `movesMax` comparisons; true when it is finished. */
   stepSort(store: KvStore, movesMax: number): boolean {
     this.#sort ??= this.#newSort(store);
     // One comparison of values may read some megabytes.
-    const moves = this.#prefixes === null ? MOVES_PER_LOOK : 1;
+    const moves = this.#prefixes === null ? MOVES_PER_CHECK : 1;
     for (let left = movesMax; !this.#sort.step(moves);) {
       left -= moves + this.#comparedBytes / BYTES_PER_MOVE;
       this.#comparedBytes = 0;
@@ -174,5 +174,5 @@ function placeOf(row: number): number {
   return (row & (PAGE_ROWS - 1)) * COLUMNS;
 }
 
-/** As `compareSpans`, at the speed of memory: it works on any byte array. */
+/** Native comparison, faster than `compareSpans` for long values. It accepts any Uint8Array. */
 const { compare } = Buffer.prototype;

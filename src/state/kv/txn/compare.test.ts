@@ -97,7 +97,7 @@ const ROWS: readonly [string, string, Target, readonly Result[]][] = [
   ["a", "b", version(2), ["="]],
   ["a", "\0", create(1), [">", "!="]],
   ["\0", "\0", version(0), [">", "!="]],
-  // A missing member counts as 0 or nothing.
+  // An unset operand counts as 0 or as empty.
   ["a", "", NOTHING(2), [">", "!="]],
   ["a", "", NOTHING(3), [">", "!="]],
   ["a", "", { ...mod(3), name: "value given for mod 3", number: 0 }, [">", "!="]],

@@ -19,7 +19,7 @@ export class Comparer {
   readonly #state = newKeyState();
   readonly #span = newSpan();
   readonly #counter = new StepCounter();
-  /** Bytes of entries read since a step was full. */
+  /** Bytes of entries read in the current step. */
   #readBytes = 0;
 
   constructor(store: KvStore) {
@@ -31,7 +31,7 @@ export class Comparer {
     return inOneGo(this.holdAllInSteps(compares, this.#store.currentRevision));
   }
 
-  /** As `holdAll`, in steps and at `revision`, which has to stay readable meanwhile. */
+  /** Like `holdAll`, in steps and at `revision`, which has to stay readable meanwhile. */
   *holdAllInSteps(compares: readonly Compare[], revision: number): Sliced<boolean> {
     for (const compare of compares) {
       this.#store.counts.ranges += 1;
@@ -84,7 +84,7 @@ export class Comparer {
     }
   }
 
-  /** True when a step is full of what was read; counts anew then. */
+  /** True if the step has used its byte budget, which is then reset. */
   #hasReadEnough(): boolean {
     if (this.#readBytes < STEP_BYTES) return false;
     this.#readBytes = 0;
@@ -110,7 +110,7 @@ export class Comparer {
   }
 }
 
-/** No key in the range: numbers compare as 0, a value never matches. */
+/** Evaluates a compare on an empty range: numbers count as 0, and a value never matches. */
 function holdsForNothing(compare: Compare): boolean {
   switch (compare.target) {
     case Target.version:
@@ -128,7 +128,7 @@ function holdsForNothing(compare: Compare): boolean {
   }
 }
 
-/** A missing or other member of the union counts as 0. */
+/** The numeric operand; 0 if the oneof is unset or holds another field. */
 function numberOf(compare: Compare, name: "version" | "createRevision" | "modRevision"): number {
   return compare.targetUnion?.case === name ? compare.targetUnion.value : 0;
 }

@@ -25,7 +25,7 @@ const OPS_PER_STEP = 64;
  */
 const TXN_REPLY_BYTES_MAX = 256 * 1024 * 1024;
 
-/** Why a transaction has no reply: it would be too large, or what it reads was compacted away. */
+/** Why a transaction has no response: it is too large, or its read revision was compacted. */
 export type TxnFailure = "replyTooLarge" | "compacted";
 
 /** A transaction in flight. */
@@ -39,7 +39,7 @@ export interface TxnRun {
   ops: number;
 }
 
-/** Carries out operations that were checked, inside an open write; ranges also outside of one. */
+/** Executes validated operations. Puts and deletes need an open store write; ranges do not. */
 export class Executor {
   readonly #store: KvStore;
   readonly #reader: RangeReader;
@@ -52,8 +52,8 @@ export class Executor {
   readonly #replyBytesMax: number;
 
   /**
-   * `isReadOnly`: it runs outside of writes, on the published state, even while apply is in the
-   * middle of an entry. `replyBytesMax`: for tests.
+   * With `isReadOnly` the executor reads the published state, even while apply is in the middle of
+   * an entry. `replyBytesMax` is for tests.
    */
   constructor(
     store: KvStore,
@@ -73,12 +73,12 @@ export class Executor {
     return inOneGo(this.runInSteps(plan, this.newRun(wanted)));
   }
 
-  /** `wanted`: somebody reads the result; `revision`: what it reads when nothing is written. */
+  /** `wanted`: a call waits for the result. `revision`: where a read-only transaction reads. */
   newRun(wanted: boolean, revision = this.#store.currentRevision): TxnRun {
     return { wanted, revision, replyBytes: 0, failure: null, ops: 0 };
   }
 
-  /** As `run`, in steps. If the reply fails, all writes are made nevertheless. */
+  /** Like `run`, in steps. All writes are made even if the response cannot be built. */
   *runInSteps(plan: TxnPlan, run: TxnRun): Sliced<TxnResult | TxnFailure> {
     const result = yield* this.#runPlan(plan, run);
     return run.failure ?? result;
@@ -101,13 +101,13 @@ export class Executor {
     return newTxnResult(plan.succeeded, responses);
   }
 
-  /** False when earlier operations have used up the limit. A single operation has none. */
+  /** False once earlier operations have exceeded the limit. The first operation always fits. */
   #hasCapacity(run: TxnRun): boolean {
     if (run.replyBytes > this.#replyBytesMax) run.failure = "replyTooLarge";
     return run.failure === null;
   }
 
-  /** Puts one key; returns the encoded earlier KeyValue when it was asked for and there was one. */
+  /** Puts one key. Returns the encoded previous KeyValue if it exists and was requested. */
   put(request: PutRequest, wanted: boolean): Uint8Array | null {
     const key = this.#key;
     key.bytes = request.key;
@@ -130,8 +130,8 @@ export class Executor {
       ...(request.ignoreValue ? {} : { value }),
       ...(request.ignoreLease ? {} : { lease: request.lease }),
     };
-    // Only a delete earlier in the same transaction can have removed the key. etcd panics there;
-    // here the key comes back with what the request itself has.
+    // The key can only be missing after a delete earlier in the same transaction. etcd panics in
+    // that case; we recreate the key with the request's own value and lease.
     if (!this.#store.putAgain(key, again)) this.#store.put(key, value, request.lease);
     return prev;
   }
@@ -149,15 +149,16 @@ export class Executor {
   }
 
   /**
-   * Deletes up to `keysMax` keys; appends their earlier KeyValues to `prevKvs` unless it is null:
-   * then fewer where those are large, and 0 when none is left.
+   * Deletes up to `keysMax` keys and returns the count. If `prevKvs` is given, the previous
+   * KeyValues are appended to it and large values may end the call early. Then only a count of 0
+   * means that the range is empty.
    */
   deleteRange(request: DeleteRangeRequest, keysMax: number, prevKvs: ByteWriter | null): number {
     const keys = prevKvs === null ? keysMax : this.#copyPrevKvs(request, keysMax, prevKvs);
     return this.#store.deleteRange(keyRangeOf(request), keys);
   }
 
-  /** Operations on one key; undefined for others. */
+  /** Runs a put or a single-key range. Returns undefined for operations that need steps. */
   #runQuick({ request }: RequestOp, run: TxnRun): OpResult | undefined {
     switch (request?.case) {
       case "requestPut": {
@@ -171,8 +172,7 @@ export class Executor {
       case "requestDeleteRange":
         return undefined;
       default:
-        // Operations without a request were refused before, and nested transactions are in the
-        // plan.
+        // Validation rejects empty operations, and nested transactions are separate plan steps.
         return { op: "range", revision: this.#revisionSoFar(run), body: NO_CHUNKS };
     }
   }
@@ -258,7 +258,7 @@ export class Executor {
       bytes += copy.offset - out.length;
       out.length = copy.offset;
       if (copy.isAtEnd || copied >= keysMax || bytes >= STEP_BYTES) return copied;
-      // Asks for more room than is left, as the next entry may need all of it.
+      // The next entry did not fit, so force the buffer to grow.
       out.reserve(out.bytes.length - out.length + 1);
       copy.target = out.bytes;
       copy.offset = out.length;
@@ -267,12 +267,12 @@ export class Executor {
   }
 }
 
-/** True when it writes the value that the key has already, which may be large. */
+/** True if the operation rewrites the key's existing value, which may be large. */
 function copiesValue(op: RequestOp | null): boolean {
   return op?.request?.case === "requestPut" && op.request.value.ignoreValue;
 }
 
-/** True when a put needs the key as it was, which the metrics count as an operation of its own. */
+/** True if a put reads the previous KeyValue, which the metrics count as a separate operation. */
 export function readsFirst(request: PutRequest): boolean {
   return request.prevKv || request.ignoreValue || request.ignoreLease;
 }

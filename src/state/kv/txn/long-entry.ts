@@ -32,7 +32,7 @@ export function readLongTxnEntry(data: Uint8Array): LongTxnEntry | null {
       skipField(c, tag);
       continue;
     }
-    // Nobody writes a transaction in several pieces.
+    // No member splits this field. Leave that case to the general decoder.
     if (end > 0) return null;
     const length = readLength(c);
     fieldStart = at;

@@ -43,7 +43,7 @@ const compare = key.map((each) => {
 });
 const unknown = fc.constantFrom(Uint8Array.of(0x78, 1), Uint8Array.of(0x7b, 0x7c));
 
-/** Operations with several members, in pieces, and fields that nobody knows. */
+/** Operations with several oneof fields, split messages and unknown fields. */
 const { txn } = fc.letrec<{ txn: Uint8Array; op: Uint8Array }>((tie) => ({
   txn: fc
     .array(
@@ -80,7 +80,7 @@ function tried<T>(read: () => T): T | string {
   }
 }
 
-/** All of it, in ordinary objects. */
+/** The fully decoded transaction. */
 function opened(long: TxnRequest): TxnRequest {
   if (long instanceof LongTxn) inOneGo(long.open());
   const { compare: compares, success, failure } = long;
@@ -119,7 +119,7 @@ const repeated = (bytes: readonly number[], times: number): Uint8Array =>
   Buffer.concat(Array.from({ length: times }, () => Uint8Array.from(bytes)));
 const isLong = (bytes: Uint8Array): boolean => isLongTxn(bytes, 0, bytes.length);
 
-test("a transaction is long by what is in it, not by its bytes", () => {
+test("a transaction is long by its field count, not by its size", () => {
   const value = new Uint8Array(20_000);
   const plain = field(TxnTag.success, field(OpTag.put, field(0x12, value)));
   assert.equal(isLong(plain), false);
@@ -133,7 +133,7 @@ test("a transaction is long by what is in it, not by its bytes", () => {
   assert.equal(isLong(field(TxnTag.success, repeated([OpTag.put, 0, OpTag.range, 0], 2500))), true);
 });
 
-test("nesting that the decoder refuses is refused in the same words; what is served costs", () => {
+test("the prescan rejects deep nesting like the decoder, and charges for supported levels", () => {
   let deep: Uint8Array = field(TxnTag.success, field(OpTag.put, field(0x0a, Uint8Array.of(1))));
   const costs: (number | string)[] = [];
   for (let level = 0; level < 5002; level += 1) {

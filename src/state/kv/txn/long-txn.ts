@@ -15,9 +15,9 @@ import { OpTag, TxnTag } from "./tags.ts";
 export const SHORT_TXN_BYTES = 8 * 1024;
 
 /**
- * Operations, their members and compares that are decoded, checked and planned at once: three
- * times what `--max-txn-ops` lets through in a transaction without others in it. 2 MiB have room
- * for a million, which would take more than a second.
+ * Maximum fields (compares, operations and their requests) handled without yielding. This is three
+ * times what the default `--max-txn-ops` allows without nesting. A 2 MiB request can hold a million
+ * fields, which would take over a second.
  */
 const FIELDS_AT_ONCE = 2000;
 
@@ -33,7 +33,7 @@ export function isLongTxn(bytes: Uint8Array, start: number, end: number): boolea
   }
 }
 
-/** Counts down from `left` and stops below zero; that limits the depth, too. */
+/** Subtracts the field count from `left`. Stopping below zero also bounds the recursion. */
 function countTxn(c: Cursor, left: number): number {
   let rest = left;
   while (c.pos < c.end && rest >= 0) {
@@ -65,9 +65,8 @@ function countOp(c: Cursor, left: number): number {
 }
 
 /**
- * A transaction too long to be decoded at once. Its lists are empty until `open` is called, and
- * transactions inside it are of this kind again. So a transaction that is refused is never decoded
- * completely.
+ * A transaction that is too long to decode at once. Its lists are empty until `open` is called, and
+ * nested transactions are LongTxns too. A rejected transaction is thus never fully decoded.
  */
 export class LongTxn implements TxnRequest {
   readonly compare: Compare[] = [];
@@ -76,7 +75,7 @@ export class LongTxn implements TxnRequest {
   /** Shared with the transactions inside it, and with the code that works on it. */
   readonly counter: StepCounter;
   readonly #bytes: Uint8Array;
-  /** Starts and ends of its bytes: a field may come in several pieces. */
+  /** Pairs of start and end offsets: protobuf allows a message field to be split. */
   readonly #pieces: number[];
 
   /** Takes `bytes[start, end)`, which must not change and must have passed `prescanTxn`. */
@@ -86,7 +85,7 @@ export class LongTxn implements TxnRequest {
     this.counter = counter;
   }
 
-  /** Length of its longest list, also while it is not open. */
+  /** Returns the length of the longest of the three lists. Does not need `open`. */
   *longestList(): Sliced<number> {
     let compares = 0;
     let successes = 0;
@@ -104,7 +103,7 @@ export class LongTxn implements TxnRequest {
     return Math.max(compares, successes, failures);
   }
 
-  /** Fills its lists. */
+  /** Decodes one level into `compare`, `success` and `failure`. */
   *open(): Sliced<void> {
     for (const c of this.#cursors()) {
       while (c.pos < c.end) {
@@ -121,7 +120,7 @@ export class LongTxn implements TxnRequest {
     }
   }
 
-  /** Empties its lists. */
+  /** Frees the decoded lists. */
   close(): void {
     this.compare.length = this.success.length = this.failure.length = 0;
   }

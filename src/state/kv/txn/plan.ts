@@ -13,18 +13,18 @@ import type { Comparer } from "./compare.ts";
 import { LongTxn } from "./long-txn.ts";
 import { StepCounter } from "./step-counter.ts";
 
-/** Knows which leases exist: the lessor. */
+/** The part of the lessor that validation needs. */
 export interface Leases {
   has(id: bigint): boolean;
 }
 
-/** A transaction whose branches are chosen, on the state before it. */
+/** A transaction whose branches have been chosen, based on the state before it. */
 export interface TxnPlan {
   readonly succeeded: boolean;
   readonly steps: readonly TxnStep[];
 }
 
-/** One operation of the chosen branch; a nested transaction comes planned. */
+/** One operation of the chosen branch, or the plan of a nested transaction. */
 export type TxnStep =
   | { readonly op: RequestOp; readonly nested: null }
   | { readonly op: null; readonly nested: TxnPlan };
@@ -77,7 +77,7 @@ export class PlanChecker {
     return null;
   }
 
-  /** As `check`, in steps, for plans of very many operations. */
+  /** Like `check`, in steps, for plans of very many operations. */
   *checkInSteps(
     plan: TxnPlan,
     revision = this.#store.currentRevision,
@@ -91,7 +91,7 @@ export class PlanChecker {
     return null;
   }
 
-  /** What a put needs to find: its lease, and its key when it keeps that one's value or lease. */
+  /** The lease must exist. With `ignore_value` or `ignore_lease`, so must the key. */
   checkPut(request: PutRequest): RequestError | null {
     if (request.lease !== 0n && !this.#leases.has(request.lease)) return "leaseNotFound";
     if (!request.ignoreValue && !request.ignoreLease) return null;

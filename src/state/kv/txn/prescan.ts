@@ -10,19 +10,19 @@ const TAG_VALUE = 0x12;
 
 type Kind = "txn" | "op" | "leaf";
 
-/** A message that is being read. */
+/** One stack frame: a message that is being read. */
 class Level {
   kind: Kind = "txn";
-  /** Where the message around it ends. */
+  /** End offset of the enclosing message. */
   outer = 0;
-  /** Of an operation: which of its members it has; the last one counts. */
+  /** For an operation: the tag of its oneof field. The last one on the wire wins. */
   member = 0;
-  /** Of an operation: it belongs to the failure branch. */
+  /** For an operation: true in the failure branch. */
   isFailure = false;
-  /** Of a put: what of it counts, bytes. */
+  /** For a put: the sizes that count toward the quota. */
   keyBytes = 0;
   valueBytes = 0;
-  /** What the branches of a transaction cost, or those of the one in an operation. */
+  /** Branch costs of this transaction, or of the transaction nested in this operation. */
   successCost = 0;
   failureCost = 0;
 
@@ -30,11 +30,11 @@ class Level {
     this.kind = kind;
     this.outer = outer;
     this.isFailure = false;
-    this.turnTo(0);
+    this.selectField(0);
   }
 
-  /** What its member had before is lost when it turns to another one. */
-  turnTo(member: number): void {
+  /** Switches to another oneof field, discarding the previous one as a decoder would. */
+  selectField(member: number): void {
     this.member = member;
     this.keyBytes = this.valueBytes = this.successCost = this.failureCost = 0;
   }
@@ -46,8 +46,8 @@ class Level {
 }
 
 /**
- * Reads `bytes[start, end)` as a TxnRequest and makes nothing of it; returns what `txnCost` says of
- * it. @throws ProtoError as decodeTxnRequest.
+ * Validates `bytes[start, end)` as a TxnRequest without building it, and returns its `txnCost`.
+ * @throws ProtoError in the same cases as decodeTxnRequest.
  */
 export function* prescanTxn(bytes: Uint8Array, start: number, end: number): Sliced<number> {
   const counter = new StepCounter();
@@ -56,13 +56,13 @@ export function* prescanTxn(bytes: Uint8Array, start: number, end: number): Slic
   return prescan.cost();
 }
 
-/** Goes through a transaction field by field, on a stack of its own: it may nest 10,000 levels. */
+/** Walks a transaction field by field. The stack is explicit because nesting can be 10,000 deep. */
 class Prescan {
   readonly #c: Cursor;
-  /** Used again and again; those up to `#depth` are being read. */
+  /** Reused stack frames; those up to `#depth` are active. */
   readonly #levels: Level[] = [new Level()];
   #depth = 0;
-  /** Transactions among them. */
+  /** Number of active frames that are transactions. */
   #txns = 1;
 
   constructor(bytes: Uint8Array, start: number, end: number) {
@@ -74,7 +74,7 @@ class Prescan {
     return Math.max(successCost, failureCost);
   }
 
-  /** Reads one field, or ends a message; false at the end of all. */
+  /** Reads one field or leaves one message. Returns false at the end of the input. */
   next(): boolean {
     const c = this.#c;
     const level = this.#levels[this.#depth]!;
@@ -97,12 +97,12 @@ class Prescan {
     if (tag !== OpTag.range && tag !== OpTag.put && tag !== OpTag.delete && tag !== OpTag.txn) {
       return skipField(this.#c, tag);
     }
-    if (op.member !== tag) op.turnTo(tag);
+    if (op.member !== tag) op.selectField(tag);
     if (tag === OpTag.txn) this.#txns += 1;
     this.#enter(tag === OpTag.txn ? "txn" : "leaf");
   }
 
-  /** Compares, ranges, puts and deletions have no messages in them, and no text. */
+  /** Compares, ranges, puts and deletes have no nested messages or strings to validate. */
   #leafField(tag: number): void {
     const c = this.#c;
     const around = this.#levels[this.#depth - 1]!;
@@ -132,7 +132,7 @@ class Prescan {
       if (level.isFailure) around.failureCost += level.cost();
       else around.successCost += level.cost();
     } else if (level.kind === "txn") {
-      // What is nested deeper is not served, and costs nothing.
+      // Deeper nesting is rejected later. As in `txnCost`, it adds no cost.
       if (this.#txns <= TXN_NESTING_MAX) {
         around.successCost += level.successCost;
         around.failureCost += level.failureCost;

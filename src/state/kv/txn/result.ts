@@ -4,7 +4,7 @@ import { varintSize } from "../../../base/byte-writer.ts";
 import type { ChunkWriter } from "../../../base/chunk-writer.ts";
 import { StepCounter } from "./step-counter.ts";
 
-/** Encoded bytes in pieces, since there may be very many. They must not change any more. */
+/** Immutable encoded bytes, kept in chunks because they may be large. */
 export interface Chunks {
   readonly parts: readonly Uint8Array[];
   readonly bytes: number;
@@ -31,7 +31,7 @@ export type OpResult =
   | {
       readonly op: "put";
       readonly revision: number;
-      /** Encoded KeyValue, null when there was none or nobody asked. */
+      /** Encoded KeyValue; null if there was none or it was not requested. */
       readonly prevKv: Uint8Array | null;
     }
   | {
@@ -47,7 +47,7 @@ export type OpResult =
 export interface TxnResult {
   readonly succeeded: boolean;
   readonly responses: readonly OpResult[];
-  /** Bytes that `writeTxnResult` appends. Stored, as it may be nested deep. */
+  /** Bytes that `writeTxnResult` appends. Cached, to avoid recomputing it at each nesting level. */
   readonly bytes: number;
 }
 
@@ -84,7 +84,7 @@ export function writeTxnResult(result: TxnResult, out: ResultWriter): void {
   }
 }
 
-/** As `writeTxnResult`, in steps, for results of very many operations. */
+/** Like `writeTxnResult`, in steps, for results of very many operations. */
 export function* writeTxnResultInSteps(
   result: TxnResult,
   out: ResultWriter,

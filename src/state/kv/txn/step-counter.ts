@@ -1,11 +1,11 @@
-/** Small pieces of work (a field read, an operation checked) that make a step: some 0.1 ms. */
+/** Units of work (a field read, an operation checked) per step: about 0.1 ms. */
 const PIECES_PER_STEP = 512;
 
-/** Tells work that consists of many small pieces when to let others have their turn. */
+/** Tells a loop over many small units of work when to yield. */
 export class StepCounter {
   #done = 0;
 
-  /** To be asked once for each piece: true when a step is full. */
+  /** Counts one unit. Returns true if the caller should yield. */
   isDue(): boolean {
     this.#done += 1;
     return this.#done % PIECES_PER_STEP === 0;

@@ -7,12 +7,12 @@ import { sharedWithStored, spanOfStored } from "./key-bytes.ts";
 
 /** Children of one branch. */
 export const BRANCH_CHILDREN_MAX = 128;
-/** Separators are few and short: no padding to speak of. */
+/** Separators are aligned to four bytes. They are few, so the padding is negligible. */
 const SEPARATOR_UNIT_SHIFT = 2;
 
 /**
- * An inner node: child i holds keys ≥ separator i and < separator i + 1; separator 0 does not
- * exist. There is one for every ten thousand keys or so, hence they may be objects.
+ * An inner node. Child i holds the keys in [separator i, separator i + 1); separator 0 is unused.
+ * There is about one branch per 10,000 keys, so ordinary objects are cheap enough.
  */
 export interface Branch {
   count: number;
@@ -40,19 +40,19 @@ export class Branches {
   }
 
   /** See `MemoryDump`. */
-  mirror(image: MemoryDump): void {
-    this.separators.mirror(image);
-    image.list(this.#free);
+  mirror(dump: MemoryDump): void {
+    this.separators.mirror(dump);
+    dump.list(this.#free);
     const free = new Set(this.#free);
-    const top = image.number(this.#nodes.length);
+    const top = dump.number(this.#nodes.length);
     for (let id = 1; id < top; id++) {
       const node = free.has(id) ? null : (this.#nodes[id] ?? newBranch(false));
       this.#nodes[id] = node;
       if (node === null) continue;
-      node.count = image.number(node.count);
-      node.prefix = image.number(node.prefix);
-      node.isLowest = image.number(Number(node.isLowest)) === 1;
-      image.pieces.push(node.children, node.separators, node.heads);
+      node.count = dump.number(node.count);
+      node.prefix = dump.number(node.prefix);
+      node.isLowest = dump.number(Number(node.isLowest)) === 1;
+      dump.pieces.push(node.children, node.separators, node.heads);
     }
   }
 
@@ -80,7 +80,7 @@ export class Branches {
     return location;
   }
 
-  /** The place of the child that `key` belongs to. */
+  /** The index of the child that covers `key`. */
   childFor(node: Branch, key: ByteSpan): number {
     if (node.count === 1) return 0;
     const { separators } = this;
@@ -106,7 +106,7 @@ export class Branches {
     return low;
   }
 
-  /** Adds a child behind place `at`; the branch has room. */
+  /** Inserts a child after index `at`. The branch must not be full. */
   insertAfter(node: Branch, at: number, child: number, separator: number): void {
     const to = at + 1;
     node.children.copyWithin(to + 1, to, node.count);
@@ -153,7 +153,7 @@ export class Branches {
     if (node.count < 2) return;
     spanOfStored(this.separators, node.separators[1], this.#scratch);
     const last = node.separators[node.count - 1];
-    // A prefix of whole separators would leave nothing for the heads to tell apart later.
+    // Cap the prefix, so that the heads still contain bytes that can tell separators apart.
     const limit = this.#scratch.end - this.#scratch.start - HEAD_BYTES;
     node.prefix = sharedWithStored(this.#scratch, this.separators, last, Math.max(0, limit));
     for (let i = 1; i < node.count; i++) {

@@ -1,6 +1,6 @@
 import { HEAD_BYTES } from "./key-bytes.ts";
 
-/** Up to this many are sorted by insertion: to clear and add up the counts would take longer. */
+/** Use insertion sort up to this size, where the radix sort's counting would cost more. */
 const INSERTED_MAX = 48;
 const BYTE_VALUES = 256;
 

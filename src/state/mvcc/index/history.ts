@@ -16,11 +16,11 @@ const COUNT = 1;
 /** In a chain's head block only: the last block, which has the oldest changes. */
 const TAIL = 2;
 const CHANGE_BYTES = 32;
-/** A block that is filled to less than one part in this many moves into a smaller one. */
+/** A block that is at most 1/SHRINK_SHARE full is replaced by a smaller one. */
 const SHRINK_SHARE = 4;
 const SHRINK_CLASS_MIN = 2;
 
-/** Where a change lies; refilled by `findAt` and `findExact`. */
+/** The position of a change; filled by `findAt` and `stepOlder`. */
 export interface ChangePlace {
   block: number;
   at: number;
@@ -61,11 +61,11 @@ export class History {
   }
 
   /** See `MemoryDump`. */
-  mirror(image: MemoryDump): void {
-    this.#changeCount = image.number(this.#changeCount);
-    image.list(this.#tops);
-    image.list(this.#free);
-    this.#u32.forEach((chunks, cls) => image.chunks(chunks, () => this.#addChunk(cls)));
+  mirror(dump: MemoryDump): void {
+    this.#changeCount = dump.number(this.#changeCount);
+    dump.list(this.#tops);
+    dump.list(this.#free);
+    this.#u32.forEach((chunks, cls) => dump.chunks(chunks, () => this.#addChunk(cls)));
   }
 
   /** Adds a change newer than all of the chain; returns the chain's head. */
@@ -93,7 +93,7 @@ export class History {
     return block;
   }
 
-  /** Reads what `push` reads first, only to have it in the processor's cache. */
+  /** Prefetches the memory that `push` reads first. */
   touch(head: number): number {
     return head === 0 ? 0 : this.#count(head);
   }
@@ -116,8 +116,8 @@ export class History {
   }
 
   /**
-   * True when the chain has the change (main, sub). Looks at the oldest block first, where the
-   * changes are that a compaction kept.
+   * True if the chain contains the change (main, sub). Checks the oldest block first, because it
+   * holds the changes that a compaction kept.
    */
   has(head: number, main: number, sub: number): boolean {
     if (head === 0) return false;
@@ -156,7 +156,7 @@ export class History {
     return this.#changeWord(block, at, 7);
   }
 
-  /** Renumbers a change within its main; the order of the chain must stay. */
+  /** Sets the sub-revision of a change. The caller must preserve the chain's order. */
   setSub(block: number, at: number, sub: number): void {
     this.#u32Of(block)[this.#base(block) + HEADER_U32 + at * CHANGE_U32 + 6] = sub;
   }
@@ -178,7 +178,7 @@ export class History {
   }
 
   /**
-   * Goes from a place to the next older change; false at the end of the chain. For walks that
+   * Goes from a position to the next older change; false at the end of the chain. For walks that
    * follow `findAt`.
    */
   stepOlder(place: ChangePlace): boolean {

@@ -7,13 +7,10 @@ import type { Records } from "./records.ts";
 const PAGE_SHIFT = 14;
 const PAGE_BUCKETS = 1 << PAGE_SHIFT;
 const PAGE_MASK = PAGE_BUCKETS - 1;
-/**
- * Shrinks when there are this many buckets per key; above 1, the growing rule, by enough not to
- * swing.
- */
+/** The table shrinks above this ratio and grows below 1. The gap prevents oscillation. */
 const BUCKETS_PER_KEY_MAX = 3;
 
-/** A 32-bit hash of the bytes that a span names; `seed` changes all of it. */
+/** A seeded 32-bit hash of a key. */
 export function hashKey(key: ByteSpan, seed: number): number {
   const { bytes, end } = key;
   let at = key.start;
@@ -32,8 +29,8 @@ export function hashKey(key: ByteSpan, seed: number): number {
 }
 
 /**
- * Chains of records by hash, one bucket per key, as linear hashing: every insert splits at most one
- * bucket, every removal joins at most one, so nothing here ever takes long, whatever the key count.
+ * A chained hash table of records that uses linear hashing. An insert splits at most one bucket and
+ * a removal merges at most one, so there is never a long rehash.
  */
 export class KeyHash {
   readonly #records: Records;
@@ -57,16 +54,16 @@ export class KeyHash {
   }
 
   /** See `MemoryDump`. */
-  mirror(image: MemoryDump): void {
-    this.#buckets = image.number(this.#buckets);
-    this.#low = image.number(this.#low);
-    this.#count = image.number(this.#count);
-    image.chunks(this.#pages, () => this.#pages.push(new Uint32Array(PAGE_BUCKETS)));
+  mirror(dump: MemoryDump): void {
+    this.#buckets = dump.number(this.#buckets);
+    this.#low = dump.number(this.#low);
+    this.#count = dump.number(this.#count);
+    dump.chunks(this.#pages, () => this.#pages.push(new Uint32Array(PAGE_BUCKETS)));
   }
 
-  /** Makes room for `count` keys at once, while there are none. */
+  /** Sizes an empty table for `count` keys. */
   reserve(count: number): void {
-    assert(this.#count === 0, "hash: room is made before the first key");
+    assert(this.#count === 0, "hash: reserve needs an empty table");
     const buckets = Math.max(1, count);
     while (this.#pages.length * PAGE_BUCKETS < buckets) {
       this.#pages.push(new Uint32Array(PAGE_BUCKETS));

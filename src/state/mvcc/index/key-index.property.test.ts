@@ -46,7 +46,7 @@ function work(seed: number, shape: (n: number) => string, hashMask: number, step
   let index = new KeyIndex(seed, hashMask);
   const twin = new Map<string, Twin>();
   const universe = hashMask === 3 ? 900 : 5000;
-  const life = { create: 0, version: 0 };
+  const generation = { create: 0, version: 0 };
   let main = 1;
   for (let step = 0; step < steps; step++) {
     const key = shape(prng.below(universe)) || "-";
@@ -56,14 +56,18 @@ function work(seed: number, shape: (n: number) => string, hashMask: number, step
     main += 1;
     if (prng.below(10) < (isShrinking ? 1 : 8)) {
       const record = index.findOrAdd(span);
-      index.lifeOfNextPut(record, main, life);
-      index.apply(record, { main, sub: 0, flags: 0, sizeBytes: key.length + (main % 999) }, life);
+      index.generationOfNextPut(record, main, generation);
+      index.apply(
+        record,
+        { main, sub: 0, flags: 0, sizeBytes: key.length + (main % 999) },
+        generation,
+      );
       const isNew = old === undefined || !old.alive;
       const create = isNew ? main : old.create;
       twin.set(key, { alive: true, mod: main, version: isNew ? 1 : old.version + 1, create });
     } else if (old?.alive === true) {
       const record = index.find(span);
-      index.apply(record, { main, sub: 0, flags: FLAG_TOMBSTONE, sizeBytes: 5 }, life);
+      index.apply(record, { main, sub: 0, flags: FLAG_TOMBSTONE, sizeBytes: 5 }, generation);
       twin.set(key, { alive: false, mod: main, version: 0, create: 0 });
     }
     if (step % 500 === 499) {
@@ -84,9 +88,9 @@ function mirrored(index: KeyIndex): KeyIndex {
   const saved = new MemoryDump();
   index.mirror(saved);
   const copy = new KeyIndex(0);
-  const image = new MemoryDump(saved.numbers);
-  copy.mirror(image);
-  image.pieces.forEach((piece, at) => piece.set(saved.pieces[at]));
+  const dump = new MemoryDump(saved.numbers);
+  copy.mirror(dump);
+  dump.pieces.forEach((piece, at) => piece.set(saved.pieces[at]));
   return copy;
 }
 
@@ -98,13 +102,17 @@ function check(index: KeyIndex, twin: Map<string, Twin>, main: number, message: 
   const state = newKeyState();
   tree.seek(newSpan(), place);
   let leaf = 0;
-  let sums = { live: 0, framed: 0, keys: 0 };
+  let totals = { live: 0, framed: 0, keys: 0 };
   const endLeaf = (): void => {
     if (leaf === 0) return;
     const { leaves } = tree;
     const actual = [leaves.live(leaf), leaves.framed(leaf), leaves.framedKeys(leaf)];
-    assert.deepEqual(actual, [sums.live, sums.framed, sums.keys], `${message}: sums of a leaf`);
-    sums = { live: 0, framed: 0, keys: 0 };
+    assert.deepEqual(
+      actual,
+      [totals.live, totals.framed, totals.keys],
+      `${message}: totals of a leaf`,
+    );
+    totals = { live: 0, framed: 0, keys: 0 };
   };
   for (const key of sorted) {
     if (place.leaf !== leaf) endLeaf();
@@ -123,10 +131,12 @@ function check(index: KeyIndex, twin: Map<string, Twin>, main: number, message: 
         [expected.mod, expected.create, expected.version],
         message,
       );
-      sums.live += 1;
-      sums.framed += framedBytes(state.sizeBytes);
+      totals.live += 1;
+      totals.framed += framedBytes(state.sizeBytes);
       const { createRevision, modRevision, version } = state;
-      sums.keys += framedBytes(bareKeyValueBytes(key.length, createRevision, modRevision, version));
+      totals.keys += framedBytes(
+        bareKeyValueBytes(key.length, createRevision, modRevision, version),
+      );
     }
     place.at += 1;
     tree.settle(place);
@@ -163,21 +173,21 @@ function checkSeeks(
 
 test("an emptied index gives its memory back, or to the next keys", () => {
   const index = new KeyIndex(1);
-  const life = { create: 0, version: 0 };
+  const generation = { create: 0, version: 0 };
   let main = 1;
   const fill = (from: number): void => {
     for (let i = from; i < from + 60_000; i++) {
       const record = index.findOrAdd(newSpan(latin(`key-${(i * 7919) % 1_000_003}-${i}`)));
       main += 1;
-      index.lifeOfNextPut(record, main, life);
-      index.apply(record, { main, sub: 0, flags: 0, sizeBytes: 100 }, life);
+      index.generationOfNextPut(record, main, generation);
+      index.apply(record, { main, sub: 0, flags: 0, sizeBytes: 100 }, generation);
     }
   };
   const empty = (): void => {
     for (let record = 1; record < index.records.top; record++) {
       if (index.records.keyLocation(record) === 0) continue;
       main += 1;
-      index.apply(record, { main, sub: 0, flags: FLAG_TOMBSTONE, sizeBytes: 9 }, life);
+      index.apply(record, { main, sub: 0, flags: FLAG_TOMBSTONE, sizeBytes: 9 }, generation);
     }
     for (let record = 1; record < index.records.top; record++) {
       if (index.records.keyLocation(record) !== 0) index.compact(record, main + 1);
@@ -202,19 +212,19 @@ test("an emptied index gives its memory back, or to the next keys", () => {
 
 test("keys that are moved out of sparse memory are found, in order, under their records", () => {
   const index = new KeyIndex(1);
-  const life = { create: 0, version: 0 };
+  const generation = { create: 0, version: 0 };
   const name = (i: number): string => `${"long-".repeat(80)}${String((i * 7919) % 30_011)}`;
   const count = 30_000;
   for (let i = 0; i < count; i++) {
     const record = index.findOrAdd(newSpan(latin(name(i))));
-    index.lifeOfNextPut(record, i + 2, life);
-    index.apply(record, { main: i + 2, sub: 0, flags: 0, sizeBytes: 9 }, life);
+    index.generationOfNextPut(record, i + 2, generation);
+    index.apply(record, { main: i + 2, sub: 0, flags: 0, sizeBytes: 9 }, generation);
   }
   for (let i = 0; i < count; i++) {
     if (i % 10 === 0) continue;
     const record = index.find(newSpan(latin(name(i))));
     const main = count + i + 2;
-    index.apply(record, { main, sub: 0, flags: FLAG_TOMBSTONE, sizeBytes: 9 }, life);
+    index.apply(record, { main, sub: 0, flags: FLAG_TOMBSTONE, sizeBytes: 9 }, generation);
     index.compact(record, main + 1);
   }
   const held = index.capacityBytes;

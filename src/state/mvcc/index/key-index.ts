@@ -16,10 +16,10 @@ import { recordsInOrder } from "./key-sort.ts";
 import { OrderedKeys } from "./ordered-keys.ts";
 import { FLAG_LEASE, packVersionHigh, Records, TWO_32 } from "./records.ts";
 
-/** Keys are aligned to four bytes: 16 GiB of them can be named, padding is 1.5 bytes on average. */
+/** Four-byte alignment makes 16 GiB of keys addressable, for 1.5 bytes of padding on average. */
 const KEY_UNIT_SHIFT = 2;
 
-/** Records that a bulk load links into hash and tree at a time: their memory stays cached. */
+/** Records that a bulk load links per step: few enough to stay in the CPU cache. */
 const LINKED_RECORDS = 256;
 
 /** A change as the index takes it. */
@@ -28,24 +28,21 @@ export interface IndexChange {
   sub: number;
   /** FLAG_TOMBSTONE, FLAG_LEASE. */
   flags: number;
-  /** Size of what is stored for it. */
+  /** Size of the stored KeyValue. */
   sizeBytes: number;
 }
 
 /** Adds many changes, in the order of revisions. The keys are sorted at the end. */
 export interface BulkLoad {
-  /**
-   * Fetches into the processor's cache what `add` will need for a key with this hash; see
-   * LoadTable.
-   */
+  /** Prefetches the memory that `add` needs for this hash; see LoadTable. */
   touch(hash: number): number;
   /** Adds a change that is newer than all others of its key. `hash` is the key's `hashOf`. */
-  add(key: ByteSpan, hash: number, change: IndexChange, life: KnownLife): void;
+  add(key: ByteSpan, hash: number, change: IndexChange, generation: KeyGeneration): void;
   finish(): Sliced<void>;
 }
 
 /** Create revision and version as a stored KeyValue has them, for rebuilding the index. */
-export interface KnownLife {
+export interface KeyGeneration {
   create: number;
   version: number;
 }
@@ -83,7 +80,7 @@ export class KeyIndex {
     this.#seed = hashSeed;
     this.#hashMask = hashMask;
     this.#hash = new KeyHash(this.records);
-    this.tree = new OrderedKeys(this.records, this.#keys, (leaf) => this.#resum(leaf));
+    this.tree = new OrderedKeys(this.records, this.#keys, (leaf) => this.#recomputeTotals(leaf));
   }
 
   /** Number of keys that exist, with changes that are not published yet. */
@@ -109,12 +106,12 @@ export class KeyIndex {
   }
 
   /** See `MemoryDump`. */
-  mirror(image: MemoryDump): void {
-    this.#seed = image.number(this.#seed);
-    this.#hashMask = image.number(this.#hashMask);
-    this.#liveCount = image.number(this.#liveCount);
+  mirror(dump: MemoryDump): void {
+    this.#seed = dump.number(this.#seed);
+    this.#hashMask = dump.number(this.#hashMask);
+    this.#liveCount = dump.number(this.#liveCount);
     for (const part of [this.records, this.history, this.#keys, this.#hash, this.tree]) {
-      part.mirror(image);
+      part.mirror(dump);
     }
   }
 
@@ -123,7 +120,7 @@ export class KeyIndex {
     return this.findHashed(key, this.hashOf(key));
   }
 
-  /** As `find`, given the key's `hashOf`. */
+  /** Like `find`, given the key's `hashOf`. */
   findHashed(key: ByteSpan, hash: number): number {
     const { records } = this;
     const keys = this.#keys;
@@ -142,7 +139,9 @@ export class KeyIndex {
     return this.#hash.first(hash);
   }
 
-  /** The record of a key, made if there is none; it must then get a change at once. */
+  /**
+   * Finds or creates the key's record. The caller must `apply` a change to a new record at once.
+   */
   findOrAdd(key: ByteSpan): number {
     const hash = this.hashOf(key);
     const found = this.findHashed(key, hash);
@@ -165,13 +164,13 @@ export class KeyIndex {
     const table = new LoadTable(records, this.#keys);
     return {
       touch: (hash) => table.touch(hash),
-      add: (key, hash, change, life) => {
+      add: (key, hash, change, generation) => {
         let record = table.find(key, hash);
         if (record === 0) {
           record = this.#add(key, hash);
           table.add(record, hash);
         }
-        this.#replace(record, change, life);
+        this.#replace(record, change, generation);
       },
       finish: () => this.#finishLoading(),
     };
@@ -197,7 +196,7 @@ export class KeyIndex {
     for (let id = from; id < to; id++) this.#hash.add(id);
     for (let id = from; id < to; id++) touched ^= tree.touch(places[id]);
     for (let id = from; id < to; id++) this.#sum(tree.attach(id, places[id]), id);
-    // Or the compiler would leave the reads out. No record has this place.
+    // Store the result so that the compiler keeps the prefetch reads. Record 0 does not exist.
     places[0] = touched;
   }
 
@@ -234,22 +233,22 @@ export class KeyIndex {
 
   /**
    * Create revision and version that the next put of the record's key gets: a key that was deleted
-   * begins anew with version 1.
+   * begins again with version 1.
    */
-  lifeOfNextPut(record: number, main: number, out: KnownLife): void {
+  generationOfNextPut(record: number, main: number, out: KeyGeneration): void {
     const { records } = this;
     const isNew = record === 0 || records.mod(record) === 0 || !this.isLive(record);
     out.create = isNew ? main : records.create(record);
     out.version = isNew ? 1 : records.version(record) + 1;
   }
 
-  /** Makes `change` the newest of the record; `life` is ignored for a tombstone. */
-  apply(record: number, change: IndexChange, life: KnownLife): void {
+  /** Makes `change` the newest of the record; `generation` is ignored for a tombstone. */
+  apply(record: number, change: IndexChange, generation: KeyGeneration): void {
     const { records } = this;
     const { leaves } = this.tree;
     const leaf = records.leaf(record);
     if (records.mod(record) > 0 && this.isLive(record)) this.#count(leaf, record, -1);
-    this.#replace(record, change, life);
+    this.#replace(record, change, generation);
     leaves.raiseMaxMod(leaf, change.main);
     if (!isTombstone(change.flags)) this.#count(leaf, record, 1);
   }
@@ -283,10 +282,11 @@ export class KeyIndex {
   }
 
   /**
-   * Does a compaction at `revision` for one key: keeps the newest change up to there, unless that
-   * is an earlier deletion, and everything later. Removes the record when nothing is left. A
-   * deletion exactly at `revision` stays, as in etcd. If one transaction deleted the key there more
-   * than once, the oldest of these tombstones stays, and what follows it if the key was put again.
+   * Compacts one key at `revision`. Keeps all later changes, and the newest change at or below
+   * `revision` unless it is a tombstone below `revision`. Removes the record if nothing is left.
+   *
+   * As in etcd, a tombstone exactly at `revision` is kept. If that transaction deleted the key more
+   * than once, its oldest tombstone is kept. If the key ended up live, so are the changes after it.
    */
   compact(record: number, revision: number): void {
     const { records, history } = this;
@@ -336,8 +336,9 @@ export class KeyIndex {
   }
 
   /**
-   * True when HashKV at `revision` includes the change (main, sub) although it is compacted: it is
-   * the newest one ≤ revision of the first generation whose end is ≥ revision, and not that end.
+   * True if HashKV at `revision` includes this change from the compacted part of the history. In
+   * etcd's terms: take the key's first generation that ends at or after `revision`. The change must
+   * be its newest one at or below `revision`, and not its tombstone.
    */
   isInHashSet(key: ByteSpan, revision: number, change: { main: number; sub: number }): boolean {
     const record = this.find(key);
@@ -372,15 +373,15 @@ export class KeyIndex {
     keys.free(location);
   };
 
-  /** As `apply`, but does not update the sums of the leaf. */
-  #replace(record: number, change: IndexChange, life: KnownLife): void {
+  /** Like `apply`, but does not update the totals of the leaf. */
+  #replace(record: number, change: IndexChange, generation: KeyGeneration): void {
     const { records } = this;
     const mod = records.mod(record);
     const wasLive = mod > 0 && this.isLive(record);
     if (mod > 0) this.#pushOld(record, mod);
     records.setChange(record, change.main, change.sub, change.flags, change.sizeBytes);
     const isDead = isTombstone(change.flags);
-    records.setLife(record, isDead ? 0 : life.create, isDead ? 0 : life.version);
+    records.setGeneration(record, isDead ? 0 : generation.create, isDead ? 0 : generation.version);
     this.#liveCount += (isDead ? 0 : 1) - (wasLive ? 1 : 0);
   }
 
@@ -401,9 +402,8 @@ export class KeyIndex {
   }
 
   /**
-   * Puts the place at the oldest tombstone of a chain with main = revision; false when there is
-   * none. (Only a transaction that deletes a key and writes it again leaves more than one change
-   * there.)
+   * Moves `#place` to the chain's oldest tombstone at `revision`; false if there is none. A key has
+   * several changes in one revision only if a transaction deleted and rewrote it.
    */
   #toOldestTombstone(older: number, revision: number): boolean {
     const { history } = this;
@@ -445,7 +445,7 @@ export class KeyIndex {
     records.release(record);
   }
 
-  /** Adds a live record to its leaf's sums, or with `sign` −1 takes it out. */
+  /** Adds a live record to its leaf's totals, or with `sign` −1 takes it out. */
   #count(leaf: number, record: number, sign: number): void {
     const { records } = this;
     const bare = bareKeyValueBytes(
@@ -458,14 +458,14 @@ export class KeyIndex {
     this.tree.leaves.add(leaf, sign, sign * framed, sign * framedBytes(bare));
   }
 
-  #resum(leaf: number): void {
+  #recomputeTotals(leaf: number): void {
     const { leaves } = this.tree;
-    leaves.clearSums(leaf);
+    leaves.clearTotals(leaf);
     const count = leaves.count(leaf);
     for (let i = 0; i < count; i++) this.#sum(leaf, leaves.slot(leaf, i));
   }
 
-  /** Takes a record into the sums of its leaf. */
+  /** Adds a record to its leaf's totals. */
   #sum(leaf: number, record: number): void {
     const mod = this.records.mod(record);
     this.tree.leaves.raiseMaxMod(leaf, mod);

@@ -10,7 +10,7 @@ import { recordsInOrder } from "./key-sort.ts";
 import { FLAG_TOMBSTONE, Records } from "./records.ts";
 
 const SEED = 5;
-/** So many that the largest sets are parted before they are sorted. */
+/** Enough keys that the largest ranges are partitioned before they are sorted. */
 const KEYS = 20_000;
 
 /** What makes sorting by bytes hard. */
@@ -40,7 +40,7 @@ function keysOf(index: KeyIndex): string[] {
   return found;
 }
 
-/** Of all leaves together: keys that are there, and their sizes. */
+/** Totals over all leaves: live keys and their sizes. */
 function sumsOf(index: KeyIndex): number[] {
   const { leaves } = index.tree;
   const place = { leaf: 0, at: 0 };
@@ -56,21 +56,21 @@ function sumsOf(index: KeyIndex): number[] {
 }
 
 for (const [name, shape] of Object.entries(SHAPES)) {
-  test(`an index loaded in bulk is the one that grew: ${name} (seed ${SEED})`, () => {
+  test(`an index loaded in bulk equals one built by inserts: ${name} (seed ${SEED})`, () => {
     const prng = new Prng(SEED);
     const grown = new KeyIndex(1);
     // So few hashes that many keys share one.
     const loaded = new KeyIndex(2, 0xffff);
     const load = loaded.startLoading();
-    const life = { create: 0, version: 0 };
+    const generation = { create: 0, version: 0 };
     for (let main = 1; main <= KEYS; main++) {
       const key = newSpan(Uint8Array.from(shape(prng, prng.below(KEYS))));
       const record = grown.findOrAdd(key);
       const isDead = prng.below(20) === 0;
-      if (!isDead) grown.lifeOfNextPut(record, main, life);
+      if (!isDead) grown.generationOfNextPut(record, main, generation);
       const change = { main, sub: 0, flags: isDead ? FLAG_TOMBSTONE : 0, sizeBytes: main % 999 };
-      grown.apply(record, change, life);
-      load.add(key, loaded.hashOf(key), change, life);
+      grown.apply(record, change, generation);
+      load.add(key, loaded.hashOf(key), change, generation);
     }
     const pauses = pausesOf(load.finish());
     assert.ok(pauses >= loaded.recordCount / 200, `${pauses} pauses`);
@@ -79,11 +79,11 @@ for (const [name, shape] of Object.entries(SHAPES)) {
     assert.deepEqual(sumsOf(loaded), sumsOf(grown));
     assert.equal(loaded.liveCount, grown.liveCount);
     assert.equal(loaded.recordCount, grown.recordCount);
-    goOn(loaded, keys);
+    resume(loaded, keys);
   });
 }
 
-test("keys that part one by one from a long beginning are not read again for each", () => {
+test("a long shared prefix is not read again for each key that diverges from it", () => {
   const records = new Records();
   const keys = new Slab(2);
   for (let length = 5; length <= 1000; length += 5) {
@@ -103,15 +103,15 @@ test("keys that part one by one from a long beginning are not read again for eac
   assert.ok(reads < 10 * keys.liveBytes, `${reads} reads of ${keys.liveBytes} bytes`);
 });
 
-/** What was loaded takes keys between those that it has, and gives them up. */
-function goOn(index: KeyIndex, keys: readonly string[]): void {
+/** A bulk-loaded index supports later inserts and removals. */
+function resume(index: KeyIndex, keys: readonly string[]): void {
   const all = new Set(keys);
-  const life = { create: 1, version: 1 };
+  const generation = { create: 1, version: 1 };
   const change = { main: KEYS + 1, sub: 0, flags: FLAG_TOMBSTONE, sizeBytes: 1 };
   for (let i = 0; i < keys.length; i += 3) {
     for (const end of ["", "\x01", "\xff"]) {
       const key = newSpan(Uint8Array.from(Buffer.from(keys[i]! + end, "latin1")));
-      index.apply(index.findOrAdd(key), { ...change, flags: i % 2 }, life);
+      index.apply(index.findOrAdd(key), { ...change, flags: i % 2 }, generation);
       if (i % 2 === 0) all.add(keys[i]! + end);
       else all.delete(keys[i]! + end);
     }

@@ -11,7 +11,7 @@ import {
 } from "./key-bytes.ts";
 import type { Records } from "./records.ts";
 
-/** Up to this many keys are compared with each other; of more it is quicker to read the heads. */
+/** Use insertion sort up to this size. Above it, sorting by heads is faster. */
 const INSERTED_MAX = 3;
 /** Up to this many are sorted at once: less than a millisecond, and 256 KiB of scratch space. */
 const SORTED_MAX = 16 * 1024;
@@ -22,8 +22,8 @@ const DIGITS = 1 << (8 * DIGIT_BYTES);
 const PAUSE_KEYS = 4096;
 
 /**
- * All records by key, while none was removed. Sorts by the bytes of the keys (most significant
- * first): large sets are parted by two bytes, small ones sorted by four.
+ * Returns all records in key order; none may have been removed. This is an MSD radix sort: large
+ * ranges are partitioned by two bytes, and small ones are sorted by four.
  */
 export function* recordsInOrder(records: Records, keys: Slab): Sliced<Uint32Array> {
   const order = new Uint32Array(records.top - 1);
@@ -36,9 +36,9 @@ class KeySort {
   readonly #records: Records;
   readonly #keys: Slab;
   readonly #order: Uint32Array;
-  /** Where keys are, by record: records themselves lie too far apart. */
+  /** Key locations by record, copied out of the records for cache locality. */
   readonly #locations: Uint32Array;
-  /** Scratch space for dividing large ranges, and the two bytes by which each key is sorted in. */
+  /** Scratch space for partitioning large ranges, and each key's two-byte digit. */
   readonly #spare: Uint32Array;
   readonly #digits: Uint16Array;
   /** The four bytes after those two, so that most keys need not be read again. */
@@ -56,11 +56,11 @@ class KeySort {
     this.#order = order;
     this.#records = records;
     this.#locations = new Uint32Array(records.top);
-    const partedKeys = order.length > SORTED_MAX ? order.length : 0;
-    this.#spare = new Uint32Array(partedKeys);
-    this.#digits = new Uint16Array(partedKeys);
-    this.#heads = new Uint32Array(partedKeys);
-    this.#spareHeads = new Uint32Array(partedKeys);
+    const partitionedKeys = order.length > SORTED_MAX ? order.length : 0;
+    this.#spare = new Uint32Array(partitionedKeys);
+    this.#digits = new Uint16Array(partitionedKeys);
+    this.#heads = new Uint32Array(partitionedKeys);
+    this.#spareHeads = new Uint32Array(partitionedKeys);
     this.#small = new HeadSort(Math.min(order.length, SORTED_MAX));
   }
 
@@ -72,7 +72,7 @@ class KeySort {
       const prefix = stack.pop()!;
       const end = stack.pop()!;
       const start = stack.pop()!;
-      if (end - start > SORTED_MAX) yield* this.#part(start, end, prefix);
+      if (end - start > SORTED_MAX) yield* this.#partition(start, end, prefix);
       else this.#sort(start, end, prefix);
       this.#untilPause -= end - start;
       if (this.#isPauseDue()) yield;
@@ -120,12 +120,12 @@ class KeySort {
       while (to < count && heads[to] === heads[from]) to += 1;
       if (to - from < 2) continue;
       const isPadded = (heads[from]! & 0xff) === 0;
-      this.#same(start + from, start + to, { from: shared, bytes: HEAD_BYTES, isPadded });
+      this.#breakTies(start + from, start + to, { from: shared, bytes: HEAD_BYTES, isPadded });
     }
   }
 
   /** Puts the keys of a large range in order by their next two bytes. */
-  *#part(start: number, end: number, prefix: number): Sliced<void> {
+  *#partition(start: number, end: number, prefix: number): Sliced<void> {
     let shared = Infinity;
     yield* inSteps(start + 1, end, PAUSE_KEYS, (from, to) => {
       shared = this.#shared(start, to, prefix, from, shared);
@@ -136,18 +136,18 @@ class KeySort {
     yield* inSteps(start, end, PAUSE_KEYS, (from, to) => this.#scatter(start, from, to));
     this.#order.set(this.#spare.subarray(start, end), start);
     yield;
-    // Now each entry is where the digit before it ends.
+    // After the scatter, `starts[digit]` is the end of that digit's partition.
     let from = 0;
     for (let digit = 0; digit < DIGITS; digit++) {
       const to = starts[digit]!;
-      if (to - from > 1) this.#parted(start + from, start + to, digit, shared);
+      if (to - from > 1) this.#sortPartition(start + from, start + to, digit, shared);
       this.#untilPause -= to - from;
       from = to;
       if (this.#isPauseDue()) yield;
     }
   }
 
-  /** Notes the digit at `shared` and the head behind it for the keys in [from, to). */
+  /** Notes the digit at `shared` and the head after it for the keys in [from, to). */
   #countDigits(from: number, to: number, shared: number): void {
     for (let i = from; i < to; i++) {
       const location = this.#location(i);
@@ -167,12 +167,12 @@ class KeySort {
     }
   }
 
-  /** Keys with the same digit at `shared`, whose next four bytes are known. */
-  #parted(start: number, end: number, digit: number, shared: number): void {
+  /** Sorts one partition: keys with the same digit at `shared`, whose heads are cached. */
+  #sortPartition(start: number, end: number, digit: number, shared: number): void {
     const count = end - start;
     const isPadded = (digit & 0xff) === 0;
     if (count > SORTED_MAX || isPadded) {
-      this.#same(start, end, { from: shared, bytes: DIGIT_BYTES, isPadded });
+      this.#breakTies(start, end, { from: shared, bytes: DIGIT_BYTES, isPadded });
       return;
     }
     const { heads } = this.#small;
@@ -181,10 +181,10 @@ class KeySort {
   }
 
   /**
-   * Keys that are equal in `bytes` bytes from `from` on, where a key that ends counts as zeros:
-   * those that end there come first, the others go on the stack.
+   * Handles keys that tie on `bytes` bytes at offset `from`, with short keys padded by zeros. Keys
+   * that end within those bytes come first. The rest are pushed on the stack.
    */
-  #same(
+  #breakTies(
     start: number,
     end: number,
     where: { readonly from: number; readonly bytes: number; readonly isPadded: boolean },
@@ -198,7 +198,7 @@ class KeySort {
     this.#stack.push(begin, end, prefix);
   }
 
-  /** Keys shorter than `prefix`, one of each length at most, come first; returns their end. */
+  /** Sorts the keys shorter than `prefix` to the front. Returns the index after them. */
   #shortFirst(start: number, end: number, prefix: number): number {
     const order = this.#order;
     let begin = start;
@@ -213,7 +213,7 @@ class KeySort {
     return begin;
   }
 
-  /** How many first bytes, `limit` at most, the keys in [from, end) share with that at `start`. */
+  /** Length of the prefix, up to `limit`, that the keys in [from, end) share with key `start`. */
   #shared(start: number, end: number, prefix: number, from: number, limit: number): number {
     spanOfStored(this.#keys, this.#location(start), this.#key);
     let shared = limit;

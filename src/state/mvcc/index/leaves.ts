@@ -6,9 +6,8 @@ export const LEAF_KEYS_MAX = 128;
 const CHUNK_SHIFT = 8;
 const CHUNK_MASK = (1 << CHUNK_SHIFT) - 1;
 /**
- * A chunk begins with the headers of its leaves, 6 words and 3 doubles each: side by side, they
- * stay in the processor's cache while many leaves are counted or filled. Then come, for each leaf,
- * the records and the heads.
+ * A chunk starts with the headers of its leaves (6 words and 3 doubles each), kept together for
+ * cache locality. Each leaf's record ids and heads follow.
  */
 const HEADER_U32 = 12;
 const HEADER_F64 = HEADER_U32 / 2;
@@ -28,7 +27,7 @@ const FRAMED_KEYS = 5;
 /**
  * Leaves of the ordered tree in packed chunks, named by ids from 1 and linked in key order. A leaf
  * holds record ids in key order, for each a head (the four bytes of its key after the prefix that
- * all keys of the leaf share), and sums over its records' newest changes.
+ * all keys of the leaf share), and totals over its records' newest changes.
  */
 export class Leaves {
   readonly #f64: Float64Array[] = [];
@@ -46,14 +45,14 @@ export class Leaves {
   }
 
   /** See `MemoryDump`. */
-  mirror(image: MemoryDump): void {
-    this.#top = image.number(this.#top);
-    this.#freeHead = image.number(this.#freeHead);
-    this.#freeCount = image.number(this.#freeCount);
-    image.chunks(this.#u32, () => this.#addChunk());
+  mirror(dump: MemoryDump): void {
+    this.#top = dump.number(this.#top);
+    this.#freeHead = dump.number(this.#freeHead);
+    this.#freeCount = dump.number(this.#freeCount);
+    dump.chunks(this.#u32, () => this.#addChunk());
   }
 
-  /** An empty leaf with zeroed sums and links. */
+  /** An empty leaf with zeroed totals and links. */
   allocate(): number {
     let leaf = this.#freeHead;
     if (leaf === 0) {
@@ -127,7 +126,7 @@ export class Leaves {
     return this.#double(leaf, FRAMED_KEYS);
   }
 
-  /** Adds to the sums of a leaf: existing keys, and their framed sizes with and without value. */
+  /** Adds to the totals of a leaf: existing keys, and their framed sizes with and without value. */
   add(leaf: number, live: number, framed: number, framedKeys: number): void {
     const base = (leaf & CHUNK_MASK) * HEADER_F64;
     const f64 = this.#f64[leaf >>> CHUNK_SHIFT];
@@ -142,7 +141,7 @@ export class Leaves {
     if (f64[at] < revision) f64[at] = revision;
   }
 
-  clearSums(leaf: number): void {
+  clearTotals(leaf: number): void {
     const base = (leaf & CHUNK_MASK) * HEADER_F64;
     const f64 = this.#f64[leaf >>> CHUNK_SHIFT];
     this.#u32[leaf >>> CHUNK_SHIFT][base * 2 + LIVE] = 0;
@@ -166,7 +165,7 @@ export class Leaves {
     this.#setWord(leaf, COUNT, count + 1);
   }
 
-  /** Gives an empty leaf its records; heads are to be computed. */
+  /** Fills an empty leaf with records. The caller must compute the heads. */
   fill(leaf: number, records: Uint32Array): void {
     this.words(leaf).set(records, this.slotBase(leaf));
     this.#setWord(leaf, COUNT, records.length);
@@ -191,7 +190,7 @@ export class Leaves {
     return -1;
   }
 
-  /** Moves the slots from `at` on to the end of another leaf; heads are to be computed anew. */
+  /** Appends the slots from index `at` to leaf `to`. The caller must recompute the heads. */
   moveTail(from: number, at: number, to: number): void {
     const count = this.count(from);
     const source = this.words(from);
@@ -203,7 +202,7 @@ export class Leaves {
     this.#setWord(to, COUNT, this.count(to) + count - at);
   }
 
-  /** Links `added` behind `leaf`. */
+  /** Links `added` after `leaf`. */
   linkAfter(leaf: number, added: number): void {
     const next = this.next(leaf);
     this.#setWord(added, NEXT, next);

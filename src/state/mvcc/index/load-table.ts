@@ -10,9 +10,8 @@ const LOAD_MAX = 3 / 4;
 const SLOT_WORDS = 2;
 
 /**
- * Finds records by hash while an index is loaded in bulk. Looking up a key that does not exist yet
- * (nearly every one) waits for memory once, and not at all if `touch` was called some time before.
- * The chains of KeyHash would wait three times, as they lead through the records.
+ * The hash table used during a bulk load. Looking up a new key, the usual case, costs one cache
+ * miss, or none after `touch`. KeyHash costs three, because its chains run through the records.
  */
 export class LoadTable {
   readonly #records: Records;
@@ -27,10 +26,7 @@ export class LoadTable {
     this.#keys = keys;
   }
 
-  /**
-   * Reads the memory that `find` will need, so that the waits for many keys overlap. The result
-   * means nothing.
-   */
+  /** Prefetches the slot that `find` reads first. The result is meaningless. */
   touch(hash: number): number {
     return this.#slots[(hash & this.#mask) * SLOT_WORDS]!;
   }
@@ -65,7 +61,7 @@ export class LoadTable {
 
   #grow(): void {
     const before = this.#slots;
-    // A new page that is read before it is written makes the system step in twice.
+    // Write first: reading a fresh page and then writing it causes two page faults.
     this.#slots = new Uint32Array(before.length * 2).fill(0);
     this.#mask = this.#mask * 2 + 1;
     for (let at = 0; at < before.length; at += SLOT_WORDS) {

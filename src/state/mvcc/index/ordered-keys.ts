@@ -8,19 +8,19 @@ import { compareToStored, headAt, headOf, sharedWithStored, spanOfStored } from 
 import { LEAF_KEYS_MAX, Leaves } from "./leaves.ts";
 import type { Records } from "./records.ts";
 
-/** A leaf with fewer keys than this is joined with its right neighbour if … */
+/** A leaf at or below this size may be merged with its right neighbour. */
 const JOIN_BELOW_KEYS = LEAF_KEYS_MAX / 4;
-/** … both together have no more than this, so that it does not split at once again. */
+/** Maximum size of a merged leaf, so that it does not split again at once. */
 const JOINED_KEYS_MAX = (LEAF_KEYS_MAX * 3) / 4;
-/** Keys per leaf after a bulk load: mostly full, with some room before it splits. */
+/** Keys per leaf after a bulk load, leaving some free slots for inserts. */
 const LOADED_KEYS = (LEAF_KEYS_MAX * 7) / 8;
-/** A place as one number: the leaf above the position in it. */
+/** A tree position packed into one number: `leaf << LEAF_SHIFT | index`. */
 const LEAF_SHIFT = Math.log2(LEAF_KEYS_MAX);
 const PLACE_MASK = LEAF_KEYS_MAX - 1;
-/** 64-way branching at the least makes 2^48 keys. */
+/** Enough for 2^48 keys at a fan-out of 64. */
 const DEPTH_MAX = 8;
 
-/** A place in the tree: the record at `at` of `leaf`; leaf 0 is the end. */
+/** A position in the tree: the record at `at` of `leaf`; leaf 0 is the end. */
 export interface TreePlace {
   leaf: number;
   at: number;
@@ -31,14 +31,14 @@ export interface TreePlace {
  * the prefix that their keys share, and look at a stored key only to confirm.
  *
  * Invariant T1: a record's `leaf` names the leaf that holds it.
- * Invariant T2: a leaf's sums equal those over its records' newest changes (kept by KeyIndex).
+ * Invariant T2: a leaf's totals equal those over its records' newest changes (kept by KeyIndex).
  */
 export class OrderedKeys {
   readonly leaves = new Leaves();
   readonly #branches = new Branches();
   readonly #records: Records;
   readonly #keys: Slab;
-  readonly #onResum: (leaf: number) => void;
+  readonly #recomputeTotals: (leaf: number) => void;
   #root = 0;
   readonly #first: number;
   readonly #pathNodes = new Uint32Array(DEPTH_MAX);
@@ -48,16 +48,16 @@ export class OrderedKeys {
   readonly #place: TreePlace = { leaf: 0, at: 0 };
   readonly #scratch = newSpan();
 
-  /** `onResum` computes the sums of a leaf anew after keys have moved (T2). */
-  constructor(records: Records, keys: Slab, onResum: (leaf: number) => void) {
+  /** `recomputeTotals` recomputes a leaf's totals after keys have moved (T2). */
+  constructor(records: Records, keys: Slab, recomputeTotals: (leaf: number) => void) {
     this.#records = records;
     this.#keys = keys;
-    this.#onResum = onResum;
+    this.#recomputeTotals = recomputeTotals;
     this.#first = this.leaves.allocate();
     this.#root = this.#branches.create(true, this.#first);
   }
 
-  /** Grows whenever places may have become invalid. */
+  /** Incremented whenever a TreePlace may have become invalid. */
   get version(): number {
     return this.#version;
   }
@@ -71,10 +71,10 @@ export class OrderedKeys {
   }
 
   /** See `MemoryDump`. */
-  mirror(image: MemoryDump): void {
-    this.#root = image.number(this.#root);
-    this.leaves.mirror(image);
-    this.#branches.mirror(image);
+  mirror(dump: MemoryDump): void {
+    this.#root = dump.number(this.#root);
+    this.leaves.mirror(dump);
+    this.#branches.mirror(dump);
   }
 
   /** Goes to the first key ≥ `key`. */
@@ -86,7 +86,7 @@ export class OrderedKeys {
     this.settle(out);
   }
 
-  /** Turns a place behind the last key of a leaf into the first of the next one that has any. */
+  /** Moves a position past the end of a leaf to the start of the next non-empty leaf. */
   settle(place: TreePlace): void {
     while (place.leaf !== 0 && place.at >= this.leaves.count(place.leaf)) {
       place.leaf = this.leaves.next(place.leaf);
@@ -108,18 +108,15 @@ export class OrderedKeys {
   }
 
   /**
-   * Adds a leaf's worth of `records`, from `from` on, behind all keys that are there; returns where
-   * the next call goes on. Their keys rise. For a tree without removals so far.
-   *
-   * Only the first and the last key are read. Each record must be given to `attach` before the tree
-   * is used, with what is written to `places[record]`: in the order of records, that waits less
-   * for memory.
+   * Bulk load: appends one leaf of the sorted `records`, starting at `from`, and returns the next
+   * `from`. The tree must have had no removals. Before using the tree, the caller must call
+   * `attach(record, positions[record])` for each record. Doing so in id order saves cache misses.
    */
   append(records: Uint32Array, from: number, places: Uint32Array): number {
     this.#version += 1;
     const to = Math.min(records.length, from + LOADED_KEYS);
     spanOfStored(this.#keys, this.#records.keyLocation(records[from]), this.#scratch);
-    const leaf = this.#leafBehind(this.#scratch);
+    const leaf = this.#appendLeaf(this.#scratch);
     const last = this.#records.keyLocation(records[to - 1]);
     const prefix = to - from < 2 ? 0 : sharedWithStored(this.#scratch, this.#keys, last, Infinity);
     this.leaves.setPrefix(leaf, prefix);
@@ -128,14 +125,14 @@ export class OrderedKeys {
     return to;
   }
 
-  /** Reads the memory that `attach` will need, so that waits overlap; the result means nothing. */
+  /** Prefetches the memory that `attach` needs. The result is meaningless. */
   touch(place: number): number {
     const { leaves } = this;
     const leaf = place >>> LEAF_SHIFT;
     return leaves.words(leaf)[leaves.headBase(leaf) + (place & PLACE_MASK)];
   }
 
-  /** Completes `append` for a record, but for the sums (T2). Returns its leaf. */
+  /** Completes `append` for one record, except for the leaf's totals (T2). Returns the leaf. */
   attach(record: number, place: number): number {
     const { leaves } = this;
     const leaf = place >>> LEAF_SHIFT;
@@ -145,7 +142,7 @@ export class OrderedKeys {
     return leaf;
   }
 
-  /** Removes a record. Its newest change must already be taken out of the leaf's sums. */
+  /** Removes a record. Its newest change must already be taken out of the leaf's totals. */
   remove(record: number): void {
     this.#version += 1;
     const leaf = this.#records.leaf(record);
@@ -160,8 +157,8 @@ export class OrderedKeys {
     this.#join(leaf, count);
   }
 
-  /** An empty last leaf, for keys from `key` on, which is above all that are there. */
-  #leafBehind(key: ByteSpan): number {
+  /** Returns an empty last leaf that starts at `key`, which is greater than all existing keys. */
+  #appendLeaf(key: ByteSpan): number {
     const { leaves } = this;
     const last = this.#descend(key);
     const count = leaves.count(last);
@@ -190,7 +187,7 @@ export class OrderedKeys {
     return id;
   }
 
-  /** The place of the first key ≥ `key` in a leaf. */
+  /** The position of the first key ≥ `key` in a leaf. */
   #search(leaf: number, key: ByteSpan): number {
     const { leaves } = this;
     const count = leaves.count(leaf);
@@ -265,7 +262,7 @@ export class OrderedKeys {
     const { leaves } = this;
     const right = leaves.allocate();
     leaves.linkAfter(leaf, right);
-    // Keys that come in order fill their leaves; others leave room on both sides.
+    // Ascending inserts leave full leaves. Other inserts split the leaf in half.
     const cut = at === LEAF_KEYS_MAX ? at : LEAF_KEYS_MAX / 2;
     leaves.moveTail(leaf, cut, right);
     if (cut < LEAF_KEYS_MAX) this.#afterMove(leaf, right);
@@ -287,18 +284,18 @@ export class OrderedKeys {
     this.#place.at = isRight ? at - cut : at;
   }
 
-  /** Gives both halves their sums, prefixes and heads, and the moved records their leaf. */
+  /** After a split, updates both leaves and the leaf pointers of the moved records. */
   #afterMove(leaf: number, right: number): void {
     const { leaves } = this;
     const count = leaves.count(right);
     for (let i = 0; i < count; i++) this.#records.setLeaf(leaves.slot(right, i), right);
     this.#rehead(leaf, this.#sharedPrefix(leaf));
     this.#rehead(right, this.#sharedPrefix(right));
-    this.#onResum(leaf);
-    this.#onResum(right);
+    this.#recomputeTotals(leaf);
+    this.#recomputeTotals(right);
   }
 
-  /** Adds a child behind the one on the current path at `level`. */
+  /** Adds a child after the one on the current path at `level`. */
   #addChild(level: number, child: number, separator: number): void {
     const branches = this.#branches;
     const id = this.#pathNodes[level];
@@ -341,7 +338,7 @@ export class OrderedKeys {
       this.#records.setLeaf(leaves.slot(leaf, i), leaf);
     }
     this.#rehead(leaf, this.#sharedPrefix(leaf));
-    this.#onResum(leaf);
+    this.#recomputeTotals(leaf);
     this.#dropLeaf(right, level, at + 1);
   }
 

@@ -1,21 +1,21 @@
 import type { ByteSpan } from "../../../base/span.ts";
 import type { KeyIndex } from "./key-index.ts";
 
-/** Keys of one prefetch: more than a processor can wait for at once. */
+/** Keys per prefetch: more than the number of cache misses that a CPU can overlap. */
 export const PREFETCH_KEYS_MAX = 64;
 
-/** How far a chain of the hash is followed: nearly all keys are that close to its head. */
+/** Hash chain links to follow. Nearly all keys are found within this many. */
 const LINKS_MAX = 3;
 
 /**
- * Fetches into the processor's cache what the index is about to need for some keys. No step of a
- * loop depends on what another one reads, so they wait for memory at the same time
- * (docs/decisions/0013-reads-in-batches.md). Changes nothing but the time that others take.
+ * Loads the index memory for a batch of keys into the CPU cache. The loop iterations are
+ * independent, so their cache misses overlap (docs/decisions/0013-reads-in-batches.md). It affects
+ * speed only.
  */
 export class Prefetch {
-  /** The hashes of the keys that were added, in their order. Valid until the next one is. */
+  /** Hashes of the added keys, in order. Valid until the next batch is started. */
   readonly hashes = new Uint32Array(PREFETCH_KEYS_MAX);
-  /** Means nothing. The reads are added up here, or the compiler would leave them out. */
+  /** Accumulates the prefetch reads, so that the compiler cannot remove them. */
   touched = 0;
   readonly #index: KeyIndex;
   /** By key: the record to look at next, 0 for none. */
@@ -33,12 +33,12 @@ export class Prefetch {
     this.hashes[this.#count++] = this.#index.hashOf(key);
   }
 
-  /** Fetches what it takes to find the keys. */
+  /** Prefetches the memory needed to look up the keys. */
   forReads(): void {
     this.#find();
   }
 
-  /** Fetches also what a change of them touches: the sums of the leaf, and the history. */
+  /** Like `forReads`, and also prefetches the leaf totals and the history. */
   forWrites(): void {
     const count = this.#find();
     const { records, history, tree } = this.#index;
@@ -51,7 +51,7 @@ export class Prefetch {
     this.touched ^= touched;
   }
 
-  /** Fills `#found`, and returns for how many keys; for none where there is nothing to gain. */
+  /** Fills `#found` and returns the number of keys, or 0 if prefetching would not help. */
   #find(): number {
     const index = this.#index;
     const count = this.#count;

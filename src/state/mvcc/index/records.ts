@@ -42,7 +42,7 @@ export function unpackVersion(low: number, highAndFlags: number): number {
 }
 
 /**
- * One record per key: its newest change, and its places in the hash, the tree and the history.
+ * One record per key: its newest change, and its positions in the hash, the tree and the history.
  * Records are named by ids from 1, reused after `release`; a released record has keyLocation 0.
  */
 export class Records {
@@ -53,7 +53,7 @@ export class Records {
   /** All ids in use so far are below this one. */
   #top = 1;
 
-  /** Every id is below it. */
+  /** Exclusive upper bound of the record ids. */
   get top(): number {
     return this.#top;
   }
@@ -67,11 +67,11 @@ export class Records {
   }
 
   /** See `MemoryDump`. */
-  mirror(image: MemoryDump): void {
-    this.#top = image.number(this.#top);
-    this.#freeHead = image.number(this.#freeHead);
-    this.#freeCount = image.number(this.#freeCount);
-    image.chunks(this.u32, () => this.#addChunk());
+  mirror(dump: MemoryDump): void {
+    this.#top = dump.number(this.#top);
+    this.#freeHead = dump.number(this.#freeHead);
+    this.#freeCount = dump.number(this.#freeCount);
+    dump.chunks(this.u32, () => this.#addChunk());
   }
 
   /** Takes a free record; its contents are arbitrary. */
@@ -107,7 +107,7 @@ export class Records {
   }
 
   /** Sets create revision and version, after `setChange`. */
-  setLife(id: number, createRevision: number, version: number): void {
+  setGeneration(id: number, createRevision: number, version: number): void {
     this.f64[id >>> CHUNK_SHIFT][(id & CHUNK_MASK) * STRIDE_F64 + CREATE] = createRevision;
     const words = this.u32[id >>> CHUNK_SHIFT];
     const at = (id & CHUNK_MASK) * STRIDE_U32;
@@ -116,7 +116,7 @@ export class Records {
     words[at + VERSION_HIGH_AND_FLAGS] = packVersionHigh(version, flags);
   }
 
-  /** Reads both ends of a record, or of the unused place 0; the result means nothing. */
+  /** Prefetches both cache lines of a record; id 0 is allowed. The result is meaningless. */
   touch(id: number): number {
     return this.#word(id, 0) | this.#word(id, HASH_NEXT);
   }

@@ -13,12 +13,12 @@ const KEYS = 40_000;
 
 /** Leaves two levels of branches, a key with its own segment, long chains, and free places. */
 function churn(index: KeyIndex, keys: number, firstMain: number): KeyIndex {
-  const life = { create: 0, version: 0 };
+  const generation = { create: 0, version: 0 };
   let main = firstMain;
   const change = (key: string, flags: number): void => {
     const record = index.findOrAdd(newSpan(Buffer.from(key)));
-    index.lifeOfNextPut(record, ++main, life);
-    index.apply(record, { main, sub: main % 3, flags, sizeBytes: main % 999 }, life);
+    index.generationOfNextPut(record, ++main, generation);
+    index.apply(record, { main, sub: main % 3, flags, sizeBytes: main % 999 }, generation);
   };
   const name = (i: number): string => `${firstMain}/${100_000 + i}${"k".repeat(i % 5)}`;
   for (let i = 0; i < keys; i++) change(name(i), i % 2 === 0 ? 0 : FLAG_LEASE);

@@ -1,7 +1,7 @@
 /**
- * The index as a file, so that a start need not build it. The file has the index's memory, piece
- * after piece, then a `Table` in JSON, then the table's length and CRC-32C, four bytes each. It is
- * never synced: what is not whole fails a checksum. See docs/decisions/0014-index-checkpoint.md.
+ * Saves the index to a file, so that startup need not rebuild it. The file holds the index's memory
+ * blocks, a `Table` in JSON, and the table's length and CRC-32C (four bytes each). It is never
+ * synced: an incomplete file fails a checksum. See docs/decisions/0014-index-checkpoint.md.
  */
 import { crc32c, crc32cUpdate } from "../../../base/crc32c.ts";
 import { MemoryDump } from "../../../base/memory-dump.ts";
@@ -11,13 +11,13 @@ import { sectorChecksum } from "../../../storage/bolt/checksums/page-checksum.ts
 import { KeyIndex } from "../index/key-index.ts";
 import type { RestoredIndex } from "./restore.ts";
 
-/** To be raised with every change of the index's memory or of its hash; a test insists on it. */
+/** Increment whenever the index's memory layout or hash changes. A test enforces this. */
 export const CHECKPOINT_VERSION = 2;
 const FOOT_BYTES = 8;
 /** Enough for an index of 100 GiB; a damaged length must not take all memory. */
 const TABLE_BYTES_MAX = 64 * 1024 * 1024;
 
-/** What a checkpoint says about itself. */
+/** The metadata of a checkpoint. */
 export interface Table {
   readonly version: number;
   /** The `fingerprint` of the database whose index it is. */
@@ -35,17 +35,17 @@ export function* writeCheckpoint(
   { index, lastMain }: RestoredIndex,
   fingerprint: string,
 ): Sliced<void> {
-  const image = new MemoryDump();
-  index.mirror(image);
+  const dump = new MemoryDump();
+  index.mirror(dump);
   const sums: number[] = [];
   let offset = 0;
-  for (const piece of image.pieces) {
-    sums.push(sumOf(piece));
+  for (const piece of dump.pieces) {
+    sums.push(checksumOf(piece));
     disk.writeSync(file, bytesOf(piece), offset);
     offset += piece.byteLength;
     yield;
   }
-  const { numbers } = image;
+  const { numbers } = dump;
   const table: Table = { version: CHECKPOINT_VERSION, fingerprint, lastMain, numbers, sums };
   const text = Buffer.from(JSON.stringify(table));
   const foot = Uint32Array.of(text.length, crc32c(text));
@@ -79,12 +79,12 @@ export function* readCheckpoint(
   { lastMain, numbers, sums }: Table,
 ): Sliced<RestoredIndex | null> {
   const index = new KeyIndex(0);
-  const image = new MemoryDump(numbers);
-  index.mirror(image);
+  const dump = new MemoryDump(numbers);
+  index.mirror(dump);
   let offset = 0;
-  for (const [at, piece] of image.pieces.entries()) {
+  for (const [at, piece] of dump.pieces.entries()) {
     offset += disk.readSync(file, bytesOf(piece), offset);
-    if (sumOf(piece) !== sums[at]) return null;
+    if (checksumOf(piece) !== sums[at]) return null;
     yield;
   }
   return { index, lastMain };
@@ -94,9 +94,9 @@ function bytesOf({ buffer, byteOffset, byteLength }: Uint32Array): Uint8Array {
   return new Uint8Array(buffer, byteOffset, byteLength);
 }
 
-/** The fast sum of pages takes four words at a time; a CRC goes on over the rest. */
-function sumOf(piece: Uint32Array): number {
+/** The fast sector checksum covers groups of four words. A CRC covers the remainder. */
+function checksumOf(piece: Uint32Array): number {
   const whole = piece.length - (piece.length % 4);
-  const sum = sectorChecksum(new Int32Array(piece.buffer, piece.byteOffset, whole), 0, whole);
-  return crc32cUpdate(sum, bytesOf(piece), whole * 4, piece.byteLength);
+  const checksum = sectorChecksum(new Int32Array(piece.buffer, piece.byteOffset, whole), 0, whole);
+  return crc32cUpdate(checksum, bytesOf(piece), whole * 4, piece.byteLength);
 }

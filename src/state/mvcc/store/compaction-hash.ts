@@ -5,11 +5,11 @@ import { encodeRevision, KEY_BUCKET_NAME } from "./revision-key.ts";
 /** How many hashes are remembered (as in etcd). */
 const HASHES_MAX = 10;
 
-/** HashKV at the revision of a compaction, from just before it. */
+/** HashKV at a compaction's revision, over the state just before that compaction. */
 export interface CompactedHash {
   readonly hash: number;
   readonly hashRevision: number;
-  /** Revision of the compaction before. */
+  /** Revision of the previous compaction. */
   readonly compactRevision: number;
   /**
    * False when no key existed at the revision. Then etcd's hash, and so this one, depends on
@@ -19,9 +19,9 @@ export interface CompactedHash {
 }
 
 /**
- * Computes HashKV while a compaction visits the stored changes. Changes that the compaction before
- * has left count if this one keeps them, or if it keeps nothing at all. Which of the two it is
- * shows only later, so there are two sums until something is kept.
+ * Computes HashKV while a compaction visits the stored changes. A change that survived the previous
+ * compaction is hashed if this compaction keeps it, or keeps nothing at all. The latter is known
+ * only at the end, so two checksums are maintained until a change is kept.
  */
 export class CompactionHash {
   readonly #compactRevision: number;
@@ -30,12 +30,12 @@ export class CompactionHash {
   #hasKept = false;
   #hasKeys = false;
 
-  /** `compactRevision`: that of the compaction before. */
+  /** `compactRevision` is the revision of the previous compaction. */
   constructor(compactRevision: number) {
     this.#compactRevision = compactRevision;
   }
 
-  /** Takes the change that the cursor is on. `isKept`: it stays. */
+  /** Hashes the cursor's current change. `isKept`: the compaction keeps it. */
   add(change: ChangeCursor, isKept: boolean): void {
     this.#hasKept ||= isKept;
     const { main, sub, isTombstone } = change;
@@ -76,6 +76,11 @@ export class CompactedHashes {
   }
 }
 
-function extend(sum: number, key: Uint8Array, { value }: ChangeCursor): number {
-  return crc32cUpdate(crc32cUpdate(sum, key, 0, key.length), value.bytes, value.start, value.end);
+function extend(checksum: number, key: Uint8Array, { value }: ChangeCursor): number {
+  return crc32cUpdate(
+    crc32cUpdate(checksum, key, 0, key.length),
+    value.bytes,
+    value.start,
+    value.end,
+  );
 }

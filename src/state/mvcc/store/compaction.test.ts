@@ -87,14 +87,14 @@ test("CMP7: the same of a key that the compacted revision puts and deletes", () 
   }
 });
 
-/** What is kept of one transaction on a key that was there, compacting at it. */
+/** The changes kept when compacting at a transaction on an existing key. */
 const KEPT: readonly [string, readonly string[]][] = [
   ["t", ["3.0t"]],
   ["tpt", ["3.0t"]],
   ["tptpt", ["3.0t"]],
   ["ptpt", ["3.1t"]],
   ["ppt", ["3.2t"]],
-  // Left there: the put stays, which is meant (docs/mvcc.md).
+  // The key ends up live: unlike in etcd, the put is kept on purpose (docs/mvcc.md).
   ["tp", ["3.0t", "3.1"]],
   ["tptp", ["3.0t", "3.1", "3.2t", "3.3"]],
   ["ppp", ["3.2"]],
@@ -123,7 +123,7 @@ for (const [operations, kept] of KEPT) {
 
 test("CMP7: the hash of a compaction is remembered as it was before it, of the last ten", () => {
   const store = open(openMemoryBackend());
-  // Something is always kept: where nothing is, etcd hashes before and during differently.
+  // Always keep something. Otherwise etcd's hash differs before and during a compaction.
   store.begin();
   store.put(span("0"), span("0"), 0n);
   store.end();
@@ -173,7 +173,7 @@ test("large values count: a step of a hash or a compaction visits few of them", 
   assert.ok(slices >= 12, `a compaction in ${slices} slices`);
 });
 
-test("a compaction is not the longer for keys that there were once", () => {
+test("freed index records do not make a compaction slow", () => {
   const store = open(openMemoryBackend());
   const stepsTo = (revision: number): number => {
     assert.equal(store.compact(revision), null);

@@ -34,22 +34,21 @@ export function readCompactionMarks(backend: BackendReader): CompactionMarks {
 type Phase = "idle" | "index" | "storage";
 
 /**
- * How much work it is to check a key in the index, counted in stored changes; and to pass the place
- * of a deleted key. Once there were millions of keys, that many places stay. If they cost more, a
- * compaction would still take as long as then, for its steps have pauses in between.
+ * The cost of compacting one index record and of skipping a free one, relative to one stored
+ * change. Free records must be cheap: the table never shrinks and compaction sleeps between steps,
+ * so a store that once held millions of keys would otherwise always compact slowly.
  */
 const KEY_COST = 1 / 4;
 const GONE_COST = 1 / 64;
 
 /**
- * Compaction: a target that counts at once and work that follows in slices. First the index drops
- * changes, then the stored changes that it has no longer are deleted, in revision order. There is
- * no set of kept revisions: the index is asked. Both passes are idempotent, so that a restart,
- * which rebuilds the index from what is stored, may begin anew.
+ * A compaction takes effect for new reads at once; the removal follows in steps. The first phase
+ * drops changes from the index. The second deletes, in revision order, the stored changes that the
+ * index no longer contains. Both are idempotent, so a restart can begin again.
  *
- * Invariant C1: nothing is removed that a view open below the target's revision can see.
- * Invariant C2: `finishedCompactRev` is written after everything it speaks of was deleted, in the
- * same batch or a later one.
+ * Invariant C1: nothing that an open view can read is removed.
+ * Invariant C2: `finishedCompactRev` is never committed before the deletes that it covers.
+ * Invariant C3: finished <= scheduled, and neither decreases.
  */
 export class Compaction {
   readonly #backend: Backend;
@@ -60,7 +59,7 @@ export class Compaction {
   #phase: Phase = "idle";
   #scheduled: number;
   #finished: number;
-  /** The revision at which the present work compacts; `#scheduled` may already be higher. */
+  /** The revision at which the current work compacts; `#scheduled` may already be higher. */
   #target = NEVER_COMPACTED;
   #removedBelow: number;
   #record = 0;
@@ -72,7 +71,7 @@ export class Compaction {
   /** Stored changes that were deleted. */
   removedChanges = 0;
 
-  /** `marks`: what the last process left; unfinished work goes on with `step`. */
+  /** `marks` come from the backend. `step` resumes an unfinished compaction. */
   constructor(backend: Backend, index: KeyIndex, views: Views, marks: CompactionMarks) {
     this.#backend = backend;
     this.#index = index;
@@ -116,8 +115,7 @@ export class Compaction {
   step(keysMax: number): "idle" | "working" | "waiting" {
     if (this.#phase === "idle") {
       if (this.#scheduled === this.#finished) return "idle";
-      // Later compactions may be scheduled already, but the one whose hash is wanted is done by
-      // itself.
+      // A compaction that computes a hash is not merged with those scheduled after it.
       const target = this.#hash === null ? this.#scheduled : this.#hashedTarget;
       if (this.#views.hasBelow(target)) return "waiting";
       this.#begin(target);

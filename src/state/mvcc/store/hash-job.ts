@@ -6,14 +6,14 @@ import { readKeyOf } from "../key-value.ts";
 import { encodeRevision, KEY_BUCKET_NAME, workOf } from "./revision-key.ts";
 import type { HashJob, RangeCursor, ReadView } from "./store.ts";
 
-/** Parts of a hash job, which closes root and view. */
+/** The inputs of a hash job. The job takes ownership of `root` and `view`. */
 export interface HashJobParts {
   readonly index: KeyIndex;
   readonly root: BackendRoot;
-  /** A view at the compact revision: the hash has to know what the compaction left there. */
+  /** A view at the compact revision, because the hash depends on what that compaction kept. */
   readonly view: ReadView;
   readonly hashRevision: number;
-  /** Open over all keys at the revision of the hash. */
+  /** A cursor over all keys at `hashRevision`. */
   readonly live: RangeCursor;
   readonly compactRevision: number;
 }
@@ -79,9 +79,8 @@ export class RootHashJob implements HashJob {
   }
 
   /**
-   * Finds out whether a compaction at the revision would keep anything. It keeps the first existing
-   * key, unless the very transaction of the revision deleted that key and put it again: then only
-   * the tombstone counts.
+   * Determines whether a compaction at the hash revision would keep anything. Any live key counts,
+   * unless the transaction at that revision deleted and recreated it.
    */
   #look(keysMax: number, nowMs: number): void {
     const { live, index } = this.#parts;

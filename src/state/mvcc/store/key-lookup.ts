@@ -13,9 +13,9 @@ const ABSENT = -1;
 const TOO_LARGE = -2;
 
 /**
- * Reads single keys, many at a time. In a large store most of the time for one key is spent waiting
- * for memory, a dozen times in a row. Here all keys take each step together, and their waits
- * overlap (docs/decisions/0013-reads-in-batches.md).
+ * Reads a batch of single keys. In a large store one lookup is dominated by about a dozen
+ * consecutive cache misses. Running each stage for all keys together overlaps those misses
+ * (docs/decisions/0013-reads-in-batches.md).
  */
 export class KeyLookup {
   /** Keys that were added; they are numbered from 0. */
@@ -59,7 +59,7 @@ export class KeyLookup {
     return key;
   }
 
-  /** Reads all keys at `revision`, which must be readable, but no KeyValue above `bytesMax`. */
+  /** Reads all keys at `revision`, which must be readable. Skips KeyValues above `bytesMax`. */
   read(revision: number, bytesMax: number): void {
     const { index, backend } = this.#space;
     const { count } = this;

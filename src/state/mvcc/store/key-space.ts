@@ -5,7 +5,7 @@ import type { KeyIndex } from "../index/key-index.ts";
 export interface KeySpace {
   readonly backend: Backend;
   readonly index: KeyIndex;
-  /** For all cursors, each within one call. The larger, the more pages are read at a time. */
+  /** Scratch batch shared by all cursors, valid within one call. */
   readonly batch: ChangeBatch;
   /** Below this revision reads may miss changes that were compacted away. */
   readonly removedBelow: number;

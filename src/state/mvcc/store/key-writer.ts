@@ -13,7 +13,7 @@ import { RangeBounds } from "./range-bounds.ts";
 import { newKeyValueFields } from "./restore.ts";
 import type { PutAgain } from "./store.ts";
 
-/** Subs are stored in 31 bits; a deletion of more keys in one revision is refused. */
+/** Sub-revisions are stored in 31 bits. */
 const SUB_MAX = 2 ** 31 - 1;
 
 /**
@@ -28,7 +28,7 @@ export class KeyWriter {
   readonly #numbers = { create: 0, mod: 0, version: 0, lease: NO_LEASE };
   readonly #old = newKeyValueFields();
   readonly #stored = newSpan();
-  readonly #room = newSpan();
+  readonly #target = newSpan();
   readonly #key = newSpan();
   readonly #bounds = new RangeBounds();
   readonly #place: TreePlace = { leaf: 0, at: 0 };
@@ -60,11 +60,11 @@ export class KeyWriter {
     const record = index.findOrAdd(key);
     const hadLease = this.#hasLease(record);
     const numbers = this.#numbers;
-    index.lifeOfNextPut(record, numbers.mod, numbers);
+    index.generationOfNextPut(record, numbers.mod, numbers);
     numbers.lease = lease;
     const size = keyValueBytes(key.end - key.start, value.end - value.start, numbers);
     this.#append(record, lease === NO_LEASE ? 0 : FLAG_LEASE, size);
-    writeKeyValue(this.#room, key, value, numbers);
+    writeKeyValue(this.#target, key, value, numbers);
     if (hadLease || lease !== NO_LEASE) this.#leaseChanged(key, record, lease);
   }
 
@@ -119,18 +119,18 @@ export class KeyWriter {
     this.#index.keyOf(record, key);
     const hadLease = this.#hasLease(record);
     this.#append(record, FLAG_TOMBSTONE, tombstoneBytes(key.end - key.start));
-    writeTombstone(this.#room, key);
+    writeTombstone(this.#target, key);
     if (hadLease) this.#leaseChanged(key, record, NO_LEASE);
   }
 
-  /** Adds a change to backend and index; the caller then writes its bytes to `#room`. */
+  /** Adds a change to backend and index; the caller then writes its bytes to `#target`. */
   #append(record: number, flags: number, sizeBytes: number): void {
     assert(this.#sub <= SUB_MAX, "mvcc: too many changes in one revision");
     const id = this.#id;
     id.main = this.#numbers.mod;
     id.sub = this.#sub;
     id.isTombstone = flags === FLAG_TOMBSTONE;
-    this.#backend.appendChange(id, sizeBytes, this.#room);
+    this.#backend.appendChange(id, sizeBytes, this.#target);
     const change = this.#change;
     change.main = id.main;
     change.sub = id.sub;

@@ -33,7 +33,7 @@ interface Change {
   lease: bigint;
 }
 
-/** Everything that ever happened, and the rules read off the specification. */
+/** Reference model: the full history, with the rules taken directly from the specification. */
 class DumbStore {
   log: Change[] = [];
   current = 1;
@@ -191,7 +191,7 @@ class Run {
     assert.equal(store.keyCount, twin.list(main, "", null).length);
   }
 
-  /** A range by etcd's rule, and its ends for the twin. */
+  /** A range by etcd's rule, and its ends for the model. */
   range(): [KeyRange, string, string | null] {
     const [a, b] = [this.key(), this.key()];
     const dice = this.prng.below(10);
@@ -305,7 +305,7 @@ class Run {
     this.checkStored();
   }
 
-  /** What is stored is exactly the twin's log, and a rebuilt store is the same. */
+  /** What is stored is exactly the model's log, and a rebuilt store is the same. */
   checkStored(): void {
     const changes = this.backend.changes();
     const stored: string[] = [];
@@ -335,7 +335,7 @@ class Run {
     }
   }
 
-  /** The index after its way through a checkpoint. */
+  /** The index after a round trip through a checkpoint. */
   saved(): RestoredIndex {
     const disk = new VirtualDisk({ clock: new VirtualClock(), seed: this.seed });
     const file = disk.openSync("index", { write: true, create: true });
@@ -368,13 +368,13 @@ class Run {
       return new Set(there.filter(({ key }) => ended.every((c) => c.key !== key)));
     };
     const kept = keptAt(revision);
-    // With nothing kept all counts that a finished compaction leaves.
+    // If nothing is kept, everything left by a finished compaction is hashed.
     const keep = kept.size > 0 ? kept : keptAt(this.twin.compacted);
     const hash = (bytes: Uint8Array, crc: number): number =>
       crc32cUpdate(crc, bytes, 0, bytes.length);
     const stored = newSpan();
     let crc = hash(latin("key"), 0);
-    // Compacted changes that are still stored are skipped by the hash, as the twin has them no
+    // Compacted changes that are still stored are skipped by the hash, as the model has them no
     // more.
     for (const c of this.twin.log) {
       if (c.main > revision || (c.isTombstone && c.main === this.twin.compacted)) continue;
@@ -452,6 +452,6 @@ function run(seed: number, steps: number): void {
 const seeds = (process.env["SEEDS"] ?? "1,2,3,4,5,6").split(",").map(Number);
 const steps = Number(process.env["STEPS"] ?? 700);
 
-test(`the store agrees with a dumb twin, ${steps} steps each of seeds ${seeds.join()}`, () => {
+test(`the store agrees with a reference model, ${steps} steps each of seeds ${seeds.join()}`, () => {
   for (const seed of seeds) run(seed, steps);
 });

@@ -314,7 +314,7 @@ test("CMP7: a hash does not tell how far a compaction is, also when nothing is k
   const expected = hash(store, 7);
   const slow = store.newHash(7, 0);
   slow.step(1, 0);
-  // It would take away what the hash has yet to ask for.
+  // The compaction would remove changes that the hash still needs.
   store.compact(7);
   work();
   while (!slow.step(1, 0));
@@ -323,7 +323,7 @@ test("CMP7: a hash does not tell how far a compaction is, also when nothing is k
   assert.equal(store.finishedCompactRevision, 7);
 });
 
-test("a hash is over one picture, whatever is written and compacted meanwhile", () => {
+test("a hash is over one fixed state, whatever is written and compacted meanwhile", () => {
   const whole = open();
   const sliced = open();
   for (const store of [whole, sliced]) {

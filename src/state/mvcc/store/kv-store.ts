@@ -23,14 +23,14 @@ import { Views } from "./views.ts";
 
 /**
  * Opens the key space in `options.backend`: rebuilds the index from its `key` bucket in one pass,
- * unless an index is given, and goes on with an unfinished compaction (call `compactStep`).
+ * unless an index is given, and continues with an unfinished compaction (call `compactStep`).
  * @throws DamagedStoreError when the stored changes contradict each other.
  */
 export function openStore(options: KvStoreOptions): KvStore {
   return new IndexedStore(options);
 }
 
-/** Every key there is. */
+/** The range of all keys. */
 function allKeys(): KeyRange {
   return { key: newSpan(Uint8Array.of(0)), end: newSpan(Uint8Array.of(0)) };
 }

@@ -6,26 +6,26 @@ import type { TreePlace } from "../index/ordered-keys.ts";
 import { rangeKind } from "../types.ts";
 import type { KeyRange } from "../types.ts";
 
-/** Room beyond a key that is copied, as the next one may be a little longer. */
+/** Spare capacity of the key buffer, in case the next key is slightly longer. */
 const SPARE_KEY_BYTES = 32;
 const NO_BYTES = new Uint8Array(0);
 
 /**
- * A range, and where its ends are in the tree: places that hold as long as the tree's version does.
- * The ends are borrowed: each may have a megabyte, and one call may have several cursors.
+ * A key range and its positions in the tree, which are valid until the tree's version changes. The
+ * keys are borrowed: each can be a megabyte long, and one call can have several cursors.
  */
 export class RangeBounds {
   /** True when the range has one key at most. */
   isSingle = false;
-  /** No key is in it, whatever the store has. */
+  /** True if the range cannot contain any key. */
   isEmpty = true;
-  /** Where the range begins, or goes on. */
+  /** The key at which iteration starts or resumes. */
   readonly from: ByteSpan = newSpan();
   readonly #end: ByteSpan = newSpan();
-  /** Has the key at which the range goes on. */
+  /** Buffer for the resume key. */
   #ownBytes = NO_BYTES;
   #isBounded = false;
-  /** The place of the first key behind the range. */
+  /** The position of the first key after the range. */
   readonly endPlace: TreePlace = { leaf: 0, at: 0 };
   #version = -1;
 
@@ -41,13 +41,13 @@ export class RangeBounds {
   }
 
   /** Makes the range begin right after `key`. */
-  goOnAfter(key: ByteSpan): void {
+  resumeAfter(key: ByteSpan): void {
     this.#beginAtCopy(key, 1);
     this.#version = -1;
     if (this.#isBounded && compareSpans(this.from, this.#end) >= 0) this.isEmpty = true;
   }
 
-  /** Remembers the key at which to go on if the tree changes; the places found stay valid. */
+  /** Saves the key to resume at if the tree changes. The current positions stay valid. */
   resumeAt(key: ByteSpan): void {
     this.#beginAtCopy(key, 0);
   }
@@ -66,7 +66,7 @@ export class RangeBounds {
     if (this.#isBounded) index.tree.seek(this.#end, this.endPlace);
   }
 
-  /** Makes `from` a copy of `key` with `zeros` zero bytes behind it. */
+  /** Makes `from` a copy of `key` with `zeros` zero bytes after it. */
   #beginAtCopy(key: ByteSpan, zeros: number): void {
     const keyBytes = key.end - key.start;
     const length = keyBytes + zeros;
@@ -79,7 +79,7 @@ export class RangeBounds {
   }
 }
 
-/** Makes `to` name the bytes that `span` names. */
+/** Points `to` at the same bytes as `span`. */
 function borrow(span: ByteSpan, to: ByteSpan): void {
   to.bytes = span.bytes;
   to.start = span.start;

@@ -21,12 +21,12 @@ function put(store: KvStore, key: string): number {
   return store.end();
 }
 
-/** Keys at `revision`, and many that came later: before, between and behind them. */
+/** Keys at `revision`, and many that came later: before, between and after them. */
 interface Sparse {
   readonly store: KvStore;
   readonly revision: number;
   readonly keys: readonly string[];
-  /** How many records were looked at since it was asked last. */
+  /** Records visited since the previous call. */
   readonly visits: () => number;
 }
 
@@ -112,7 +112,7 @@ test("copies pause as well, and an entry that does not fit is found again at onc
     do {
       cursor.skipsLeft = SKIPS;
       visits();
-      // Every other time there is no room.
+      // Every second call has no free space.
       copy.offset = 0;
       copy.limit = pauses % 2 === 0 && tooSmall === 0 ? 2 : 30;
       if (keysOnly) cursor.copyFramedKeys(copy);
@@ -184,7 +184,7 @@ test("a pause at the very end of the range is its end, whatever is put behind it
       found.push(Buffer.from(copyOfSpan(key)).toString());
     } else if (!cursor.isPaused) break;
     if (calls < 950) continue;
-    // Between the end of the range and the first key behind it, more than a leaf of them.
+    // Between the end of the range and the first key after it, more than a leaf of them.
     for (let i = 0; i < 100; i++) put(store, `m0001000!${9999 - calls}-${i}`);
   }
   assert.deepEqual(found, ["m"]);
@@ -230,7 +230,7 @@ test("passing over entries is like stepping over them, while keys come and go", 
 
 const SEED = 20261225;
 
-test(`copies keep to room, count and range while the tree changes (seed ${SEED})`, () => {
+test(`copies respect size, count and range while the tree changes (seed ${SEED})`, () => {
   const prng = new Prng(SEED);
   const store = openStore({ backend: openMemoryBackend(), hashSeed: 1 });
   const keys = Array.from({ length: 1000 }, (_, at) => `k${String(at).padStart(4, "0")}`);

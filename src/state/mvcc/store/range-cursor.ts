@@ -59,7 +59,7 @@ export class IndexCursor implements RangeCursor {
   openAfter(range: KeyRange, atRevision: number, key: ByteSpan): void {
     this.open(range, atRevision);
     if (this.#bounds.isSingle) this.#isAtEnd = true;
-    this.#bounds.goOnAfter(key);
+    this.#bounds.resumeAfter(key);
     if (this.#bounds.isEmpty) this.#isAtEnd = true;
   }
 
@@ -83,8 +83,8 @@ export class IndexCursor implements RangeCursor {
   }
 
   /**
-   * Goes from the first key of a leaf to its last one, if the leaf's sums stand for all of them and
-   * they are no more than `kvsMax`.
+   * Jumps from a leaf's first key to its last, if the leaf's totals are valid at the read revision
+   * and it has at most `kvsMax` live keys.
    */
   #toEndOfLeaf(kvsMax: number): boolean {
     const { leaf, at } = this.#place;
@@ -124,12 +124,12 @@ export class IndexCursor implements RangeCursor {
   #gather(copy: FramedCopy): boolean {
     const batch = this.#space.batch;
     const countMax = Math.min(batch.mains.length, copy.kvsMax - copy.kvs);
-    let room = copy.limit - copy.offset;
+    let freeBytes = copy.limit - copy.offset;
     batch.count = 0;
     while (batch.count < countMax) {
       if (!this.#advance()) return false;
-      room -= framedBytes(this.sizeBytes);
-      if (room < 0) {
+      freeBytes -= framedBytes(this.sizeBytes);
+      if (freeBytes < 0) {
         this.#unread();
         return true;
       }
@@ -137,14 +137,14 @@ export class IndexCursor implements RangeCursor {
       batch.subs[batch.count] = this.sub;
       batch.count += 1;
       this.#consume();
-      if (!this.#bounds.isSingle) room = this.#gatherInLeaf(countMax, room);
+      if (!this.#bounds.isSingle) freeBytes = this.#gatherInLeaf(countMax, freeBytes);
     }
     return false;
   }
 
   /**
-   * Collects the entries behind the last one in its leaf, as long as each is the newest change of
-   * its key and fits. Returns the room that is left. Most entries of a list come this short way.
+   * Fast path: collects the following entries of the same leaf while each is its key's newest
+   * change and fits. Returns the remaining capacity in bytes.
    */
   #gatherInLeaf(countMax: number, availableBytes: number): number {
     const { batch, index } = this.#space;
@@ -156,22 +156,22 @@ export class IndexCursor implements RangeCursor {
     const slots = tree.leaves.words(leaf);
     const revision = this.#revision;
     let slot = tree.leaves.slotBase(leaf) + at;
-    let room = availableBytes;
+    let freeBytes = availableBytes;
     let { count } = batch;
     for (const last = Math.min(countMax, count + end - at); count < last; count++) {
       const record = slots[slot++];
       const main = records.mod(record);
       const bytes = framedBytes(records.size(record));
-      if (main > revision || bytes > room || isTombstone(records.flags(record))) break;
+      if (main > revision || bytes > freeBytes || isTombstone(records.flags(record))) break;
       mains[count] = main;
       subs[count] = records.sub(record);
-      room -= bytes;
+      freeBytes -= bytes;
     }
     this.#place.at += count - batch.count;
     this.#lastMod = mains[count - 1];
     this.#lastSub = subs[count - 1];
     batch.count = count;
-    return room;
+    return freeBytes;
   }
 
   #copyGathered(copy: FramedCopy, found: number): void {
@@ -193,7 +193,7 @@ export class IndexCursor implements RangeCursor {
     copy.isAtEnd = !this.#prepare();
     const { target, limit, tag, kvsMax } = copy;
     const { index } = this.#space;
-    const room = this.#stored;
+    const keyField = this.#stored;
     const key = this.#key;
     let at = copy.offset;
     while (copy.kvs < kvsMax && !copy.isAtEnd) {
@@ -209,9 +209,15 @@ export class IndexCursor implements RangeCursor {
         break;
       }
       target[at] = tag;
-      room.bytes = target;
-      room.start = writeVarint(size, target, at + 1);
-      at = writeNumbers(target, writeTombstone(room, key), createRevision, modRevision, version);
+      keyField.bytes = target;
+      keyField.start = writeVarint(size, target, at + 1);
+      at = writeNumbers(
+        target,
+        writeTombstone(keyField, key),
+        createRevision,
+        modRevision,
+        version,
+      );
       copy.kvs += 1;
       this.#consume();
     }
@@ -224,12 +230,12 @@ export class IndexCursor implements RangeCursor {
     if (this.#bounds.isSingle) this.#isAtEnd = true;
   }
 
-  /** Goes back before the entry just found: `#advance` leaves the place right behind it. */
+  /** Undoes the last `#advance`. */
   #unread(): void {
     if (!this.#bounds.isSingle) this.#place.at -= 1;
   }
 
-  /** Finds the place again after the tree has changed; false when nothing is left. */
+  /** Seeks again if the tree has changed. Returns false if the range is exhausted. */
   #prepare(): boolean {
     this.#isPaused = false;
     if (this.#isAtEnd) return false;
@@ -248,7 +254,7 @@ export class IndexCursor implements RangeCursor {
         return false;
       }
       readKeyOf(this.#stored, this.#key);
-      bounds.goOnAfter(this.#key);
+      bounds.resumeAfter(this.#key);
       if (bounds.isEmpty) {
         this.#isAtEnd = true;
         return false;
@@ -297,7 +303,7 @@ export class IndexCursor implements RangeCursor {
     return false;
   }
 
-  /** Pauses, unless it is at the end. Returns false, the result of `#advance` then. */
+  /** Pauses unless the range is exhausted. Returns false for `#advance` to return. */
   #pause(): false {
     const { tree } = this.#space.index;
     const place = this.#place;
@@ -308,8 +314,8 @@ export class IndexCursor implements RangeCursor {
       return false;
     }
     this.#isPaused = true;
-    // If the tree changes, it goes on at this key. Not after the last entry: writers could then
-    // make it pass over the same keys for ever.
+    // Resume at this key if the tree changes. Resuming after the last returned entry would let
+    // concurrent writes make the cursor skip the same keys forever.
     this.#space.index.keyOf(tree.leaves.slot(place.leaf, place.at), this.#key);
     this.#bounds.resumeAt(this.#key);
     this.#lastMod = 0;

@@ -7,7 +7,7 @@ import type { KeySpace } from "./key-space.ts";
 import { RangeBounds } from "./range-bounds.ts";
 import type { RangeMeasure } from "./store.ts";
 
-/** RangeMeasure over the packed index: a leaf's sums stand for its keys where they can. */
+/** RangeMeasure over the packed index. It uses leaf totals instead of visiting keys if it can. */
 export class IndexMeasure implements RangeMeasure {
   count = 0;
   kvs = 0;
@@ -71,7 +71,7 @@ export class IndexMeasure implements RangeMeasure {
   }
 
   /**
-   * Measures the range's keys in the present leaf, or a part of them; returns the work done, in
+   * Measures the range's keys in the current leaf, or a part of them; returns the work done, in
    * keys.
    */
   #measureLeaf(budget: number): number {
@@ -82,7 +82,7 @@ export class IndexMeasure implements RangeMeasure {
     const isLast = leaf === endPlace.leaf;
     const end = isLast ? endPlace.at : leaves.count(leaf);
     const isWhole = !isLast && place.at === 0 && leaves.maxMod(leaf) <= this.#revision;
-    if (isWhole && this.#takeSums(leaf)) {
+    if (isWhole && this.#addTotals(leaf)) {
       place.leaf = leaves.next(leaf);
       return 1;
     }
@@ -95,8 +95,8 @@ export class IndexMeasure implements RangeMeasure {
     return cost;
   }
 
-  /** Uses the sums of a whole leaf; false when only some of its keys count for the sizes. */
-  #takeSums(leaf: number): boolean {
+  /** Adds a whole leaf's totals. Returns false if `kvsMax` ends inside the leaf. */
+  #addTotals(leaf: number): boolean {
     const { leaves } = this.#space.index.tree;
     const live = leaves.live(leaf);
     if (this.kvs < this.#kvsMax) {

@@ -10,7 +10,7 @@ import type { KvStore } from "./store.ts";
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-/** A stored change: main, sub, and the revision it says it is of; 0: it has no fields. */
+/** A stored change: main, sub and its mod revision (0 for an empty KeyValue). */
 type Change = readonly [main: number, sub: number, mod: number];
 
 function opened(
@@ -21,9 +21,9 @@ function opened(
   for (const [main, sub, mod] of changes) {
     const kv = { ...createKeyValue(), key: utf8("k"), modRevision: mod };
     const bytes = mod === 0 ? new Uint8Array(0) : encodeKeyValueToBytes(kv);
-    const room = newSpan();
-    backend.appendChange({ main, sub, isTombstone: false }, bytes.length, room);
-    if (bytes.length > 0) room.bytes.set(bytes, room.start);
+    const freeBytes = newSpan();
+    backend.appendChange({ main, sub, isTombstone: false }, bytes.length, freeBytes);
+    if (bytes.length > 0) freeBytes.bytes.set(bytes, freeBytes.start);
   }
   const mark = encodeRevision(compacted, 0, false);
   if (compacted > 0) backend.put("meta", utf8("scheduledCompactRev"), mark);

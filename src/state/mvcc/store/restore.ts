@@ -28,15 +28,13 @@ export interface RestoredIndex {
   readonly lastMain: number;
 }
 
-/**
- * A change that can only be right if there was a compaction after it; the newest of them decides.
- */
-interface Doubt {
+/** An anomaly that means corruption, unless the store was compacted at or after `main`. */
+interface Anomaly {
   readonly main: number;
   readonly problem: string;
 }
 
-/** Changes whose waits for memory overlap: about as many as a page has small ones. */
+/** Changes prefetched together: about one page of small changes. */
 const BATCH_CHANGES = 64;
 
 /**
@@ -55,11 +53,8 @@ export class IndexBuilder implements ChangeSink {
   #lastMain = 0;
   #lastSub = 0;
   #damage: string | null = null;
-  #doubt: Doubt | null = null;
-  /**
-   * Means nothing. Reads that only fetch memory are added up here, so that the compiler does not
-   * remove them.
-   */
+  #anomaly: Anomaly | null = null;
+  /** Accumulates the prefetch reads, so that the compiler cannot remove them. */
   touched = 0;
 
   constructor(hashSeed: number) {
@@ -73,23 +68,26 @@ export class IndexBuilder implements ChangeSink {
   add(id: ChangeId, bytes: Uint8Array, start: number, end: number): void {
     if (this.#damage !== null) return;
     const { main, sub, isTombstone } = id;
-    // Only a compaction leaves gaps between versions.
+    // Only a compaction leaves gaps between revisions.
     if (main > Math.max(this.#lastMain, FIRST_REVISION) + 1) {
-      this.#doubt = { main: main - 1, problem: `${main}.${sub} is without the revision before it` };
+      this.#anomaly = {
+        main: main - 1,
+        problem: `${main}.${sub} is without the revision before it`,
+      };
     }
     if (sub !== (main === this.#lastMain ? this.#lastSub + 1 : 0)) {
-      this.#doubt = { main, problem: `${main}.${sub} is without the one before it` };
+      this.#anomaly = { main, problem: `${main}.${sub} is without the one before it` };
     }
     this.#lastMain = main;
     this.#lastSub = sub;
-    // A restored snapshot raises the revision by such a change, and has it compacted. As in etcd it
-    // is one of the empty key, which no request can name: compactions keep it, and it is hashed.
-    const isRaise = start === end;
-    if (isRaise) this.#doubt = { main, problem: `${main}.${sub} is of revision 0` };
+    // A snapshot restore bumps the revision with an empty change and marks it compacted. As in etcd
+    // it belongs to the empty key, so compactions keep it and HashKV includes it.
+    const isBump = start === end;
+    if (isBump) this.#anomaly = { main, problem: `${main}.${sub} is of revision 0` };
     const change = this.#changes[this.#count]!;
     if (!readStored(bytes, start, end, change)) {
       this.#damage = `${main}.${sub} is not a KeyValue`;
-    } else if (!isTombstone && !isRaise && change.mod !== main) {
+    } else if (!isTombstone && !isBump && change.mod !== main) {
       this.#damage = `${main}.${sub} is of revision ${change.mod}`;
     } else {
       change.main = main;
@@ -145,8 +143,8 @@ export class IndexBuilder implements ChangeSink {
    * @throws DamagedStoreError when the changes contradict each other.
    */
   *finish(compacted: number): Sliced<RestoredIndex> {
-    const isDoubtful = this.#doubt !== null && this.#doubt.main > compacted;
-    const problem = this.#damage ?? (isDoubtful ? this.#doubt!.problem : null);
+    const isUnexplained = this.#anomaly !== null && this.#anomaly.main > compacted;
+    const problem = this.#damage ?? (isUnexplained ? this.#anomaly!.problem : null);
     if (problem !== null) throw new DamagedStoreError(`stored change ${problem}`);
     assert(this.#count === 0, "restore: changes were not flushed");
     yield* this.#load.finish();
@@ -154,7 +152,7 @@ export class IndexBuilder implements ChangeSink {
   }
 }
 
-/** The index of what a backend holds; blocks. `compacted`: as in `finish`. Throws as that does. */
+/** Builds the index without yielding. See `IndexBuilder.finish` for `compacted` and errors. */
 export function rebuildIndex(backend: Backend, hashSeed: number, compacted: number): RestoredIndex {
   const builder = new IndexBuilder(hashSeed);
   inOneGo(builder.addAll(backend));
@@ -164,7 +162,7 @@ export function rebuildIndex(backend: Backend, hashSeed: number, compacted: numb
 /** Records in one step; each one with a lease costs a read. */
 const REPORT_STEP_RECORDS = 4096;
 
-/** Calls `onLeaseChange` for every existing key with a lease, in steps. */
+/** Calls `onLeaseChange` forevery existing key with a lease, in steps. */
 export function* reportLeases(
   backend: Backend,
   index: KeyIndex,

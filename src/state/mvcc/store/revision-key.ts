@@ -23,7 +23,7 @@ function writeBigEndian32(bytes: Uint8Array, at: number, value: number): void {
   for (let i = 0; i < 4; i++) bytes[at + i] = value >>> (24 - 8 * i);
 }
 
-/** The main of a revision in etcd's form; −1 when the bytes are none, or it is ≥ 2^53. */
+/** Decodes the main revision of a revision key; −1 if it is malformed or ≥ 2^53. */
 export function decodeMain(from: ByteSpan): number {
   const { bytes, start, end } = from;
   const length = end - start;
@@ -42,7 +42,7 @@ export const KEY_BUCKET_NAME = Uint8Array.from("key", (letter) => letter.charCod
 const UNIT_BYTES = 512;
 
 /**
- * How much work the present change of a cursor is, counted in small changes: a value of a megabyte
+ * How much work the current change of a cursor is, counted in small changes: a value of a megabyte
  * takes a millisecond, as long as two thousand small ones.
  */
 export function workOf({ value }: Pick<ChangeCursor, "value">): number {

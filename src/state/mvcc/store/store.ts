@@ -6,12 +6,11 @@ import type { KeyLookup } from "./key-lookup.ts";
 import type { Prefetch } from "../index/prefetch.ts";
 import type { KeyRange, KeyState, LeaseChange, RevisionError } from "../types.ts";
 
-/** A view that nobody used for this long is cancelled, so that compaction cannot be held up. */
+/** A view idle for this long is cancelled, so that it cannot block compaction. */
 export const VIEW_IDLE_MAX_MS = 30_000;
 /**
- * Bytes of a reply that a reader has to take to count as using its view. Together with
- * VIEW_IDLE_MAX_MS this is 35 kB/s, slower than any network on which etcd runs. Without it, one
- * byte every few seconds would hold up compaction for ever.
+ * Bytes that a client must read to keep its view active: 35 kB/s, given VIEW_IDLE_MAX_MS. Otherwise
+ * a client reading one byte every few seconds could block compaction forever.
  */
 export const VIEW_PROGRESS_BYTES = 1024 * 1024;
 
@@ -35,14 +34,16 @@ export interface KvStoreOptions {
 }
 
 /**
- * The keys with all their revisions: what etcd calls mvcc. They are stored in a Backend, with an
- * index in packed memory. Everything is synchronous; nothing here waits or knows the time.
+ * The multi-version key-value store: a Backend plus an in-memory index. All methods are
+ * synchronous, and the caller supplies the time.
  *
- * Reading: `find` for one key, RangeCursor and RangeMeasure for ranges; all take the revision to
- * read at, which `checkRevision` must have passed. Reads over several turns hold a ReadView.
+ * To read, use `find`, RangeCursor or RangeMeasure at a revision accepted by `checkRevision`. A
+ * read that spans event-loop iterations must hold a ReadView. To write, call `begin`, any number of
+ * puts and deletes, and `end`.
  *
- * Writing: begin, any number of put/delete, end. Changes go to revision currentRevision + 1 and are
- * seen by reads at `readRevision` at once; nobody else sees them before `end`.
+ * Invariant: compactRevision <= currentRevision, and neither decreases.
+ * Invariant: at most one write is open. Until `end` it is visible only at `readRevision`.
+ * Invariant: a write with changes adds exactly one revision; an empty write adds none.
  */
 export interface KvStore {
   /** The newest published revision; 1 for an empty store. */
@@ -55,10 +56,7 @@ export interface KvStore {
    */
   readonly readRevision: number;
 
-  /**
-   * Whether a client may read at `revision` > 0: future above currentRevision, compacted below
-   * compactRevision, which itself is readable.
-   */
+  /** Returns null if `revision` (> 0) is in [compactRevision, currentRevision], else the error. */
   checkRevision(revision: number): RevisionError | null;
 
   /** The state of one key at `atRevision`; false, and `out` untouched, when it is absent there. */
@@ -90,10 +88,10 @@ export interface KvStore {
   newMeasure(): RangeMeasure;
   /** A reusable reader of many single keys. */
   newLookup(): KeyLookup;
-  /** A reusable means to have keys at hand that are about to be written. */
+  /** A reusable prefetcher for keys that are about to be written. */
   newPrefetch(): Prefetch;
 
-  /** Pins a revision, so that reads at it go on whatever is compacted meanwhile. */
+  /** Pins a revision, so that it stays readable during later compactions. */
   openView(revision: number, nowMs: number): ReadView | RevisionError;
   /** Cancels views idle for longer than VIEW_IDLE_MAX_MS; returns how many. */
   expireViews(nowMs: number): number;
@@ -106,7 +104,7 @@ export interface KvStore {
    */
   put(key: ByteSpan, value: ByteSpan, lease: bigint): void;
   /**
-   * As `put`, with the value and/or lease that the key has now (`ignore_value`, `ignore_lease`);
+   * Like `put`, with the value and/or lease that the key has now (`ignore_value`, `ignore_lease`);
    * false when the key is absent.
    */
   putAgain(key: ByteSpan, again: PutAgain): boolean;
@@ -156,7 +154,7 @@ export interface KvStore {
    */
   maintain(maxBytes: number): boolean;
 
-  /** For metrics. Those who carry out requests count here: the store sees only their pieces. */
+  /** Metrics counters. Callers update them, because the store does not see whole requests. */
   readonly counts: OperationCounts;
   /** Views that are open. */
   readonly openViews: number;
@@ -175,7 +173,7 @@ export interface KvStore {
 /** Operations since the store was opened, counted as etcd does: see docs/metrics.md. */
 export interface OperationCounts {
   puts: number;
-  /** Of keys and values. */
+  /** Total bytes of keys and values. */
   putBytes: number;
   deletes: number;
   ranges: number;
@@ -183,7 +181,7 @@ export interface OperationCounts {
   txns: number;
 }
 
-/** What `putAgain` takes from the request; the rest stays as the key has it. */
+/** The fields that `putAgain` replaces. The key keeps the others. */
 export interface PutAgain {
   /** undefined: keep the value (ignore_value). */
   readonly value?: ByteSpan;
@@ -192,17 +190,17 @@ export interface PutAgain {
 }
 
 /**
- * Walks a range in key order at one revision. It remembers its place by key, so puts, deletes and
+ * Walks a range in key order at one revision. It remembers its position by key, so puts, deletes and
  * compaction between two calls do not change what it yields. After `next` has returned true, its
  * KeyState fields describe the entry. Pass the cursor itself to `readKeyValue`.
  */
 export interface RangeCursor extends KeyState {
   /**
-   * Goes before the first key. The bytes of `range` are not copied: they must stay as they are
-   * while the cursor is used. `atRevision` as for `find`.
+   * Positions the cursor before the first key. The bytes of `range` are borrowed, and must not
+   * change while the cursor is in use.
    */
   open(range: KeyRange, atRevision: number): void;
-  /** As `open`, going on after `key`, the last one that was read. */
+  /** Like `open`, continuing after `key`, the last one that was read. */
   openAfter(range: KeyRange, atRevision: number, key: ByteSpan): void;
   /**
    * False at the end, when it pauses (`isPaused`), or when the revision is no longer there: then
@@ -210,32 +208,30 @@ export interface RangeCursor extends KeyState {
    */
   next(): boolean;
   /**
-   * As up to `kvsMax` calls of `next`, but faster; adds the entries, and the bytes that
-   * `copyFramed` would make of them, to `passed`. Returns what the last call would.
+   * Skips up to `kvsMax` entries, faster than calling `next`. Adds their count and framed size to
+   * `passed`. Returns what the last `next` would have returned.
    */
   pass(kvsMax: number, passed: Passed): boolean;
   readonly isCompacted: boolean;
   /**
-   * How many keys that do not exist at the revision (or leaves) it may still pass over before it
-   * pauses; Infinity after `open`. To be set before each slice of work: a million such keys take 50
-   * ms. Keys that exist do not count, as the caller sees them.
+   * How many absent keys or leaves the cursor may skip before it pauses; Infinity after `open`. Set
+   * it before each step, because skipping a million keys takes 50 ms.
    */
   skipsLeft: number;
-  /** True when the last call ended early, neither at the end nor full: call again to go on. */
+  /** True if the last call stopped because `skipsLeft` ran out. Call again to continue. */
   readonly isPaused: boolean;
   /** Fills `out` with the key, valid until the next write or compaction step. */
   readKey(out: ByteSpan): void;
   /**
-   * Copies entries as elements of a repeated field, tag byte, length, KeyValue, into
-   * `target[offset, limit)`: at most `kvsMax`, and whole ones only. Stops early at the end of the
-   * range. The result of `open` is as if `next` had yielded them.
+   * Copies up to `kvsMax` whole entries into `target[offset, limit)`, each framed as an element of
+   * a repeated field (tag, length, KeyValue). The cursor advances past them.
    */
   copyFramed(copy: FramedCopy): void;
-  /** As `copyFramed`, each KeyValue without value and lease, made from the index alone. */
+  /** Like `copyFramed`, each KeyValue without value and lease, made from the index alone. */
   copyFramedKeys(copy: FramedCopy): void;
 }
 
-/** What a cursor has passed over. */
+/** Totals of the entries that a cursor skipped. */
 export interface Passed {
   keys: number;
   framedBytes: number;
@@ -244,7 +240,7 @@ export interface Passed {
 /** Input and output of a copy; reuse it. */
 export interface FramedCopy {
   target: Uint8Array;
-  /** In: where to begin. Out: behind the last entry copied. */
+  /** In: where to begin. Out: after the last entry copied. */
   offset: number;
   /** Exclusive. */
   limit: number;
@@ -263,7 +259,7 @@ export interface FramedCopy {
 
 /**
  * Counts the keys of a range and the size of its reply, from the index alone: whole leaves at a
- * time for recent revisions. It remembers its place by key, as RangeCursor does.
+ * time for recent revisions. It remembers its position by key, as RangeCursor does.
  */
 export interface RangeMeasure {
   /**
@@ -296,13 +292,13 @@ export interface RangeMeasure {
 export interface ReadView {
   readonly revision: number;
   /**
-   * True when it was cancelled because nobody used it. Cursors at its revision then report
-   * `isCompacted` once the changes are removed.
+   * True if the view was cancelled for being idle. Cursors at its revision report `isCompacted`
+   * once a compaction starts to remove their changes.
    */
   readonly isCancelled: boolean;
-  /** Marks it as in use. For work that ends by itself, not while waiting for a reader. */
+  /** Resets the idle timer. Only for bounded internal work, not while waiting for a client. */
   touch(nowMs: number): void;
-  /** A reader took so many bytes; each VIEW_PROGRESS_BYTES of them count as a touch. */
+  /** Records bytes read by the client. Every VIEW_PROGRESS_BYTES reset the idle timer. */
   taken(bytes: number, nowMs: number): void;
   /**
    * Opens another view, at this revision or a later one. If this view is cancelled, so is the new
@@ -314,8 +310,8 @@ export interface ReadView {
 }
 
 /**
- * Computes HashKV in slices, over one state of the backend. It protects that, with a view of its
- * own, until it is finished, closed, or cancelled because nobody used it.
+ * Computes HashKV in steps, over a fixed state of the backend. The job holds a view until it
+ * finishes, is closed, or is cancelled for being idle.
  */
 export interface HashJob {
   /** Looks at about `changesMax` stored changes; true when finished, or `isCompacted`. */
@@ -326,7 +322,7 @@ export interface HashJob {
   readonly compactRevision: number;
   /** Once finished: see `CompactedHash`. */
   readonly hasKeys: boolean;
-  /** True when it paused for too long: start again. */
+  /** True if the job was cancelled for being idle, and must be started again. */
   readonly isCompacted: boolean;
   /** Idempotent. */
   close(): void;

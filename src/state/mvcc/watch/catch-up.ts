@@ -1,32 +1,29 @@
 import type { KvStore } from "../store/store.ts";
-import { Pass, type PassOptions } from "./watcher-group.ts";
+import { WatcherGroup, type WatcherGroupOptions } from "./watcher-group.ts";
 import type { Watcher } from "./watcher.ts";
 
 /**
- * Watchers that are at most this many revisions behind do not wait for those that read a long
- * history.
+ * Watchers at most this many revisions behind get their own lane, so long replays do not delay
+ * them.
  */
 const NEAR_REVISIONS = 10_000;
-/**
- * Passes of each kind: one in flight, and one for watchers that need earlier revisions than it
- * still has to read.
- */
-const PASSES_PER_LANE = 2;
+/** Groups per lane: one running, and one for watchers that need revisions it has already passed. */
+const GROUPS_PER_LANE = 2;
 /** Watchers that are moved in one step: 0.1 ms. */
 const WATCHERS_PER_STEP = 64;
 
-export interface CatchUpOptions extends Omit<PassOptions, "isLive"> {
-  readonly live: Pass;
-  /** A watcher has caught up with the live ones; it goes on at its `from`. */
+export interface CatchUpOptions extends Omit<WatcherGroupOptions, "isLive"> {
+  readonly live: WatcherGroup;
+  /** A watcher has caught up with the live group, and continues at its `from`. */
   readonly onCaughtUp: (watcher: Watcher) => void;
   /** The history that a watcher needs may have been compacted away. */
   readonly onLost: (watcher: Watcher) => void;
 }
 
 /**
- * Sends history to watchers that are behind, until they have caught up with the live ones. Those
- * that are near and those that are far behind are handled separately. Within each kind all go
- * together, beginning with the watcher that is furthest behind.
+ * Replays history to watchers that are behind (etcd: unsynced) until they reach the live group.
+ * Watchers that are near and far behind use separate lanes. Watchers in a group share one scan,
+ * which starts at the lowest revision that any of them needs.
  */
 export class CatchUp {
   readonly #options: CatchUpOptions;
@@ -46,13 +43,13 @@ export class CatchUp {
     (behind <= NEAR_REVISIONS ? this.#near : this.#far).add(watcher);
   }
 
-  /** Removes a watcher that is in no pass yet. */
+  /** Removes a watcher that has not joined a group yet. */
   forget(watcher: Watcher): void {
     this.#near.forget(watcher);
     this.#far.forget(watcher);
   }
 
-  /** Does a piece of work; false when there is none. Both kinds get the same share. */
+  /** Runs one step, alternating between the lanes. Returns false if there is no work. */
   step(nowMs: number): boolean {
     this.#isFarNext = !this.#isFarNext;
     const first = this.#isFarNext ? this.#far : this.#near;
@@ -61,11 +58,11 @@ export class CatchUp {
   }
 }
 
-/** A pass that is used again and again, as making one takes longer than most of its uses. */
+/** A pooled group. Creating a group takes longer than a typical catch-up. */
 interface Run {
-  readonly pass: Pass;
+  readonly group: WatcherGroup;
   isActive: boolean;
-  /** To join it. */
+  /** Watchers that are about to join the group. */
   entering: Set<Watcher>;
 }
 
@@ -73,7 +70,7 @@ class Lane {
   readonly #options: CatchUpOptions;
   readonly #store: KvStore;
   readonly #runs: Run[] = [];
-  /** Watchers that need earlier revisions than any pass in flight still has to read. */
+  /** Watchers that need revisions which every running group has already passed. */
   #waiting = new Set<Watcher>();
   #next = 0;
 
@@ -83,9 +80,9 @@ class Lane {
   }
 
   add(watcher: Watcher): void {
-    for (const { isActive, pass } of this.#runs) {
-      if (isActive && pass.canTake(watcher.from)) {
-        pass.join(watcher);
+    for (const { isActive, group } of this.#runs) {
+      if (isActive && group.canTake(watcher.from)) {
+        group.join(watcher);
         return;
       }
     }
@@ -108,22 +105,22 @@ class Lane {
     return false;
   }
 
-  /** Begins a pass for waiting watchers; false when none is free. */
+  /** Starts a group for the waiting watchers. Returns false if all groups are busy. */
   #start(nowMs: number): boolean {
     const run = this.#runs.find(({ isActive }) => !isActive) ?? this.#newRun();
     if (run === null) return false;
     const { compactRevision } = this.#store;
     let from = Number.POSITIVE_INFINITY;
     for (const watcher of this.#waiting) {
-      // Nothing protected the history while they waited.
+      // Waiting watchers hold no view, so a compaction may have overtaken them.
       if (watcher.from < compactRevision) {
         this.#waiting.delete(watcher);
         this.#options.onLost(watcher);
       } else from = Math.min(from, watcher.from);
     }
     if (this.#waiting.size === 0) return true;
-    run.pass.restart(from - 1);
-    run.pass.pin(nowMs);
+    run.group.restart(from - 1);
+    run.group.pin(nowMs);
     run.isActive = true;
     run.entering = this.#waiting;
     this.#waiting = new Set();
@@ -131,16 +128,16 @@ class Lane {
   }
 
   #newRun(): Run | null {
-    if (this.#runs.length === PASSES_PER_LANE) return null;
-    const pass = new Pass({ ...this.#options, isLive: false }, 0);
-    const run: Run = { pass, isActive: false, entering: new Set() };
+    if (this.#runs.length === GROUPS_PER_LANE) return null;
+    const group = new WatcherGroup({ ...this.#options, isLive: false }, 0);
+    const run: Run = { group, isActive: false, entering: new Set() };
     this.#runs.push(run);
     return run;
   }
 
   #stepRun(run: Run, nowMs: number): boolean {
-    const { pass } = run;
-    if (pass.loses()) {
+    const { group } = run;
+    if (group.checkHistoryLost()) {
       this.#evict(run);
       return true;
     }
@@ -148,55 +145,54 @@ class Lane {
       this.#enter(run);
       return true;
     }
-    if (pass.isEmpty && pass.isIdle) {
-      pass.close();
+    if (group.isEmpty && group.isIdle) {
+      group.close();
       run.isActive = false;
       return this.#waiting.size > 0;
     }
     const { live } = this.#options;
     if (live.isEmpty && live.isIdle) live.restart(this.#store.currentRevision);
-    if (!pass.isIdle || pass.position < live.reached) {
-      pass.step(live.reached, nowMs);
+    if (!group.isIdle || group.position < live.reached) {
+      group.step(live.reached, nowMs);
       return true;
     }
-    // The live pass is matching changes for the watchers that it has now: nobody can join it at
-    // this moment.
+    // Watchers cannot be handed over while the live group is matching changes.
     if (live.isGathering) return false;
-    this.#handOver(pass);
+    this.#handOver(group);
     return true;
   }
 
-  #enter({ pass, entering }: Run): void {
+  #enter({ group, entering }: Run): void {
     let left = WATCHERS_PER_STEP;
     for (const watcher of entering) {
       if (left === 0) return;
       left -= 1;
       entering.delete(watcher);
-      pass.join(watcher);
+      group.join(watcher);
     }
   }
 
-  #handOver(pass: Pass): void {
+  #handOver(group: WatcherGroup): void {
     for (let left = WATCHERS_PER_STEP; left > 0; left -= 1) {
-      const watcher = pass.first;
+      const watcher = group.first;
       if (watcher === null) return;
-      this.#takeOut(pass, watcher);
+      this.#detach(group, watcher);
       this.#options.onCaughtUp(watcher);
     }
   }
 
-  /** The pass paused for too long, so its history may be compacted away. */
-  #evict({ pass, entering }: Run): void {
+  /** Removes all watchers from a group whose view expired and whose history was compacted. */
+  #evict({ group, entering }: Run): void {
     for (const watcher of entering) this.#options.onLost(watcher);
     entering.clear();
-    for (let watcher = pass.first; watcher !== null; watcher = pass.first) {
-      this.#takeOut(pass, watcher);
+    for (let watcher = group.first; watcher !== null; watcher = group.first) {
+      this.#detach(group, watcher);
       this.#options.onLost(watcher);
     }
   }
 
-  #takeOut(pass: Pass, watcher: Watcher): void {
-    if (watcher.subscription !== null) watcher.from = pass.position + 1;
-    pass.leave(watcher);
+  #detach(group: WatcherGroup, watcher: Watcher): void {
+    if (watcher.subscription !== null) watcher.from = group.position + 1;
+    group.leave(watcher);
   }
 }

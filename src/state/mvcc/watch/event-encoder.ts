@@ -15,16 +15,16 @@ const TAG_PREV_KV = 0x1a;
 /** KeyValue.mod_revision. */
 const TAG_MOD_REVISION = 0x18;
 
-/** Where bytes may be copied to. */
-export interface Room {
+/** The destination of a partial copy. */
+export interface CopyTarget {
   readonly into: Uint8Array;
   readonly at: number;
   readonly maxBytes: number;
 }
 
 /**
- * A stored change as an element of WatchResponse.events. The stored KeyValue is the event's, byte
- * by byte; what is stored of a deletion lacks only its revision.
+ * Encodes a stored change as an element of WatchResponse.events. The stored KeyValue is copied
+ * unchanged. For a delete, the mod revision is appended to it.
  */
 export class EventEncoder {
   readonly key: ByteSpan = newSpan();
@@ -32,8 +32,8 @@ export class EventEncoder {
   sub = 0;
   isDelete = false;
   /**
-   * Earlier revisions are not read for prev_kv. This is the revision of the view that protects the
-   * others, so that an event has the same bytes whatever is compacted meanwhile.
+   * The lowest revision read for prev_kv. It is the revision of the protecting view, so a
+   * concurrent compaction cannot change an event's bytes.
    */
   prevFrom = 0;
   readonly #store: KvStore;
@@ -79,13 +79,10 @@ export class EventEncoder {
     if (withPrev && this.#hasPrev) out.raw(this.#prev.bytes, this.#prev.start, this.#prev.end);
   }
 
-  /**
-   * Copies a part of what `write` would append, from byte `offset` on, as far as there is room;
-   * returns how many bytes.
-   */
-  copyPart(withPrev: boolean, offset: number, room: Room): number {
+  /** Copies the encoded event from byte `offset`, as far as it fits. Returns the bytes copied. */
+  copyPart(withPrev: boolean, offset: number, target: CopyTarget): number {
     this.#frame(withPrev);
-    const { into, at, maxBytes } = room;
+    const { into, at, maxBytes } = target;
     const part = { offset, into, at, left: maxBytes };
     const head = this.#head;
     const middle = this.#middle;

@@ -1,10 +1,10 @@
 import { type ByteSpan, compareSpans, newSpan } from "../../../base/span.ts";
 import type { ChangeCursor } from "../../../storage/backend/backend.ts";
 import type { KvStore } from "../store/store.ts";
-import { EventEncoder, type Room } from "./event-encoder.ts";
+import { EventEncoder, type CopyTarget } from "./event-encoder.ts";
 import { NO_END, WatchFlag, type WatchSpec } from "./watcher.ts";
 
-/** Changes that are skipped before other work has its turn: 0.1 ms. */
+/** Changes skipped before yielding: about 0.1 ms. */
 const CHANGES_PER_CALL = 512;
 
 /** The revisions to read. */
@@ -47,7 +47,7 @@ export class EventScan {
     this.#end = end === null || end === NO_END ? null : newSpan(end);
   }
 
-  /** The revision of the present event, and its index there. */
+  /** The revision of the current event, and its index there. */
   get revision(): number {
     return this.#encoder.main;
   }
@@ -60,7 +60,7 @@ export class EventScan {
     return this.#encoder.isDelete;
   }
 
-  /** Goes to the next event; "paused" when there was none so far: call again in another turn. */
+  /** Advances to the next event. After "paused", call again in a later time slice. */
   next(): "event" | "paused" | "end" {
     const cursor = this.#cursor;
     for (let left = CHANGES_PER_CALL; left > 0; left -= 1) {
@@ -71,17 +71,17 @@ export class EventScan {
     return "paused";
   }
 
-  /** Bytes of the event as an element of WatchResponse.events; in the turn of `next` only. */
+  /** Encoded size of the event. Valid only in the same time slice as `next`. */
   size(): number {
     return this.#encoder.size(this.#withPrev);
   }
 
-  /** Copies a part of them, from `offset` on, in the turn of `next` or `again`. */
-  copyPart(offset: number, room: Room): number {
-    return this.#encoder.copyPart(this.#withPrev, offset, room);
+  /** Copies the event from byte `offset`. Valid only in the time slice of `next` or `again`. */
+  copyPart(offset: number, target: CopyTarget): number {
+    return this.#encoder.copyPart(this.#withPrev, offset, target);
   }
 
-  /** In a later turn: goes to the event of the last `next` again; false when it is gone. */
+  /** Reloads the current event in a later time slice. Returns false if it was compacted. */
   again(): boolean {
     const { main, sub } = this.#encoder;
     const cursor = this.#cursor;

@@ -42,7 +42,7 @@ function newWorld(): { store: KvStore; hub: WatchHub; put: (key: string, value: 
   return { store, hub, put };
 }
 
-test("who is near does not wait for one who reads all, whoever was there before", () => {
+test("a watcher that is slightly behind does not wait for a long replay", () => {
   const { store, hub, put } = newWorld();
   for (let i = 0; i < 30_000; i += 1) put("k", "v");
   const reader = new Reader();

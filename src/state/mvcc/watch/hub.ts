@@ -2,36 +2,40 @@ import { assert } from "../../../base/assert.ts";
 import { Queue } from "../../../base/queue.ts";
 import type { KvStore } from "../store/store.ts";
 import { CatchUp } from "./catch-up.ts";
-import { Pass } from "./watcher-group.ts";
+import { WatcherGroup } from "./watcher-group.ts";
 import type { Watcher, WatcherState } from "./watcher.ts";
 
 /** Watchers that are added or removed in one step: 0.1 ms. */
 const WATCHERS_PER_STEP = 64;
-/** Number of kinds of work besides that for live watchers; they take turns. */
+/** Kinds of work that `stepOthers` runs round-robin. */
 const OTHER_WORK = 4;
 
 export interface WatchHubOptions {
   readonly store: KvStore;
-  /** Any number, which clients cannot know. */
+  /** A seed that clients cannot predict. */
   readonly hashSeed: number;
   /** Called whenever there is work for `stepLive` or `stepOthers`. */
   readonly onWork: () => void;
 }
 
 /**
- * All watchers of a key space. Live ones get new changes, in order. Those that are behind first get
- * the stored history, and then become live, without gap or duplicate.
+ * All watchers of a store (etcd: watchableStore). Live watchers receive new changes. Watchers that
+ * are behind first receive the stored history, and then become live.
+ *
+ * Invariant: a watcher receives its events in revision order, without gaps or duplicates.
+ * Invariant: a watcher is in at most one group.
+ * Invariant: a parked watcher is in no group, so no group's view is held for it.
  */
 export class WatchHub {
   readonly #store: KvStore;
   readonly #onWork: () => void;
-  readonly #live: Pass;
+  readonly #live: WatcherGroup;
   readonly #catchUp: CatchUp;
-  /** Watchers that still have to be sorted in. */
+  /** Watchers not yet assigned to the live group or to catch-up. */
   readonly #arrivals = new Set<Watcher>();
-  /** Owners that have gone; their watchers are removed in steps. */
+  /** Watchers of closed streams, removed in steps. */
   readonly #leaving = new Queue<Iterator<Watcher>>();
-  /** Watchers whose owner has room again; they go on in steps, too. */
+  /** Parked watchers whose owner has capacity again, resumed in steps. */
   readonly #resuming = new Queue<Iterator<Watcher>>();
   readonly #removeOne = (watcher: Watcher): void => this.remove(watcher);
   readonly #resumeOne = (watcher: Watcher): void => {
@@ -44,16 +48,19 @@ export class WatchHub {
   constructor({ store, hashSeed, onWork }: WatchHubOptions) {
     this.#store = store;
     this.#onWork = onWork;
-    const passes = {
+    const groupOptions = {
       store,
       hashSeed,
       onScheduled: (watcher: Watcher) => this.#setState(watcher, "scheduled"),
       onRefused: (watcher: Watcher) => this.#setState(watcher, "parked"),
     };
     const onJoined = (watcher: Watcher): void => this.#setState(watcher, "live");
-    this.#live = new Pass({ ...passes, isLive: true, onJoined }, store.currentRevision);
+    this.#live = new WatcherGroup(
+      { ...groupOptions, isLive: true, onJoined },
+      store.currentRevision,
+    );
     this.#catchUp = new CatchUp({
-      ...passes,
+      ...groupOptions,
       live: this.#live,
       onJoined: (watcher) => this.#setState(watcher, "behind"),
       onCaughtUp: (watcher) => this.#live.join(watcher),
@@ -66,7 +73,7 @@ export class WatchHub {
     return this.#watchers;
   }
 
-  /** Number of watchers that catch up or wait for room. */
+  /** Number of watchers that are behind, waiting or parked. */
   get slowWatchers(): number {
     return this.#slow;
   }
@@ -99,10 +106,10 @@ export class WatchHub {
   /** Removes a watcher; it gets nothing more. */
   remove(watcher: Watcher): void {
     if (watcher.state === "gone") return;
-    this.#takeOut(watcher);
+    this.#detach(watcher);
     this.#setState(watcher, "gone");
     this.#watchers -= 1;
-    // Without live watchers nobody needs the history that is protected for them.
+    // Let `stepLive` release the view that the live group no longer needs.
     if (this.#live.isEmpty) this.#onWork();
   }
 
@@ -114,22 +121,22 @@ export class WatchHub {
     this.#onWork();
   }
 
-  /** The owner of parked watchers has room again: they go on, in steps. */
+  /** Resumes parked watchers, in steps, after their owner has regained capacity. */
   resumeAll(watchers: Iterator<Watcher>): void {
     this.#resuming.push(watchers);
     this.#onWork();
   }
 
-  /** The owner of a parked watcher has sent it all events up to `revision`. */
+  /** Records that a parked watcher's owner has itself sent all events up to `revision`. */
   advanceParked(watcher: Watcher, revision: number): void {
-    assert(watcher.state === "parked", "watch: only who is parked can be told by others");
+    assert(watcher.state === "parked", "watch: only a parked watcher may be advanced by its owner");
     watcher.from = revision + 1;
   }
 
   /** Sends events to live watchers for well below a millisecond; false when there are no more. */
   stepLive(nowMs: number): boolean {
     const live = this.#live;
-    if (live.loses()) this.#evictLive();
+    if (live.checkHistoryLost()) this.#evictLive();
     if (live.isEmpty && live.isIdle) {
       live.close();
       return false;
@@ -137,7 +144,7 @@ export class WatchHub {
     return live.step(this.#store.currentRevision, nowMs);
   }
 
-  /** Does a piece of the other work, as short; false when there is none now. */
+  /** Runs one step of assignment, catch-up, resumption or removal. Returns false if idle. */
   stepOthers(nowMs: number): boolean {
     for (let tried = 0; tried < OTHER_WORK; tried += 1) {
       this.#nextWork = (this.#nextWork + 1) % OTHER_WORK;
@@ -149,18 +156,18 @@ export class WatchHub {
   #stepOther(work: number, nowMs: number): boolean {
     switch (work) {
       case 0:
-        return this.#sortIn();
+        return this.#assignArrivals();
       case 1:
         return this.#catchUp.step(nowMs);
       case 2:
-        return this.#forSome(this.#resuming, this.#resumeOne);
+        return this.#stepQueue(this.#resuming, this.#resumeOne);
       default:
-        return this.#forSome(this.#leaving, this.#removeOne);
+        return this.#stepQueue(this.#leaving, this.#removeOne);
     }
   }
 
-  /** False when nobody waits. */
-  #sortIn(): boolean {
+  /** Assigns a batch of arrivals. Returns false if there were none. */
+  #assignArrivals(): boolean {
     let left = WATCHERS_PER_STEP;
     for (const watcher of this.#arrivals) {
       if (left === 0) break;
@@ -176,8 +183,8 @@ export class WatchHub {
     return left < WATCHERS_PER_STEP;
   }
 
-  /** False when there is nobody. */
-  #forSome(iterators: Queue<Iterator<Watcher>>, act: (watcher: Watcher) => void): boolean {
+  /** Calls `act` for a batch of queued watchers. Returns false if the queue is empty. */
+  #stepQueue(iterators: Queue<Iterator<Watcher>>, act: (watcher: Watcher) => void): boolean {
     const iterator = iterators.peek();
     if (iterator === undefined) return false;
     for (let left = WATCHERS_PER_STEP; left > 0; left -= 1) {
@@ -191,7 +198,7 @@ export class WatchHub {
     return true;
   }
 
-  /** It paused for too long, so its history may be compacted away. */
+  /** Reassigns the live watchers after their view expired and their history was compacted. */
   #evictLive(): void {
     for (let watcher = this.#live.first; watcher !== null; watcher = this.#live.first) {
       if (watcher.subscription !== null) watcher.from = this.#live.position + 1;
@@ -214,8 +221,8 @@ export class WatchHub {
     this.#onWork();
   }
 
-  #takeOut(watcher: Watcher): void {
-    if (watcher.home !== null) watcher.home.leave(watcher);
+  #detach(watcher: Watcher): void {
+    if (watcher.group !== null) watcher.group.leave(watcher);
     else if (watcher.state === "waiting") {
       this.#arrivals.delete(watcher);
       this.#catchUp.forget(watcher);

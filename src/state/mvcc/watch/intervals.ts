@@ -1,7 +1,7 @@
 import { type ByteSpan, compareSpans, newSpan } from "../../../base/span.ts";
 import { type Subscription, NO_END, type WatchSpec } from "./watcher.ts";
 
-/** Interests in one range, in a balanced tree by (key, end). */
+/** A tree node: the subscriptions to one range, ordered by (key, end). */
 interface Node {
   subscriptions: Subscription;
   readonly key: Uint8Array;
@@ -14,15 +14,15 @@ interface Node {
 }
 
 /**
- * Ranges that are asked which of them hold a key: an AVL tree by first key, in which each node
- * knows the largest end below it. Adding, removing and asking are O(log n), plus what is found.
+ * An interval tree: an AVL tree ordered by start key, in which each node stores the largest end in
+ * its subtree. Insertion and removal are O(log n); a query is O(log n) per range found.
  */
 export class Intervals {
   #root: Node | null = null;
   readonly #a = newSpan();
   readonly #b = newSpan();
 
-  /** The interests in exactly this range, linked by `next`; null when there are none. */
+  /** The subscriptions to exactly this range, linked by `next`, or null. */
   find({ key, end }: WatchSpec): Subscription | null {
     let node = this.#root;
     while (node !== null) {
@@ -33,7 +33,7 @@ export class Intervals {
     return null;
   }
 
-  /** Makes `subscriptions` (linked by `next`) those of their range; null `subscriptions` removes it. */
+  /** Sets the list of subscriptions for a range. Null removes the range. */
   set({ key, end }: WatchSpec, subscriptions: Subscription | null): void {
     this.#root =
       subscriptions === null
@@ -41,7 +41,7 @@ export class Intervals {
         : this.#put(this.#root, key, end!, subscriptions);
   }
 
-  /** Appends every interest whose range has `key` to `found`. */
+  /** Appends to `found` every subscription whose range contains `key`. */
   stab(key: ByteSpan, found: Subscription[]): void {
     this.#stab(this.#root, key, found);
   }
@@ -128,7 +128,7 @@ export class Intervals {
       if (heightOf(right.right) < heightOf(right.left)) node.right = this.#rotateRight(right);
       return this.#rotateLeft(node);
     }
-    this.#sumUp(node);
+    this.#updateNode(node);
     return node;
   }
 
@@ -136,8 +136,8 @@ export class Intervals {
     const top = node.left!;
     node.left = top.right;
     top.right = node;
-    this.#sumUp(node);
-    this.#sumUp(top);
+    this.#updateNode(node);
+    this.#updateNode(top);
     return top;
   }
 
@@ -145,12 +145,12 @@ export class Intervals {
     const top = node.right!;
     node.right = top.left;
     top.left = node;
-    this.#sumUp(node);
-    this.#sumUp(top);
+    this.#updateNode(node);
+    this.#updateNode(top);
     return top;
   }
 
-  #sumUp(node: Node): void {
+  #updateNode(node: Node): void {
     const { left, right } = node;
     node.height = 1 + Math.max(heightOf(left), heightOf(right));
     let max = node.end;

@@ -12,7 +12,7 @@ import type { ChangeCursor } from "../../../storage/backend/backend.ts";
  */
 export const HELD_EVENT_BYTES_MAX = 128 * 1024;
 /**
- * The same limit for all watchers of a pass together. A revision is always one slice, however
+ * The same limit for all watchers of a group together. A revision is always one slice, however
  * large, and may have a different large event for each watcher. Letting the buffer grow further
  * would also take milliseconds.
  */
@@ -20,16 +20,15 @@ const SLICE_HELD_BYTES_MAX = 4 * 1024 * 1024;
 
 /** Copying 4 KiB takes as long as a small delivery, some 0.5 µs. */
 const COPY_BYTES_LOG2 = 12;
-/** To begin reading events again from the store takes as long as this many deliveries. */
+/** Cost of starting a delivery that is read from the store, in small deliveries. */
 const LARGE_COST = 64;
 
 /** The forms of an event: with and without prev_kv. */
 const FORMS = 2;
 
 /**
- * Some whole revisions on their way to the watchers of a pass. First the changes are added: each
- * event is encoded once per form, and linked to the interests that want it. Then the watchers of
- * those interests get their events.
+ * A batch of whole revisions for one watcher group. First `add` encodes each event once per form
+ * and links it to the matching subscriptions. Then `flush` delivers the events to their watchers.
  */
 export class Slice implements Delivery {
   first = 0;
@@ -49,14 +48,14 @@ export class Slice implements Delivery {
   readonly #subscriptions: Subscriptions;
   readonly #touched: Subscription[] = [];
   readonly #found: Subscription[] = [];
-  /** Encoded events, one behind the other. */
+  /** The encoded events, concatenated. */
   readonly #arena = new ByteWriter();
   readonly #starts: number[] = [];
   readonly #ends: number[] = [];
   /** Linked lists of encoded events: the event's number, and the next link. */
   readonly #linkEvents: number[] = [];
   readonly #nextLinks: number[] = [];
-  /** The present event's number without and with prev_kv; −1: not encoded. */
+  /** The current event's number without and with prev_kv; −1: not encoded. */
   readonly #forms: number[] = [-1, -1];
   readonly #sizes: number[] = [0, 0];
   readonly #joined = new ByteWriter();
@@ -152,7 +151,7 @@ export class Slice implements Delivery {
     while (this.#subscriptionAt < this.#touched.length) {
       const subscription = this.#touched[this.#subscriptionAt]!;
       const { watchers } = subscription;
-      if (this.#watcherAt === 0 || this.body === null) this.#putTogether(subscription);
+      if (this.#watcherAt === 0 || this.body === null) this.#buildDelivery(subscription);
       const cost = this.#costOfDelivery();
       for (; this.#watcherAt < watchers.length; this.#watcherAt += 1) {
         if (left === 0) return false;
@@ -169,7 +168,7 @@ export class Slice implements Delivery {
     return true;
   }
 
-  /** The work of the present delivery, counted in small deliveries. */
+  /** The work of the current delivery, counted in small deliveries. */
   #costOfDelivery(): number {
     return this.body === null ? LARGE_COST : 1 + (this.eventBytes >>> COPY_BYTES_LOG2);
   }
@@ -184,11 +183,11 @@ export class Slice implements Delivery {
     subscription.firstLink = subscription.lastLink = -1;
     subscription.events = subscription.eventBytes = 0;
     subscription.isHeld = true;
-    this.#subscriptions.closeUp(subscription);
+    this.#subscriptions.removeHoles(subscription);
   }
 
-  /** Fills in the fields of Delivery for the watchers of an interest. */
-  #putTogether(subscription: Subscription): void {
+  /** Fills in the Delivery fields for the watchers of a subscription. */
+  #buildDelivery(subscription: Subscription): void {
     this.eventMain = subscription.eventMain;
     this.eventSub = subscription.eventSub;
     this.events = subscription.events;

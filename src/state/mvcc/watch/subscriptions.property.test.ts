@@ -32,7 +32,7 @@ function holds({ key, end }: WatchSpec, at: Uint8Array): boolean {
   return order >= 0 && (end === NO_END || compareSpans(newSpan(at), newSpan(end)) < 0);
 }
 
-test("who wants a key is found as if everybody was asked", () => {
+test("matching agrees with a linear scan of all watchers", () => {
   const prng = new Prng(SEED);
   const subscriptions = new Subscriptions(SEED);
   const all = new Set<Watcher>();
@@ -54,11 +54,11 @@ test("who wants a key is found as if everybody was asked", () => {
     if (step % 20 > 0) continue;
     const key = randomKey(prng);
     subscriptions.match(newSpan(key), found);
-    const told = new Set(found.flatMap(({ watchers }) => watchers));
+    const reported = new Set(found.flatMap(({ watchers }) => watchers));
     const wanted = [...all].filter(({ spec }) => holds(spec, key));
-    assert.equal(told.size, wanted.length, `seed ${SEED}, step ${step}`);
-    for (const watcher of wanted) assert.ok(told.has(watcher), `seed ${SEED}, step ${step}`);
-    assert.equal(new Set(found).size, found.length, "an interest is found once");
+    assert.equal(reported.size, wanted.length, `seed ${SEED}, step ${step}`);
+    for (const watcher of wanted) assert.ok(reported.has(watcher), `seed ${SEED}, step ${step}`);
+    assert.equal(new Set(found).size, found.length, "a subscription is found once");
   }
   for (const watcher of all) subscriptions.leave(watcher);
   assert.equal(subscriptions.first, null);
@@ -96,7 +96,7 @@ test("keys of the same hash are told apart", () => {
   }
 });
 
-test("who wants the same is one interest", () => {
+test("watchers with the same spec share one subscription", () => {
   const subscriptions = new Subscriptions(1);
   const spec = (flags: number): WatchSpec => ({ key: Uint8Array.of(1), end: null, flags });
   for (const flags of [0, 0, 4, 4]) subscriptions.join(new Watcher(NOBODY, spec(flags)));
@@ -109,7 +109,7 @@ test("who wants the same is one interest", () => {
 test("100,000 watchers of single keys and prefixes: a change looks at few of them", () => {
   const subscriptions = new Subscriptions(SEED);
   let looks = 0;
-  /** Bytes that count how often somebody asks for their length: each comparison does. */
+  /** Bytes that count reads of their length, which every comparison makes. */
   const counted = (text: string): Uint8Array => {
     const bytes = Buffer.from(text);
     const { length } = bytes;
@@ -133,7 +133,7 @@ test("100,000 watchers of single keys and prefixes: a change looks at few of the
   assert.ok(looks > 0 && looks < 100, `${looks} looks`);
 });
 
-test("the heap yields the lowest first, whoever leaves", () => {
+test("the heap yields the lowest first, after any removal", () => {
   const prng = new Prng(SEED);
   const heap = new StartHeap<Watcher>();
   const all = new Set<Watcher>();

@@ -4,16 +4,16 @@ import { hashKey } from "../index/key-hash.ts";
 import { Intervals } from "./intervals.ts";
 import { Subscription, type Watcher, type WatchSpec } from "./watcher.ts";
 
-/** Tables of single keys: each grows on its own, so that no growing takes a millisecond. */
+/** The single-key table is sharded, so that no rehash takes as long as a millisecond. */
 const TABLES = 64;
 
 /**
- * Finds the watchers of one pass that a key matters to: single keys through a hash, ranges through
- * a tree of intervals. Joining and leaving are O(log n).
+ * Finds the subscriptions of one group that match a key: a hash table for single keys, an interval
+ * tree for ranges. Joining and leaving are O(log n).
  */
 export class Subscriptions {
   readonly #seed: number;
-  /** The first interest of each hash bucket; the others follow by `next`. */
+  /** The first subscription of each hash bucket; the others are linked by `next`. */
   readonly #singles: Map<number, Subscription>[] = [];
   readonly #ranges = new Intervals();
   readonly #key = newSpan();
@@ -21,7 +21,7 @@ export class Subscriptions {
   #first: Subscription | null = null;
   #watchers = 0;
 
-  /** `seed`: any number, which clients cannot know. */
+  /** `seed` must be unpredictable for clients. */
   constructor(seed: number) {
     this.#seed = seed;
     for (let i = 0; i < TABLES; i += 1) this.#singles.push(new Map());
@@ -32,7 +32,7 @@ export class Subscriptions {
     return this.#watchers;
   }
 
-  /** One of the interests; null when there are none. */
+  /** An arbitrary subscription, or null if there is none. */
   get first(): Subscription | null {
     return this.#first;
   }
@@ -53,12 +53,12 @@ export class Subscriptions {
   }
 
   /**
-   * Removes a watcher. While events are being sent the others keep their places, as somebody
-   * iterates over them; `closeUp` follows.
+   * Removes a watcher. During a delivery the list is being iterated, so this leaves a hole for
+   * `removeHoles` to remove.
    */
   leave(watcher: Watcher): void {
     const { subscription, place } = watcher;
-    assert(subscription !== null, "watch: a watcher leaves where it is not");
+    assert(subscription !== null, "watch: the watcher has no subscription to leave");
     const { watchers } = subscription;
     watcher.subscription = null;
     watcher.place = -1;
@@ -76,8 +76,8 @@ export class Subscriptions {
     if (watchers.length === 0) this.#drop(subscription);
   }
 
-  /** Closes the gaps that `leave` left in an interest; one without watchers is dropped. */
-  closeUp(subscription: Subscription): void {
+  /** Removes the holes left by `leave`, and drops the subscription if it has no watchers. */
+  removeHoles(subscription: Subscription): void {
     if (subscription.holes === 0) return;
     const { watchers } = subscription;
     let to = 0;
@@ -92,7 +92,7 @@ export class Subscriptions {
     if (to === 0) this.#drop(subscription);
   }
 
-  /** Fills `found` with the interests that a change of `key` matters to. */
+  /** Fills `found` with the subscriptions that match `key`. */
   match(key: ByteSpan, found: Subscription[]): void {
     found.length = 0;
     if (this.#singleCount > 0) {

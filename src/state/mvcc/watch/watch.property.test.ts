@@ -18,7 +18,7 @@ const KEYS = ["a", "b", "ba", "bb", "c", "ca", "d", "\0", "\xff"];
 const latin = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, "latin1"));
 const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1");
 
-/** What a change is to who watches it, without what was before. */
+/** A change as a watcher sees it, without prev_kv. */
 interface Change {
   readonly main: number;
   readonly key: string;
@@ -26,7 +26,7 @@ interface Change {
   readonly value: string | null;
 }
 
-/** The history as it must be told. */
+/** The history that watchers must receive. */
 class Model {
   readonly changes: Change[] = [];
 
@@ -55,12 +55,12 @@ interface Got {
   readonly compactRevision: number;
 }
 
-/** A client that reads, or does not. */
+/** A client that may stall. */
 class Reader implements WatchOwner {
   liveWatchers = 0;
   readonly world: World;
-  /** Deliveries it has room for. */
-  room = Number.POSITIVE_INFINITY;
+  /** Number of deliveries that it can still accept. */
+  capacity = Number.POSITIVE_INFINITY;
   parked = new Set<Watcher>();
   readonly got = new Map<Watcher, Got[]>();
   readonly compactedAt = new Map<Watcher, number>();
@@ -71,11 +71,11 @@ class Reader implements WatchOwner {
   }
 
   deliver(watcher: Watcher, delivery: Delivery): boolean {
-    if (this.room <= 0) {
+    if (this.capacity <= 0) {
       this.parked.add(watcher);
       return false;
     }
-    this.room -= 1;
+    this.capacity -= 1;
     this.#deliveries += 1;
     const events = this.#eventsOf(watcher, delivery);
     assert.equal(events.length, delivery.events, this.world.label);
@@ -101,10 +101,10 @@ class Reader implements WatchOwner {
   #eventsOf(watcher: Watcher, { body, first, last, events, eventBytes, view }: Delivery): Event[] {
     assert.ok(body !== null);
     const held = Uint8Array.from(body);
-    const told = decodeWatchResponse(held, 0, held.length).events;
-    // Nobody went on with it for too long.
-    if (view.isCancelled) return told;
-    const room = new Uint8Array(eventBytes);
+    const reported = decodeWatchResponse(held, 0, held.length).events;
+    // Let the views expire.
+    if (view.isCancelled) return reported;
+    const capacity = new Uint8Array(eventBytes);
     const revisions = { first, last, prevFrom: view.revision };
     const scan = new EventScan(this.world.store, watcher.spec, revisions);
     let at = 0;
@@ -115,14 +115,14 @@ class Reader implements WatchOwner {
       const bytes = scan.size();
       for (let done = 0; done < bytes;) {
         const maxBytes = this.world.prng.between(1, 20);
-        done += scan.copyPart(done, { into: room, at: at + done, maxBytes });
+        done += scan.copyPart(done, { into: capacity, at: at + done, maxBytes });
         assert.ok(scan.again());
       }
       at += bytes;
     }
     assert.equal(at, eventBytes, this.world.label);
-    assert.deepEqual(Buffer.from(held), Buffer.from(room), this.world.label);
-    return told;
+    assert.deepEqual(Buffer.from(held), Buffer.from(capacity), this.world.label);
+    return reported;
   }
 }
 
@@ -195,9 +195,9 @@ class World {
     this.removed.add(watcher);
   }
 
-  resume(reader: Reader, room: number): void {
-    reader.room = room;
-    if (room === 0) return;
+  resume(reader: Reader, capacity: number): void {
+    reader.capacity = capacity;
+    if (capacity === 0) return;
     this.hub.resumeAll(reader.parked.values());
     reader.parked = new Set();
   }
@@ -210,7 +210,7 @@ class World {
     }
   }
 
-  /** A compaction whose work is done before anybody is told what was written. */
+  /** A compaction that finishes before the preceding writes are delivered. */
   compactNow(): void {
     const { store } = this;
     store.compact(store.currentRevision);
@@ -246,20 +246,20 @@ class World {
     this.checkPosition();
   }
 
-  /** What a progress report would promise now is so. */
+  /** A progress notification sent now would be correct. */
   checkPosition(): void {
     const { position } = this.hub;
     for (const reader of this.readers) {
       for (const [watcher, got] of reader.got) {
         if (watcher.state !== "live") continue;
         const all = this.model.wanted(watcher.spec, this.starts.get(watcher)!);
-        const told = all.filter(({ main }) => main <= position).length;
-        assert.ok(got.length >= told, `${this.label}: progress ${position} is too early`);
+        const reported = all.filter(({ main }) => main <= position).length;
+        assert.ok(got.length >= reported, `${this.label}: progress ${position} is too early`);
       }
     }
   }
 
-  /** Everything that was told is a beginning of what was to be told. */
+  /** The delivered events are a prefix of the expected ones. */
   check(isSettled: boolean): void {
     for (const reader of this.readers) {
       let live = 0;
@@ -275,27 +275,27 @@ class World {
     const { label, model, store } = this;
     const from = this.starts.get(watcher)!;
     const wanted = model.wanted(watcher.spec, from);
-    const told = got.map(({ event }) => ({
+    const reported = got.map(({ event }) => ({
       main: event.kv!.modRevision,
       key: textOf(event.kv!.key),
       value: event.type === 1 ? null : textOf(event.kv!.value),
     }));
-    assert.deepEqual(told, wanted.slice(0, told.length), label);
+    assert.deepEqual(reported, wanted.slice(0, reported.length), label);
     for (const [at, one] of got.entries()) {
       this.#checkPrev(watcher, one);
       const next = got[at + 1];
       if (next === undefined || next.event.kv!.modRevision !== one.event.kv!.modRevision) continue;
       assert.equal(next.delivery, one.delivery, `${label}: a revision is split`);
     }
-    const rest = wanted[told.length]?.main;
-    const before = wanted[told.length - 1]?.main;
-    assert.ok(told.length === 0 || rest !== before, `${label}: a part of a revision`);
+    const rest = wanted[reported.length]?.main;
+    const before = wanted[reported.length - 1]?.main;
+    assert.ok(reported.length === 0 || rest !== before, `${label}: a part of a revision`);
     const compacted = reader.compactedAt.get(watcher);
     if (compacted !== undefined) {
-      const reached = told.length === 0 ? from : before! + 1;
+      const reached = reported.length === 0 ? from : before! + 1;
       assert.ok(reached < compacted, `${label}: cancelled without need`);
     } else if (isSettled && !this.removed.has(watcher)) {
-      assert.equal(told.length, wanted.length, `${label}: something was not told`);
+      assert.equal(reported.length, wanted.length, `${label}: something was not told`);
       const state = from > store.currentRevision + 1 ? "scheduled" : "live";
       assert.equal(watcher.state, state, label);
     }
@@ -306,14 +306,14 @@ class World {
     const before = this.model.at(textOf(key), modRevision - 1);
     const isCreation = event.type === 0 && event.kv!.createRevision === modRevision;
     const isWanted = (spec.flags & WatchFlag.prevKv) !== 0 && !isCreation;
-    const told = event.prevKv === undefined ? null : textOf(event.prevKv.value);
+    const reported = event.prevKv === undefined ? null : textOf(event.prevKv.value);
     // It may have been looked up before the compaction.
-    if (told === null && modRevision - 1 < compactRevision) return;
-    assert.equal(told, isWanted ? before : null, `${this.label}: prev_kv`);
+    if (reported === null && modRevision - 1 < compactRevision) return;
+    assert.equal(reported, isWanted ? before : null, `${this.label}: prev_kv`);
   }
 }
 
-test("watchers are told exactly what happened, whatever reads, pauses and compactions", () => {
+test("watchers receive exactly the history, despite stalls, pauses and compactions", () => {
   const seed = Number(process.env["SEED"] ?? 20_261_122);
   let compacted = 0;
   for (let run = 0; run < RUNS; run += 1) {

@@ -4,7 +4,7 @@ import type { KvStore, ReadView } from "../store/store.ts";
 import { Subscriptions } from "./subscriptions.ts";
 import { Slice } from "./slice.ts";
 import { StartHeap } from "./start-heap.ts";
-import type { Subscription, Watcher, WatcherHome } from "./watcher.ts";
+import type { Subscription, Watcher, GroupHandle } from "./watcher.ts";
 
 /** Stored changes looked at in one step: 0.1 to 0.3 ms. */
 const CHANGES_PER_STEP = 128;
@@ -15,53 +15,52 @@ const REVISIONS_PER_SLICE = 1000;
 /** Bytes of events after which a slice ends with its revision: half of what a stream queues. */
 const SLICE_BYTES = 32 * 1024;
 /**
- * A watcher that is at most this many revisions behind gets a response for each revision, as one
- * that is not behind at all. One that cannot keep up with that gets several in one response, as
- * when catching up.
+ * Up to this lag, in revisions, the live group sends one response per revision. Beyond it, the
+ * group batches revisions as during catch-up.
  */
 const SINGLE_REVISIONS_MAX = 16;
 
-export interface PassOptions {
+export interface WatcherGroupOptions {
   readonly store: KvStore;
   readonly hashSeed: number;
-  /** True for the pass of live watchers. */
+  /** True for the group of live watchers. */
   readonly isLive: boolean;
-  /** A watcher has joined, but begins at a later revision … */
+  /** A watcher has joined, but its start revision has not been reached yet. */
   readonly onScheduled: (watcher: Watcher) => void;
-  /** … and now the pass has reached that revision. */
+  /** The group has reached a watcher's start revision. */
   readonly onJoined: (watcher: Watcher) => void;
-  /** A watcher had no room for its events and has left the pass; it goes on at its `from`. */
+  /** A watcher's owner refused a delivery. The watcher has left, and resumes at its `from`. */
   readonly onRefused: (watcher: Watcher) => void;
 }
 
 /**
- * Goes through the stored changes in the order of their revisions, and gives each watcher that has
- * joined its events, in slices of whole revisions. There is one pass for new changes, and some for
- * watchers that catch up.
+ * A set of watchers that share one scan of the stored changes. The group delivers events in slices
+ * of whole revisions. There is one group for live watchers, and a few for catch-up.
  *
- * Invariant: all watchers in `#subscriptions` have had every event up to `position`, and of later ones
- * only those of the slice in flight.
+ * Invariant: every watcher in `#subscriptions` has received all its events up to `position`, and no
+ * later ones except from the current slice.
+ * Invariant: `position` never decreases while the group has watchers.
  */
-export class Pass implements WatcherHome {
+export class WatcherGroup implements GroupHandle {
   /** All events up to this revision were sent. */
   position: number;
-  readonly #options: PassOptions;
+  readonly #options: WatcherGroupOptions;
   readonly #subscriptions: Subscriptions;
   readonly #scheduled = new StartHeap<Watcher>();
   readonly #slice: Slice;
   readonly #cursor: ChangeCursor;
   #state: "idle" | "gathering" | "flushing" = "idle";
-  /** The slice in flight goes no further. */
+  /** The highest revision that the current slice may include. */
   #limit = 0;
   /** True when each revision with events is a slice of its own. */
   #isSingle = false;
   /** The revision of the change that was added last. */
   #revision = 0;
-  /** The next revision that the cursor will yield; −1: it has to be placed first. */
+  /** The next revision that the cursor will yield; −1 if it must seek first. */
   #cursorAt = -1;
   #view: ReadView | null = null;
 
-  constructor(options: PassOptions, position: number) {
+  constructor(options: WatcherGroupOptions, position: number) {
     const { store, hashSeed } = options;
     this.#options = options;
     this.position = position;
@@ -89,12 +88,12 @@ export class Pass implements WatcherHome {
     return this.#state === "idle";
   }
 
-  /** True when no watcher is in it or waits for it. */
+  /** True if the group has neither active nor scheduled watchers. */
   get isEmpty(): boolean {
     return this.#subscriptions.watchers === 0 && this.#scheduled.size === 0;
   }
 
-  /** One of the watchers in it or waiting for it; null when there are none. Only between slices. */
+  /** An arbitrary active or scheduled watcher, or null. Valid only between slices. */
   get first(): Watcher | null {
     const subscription: Subscription | null = this.#subscriptions.first;
     if (subscription === null) return this.#scheduled.peek() ?? null;
@@ -103,8 +102,8 @@ export class Pass implements WatcherHome {
 
   /** Adds a watcher for which `canTake` is true: it gets all events from `watcher.from` on. */
   join(watcher: Watcher): void {
-    assert(this.canTake(watcher.from), "watch: a watcher joins a pass that is beyond it");
-    watcher.home = this;
+    assert(this.canTake(watcher.from), "watch: the group is past the start revision");
+    watcher.group = this;
     if (this.#state === "idle" && watcher.from === this.position + 1) {
       this.#subscriptions.join(watcher);
       this.#options.onJoined(watcher);
@@ -120,14 +119,14 @@ export class Pass implements WatcherHome {
   }
 
   leave(watcher: Watcher): void {
-    watcher.home = null;
+    watcher.group = null;
     if (watcher.subscription === null) this.#scheduled.remove(watcher);
     else this.#subscriptions.leave(watcher);
   }
 
-  /** Sets the position; only while the pass is empty. */
+  /** Sets the position. The group must be empty and idle. */
   restart(position: number): void {
-    assert(this.isEmpty && this.#state === "idle", "watch: a pass in use is moved");
+    assert(this.isEmpty && this.#state === "idle", "watch: cannot restart a group that is in use");
     this.position = position;
   }
 
@@ -149,10 +148,10 @@ export class Pass implements WatcherHome {
   }
 
   /**
-   * True when the history after `position` may have been compacted away, as the pass paused for too
-   * long: all watchers have to leave. Changes that were being matched are dropped.
+   * If the group's view has expired, drops it and the slice being matched. Returns true if history
+   * after `position` has also been compacted; the caller must then evict the watchers.
    */
-  loses(): boolean {
+  checkHistoryLost(): boolean {
     if (this.#view === null || !this.#view.isCancelled || this.#state === "flushing") return false;
     if (this.#state === "gathering") this.#slice.abandon();
     this.#state = "idle";
@@ -190,7 +189,7 @@ export class Pass implements WatcherHome {
     const next = this.#scheduled.peek();
     this.#limit = next === undefined ? target : Math.min(target, next.from - 1);
     this.#isSingle = this.#options.isLive && target - this.position <= SINGLE_REVISIONS_MAX;
-    // No watcher is in it: skip to the revision where the next one joins.
+    // No watcher is active: skip to the start revision of the next scheduled one.
     if (this.#subscriptions.watchers === 0) {
       this.#advance(this.#limit);
       return;

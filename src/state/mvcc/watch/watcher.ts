@@ -3,7 +3,7 @@ import type { ReadView } from "../store/store.ts";
 /** Options of a watcher: events to leave out, and whether events have prev_kv. */
 export const WatchFlag = { noPut: 1, noDelete: 2, prevKv: 4 } as const;
 
-/** The end of a range that has none: every key from its first on. */
+/** The end of an unbounded range. Compared by identity. */
 export const NO_END: Uint8Array = new Uint8Array(0);
 
 /** What a watcher watches, and in which form it wants the events. */
@@ -16,14 +16,14 @@ export interface WatchSpec {
 }
 
 /**
- * Where a watcher is.
- *   live        gets what is written now
- *   scheduled   joins a pass when that has reached its first revision
- *   behind      gets history
- *   waiting     wants history, or to be live, and is not sorted in yet
- *   parked      its owner had no room; history follows when it has
- *   compacted   what it needed is gone; it gets nothing more
- *   gone        removed
+ * The state of a watcher.
+ *   live        receives new changes (etcd: synced)
+ *   scheduled   is in a group that has not reached its start revision
+ *   behind      receives history in a catch-up group (etcd: unsynced)
+ *   waiting     has not been assigned to a group yet
+ *   parked      its owner refused a delivery; catches up once resumed (etcd: victim)
+ *   compacted   needed a compacted revision; receives nothing more
+ *   gone        has been removed
  */
 export type WatcherState =
   | "live"
@@ -67,7 +67,7 @@ export interface WatchOwner {
   /** Kept by the hub: how many of its watchers are live. */
   liveWatchers: number;
   /**
-   * Takes events; false when there is no room. Nothing is taken then, and the owner calls
+   * Accepts all of the events or none. An owner without capacity returns false, and calls
    * `resumeAll` later.
    */
   deliver(watcher: Watcher, delivery: Delivery): boolean;
@@ -77,8 +77,8 @@ export interface WatchOwner {
   compacted(watcher: Watcher, compactRevision: number): void;
 }
 
-/** A pass, as a watcher sees it. */
-export interface WatcherHome {
+/** The part of a WatcherGroup that a watcher refers to. */
+export interface GroupHandle {
   /** Removes a watcher that has joined. */
   leave(watcher: Watcher): void;
 }
@@ -88,15 +88,13 @@ export class Watcher {
   readonly owner: WatchOwner;
   spec: WatchSpec;
   state: WatcherState = "scheduled";
-  /**
-   * The first revision whose events it has not had; while it is in a pass, as of when it joined.
-   */
+  /** The first revision not yet delivered. Not updated while the watcher is in a group. */
   from = 0;
-  /** The pass it has joined. */
-  home: WatcherHome | null = null;
-  /** Set while the pass is sending it events. */
+  /** The group that the watcher has joined. */
+  group: GroupHandle | null = null;
+  /** Set once the group has reached the watcher's start revision. */
   subscription: Subscription | null = null;
-  /** Its index among the interest's watchers, or in the heap of scheduled ones. */
+  /** Index in the subscription's `watchers`, or in the group's heap of scheduled watchers. */
   place = -1;
 
   constructor(owner: WatchOwner, spec: WatchSpec) {
@@ -105,35 +103,29 @@ export class Watcher {
   }
 }
 
-/**
- * Watchers of a pass that want the same events: they are matched, and the events collected, only
- * once.
- */
+/** The watchers of a group that have the same spec. Their events are matched and built once. */
 export class Subscription {
   readonly spec: WatchSpec;
   readonly hash: number;
-  /** Null: removed while their events were on the way. */
+  /** Null marks a watcher that was removed during a delivery. */
   readonly watchers: (Watcher | null)[];
   holes = 0;
-  /** Others in the same bucket, or of the same range. */
+  /** The next subscription with the same hash or range. */
   next: Subscription | null = null;
-  /** Neighbours in the list of all. */
+  /** Neighbours in the group's list of all subscriptions. */
   before: Subscription | null = null;
   after: Subscription | null = null;
-  /** Its events in the present slice: first and last link of the slice's list, −1 for none. */
+  /** Its events in the current slice: first and last link of the slice's list, −1 for none. */
   firstLink = -1;
   lastLink = -1;
   eventMain = 0;
   eventSub = 0;
   events = 0;
   eventBytes = 0;
-  /** Whether their bytes are kept. */
+  /** True while the encoded events are kept in memory. */
   isHeld = true;
 
-  /**
-   * It begins with its first watcher, as an empty array would reserve room for many, which most
-   * never get.
-   */
+  /** Takes the first watcher, because pushing to an empty array would over-allocate. */
   constructor(first: Watcher, hash: number) {
     this.spec = first.spec;
     this.hash = hash;
