@@ -7,7 +7,7 @@ import { commitLine, fileSystemOf, machineLine } from "./proc.ts";
 import { lowestCpuOf, mediansOf } from "./results.ts";
 import type { Medians, Recorded } from "./results.ts";
 import { runRound } from "./round.ts";
-import type { Turn } from "./round.ts";
+import type { ServerRun } from "./round.ts";
 import { isAvailable, startServer, versionOf } from "./servers.ts";
 import type { ServerName, StartOptions, Target } from "./servers.ts";
 import type { Row, Scale } from "./workloads.ts";
@@ -52,8 +52,8 @@ function showStep(text: string): void {
   if (process.stdout.isTTY) process.stdout.write(`\r\u001b[2K${text}`);
 }
 
-function summary(turn: Turn): string {
-  const rows = [...turn.samples];
+function summary(run: ServerRun): string {
+  const rows = [...run.samples];
   const shown = rows.slice(0, 3).map(([row, sample]) => {
     const speed = Math.round(sample.throughput).toLocaleString("en-US");
     return `${row} ${speed}/s ${sample.cpuUsPerOp.toFixed(1)} µs`;
@@ -70,7 +70,7 @@ export async function compare(options: CompareOptions): Promise<Comparison> {
   const baseDir = options.baseDir ?? chooseDir();
   mkdirSync(baseDir, { recursive: true });
   buildLoader();
-  const turns: Turn[] = [];
+  const runs: ServerRun[] = [];
   for (let at = 0; at < options.rounds; at += 1) {
     const first = at % options.servers.length;
     const label = `round ${at + 1}/${options.rounds}`;
@@ -86,11 +86,11 @@ export async function compare(options: CompareOptions): Promise<Comparison> {
     });
     showStep("");
     console.log(`${label} took ${((performance.now() - startMs) / 1000).toFixed(0)} s`);
-    for (const turn of round) {
-      console.log(`  ${turn.server.padEnd(10)} ${summary(turn)}`);
-      for (const fault of turn.faults) console.log(`  FAULT ${fault}`);
+    for (const run of round) {
+      console.log(`  ${run.server.padEnd(10)} ${summary(run)}`);
+      for (const fault of run.faults) console.log(`  FAULT ${fault}`);
     }
-    turns.push(...round);
+    runs.push(...round);
   }
   const commit = commitLine(ROOT);
   const versions = options.servers.map((name) => [
@@ -98,8 +98,8 @@ export async function compare(options: CompareOptions): Promise<Comparison> {
     name === "skein" ? `${versionOf(name)}, commit ${commit}` : versionOf(name),
   ]);
   return {
-    faults: turns.flatMap((turn) => turn.faults),
-    lowest: lowestCpuOf(turns),
+    faults: runs.flatMap((run) => run.faults),
+    lowest: lowestCpuOf(runs),
     recorded: {
       date: new Date().toISOString().slice(0, 10),
       machine: machineLine(baseDir),
@@ -108,7 +108,7 @@ export async function compare(options: CompareOptions): Promise<Comparison> {
       command: options.command,
       rounds: options.rounds,
       keys: options.scale.keys,
-      medians: mediansOf(turns),
+      medians: mediansOf(runs),
     },
   };
 }

@@ -18,7 +18,7 @@ import { SERVER_NAMES, startServer } from "./servers.ts";
 import type { Server, ServerName } from "./servers.ts";
 
 /** Limits for each phase; the growth of memory is judged while keys are listed only. */
-export const LIMITS = { loopMaxMs: 50, loopP999Ms: 10, probeP999Ms: 15, listGrowthMib: 64 };
+const LIMITS = { loopMaxMs: 50, loopP999Ms: 10, probeP999Ms: 15, listGrowthMib: 64 };
 
 const PROBE_RATE = 100;
 const SETTLE_MS = 2000;
@@ -58,7 +58,8 @@ interface LoopDelay {
    */
   readonly cpuP999Ms: number;
   /**
-   * The tenth longest such time. In a short phase with few turns it says more than a percentile.
+   * The tenth longest such time. In a short phase with few iterations it says more than a
+   * percentile.
    */
   readonly cpuTenthMs: number;
   readonly cpuMaxMs: number;
@@ -111,7 +112,7 @@ class Harness {
   async loopDelay(): Promise<LoopDelay | undefined> {
     if (this.server.name !== "skein") return undefined;
     process.kill(this.server.pid, "SIGUSR2");
-    for (let tries = 0; tries < 100; tries += 1) {
+    for (let tries = 0; tries < 1200; tries += 1) {
       await sleep(SAMPLE_MS);
       if (!existsSync(this.loopFile)) continue;
       const lines = readFileSync(this.loopFile, "utf8").trim().split("\n");
@@ -214,7 +215,7 @@ function print(phase: Phase): void {
     const shown = `${other.workload} ${other.conns}×${other.inflight}`;
     console.log(`    ${shown.padEnd(16)} ${other.throughput.toFixed(1)}/s, errors ${errors}`);
   }
-  for (const each of phase.broken) console.log(`    BROKEN ${each}`);
+  for (const each of phase.broken) console.log(`    over the limit: ${each}`);
 }
 
 async function phases(harness: Harness, server: Server, options: LatencyOptions) {

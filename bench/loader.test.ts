@@ -52,7 +52,7 @@ test("skein-load counts, checks and re-reads what etcd answers", async (t) => {
   assert.ok(both.some((result) => !result.verified));
 });
 
-test("skein-load fails where nobody listens", async () => {
+test("skein-load fails when no server listens", async () => {
   const probe = net.createServer();
   await new Promise<void>((resolve) => probe.listen(0, "127.0.0.1", resolve));
   const { port } = probe.address() as net.AddressInfo;

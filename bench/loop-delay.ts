@@ -4,7 +4,7 @@
  * signal, and starts anew.
  *
  * Besides the delay by the clock, which other processes can lengthen, it measures the CPU time that
- * the main thread used between two timers. That allows the same limits on a busy machine.
+ * the main thread used between two timers. That figure stays meaningful on a busy machine.
  */
 import { appendFileSync } from "node:fs";
 import { createHistogram, monitorEventLoopDelay } from "node:perf_hooks";
@@ -13,8 +13,8 @@ import { isMainThread } from "node:worker_threads";
 /** Period of the timer in ms. The histogram holds whole periods, so this is subtracted. */
 const RESOLUTION_MS = 1;
 /**
- * Rank of the reported turn. With 10,000 turns, the tenth longest is the 99.9th percentile; with
- * fewer, it still varies less from run to run than a higher percentile.
+ * Rank of the reported iteration. With 10,000 iterations, the tenth longest is the 99.9th
+ * percentile; with fewer, it still varies less from run to run than a higher percentile.
  */
 const TENTH = 10;
 const NS_PER_MS = 1e6;

@@ -8,7 +8,7 @@ import { runDisk } from "./disk/figures.ts";
 import { measureMemory } from "./disk/memory.ts";
 import { measureRestart } from "./disk/restart.ts";
 import { measureSize } from "./disk/size.ts";
-import { measureMaintenance, measureMaintenanceApart } from "./disk/maintenance.ts";
+import { measureMaintenance, measureMaintenancePinned } from "./disk/maintenance.ts";
 import { compareCommits } from "./recorded.ts";
 import { targetTable, missesTarget, terminalTable, writeReport } from "./report.ts";
 import { writeResults } from "./results.ts";
@@ -20,7 +20,7 @@ import { STREAMS_ROWS } from "./streams/rows.ts";
 import { chooseRows, FULL, rowId, ROWS, SHORT_ROWS } from "./workloads.ts";
 
 const FULL_ROUNDS = 5;
-/** What `--against` allows a row to lose; less cannot be told from noise. */
+/** The regression that `--against` tolerates; smaller changes are within the noise. */
 const LOSS_MAX = 0.1;
 /** Workloads that build on each other, and cannot be repeated on one server. */
 const ONCE_ONLY: ReadonlySet<string> = new Set(["insert", "query", "delete"]);
@@ -32,7 +32,7 @@ const USAGE = `npm run bench -- [options]
   --keys N           preloaded keys (${FULL.keys})
   --seconds S        measured time of a row (${FULL.seconds})
   --short            four rows against one etcd; fails when CPU per operation got a quarter worse
-  --against COMMIT   beside an earlier Skein, a pair of turns for each round; prints now ÷ then,
+  --against COMMIT   compare with an earlier Skein, one run of each per round; prints now ÷ then,
                      and fails when a row is over a tenth worse
   --record           write results.json (and RESULTS.md) also from a partial or short run
   --dir D            where data directories are made
@@ -45,14 +45,14 @@ npm run bench -- streams [options]: watches and leases
 npm run bench -- cluster [options]: three members of each
   --rounds N --workloads A,B --keys N --seconds S --seed N --dir D --record as above
 
-npm run bench -- catch-up [options]: a third member for a state of 1 GiB
+npm run bench -- catch-up [options]: a third member joins, with a database of 1 GiB
   --rounds N --servers A,B --dir D --record as above
 
 npm run bench -- restart [options]: time until a server with many keys is healthy again
 npm run bench -- memory [options]: its resident memory
 npm run bench -- size [options]: its database file, after the keys were overwritten again and again
-npm run bench -- upkeep [options]: puts during a snapshot, a compaction and a defragmentation
-npm run bench -- upkeep-apart [options]: the same, with one core for the server and one for the load
+npm run bench -- maintenance [options]: puts during a snapshot, a compaction and a defragmentation
+npm run bench -- maintenance-pinned [options]: the same, with server and load on separate cores
   --rounds N --keys N --dir D --record as above`;
 
 function parse(argv: readonly string[]) {
@@ -136,8 +136,8 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "restart") return runDisk(measureRestart, argv);
   if (argv[0] === "memory") return runDisk(measureMemory, argv);
   if (argv[0] === "size") return runDisk(measureSize, argv);
-  if (argv[0] === "upkeep") return runDisk(measureMaintenance, argv);
-  if (argv[0] === "upkeep-apart") return runDisk(measureMaintenanceApart, argv);
+  if (argv[0] === "maintenance") return runDisk(measureMaintenance, argv);
+  if (argv[0] === "maintenance-pinned") return runDisk(measureMaintenancePinned, argv);
   const options = parse(argv);
   if (options.help) {
     console.log(USAGE);

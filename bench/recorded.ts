@@ -20,11 +20,11 @@ const PARTS = ["src", "scripts", "package.json"];
 /** Limit for the archive of these parts; all sources together are about 5 MB. */
 const ARCHIVE_BYTES_MAX = 64 * 1024 * 1024;
 
-export interface BesideOptions {
+export interface CommitComparisonOptions {
   readonly rows: readonly Row[];
   readonly seed: number;
   readonly baseDir: string;
-  /** The warm-up is that of each row's first turn. */
+  /** The warm-up is that of each row's first run. */
   readonly scale: Scale;
   /** How often each server is measured. */
   readonly pairs: number;
@@ -43,7 +43,7 @@ export interface Change {
  */
 export async function compareCommits(
   commit: string,
-  options: BesideOptions,
+  options: CommitComparisonOptions,
 ): Promise<readonly Change[] | undefined> {
   if (!checkOut(commit)) return undefined;
   const servers: Server[] = [];
@@ -80,17 +80,17 @@ function checkOut(commit: string): boolean {
 
 /**
  * Measures both servers in turn and returns the median ratios of their figures. Disturbances
- * mostly last longer than a pair of turns, so they affect both.
+ * mostly last longer than a pair of runs, so they affect both.
  */
 async function changeOf(
   row: Row,
   servers: readonly Server[],
-  { scale, pairs, seed }: BesideOptions,
+  { scale, pairs, seed }: CommitComparisonOptions,
 ): Promise<Change> {
-  const measure = async (server: Server, turn: number) => {
-    const warmup = turn === 0 ? scale.warmupSeconds : 0;
+  const measure = async (server: Server, run: number) => {
+    const warmup = run === 0 ? scale.warmupSeconds : 0;
     const timing = { warmup, seconds: scale.seconds };
-    const flags = { ...flagsFor(row, scale, undefined), ...timing, seed: seed * 1000 + turn };
+    const flags = { ...flagsFor(row, scale, undefined), ...timing, seed: seed * 1000 + run };
     const result = await load({ ...flags, addr: server.address, pid: server.pid });
     const fault = faultOf(result);
     if (fault !== undefined) throw new Error(`${server.name} ${rowId(row)}: ${fault}`);
@@ -98,10 +98,10 @@ async function changeOf(
   };
   const cpu: number[] = [];
   const throughput: number[] = [];
-  for (let turn = 0; turn < pairs; turn += 1) {
+  for (let run = 0; run < pairs; run += 1) {
     const results = new Map<Server, LoadResult>();
-    const order = turn % 2 === 0 ? servers : servers.toReversed();
-    for (const server of order) results.set(server, await measure(server, turn));
+    const order = run % 2 === 0 ? servers : servers.toReversed();
+    for (const server of order) results.set(server, await measure(server, run));
     const [now, before] = [results.get(servers[0]!)!, results.get(servers[1]!)!];
     cpu.push(now.cpu_us_per_op / before.cpu_us_per_op);
     throughput.push(now.throughput / before.throughput);

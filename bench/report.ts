@@ -96,32 +96,32 @@ export function markdownTable(
   return [line(headings), line(rule), ...rows.map(line)].join("\n");
 }
 
-/** A line of cells for each floor: its text, the measured ratio, and whether it was met. */
-export function targetLines(medians: Medians, floors = TARGETS): readonly (readonly string[])[] {
-  const older = checkTargets(medians, floors, "etcd-3.4");
-  return checkTargets(medians, floors).map((floor, at) => {
-    const both = [floor, older[at]!];
+/** A line of cells for each target: its text, the measured ratio, and whether it was met. */
+export function targetLines(medians: Medians, targets = TARGETS): readonly (readonly string[])[] {
+  const older = checkTargets(medians, targets, "etcd-3.4");
+  return checkTargets(medians, targets).map((target, at) => {
+    const both = [target, older[at]!];
     const measured = both.filter((each) => each.ratio !== undefined);
     const verdict = measured.every(({ isMet }) => isMet) ? "met" : "NOT MET";
     const ratios = both.map((each) => each.ratio?.toFixed(3) ?? "–");
-    return [floor.row, floor.what, floor.bound, ...ratios, measured.length > 0 ? verdict : "–"];
+    return [target.row, target.what, target.bound, ...ratios, measured.length > 0 ? verdict : "–"];
   });
 }
 
-const TARGET_HEADINGS = ["workload", "figure", "floor", "÷ 3.7.1", "÷ 3.4", ""];
+const TARGET_HEADINGS = ["workload", "figure", "target", "÷ 3.7.1", "÷ 3.4", ""];
 
-/** True when a floor was measured and missed. */
-export function missesTarget(medians: Medians, floors = TARGETS): boolean {
-  return targetLines(medians, floors).some((line) => line.at(-1) === "NOT MET");
+/** True when a target was measured and missed. */
+export function missesTarget(medians: Medians, targets = TARGETS): boolean {
+  return targetLines(medians, targets).some((line) => line.at(-1) === "NOT MET");
 }
 
-/** The table and its floors as Markdown. `level` is the heading of the floors, such as `##`. */
-export function figureTables(medians: Medians, floors = TARGETS, level = "##"): string {
+/** The table and its targets as Markdown. `level` is the heading of the targets, such as `##`. */
+export function figureTables(medians: Medians, targets = TARGETS, level = "##"): string {
   return `${markdownTable(HEADINGS, cells(medians))}
 
-${level} Floors
+${level} Performance targets
 
-${markdownTable(TARGET_HEADINGS, targetLines(medians, floors))}`;
+${markdownTable(TARGET_HEADINGS, targetLines(medians, targets))}`;
 }
 
 /**
@@ -139,7 +139,8 @@ ${versions.join("\n")}
 All servers on the same disk, ${recorded.rounds} rounds, each on fresh directories with
 ${recorded.keys.toLocaleString("en-US")} preloaded keys (values of 256 bytes; insert, query and
 delete: UUID keys, 1 KiB); each row on one server after the other (a single client's in ten short
-turns, with the medians of their latencies), who waits is idle; medians.
+runs, with the medians of their latencies).
+The other servers are idle meanwhile. Figures are medians.
 Load from the same machine by \`test/compat/load/skein-load.c\`: keys random, values distinct, a
 \`grpc-timeout\` that differs from call to call. Only grpc-status 0 with a right answer counts;
 after every run the revision must have risen by exactly the writes, and written values are
@@ -177,7 +178,7 @@ export function writeSection(title: string, body: string): void {
   writeFileSync(FILE, report + OWN_SECTIONS + others.join("") + section);
 }
 
-/** The floors as text with aligned columns. */
-export function targetTable(medians: Medians, floors = TARGETS): string {
-  return aligned([TARGET_HEADINGS, ...targetLines(medians, floors)]);
+/** The targets as text with aligned columns. */
+export function targetTable(medians: Medians, targets = TARGETS): string {
+  return aligned([TARGET_HEADINGS, ...targetLines(medians, targets)]);
 }

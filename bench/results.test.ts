@@ -4,7 +4,7 @@ import { checkTargets } from "./targets.ts";
 import { median } from "./proc.ts";
 import { terminalTable } from "./report.ts";
 import { compareCpu, lowestCpuOf, mediansOf } from "./results.ts";
-import { type Sample, sampleOfSlices, type Turn } from "./round.ts";
+import { type Sample, sampleOfSlices, type ServerRun } from "./round.ts";
 import type { ServerName } from "./servers.ts";
 import { chooseRows, ROWS, rowId } from "./workloads.ts";
 
@@ -12,7 +12,7 @@ function sample(throughput: number, cpuUsPerOp: number): Sample {
   return { throughput, cpuUsPerOp, p50Us: 1000, p99Us: 2000, rssMib: 100, clientCpuUsPerOp: 3 };
 }
 
-function turn(server: ServerName, row: string, one: Sample): Turn {
+function run(server: ServerName, row: string, one: Sample): ServerRun {
   return { server, samples: new Map([[row, one]]), faults: [] };
 }
 
@@ -23,8 +23,8 @@ test("median of odd, even and no values", () => {
 });
 
 test("medians are taken per row and server", () => {
-  const turns = [10, 30, 20].map((speed) => turn("skein", "put 16×8", sample(speed, 5)));
-  const found = mediansOf([...turns, turn("etcd-3.7.1", "put 16×8", sample(4, 50))]);
+  const runs = [10, 30, 20].map((speed) => run("skein", "put 16×8", sample(speed, 5)));
+  const found = mediansOf([...runs, run("etcd-3.7.1", "put 16×8", sample(4, 50))]);
   assert.equal(found["put 16×8"]?.skein?.throughput, 20);
   assert.equal(found["put 16×8"]?.["etcd-3.7.1"]?.cpuUsPerOp, 50);
 });
@@ -35,8 +35,8 @@ test("a slice that stalls counts in throughput and CPU time", () => {
 });
 
 test("the cost of an operation is the lowest of all rounds, for each server", () => {
-  const turns = [30, 10, 20].map((cpu) => turn("skein", "put 16×8", sample(cpu, cpu)));
-  const found = lowestCpuOf([...turns, turn("etcd-3.7.1", "put 16×8", sample(4, 50))]);
+  const runs = [30, 10, 20].map((cpu) => run("skein", "put 16×8", sample(cpu, cpu)));
+  const found = lowestCpuOf([...runs, run("etcd-3.7.1", "put 16×8", sample(4, 50))]);
   assert.equal(found["put 16×8"]?.skein?.cpuUsPerOp, 10);
   assert.equal(found["put 16×8"]?.skein?.throughput, 20, "the others are medians");
   assert.equal(found["put 16×8"]?.["etcd-3.7.1"]?.cpuUsPerOp, 50);
@@ -45,8 +45,8 @@ test("the cost of an operation is the lowest of all rounds, for each server", ()
 test("a row fails when its CPU ratio got more than a quarter worse, not before", () => {
   const of = (cpu: number) =>
     mediansOf([
-      turn("skein", "put 16×8", sample(1, cpu)),
-      turn("etcd-3.7.1", "put 16×8", sample(1, 40)),
+      run("skein", "put 16×8", sample(1, cpu)),
+      run("etcd-3.7.1", "put 16×8", sample(1, 40)),
     ]);
   const judge = (cpu: number) => compareCpu(of(cpu), of(10), "etcd-3.7.1")[0]?.isWorse;
   assert.equal(judge(12.4), false);
@@ -55,14 +55,14 @@ test("a row fails when its CPU ratio got more than a quarter worse, not before",
   assert.deepEqual(compareCpu(of(10), {}, "etcd-3.7.1"), []);
 });
 
-test("a floor that was not measured is not met", () => {
+test("a target that was not measured is not met", () => {
   const medians = mediansOf([
-    turn("skein", "put 16×8", sample(26, 10)),
-    turn("etcd-3.7.1", "put 16×8", sample(10, 31)),
+    run("skein", "put 16×8", sample(26, 10)),
+    run("etcd-3.7.1", "put 16×8", sample(10, 31)),
   ]);
-  const met = checkTargets(medians).filter((floor) => floor.isMet);
+  const met = checkTargets(medians).filter((target) => target.isMet);
   assert.deepEqual(
-    met.map((floor) => `${floor.row} ${floor.what}`),
+    met.map((target) => `${target.row} ${target.what}`),
     ["put 16×8 throughput", "put 16×8 CPU per op"],
   );
   assert.match(terminalTable(medians), /put 16×8 +skein .* 2\.60 +0\.32/);

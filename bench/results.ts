@@ -1,14 +1,15 @@
 /** Medians over several rounds, ratios between servers, and the recorded results. */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { medianSample, type Sample, type Turn } from "./round.ts";
+import { medianSample, type Sample, type ServerRun } from "./round.ts";
 import type { ServerName } from "./servers.ts";
 import type { RecordedStreams } from "./streams/results.ts";
 
 const FILE = path.join(import.meta.dirname, "results.json");
 
 /**
- * CI fails when the CPU time relative to etcd is higher than this factor times the recorded one.
+ * `--short` fails when the CPU time relative to etcd is higher than this factor times the recorded
+ * one.
  */
 export const WORSE_MAX = 1.25;
 
@@ -40,15 +41,15 @@ export interface ResultsFile {
 }
 
 /** The median of each figure over all rounds, for every row and server. */
-export function mediansOf(turns: readonly Turn[]): Medians {
+export function mediansOf(runs: readonly ServerRun[]): Medians {
   const found: Record<string, Partial<Record<ServerName, Sample>>> = {};
-  const rows = new Set(turns.flatMap((turn) => [...turn.samples.keys()]));
+  const rows = new Set(runs.flatMap((run) => [...run.samples.keys()]));
   for (const row of rows) {
     found[row] = {};
-    for (const server of new Set(turns.map((turn) => turn.server))) {
-      const samples = turns
-        .filter((turn) => turn.server === server)
-        .flatMap((turn) => turn.samples.get(row) ?? []);
+    for (const server of new Set(runs.map((run) => run.server))) {
+      const samples = runs
+        .filter((run) => run.server === server)
+        .flatMap((run) => run.samples.get(row) ?? []);
       if (samples.length === 0) continue;
       found[row][server] = medianSample(samples, round);
     }
@@ -60,14 +61,14 @@ export function mediansOf(turns: readonly Turn[]): Medians {
  * Like `mediansOf`, but with the lowest CPU time per operation instead of the median. Other
  * programs and a slow disk can only add to it, and they disturb the servers in different rounds.
  */
-export function lowestCpuOf(turns: readonly Turn[]): Medians {
+export function lowestCpuOf(runs: readonly ServerRun[]): Medians {
   const found: Record<string, Partial<Record<ServerName, Sample>>> = {};
-  for (const [row, servers] of Object.entries(mediansOf(turns))) {
+  for (const [row, servers] of Object.entries(mediansOf(runs))) {
     found[row] = {};
     for (const [name, sample] of Object.entries(servers)) {
       const server = name as ServerName;
-      const own = turns.filter((turn) => turn.server === server);
-      const all = own.flatMap((turn) => turn.samples.get(row) ?? []);
+      const own = runs.filter((run) => run.server === server);
+      const all = own.flatMap((run) => run.samples.get(row) ?? []);
       const cpuUsPerOp = Math.min(...all.map((each) => each.cpuUsPerOp));
       found[row][server] = { ...sample, cpuUsPerOp };
     }

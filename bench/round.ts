@@ -23,7 +23,7 @@ export interface Sample {
 }
 
 /** The results of one server in a round. */
-export interface Turn {
+export interface ServerRun {
   readonly server: ServerName;
   readonly samples: ReadonlyMap<string, Sample>;
   /**
@@ -112,7 +112,7 @@ export function faultOf(result: LoadResult): string | undefined {
 }
 
 /** Returns `result`. @throws Error when it has a fault; see `faultOf`. */
-export function requireSound(result: LoadResult): LoadResult {
+export function requireVerified(result: LoadResult): LoadResult {
   const fault = faultOf(result);
   if (fault !== undefined) throw new Error(`${result.workload}: ${fault}`);
   return result;
@@ -124,7 +124,7 @@ class Lane {
   readonly samples = new Map<string, Sample>();
   readonly faults: string[] = [];
   readonly #options: RoundOptions;
-  /** Of the row that is being measured. */
+  /** Samples of the row that is being measured. */
   readonly #slices: Sample[] = [];
   #server: Target | null = null;
   #inserted: LoadResult | undefined;
@@ -190,7 +190,7 @@ class Lane {
  * within seconds of each other, since the speed of a shared machine changes from minute to minute.
  * The servers that are not being measured are idle.
  */
-export async function runRound(options: RoundOptions): Promise<Turn[]> {
+export async function runRound(options: RoundOptions): Promise<ServerRun[]> {
   const lanes = options.servers.map((name) => new Lane(name, options));
   try {
     for (const lane of lanes) await lane.start();

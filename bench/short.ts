@@ -1,5 +1,5 @@
 /**
- * The short comparison for CI: measures a few rows and compares their CPU time per operation with
+ * The short comparison: measures a few rows and compares their CPU time per operation with
  * the recorded one.
  */
 import { chooseDir, compare } from "./compare.ts";
@@ -29,12 +29,12 @@ export interface ShortResult {
 
 export const SHORT_ROUNDS = 5;
 /**
- * Pairs of turns in `judgeAgain`. One measurement of 1.5 s can be off by a fifth on a busy
+ * Pairs of runs in `confirmRegressions`. One measurement of 1.5 s can be off by a fifth on a busy
  * machine; the median of this many pairs was off by a quarter less than once in a hundred tries.
  */
 const PAIRS = 15;
 /**
- * Warm-up of the first turn, in seconds. By then V8 has compiled everything, even when other
+ * Warm-up of the first run, in seconds. By then V8 has compiled everything, even when other
  * programs take half the machine's time.
  */
 const WARMUP_SECONDS = 6;
@@ -70,7 +70,7 @@ function print(found: readonly Regression[], other: string): void {
  * Measures the rows that looked worse once more: beside the recorded commit of Skein, or beside
  * `other` when that commit is not in this clone.
  */
-async function judgeAgain(
+async function confirmRegressions(
   options: ShortOptions,
   { commit = "", medians }: Recorded,
   other: ServerName,
@@ -119,7 +119,7 @@ export async function runShort(options: ShortOptions): Promise<ShortResult> {
   const worse = new Set(found.filter((each) => each.isWorse).map((each) => each.row));
   if (worse.size === 0) return { passed: found.length, failed: 0 };
   const suspects = rows.filter((each) => worse.has(rowId(each)));
-  const again = await judgeAgain(options, last, other, suspects);
+  const again = await confirmRegressions(options, last, other, suspects);
   const failed = suspects.length - again.filter((each) => !each.isWorse).length;
   if (failed > 0) console.log(`more than ${WORSE_MAX} × the recorded CPU per operation`);
   return { passed: found.length - failed, failed };

@@ -1,5 +1,5 @@
 /**
- * The project's performance goals relative to etcd ("floors"), and their check against
+ * The project's performance goals relative to etcd, and their check against
  * measured medians.
  */
 import { ratio } from "./results.ts";
@@ -39,7 +39,7 @@ export const TARGETS: readonly Target[] = [
   { row: "stream 100k 2×1", what: "throughput", pick: speed, atLeast: 2 },
 ];
 
-/** One floor with the ratio that was measured; `ratio` is undefined when a figure is missing. */
+/** One target with the ratio that was measured; `ratio` is undefined when a figure is missing. */
 export interface TargetResult {
   readonly row: string;
   readonly what: string;
@@ -48,13 +48,13 @@ export interface TargetResult {
   readonly isMet: boolean;
 }
 
-/** Checks every floor against the medians of one comparison. */
+/** Checks every target against the medians of one comparison. */
 export function checkTargets(
   medians: Medians,
-  floors = TARGETS,
+  targets = TARGETS,
   rival: ServerName = "etcd-3.7.1",
 ): readonly TargetResult[] {
-  return floors.map(({ row, what, pick, atLeast, atMost }) => {
+  return targets.map(({ row, what, pick, atLeast, atMost }) => {
     const found = ratio(medians[row], rival, pick);
     const isMet = found !== undefined && found >= (atLeast ?? 0) && found <= (atMost ?? Infinity);
     const bound = atLeast === undefined ? `≤ ${atMost!.toFixed(3)}` : `≥ ${atLeast}`;

@@ -14,7 +14,7 @@ export interface Scale {
  * time per code path.
  */
 export const FULL: Scale = { keys: 1_000_000, seconds: 3, warmupSeconds: 2 };
-/** For the short comparison in CI. */
+/** For the short comparison (`--short`). */
 export const SHORT: Scale = { keys: 100_000, seconds: 1.5, warmupSeconds: 2 };
 
 /** One row of the table. */
@@ -25,7 +25,7 @@ export interface Row {
   readonly flags: LoadFlags;
   /** True when the row uses RangeStream, which etcd has since version 3.7. */
   readonly needsStream: boolean;
-  /** The measured time is cut into so many slices, in which the servers take turns. */
+  /** The measured time is split into this many slices, which alternate between the servers. */
   readonly slices: number;
 }
 
@@ -43,8 +43,8 @@ const SHAPES: Readonly<Record<string, LoadFlags>> = {
 const HUGE = { limit: 100_000, "timeout-ms": 60_000, seconds: 6 };
 const UUID_VALUE_BYTES = 1024;
 /**
- * A single client mostly waits for the machine to wake its threads, which on a shared one takes
- * twice as long in one second as in the next. Servers are only comparable in short turns then.
+ * A single client mostly waits for the machine to wake its threads, and on a shared machine that
+ * time can double from one second to the next. So the servers alternate in short slices.
  */
 const SINGLE_CLIENT_SLICES = 10;
 

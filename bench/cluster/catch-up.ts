@@ -12,7 +12,7 @@ import { pinTo } from "../cores.ts";
 import { load, type LoadFlags, startLoad } from "../loader.ts";
 import { commitLine, machineLine, median } from "../proc.ts";
 import { aligned, markdownTable, writeSection } from "../report.ts";
-import { requireSound } from "../round.ts";
+import { requireVerified } from "../round.ts";
 import { isListening, type Server, type ServerName } from "../servers.ts";
 import { addMember, type ClusterTarget, startCluster } from "./members.ts";
 
@@ -103,7 +103,7 @@ async function requireSameState(newcomer: Server, leader: string): Promise<void>
     }
   });
   const [wanted, found] = await Promise.all(hashes);
-  if (found !== wanted) throw new Error(`the new ${newcomer.name} has another state`);
+  if (found !== wanted) throw new Error(`the new ${newcomer.name} has different data`);
 }
 
 /** Lets a member join; the latencies are those of all puts from before its addition to the end. */
@@ -111,19 +111,19 @@ async function joinUnderPuts(cluster: ClusterTarget, leader: string) {
   const puts = startLoad(putsTo(leader, JOIN_MS / MS, 3));
   let newcomer: Server | undefined;
   try {
-    // The questions how far it is are no load of the others.
+    // Polling its progress must not take CPU time from the other members.
     pinTo(NEWCOMER_CORE);
     await sleep(2 * PUTS.warmup * MS);
     const apart = { name: cluster.name, baseDir: NEWCOMER_DIR, core: NEWCOMER_CORE };
     newcomer = await addMember(apart, cluster);
     const startMs = performance.now();
     await untilCaughtUp(newcomer, leader);
-    // That was the snapshot. Now the entries that came meanwhile.
+    // The Raft snapshot is installed. Now wait for the entries written since.
     await untilCaughtUp(newcomer, leader);
     const seconds = (performance.now() - startMs) / MS;
     puts.child.kill("SIGUSR1");
     const result = await puts.result;
-    requireSound(result);
+    requireVerified(result);
     await requireSameState(newcomer, leader);
     const { p99_us, max_us } = result;
     return { seconds, joiningP99Ms: p99_us / MS, joiningMaxMs: max_us / MS };
@@ -140,7 +140,7 @@ async function join(name: ServerName, baseDir: string): Promise<Joined> {
     const leader = cluster.address.split(",")[0]!;
     const shape = { conns: 8, inflight: 4, "timeout-ms": 60_000, seconds: 300 };
     const fill = { workload: "preload", keys: KEYS, value: VALUE_BYTES };
-    requireSound(await load({ addr: leader, ...fill, ...shape }));
+    requireVerified(await load({ addr: leader, ...fill, ...shape }));
     await load(putsTo(leader, WARM_SECONDS, 1));
     const quietP99Ms = (await load(putsTo(leader, QUIET_SECONDS, 2))).p99_us / MS;
     const joined = { quietP99Ms, ...(await joinUnderPuts(cluster, leader)) };
@@ -151,13 +151,15 @@ async function join(name: ServerName, baseDir: string): Promise<Joined> {
   }
 }
 
-/** Compares the medians with the floors and returns a sentence for each one that was missed. */
+/** Compares the medians with the targets and returns a sentence for each one that was missed. */
 function shortfalls(ours: readonly Joined[], theirs: readonly Joined[]): readonly string[] {
   const of = (joins: readonly Joined[], pick: keyof Joined) =>
     median(joins.map((each) => each[pick]));
   const quiet = of(ours, "quietP99Ms");
   return [
-    ...(of(ours, "seconds") > of(theirs, "seconds") ? ["the newcomer is slower than etcd's"] : []),
+    ...(of(ours, "seconds") > of(theirs, "seconds")
+      ? ["the new member catches up more slowly than etcd's"]
+      : []),
     ...(of(ours, "joiningP99Ms") > Math.max(2 * quiet, quiet + 1)
       ? ["puts take more than twice as long meanwhile"]
       : []),
@@ -172,7 +174,7 @@ function row(name: ServerName, joins: readonly Joined[]): readonly string[] {
 
 const HEADINGS = [
   "server",
-  "s until it has all",
+  "seconds to catch up",
   "put p99 ms before",
   "put p99 ms meanwhile",
   "the slowest",
@@ -180,7 +182,7 @@ const HEADINGS = [
 
 /**
  * Runs the comparison with the options in `argv` and prints the figures. Returns the exit code: 1
- * when a floor was missed.
+ * when a target was missed.
  */
 export async function runCatchUp(argv: readonly string[]): Promise<number> {
   const { values } = parseArgs({
@@ -205,9 +207,9 @@ export async function runCatchUp(argv: readonly string[]): Promise<number> {
   console.log(`${machine}\n\n${aligned([HEADINGS, ...rows])}`);
   if (values.record) {
     const command = ["npm run bench -- catch-up", ...argv].join(" ");
-    const about = `\`${command}\`, commit ${commitLine(ROOT)}: two members with a state
-of 1 GiB get a third one, while 500 puts a second go to the leader. The two and the load share a
-core, the third has the other one, and memory for a disk. Both are kept awake
+    const about = `\`${command}\`, commit ${commitLine(ROOT)}: two members with a database
+of 1 GiB get a third one, while 500 puts a second go to the leader. The two members and the load
+share a core. The third has the other core and writes to a RAM disk. Both cores are kept busy
 (\`bench/cores.ts\`). Rounds: ${values.rounds}.
 
 - Machine: ${machine}`;

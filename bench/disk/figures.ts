@@ -29,7 +29,7 @@ export interface Figures {
 
 /**
  * Runs `measure` with the options that follow its name in `argv`, and prints the figures. Returns
- * the exit code: 1 when a floor was missed.
+ * the exit code: 1 when a target was missed.
  */
 export async function runDisk(
   measure: (options: DiskOptions) => Promise<Figures>,

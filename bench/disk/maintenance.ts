@@ -1,6 +1,7 @@
 /**
- * `npm run bench -- upkeep`: how much longer puts take while the server sends a snapshot, compacts
- * or defragments, and how large the database file is after its keys were overwritten many times.
+ * `npm run bench -- maintenance`: how much longer puts take while the server sends a snapshot,
+ * compacts or defragments, and how large the database file is after its keys were overwritten many
+ * times.
  */
 import { statSync } from "node:fs";
 import path from "node:path";
@@ -9,7 +10,7 @@ import { Client } from "../../src/client/index.ts";
 import { pinTo, withCoresAwake } from "../cores.ts";
 import { load, type LoadFlags, type RunningLoad, startLoad } from "../loader.ts";
 import { median } from "../proc.ts";
-import { preload, requireSound } from "../round.ts";
+import { preload, requireVerified } from "../round.ts";
 import { type Server, startServer } from "../servers.ts";
 import type { DiskOptions, Figures } from "./figures.ts";
 
@@ -31,7 +32,7 @@ const WORKS: Readonly<Record<string, (client: Client, server: Server) => Promise
   async snapshot(client, { address }) {
     const { dbSize } = await client.maintenance.status();
     const flags = { workload: "snapshot", conns: 1, shared: 1, "timeout-ms": WORK_MS_MAX };
-    const { bytes_in: bytes } = requireSound(await load({ addr: address, ...flags }));
+    const { bytes_in: bytes } = requireVerified(await load({ addr: address, ...flags }));
     if (bytes < Number(dbSize)) throw new Error(`a snapshot of ${bytes} bytes, of ${dbSize}`);
   },
   async compaction(client) {
@@ -68,7 +69,7 @@ class Maintenance {
     const startMs = performance.now();
     await WORKS[name]!(this.#client, this.#server).finally(() => puts.child.kill("SIGUSR1"));
     const seconds = (performance.now() - startMs) / 1000;
-    const p99Ms = requireSound(await puts.result).p99_us / 1000;
+    const p99Ms = requireVerified(await puts.result).p99_us / 1000;
     const { fileMib } = this;
     console.log(`${name}: ${seconds.toFixed(1)} s, p99 ${p99Ms.toFixed(2)} ms, ${fileMib} MiB`);
     return { name, p99Ms, seconds, fileMib };
@@ -76,7 +77,7 @@ class Maintenance {
 
   /** Sends as many puts as there are keys, to random ones. */
   async churn(): Promise<void> {
-    requireSound(await this.#put({ count: this.#keys }).result);
+    requireVerified(await this.#put({ count: this.#keys }).result);
   }
 
   get fileMib(): number {
@@ -114,37 +115,37 @@ export async function measureMaintenance(options: DiskOptions): Promise<Figures>
 }
 
 /** As `measureMaintenance`, in a way that depends less on the host of a virtual machine. */
-export async function measureMaintenanceApart(options: DiskOptions): Promise<Figures> {
+export async function measureMaintenancePinned(options: DiskOptions): Promise<Figures> {
   pinTo(1);
   const server = await startServer({ name: "skein", baseDir: options.baseDir, core: 0 });
   const figures = await withCoresAwake(() => measureOn(server, options));
-  const about = `The server has one core, its clients another, and both are kept awake. The quiet
-p99 is higher so, which makes the ratios easier to meet. ${figures.about}`;
+  const about = `The server has one core, its clients another, and both cores are kept busy.
+This raises the baseline p99, which makes the ratios easier to meet. ${figures.about}`;
   return { ...figures, title: "Puts during maintenance on one core", about };
 }
 
 async function measureOn(server: Server, { keys, rounds }: DiskOptions): Promise<Figures> {
-  const upkeep = new Maintenance(server, keys);
+  const maintenance = new Maintenance(server, keys);
   try {
     await preload(server, { keys, seconds: 0, warmupSeconds: 0 }, 1);
-    const sizes = [upkeep.fileMib];
+    const sizes = [maintenance.fileMib];
     const done: Done[] = [];
     for (let round = 0; round < rounds; round++) {
-      await upkeep.churn();
-      for (const name of Object.keys(WORKS)) done.push(await upkeep.beside(name));
-      sizes.push(upkeep.fileMib);
+      await maintenance.churn();
+      for (const name of Object.keys(WORKS)) done.push(await maintenance.beside(name));
+      sizes.push(maintenance.fileMib);
     }
     return {
       title: "Puts during maintenance",
-      about: `Each round sends as many puts as there are keys. Then ${RATE} puts a second go on
-beside each kind of work, from its beginning to its end. Limit: ${FACTOR_MAX} times the quiet p99.
-The file at first, and after each round with the puts since its compaction began:
+      about: `Each round sends as many puts as there are keys. Then ${RATE} puts a second run
+during each maintenance operation. Limit: ${FACTOR_MAX} times the p99 without maintenance.
+Database size at the start and after each round (including puts since the compaction began):
 ${sizes.join(", ")} MiB.`,
       headings: ["work", "seconds", "file after it, MiB", "put p99 ms", "÷ quiet"],
       rows: rowsOf(done),
     };
   } finally {
-    upkeep.close();
+    maintenance.close();
     await server.stop();
   }
 }

@@ -1,11 +1,11 @@
 /** `npm run bench -- memory`: the resident memory of Skein and of etcd with the same keys. */
 import { load, type LoadFlags } from "../loader.ts";
 import { memoryOf } from "../proc.ts";
-import { preload, requireSound } from "../round.ts";
+import { preload, requireVerified } from "../round.ts";
 import { type ServerName, startServer } from "../servers.ts";
 import { type DiskOptions, type Figures, mediansOfBoth } from "./figures.ts";
 
-/** With a million keys Skein may take this part of what etcd takes, and this many MiB. */
+/** With a million keys Skein may use at most this fraction of etcd's memory, and this many MiB. */
 const RATIO_MAX = 1 / 2;
 const RSS_MIB_MAX = 400;
 /** Loads after the filling. Together they fill all caches. */
@@ -22,7 +22,7 @@ async function measure(name: ServerName, { keys, baseDir }: DiskOptions): Promis
     await preload(server, { keys, seconds: 0, warmupSeconds: 0 }, 1);
     const found = [memoryOf(server.pid).rssMib];
     for (const flags of Object.values(LOADS)) {
-      requireSound(await load({ addr: server.address, keys, ...flags }));
+      requireVerified(await load({ addr: server.address, keys, ...flags }));
       found.push(memoryOf(server.pid).rssMib);
     }
     found.push(memoryOf(server.pid).peakMib);
@@ -39,7 +39,7 @@ export async function measureMemory(options: DiskOptions): Promise<Figures> {
   const moments = ["filled", ...Object.keys(LOADS).map((name) => `after ${name}`), "at most"];
   return {
     title: "Memory",
-    about: `RSS of a new server that is filled and then used, without a rest in between. Limits:
+    about: `RSS of a new server that is filled and then used, with no pause in between. Limits:
 half of etcd's, and ${RSS_MIB_MAX} MiB.`,
     headings: ["when", "Skein, MiB", "etcd 3.7.1, MiB", "ratio"],
     rows: moments.map((moment, at) => {

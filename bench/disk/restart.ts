@@ -8,13 +8,13 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { load } from "../loader.ts";
 import { median, memoryOf } from "../proc.ts";
-import { requireSound } from "../round.ts";
+import { requireVerified } from "../round.ts";
 import { isListening, type Server, type ServerName, spawnAlone } from "../servers.ts";
 import type { DiskOptions, Figures } from "./figures.ts";
 
 /** A server that is not healthy within this time has failed. */
 const HEALTHY_MS = 600_000;
-/** Skein's time may be this part of etcd's. */
+/** Skein's start may take at most this fraction of etcd's time. */
 const RATIO_MAX = 1 / 4;
 const POLL_MS = 20;
 /** Time for a server to finish what it postponed at its start, ms. */
@@ -62,13 +62,13 @@ async function restart(
   keys: number,
   signal: "SIGTERM" | "SIGKILL",
 ): Promise<Start> {
-  // Otherwise the figure would tell how much of the files the system happens to have in memory.
+  // Otherwise the figure would depend on how much of the files is in the page cache.
   const files = readdirSync(dataDir, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile())
     .map((entry) => path.join(entry.parentPath, entry.name));
   execFileSync("cat", files, { stdio: "ignore" });
   const start = await live(name, dataDir, async ({ address, pid }) => {
-    requireSound(await load({ addr: address, workload: "query", keys, count: 1000 }));
+    requireVerified(await load({ addr: address, workload: "query", keys, count: 1000 }));
     await sleep(SETTLE_MS);
     if (signal === "SIGKILL") process.kill(pid, signal);
   });
@@ -93,7 +93,7 @@ export async function measureRestart({ keys, rounds, baseDir }: DiskOptions): Pr
   try {
     const fill = { workload: "insert", keys, count: keys, inflight: 32, seconds: 1200 };
     await live("skein", ours, async ({ address }) => {
-      requireSound(await load({ addr: address, "timeout-ms": 60_000, ...fill }));
+      requireVerified(await load({ addr: address, "timeout-ms": 60_000, ...fill }));
     });
     cpSync(ours, theirs, { recursive: true });
     // Otherwise the first start would have to wait until the copy is on the disk.
@@ -107,8 +107,8 @@ export async function measureRestart({ keys, rounds, baseDir }: DiskOptions): Pr
     return {
       title: "Restart",
       about: `From the start of the process until it is healthy, on copies of a directory into which
-Skein has put UUID keys one by one; the files are in the system's cache. etcd was always stopped
-in order. Limit: a quarter of its time.`,
+Skein has put UUID keys one by one; the files are in the system's cache. etcd was always shut down
+gracefully. Limit: a quarter of its time.`,
       headings: ["Skein after", "seconds", "RSS MiB", "etcd 3.7.1, s", "its RSS", "time ÷ etcd"],
       rows: [rowOf("a stop", starts.stop, starts.etcd), rowOf("kill -9", starts.kill, starts.etcd)],
     };

@@ -3,7 +3,7 @@ import { statSync } from "node:fs";
 import path from "node:path";
 import { Client } from "../../src/client/index.ts";
 import { load } from "../loader.ts";
-import { preload, requireSound } from "../round.ts";
+import { preload, requireVerified } from "../round.ts";
 import { type ServerName, startServer } from "../servers.ts";
 import { type DiskOptions, type Figures, mediansOfBoth } from "./figures.ts";
 
@@ -23,7 +23,7 @@ async function measure(name: ServerName, { keys, baseDir }: DiskOptions): Promis
     const found = [fileMib()];
     const puts = { addr: server.address, workload: "put", keys, count: keys };
     for (let churn = 0; churn < CHURNS; churn++) {
-      requireSound(await load({ ...puts, seed: 2 + churn, seconds: STEP_SECONDS_MAX }));
+      requireVerified(await load({ ...puts, seed: 2 + churn, seconds: STEP_SECONDS_MAX }));
       const { header } = await client.kv.range("x");
       await client.kv.compact(header.revision, { physical: true });
       found.push(fileMib());

@@ -21,15 +21,15 @@ import {
 } from "../../src/wire/h2/testing/raw-frames.ts";
 import type { H2Handler, HeaderList } from "../../src/wire/h2/types.ts";
 
-const requestsPerRound = 200_000;
-const rounds = 7;
-const putBytes = 300;
+const REQUESTS_PER_ROUND = 200_000;
+const ROUNDS = 7;
+const PUT_BYTES = 300;
 
 /** Runs several rounds and prints the fastest: other work on the machine can only add time. */
 function measure(name: string, operations: number, run: () => void): void {
   run();
   let bestUs = Number.POSITIVE_INFINITY;
-  for (let round = 0; round < rounds; round++) {
+  for (let round = 0; round < ROUNDS; round++) {
     const before = process.cpuUsage();
     run();
     const used = process.cpuUsage(before);
@@ -102,21 +102,22 @@ class EchoHandler implements H2Handler {
 }
 
 function measureHpack(): void {
-  const blocks = goBlocks(new HpackEncoder(4096), requestsPerRound);
-  measure("HPACK decode, Go client, timeout moves the table", requestsPerRound, () => {
+  const blocks = goBlocks(new HpackEncoder(4096), REQUESTS_PER_ROUND);
+  measure("HPACK decode, Go client, timeout moves the table", REQUESTS_PER_ROUND, () => {
     const decoder = new HpackDecoder(1 << 24);
     for (const block of blocks) {
       if (!decoder.decode(block, 0, block.length)) throw new Error("bad block");
     }
   });
-  measure("HPACK encode, all fields", requestsPerRound, () => {
+  measure("HPACK encode, all fields", REQUESTS_PER_ROUND, () => {
     const encoder = new HpackEncoder(4096);
-    for (let i = 0; i < requestsPerRound; i++) encoder.encode([...constantFields, timeoutField(i)]);
+    for (let i = 0; i < REQUESTS_PER_ROUND; i++)
+      encoder.encode([...constantFields, timeoutField(i)]);
   });
-  measure("HPACK encode, template and a literal timeout", requestsPerRound, () => {
+  measure("HPACK encode, template and a literal timeout", REQUESTS_PER_ROUND, () => {
     const encoder = new HpackEncoder(4096);
     const template = new HeaderTemplate(constantFields);
-    for (let i = 0; i < requestsPerRound; i++) {
+    for (let i = 0; i < REQUESTS_PER_ROUND; i++) {
       const [name, value] = timeoutField(i);
       encoder.encodeTemplate(template, [[name, value, "literal"]]);
     }
@@ -125,12 +126,12 @@ function measureHpack(): void {
 
 /** What a client sends, in the pieces that a socket would deliver: `together` requests in each. */
 function clientChunks(together: number): Uint8Array[] {
-  const blocks = goBlocks(new HpackEncoder(4096), requestsPerRound);
-  const body = new Uint8Array(putBytes);
+  const blocks = goBlocks(new HpackEncoder(4096), REQUESTS_PER_ROUND);
+  const body = new Uint8Array(PUT_BYTES);
   const chunks = [join([PREFACE, settings(), windowUpdate(0, 2 ** 30)])];
-  for (let i = 0; i < requestsPerRound; i += together) {
+  for (let i = 0; i < REQUESTS_PER_ROUND; i += together) {
     const pieces: Uint8Array[] = [];
-    for (let j = i; j < i + together && j < requestsPerRound; j++) {
+    for (let j = i; j < i + together && j < REQUESTS_PER_ROUND; j++) {
       pieces.push(headers(2 * j + 1, blocks[j], false), data(2 * j + 1, body, true));
     }
     chunks.push(Buffer.concat(pieces));
@@ -141,7 +142,7 @@ function clientChunks(together: number): Uint8Array[] {
 function measureServer(): void {
   for (const together of [1, 8, 64]) {
     const chunks = clientChunks(together);
-    measure(`request + reply, ${together} in a read, window open`, requestsPerRound, () => {
+    measure(`request + reply, ${together} in a read, window open`, REQUESTS_PER_ROUND, () => {
       const handler = new EchoHandler();
       const connection = new H2Connection("server", {}, handler);
       handler.connection = connection;

@@ -25,7 +25,7 @@ const IDLE_GROUPS = 1_000;
  */
 const WARM_UP_OPERATIONS = 50_000;
 /**
- * Number of operations between two looks at the clock; allocated bytes are counted over as many.
+ * Number of operations between two clock readings; allocated bytes are counted over as many.
  */
 const COUNTED_OPERATIONS = 2_000;
 /** Ticks per second in etcd, which ticks every 100 ms. */
@@ -52,7 +52,7 @@ interface Row {
   round(): number;
 }
 
-/** Id and title of each row, and a function that prepares it when its turn comes. */
+/** Id and title of each row, and a function that prepares it just before it is measured. */
 const ROWS: readonly (readonly [string, string, (name: string) => Row])[] = [
   ["put 1", "put of 256 B, one at a time", (name) => batches(name, 1, put)],
   ["put 64", "put of 256 B, 64 at a time", (name) => batches(name, 64, put)],

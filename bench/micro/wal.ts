@@ -135,7 +135,7 @@ async function benchLoad(): Promise<void> {
   const perTurn = 40;
   const total = 700_000;
   let longest = 0;
-  const turns: number[] = [];
+  const savesMs: number[] = [];
   const start = cpuUs();
   const startMs = clock.monotonicMs();
   for (let index = 0; index < total;) {
@@ -146,7 +146,7 @@ async function benchLoad(): Promise<void> {
     wal.flush();
     const spentMs = clock.monotonicMs() - turnMs;
     longest = Math.max(longest, spentMs);
-    turns.push(spentMs);
+    savesMs.push(spentMs);
     while (wal.durableTicket() < ticket - 3) {
       await new Promise<void>((done) => (rig.wake = done));
     }
@@ -161,7 +161,7 @@ async function benchLoad(): Promise<void> {
     `${(total / seconds / 1000).toFixed(0)}k entries/s`,
     `CPU ${us.toFixed(2)} µs an entry`,
   );
-  line("  on the member's thread, a save of 40", quantiles(turns));
+  line("  on the member's thread, a save of 40", quantiles(savesMs));
   line("  write and sync of a batch", quantiles(rig.durations));
 }
 
@@ -195,20 +195,20 @@ async function benchReading(): Promise<void> {
   line("save 8 × 300 B and wait", await syncs());
   const last = index;
   let reader = wal.readerAt(1);
-  let turns = 0;
-  const turn = (): void => {
-    turns += 1;
+  let reads = 0;
+  const readNext = (): void => {
+    reads += 1;
     if (reader.read(last, () => 3, 64 * 1024).at(-1)?.index !== last) return;
     reader.close();
     reader = wal.readerAt(1);
   };
-  const timer = setInterval(turn, 1);
+  const timer = setInterval(readNext, 1);
   line("  while old entries are read", await syncs());
   clearInterval(timer);
-  turns = 0;
+  reads = 0;
   const start = cpuUs();
-  while (turns < 1000) turn();
-  line("  reading 64 KiB", `CPU ${((cpuUs() - start) / turns).toFixed(0)} µs`);
+  while (reads < 1000) readNext();
+  line("  reading 64 KiB", `CPU ${((cpuUs() - start) / reads).toFixed(0)} µs`);
   reader.close();
   await close(wal);
 }

@@ -71,7 +71,7 @@ function medianFigures(all: readonly Figures[]): Figures {
 }
 
 /**
- * Runs the rows that `argv` names and prints the table. Returns the exit code: 1 when a floor was
+ * Runs the rows that `argv` names and prints the table. Returns the exit code: 1 when a target was
  * missed.
  */
 export async function runStreams(argv: readonly string[]): Promise<number> {

@@ -4,7 +4,7 @@ import { compareFigures } from "./results.ts";
 import type { RecordedStreams } from "./results.ts";
 import { STREAMS_ROWS } from "./rows.ts";
 
-const HEADINGS = ["row", "figure", "skein", "etcd 3.7.1", "ratio", "floor", ""];
+const HEADINGS = ["row", "figure", "skein", "etcd 3.7.1", "ratio", "target", ""];
 
 function shown(value: number | undefined): string {
   if (value === undefined) return "";
@@ -16,9 +16,9 @@ function cells({ rows }: RecordedStreams): readonly (readonly string[])[] {
   return STREAMS_ROWS.flatMap(({ name }) => {
     const row = rows[name];
     if (row === undefined) return [];
-    return compareFigures(name, row).map(({ figure, ours, theirs, floor, verdict }) => {
+    return compareFigures(name, row).map(({ figure, ours, theirs, target, verdict }) => {
       const ratio = ours === undefined || theirs === undefined ? undefined : ours / theirs;
-      return [name, figure, shown(ours), shown(theirs), shown(ratio), floor, verdict];
+      return [name, figure, shown(ours), shown(theirs), shown(ratio), target, verdict];
     });
   });
 }
@@ -41,8 +41,8 @@ export function streamsSection(recorded: RecordedStreams): string {
   const versions = Object.entries(recorded.versions).map(([name, text]) => `- ${name}: ${text}`);
   const { note = "" } = recorded;
   return `\`npm run bench -- streams\`: each row on fresh servers in turn, medians. Load from the
-same machine by \`test/compat/load/streams/skein-streams.c\`, which counts: all events must
-come, and leases must not end before their time. CPU is user + system of the server.
+same machine by \`test/compat/load/streams/skein-streams.c\`, which checks that all events
+arrive and that no lease expires early. CPU is user + system of the server.
 ${note}
 
 - Machine: ${recorded.machine}

@@ -1,4 +1,4 @@
-/** The recorded figures of watches and leases, and the floors they are checked against. */
+/** The recorded figures of watches and leases, and the targets they are checked against. */
 import type { ServerName } from "../servers.ts";
 import type { Figures } from "./rows.ts";
 
@@ -74,26 +74,26 @@ const TARGETS: Readonly<Record<string, Target>> = {
 };
 
 /**
- * One figure of a row: Skein's, etcd's, their ratio and the floor. The last two are empty where
- * there is no floor.
+ * One figure of a row: Skein's, etcd's, their ratio and the target. The last two are empty where
+ * there is no target.
  */
 export interface Compared {
   readonly figure: string;
   readonly ours: number | undefined;
   readonly theirs: number | undefined;
-  readonly floor: string;
+  readonly target: string;
   readonly verdict: "" | "met" | "NOT MET";
 }
 
 /** All figures of a row, in the order in which they were measured. */
 export function compareFigures(name: string, { figures }: RecordedRow): readonly Compared[] {
   const [ours, theirs] = [figures.skein ?? {}, figures["etcd-3.7.1"] ?? {}];
-  const floor = TARGETS[name];
+  const target = TARGETS[name];
   return Object.keys({ ...ours, ...theirs }).map((figure) => {
     const [mine, other] = [ours[figure], theirs[figure]];
-    const found = { figure, ours: mine, theirs: other, floor: "", verdict: "" } as const;
-    if (floor?.figure !== figure || mine === undefined) return found;
-    const isMet = floor.isMet(ours, other === undefined ? NaN : mine / other);
-    return { ...found, floor: floor.text, verdict: isMet ? "met" : "NOT MET" };
+    const found = { figure, ours: mine, theirs: other, target: "", verdict: "" } as const;
+    if (target?.figure !== figure || mine === undefined) return found;
+    const isMet = target.isMet(ours, other === undefined ? NaN : mine / other);
+    return { ...found, target: target.text, verdict: isMet ? "met" : "NOT MET" };
   });
 }

@@ -38,7 +38,7 @@ const WARM = { warmup: 2, seconds: 3 };
 const HISTORY_REVISIONS = 1_000_000;
 const CATCH_UP_SECONDS = 30;
 /**
- * How often the p99 of puts is measured with and without a stalled watcher. The turns are short and
+ * How often the p99 of puts is measured with and without a stalled watcher. The runs are short and
  * alternate, because on a busy machine the p99 changes by a factor of five from one second to the
  * next.
  */
@@ -51,7 +51,7 @@ const STALL_WINDOW_BYTES = 65_535;
 const SETTLED_MS = 8000;
 const SETTLE_MAX_MS = 30_000;
 /**
- * Number of puts before the first look at memory, so that the base includes what any load leaves
+ * Number of puts before the first memory reading, so that the base includes what any load leaves
  * behind.
  */
 const BASE_PUTS = 50_000;
@@ -60,7 +60,7 @@ function fanOut(watchers: number, conns: number): StreamsRow {
   const count = watchers.toLocaleString("en-US");
   return {
     name: `fan-out ${watchers}`,
-    what: `one key, ${count} watchers on ${conns} connections, a put when all were told`,
+    what: `one key, ${count} watchers on ${conns} connections, next put once all have the event`,
     measure: async (server) => {
       const found = await measure(server, "watch", { conns, count: watchers, ...WARM });
       return { "events per CPU second": 1e6 / found.cpu_us_per_op, ...latency(found) };
@@ -72,7 +72,11 @@ function latency({ p50_us: p50, p99_us: p99 }: StreamsResult): Figures {
   return { "put to event p50 ms": p50 / MS, "put to event p99 ms": p99 / MS };
 }
 
-function paced(name: string, what: string, flags: Readonly<Record<string, number>>): StreamsRow {
+function fixedRate(
+  name: string,
+  what: string,
+  flags: Readonly<Record<string, number>>,
+): StreamsRow {
   return {
     name,
     what: `${what}, 500 puts a second`,
@@ -190,8 +194,8 @@ function memory(mode: "idle-watchers" | "idle-leases", what: string): StreamsRow
 export const STREAMS_ROWS: readonly StreamsRow[] = [
   fanOut(1600, 16),
   fanOut(10_000, 100),
-  paced("latency", "one watcher of one key", { conns: 1, count: 1 }),
-  paced("10k keys", "10,000 watchers of 10,000 keys on 100 connections", {
+  fixedRate("latency", "one watcher of one key", { conns: 1, count: 1 }),
+  fixedRate("10k keys", "10,000 watchers of 10,000 keys on 100 connections", {
     conns: 100,
     count: 10_000,
     keys: 10_000,
@@ -202,14 +206,17 @@ export const STREAMS_ROWS: readonly StreamsRow[] = [
     revisions: HISTORY_REVISIONS,
     measure: catchUp,
   },
-  keepAlive(10, "ten at a time, as clients do that have many"),
+  keepAlive(10, "ten at a time, like clients with many leases"),
   keepAlive(1, "one at a time"),
-  { name: "expiry", what: "10,000 leases with a key each, over at once", measure: expiry },
+  { name: "expiry", what: "10,000 leases with a key each, expiring together", measure: expiry },
   {
     name: "stalled watcher",
-    what: "2,000 puts a second, beside a watcher of everything that does not read",
+    what: "2,000 puts a second, with a watcher of all keys that does not read",
     measure: stalled,
   },
-  memory("idle-watchers", "100,000 watchers of as many keys on 100 connections; base after puts"),
-  memory("idle-leases", "100,000 leases; base after puts"),
+  memory(
+    "idle-watchers",
+    "100,000 watchers of as many keys on 100 connections; baseline after puts",
+  ),
+  memory("idle-leases", "100,000 leases; baseline after puts"),
 ];

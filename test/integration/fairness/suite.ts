@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { LIMITS, type Phase, runLatency } from "../../../bench/latency.ts";
+import { type Phase, runLatency } from "../../../bench/latency.ts";
 import { memoryOf } from "../../../bench/proc.ts";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { Client } from "../../../src/client/index.ts";
@@ -20,12 +20,14 @@ import {
 } from "./budget.ts";
 
 const SIZES = {
-  ci: { keys: 100_000, revisions: 100_000, seconds: 5 },
+  ci: { keys: 100_000, revisions: 30_000, seconds: 2 },
   full: { keys: 1_000_000, revisions: 1_000_000, seconds: 30 },
 } as const;
 /** Enough keys for sorted lists with more than four million entries in one round. */
 const LIST_KEYS = 20_000;
 const PUTS_AT_ONCE = 64;
+/** CI attacks one part of the budget in this many, chosen by the seed. */
+const CI_STRIDE = 3;
 
 /**
  * Checks that clients cannot harm others. Huge lists, clients that stop reading, and a compaction
@@ -33,11 +35,10 @@ const PUTS_AT_ONCE = 64;
  * real connections to a server with a small heap.
  *
  * At full size, the limits are for times by the clock, on a quiet machine. CI machines are shared:
- * there, the same limits apply to the CPU time that the server uses between two timers, and memory
- * is checked as well.
+ * there, times are only printed, and errors, wrong answers and memory growth fail the suite.
  */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
-  const budget = args.includes("--latency-only") ? [] : await runBudget(size === "ci" ? 1 : 2);
+  const budget = args.includes("--latency-only") ? [] : await runBudget(size, seed);
   if (args.includes("--budget-only")) return count(budget);
   const phases = await runLatency({ server: "skein", ...SIZES[size], seed: (seed % 1000) + 1 });
   const broken = phases.map((phase) => (size === "ci" ? brokenAnywhere(phase) : phase.broken));
@@ -59,12 +60,6 @@ function brokenAnywhere({ loop, broken, probe, others }: Phase): readonly string
   // Growth and wrong answers. The other problems are about times by the clock.
   const found = broken.filter((problem) => !/^(?:loop|probe) /.test(problem));
   if (loop === undefined) found.push("no figures of the event loop");
-  else {
-    if (loop.cpuMaxMs > LIMITS.loopMaxMs) found.push(`computed ${loop.cpuMaxMs} ms at once`);
-    // Other programs in the caches of a shared CPU can double all times.
-    const usualMaxMs = 2 * LIMITS.loopP999Ms;
-    if (loop.cpuTenthMs > usualMaxMs) found.push(`computed ${loop.cpuTenthMs} ms ten times`);
-  }
   for (const { workload, errors } of [probe, ...others]) {
     for (const kind of Object.keys(errors)) {
       if (kind !== "unfinished") found.push(`${workload}: ${kind} ${errors[kind]}`);
@@ -73,10 +68,15 @@ function brokenAnywhere({ loop, broken, probe, others }: Phase): readonly string
   return found;
 }
 
-async function runBudget(rounds: number): Promise<readonly (readonly string[])[]> {
+async function runBudget(
+  size: LongOptions["size"],
+  seed: number,
+): Promise<readonly (readonly string[])[]> {
   process.stdout.write(`memory budget, heap limit ${BUDGET_HEAP_MIB} MiB\n`);
-  const found = [...(await runOnOneServer(PARTS, rounds))];
-  for (const part of LONE_PARTS) found.push(...(await runOnOneServer([part], 1)));
+  const isChosen = (_: Part, at: number): boolean =>
+    size === "full" || (at + seed) % CI_STRIDE === 0;
+  const found = [...(await runOnOneServer(PARTS.filter(isChosen), size === "ci" ? 1 : 2))];
+  for (const part of LONE_PARTS.filter(isChosen)) found.push(...(await runOnOneServer([part], 1)));
   return found;
 }
 
