@@ -6,7 +6,7 @@ import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import path from "node:path";
 
-const root = path.join(import.meta.dirname, "..");
+const ROOT = path.join(import.meta.dirname, "..");
 
 /** The outcome of one step. */
 export interface CheckResult {
@@ -47,7 +47,7 @@ function steps(): readonly Step[] {
       remedy: "node scripts/docs-flags.ts",
     },
   ];
-  if (existsSync(path.join(root, "scripts", "proto-gen.ts"))) {
+  if (existsSync(path.join(ROOT, "scripts", "proto-gen.ts"))) {
     all.push({
       name: "codecs",
       command: node("proto-gen.ts", "--check"),
@@ -61,7 +61,7 @@ function run(step: Step): Promise<CheckResult> {
   const startMs = performance.now();
   const { promise, resolve } = Promise.withResolvers<CheckResult>();
   const child = spawn(step.command[0]!, step.command.slice(1), {
-    cwd: root,
+    cwd: ROOT,
     stdio: ["ignore", "pipe", "pipe"],
   });
   let output = "";

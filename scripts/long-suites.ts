@@ -6,13 +6,25 @@ export interface LongSuiteEntry {
   readonly what: string;
   /** Whether CI runs it at CI size. */
   readonly inCi: boolean;
+  /**
+   * Set when a starved process can fail the suite: it waits for real TTLs or timeouts, or measures
+   * memory. CI counts its failure only if it repeats when the suite runs alone. Never set it for a
+   * suite that looks for lost writes or events, where one failure is proof of a bug.
+   */
+  readonly isLoadSensitive?: true;
 }
 
-/** Every suite by name. CI skips those whose module is not there. */
+/** Every suite by name. CI starts them in this order, so the longest come first. */
 export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
+  "etcd-suites": {
+    module: "test/compat/etcd-suites/suite.ts",
+    what: "etcd's own e2e and common tests; --only REGEX, --jobs N, --etcd, --record",
+    inCi: true,
+    isLoadSensitive: true,
+  },
   golden: {
     module: "test/raft/golden/suite.ts",
-    what: "recordings of Raft clusters and our own scenarios, verbatim; --dir D: those below D",
+    what: "replays recorded Raft scenarios and compares the output; --dir D",
     inCi: true,
   },
   raft: {
@@ -22,7 +34,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   sim: {
     module: "test/sim/raft/suite.ts",
-    what: "a Raft group in one process, broken in every way; --from N --to M: these seeds",
+    what: "a Raft group in one process, with all kinds of faults; --from N --to M: these seeds",
     inCi: true,
   },
   "mutation-raft": {
@@ -32,8 +44,8 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   model: {
     module: "test/raft/model-suite.ts",
-    what: "every state of the Raft world that is too large for npm test",
-    inCi: false,
+    what: "model check of the Raft core: every state of small, bounded clusters",
+    inCi: true,
   },
   "mutation-model": {
     module: "test/raft/mutation/model-suite.ts",
@@ -44,11 +56,13 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/fuzz/suite.ts",
     what: "mutations of recorded connections against a running server: no crash, no growth",
     inCi: true,
+    isLoadSensitive: true,
   },
   h2spec: {
     module: "test/compat/h2spec/suite.ts",
     what: "h2spec, strict, against the client port",
     inCi: true,
+    isLoadSensitive: true,
   },
   differential: {
     module: "test/compat/differential/suite.ts",
@@ -59,6 +73,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/differential/cluster-suite.ts",
     what: "the same to clusters of three members, each request to any of them",
     inCi: true,
+    isLoadSensitive: true,
   },
   "mutation-differential": {
     module: "test/compat/differential/mutation/suite.ts",
@@ -67,13 +82,15 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   clients: {
     module: "test/compat/clients/suite.ts",
-    what: "every method of other makers' clients: Go, Node, Python, Java; full: against etcd too",
+    what: "every method of third-party clients: Go, Node, Python, Java; full: against etcd too",
     inCi: true,
+    isLoadSensitive: true,
   },
   ctl: {
     module: "test/compat/ctl/suite.ts",
     what: "one script of commands by skeinctl and etcdctl, the same output",
     inCi: true,
+    isLoadSensitive: true,
   },
   errors: {
     module: "test/compat/errors/suite.ts",
@@ -82,8 +99,9 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   lease: {
     module: "test/compat/lease/suite.ts",
-    what: "leases beside etcd: the same answers, keys, endings, and the same after kill -9",
+    what: "leases beside etcd: the same answers, keys and expiry, also after kill -9",
     inCi: true,
+    isLoadSensitive: true,
   },
   lock: {
     module: "test/compat/lock/suite.ts",
@@ -134,10 +152,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/watch/suite.ts",
     what: "the same writes and watches to etcd 3.7.1 and to Skein, the same responses",
     inCi: true,
+    isLoadSensitive: true,
   },
   "watch-guarantees": {
     module: "test/integration/watch-guarantees/suite.ts",
-    what: "watches under load, kills and compactions: ordered, whole, resumable from everywhere",
+    what: "watches under load, kills and compactions: ordered, complete, resumable",
     inCi: true,
   },
   handover: {
@@ -157,7 +176,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   "cluster-sim": {
     module: "test/sim/cluster/simulation/suite.ts",
-    what: "clusters of whole members in virtual time, broken in every way; --from N --to M",
+    what: "clusters of whole members in virtual time, with all kinds of faults; --from N --to M",
     inCi: true,
   },
   "mutation-cluster": {
@@ -174,15 +193,18 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/compat/snapshot/suite.ts",
     what: "snapshots of a member under load, restored by both tools and served by both servers",
     inCi: true,
+    isLoadSensitive: true,
   },
   fairness: {
     module: "test/integration/fairness/suite.ts",
-    what: "huge lists, stalled readers and compaction delay nobody",
+    what: "huge lists, stalled readers and compaction do not delay other clients",
     inCi: true,
+    isLoadSensitive: true,
   },
   bench: {
     module: "bench/suite.ts",
-    what: "short benchmark; fails when CPU per operation got worse than recorded",
+    what: "short benchmark; at full size, fails when CPU per operation got worse than recorded",
     inCi: true,
+    isLoadSensitive: true,
   },
 };

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseLongArgs } from "./long.ts";
 
-test("suite, seed, size and the rest are taken apart", () => {
+test("suite, seed, size and the rest are parsed", () => {
   assert.deepEqual(parseLongArgs(["kill", "--seed", "7", "--size=ci", "--rounds", "3"]), {
     suite: "kill",
     options: { seed: 7, size: "ci", args: ["--rounds", "3"] },

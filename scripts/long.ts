@@ -1,16 +1,15 @@
 /**
  * `npm run long -- SUITE [--seed N] [--size ci|full] [ARGS…]`: suites that take minutes. Every run
- * prints its seed and the command that runs it again. `--list` prints the names for CI.
+ * prints its seed and the command that runs it again.
  */
 import { randomInt } from "node:crypto";
-import { existsSync } from "node:fs";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { LONG_SUITES } from "./long-suites.ts";
 
-const root = path.join(import.meta.dirname, "..");
+const ROOT = path.join(import.meta.dirname, "..");
 // Suites start many processes: those after the first find the modules compiled.
-process.env["NODE_COMPILE_CACHE"] ??= path.join(root, "node_modules", ".cache", "skein");
+process.env["NODE_COMPILE_CACHE"] ??= path.join(ROOT, "node_modules", ".cache", "skein");
 const SEED_MAX = 2 ** 32;
 
 /** How much a suite does: `ci` fits into the check of every submission, `full` is all of it. */
@@ -28,7 +27,9 @@ export interface LongOptions {
 export interface LongResult {
   readonly passed: number;
   readonly failed: number;
-  /** What the process ends with when something failed; default 1. */
+  /** Scenarios that were skipped or failed as expected. */
+  readonly uncounted?: number;
+  /** Exit code of the process when something failed; default 1. */
   readonly exitCode?: number;
 }
 
@@ -37,7 +38,7 @@ export interface LongSuite {
   run(options: LongOptions): Promise<LongResult>;
 }
 
-/** The command line taken apart, or a message for the user. */
+/** Parses the command line, or returns an error message for the user. */
 export function parseLongArgs(
   argv: readonly string[],
 ): { readonly suite: string; readonly options: LongOptions } | { readonly error: string } {
@@ -66,29 +67,26 @@ export function parseLongArgs(
   return { suite, options: { seed, size, args } };
 }
 
-function present(): readonly string[] {
-  return Object.keys(LONG_SUITES).filter((name) =>
-    existsSync(path.join(root, LONG_SUITES[name]!.module)),
-  );
-}
-
 function usage(): string {
   const lines = Object.entries(LONG_SUITES).map(
-    ([name, suite]) => `  ${name.padEnd(14)} ${suite.what}`,
+    ([name, suite]) => `  ${name.padEnd(22)} ${suite.what}`,
   );
   return `npm run long -- SUITE [--seed N] [--size ci|full]\nsuites:\n${lines.join("\n")}`;
 }
 
 async function runSuite(name: string, options: LongOptions): Promise<LongResult> {
   const entry = LONG_SUITES[name]!;
-  const extra = options.args.length === 0 ? "" : ` ${options.args.join(" ")}`;
+  const extra = options.args
+    .map((arg) => (/^[\w./=,-]+$/.test(arg) ? ` ${arg}` : ` '${arg}'`))
+    .join("");
   const replay = `npm run long -- ${name} --seed ${options.seed} --size ${options.size}${extra}`;
   console.log(`suite ${name}, seed ${options.seed}; run again with: ${replay}`);
   try {
-    const url = pathToFileURL(path.join(root, entry.module)).href;
+    const url = pathToFileURL(path.join(ROOT, entry.module)).href;
     const suite = (await import(url)) as LongSuite;
     const result = await suite.run(options);
-    if (result.passed + result.failed === 0) throw new Error("the suite did nothing");
+    if (result.passed + result.failed + (result.uncounted ?? 0) === 0)
+      throw new Error("the suite did nothing");
     if (result.failed > 0) console.log(`FAILED; run again with: ${replay}`);
     return result;
   } catch (error) {
@@ -99,10 +97,6 @@ async function runSuite(name: string, options: LongOptions): Promise<LongResult>
 }
 
 async function main(argv: readonly string[]): Promise<number> {
-  if (argv[0] === "--list") {
-    for (const name of present()) if (LONG_SUITES[name]!.inCi) console.log(name);
-    return 0;
-  }
   const parsed = parseLongArgs(argv);
   if ("error" in parsed || !(parsed.suite in LONG_SUITES)) {
     const message = "error" in parsed ? parsed.error : `no suite ${parsed.suite}`;

@@ -1,9 +1,17 @@
 /**
  * `npm run oracles [NAME…]`: builds what tests compare Skein with, once, into a cache outside the
- * clone (`SKEIN_ORACLES`, else `~/.cache/skein-oracles`). A second run only looks.
+ * clone (`SKEIN_ORACLES`, else `~/.cache/skein-oracles`). Up-to-date builds are kept.
  */
 import { spawnSync } from "node:child_process";
-import { chmodSync, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import path from "node:path";
 import type { OracleModule, OracleName } from "../test/compat/oracles/oracles.ts";
 import {
@@ -16,21 +24,39 @@ import {
   oraclePath,
 } from "../test/compat/oracles/oracles.ts";
 
-/** Builds into a folder beside the final one and renames: a half-built set is never seen. */
+/** Runs the Go tool in the oracle's module and returns its standard output. */
+function go(oracle: OracleModule, args: readonly string[]): string {
+  const { error, status, stdout } = spawnSync("go", args, {
+    cwd: oracleModuleDir(oracle),
+    stdio: ["ignore", "pipe", "inherit"],
+    encoding: "utf8",
+    env: { ...process.env, GOFLAGS: "-mod=readonly -buildvcs=false" },
+  });
+  if (error !== undefined)
+    throw new Error(`cannot run go (${error.message}); install Go 1.26 or newer`);
+  if (status !== 0) throw new Error(`go ${args[0]} failed in ${oracleModuleDir(oracle)}`);
+  return stdout.trim();
+}
+
+/** Compiles test packages of the Go module `from` into `dir`, and copies their TLS fixtures. */
+function buildTests(oracle: OracleModule, from: string, dir: string): void {
+  const packages = Object.keys(oracle.programs).map((name) => `${from}/${path.parse(name).name}`);
+  const flags = ["-c", "-trimpath", "-vet=off", "-tags=e2e", "-ldflags=-w"];
+  go(oracle, ["test", ...flags, "-o", `${dir}/`, ...packages]);
+  const source = go(oracle, ["list", "-m", "-f", "{{.Dir}}", from]);
+  // Created first, or the copy would be read-only like Go's module cache.
+  mkdirSync(path.join(dir, "fixtures"));
+  cpSync(path.join(source, "fixtures"), path.join(dir, "fixtures"), { recursive: true });
+}
+
+/** Builds in a temporary folder and renames it, so that tests never see a half-built set. */
 function build(oracle: OracleModule): void {
   const target = path.join(oracleCacheDir(), oracle.cacheName);
   const partial = `${target}.partial-${process.pid}`;
   rmSync(partial, { recursive: true, force: true });
   mkdirSync(partial, { recursive: true });
-  const go = spawnSync("go", ["build", "-trimpath", "-o", `${partial}/`, "tool"], {
-    cwd: oracleModuleDir(oracle),
-    stdio: ["ignore", "inherit", "inherit"],
-    env: { ...process.env, GOFLAGS: "-mod=readonly -buildvcs=false" },
-  });
-  if (go.error !== undefined) {
-    throw new Error(`cannot run go (${go.error.message}); install Go 1.26 or newer`);
-  }
-  if (go.status !== 0) throw new Error(`go build failed in ${oracleModuleDir(oracle)}`);
+  if (oracle.testsOf === undefined) go(oracle, ["build", "-trimpath", "-o", `${partial}/`, "tool"]);
+  else buildTests(oracle, oracle.testsOf, partial);
   for (const [name, built] of Object.entries(oracle.programs)) {
     if (name !== built) renameSync(path.join(partial, built), path.join(partial, name));
     chmodSync(path.join(partial, name), 0o755);

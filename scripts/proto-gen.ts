@@ -1,6 +1,6 @@
 /**
  * Writes src/proto/gen from proto/. With --check it writes nothing and exits 1 when a file there
- * would change, appear or go.
+ * would be changed, added or removed.
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -11,11 +11,11 @@ import { servicesText } from "./proto-gen/emit-services.ts";
 import { FileWriter, fileOf } from "./proto-gen/names.ts";
 import { type Package, parseFolder, readSchema } from "./proto-gen/schema.ts";
 
-const root = join(import.meta.dirname, "..");
-const target = join(root, "src/proto/gen");
+const ROOT = join(import.meta.dirname, "..");
+const target = join(ROOT, "src/proto/gen");
 
 function generate(): Map<string, string> {
-  const schema = readSchema(parseFolder(join(root, "proto")));
+  const schema = readSchema(parseFolder(join(ROOT, "proto")));
   const files = new Map<string, string>();
   for (const pkg of schema.packages.values()) files.set(fileOf(pkg.name), packageText(pkg));
   files.set("services.ts", servicesText(schema.methods));

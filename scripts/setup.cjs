@@ -6,11 +6,11 @@ const { existsSync, readFileSync, writeFileSync } = require("node:fs");
 const { spawnSync } = require("node:child_process");
 const path = require("node:path");
 
-const root = path.join(__dirname, "..");
-const lock = path.join(root, "package-lock.json");
-/** What was installed last; written at the end, so that an install that was cut off is done again. */
-const marker = path.join(root, "node_modules", ".skein-installed");
-const packagedNode = path.join(root, "node_modules", ".bin", "node");
+const ROOT = path.join(__dirname, "..");
+const lock = path.join(ROOT, "package-lock.json");
+/** Hash of the installed lock file. Written last, so that an interrupted install is repeated. */
+const marker = path.join(ROOT, "node_modules", ".skein-installed");
+const packagedNode = path.join(ROOT, "node_modules", ".bin", "node");
 /** Oldest Node that runs our sources as they are; same as "engines" in package.json. */
 const OLDEST_NODE = [24, 12];
 
@@ -25,16 +25,18 @@ function fail(message) {
   process.exit(1);
 }
 
-/** The npm that runs us, by the Node that runs it: not the one in the folder it will replace. */
+/**
+ * Runs the calling npm with its own Node, because the install replaces the Node in node_modules.
+ */
 function install() {
   // Not "ci": it demands lock entries for binaries of platforms that a mirror may not carry.
   const args = ["install", "--no-save", "--no-audit", "--no-fund", "--loglevel=error"];
   const npm = process.env.npm_execpath;
   const stdio = ["ignore", 2, 2];
   if (!npm)
-    return spawnSync("npm", args, { cwd: root, stdio, shell: process.platform === "win32" });
+    return spawnSync("npm", args, { cwd: ROOT, stdio, shell: process.platform === "win32" });
   const node = process.env.npm_node_execpath || process.execPath;
-  return spawnSync(node, [npm, ...args], { cwd: root, stdio });
+  return spawnSync(node, [npm, ...args], { cwd: ROOT, stdio });
 }
 
 function hasNewNode() {

@@ -5,7 +5,9 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { test, type TestContext } from "node:test";
 
-/** Stands in for npm: says how it was called, brings a Node if told to, and ends as it is told. */
+/**
+ * A fake npm. It reports its arguments, optionally installs a Node, and exits with a given code.
+ */
 const NPM = `
   const fs = require("node:fs");
   console.log("npm " + process.argv[2]);
@@ -14,7 +16,7 @@ const NPM = `
   process.exit(Number(process.env.STATUS));`;
 const OLD_NODE = `Object.defineProperty(process.versions, "node", { value: "20.0.0" });`;
 
-/** A fresh clone, as far as the script looks at it, on a machine whose Node says that it is 20. */
+/** A minimal fresh clone, on a machine whose Node reports version 20. */
 function newClone(t: TestContext) {
   const root = mkdtempSync(path.join(tmpdir(), "skein-setup-"));
   t.after(() => rmSync(root, { recursive: true, force: true }));
@@ -45,7 +47,7 @@ test("the first run installs, the second does nothing, a new lock file installs 
   assert.match(setUp(), /npm install\nexit 0$/);
 });
 
-test("an install that failed is told, and done again", (t) => {
+test("a failed install is reported and retried", (t) => {
   const { setUp } = newClone(t);
   assert.match(setUp({ npmStatus: 1 }), /npm install failed.*\nexit 1$/);
   assert.match(setUp(), /npm install\nexit 0$/);

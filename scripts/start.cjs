@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-// Starts the server as it runs best, and becomes it: same process, same id. The figures are in
+// Replaces this process (exec) with the server, under tuned Node options. The figures are in
 // docs/decisions/0008-one-process-and-its-memory.md.
 "use strict";
 const { spawnSync } = require("node:child_process");
@@ -8,14 +8,14 @@ const path = require("node:path");
 
 const root = path.join(__dirname, "..");
 
-// `npm start` brings a newer Node; who runs this file with an old one would read only "bad option".
+// `npm start` installs a newer Node. Run directly, an old Node would only print "bad option".
 if (parseInt(process.versions.node, 10) < 24) {
   process.stderr.write(`skein: Node ${process.versions.node} is too old; use "npm start"\n`);
   process.exit(1);
 }
 
 const HEAP = [
-  // A heap that need not grow step by step, each step a full collection, while load comes in.
+  // Start with a large heap: each step of growth under load costs a full collection.
   "--initial-old-space-size=64",
   "--min-semi-space-size=16",
   // Under load V8 would double it, and there are two such spaces.
@@ -35,13 +35,13 @@ const HEAP = [
  */
 const HELPERS = `--v8-pool-size=${Math.max(1, Math.min(4, os.availableParallelism() - 1))}`;
 
-/** What only the environment can say, and before a process begins; the user's own goes first. */
+/** Settings that must be in the environment at process start. The user's values take precedence. */
 const env = {
   // glibc gives blocks of this size and more back when they are freed. By default it keeps what is
   // smaller than the largest one that was ever freed: 100 MiB after a load of large batches.
   MALLOC_MMAP_THRESHOLD_: String(128 * 1024),
-  // Compiled modules: a start that has them loads neither compiler nor stripper of types. Kept
-  // where only who installed Skein can write; Node goes without when it cannot.
+  // With cached modules, a start skips compilation and type stripping. Only the user who installed
+  // Skein can write there; Node runs without the cache if it cannot write.
   NODE_COMPILE_CACHE: path.join(root, "node_modules", ".cache", "skein"),
   ...process.env,
 };
@@ -49,7 +49,10 @@ const env = {
 const NO_DEBUGGER = "--disable-sigusr1";
 const MODULES = `--require=${path.join(__dirname, "own-modules.cjs")}`;
 
-/** Becomes the program in `file`, a path below the root, with the arguments of this process. */
+/**
+ * Replaces this process with the program in `file`, a path below the root, with the arguments of
+ * this process.
+ */
 function start(file) {
   const main = path.join(root, file);
   const args = [

@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import path from "node:path";
 import { test } from "node:test";
 
-/** What `start.cjs` gives to the Node that it becomes, with this version of Node or of V8. */
+/** The arguments that `start.cjs` executes Node with, given this version of Node or V8. */
 function argumentsFor(part: "node" | "v8", version: string): string {
   const script = `
     Object.defineProperty(process.versions, "${part}", { value: "${version}" });
@@ -17,6 +17,6 @@ test("Node 24 is not given an option that it does not know, as it would not star
   assert.match(argumentsFor("v8", "14.1.146.11-node.10"), /max-growing-factor/);
 });
 
-test("an old Node is told what to do", () => {
+test("an old Node is refused with a remedy", () => {
   assert.throws(() => argumentsFor("node", "20.20.2"), /20.20.2 is too old; use "npm start"/);
 });

@@ -1,9 +1,9 @@
-/** What the JSON mapping knows of the messages that methods take and give. */
+/** Emits the descriptors of request and response messages for the JSON mapping. */
 import { FileWriter, fileOf } from "./names.ts";
 import type { Enum, Field, Message, Schema } from "./schema.ts";
 
 /** The messages of all methods and what they contain, in declaration order. */
-function served(schema: Schema): Message[] {
+function rpcMessages(schema: Schema): Message[] {
   const all = [...schema.packages.values()].flatMap((p) => p.messages);
   const found = new Set<Message>();
   const add = (message: Message): void => {
@@ -26,7 +26,7 @@ function alias(pkg: string): string {
 }
 
 export function descriptorsText(schema: Schema): string {
-  const messages = served(schema);
+  const messages = rpcMessages(schema);
   const packages = [...new Set(messages.map((m) => m.pkg))].toSorted();
   const out = new FileWriter("");
   for (const pkg of packages) {

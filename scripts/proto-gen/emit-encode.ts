@@ -1,6 +1,6 @@
 /**
- * Sizes and encoders of one message. Messages that reach a cycle of types go over a tape of sizes
- * (`measure`, `put`), so that nesting costs linear time; all others ask for sizes twice.
+ * Sizes and encoders of one message. Messages that reach a cycle of types record their sizes in a
+ * first pass (`measure`, `put`), so that nesting costs linear time; all others compute sizes twice.
  */
 import type { FileWriter } from "./names.ts";
 import { zeroOf } from "./names.ts";

@@ -1,4 +1,4 @@
-/** The table of all served methods. */
+/** Emits the table of all RPC methods. */
 import type { Method } from "./schema.ts";
 
 export function servicesText(methods: readonly Method[]): string {

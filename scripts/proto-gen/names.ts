@@ -1,4 +1,4 @@
-/** Names in generated code, and the imports they ask for. */
+/** Names in generated code, and the imports they need. */
 import type { Enum, Field, Message, Oneof } from "./schema.ts";
 
 /** `etcdserverpb` → `etcdserverpb.ts`, `grpc.health.v1` → `grpc-health-v1.ts`. */

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import protobuf from "protobufjs";
 
-/** How a value travels and what it becomes in memory. */
+/** The wire encoding of a value and its type in memory. */
 export type Kind =
   | "bytes"
   | "string"
@@ -47,7 +47,7 @@ export interface Message {
   /** Ascending by number. */
   readonly fields: Field[];
   readonly oneofs: Oneof[];
-  /** Contains itself or something that does. */
+  /** True when the message is recursive or contains a recursive message. */
   reachesCycle: boolean;
 }
 
@@ -81,7 +81,7 @@ export interface Schema {
 
 /**
  * Parses every .proto file of a folder, imports being among them (`google/` is not needed).
- * Tests may change the text before.
+ * Tests may edit the text before it is parsed.
  */
 export function parseFolder(folder: string, change = (text: string) => text): protobuf.Root {
   const root = new protobuf.Root();
@@ -183,7 +183,7 @@ function addFields(
 ): void {
   const oneofs = new Map<protobuf.OneOf, Oneof>();
   for (const declared of source.oneofsArray) {
-    // A field declared `optional` sits in a oneof of its own that nobody wrote.
+    // A field declared `optional` is wrapped in a synthetic oneof.
     if (declared.isProto3Optional) continue;
     const made: Oneof = { name: declared.name, prop: propOf(declared.name), fields: [] };
     oneofs.set(declared, made);

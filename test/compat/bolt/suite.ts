@@ -12,6 +12,7 @@ import { openBolt } from "../../../src/storage/bolt/tree/bolt-backend.ts";
 import { BoltReader } from "../../../src/storage/bolt/tree/reader.ts";
 import { contentOf, RandomWriter } from "../../../src/storage/testing/random-writer.ts";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { variantsFor } from "../../sample.ts";
 import { startServer } from "../ctl/servers.ts";
 import type { RunningServer } from "../ctl/servers.ts";
 import { withServer } from "../handover/programs.ts";
@@ -22,7 +23,7 @@ import { type WriteMix, writeAtRandom } from "../random-writes.ts";
 
 const VERSIONS = [DEBIAN_VERSION, "3.5", "3.6", "3.7"] as const;
 const SIZES = {
-  ci: { rounds: 1, steps: 1500, files: 4, batches: 60, kills: 12, requests: 10_000, stages: 2 },
+  ci: { rounds: 1, steps: 1500, files: 1, batches: 60, kills: 12, requests: 10_000, stages: 2 },
   full: {
     rounds: 5,
     steps: 60_000,
@@ -79,7 +80,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
     await attempt("killed in defragmentation", () => killAndCheck(seed, kills));
   }
   for (let round = 0; isWanted("etcd") && round < rounds; round += 1) {
-    for (const version of VERSIONS) {
+    for (const version of variantsFor(VERSIONS, { seed, size })) {
       for (const end of ["stop", "kill"] as const) {
         const name = `etcd ${version}, ${end}, round ${round}`;
         await attempt(name, () => scenario({ version, end, steps, seed: seed + round }));

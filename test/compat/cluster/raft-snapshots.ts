@@ -7,7 +7,7 @@ const POLL_MS = 20;
 const PATIENCE_MS = 60_000;
 /** Time limit of a call; longer than a member itself lets a request wait. */
 export const CALL_MS = 10_000;
-const STATUS_MS = 500;
+const STATUS_MS = 1000;
 
 /** Returns the member that reports itself as the leader, or null when none does. */
 export async function leaderOf(members: readonly Process[]): Promise<Process | null> {

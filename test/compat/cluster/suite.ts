@@ -5,6 +5,7 @@
  */
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { Client, EtcdError } from "../../../src/client/index.ts";
+import { variantsFor } from "../../sample.ts";
 import { DAMAGE_FLAGS, DAMAGE_MAKERS, findDamaged } from "./damage.ts";
 import { type Maker, ProcessCluster } from "./processes.ts";
 import { agree, CALL_MS, leaderOf, until } from "./raft-snapshots.ts";
@@ -29,8 +30,8 @@ interface Ledger {
 }
 
 /** Runs the clusters one after another. */
-export async function run({ size }: LongOptions): Promise<LongResult> {
-  const runs = CLUSTERS.map((makers) => {
+export async function run({ seed, size }: LongOptions): Promise<LongResult> {
+  const runs = variantsFor(CLUSTERS, { seed, size }).map((makers) => {
     return {
       makers,
       flags: CHECKED,

@@ -47,7 +47,7 @@ export interface ServerProgram {
  * Longest wait for a server's first answer. Several servers may start at once on a busy machine.
  */
 const START_TIMEOUT_MS = 90_000;
-const STOP_TIMEOUT_MS = 5_000;
+const STOP_TIMEOUT_MS = 30_000;
 const PROBE_INTERVAL_MS = 30;
 /**
  * Time limit for one look at a starting server. It may accept a connection and never answer on it,

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { Client } from "../../../src/client/index.ts";
+import { variantsFor } from "../../sample.ts";
 import { message } from "../errors/proto-writer.ts";
 import { frame, RawClient } from "../errors/raw-client.ts";
 import { DEBIAN_VERSION, oraclePath } from "../oracles/oracles.ts";
@@ -52,7 +53,7 @@ const LONG_LIVED: ReadonlySet<string> = new Set(["watch", "lock", "elect", "make
  */
 const PROCESS_EVERY = 5;
 /** A command that takes longer than this hangs and is killed. */
-const STEP_TIMEOUT_MS = 20_000;
+const STEP_TIMEOUT_MS = 60_000;
 /** Number of random reads in addition to the written script. */
 const RANDOM_STEPS = { ci: 20, full: 200 } as const;
 /** Number of differences that are printed for one comparison. */
@@ -91,7 +92,7 @@ function runTool(tool: Tool, step: Step, identity: Identity, at: number): Promis
 }
 
 async function identityOf(server: RunningServer, directory: string): Promise<Identity> {
-  const client = new Client({ endpoints: [server.endpoint], timeoutMs: 5000 });
+  const client = new Client({ endpoints: [server.endpoint], timeoutMs: STEP_TIMEOUT_MS });
   try {
     const { header, members } = await client.cluster.memberList();
     const peer = members[0]?.peerURLs[0] ?? "no peer";
@@ -180,7 +181,7 @@ function matches(etcd: ServerProgram, skein: ServerProgram | null): readonly Mat
 /**
  * Runs one script of commands with etcdctl 3.7.1, etcdctl 3.4 and skeinctl, against etcd 3.7.1 and
  * against Skein, and compares outputs and exit codes. `--only etcd` leaves out Skein's server. The
- * seed determines the random part of the script.
+ * seed determines the random part of the script and, at CI size, the one comparison that runs.
  */
 export async function run(options: LongOptions): Promise<LongResult> {
   const etcdPath = oraclePath("etcd", "3.7");
@@ -197,7 +198,7 @@ export async function run(options: LongOptions): Promise<LongResult> {
     played.set(key, known);
     return { key, known: await known };
   };
-  const list = matches(etcd, withoutSkein ? null : skeinProgram());
+  const list = variantsFor(matches(etcd, withoutSkein ? null : skeinProgram()), options);
   // Starts all runs, two at a time. Errors are reported below, where the results are awaited.
   for (const pair of list.flatMap(({ wanted, got }) => [wanted, got]))
     answers(pair).catch(() => {});

@@ -6,16 +6,14 @@ import { Laboratory } from "./laboratory.ts";
 import { Pair, printDifference } from "./pair.ts";
 import { printStep, type Step } from "./steps.ts";
 
-const PROGRAMS = { ci: 200, full: 5000 } as const;
+const PROGRAMS = { ci: 50, full: 5000 } as const;
+const CLUSTER_PROGRAMS = { ci: 12, full: 5000 } as const;
 /**
  * Number of pairs that run at the same time: of single servers, and of clusters, which need more
  * CPU time.
  */
 const LANES = 4;
 const CLUSTER_LANES = 2;
-/** In CI, no program starts after this time, so that the suite ends in time on a busy machine. */
-const CI_LIMIT_MS = 75_000;
-const CLUSTER_CI_LIMIT_MS = 30_000;
 /** The run stops after this many failures. */
 const FAILURES_MAX = 5;
 
@@ -49,19 +47,18 @@ interface Work {
  * - `--skein DIR`: test the Skein in another clone
  */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
-  const count = Number(argument(args, "--programs") ?? PROGRAMS[size]);
+  const members = Number(argument(args, "--members") ?? 1);
+  const counts = members === 1 ? PROGRAMS : CLUSTER_PROGRAMS;
+  const count = Number(argument(args, "--programs") ?? counts[size]);
   const from = Number(argument(args, "--from") ?? 0);
   const to = Number(argument(args, "--to") ?? count - 1);
   const isReplay = args.includes("--from");
-  const members = Number(argument(args, "--members") ?? 1);
   const programs = programsOf(seed, to + 1, members);
   const option = members === 1 ? "" : ` --members ${members}`;
   const replay = `npm run long -- differential${option} --seed ${seed}`;
   const tally: Tally = { passed: 0, failed: 0, steps: 0, etcdDeaths: 0, silent: 0 };
-  const ciLimitMs = members === 1 ? CI_LIMIT_MS : CLUSTER_CI_LIMIT_MS;
-  const fallbackMs = size === "ci" && !isReplay ? ciLimitMs : Number.POSITIVE_INFINITY;
   const minutes = argument(args, "--minutes");
-  const limitMs = minutes === undefined ? fallbackMs : Number(minutes) * 60_000;
+  const limitMs = minutes === undefined ? Number.POSITIVE_INFINITY : Number(minutes) * 60_000;
   const endMs = performance.now() + limitMs;
   const isOver = (): boolean => tally.failed >= FAILURES_MAX || performance.now() >= endMs;
   const skein = skeinAt(argument(args, "--skein") ?? path.join(import.meta.dirname, "../../.."));

@@ -19,7 +19,7 @@ export interface OpenCall {
 
 const CONNECT_TIMEOUT_MS = 60_000;
 /** A server that does not answer within this time has failed. */
-const ANSWER_TIMEOUT_MS = 15_000;
+const ANSWER_TIMEOUT_MS = 60_000;
 const CODE_DEADLINE = 4;
 const NOT_CONNECTED: CallStatus = { code: 14, message: "not connected", unprocessed: true };
 

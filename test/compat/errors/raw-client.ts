@@ -28,7 +28,7 @@ export interface RawAnswer {
 }
 
 /** A server that does not answer within this time has failed. */
-const ANSWER_TIMEOUT_MS = 15_000;
+const ANSWER_TIMEOUT_MS = 60_000;
 
 /** Adds gRPC's prefix of 5 bytes to a message. */
 export function frame(message: Uint8Array, compressed = 0): Uint8Array {

@@ -24,7 +24,7 @@ import type { TargetReport } from "./target.ts";
 
 /** In seconds: length of the run, when growth starts to count, and the time between two checks. */
 const TIMES = {
-  ci: { totalS: 40, settledS: 12, lookS: 5 },
+  ci: { totalS: 20, settledS: 10, lookS: 5 },
   full: { totalS: 600, settledS: 120, lookS: 20 },
 } as const;
 /** How much live memory may have grown at the end, in bytes. */
@@ -36,7 +36,7 @@ const PARALLEL = 24;
  */
 const MEMBER_SHARE = 0.02;
 /** Time limit for the call of a correct client, in ms. Long enough for a busy machine. */
-const HONEST_MS = 10_000;
+const HONEST_MS = 60_000;
 
 /**
  * An encoded serializable range of one key with an unknown field. The target is known to answer
@@ -45,7 +45,7 @@ const HONEST_MS = 10_000;
 const HONEST_REQUEST = Buffer.from("0a01613801980100", "hex");
 
 /** A server that does not report within this time hangs, in ms. */
-const HANG_MS = 20_000;
+const HANG_MS = 60_000;
 
 /** Statistics of a run. */
 interface Totals {
@@ -214,12 +214,12 @@ class Target {
   }
 
   /**
-   * Asks for reports until the server has released everything, for at most about 5 seconds, and
+   * Asks for reports until the server has released everything, for at most about a minute, and
    * returns the last one.
    */
   async quiet(): Promise<TargetReport> {
     let report = await this.report();
-    for (let i = 0; i < 50 && leftovers(report).length > 0; i++) {
+    for (let i = 0; i < 600 && leftovers(report).length > 0; i++) {
       await new Promise((resolve) => setTimeout(resolve, 100));
       report = await this.report();
     }

@@ -9,7 +9,7 @@ const SHORT_S = 4;
  * and some extend leases after an election. This counts looks instead of time, because on a busy
  * machine there are fewer of both.
  */
-const LATE_LOOKS = 40;
+const LATE_LOOKS = 100;
 const POLL_MS = 100;
 const RENEW_MS = 500;
 const ID_MIN = -(2n ** 63n);

@@ -5,6 +5,7 @@ import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client, ops } from "../../../src/client/index.ts";
+import { variantsFor } from "../../sample.ts";
 import { type LaunchedServer, launchServer } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { type WriteMix, writeAtRandom } from "../random-writes.ts";
@@ -55,7 +56,7 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
   let failed = 0;
   let raced = 0;
   const { replayed, races } = SIZES[size];
-  for (const [at, version] of VERSIONS.entries()) {
+  for (const [at, version] of variantsFor([...VERSIONS.entries()], { seed, size })) {
     const dir = mkdtempSync(path.join(tmpdir(), "handover-"));
     const prng = new Prng(seed + at);
     const both = programs(version);

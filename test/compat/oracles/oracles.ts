@@ -15,6 +15,8 @@ export type OracleName =
   | "etcd"
   | "etcdctl"
   | "etcdutl"
+  | "e2e.test"
+  | "common.test"
   | "bbolt"
   | "h2spec"
   | "raft-golden"
@@ -30,6 +32,10 @@ export interface OracleModule {
   readonly version: string;
   /** For each program, the file name that the Go tool gives it. */
   readonly programs: Readonly<Partial<Record<OracleName, string>>>;
+  /**
+   * Set when the programs are compiled test packages of this Go module. Its fixtures are copied.
+   */
+  readonly testsOf?: string;
 }
 
 /** Skein's own test programs around etcd's raft library. */
@@ -44,6 +50,13 @@ export const ORACLE_MODULES: readonly OracleModule[] = [
   { module: "bbolt", cacheName: "bbolt-1.5.0", version: "1.5", programs: { bbolt: "bbolt" } },
   { module: "etcd-3.6", cacheName: "etcd-3.6.16", version: "3.6", programs: ETCD_PROGRAMS },
   { module: "etcd-3.5", cacheName: "etcd-3.5.35", version: "3.5", programs: ETCD_PROGRAMS },
+  {
+    module: "etcd-tests",
+    cacheName: "etcd-tests-3.7.1",
+    version: "3.7",
+    programs: { "e2e.test": "e2e.test", "common.test": "common.test" },
+    testsOf: "go.etcd.io/etcd/tests/v3",
+  },
 ];
 
 /** The programs of Debian's packages etcd-server and etcd-client. */

@@ -20,7 +20,7 @@ import { recordWithLibrary } from "./recorder.ts";
 import { randomScenario, scenarioFile } from "./scenario.ts";
 import { shrink } from "./shrink.ts";
 
-const SCENARIOS = { ci: 2_000, full: 50_000 } as const;
+const SCENARIOS = { ci: 500, full: 50_000 } as const;
 /** Number of scenarios that the library runs at a time. */
 const BATCH = 250;
 

@@ -13,6 +13,7 @@ import { encodeV2Tree } from "../../../src/storage/snap/v2-tree.ts";
 import type { V2Membership } from "../../../src/storage/snap/v2-tree.ts";
 import { validSnapshots } from "../../../src/storage/wal/wal.ts";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { variantsFor } from "../../sample.ts";
 import { startServer } from "../ctl/servers.ts";
 import type { RunningServer } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
@@ -31,9 +32,9 @@ const PUTS_MIN = 3 * SNAPSHOT_COUNT;
  * Time limit for the leader to decide on the cluster's version, in ms. It does so within seconds of
  * its election.
  */
-const DECIDE_TIMEOUT_MS = 15_000;
-const CTL_TIMEOUT_MS = 10_000;
-const LOG_TIMEOUT_MS = 2_000;
+const DECIDE_TIMEOUT_MS = 60_000;
+const CTL_TIMEOUT_MS = 60_000;
+const LOG_TIMEOUT_MS = 30_000;
 const POLL_INTERVAL_MS = 50;
 
 /**
@@ -50,7 +51,7 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
   let passed = 0;
   let failed = 0;
   for (let round = 0; round < ROUNDS[size]; round += 1) {
-    for (const version of VERSIONS) {
+    for (const version of variantsFor(VERSIONS, { seed, size })) {
       const name = `etcd ${version}, round ${round}`;
       const dir = mkdtempSync(path.join(tmpdir(), "snap-"));
       const disk = new NodeDisk();

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { Prng } from "../../../src/base/prng.ts";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { variantsFor } from "../../sample.ts";
 import { compareDirectories, pairsOf, withKeyOutOfOrder } from "./directories.ts";
 import { makeFiles, type MadeFiles } from "./make-files.ts";
 import { expectEqual, skeinStartedOn, startedOn } from "./started.ts";
@@ -32,7 +33,7 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
   for (let round = 0; round < rounds; round += 1) {
     // All versions at the same time, as most of the time is spent waiting for servers.
     const results = await Promise.all(
-      VERSIONS.map((version) => {
+      variantsFor(VERSIONS, { seed, size }).map((version) => {
         const prng = new Prng(seed + round);
         return scenario(both, { version, steps, prng, name: `etcd ${version}, round ${round}` });
       }),

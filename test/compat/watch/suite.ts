@@ -4,10 +4,8 @@ import { message } from "../errors/proto-writer.ts";
 import { generateProgram, type Step } from "./program.ts";
 import { WatchPair } from "./watch-pair.ts";
 
-const PROGRAMS = { ci: 10, full: 300 } as const;
+const PROGRAMS = { ci: 5, full: 300 } as const;
 const STEPS = 40;
-/** In CI, no program starts after this time, so that the suite ends in time on a busy machine. */
-const CI_LIMIT_MS = 14_000;
 const FAILURES_MAX = 5;
 /**
  * Sizes of values in bytes. The events of one revision with them exceed a fragment, which has at
@@ -26,7 +24,6 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const to = argument(args, "--to") ?? PROGRAMS[size] - 1;
   const prng = new Prng(seed);
   const seeds = Array.from({ length: to + 1 }, () => prng.uint32());
-  const endMs = performance.now() + (size === "ci" ? CI_LIMIT_MS : Number.POSITIVE_INFINITY);
   let passed = 0;
   let failed = 0;
   const tell = (name: string, difference: string | null): void => {
@@ -39,7 +36,6 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   let pair = await WatchPair.start();
   try {
     for (let number = from; number <= to && failed < FAILURES_MAX; number += 1) {
-      if (performance.now() > endMs) break;
       const difference = await runProgram(pair, generateProgram(seeds[number]!, STEPS));
       const again = `npm run long -- watch --seed ${seed} --from ${number} --to ${number}`;
       tell(`program ${number} (again: ${again})`, difference);

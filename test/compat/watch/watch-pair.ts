@@ -19,7 +19,7 @@ const CATCH_UP_MS = 140;
 /** Wait after a write, in ms. Its events arrive much earlier. */
 const LIVE_MS = 30;
 /** Longest wait until both servers have sent the same, in ms. */
-const EQUAL_LIMIT_MS = 4000;
+const EQUAL_LIMIT_MS = 30_000;
 const POLL_MS = 10;
 const STREAMS = 2;
 

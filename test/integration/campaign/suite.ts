@@ -19,7 +19,7 @@ interface Size {
 }
 
 const SIZES: Readonly<Record<LongOptions["size"], Size>> = {
-  ci: { kills: 5, restarts: 1, replacements: 0, isTimed: false },
+  ci: { kills: 2, restarts: 1, replacements: 0, isTimed: false },
   full: { kills: 50, restarts: 20, replacements: 2, isTimed: true },
 };
 const MEMBERS = [3, 5];

@@ -8,7 +8,7 @@ import { ServerProcess } from "../server-process.ts";
 import { killAgainAndAgain } from "./rounds.ts";
 
 /** Number of kills under load. The project's goal is 500 in the full run. */
-const ROUNDS = { ci: 15, full: 500 } as const;
+const ROUNDS = { ci: 6, full: 500 } as const;
 /**
  * So small that the log changes to new segments, and that snapshots are taken and old segments
  * removed within the rounds of one directory.

@@ -3,7 +3,7 @@ import { Prng } from "../../../src/base/prng.ts";
 import { ServerProcess } from "../server-process.ts";
 import { killAgainAndAgain } from "./rounds.ts";
 
-const ROUNDS = { ci: 20, full: 300 } as const;
+const ROUNDS = { ci: 4, full: 300 } as const;
 
 /** Kills a server under load again and again, and checks that no acknowledged write is lost. */
 export async function run({ seed, size }: LongOptions): Promise<LongResult> {

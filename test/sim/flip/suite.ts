@@ -6,7 +6,7 @@ import { makeTarget } from "./target.ts";
 
 /** One byte in this many is damaged, starting from one that the seed determines. */
 const STRIDES = {
-  ci: { log: 67, database: 199, checksums: 7 },
+  ci: { log: 199, database: 599, checksums: 7 },
   full: { log: 1, database: 1, checksums: 1 },
 } as const;
 

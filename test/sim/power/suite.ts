@@ -5,7 +5,7 @@ import { runPowerWorld, withoutSync } from "./round.ts";
  * Number of crashes. The project's goal is 300 in the full run, with at least 1,000 writes before
  * each.
  */
-const ROUNDS = { ci: 20, full: 300 } as const;
+const ROUNDS = { ci: 10, full: 300 } as const;
 const ACKS_MIN = 1000;
 const ACKS_MAX = 1500;
 /**

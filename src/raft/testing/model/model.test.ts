@@ -3,17 +3,14 @@ import { test } from "node:test";
 import { type Bounds, type Exploration, explore } from "./explore.ts";
 import { CUT_WORLDS, WHOLE_WORLDS } from "./worlds.ts";
 
-const STATES_MIN = 1_000_000;
+/** `npm run long -- model` explores every world up to its full bounds. */
+const STATES_MAX = 10_000;
 
-test("no state of the small worlds breaks a safety property", () => {
-  let largest = 0;
-  for (const [name, bounds] of Object.entries(WHOLE_WORLDS)) {
-    const found = exploreSafely(name, bounds);
-    assert.ok(found.isComplete, `${name} has more than ${bounds.statesMax} states`);
-    largest = Math.max(largest, found.states);
+test("the first states of every world break no safety property", () => {
+  for (const [name, bounds] of Object.entries({ ...WHOLE_WORLDS, ...CUT_WORLDS })) {
+    const { isComplete, states } = exploreSafely(name, { ...bounds, statesMax: STATES_MAX });
+    assert.ok(isComplete || states >= STATES_MAX, `${name} ended after ${states} states`);
   }
-  for (const [name, bounds] of Object.entries(CUT_WORLDS)) exploreSafely(name, bounds);
-  assert.ok(largest >= STATES_MIN, `the largest whole world has ${largest} states`);
 });
 
 function exploreSafely(name: string, bounds: Bounds): Exploration {

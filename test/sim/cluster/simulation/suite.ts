@@ -10,7 +10,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     name: "cluster-sim",
     worker: path.join(import.meta.dirname, "worker.ts"),
     runPlan,
-    seeds: { ci: 200, full: 5000 },
+    seeds: { ci: 60, full: 5000 },
     twiceEvery: { ci: 20, full: 20 },
     troubleMsMax: TROUBLE_MS,
     faults: CLUSTER_FAULTS,

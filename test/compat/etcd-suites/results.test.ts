@@ -1,0 +1,38 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { isUnexpected, outcomeOf, parseList, sample } from "./results.ts";
+
+test("the outcome comes from the result lines of the innermost tests", () => {
+  const outcome = (...lines: string[]): string =>
+    outcomeOf(lines.map((line) => `--- ${line} (0.10s)\n`).join(""));
+  assert.equal(outcome("PASS: TestA"), "passed");
+  assert.equal(outcome("PASS: TestA", "SKIP: TestA/x", "PASS: TestA/y"), "passed");
+  assert.equal(outcome("PASS: TestA", "PASS: TestA/x", "SKIP: TestA/x/y"), "skipped");
+  assert.equal(outcome("FAIL: TestA", "PASS: TestA/x"), "failed");
+  assert.equal(outcomeOf("=== RUN TestA\npanic: oops"), "failed");
+});
+
+test("exactly the listed tests must fail", () => {
+  const outcomes = ["passed", "failed", "skipped"] as const;
+  assert.deepEqual(
+    outcomes.filter((each) => isUnexpected(each, false)),
+    ["failed"],
+  );
+  assert.deepEqual(
+    outcomes.filter((each) => isUnexpected(each, true)),
+    ["passed", "skipped"],
+  );
+});
+
+test("a list entry needs a known test and a text", () => {
+  assert.deepEqual([...parseList("# note\n\na  no proxy\n", ["a"])], [["a", "no proxy"]]);
+  assert.throws(() => parseList("a", ["a"]));
+  assert.throws(() => parseList("b reason", ["a"]));
+});
+
+test("a sample fills its budget and depends only on the seed", () => {
+  const durations = new Map(Array.from({ length: 50 }, (_, at) => [`t${at}`, 3]));
+  assert.equal(new Set(sample(durations, 20, 1)).size, 6);
+  assert.deepEqual(sample(durations, 20, 1), sample(durations, 20, 1));
+  assert.notDeepEqual(sample(durations, 20, 1), sample(durations, 20, 2));
+});

@@ -1,0 +1,95 @@
+/** Runs single tests of etcd's compiled suites, each in its own Linux namespaces. */
+import { execFileSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { type JobResult, runJob } from "../../../scripts/job.ts";
+import { type OracleName, oraclePath } from "../oracles/oracles.ts";
+
+const ROOT = path.join(import.meta.dirname, "../../..");
+const PACKAGES = ["e2e", "common"] as const;
+
+/**
+ * The tests use fixed ports, hence the network namespace. The PID namespace ends all servers of a
+ * test together with it. Users other than root need a user namespace to create the other two.
+ */
+const UNSHARE_ARGS = [
+  ...(process.getuid?.() === 0 ? [] : ["--map-root-user"]),
+  "--net",
+  "--pid",
+  "--fork",
+  "--kill-child",
+  "--mount-proc",
+  // The final `exit` keeps the shell alive as process 1, which collects orphans.
+  "sh",
+  "-c",
+  'PATH="$PATH:/usr/sbin:/sbin" ip link set lo up && "$@"; exit $?',
+  "sh",
+];
+
+function requireOracle(name: OracleName, version = "3.7"): string {
+  const file = oraclePath(name, version);
+  if (file === undefined) throw new Error(`${name} ${version} is missing: npm run oracles`);
+  return file;
+}
+
+/** All top-level tests, named like `e2e/TestCtlV3Lock`. */
+export function listTests(): string[] {
+  return PACKAGES.flatMap((name) =>
+    execFileSync(requireOracle(`${name}.test`), ["-test.list=^Test"], { encoding: "utf8" })
+      .split("\n")
+      .filter((line) => line.startsWith("Test"))
+      .map((line) => `${name}/${line}`),
+  );
+}
+
+/** A temporary directory with the programs and fixtures that etcd's tests expect. */
+export class Sandbox {
+  readonly #dir: string;
+  readonly #bin: string;
+
+  /** @throws Error when an oracle is missing, or namespaces cannot be created. */
+  constructor(server: "skein" | "etcd") {
+    try {
+      execFileSync("unshare", [...UNSHARE_ARGS, "true"]);
+    } catch (cause) {
+      throw new Error("cannot create namespaces; install util-linux and iproute2, or run as root", {
+        cause,
+      });
+    }
+    // A short name: tests put Unix sockets below it, and their paths are limited to 107 bytes.
+    this.#dir = mkdtempSync(path.join(tmpdir(), "e2e"));
+    this.#bin = path.join(this.#dir, "bin");
+    mkdirSync(this.#bin);
+    const fixtures = path.join(path.dirname(requireOracle("e2e.test")), "fixtures");
+    symlinkSync(fixtures, path.join(this.#dir, "fixtures"));
+    symlinkSync(requireOracle("etcdctl"), path.join(this.#bin, "etcdctl"));
+    symlinkSync(requireOracle("etcdutl"), path.join(this.#bin, "etcdutl"));
+    symlinkSync(requireOracle("etcd", "3.6"), path.join(this.#bin, "etcd-last-release"));
+    // start.cjs turns on Node's compile cache, which all servers of this checkout share.
+    const skein = [process.execPath, path.join(ROOT, "scripts/start.cjs")];
+    const words = server === "etcd" ? [requireOracle("etcd")] : skein;
+    const command = words.map((word) => `'${word.replaceAll("'", "'\\''")}'`).join(" ");
+    writeFileSync(path.join(this.#bin, "etcd"), `#!/bin/sh\nexec ${command} "$@"\n`, {
+      mode: 0o755,
+    });
+  }
+
+  /** Runs one test of `listTests`. The output includes that of its servers. */
+  async run(test: string, timeoutMs: number): Promise<JobResult> {
+    const [group, name] = test.split("/") as [(typeof PACKAGES)[number], string];
+    const cwd = mkdtempSync(`${this.#dir}/`);
+    const flags = ["-test.v", `-test.run=^${name}$`, `-bin-dir=${this.#bin}`];
+    const command = ["unshare", ...UNSHARE_ARGS, requireOracle(`${group}.test`), ...flags];
+    try {
+      return await runJob({ command, cwd, env: { EXPECT_DEBUG: "1", TMPDIR: cwd }, timeoutMs });
+    } finally {
+      rmSync(cwd, { recursive: true, force: true, maxRetries: 10 });
+    }
+  }
+
+  /** Removes the directory. */
+  close(): void {
+    rmSync(this.#dir, { recursive: true, force: true });
+  }
+}
