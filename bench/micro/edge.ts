@@ -9,35 +9,36 @@
 import { GrpcServer } from "../../src/edge/grpc/server.ts";
 import { DEFAULT_GRPC_LIMITS } from "../../src/edge/grpc/limits.ts";
 import { ClientPort } from "../../src/edge/client-port.ts";
+import {
+  dispatcherFor,
+  type FakeMethod,
+  type FakeService,
+} from "../../src/edge/testing/stub-service.ts";
 import { NodeClock } from "../../src/platform/node/clock.ts";
 import { NodeGzip } from "../../src/platform/node/gzip.ts";
 import { NodeNetwork } from "../../src/platform/node/network.ts";
 import type { Logger } from "../../src/platform/logger.ts";
-import type { ReplySink, RpcMethod, RpcService } from "../../src/rpc/rpc.ts";
+import type { ReplySink } from "../../src/rpc/rpc.ts";
 
-const METHODS: readonly RpcMethod[] = [
+const METHODS: readonly FakeMethod[] = [
   { service: "etcdserverpb.KV", name: "Range", kind: "unary" },
   { service: "etcdserverpb.KV", name: "Put", kind: "unary" },
 ];
 
 /** Answers every request at once with the same bytes. */
-class StaticService implements RpcService {
+class StaticService implements FakeService {
   readonly methods = METHODS;
   calls = 0;
-  #sink: ReplySink | null = null;
+  sink!: ReplySink;
   readonly #bytes: Uint8Array;
 
   constructor(replyBytes: number) {
     this.#bytes = new Uint8Array(replyBytes);
   }
 
-  bind(sink: ReplySink): void {
-    this.#sink = sink;
-  }
-
   request(_methodId: number, callId: number): void {
     this.calls++;
-    this.#sink?.reply(callId, this.#bytes, 0, this.#bytes.length);
+    this.sink.reply(callId, this.#bytes, 0, this.#bytes.length);
   }
 
   open(): void {}
@@ -54,7 +55,7 @@ const service = new StaticService(Number(process.argv[3] ?? 32));
 const clock = new NodeClock();
 const server = new GrpcServer({
   clock,
-  service,
+  dispatcher: dispatcherFor(service, clock),
   limits: DEFAULT_GRPC_LIMITS,
   gzip: new NodeGzip(),
   logger: SILENT,

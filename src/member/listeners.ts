@@ -151,7 +151,7 @@ function openGrpc(
     clock,
     logger,
     plain,
-    service: replica.service.router,
+    dispatcher: replica.dispatcher,
     gzip: new NodeGzip(),
     limits: grpcLimits({
       maxRequestBytes: config.maxRequestBytes,

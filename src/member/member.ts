@@ -21,6 +21,7 @@ import {
 import { learnersError, type StartError, UnknownClusterError } from "../replica/start-error.ts";
 import { StartWaits } from "./start-waits.ts";
 import { prepareDirectories } from "../replica/storage/directories.ts";
+import { Dispatcher } from "../rpc/dispatcher.ts";
 
 /** Time that open calls have to end when the member stops (etcd: 5 s + 2 × election timeout). */
 const STOP_BASE_MS = 5000;
@@ -202,7 +203,7 @@ class RunningMember implements Member {
 
   async #openReplica(): Promise<void> {
     const work = openingReplica(
-      this.#platform,
+      { ...this.#platform, dispatcher: new Dispatcher(this.#platform) },
       this.#config,
       this.#events,
       this.#tuning,
@@ -210,6 +211,7 @@ class RunningMember implements Member {
     );
     const opened = inTurns(this.#platform.clock, work).then((replica) => {
       this.#opened = replica;
+      replica.dispatcher.attach(replica.service);
     });
     this.#opening = opened.catch(() => {});
     try {

@@ -14,6 +14,7 @@ import {
   releaseResources,
   scopeResources,
 } from "../platform/sched/resources.ts";
+import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type { AutoCompactor } from "./compactor/auto-compactor.ts";
 import { proposalTimeoutMs } from "../service/propose/proposer.ts";
 import { Service } from "../service/service.ts";
@@ -47,6 +48,9 @@ export interface ReplicaEvents {
   onSnapshotInstalled(): void;
 }
 
+/** The platform, and the dispatcher that the process shares with its replicas. */
+type ReplicaPlatform = ProcessPlatform & { readonly dispatcher: Dispatcher };
+
 /** Settings for tests only: operators cannot change them. */
 export interface ReplicaTuning {
   readonly walSegmentBytes?: number;
@@ -58,13 +62,13 @@ export interface ReplicaTuning {
  * @throws StartError, BoltError, WalError, DiskError.
  */
 export function* openingReplica(
-  shared: ProcessPlatform,
+  shared: ReplicaPlatform,
   config: MemberConfig,
   events: ReplicaEvents,
   tuning: ReplicaTuning = {},
   peerMetrics: PeerMetrics = registerPeerMetrics(shared.metrics),
 ): Sliced<Replica> {
-  const platform = scopeResources(shared);
+  const platform = { ...shared, ...scopeResources(shared) };
   let replica: Replica | null = null;
   const { walSegmentBytes } = tuning;
   const wal = {
@@ -95,7 +99,7 @@ export function* openingReplica(
 
 /** What a replica is made of. */
 interface ReplicaParts {
-  readonly platform: ProcessPlatform;
+  readonly platform: ReplicaPlatform;
   readonly config: MemberConfig;
   readonly events: ReplicaEvents;
   readonly opened: OpenedStorage;
@@ -117,9 +121,10 @@ export class Replica {
   readonly authStore: AuthStore;
   readonly store: KvStore;
   readonly service: Service;
+  readonly dispatcher: Dispatcher;
   readonly group: Group;
   readonly lateHeartbeats: LateHeartbeats;
-  readonly #platform: ProcessPlatform;
+  readonly #platform: ReplicaPlatform;
   readonly #config: MemberConfig;
   readonly #events: ReplicaEvents;
   readonly #transfer: SnapshotTransfer;
@@ -135,6 +140,7 @@ export class Replica {
   /** Takes what `openingReplica` has opened. Each part reaches later ones through callbacks. */
   constructor({ platform, config, events, opened, lessor, peerMetrics }: ReplicaParts) {
     this.#platform = platform;
+    this.dispatcher = platform.dispatcher;
     this.#config = config;
     this.#events = events;
     this.start = opened.start;
@@ -297,6 +303,7 @@ export class Replica {
     const { memberId, clusterId } = this.start;
     const { maxTxnOps, maxRequestBytes, electionTimeoutMs } = this.#config;
     return new Service({
+      dispatcher: platform.dispatcher,
       scheduler: platform.scheduler.scope(),
       memory: platform.memory,
       ...{ clock, random, logger, newSha256: () => platform.crypto.newSha256() },

@@ -1,4 +1,3 @@
-import type { RequestError } from "../state/kv/errors.ts";
 import type { ProtoError } from "../proto/wire.ts";
 import { Code } from "./rpc.ts";
 
@@ -21,7 +20,7 @@ function failure(code: Code, message: string): WireError {
 }
 
 /** The one table from internal failures to gRPC codes and etcd's exact texts. */
-export const WIRE_ERRORS: Readonly<Record<RequestError, WireError>> = {
+export const WIRE_ERRORS = {
   emptyKey: failure(Code.invalidArgument, "etcdserver: key is not provided"),
   keyNotFound: failure(Code.invalidArgument, "etcdserver: key not found"),
   valueProvided: failure(Code.invalidArgument, "etcdserver: value is provided"),
@@ -126,4 +125,4 @@ export const WIRE_ERRORS: Readonly<Record<RequestError, WireError>> = {
   ),
   rangeStreamSort: failure(Code.unimplemented, "RangeStream does not support custom sort orders"),
   rangeStreamFilter: failure(Code.unimplemented, "RangeStream does not support revision filters"),
-};
+} as const;

@@ -1,23 +1,26 @@
-/**
- * The line between edge and service: method ids, request bytes, integer reply tokens. No closures,
- * so that it can later cross threads.
- */
+/** The contract between front ends and services: call ids, callers, and how calls are answered. */
 import { PREFIX_BYTES, readLength } from "../wire/grpc/message-reader.ts";
 
-/** Whether a gRPC method has one request or several, and one response or several. */
-export type MethodKind = "unary" | "serverStream" | "clientStream" | "bidiStream";
+/** Identifies a call. An integer below 2^53 that a process never uses twice. */
+export type CallId = number;
 
-/** One method of the served API; its id is its place in `RpcService.methods`. */
-export interface RpcMethod {
-  /** Package and service, e.g. `etcdserverpb.KV`. */
-  readonly service: string;
-  /** e.g. `Range`. */
-  readonly name: string;
-  readonly kind: MethodKind;
+/** The id of no call. */
+export const NO_CALL: CallId = -1;
+
+/** The origin of a call. Immutable, so that all calls of a connection can share one object. */
+export interface Caller {
+  /** The remote address of the connection. */
+  readonly address: string;
+  /** The common name of the verified client certificate; null without one. */
+  readonly tlsIdentity: string | null;
+  /** The authenticated user; null without one. */
+  readonly user: string | null;
 }
 
-/** Names one live call. An integer below 2^53 that a door never uses twice. */
-export type CallId = number;
+/** Returns a caller that is known only by its address. */
+export function anonymousCaller(address: string): Caller {
+  return { address, tlsIdentity: null, user: null };
+}
 
 /** gRPC status numbers. */
 export const Code = {
@@ -44,43 +47,40 @@ export type Code = (typeof Code)[keyof typeof Code];
 /**
  * A reply that is made piece by piece while its reader takes it, so that a huge one costs no more
  * than a window of memory. `read` writes at most `maxBytes` at `at` and returns how many; 0 while
- * bytes are still owed means: nothing yet, ask again in a later turn. It never takes longer than
- * about a millisecond. `release` is called exactly once, at the end or when the call died. If the
+ * bytes are still owed means: nothing yet, try again in a later iteration. A read takes about a
+ * millisecond at most. `release` is called exactly once, at the end or when the call died. If the
  * source fails midway, `read` returns -1 and the call is ended with `failure`.
  */
 export interface ByteSource {
   read(into: Uint8Array, at: number, maxBytes: number): number;
   release(): void;
-  readonly failure?: { readonly code: Code; readonly message: string };
+  readonly failure?: { readonly code: Code; readonly message: string } | undefined;
 }
 
-/**
- * What a door offers to the service: how to answer calls. Calls on a token that is no longer live
- * are ignored.
- */
+/** How a service answers calls. Answers to a call that has ended are ignored. */
 export interface ReplySink {
   /**
-   * Ends a unary call well with `bytes[start, end)` as its message; the bytes are copied before it
+   * Ends a unary call with `bytes[start, end)` as its message; the bytes are copied before it
    * returns.
    */
   reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void;
   /**
    * True when unread replies have used up half of the memory that there is for them: large ones
-   * should then be pulled, as copies of them might leave no room for new calls.
+   * should then be pulled, as copies of them might leave no memory for new calls.
    */
   isUnderMemoryPressure(callId: CallId): boolean;
-  /** Ends a unary call well with a message of exactly `totalBytes`, pulled from `source`. */
+  /** Ends a unary call with a message of exactly `totalBytes`, pulled from `source`. */
   replyFrom(callId: CallId, totalBytes: number, source: ByteSource): void;
   /**
    * Sends one message of a stream (copied). False when the call's queue is over its high-water
-   * mark: the producer should wait for `RpcService.writable`. The message is queued all the same.
+   * mark: the producer should wait for `Handler.writable`. The message is queued all the same.
    */
   send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean;
   /**
    * The same with several messages at once, each in `bytes[start, end)` behind its gRPC prefix, for
-   * many small ones. Doors without it get them one by one.
+   * many small ones.
    */
-  sendFramed?(
+  sendFramed(
     callId: CallId,
     bytes: Uint8Array,
     start: number,
@@ -97,7 +97,7 @@ export interface ReplySink {
    * For services that cannot answer as fast as requests come. Messages that have arrived are still
    * handed over.
    */
-  holdInput?(callId: CallId, isHeld: boolean): void;
+  holdInput(callId: CallId, isHeld: boolean): void;
   /** Ends the call: a stream with any code, a unary call with an error. */
   finish(callId: CallId, code: Code, message: string): void;
   /**
@@ -105,44 +105,37 @@ export interface ReplySink {
    * decoded.
    */
   metadata(callId: CallId, key: string): string | undefined;
-  /** TLS client identity or remote address, for logs. */
-  remoteAddress(callId: CallId): string;
+  /** The origin of the call; an anonymous caller without an address once the call has ended. */
+  caller(callId: CallId): Caller;
 }
+
+type OptionalForFrontEnds = "sendFramed" | "holdInput";
 
 /**
- * What a door needs of the service. All calls return promptly; replies come through the sink, now
- * or later.
+ * Carries calls between clients and the dispatcher, and receives the answers to the calls that it
+ * began. Without `sendFramed` it receives the messages one by one.
  */
-export interface RpcService {
-  readonly methods: readonly RpcMethod[];
-  /** Called once, before the door opens. */
-  bind(sink: ReplySink): void;
-  /**
-   * A unary or server-streaming request is complete: `bytes[start, end)` is its message, valid only
-   * during the call (a view of a socket buffer).
-   */
-  request(methodId: number, callId: CallId, bytes: Uint8Array, start: number, end: number): void;
-  /**
-   * For a unary call that will be refused: the error text if its bytes are malformed, which etcd
-   * reports before most other errors; null when they can be decoded.
-   */
-  unreadable?(methodId: number, bytes: Uint8Array, start: number, end: number): string | null;
-  /** The replies of this turn are about to leave: what is answered now goes with them. */
-  beforeFlush?(): void;
-  /** A client- or bidi-streaming call began. */
-  open(methodId: number, callId: CallId): void;
-  /** One message of such a call; same lifetime rule as `request`. */
-  message(callId: CallId, bytes: Uint8Array, start: number, end: number): void;
-  /** The client will send no more messages on this call. */
-  halfClose(callId: CallId): void;
-  /** The call is dead (client reset, connection lost, deadline): forget it, send nothing. */
-  cancel(callId: CallId): void;
-  /** The message of a `send` that returned false, or of a `sendFrom`, has been taken: go on. */
-  writable(callId: CallId): void;
+export interface FrontEnd
+  extends
+    Omit<ReplySink, "caller" | OptionalForFrontEnds>,
+    Partial<Pick<ReplySink, OptionalForFrontEnds>> {
+  /** True if the member itself makes the calls, as part of a client's call. */
+  readonly isInProcess?: boolean;
+  /** Like `finish`, but drops unsent output. Used when the deadline passes. */
+  abort?(callId: CallId, code: Code, message: string): void;
 }
 
-/** For doors without `sendFramed`: sends messages that have their gRPC prefixes, one by one. */
-export function sendEach(sink: ReplySink, callId: CallId, framed: Uint8Array): boolean {
+/** True if the client prefers an error to a member without a leader (etcd's `WithRequireLeader`). */
+export function needsLeader(sink: ReplySink, callId: CallId): boolean {
+  return sink.metadata(callId, "hasleader") === "true";
+}
+
+/** Sends messages that have their gRPC prefixes one by one. Returns what the last `send` did. */
+export function sendEach(
+  sink: Pick<ReplySink, "send">,
+  callId: CallId,
+  framed: Uint8Array,
+): boolean {
   let hasCapacity = true;
   for (let at = 0; at < framed.length;) {
     const start = at + PREFIX_BYTES;

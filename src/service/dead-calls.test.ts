@@ -14,6 +14,7 @@ import { ReadTxns } from "./kv/read-txns.ts";
 import { RangeService } from "./range/range-service.ts";
 import { ReplyMemory } from "./reply-memory.ts";
 import type { ReplySink, CallId } from "../rpc/rpc.ts";
+import { SILENT_SINK } from "../rpc/testing/silent-sink.ts";
 
 const MIB = 1024 * 1024;
 const CALLS = 60;
@@ -26,7 +27,7 @@ function newRig() {
   // Each look at the clock uses up the time of a turn, so that calls have to wait.
   const clock = new BusyClock(5);
   const quiet: Partial<ReplySink> = { reply() {}, send: () => true, finish() {} };
-  const sink = () => ({ ...quiet, remoteAddress: () => "" }) as ReplySink;
+  const sink = { ...quiet, caller: SILENT_SINK.caller } as ReplySink;
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
   const context = { clock, store, header, jobs: new JobRunner(clock), sink };
   const memory = new ReplyMemory();

@@ -1,4 +1,5 @@
 import { ByteWriter, varintSize } from "../base/byte-writer.ts";
+import type { ResponseHeader } from "../proto/gen/etcdserverpb.ts";
 
 const TAG_HEADER = 0x0a;
 const TAG_CLUSTER_ID = 0x08;
@@ -46,6 +47,12 @@ export class HeaderWriter {
     out.raw(ids, 0, ids.length);
     writeField(out, TAG_REVISION, revision);
     writeField(out, TAG_RAFT_TERM, term);
+  }
+
+  /** Returns the same header for the generated encoders. */
+  toObject(revision: number): ResponseHeader {
+    const { clusterId, memberId } = this.#source;
+    return { clusterId, memberId, revision, raftTerm: this.term };
   }
 
   /** Bytes that `write` appends. */

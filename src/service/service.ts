@@ -1,7 +1,6 @@
 import type { ApplyResults } from "../state/apply/results.ts";
 import type { Quota, SizedBackend } from "../state/apply/quota.ts";
 import type { AuthStore } from "../state/auth/auth-store.ts";
-import { assert } from "../base/assert.ts";
 import type { Alarms } from "../state/membership/alarms.ts";
 import type { Membership } from "../state/membership/membership.ts";
 import type { Lessor } from "../state/lease/lessor.ts";
@@ -12,13 +11,16 @@ import type { Logger } from "../platform/logger.ts";
 import type { Random } from "../platform/random.ts";
 import type { MemoryBudget } from "../platform/sched/memory-budget.ts";
 import type { Scheduler } from "../platform/sched/scheduler.ts";
-import type { ResponseHeader } from "../proto/gen/etcdserverpb.ts";
+import { type ResponseHeader, decodeRangeRequest } from "../proto/gen/etcdserverpb.ts";
+import type { Call, Handler, RpcService } from "../rpc/call.ts";
+import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type { BackendRoot } from "../storage/backend/backend.ts";
 import { AuthService } from "./auth/auth-service.ts";
 import type { ClusterControl } from "./cluster/cluster-control.ts";
 import { ClusterCalls } from "./cluster/cluster-calls.ts";
 import type { Consensus } from "./consensus.ts";
-import { WIRE_ERRORS } from "../rpc/errors.ts";
+import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
+import { InProcessFrontEnd } from "../rpc/in-process.ts";
 import { HeaderWriter } from "./header.ts";
 import { HealthService } from "./health/health-service.ts";
 import { JobRunner } from "./jobs.ts";
@@ -38,21 +40,17 @@ import { type DatabaseSnapshot, SnapshotStreams } from "./maintenance/snapshot-s
 import { KvHashes } from "./maintenance/kv-hashes.ts";
 import { MaintenanceService } from "./maintenance/maintenance-service.ts";
 import { NoSpaceAlarm } from "./maintenance/no-space-alarm.ts";
-import { InProcessCalls } from "./in-process-calls.ts";
-import { Proposer } from "./propose/proposer.ts";
+import { Proposer, proposalTimeoutMs } from "./propose/proposer.ts";
 import { timeoutReason } from "./propose/timeout-reason.ts";
 import { RangeService } from "./range/range-service.ts";
 import { ReplyMemory } from "./reply-memory.ts";
 import { PendingReads } from "./reads.ts";
-import { Router } from "./router.ts";
-import type { ReplySink } from "../rpc/rpc.ts";
-import { StreamCalls } from "./streams.ts";
+import { type ReplySink, type CallId, needsLeader } from "../rpc/rpc.ts";
+import { bindHandlers, type HandlerParts } from "./handlers.ts";
 import { WatchService } from "./watch/watch-service.ts";
 
-/** The time that etcd gives a request, beside two election timeouts. */
-const READ_BASE_MS = 5000;
-
 export interface ServiceOptions {
+  readonly dispatcher: Dispatcher;
   readonly clock: Clock;
   /** A scope for this service alone, which `stop` stops. */
   readonly scheduler: Scheduler;
@@ -93,216 +91,210 @@ export interface ServiceOptions {
   readonly storageVersion: () => string;
 }
 
+/** What most parts of the service need. Each part declares the subset that it uses. */
+interface Context extends Omit<ServiceOptions, "memory"> {
+  readonly sink: ReplySink;
+  readonly header: HeaderWriter;
+  readonly jobs: JobRunner;
+  readonly memory: ReplyMemory;
+  readonly reads: PendingReads;
+  readonly rangeTimes: ReadTimes;
+  readonly txnTimes: ReadTimes;
+  readonly inProcess: InProcessFrontEnd;
+  readonly compactions: CompactionWaits;
+  readonly proposer: Proposer;
+  readonly noSpace: NoSpaceAlarm;
+}
+
 /**
- * etcd's API without sockets. Doors call it through `router`, and apply answers waiting calls
- * through `results`.
+ * etcd's API for one replica. Calls arrive from the dispatcher once the service is attached to it,
+ * and the applier reports the outcome of writes through `results`.
  */
-export class Service {
-  readonly router: Router;
+export class Service implements RpcService {
+  readonly handlers: readonly (Handler | null)[];
   readonly results: ApplyResults;
   readonly proposer: Proposer;
   readonly reads: PendingReads;
-  readonly jobs: JobRunner;
-  readonly watch: WatchService;
-  /** Raises this member's NOSPACE alarm. */
   readonly noSpace: NoSpaceAlarm;
-  readonly leases: LeaseCalls;
-  readonly locks: LockCalls;
-  readonly hashes: KvHashes;
-  readonly backendHashes: BackendHashes;
-  /** Times of Range, and of transactions that only read. */
+  /** Latencies of Range and of read-only transactions. */
   readonly rangeTimes: ReadTimes;
   readonly txnTimes: ReadTimes;
-  readonly #health: HealthService;
-  readonly #inProcessCalls = new InProcessCalls();
+  readonly watch: WatchService;
+  readonly leases: LeaseCalls;
+  readonly locks: LockCalls;
   readonly cluster: ClusterCalls;
-  readonly #options: ServiceOptions;
-  readonly #compactions: CompactionWaits;
-  readonly #snapshots: SnapshotStreams;
-  readonly #streams: StreamCalls;
-  readonly #kv: KvService;
-  readonly #ranges: RangeService;
+  readonly hashes: KvHashes;
+  readonly backendHashes: BackendHashes;
+  readonly #context: Context;
+  readonly #parts: HandlerParts;
   readonly #leaderAbsence: LeaderAbsence;
-  /** What large replies hold, but for ranges'. */
-  readonly #memory = new ReplyMemory();
-  #sink: ReplySink | null = null;
+  #isStopping = false;
 
+  /** Builds the parts in dependency order. */
   constructor(options: ServiceOptions) {
-    this.#options = options;
-    const { clock, store, consensus, clusterId, memberId, maxRequestBytes } = options;
-    const sink = (): ReplySink => this.#boundSink();
-    const term = (): number => consensus.appliedTerm();
-    const header = new HeaderWriter({ clusterId, memberId, term });
+    const context = newContext(options, this);
+    const { clock, store, consensus, compactions, noSpace } = context;
+    this.#context = context;
+    this.proposer = context.proposer;
+    this.reads = context.reads;
+    this.noSpace = noSpace;
+    this.rangeTimes = context.rangeTimes;
+    this.txnTimes = context.txnTimes;
     this.#leaderAbsence = new LeaderAbsence(options.electionTimeoutMs, clock.monotonicMs());
-    this.jobs = new JobRunner(clock);
-    this.#compactions = new CompactionWaits(options.isCompacting);
-    this.#snapshots = new SnapshotStreams({ ...options, writes: () => consensus.status(), sink });
-    this.backendHashes = new BackendHashes({
-      ...{ openRoot: options.openRoot, jobs: this.jobs, sink },
-      header: () => this.#header(store.currentRevision),
-    });
-    this.hashes = new KvHashes({ clock, store, jobs: this.jobs });
-    const streams = new StreamCalls(sink);
-    this.#streams = streams;
+
+    // KV: reads are answered from the store, writes from the results of apply.
+    const replies = new LargeReplies(context);
+    const ranges = new RangeService(context);
+    const readTxns = new ReadTxns({ ...context, leases: options.lessor, replies });
+    const onPhysicalCompaction = compactions.expect.bind(compactions);
+    const kv = new KvService({ ...context, ranges, readTxns, onPhysicalCompaction });
+    const afterNoSpace = noSpace.afterRaise.bind(noSpace);
+    this.results = new KvResults({ ...context, replies, afterNoSpace });
+
+    // Locks and elections are built on keys, leases and watches.
     this.watch = new WatchService({
-      ...{ ...options, header, jobs: this.jobs, sink, streams },
+      ...context,
       progressIntervalMs: options.watchProgressIntervalMs,
     });
-    this.reads = new PendingReads(consensus, clock);
-    this.rangeTimes = new ReadTimes(clock, this.reads);
-    this.txnTimes = new ReadTimes(clock, this.reads);
-    this.proposer = new Proposer({
-      ...{ clock, random: options.random, consensus, memberId, maxRequestBytes, sink },
-      electionTimeoutMs: options.electionTimeoutMs,
-      proposeChange: (change) => options.control.proposeChange(change),
-      timeoutReason: (startedMs, ledMs) => timeoutReason(options, startedMs, ledMs),
-      onGivenUp: (callId) => this.#compactions.cancel(callId),
-      lateHandlerOf: (callId) => this.#inProcessCalls.lateHandlerOf(callId),
+    this.leases = new LeaseCalls({ ...context, keeper: options.leaseKeeper });
+    this.locks = new LockCalls({ ...context, hub: this.watch.hub });
+
+    // Administration is not on a hot path, so it uses the generated encoders and header objects.
+    const header = (revision = store.currentRevision): ResponseHeader =>
+      context.header.toObject(revision);
+    const admin = { ...context, header };
+    this.cluster = new ClusterCalls(admin);
+    this.hashes = new KvHashes(admin);
+    this.backendHashes = new BackendHashes(admin);
+    const maintenance = new MaintenanceService({
+      ...admin,
+      hashes: this.hashes,
+      isLearner: () => this.cluster.isLearner,
+      clusterVersion: () => options.membership.clusterVersion,
+      quotaBytes: options.quota.configuredBytes,
     });
-    this.noSpace = new NoSpaceAlarm({
-      ...{ alarms: options.alarms, logger: options.logger, quota: options.quota, memberId },
-      proposer: this.proposer,
-    });
-    const memory = this.#memory;
-    const replies = new LargeReplies({ jobs: this.jobs, sink, memory });
-    this.results = new KvResults({
-      ...{ header, sink, replies, compactions: this.#compactions },
-      proposer: () => this.proposer,
-      afterNoSpace: (answer) => this.noSpace.afterRaise(answer),
-    });
-    const { jobs, rangeTimes, txnTimes } = this;
-    const rangeContext = { clock, store, header, jobs, sink, rangeTimes, txnTimes };
-    const ranges = new RangeService(rangeContext);
-    this.#ranges = ranges;
-    const { lessor, quota } = options;
-    const readTxns = new ReadTxns({ ...rangeContext, leases: lessor, replies, memory });
-    const { proposer, reads, noSpace } = this;
-    const shared = { ...rangeContext, consensus, proposer, reads, quota, noSpace };
-    this.#kv = new KvService({
-      ...shared,
-      readTxns,
+
+    this.#parts = {
+      kv,
       ranges,
-      maxTxnOps: options.maxTxnOps,
-      maxRequestBytes,
-      onPhysicalCompaction: (callId) => this.#compactions.expect(callId),
-    });
-    const lease = { lessor, streams, keeper: options.leaseKeeper };
-    this.leases = new LeaseCalls({ ...options, ...shared, ...lease, memory });
-    const own = {
-      kv: this.#kv,
-      leases: this.leases.unary,
-      calls: this.#inProcessCalls,
-      maxRequestBytes,
+      compactions,
+      maintenance,
+      reads: this.reads,
+      watch: this.watch,
+      leases: this.leases,
+      locks: this.locks,
+      cluster: this.cluster,
+      backendHashes: this.backendHashes,
+      defragmentation: new DefragmentCalls(admin),
+      snapshots: new SnapshotStreams({ ...admin, writes: () => consensus.status() }),
+      auth: new AuthService(admin),
+      health: new HealthService(context.sink),
     };
-    this.locks = new LockCalls({ ...shared, ...own, hub: this.watch.hub });
-    this.#health = new HealthService(sink);
-    const plain = { header: (revision: number) => this.#header(revision) };
-    this.cluster = new ClusterCalls({ ...options, ...shared, ...plain });
-    this.router = this.#route({ kv: this.#kv, ranges, readTxns }, sink);
+    this.handlers = bindHandlers(this.#parts);
   }
 
-  /**
-   * To be called once a tick: ends calls that have timed out, and views that nobody reads any more.
-   */
+  /** The checks that every call passes before its handler runs, in etcd's order. */
+  admit({ id, method }: Call, bytes: Uint8Array, start: number, end: number): WireError | null {
+    const { consensus, sink } = this.#context;
+    if (this.cluster.isLearner && method.onLearner !== "allowed") {
+      const isAllowed =
+        method.onLearner === "ifSerializable" && decodeRangeRequest(bytes, start, end).serializable;
+      if (!isAllowed) return WIRE_ERRORS.learnerUnsupported;
+    }
+    if (!consensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
+    if (this.#isStopping && method.isLongLived) return WIRE_ERRORS.stopped;
+    return null;
+  }
+
+  beforeFlush(): void {
+    this.#parts.kv.answerGets();
+  }
+
+  /** Call once per Raft tick. Ends calls that have timed out, and closes idle read views. */
   tick(): void {
-    const { clock, store, electionTimeoutMs, consensus } = this.#options;
+    const { clock, store, electionTimeoutMs, consensus, sink, memory } = this.#context;
     const nowMs = clock.monotonicMs();
     if (this.#leaderAbsence.look(consensus.hasLeader(), nowMs)) {
-      this.#streams.leaderLost();
-      this.locks.leaderLost();
+      // These streams would wait here for events that only other members have.
+      this.#abortStreams(WIRE_ERRORS.noLeader, (callId) => needsLeader(sink, callId));
     }
     this.proposer.expire();
-    this.reads.expire(nowMs - READ_BASE_MS - 2 * electionTimeoutMs);
+    this.reads.expire(nowMs - proposalTimeoutMs(electionTimeoutMs));
     store.expireViews(nowMs);
-    this.#snapshots.expire(nowMs);
-    this.#memory.expire(nowMs);
-    this.#ranges.tick(nowMs);
-    this.#kv.tick();
+    this.#parts.snapshots.expire(nowMs);
+    memory.expire(nowMs);
+    this.#parts.ranges.tick(nowMs);
+    this.#parts.kv.tick();
     this.leases.tick();
     this.locks.tick();
   }
 
-  /** To be called when all compaction work is done. */
+  /** Call when all compaction work is done. */
   compactionFinished(): void {
-    this.#compactions.finished();
+    this.#context.compactions.finished();
   }
 
-  /** Ends calls that would go on for ever, and lets none begin, as the member is about to stop. */
+  /** Begins a graceful shutdown: ends long-lived calls and refuses new ones. */
   endStreams(): void {
-    this.router.refuseLongLived();
-    const { code, message } = WIRE_ERRORS.stopped;
-    this.#streams.stop(code, message);
-    this.#health.stop();
+    this.#isStopping = true;
+    this.#abortStreams(WIRE_ERRORS.stopped, () => true);
+    this.#parts.health.stop();
     this.locks.stop();
   }
 
-  /** Answers all waiting calls with `server stopped`. */
+  /** Stops all work, and answers waiting writes with `server stopped`. The store may close next. */
   stop(): void {
     this.endStreams();
-    this.#kv.stop();
+    this.#parts.kv.stop();
     this.leases.stop();
     this.proposer.stop();
-    this.#snapshots.stop();
+    this.#parts.snapshots.stop();
     this.backendHashes.stop();
     this.hashes.stop();
     this.watch.stop();
-    this.jobs.stop();
-    this.#options.scheduler.stop();
+    this.#context.jobs.stop();
   }
 
-  #route(
-    parts: { kv: KvService; ranges: RangeService; readTxns: ReadTxns },
-    sink: () => ReplySink,
-  ): Router {
-    const { store, consensus, alarms, authStore, backend, quota } = this.#options;
-    const header = (revision: number): ResponseHeader => this.#header(revision);
-    return new Router({
-      ...parts,
-      auth: new AuthService({
-        authStore,
-        consensus,
-        sink,
-        reads: this.reads,
-        header: () => header(store.currentRevision),
-      }),
-      leases: this.leases,
-      locks: this.locks,
-      health: this.#health,
-      streams: this.#streams,
-      maintenance: new MaintenanceService({
-        store,
-        consensus,
-        proposer: this.proposer,
-        alarms,
-        hashes: this.hashes,
-        sink,
-        header,
-        isLearner: () => this.cluster.isLearner,
-        clusterVersion: () => this.#options.membership.clusterVersion,
-        backend,
-        quotaBytes: quota.configuredBytes,
-      }),
-      defragmentation: new DefragmentCalls({ defragment: this.#options.defragment, sink }),
-      snapshots: this.#snapshots,
-      hashes: this.backendHashes,
-      cluster: this.cluster,
-      compactions: this.#compactions,
-      reads: this.reads,
-      consensus,
-      watch: this.watch,
-      onBind: (bound) => {
-        this.#sink = this.#inProcessCalls.sink(bound);
-      },
-    });
+  /** Ends the matching Watch, LeaseKeepAlive and Observe streams that this service handles. */
+  #abortStreams(error: WireError, matches: (callId: CallId) => boolean): void {
+    const { calls } = this.#context.dispatcher;
+    const streams = calls.select(
+      ({ method, handler }) =>
+        method.isLongLived &&
+        method.kind !== "unary" &&
+        handler === this.handlers[method.id] &&
+        handler !== this.#parts.health,
+    );
+    for (const callId of streams) if (matches(callId)) calls.abort(callId, error);
   }
+}
 
-  #header(revision: number): ResponseHeader {
-    const { clusterId, memberId, consensus } = this.#options;
-    return { clusterId, memberId, revision, raftTerm: consensus.appliedTerm() };
-  }
-
-  #boundSink(): ReplySink {
-    assert(this.#sink !== null, "service: used before a door was bound");
-    return this.#sink;
-  }
+function newContext(options: ServiceOptions, service: RpcService): Context {
+  const { clock, consensus, dispatcher, clusterId, memberId } = options;
+  const { sink } = dispatcher;
+  const reads = new PendingReads(consensus, clock);
+  const inProcess = new InProcessFrontEnd(dispatcher, service);
+  const compactions = new CompactionWaits(options.isCompacting);
+  const proposer = new Proposer({
+    ...options,
+    sink,
+    proposeChange: (change) => options.control.proposeChange(change),
+    timeoutReason: (startedMs, ledMs) => timeoutReason(options, startedMs, ledMs),
+    onGivenUp: (callId) => compactions.cancel(callId),
+    lateHandlerOf: (callId) => inProcess.beginLate(callId),
+  });
+  return {
+    ...options,
+    sink,
+    reads,
+    inProcess,
+    compactions,
+    proposer,
+    header: new HeaderWriter({ clusterId, memberId, term: () => consensus.appliedTerm() }),
+    jobs: new JobRunner(clock),
+    memory: new ReplyMemory(),
+    rangeTimes: new ReadTimes(clock, reads),
+    txnTimes: new ReadTimes(clock, reads),
+    noSpace: new NoSpaceAlarm({ ...options, proposer }),
+  };
 }

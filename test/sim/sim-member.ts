@@ -11,7 +11,15 @@ import type { Network } from "../../src/platform/network.ts";
 import type { Platform } from "../../src/platform/platform.ts";
 import { withResources } from "../../src/platform/sched/resources.ts";
 import type { AutoCompaction } from "../../src/replica/compactor/auto-compactor.ts";
-import type { ByteSource, Code, ReplySink, CallId } from "../../src/rpc/rpc.ts";
+import { Dispatcher } from "../../src/rpc/dispatcher.ts";
+import { methodIdOf } from "../../src/rpc/methods.ts";
+import {
+  type ByteSource,
+  type Code,
+  type FrontEnd,
+  type CallId,
+  anonymousCaller,
+} from "../../src/rpc/rpc.ts";
 import type { VirtualClock } from "../../src/sim/world/clock.ts";
 import { ProcessClock } from "../../src/sim/world/process-clock.ts";
 import { SeededRandom } from "../../src/sim/world/random.ts";
@@ -35,7 +43,7 @@ const NO_NETWORK: Network = {
 };
 
 /** Receives the replies of a service and passes them to the caller with the same call id. */
-class SimSink implements ReplySink {
+class SimSink implements FrontEnd {
   readonly waiting = new Map<CallId, (outcome: Outcome) => void>();
   /** Functions that receive the messages of each stream. */
   readonly streams = new Map<CallId, (message: Uint8Array) => void>();
@@ -43,6 +51,8 @@ class SimSink implements ReplySink {
   readonly fields = new Map<CallId, ReadonlyMap<string, string>>();
   /** Set by the member: tells the service that a stream can take more. */
   writable: (callId: CallId) => void = () => {};
+  /** Set by the member: tells the dispatcher that a call is over. */
+  ended: (callId: CallId, code: Code) => void = () => {};
   readonly #clock: Clock;
 
   constructor(clock: Clock) {
@@ -99,10 +109,6 @@ class SimSink implements ReplySink {
     return this.fields.get(callId)?.get(key);
   }
 
-  remoteAddress(): string {
-    return "sim";
-  }
-
   isUnderMemoryPressure(): boolean {
     return false;
   }
@@ -112,6 +118,7 @@ class SimSink implements ReplySink {
     this.waiting.delete(callId);
     this.streams.delete(callId);
     this.fields.delete(callId);
+    this.ended(callId, outcome.ok ? 0 : outcome.code);
     waiter?.(outcome);
   }
 }
@@ -195,11 +202,10 @@ class BusyClock implements Clock {
 /** One process of a member in a simulated world, with methods to call its service. */
 export class SimMember {
   readonly replica: Replica;
+  readonly dispatcher: Dispatcher;
   readonly #clock: ProcessClock;
   readonly #sink: SimSink;
-  readonly #methods = new Map<string, number>();
   readonly #metrics = new MetricsRegistry();
-  #nextCallId = 1;
 
   /** Opens and starts the member. @throws Error when its log cannot be opened. */
   constructor(options: SimMemberOptions) {
@@ -240,13 +246,13 @@ export class SimMember {
     };
     const { walSegmentBytes } = options;
     const tuning = walSegmentBytes === undefined ? {} : { walSegmentBytes };
-    this.replica = inOneGo(openingReplica(withResources(platform), config, events, tuning));
-    const { router } = this.replica.service;
-    router.bind(this.#sink);
-    this.#sink.writable = (callId) => router.writable(callId);
-    this.replica.service.router.methods.forEach(({ service, name }, id) => {
-      this.#methods.set(`${service}/${name}`, id);
-    });
+    const shared = withResources(platform);
+    const dispatcher = new Dispatcher(shared);
+    this.dispatcher = dispatcher;
+    this.replica = inOneGo(openingReplica({ ...shared, dispatcher }, config, events, tuning));
+    dispatcher.attach(this.replica.service);
+    this.#sink.writable = (callId) => dispatcher.writable(callId);
+    this.#sink.ended = (callId, code) => dispatcher.cancel(callId, code);
     const { beforeRun = (_core, _surroundings, run) => run() } = options;
     beforeRun(this.replica, { platform, config }, () => this.replica.run());
   }
@@ -259,7 +265,7 @@ export class SimMember {
   /** Cancels a call, as if the client had gone. `callId` is that of `call` or `open`. */
   cancel(callId: CallId): void {
     this.#sink.waiting.delete(callId);
-    this.replica.service.router.cancel(callId);
+    this.dispatcher.cancel(callId);
   }
 
   /**
@@ -274,16 +280,14 @@ export class SimMember {
     onMessage?: (message: Uint8Array) => void,
     metadata?: ReadonlyMap<string, string>,
   ): CallId {
-    const callId = this.#nextCallId++;
+    const callId = this.#begin(method);
     this.#sink.waiting.set(callId, done);
     if (metadata !== undefined) this.#sink.fields.set(callId, metadata);
     if (onMessage !== undefined) this.#sink.streams.set(callId, onMessage);
     // With a byte before and after the request, as in the buffer of a socket.
     const buffer = new Uint8Array(request.length + 2).fill(0xee);
     buffer.set(request, 1);
-    const name = method.includes("/") ? method : `KV/${method}`;
-    const id = this.#methods.get(name.includes(".") ? name : `etcdserverpb.${name}`)!;
-    this.replica.service.router.request(id, callId, buffer, 1, request.length + 1);
+    this.dispatcher.request(callId, buffer, 1, request.length + 1);
     buffer.fill(0xdd);
     return callId;
   }
@@ -295,25 +299,31 @@ export class SimMember {
     done: (outcome: Outcome) => void = () => {},
     metadata: ReadonlyMap<string, string> = new Map(),
   ): CallId {
-    const callId = this.#nextCallId++;
+    const callId = this.#begin(method);
     this.#sink.waiting.set(callId, done);
     this.#sink.fields.set(callId, metadata);
     this.#sink.streams.set(callId, onMessage);
-    this.replica.service.router.open(this.#methods.get(`etcdserverpb.${method}`)!, callId);
+    this.dispatcher.open(callId);
     return callId;
+  }
+
+  #begin(method: string): CallId {
+    const name = method.includes("/") ? method : `KV/${method}`;
+    const methodId = methodIdOf(name.includes(".") ? name : `etcdserverpb.${name}`);
+    return this.dispatcher.begin(this.#sink, methodId, anonymousCaller("sim"));
   }
 
   /** Sends a message on such a call. */
   send(callId: CallId, request: Uint8Array): void {
     const buffer = new Uint8Array(request.length + 2).fill(0xee);
     buffer.set(request, 1);
-    this.replica.service.router.message(callId, buffer, 1, request.length + 1);
+    this.dispatcher.message(callId, buffer, 1, request.length + 1);
     buffer.fill(0xdd);
   }
 
   /** Tells the member that the client sends no more messages on this call. */
   halfClose(callId: CallId): void {
-    this.replica.service.router.halfClose(callId);
+    this.dispatcher.halfClose(callId);
   }
 
   /**

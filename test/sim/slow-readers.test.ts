@@ -14,7 +14,8 @@ import {
   encodeTxnRequestToBytes,
   type RangeRequest,
 } from "../../src/proto/gen/etcdserverpb.ts";
-import type { ByteSource, ReplySink, CallId } from "../../src/rpc/rpc.ts";
+import { methodIdOf } from "../../src/rpc/methods.ts";
+import { type ByteSource, type FrontEnd, type CallId, anonymousCaller } from "../../src/rpc/rpc.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../src/sim/world/disk.ts";
 import { SimMember } from "./sim-member.ts";
@@ -39,7 +40,7 @@ class Reader {
 }
 
 /** Clients that read only when `take` is called. */
-class PullSink implements ReplySink {
+class PullSink implements FrontEnd {
   readonly readers = new Map<CallId, Reader>();
   writable: (callId: CallId) => void = () => {};
   cancel: (callId: CallId) => void = () => {};
@@ -66,9 +67,6 @@ class PullSink implements ReplySink {
   }
   metadata(): string | undefined {
     return undefined;
-  }
-  remoteAddress(): string {
-    return "sim";
   }
 
   /**
@@ -102,26 +100,25 @@ class World {
   readonly clock = new VirtualClock();
   readonly sink = new PullSink();
   readonly member: SimMember;
-  readonly #methods = new Map<string, number>();
-  #nextCallId = 1;
 
   constructor(lookMs: number) {
     const { clock, sink } = this;
     const disk = new VirtualDisk({ clock, seed: 1 });
     this.member = new SimMember({ clock, disk, seed: 1, lookMs });
-    const { router } = this.member.replica.service;
-    router.bind(sink);
-    sink.writable = (callId) => router.writable(callId);
-    sink.cancel = (callId) => router.cancel(callId);
-    router.methods.forEach(({ service, name }, id) => this.#methods.set(`${service}/${name}`, id));
+    const { dispatcher } = this.member;
+    sink.writable = (callId) => dispatcher.writable(callId);
+    sink.cancel = (callId) => dispatcher.cancel(callId);
     assert.ok(clock.runUntil(() => this.member.replica.isReady, READY_LIMIT_MS));
   }
 
   call(method: string, request: Uint8Array): CallId {
-    const callId = this.#nextCallId++;
+    const callId = this.member.dispatcher.begin(
+      this.sink,
+      methodIdOf(`etcdserverpb.${method}`),
+      anonymousCaller("sim"),
+    );
     this.sink.readers.set(callId, new Reader());
-    const id = this.#methods.get(`etcdserverpb.${method}`)!;
-    this.member.replica.service.router.request(id, callId, request, 0, request.length);
+    this.member.dispatcher.request(callId, request, 0, request.length);
     return callId;
   }
 

@@ -1,29 +1,34 @@
-import type { ByteSource, MethodKind, CallId } from "../../rpc/rpc.ts";
+import { type ByteSource, type CallId, NO_CALL } from "../../rpc/rpc.ts";
 import type { MessageReader } from "../../wire/grpc/message-reader.ts";
 import type { HeaderField } from "../../wire/h2/types.ts";
 import type { GrpcConnection } from "./connection.ts";
+import type { MethodKind } from "../../rpc/methods.ts";
+import { PLAIN_HEADER_BLOCK } from "../../wire/grpc/reply-blocks.ts";
+import { DecodedField } from "../../wire/h2/headers/kind.ts";
+
+/** A record that had more metadata fields than this drops the array afterwards. */
+const KEPT_FIELDS_MAX = 16;
+/** Replaces the metadata of calls that have ended, so that their text can be freed. */
+const VACANT_FIELD = new DecodedField("", "", 0);
 
 /**
- * One live call; later calls use the record again.
+ * The HTTP/2 state of a call. The next call in the same slot of the call table reuses the record.
  *
- * Invariant: `connection` is null exactly while the record is free.
- * Invariant: `callId` is never the token of another call.
+ * Invariant: `connection` is null and `callId` is NO_CALL exactly while the record is free.
  */
 export class Call {
-  readonly slot: number;
-  callId: CallId;
+  callId: CallId = NO_CALL;
   connection: GrpcConnection | null = null;
   streamId = 0;
   methodId = 0;
   kind: MethodKind = "unary";
-  /** The request has been given to the service, or the stream was opened there. */
-  dispatched = false;
+
   headersSent = false;
   /** True when the client will send no more. */
   clientEnded = false;
   /** True when replies may be compressed with gzip. */
   gzip = false;
-  headerBlock: Uint8Array;
+  headerBlock: Uint8Array = PLAIN_HEADER_BLOCK;
   /**
    * True when `client-api-version` is malformed. The call is refused for that once its request is
    * complete and can be decoded.
@@ -44,16 +49,19 @@ export class Call {
   lastMessage = false;
   /** When it began, monotonic ms; only kept while calls are timed. */
   startedMs = 0;
-  /** Deadline, monotonic ms; 0 when there is none. */
-  deadlineMs = 0;
-  /** Neighbours in the list of a slot of `Deadlines`. */
-  earlier: Call | null = null;
-  later: Call | null = null;
-  wheelSlot = -1;
 
-  constructor(slot: number, callId: CallId, headerBlock: Uint8Array) {
-    this.slot = slot;
-    this.callId = callId;
-    this.headerBlock = headerBlock;
+  /** Frees the record. */
+  reset(): void {
+    this.callId = NO_CALL;
+    this.connection = null;
+    this.headersSent = false;
+    this.request = null;
+    this.source = null;
+    this.lastMessage = false;
+    this.reader?.reset();
+    // Shortening the array would take as long as reading the headers of a request.
+    if (this.fieldCount > KEPT_FIELDS_MAX) this.fields.length = 0;
+    else for (let i = 0; i < this.fieldCount; i++) this.fields[i] = VACANT_FIELD;
+    this.fieldCount = 0;
   }
 }

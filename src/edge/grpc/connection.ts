@@ -1,4 +1,5 @@
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
+import { anonymousCaller, type Caller } from "../../rpc/rpc.ts";
 import { H2Connection } from "../../wire/h2/connection.ts";
 import { ErrorCode, type H2Handler, type HeaderList } from "../../wire/h2/types.ts";
 import type { ServerCore, PlainRequest } from "./core.ts";
@@ -35,7 +36,7 @@ export interface ConnectionOwner {
 export class GrpcConnection implements H2Handler, Flushable, Intaking {
   readonly h2: H2Connection;
   readonly streams = new StreamIndex();
-  readonly remoteAddress: string;
+  readonly caller: Caller;
   flushDue = false;
   backlogged = false;
   readonly held: Uint8Array[] = [];
@@ -76,7 +77,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     this.#core = core;
     this.#socket = socket;
     this.#reusesBuffers = socket.copiesOnWrite === true;
-    this.remoteAddress = socket.remoteAddress;
+    this.caller = anonymousCaller(socket.remoteAddress);
     this.#giveUpMs = clock.monotonicMs() + limits.handshakeMs;
     const pings = { minIntervalMs: limits.pingMinIntervalMs, permitWithoutStream: false };
     const keepalive = {
@@ -277,7 +278,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     const call = this.streams.get(streamId);
     if (call === null) return;
     if (call.source !== null) this.#owner.replies.sourceDone(call);
-    else this.#core.service.writable(call.callId);
+    else this.#core.dispatcher.writable(call.callId);
   }
 
   onSourceFailed(streamId: number): void {
@@ -307,7 +308,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
   onConnectionError(code: number, text: string): void {
     const { counters, logger } = this.#core;
     counters.drop(text === "too_many_pings" ? "pings" : `h2_${code}`);
-    const fields = { remote: this.remoteAddress, code, reason: text };
+    const fields = { remote: this.caller.address, code, reason: text };
     if (logger.enabled("debug")) logger.log("debug", "closing client connection", fields);
     this.#cancelAll();
     this.#linger();

@@ -1,15 +1,15 @@
 import type { Clock } from "../../platform/clock.ts";
 import type { Gzip } from "../../platform/gzip.ts";
 import type { Logger } from "../../platform/logger.ts";
-import type { Code, RpcService } from "../../rpc/rpc.ts";
+import { slotOf } from "../../rpc/call-table.ts";
+import type { Dispatcher } from "../../rpc/dispatcher.ts";
+import type { Code, CallId } from "../../rpc/rpc.ts";
 import { StatusBlocks } from "../../wire/grpc/reply-blocks.ts";
 import { CODE_COUNT } from "../../wire/grpc/status.ts";
 import { SlabPool } from "../../wire/h2/output.ts";
 import type { HeaderBudget } from "../../wire/h2/types.ts";
-import type { Call } from "./call.ts";
-import { CallTable } from "./call-table.ts";
+import { Call } from "./call.ts";
 import { GrpcCounters } from "./counters.ts";
-import { Deadlines } from "./deadlines.ts";
 import { Flusher } from "./flusher.ts";
 import { Intake } from "./intake.ts";
 import type { GrpcConnection } from "./connection.ts";
@@ -20,7 +20,7 @@ import {
   MODEST_CONNECTION_BYTES,
   RESERVE_FACTOR,
 } from "./limits.ts";
-import { MethodTable } from "./method-table.ts";
+import { MethodPaths } from "./method-paths.ts";
 import { RequestHead } from "./request-head.ts";
 
 /** A request that is not gRPC. */
@@ -40,7 +40,7 @@ export type PlainHandler = (
 /** Options of a gRPC door. */
 export interface GrpcServerOptions {
   readonly clock: Clock;
-  readonly service: RpcService;
+  readonly dispatcher: Dispatcher;
   readonly limits: GrpcLimits;
   readonly gzip: Gzip;
   readonly logger: Logger;
@@ -51,17 +51,19 @@ export interface GrpcServerOptions {
 /** What all connections of a door share. */
 export class ServerCore {
   readonly clock: Clock;
-  readonly service: RpcService;
+  readonly dispatcher: Dispatcher;
   readonly limits: GrpcLimits;
   readonly gzip: Gzip;
   readonly logger: Logger;
   readonly plain: PlainHandler | null;
-  readonly calls: CallTable;
+  /** Indexed by the slot of the call id; null for slots that only other front ends have used. */
+  readonly #calls: (Call | null)[] = [];
+  /** Calls in flight on this server. */
+  liveCalls = 0;
   readonly counters: GrpcCounters;
-  readonly deadlines: Deadlines;
   readonly flusher: Flusher;
   readonly intake: Intake;
-  readonly methods: MethodTable;
+  readonly methods: MethodPaths;
   readonly head: RequestHead;
   readonly blocks = new StatusBlocks();
   readonly headerBudget: HeaderBudget;
@@ -74,22 +76,20 @@ export class ServerCore {
   /** What of that is output which nobody has read. */
   unreadBytes = 0;
 
-  constructor(options: GrpcServerOptions, expired: (call: Call) => void) {
+  constructor(options: GrpcServerOptions) {
     this.clock = options.clock;
-    this.service = options.service;
+    this.dispatcher = options.dispatcher;
     this.limits = options.limits;
     this.gzip = options.gzip;
     this.logger = options.logger;
     this.plain = options.plain ?? null;
-    this.calls = new CallTable(options.limits.maxCalls);
-    this.methods = new MethodTable(options.service.methods);
-    this.counters = new GrpcCounters(options.service.methods);
-    this.deadlines = new Deadlines(options.clock, expired);
+    this.methods = new MethodPaths(options.dispatcher.methods);
+    this.counters = new GrpcCounters(options.dispatcher.methods);
     const intake = new Intake(options.clock);
     this.intake = intake;
     this.flusher = new Flusher(options.clock, () => {
       const isMoreInput = intake.nextTurn();
-      options.service.beforeFlush?.();
+      options.dispatcher.beforeFlush();
       return isMoreInput;
     });
     this.head = new RequestHead(this.methods, this.counters);
@@ -132,7 +132,23 @@ export class ServerCore {
     connection.memoryUsedBytes += bytes;
   }
 
-  /** Ends a call for the door and counts it; its token is not valid any more. */
+  /** Returns a record for a call that has just begun in the dispatcher. */
+  addCall(callId: CallId): Call {
+    const slot = slotOf(callId);
+    while (this.#calls.length <= slot) this.#calls.push(null);
+    const call = (this.#calls[slot] ??= new Call());
+    call.callId = callId;
+    this.liveCalls++;
+    return call;
+  }
+
+  /** Returns the record of a call, or null if it was released. */
+  findCall(callId: CallId): Call | null {
+    const call = this.#calls[slotOf(callId)] ?? null;
+    return call !== null && call.callId === callId ? call : null;
+  }
+
+  /** Counts a call that has ended, and frees its record. */
   release(call: Call, code: Code): void {
     const { connection } = call;
     if (connection === null) return;
@@ -143,8 +159,8 @@ export class ServerCore {
     durations?.[call.methodId]?.observe((this.clock.monotonicMs() - call.startedMs) / 1000);
     connection.streams.remove(call);
     this.hold(connection, -CALL_RECORD_BYTES);
-    this.deadlines.remove(call);
     if (call.chargedBytes > 0) this.charge(call, 0);
-    this.calls.release(call);
+    this.liveCalls--;
+    call.reset();
   }
 }

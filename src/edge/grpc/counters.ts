@@ -1,6 +1,6 @@
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";
 import type { Histogram } from "../../platform/metrics.ts";
-import type { MethodKind, RpcMethod } from "../../rpc/rpc.ts";
+import type { MethodKind, RpcMethod } from "../../rpc/methods.ts";
 import { CODE_COUNT, CODE_NAMES } from "../../wire/grpc/status.ts";
 
 /**

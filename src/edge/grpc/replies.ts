@@ -1,4 +1,4 @@
-import { type ByteSource, Code, type ReplySink, sendEach, type CallId } from "../../rpc/rpc.ts";
+import { type ByteSource, Code, type FrontEnd, sendEach, type CallId } from "../../rpc/rpc.ts";
 import { TurnBudget } from "../../service/turn-budget.ts";
 import { PACK_MAX_BYTES } from "../../wire/grpc/compression.ts";
 import { PREFIX_BYTES, writePrefix } from "../../wire/grpc/message-reader.ts";
@@ -22,7 +22,7 @@ const FLAG_PLAIN = 0;
 const FLAG_PACKED = 1;
 
 /** Sends the answers of the service as frames on the right stream. */
-export class Replies implements ReplySink {
+export class Replies implements FrontEnd {
   readonly #core: ServerCore;
   readonly #prefix = new Uint8Array(PREFIX_BYTES);
   /** Used for every reply, as the engine reads it during the call only. */
@@ -47,7 +47,7 @@ export class Replies implements ReplySink {
   }
 
   reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const call = this.#core.calls.find(callId);
+    const call = this.#core.findCall(callId);
     if (call === null) return;
     const connection = call.connection as GrpcConnection;
     const parts = this.#parts;
@@ -63,19 +63,19 @@ export class Replies implements ReplySink {
   }
 
   isUnderMemoryPressure(callId: CallId): boolean {
-    const connection = this.#core.calls.find(callId)?.connection ?? null;
+    const connection = this.#core.findCall(callId)?.connection ?? null;
     return connection !== null && this.#core.isUnderMemoryPressure(connection);
   }
 
   replyFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
-    const call = this.#core.calls.find(callId);
+    const call = this.#core.findCall(callId);
     if (call === null) return source.release();
     call.lastMessage = true;
     this.#sendSource(call, totalBytes, source);
   }
 
   send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
-    const call = this.#core.calls.find(callId);
+    const call = this.#core.findCall(callId);
     if (call === null) return true;
     const connection = call.connection as GrpcConnection;
     this.#openReply(call);
@@ -94,7 +94,7 @@ export class Replies implements ReplySink {
     end: number,
     messages: number,
   ): boolean {
-    const call = this.#core.calls.find(callId);
+    const call = this.#core.findCall(callId);
     if (call === null) return true;
     if (call.gzip) return sendEach(this, callId, bytes.subarray(start, end));
     const connection = call.connection as GrpcConnection;
@@ -111,13 +111,13 @@ export class Replies implements ReplySink {
   }
 
   sendFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
-    const call = this.#core.calls.find(callId);
+    const call = this.#core.findCall(callId);
     if (call === null) return source.release();
     this.#sendSource(call, totalBytes, source);
   }
 
   holdInput(callId: CallId, isHeld: boolean): void {
-    const call = this.#core.calls.find(callId);
+    const call = this.#core.findCall(callId);
     if (call === null) return;
     const connection = call.connection as GrpcConnection;
     connection.h2.setAutoCredit(call.streamId, !isHeld);
@@ -125,12 +125,12 @@ export class Replies implements ReplySink {
   }
 
   finish(callId: CallId, code: Code, message: string): void {
-    const call = this.#core.calls.find(callId);
+    const call = this.#core.findCall(callId);
     if (call !== null) this.end(call, code, message);
   }
 
   metadata(callId: CallId, key: string): string | undefined {
-    const call = this.#core.calls.find(callId);
+    const call = this.#core.findCall(callId);
     if (call === null) return undefined;
     for (let i = 0; i < call.fieldCount; i++) {
       const field = call.fields[i];
@@ -138,10 +138,6 @@ export class Replies implements ReplySink {
       return isBinaryKey(key) ? decodeBinaryValue(field.value) : field.value;
     }
     return undefined;
-  }
-
-  remoteAddress(callId: CallId): string {
-    return this.#core.calls.find(callId)?.connection?.remoteAddress ?? "";
   }
 
   /** Ends a live call with a status, in trailers; when nothing was sent, as trailers only. */
@@ -167,15 +163,19 @@ export class Replies implements ReplySink {
   /** To be called when a reply from a source was sent: the producer may go on, or the call ends. */
   sourceDone(call: Call): void {
     call.source = null;
-    if (call.lastMessage) this.end(call, Code.ok, "");
-    else this.#core.service.writable(call.callId);
+    const { callId } = call;
+    if (!call.lastMessage) return this.#core.dispatcher.writable(callId);
+    this.end(call, Code.ok, "");
+    this.#core.dispatcher.replied(callId);
   }
 
   /**
    * Ends a live call whose reply may be half sent: with a status if that is still possible,
    * otherwise with a reset.
    */
-  abort(call: Call, code: Code, message: string): void {
+  abort(callId: CallId, code: Code, message: string): void {
+    const call = this.#core.findCall(callId);
+    if (call === null) return;
     const connection = call.connection as GrpcConnection;
     const { streamId, source } = call;
     if (source === null && connection.h2.streamQueuedBytes(streamId) === 0) {

@@ -4,7 +4,7 @@ import { headerBlock, PLAIN_HEADER_BLOCK } from "../../wire/grpc/reply-blocks.ts
 import { parseGrpcTimeout } from "../../wire/grpc/timeout.ts";
 import type { HeaderField, HeaderList } from "../../wire/h2/types.ts";
 import type { GrpcCounters } from "./counters.ts";
-import type { MethodTable } from "./method-table.ts";
+import type { MethodPaths } from "./method-paths.ts";
 
 /**
  * What a header field means for gRPC. It is determined once for each field object and kept in its
@@ -57,11 +57,11 @@ export class RequestHead {
   badField: HeaderField | null = null;
   readonly fields: HeaderField[] = [];
   fieldCount = 0;
-  readonly #table: MethodTable;
+  readonly #table: MethodPaths;
   readonly #counters: GrpcCounters;
   readonly #replyBlocks = new Map<string, Uint8Array>();
 
-  constructor(table: MethodTable, counters: GrpcCounters) {
+  constructor(table: MethodPaths, counters: GrpcCounters) {
     this.#table = table;
     this.#counters = counters;
   }

@@ -1,5 +1,8 @@
 import { copyOf } from "../../base/span.ts";
-import { Code } from "../../rpc/rpc.ts";
+import { ProtoError } from "../../proto/wire.ts";
+import { unreadableRequest } from "../../rpc/errors.ts";
+import type { RpcMethod } from "../../rpc/methods.ts";
+import { Code, NO_CALL } from "../../rpc/rpc.ts";
 import {
   type MessageHandler,
   MessageReader,
@@ -29,6 +32,15 @@ const FIELD_OVERHEAD_BYTES = 64;
 /** With a shorter timeout than this, the deadline passes before anything can answer, ms. */
 const TIMEOUT_LEAST_MS = 0.01;
 
+/** A request that is refused anyway is checked for malformed bytes only up to this size. */
+const CHECKED_REQUEST_BYTES = 8 * 1024;
+
+const TOO_MANY_CALLS = {
+  http: 200,
+  code: Code.resourceExhausted,
+  message: "skein: too many calls",
+};
+
 const OUT_OF_MEMORY = {
   code: Code.resourceExhausted,
   message: "skein: server is out of memory for requests and replies",
@@ -54,8 +66,16 @@ export class Requests implements MessageHandler {
     head.read(list);
     if (!this.#acceptable(connection, streamId, list, ended)) return;
     const { methodId } = head;
+    const isFull = core.liveCalls >= core.limits.maxCalls;
+    const callId = isFull
+      ? NO_CALL
+      : core.dispatcher.begin(this.#replies, methodId, connection.caller);
+    if (callId === NO_CALL) {
+      counters.drop("calls");
+      return connection.refuse(streamId, ended, TOO_MANY_CALLS);
+    }
     counters.started[methodId] = (counters.started[methodId] as number) + 1;
-    const call = core.calls.take() as Call;
+    const call = core.addCall(callId);
     call.connection = connection;
     call.streamId = streamId;
     call.methodId = methodId;
@@ -80,13 +100,11 @@ export class Requests implements MessageHandler {
     call.badVersion = head.badVersion;
     if (head.badVersion && call.kind !== "unary") return this.#failVersion(call);
     if (head.timeoutMs >= 0) {
-      core.deadlines.add(call, core.clock.monotonicMs() + head.timeoutMs);
+      core.dispatcher.calls.setDeadline(callId, core.clock.monotonicMs() + head.timeoutMs);
     }
     if (call.kind === "clientStream" || call.kind === "bidiStream") {
-      call.dispatched = true;
-      const { callId } = call;
-      core.service.open(methodId, callId);
-      if (ended && call.callId === callId) core.service.halfClose(callId);
+      core.dispatcher.open(callId);
+      if (ended && call.callId === callId) core.dispatcher.halfClose(callId);
     } else if (ended) {
       this.#complete(call);
     }
@@ -125,25 +143,17 @@ export class Requests implements MessageHandler {
 
   /** To be called when the client has reset the call, or the connection is lost. */
   cancelled(call: Call): void {
-    const { callId, dispatched } = call;
+    const { callId } = call;
     this.#core.release(call, Code.canceled);
-    if (dispatched) this.#core.service.cancel(callId);
-  }
-
-  /** To be called when the deadline has passed. */
-  expired(call: Call): void {
-    const { callId, dispatched } = call;
-    this.#replies.abort(call, Code.deadlineExceeded, "context deadline exceeded");
-    if (dispatched) this.#core.service.cancel(callId);
+    this.#core.dispatcher.cancel(callId);
   }
 
   /** To be called when the source of a reply fails. */
   sourceFailed(call: Call): void {
-    const { callId, source } = call;
+    const { source } = call;
     const failure = source?.failure ?? { code: Code.internal, message: "skein: reply broke off" };
     call.source = null;
-    this.#replies.end(call, failure.code, failure.message);
-    this.#core.service.cancel(callId);
+    this.#fail(call, failure.code, failure.message);
   }
 
   onMessage(flag: number, bytes: Uint8Array, start: number, end: number): boolean {
@@ -200,12 +210,6 @@ export class Requests implements MessageHandler {
       connection.refuse(streamId, ended, { http: 200, ...OUT_OF_MEMORY });
       return false;
     }
-    if (core.calls.full) {
-      core.counters.drop("calls");
-      const message = "skein: too many calls";
-      connection.refuse(streamId, ended, { http: 200, code: Code.resourceExhausted, message });
-      return false;
-    }
     return true;
   }
 
@@ -251,7 +255,7 @@ export class Requests implements MessageHandler {
   #message(call: Call, bytes: Uint8Array, start: number, end: number): void {
     if (call.kind === "clientStream" || call.kind === "bidiStream") {
       this.#countReceived(call);
-      this.#core.service.message(call.callId, bytes, start, end);
+      this.#core.dispatcher.message(call.callId, bytes, start, end);
       return;
     }
     if (call.request === null) {
@@ -296,7 +300,7 @@ export class Requests implements MessageHandler {
     if (call.reader !== null && call.reader.midBody) {
       return this.#fail(call, Code.internal, "unexpected EOF");
     }
-    this.#core.service.halfClose(call.callId);
+    this.#core.dispatcher.halfClose(call.callId);
   }
 
   /** To be called when the request of a call with one request message is complete. */
@@ -317,14 +321,13 @@ export class Requests implements MessageHandler {
 
   #dispatch(call: Call, bytes: Uint8Array, start: number, end: number): void {
     if (call.badVersion) {
-      const text = this.#core.service.unreadable?.(call.methodId, bytes, start, end) ?? null;
+      const text = decodeError(this.#core.dispatcher.methods[call.methodId]!, bytes, start, end);
       if (text === null) this.#failVersion(call);
       else this.#fail(call, Code.internal, text);
       return;
     }
-    call.dispatched = true;
     this.#countReceived(call);
-    this.#core.service.request(call.methodId, call.callId, bytes, start, end);
+    this.#core.dispatcher.request(call.callId, bytes, start, end);
   }
 
   /** Charges the memory of a request that the service keeps, as it has not answered at once. */
@@ -343,9 +346,9 @@ export class Requests implements MessageHandler {
   }
 
   #fail(call: Call, code: Code, message: string): void {
-    const { callId, dispatched } = call;
+    const { callId } = call;
     this.#replies.end(call, code, message);
-    if (dispatched) this.#core.service.cancel(callId);
+    this.#core.dispatcher.cancel(callId, code, message);
   }
 }
 
@@ -354,6 +357,22 @@ export interface Refusal {
   readonly http: number;
   readonly code: Code;
   readonly message: string;
+}
+
+/** The error for a malformed unary request, which etcd reports before other errors; or null. */
+function decodeError(
+  method: RpcMethod,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): string | null {
+  try {
+    if (end - start <= CHECKED_REQUEST_BYTES) method.decode(bytes, start, end);
+    return null;
+  } catch (error) {
+    if (!(error instanceof ProtoError)) throw error;
+    return unreadableRequest(error);
+  }
 }
 
 /** What is wrong with the headers of a request; null when nothing is. */

@@ -277,12 +277,12 @@ test("metadata, remote address, reply content type", () => {
     keys.map((key) => sink.metadata(callId, key)),
     ["secret", "\u0001\u0002", "\u0001", "true", "3.7", undefined],
   );
-  assert.equal(sink.remoteAddress(callId), "client:1");
+  assert.equal(sink.caller(callId).address, "client:1");
   rig.service.reply(callId, "r");
   rig.settle();
   assert.equal(client.streams.get(1)?.headers["content-type"], "application/grpc+proto");
   assert.equal(sink.metadata(callId, "token"), undefined);
-  assert.equal(sink.remoteAddress(callId), "");
+  assert.equal(sink.caller(callId).address, "");
 });
 
 test("client and bidirectional streams", () => {

@@ -21,12 +21,10 @@ export class GrpcServer implements ConnectionOwner {
   #stopping = false;
   #drained: (() => void) | null = null;
 
-  /** The service sends its replies to this door from now on. */
   constructor(options: GrpcServerOptions) {
-    this.core = new ServerCore(options, (call) => this.requests.expired(call));
+    this.core = new ServerCore(options);
     this.replies = new Replies(this.core);
     this.requests = new Requests(this.core, this.replies);
-    options.service.bind(this.replies);
   }
 
   get counters(): GrpcCounters {
@@ -40,7 +38,7 @@ export class GrpcServer implements ConnectionOwner {
 
   /** Live calls. */
   get calls(): number {
-    return this.core.calls.live;
+    return this.core.liveCalls;
   }
 
   /** Bytes held for replies and requests. */

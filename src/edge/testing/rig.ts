@@ -7,7 +7,7 @@ import type { PlainHandler } from "../grpc/core.ts";
 import { GrpcServer } from "../grpc/server.ts";
 import { type GrpcLimits, grpcLimits } from "../grpc/limits.ts";
 import { RawClient } from "./raw-client.ts";
-import { StubService } from "./stub-service.ts";
+import { StubService, dispatcherFor } from "./stub-service.ts";
 import type { ByteSocket } from "../../platform/network.ts";
 
 /** A logger that drops everything. */
@@ -28,7 +28,7 @@ export class ServerRig {
     const { clock, service } = this;
     this.server = new GrpcServer({
       clock,
-      service,
+      dispatcher: dispatcherFor(service, clock),
       gzip: new NodeGzip(),
       logger: SILENT_LOGGER,
       limits: grpcLimits(limits),

@@ -1,7 +1,49 @@
-import type { ByteSource, ReplySink, RpcMethod, RpcService, CallId } from "../../rpc/rpc.ts";
+import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
+import type { Clock } from "../../platform/clock.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import type { Handler } from "../../rpc/call.ts";
+import { Dispatcher } from "../../rpc/dispatcher.ts";
+import { METHODS, type RpcMethod } from "../../rpc/methods.ts";
+
+/** A method of a fake service. */
+export type FakeMethod = Pick<RpcMethod, "service" | "name" | "kind">;
+
+/** A service for testing front ends, in which one object handles all methods. */
+export interface FakeService extends Required<
+  Pick<Handler, "message" | "halfClose" | "cancel" | "writable">
+> {
+  readonly methods: readonly FakeMethod[];
+  /** Set by `dispatcherFor`. */
+  sink: ReplySink;
+  request(methodId: number, callId: CallId, bytes: Uint8Array, start: number, end: number): void;
+  open(methodId: number, callId: CallId): void;
+}
+
+/** Returns a dispatcher with `fake` attached. */
+export function dispatcherFor(fake: FakeService, clock: Clock): Dispatcher {
+  const methods = fake.methods.map((method, id) => ({
+    ...METHODS[0]!,
+    ...method,
+    id,
+    path: `${method.service}/${method.name}`,
+    decode: () => null,
+  }));
+  const dispatcher = new Dispatcher({ clock, memory: new MemoryBudget(), methods });
+  fake.sink = dispatcher.sink;
+  const handlers = methods.map(({ id }): Handler => ({
+    request: (callId, bytes, start, end) => fake.request(id, callId, bytes, start, end),
+    open: (callId) => fake.open(id, callId),
+    message: (callId, bytes, start, end) => fake.message(callId, bytes, start, end),
+    halfClose: (callId) => fake.halfClose(callId),
+    cancel: (callId) => fake.cancel(callId),
+    writable: (callId) => fake.writable(callId),
+  }));
+  dispatcher.attach({ handlers });
+  return dispatcher;
+}
 
 /** One method of each kind. */
-export const STUB_METHODS: readonly RpcMethod[] = [
+export const STUB_METHODS: readonly FakeMethod[] = [
   { service: "etcdserverpb.KV", name: "Range", kind: "unary" },
   { service: "etcdserverpb.KV", name: "RangeStream", kind: "serverStream" },
   { service: "test.Collector", name: "Collect", kind: "clientStream" },
@@ -18,7 +60,7 @@ export const PATHS = {
 } as const;
 
 /** Records every call. A test answers through `sink`, or sets `onRequest` and the like. */
-export class StubService implements RpcService {
+export class StubService implements FakeService {
   readonly methods = STUB_METHODS;
   readonly events: string[] = [];
   readonly callIds: CallId[] = [];
@@ -26,10 +68,6 @@ export class StubService implements RpcService {
   onRequest: (methodId: number, callId: CallId, message: string) => void = () => {};
   onMessage: (callId: CallId, message: string) => void = () => {};
   onWritable: (callId: CallId) => void = () => {};
-
-  bind(sink: ReplySink): void {
-    this.sink = sink;
-  }
 
   request(methodId: number, callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const message = Buffer.from(bytes.subarray(start, end)).toString("latin1");

@@ -4,14 +4,13 @@ import { NodeHttpServer } from "../../platform/node/http-server.ts";
 import { NodeNetwork } from "../../platform/node/network.ts";
 import { MetricsRegistry } from "../../base/metrics/registry.ts";
 import type { Address } from "../../platform/network.ts";
-import type { RpcService } from "../../rpc/rpc.ts";
 import { ClientPort } from "../client-port.ts";
 import { GrpcServer } from "../grpc/server.ts";
 import { type GrpcLimits, grpcLimits } from "../grpc/limits.ts";
 import { plainOverHttp2 } from "../http/over-http2.ts";
 import { HttpRoutes } from "../http/routes.ts";
 import { SILENT_LOGGER } from "./rig.ts";
-import { StubService } from "./stub-service.ts";
+import { StubService, dispatcherFor, type FakeService } from "./stub-service.ts";
 
 /** A gRPC door with a stub service, and the HTTP routes, on a real port of this machine. */
 export interface TestServer {
@@ -35,7 +34,7 @@ export async function serve(
 
 /** Serves any service until `close` is called. */
 export function serveWith(
-  service: RpcService,
+  service: FakeService,
   limits: Partial<GrpcLimits> = {},
   address: Address = ANY_PORT,
 ): Promise<TestServer> {
@@ -59,7 +58,7 @@ export function serveWith(
   });
   const server = new GrpcServer({
     clock,
-    service,
+    dispatcher: dispatcherFor(service, clock),
     gzip,
     logger: SILENT_LOGGER,
     limits: grpcLimits(limits),

@@ -25,6 +25,10 @@ const ACCOUNTS = {
   headers: { max: 64, min: 2 },
   /** Linearizable reads that wait for a read index. */
   pendingReads: { max: 64, min: 2 },
+  /** Calls that wait while a replica opens, and half-sent watch responses kept for them. */
+  waitingCalls: { max: 128, min: 4 },
+  /** Lease renewals that wait behind another one of their stream: a million. */
+  keepAlives: { max: 16, min: 1 },
   /** Large ranges in progress: four million entries to sort or filter. */
   ranges: { max: 256, min: 4 },
   /** Large values that range replies cache while they are sent. */

@@ -22,7 +22,7 @@ export interface AuthServiceOptions {
   readonly authStore: AuthStore;
   readonly consensus: Pick<Consensus, "readNow">;
   readonly reads: Pick<PendingReads, "add">;
-  readonly sink: () => Pick<ReplySink, "reply" | "finish">;
+  readonly sink: Pick<ReplySink, "reply" | "finish">;
   /** A header with the present revision of the keys. */
   readonly header: () => ResponseHeader;
 }
@@ -47,6 +47,11 @@ export class AuthService {
     this.#read(callId, (authStore, header) =>
       encodeAuthStatusResponseToBytes({ header, enabled: false, authRevision: authStore.revision }),
     );
+  }
+
+  /** This error tells a client with a name and password to continue without a token. */
+  authenticate(callId: CallId): void {
+    this.#send(callId, "authNotEnabled");
   }
 
   userGet(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
@@ -89,7 +94,7 @@ export class AuthService {
   }
 
   #send(callId: CallId, answer: Answer): void {
-    const sink = this.#options.sink();
+    const sink = this.#options.sink;
     if (typeof answer !== "string") sink.reply(callId, answer, 0, answer.length);
     else sink.finish(callId, WIRE_ERRORS[answer].code, WIRE_ERRORS[answer].message);
   }

@@ -19,7 +19,7 @@ export interface ClusterCallsOptions {
   readonly reads: PendingReads;
   readonly control: ClusterControl;
   readonly electionTimeoutMs: number;
-  readonly sink: () => ReplySink;
+  readonly sink: ReplySink;
   readonly header: (revision: number) => ResponseHeader;
 }
 

@@ -25,7 +25,7 @@ export interface ClusterServiceOptions {
   readonly consensus: Consensus;
   readonly reads: PendingReads;
   readonly changes: MemberChanges;
-  readonly sink: () => ReplySink;
+  readonly sink: ReplySink;
   readonly header: (revision: number) => ResponseHeader;
 }
 
@@ -57,7 +57,7 @@ export class ClusterService {
     const { code, message } = WIRE_ERRORS.timeout;
     reads.add(
       () => this.#reply(callId),
-      () => sink().finish(callId, code, message),
+      () => sink.finish(callId, code, message),
       callId,
     );
   }
@@ -114,12 +114,12 @@ export class ClusterService {
   }
 
   #send(callId: CallId, message: Uint8Array): void {
-    this.#options.sink().reply(callId, message, 0, message.length);
+    this.#options.sink.reply(callId, message, 0, message.length);
   }
 
   #fail(callId: CallId, error: RequestError): void {
     const { code, message } = WIRE_ERRORS[error];
-    this.#options.sink().finish(callId, code, message);
+    this.#options.sink.finish(callId, code, message);
   }
 }
 

@@ -29,7 +29,7 @@ export interface LeaderMovesOptions {
   /** Time limit for a hand-over, ms. */
   readonly timeoutMs: number;
   readonly electionTimeoutMs: number;
-  readonly sink: () => ReplySink;
+  readonly sink: ReplySink;
 }
 
 /** One attempt to make `to` the leader. */
@@ -61,11 +61,11 @@ export class LeaderMoves {
     const { clock, sink, membership, timeoutMs } = this.#options;
     const done = (error: RequestError | null): void => {
       if (error !== null) {
-        sink().finish(callId, WIRE_ERRORS[error].code, WIRE_ERRORS[error].message);
+        sink.finish(callId, WIRE_ERRORS[error].code, WIRE_ERRORS[error].message);
         return;
       }
       const reply = encodeMoveLeaderResponseToBytes({ header: undefined });
-      sink().reply(callId, reply, 0, reply.length);
+      sink.reply(callId, reply, 0, reply.length);
     };
     if (!this.#leads()) done("notLeader");
     else if (membership.get(targetID)?.isLearner !== false) done("badLeaderTransferee");

@@ -5,6 +5,7 @@ import {
   encodeHealthListResponseToBytes,
   HealthCheckResponseServingStatus as ServingStatus,
 } from "../../proto/gen/grpc-health-v1.ts";
+import type { Handler } from "../../rpc/call.ts";
 import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 
 const SERVING = { status: ServingStatus.SERVING };
@@ -13,22 +14,22 @@ const SERVICE_UNKNOWN = { status: ServingStatus.SERVICE_UNKNOWN };
 const WHOLE = "";
 
 /** gRPC's health service, with etcd's answers: the only service name it knows is the empty one. */
-export class HealthService {
-  readonly #sink: () => ReplySink;
+export class HealthService implements Handler {
+  readonly #sink: ReplySink;
   readonly #watching = new Set<CallId>();
 
-  constructor(sink: () => ReplySink) {
+  constructor(sink: ReplySink) {
     this.#sink = sink;
   }
 
   check(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { service } = decodeHealthCheckRequest(bytes, start, end);
     if (service !== WHOLE) {
-      this.#sink().finish(callId, Code.notFound, "unknown service");
+      this.#sink.finish(callId, Code.notFound, "unknown service");
       return;
     }
     const response = encodeHealthCheckResponseToBytes(SERVING);
-    this.#sink().reply(callId, response, 0, response.length);
+    this.#sink.reply(callId, response, 0, response.length);
   }
 
   list(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
@@ -36,19 +37,27 @@ export class HealthService {
     const response = encodeHealthListResponseToBytes({
       statuses: [{ key: WHOLE, value: SERVING }],
     });
-    this.#sink().reply(callId, response, 0, response.length);
+    this.#sink.reply(callId, response, 0, response.length);
   }
 
-  /** Answers once and stays open until the member stops, as the state never changes. */
-  watch(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+  /** Health.Watch: answers once and stays open, because the status never changes. */
+  request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { service } = decodeHealthCheckRequest(bytes, start, end);
     const status = service === WHOLE ? SERVING : SERVICE_UNKNOWN;
     const response = encodeHealthCheckResponseToBytes(status);
     this.#watching.add(callId);
-    this.#sink().send(callId, response, 0, response.length);
+    this.#sink.send(callId, response, 0, response.length);
   }
 
-  /** The call is dead. */
+  suspend(callId: CallId): object {
+    this.cancel(callId);
+    return {};
+  }
+
+  resume(callId: CallId): void {
+    this.#watching.add(callId);
+  }
+
   cancel(callId: CallId): void {
     this.#watching.delete(callId);
   }
@@ -56,7 +65,7 @@ export class HealthService {
   /** Ends the calls that would go on for ever. */
   stop(): void {
     for (const callId of this.#watching) {
-      this.#sink().finish(callId, Code.canceled, "Stream has ended.");
+      this.#sink.finish(callId, Code.canceled, "Stream has ended.");
     }
     this.#watching.clear();
   }

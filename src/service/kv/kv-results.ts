@@ -26,8 +26,8 @@ const TAG_ALARMS = 0x12;
 
 export interface KvResultsOptions {
   readonly header: HeaderWriter;
-  readonly proposer: () => Proposer;
-  readonly sink: () => ReplySink;
+  readonly proposer: Proposer;
+  readonly sink: ReplySink;
   readonly compactions: CompactionWaits;
   readonly replies: LargeReplies;
   /** Calls back once the NOSPACE alarm is raised if it is being raised, else at once. */
@@ -45,7 +45,7 @@ export class KvResults implements ApplyResults {
   }
 
   wants(requestId: number): boolean {
-    return this.#options.proposer().wants(requestId);
+    return this.#options.proposer.wants(requestId);
   }
 
   put(requestId: number, revision: number, prevKv: Uint8Array | null): void {
@@ -84,7 +84,7 @@ export class KvResults implements ApplyResults {
     const out = this.#begin(revision);
     const message = out.bytes.slice(0, out.length);
     this.#options.compactions.afterWork(callId, () => {
-      this.#options.sink().reply(callId, message, 0, message.length);
+      this.#options.sink.reply(callId, message, 0, message.length);
     });
   }
 
@@ -121,20 +121,20 @@ export class KvResults implements ApplyResults {
     const callId = this.#take(requestId);
     if (callId === NOBODY) return;
     const { code, message } = WIRE_ERRORS.noSpace;
-    this.#options.afterNoSpace(() => this.#options.sink().finish(callId, code, message));
+    this.#options.afterNoSpace(() => this.#options.sink.finish(callId, code, message));
   }
 
   failed(requestId: number, error: RequestError): void {
-    const callId = this.#options.proposer().take(requestId, error);
+    const callId = this.#options.proposer.take(requestId, error);
     if (callId === NOBODY) return;
     const { code, message } = WIRE_ERRORS[error];
     this.#options.compactions.afterWork(callId, () => {
-      this.#options.sink().finish(callId, code, message);
+      this.#options.sink.finish(callId, code, message);
     });
   }
 
   #take(requestId: number): CallId {
-    return this.#options.proposer().take(requestId);
+    return this.#options.proposer.take(requestId);
   }
 
   #begin(revision: number): ByteWriter {
@@ -145,7 +145,7 @@ export class KvResults implements ApplyResults {
   }
 
   #reply(callId: CallId): void {
-    this.#options.sink().reply(callId, this.#out.bytes, 0, this.#out.length);
+    this.#options.sink.reply(callId, this.#out.bytes, 0, this.#out.length);
   }
 }
 

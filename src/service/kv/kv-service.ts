@@ -69,7 +69,7 @@ export class KvService {
       quota: options.quota,
       maxTxnOps: options.maxTxnOps,
       unreadable: (callId, error) => {
-        options.sink().finish(callId, Code.internal, unreadableRequest(error));
+        options.sink.finish(callId, Code.internal, unreadableRequest(error));
       },
       refuseForSpace: (callId) => this.#refuseForSpace(callId),
       fail: (callId, error) => this.#fail(callId, error),
@@ -77,10 +77,17 @@ export class KvService {
     });
   }
 
-  /** The call is dead. */
-  cancel(callId: CallId): void {
-    this.#longTxns.cancel(callId);
+  /** Frees what a cancelled Range holds. */
+  cancelRange(callId: CallId): void {
     this.#waitingRanges.cancel(callId);
+    this.#options.ranges.cancel(callId);
+  }
+
+  /** Frees what a cancelled Txn holds. A proposal cannot be taken back. */
+  cancelTxn(callId: CallId): void {
+    this.#longTxns.cancel(callId);
+    this.#options.reads.cancel(callId);
+    this.#options.readTxns.cancel(callId);
   }
 
   /** To be called once a tick. */
@@ -238,7 +245,7 @@ export class KvService {
 
   #fail(callId: CallId, error: RequestError): void {
     const { code, message } = WIRE_ERRORS[error];
-    this.#options.sink().finish(callId, code, message);
+    this.#options.sink.finish(callId, code, message);
   }
 }
 

@@ -14,6 +14,7 @@ import { JobRunner } from "../jobs.ts";
 import type { Proposer } from "../propose/proposer.ts";
 import { ReplyMemory } from "../reply-memory.ts";
 import type { ByteSource, ReplySink } from "../../rpc/rpc.ts";
+import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { CompactionWaits } from "./compaction-waits.ts";
 import { KvResults } from "./kv-results.ts";
 import { LargeReplies } from "./large-replies.ts";
@@ -33,6 +34,7 @@ function newRig(bytesMax?: number): Rig {
   const refused: string[] = [];
   const pulled: { bytes: number; source: ByteSource }[] = [];
   const sink: ReplySink = {
+    ...SILENT_SINK,
     reply: (_callId, bytes, start, end) => void copied.push(bytes.slice(start, end)),
     replyFrom: (_callId, bytes, source) => void pulled.push({ bytes, source }),
     send: () => true,
@@ -40,17 +42,16 @@ function newRig(bytesMax?: number): Rig {
     finish: (_callId, _code, message) => void refused.push(message),
     isUnderMemoryPressure: () => false,
     metadata: () => undefined,
-    remoteAddress: () => "",
   };
   const memory = new ReplyMemory(bytesMax);
   const jobs = new JobRunner(clock);
   const results = new KvResults({
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
     // Whoever asks is there.
-    proposer: () => ({ take: (id: number) => id, wants: () => true }) as unknown as Proposer,
-    sink: () => sink,
+    proposer: { take: (id: number) => id, wants: () => true } as unknown as Proposer,
+    sink,
     compactions: new CompactionWaits(() => false),
-    replies: new LargeReplies({ jobs, memory, sink: () => sink }),
+    replies: new LargeReplies({ jobs, memory, sink }),
     afterNoSpace: (answer) => answer(),
   });
   return { results, memory, clock, copied, refused, pulled };

@@ -12,7 +12,7 @@ export const SMALL_REPLY_BYTES = 64 * 1024;
 
 export interface LargeRepliesOptions {
   readonly jobs: JobRunner;
-  readonly sink: () => ReplySink;
+  readonly sink: ReplySink;
   /** Replies keep their bytes until the reader has taken them, so they count against this limit. */
   readonly memory: ReplyMemory;
 }
@@ -58,13 +58,13 @@ export class LargeReplies {
   #isRefused(callId: CallId, bytes: number): boolean {
     const { memory, sink } = this.#options;
     const error = sendError(bytes) ?? (memory.take(bytes, 0) ? null : WIRE_ERRORS.replyTooLarge);
-    if (error !== null) sink().finish(callId, error.code, error.message);
+    if (error !== null) sink.finish(callId, error.code, error.message);
     return error !== null;
   }
 
   #send(callId: CallId, parts: readonly Uint8Array[], bytes: number): void {
     const { memory, sink } = this.#options;
     const source = new PartsSource(parts, () => memory.give(bytes));
-    sink().replyFrom(callId, bytes, memory.untilRead(source));
+    sink.replyFrom(callId, bytes, memory.untilRead(source));
   }
 }

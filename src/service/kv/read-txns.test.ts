@@ -18,6 +18,7 @@ import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
 import { ReplyMemory } from "../reply-memory.ts";
 import type { ReplySink } from "../../rpc/rpc.ts";
+import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { LargeReplies } from "./large-replies.ts";
 import { ReadTxns } from "./read-txns.ts";
 
@@ -42,6 +43,7 @@ function newRig(): Rig {
   const replies = new Map<number, TxnResponse>();
   const failures = new Map<number, string>();
   const sink: ReplySink = {
+    ...SILENT_SINK,
     reply: (callId, bytes, start, end) => {
       replies.set(callId, decodeTxnResponse(bytes.slice(start, end), 0, end - start));
     },
@@ -60,15 +62,14 @@ function newRig(): Rig {
     finish: (callId, _code, message) => void failures.set(callId, message),
     isUnderMemoryPressure: () => false,
     metadata: () => undefined,
-    remoteAddress: () => "",
   };
   const jobs = new JobRunner(clock);
   const memory = new ReplyMemory();
   const txns = new ReadTxns({
     ...{ clock, store, leases: { has: () => false }, jobs, memory },
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
-    sink: () => sink,
-    replies: new LargeReplies({ jobs, memory, sink: () => sink }),
+    sink,
+    replies: new LargeReplies({ jobs, memory, sink }),
   });
   const put = (key: string, value: string): void => {
     store.begin();

@@ -37,7 +37,7 @@ export interface ReadTxnsOptions {
   readonly leases: Leases;
   readonly header: HeaderWriter;
   readonly jobs: JobRunner;
-  readonly sink: () => ReplySink;
+  readonly sink: ReplySink;
   readonly replies: LargeReplies;
   /** Limits the memory of waiting transactions. */
   readonly memory: ReplyMemory;
@@ -97,7 +97,7 @@ export class ReadTxns {
       if (txn.step()) return;
     } while (!isLong || !this.#turn.isOver());
     this.#waiting.set(callId, txn);
-    jobs.add(txn, sink().remoteAddress(callId));
+    jobs.add(txn, sink.caller(callId).address);
   }
 
   /** The call is dead. */
@@ -148,7 +148,7 @@ export class ReadTxns {
   }
 
   #answer(callId: CallId, result: TxnResult | RequestError, revision: number): void {
-    const sink = this.#options.sink();
+    const sink = this.#options.sink;
     if (typeof result === "string") {
       const { code, message } = WIRE_ERRORS[result];
       sink.finish(callId, code, message);

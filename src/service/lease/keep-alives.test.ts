@@ -8,6 +8,7 @@ import {
   decodeLeaseKeepAliveResponse,
   encodeLeaseKeepAliveRequestToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
+import { ProtoError } from "../../proto/wire.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { SeededRandom } from "../../sim/world/random.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
@@ -17,7 +18,6 @@ import { type Job, JobRunner } from "../jobs.ts";
 import { Proposer } from "../propose/proposer.ts";
 import { PendingReads } from "../reads.ts";
 import type { Code, ReplySink, CallId } from "../../rpc/rpc.ts";
-import { StreamCalls } from "../streams.ts";
 import { ALL_WAITING_MAX, KeepAlives } from "./keep-alives.ts";
 import { LeadershipCheck } from "./leadership-check.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
@@ -34,7 +34,6 @@ class Rig {
   readonly proposed: Uint8Array[] = [];
   readonly reads: PendingReads;
   readonly keepAlives: KeepAlives;
-  readonly streams: StreamCalls;
   readonly proposer: Proposer;
   isCaughtUp = true;
   isFull = false;
@@ -69,7 +68,6 @@ class Rig {
       finish: (_: CallId, code: Code, message: string) => said.push(`end ${code} ${message}`),
     } as unknown as ReplySink;
     this.reads = new PendingReads(consensus, clock);
-    this.streams = new StreamCalls(() => sink);
     this.proposer = new Proposer({
       clock,
       random: new SeededRandom(1),
@@ -77,7 +75,7 @@ class Rig {
       memberId: MEMBER,
       maxRequestBytes: 1000,
       electionTimeoutMs: 1000,
-      sink: () => sink,
+      sink,
       timeoutReason: () => "timeout",
       onGivenUp: () => {},
       proposeChange: () => {},
@@ -95,9 +93,9 @@ class Rig {
       proposer: this.proposer,
       store: openStore({ backend: openMemoryBackend(), hashSeed: 1 }),
       header: new HeaderWriter({ clusterId: 1n, memberId: MEMBER, term: () => 2 }),
-      replies: this.streams,
+      sink,
     });
-    this.streams.open(CALL, this.keepAlives);
+    this.keepAlives.open(CALL);
   }
 
   ask(...ids: bigint[]): void {
@@ -107,14 +105,14 @@ class Rig {
   askOf(call: CallId, ids: readonly bigint[]): void {
     for (const id of ids) {
       const bytes = encodeLeaseKeepAliveRequestToBytes({ id });
-      this.streams.message(call, bytes, 0, bytes.length);
+      this.keepAlives.message(call, bytes, 0, bytes.length);
     }
   }
 
   /** Asks for one lease again and again. */
   flood(id: bigint, count: number): void {
     const bytes = encodeLeaseKeepAliveRequestToBytes({ id });
-    for (let i = 0; i < count; i += 1) this.streams.message(CALL, bytes, 0, bytes.length);
+    for (let i = 0; i < count; i += 1) this.keepAlives.message(CALL, bytes, 0, bytes.length);
   }
 
   revoke(id: bigint): void {
@@ -142,7 +140,7 @@ test("what has expired is answered with 0 when it is gone, what was asked later 
   rig.lessor.grant(-(2n ** 63n), 50, 0);
   rig.clock.runFor(2000);
   rig.ask(1n, -(2n ** 63n), 1n);
-  rig.streams.halfClose(CALL);
+  rig.keepAlives.halfClose(CALL);
   assert.deepEqual(rig.said, []);
   rig.revoke(1n);
   assert.deepEqual(rig.said, [], "not while an entry is applied");
@@ -177,7 +175,7 @@ test("a checkpoint is cleared through the log before a renewal", () => {
   assert.deepEqual(rig.said, []);
   assert.equal(rig.proposed.length, 1);
   rig.lessor.checkpoint(1n, 0, 0);
-  rig.streams.halfClose(CALL);
+  rig.keepAlives.halfClose(CALL);
   const [entry] = rig.proposed;
   const { header } = decodeInternalRaftRequest(entry!, 0, entry!.length);
   rig.proposer.take(ownId(MEMBER, header!.id));
@@ -191,7 +189,7 @@ test("who does not read is not answered further, and ended when he asks for too 
   rig.ask(1n, 1n, 1n);
   assert.equal(rig.said.length, 1);
   rig.isFull = false;
-  rig.streams.writable(CALL);
+  rig.keepAlives.writable(CALL);
   assert.equal(rig.said.length, 3);
   rig.isFull = true;
   rig.flood(1n, ALL_WAITING_MAX + 2);
@@ -210,26 +208,24 @@ test("who renews all leases at once is answered, and sends no more until then", 
   assert.ok(rig.isHeld);
   assert.deepEqual(rig.said, ["1:500 at 1"]);
   rig.isFull = false;
-  rig.streams.writable(CALL);
+  rig.keepAlives.writable(CALL);
   rig.clock.runFor(1000);
   assert.equal(rig.said.length, count);
   assert.ok(!rig.isHeld);
-  rig.streams.halfClose(CALL);
+  rig.keepAlives.halfClose(CALL);
   assert.equal(rig.said.at(-1), "end 0 ");
 });
 
-test("what is no request ends the call, and a call that is dead is not answered", () => {
+test("a malformed request is rejected, and a cancelled call is not answered", () => {
   const rig = new Rig();
   rig.lessor.grant(1n, 2, 0);
-  rig.streams.message(CALL, Uint8Array.of(0x08), 0, 1);
-  assert.match(rig.said[0]!, /^end 13 grpc: failed to unmarshal/);
-  rig.streams.open(CALL, rig.keepAlives);
+  assert.throws(() => rig.keepAlives.message(CALL, Uint8Array.of(0x08), 0, 1), ProtoError);
   rig.clock.runFor(3000);
   rig.ask(1n);
-  rig.streams.cancel(CALL);
+  rig.keepAlives.cancel(CALL);
   rig.revoke(1n);
   rig.turn();
-  assert.equal(rig.said.length, 1);
+  assert.deepEqual(rig.said, []);
 });
 
 test("a call that went while its lease was to be told of is not answered", () => {
@@ -237,10 +233,10 @@ test("a call that went while its lease was to be told of is not answered", () =>
   rig.lessor.grant(1n, 2, 0);
   rig.clock.runFor(3000);
   rig.ask(1n);
-  rig.streams.halfClose(CALL);
+  rig.keepAlives.halfClose(CALL);
   assert.deepEqual(rig.said, [], "closed on one side, it still waits");
   rig.revoke(1n);
-  rig.streams.cancel(CALL);
+  rig.keepAlives.cancel(CALL);
   rig.turn();
   assert.deepEqual(rig.said, []);
 });
@@ -253,7 +249,7 @@ test("what waited for a lease that is gone is answered in steps", () => {
   rig.lessor.grant(2n, 500, 0);
   rig.clock.runFor(3000);
   const calls = [CALL, CALL + 1, CALL + 2];
-  for (const call of calls.slice(1)) rig.streams.open(call, rig.keepAlives);
+  for (const call of calls.slice(1)) rig.keepAlives.open(call);
   const ids = [1n, ...Array.from({ length: 1000 }, () => 2n)];
   for (const call of calls) rig.askOf(call, ids);
   rig.revoke(1n);
@@ -275,11 +271,11 @@ test("a call that is cancelled, or ended, leaves nothing behind with its lease",
   rig.clock.runFor(3000);
   rig.ask(1n);
   assert.equal(rig.keepAlives.awaitingEnd, 1);
-  rig.streams.halfClose(CALL);
+  rig.keepAlives.halfClose(CALL);
   assert.equal(rig.keepAlives.awaitingEnd, 1);
-  rig.streams.cancel(CALL);
+  rig.keepAlives.cancel(CALL);
   assert.equal(rig.keepAlives.awaitingEnd, 0);
-  rig.streams.open(CALL, rig.keepAlives);
+  rig.keepAlives.open(CALL);
   rig.flood(1n, ALL_WAITING_MAX + 2);
   assert.match(rig.said.at(-1)!, /^end 8/);
   assert.equal(rig.keepAlives.awaitingEnd, 0);

@@ -2,6 +2,7 @@ import { ByteWriter } from "../../base/byte-writer.ts";
 import { joinLeaseId, type LeaseId, newLeaseId, splitLeaseId } from "../../state/lease/lease-id.ts";
 import { type Lessor, Renewal } from "../../state/lease/lessor.ts";
 import { Cursor, readPair, readTag, skipField } from "../../proto/wire.ts";
+import type { Handler } from "../../rpc/call.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { Proposer } from "../propose/proposer.ts";
@@ -9,8 +10,7 @@ import type { RangeContext } from "../range/range-service.ts";
 import type { PendingReads } from "../reads.ts";
 import type { Consensus } from "../consensus.ts";
 import type { Job, JobRunner } from "../jobs.ts";
-import { Code, type CallId } from "../../rpc/rpc.ts";
-import type { StreamMethod, StreamReplies } from "../streams.ts";
+import { Code, type CallId, type ReplySink } from "../../rpc/rpc.ts";
 import { clearCheckpoint } from "./checkpoints.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
@@ -70,7 +70,7 @@ export interface KeepAlivesOptions {
   readonly jobs: JobRunner;
   readonly reads: PendingReads;
   readonly proposer: Proposer;
-  readonly replies: StreamReplies;
+  readonly sink: ReplySink;
   readonly keeper: LeaseKeeper;
   readonly leadership: LeadershipCheck;
 }
@@ -79,7 +79,7 @@ export interface KeepAlivesOptions {
  * LeaseKeepAlive: one answer per request, in order; TTL 0 for a lease that does not exist or has
  * expired. A renewal is not written to the log, and allocates nothing here.
  */
-export class KeepAlives implements StreamMethod {
+export class KeepAlives implements Handler {
   readonly #options: KeepAlivesOptions;
   readonly #calls = new Map<CallId, KeepAliveCall>();
   /** By id of the lease. */
@@ -136,7 +136,7 @@ export class KeepAlives implements StreamMethod {
   #hold(call: KeepAliveCall, isHeld: boolean): void {
     if (call.isHeld === isHeld) return;
     call.isHeld = isHeld;
-    this.#options.replies.holdInput(call.callId, isHeld);
+    this.#options.sink.holdInput(call.callId, isHeld);
   }
 
   halfClose(callId: CallId): void {
@@ -338,7 +338,7 @@ export class KeepAlives implements StreamMethod {
     this.#options.header.write(out, revision);
     writeIdField(out, LeaseTag.id, high, low);
     writeNumberField(out, LeaseTag.ttl, ttl);
-    return this.#options.replies.send(call.callId, out.bytes, 0, out.length);
+    return this.#options.sink.send(call.callId, out.bytes, 0, out.length);
   }
 
   #fail(call: KeepAliveCall, error: RequestError): void {
@@ -349,11 +349,12 @@ export class KeepAlives implements StreamMethod {
   #end(call: KeepAliveCall, code: Code, message: string): void {
     if (!this.#isLive(call)) return;
     this.#forget(call);
-    this.#options.replies.finish(call.callId, code, message);
+    this.#options.sink.finish(call.callId, code, message);
   }
 
   #forget(call: KeepAliveCall): void {
     this.#calls.delete(call.callId);
+    this.#options.reads.cancel(call.callId);
     this.#resumed.delete(call);
     this.#waiting -= (call.ids.length - call.next) / 2;
     Object.assign(call, newQueue());

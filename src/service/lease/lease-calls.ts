@@ -7,8 +7,6 @@ import type { Proposer } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
 import type { PendingReads } from "../reads.ts";
-import type { CallId } from "../../rpc/rpc.ts";
-import type { StreamReplies } from "../streams.ts";
 import { Checkpoints } from "./checkpoints.ts";
 import { Expiry } from "./expiry.ts";
 import { KeepAlives } from "./keep-alives.ts";
@@ -28,7 +26,6 @@ export interface LeaseCallsOptions extends RangeContext {
   readonly noSpace: NoSpaceAlarm;
   /** For what large replies hold. */
   readonly memory: ReplyMemory;
-  readonly streams: StreamReplies;
   /** Who keeps the time of leases while this member does not. */
   readonly keeper: LeaseKeeper;
   readonly electionTimeoutMs: number;
@@ -41,24 +38,19 @@ export class LeaseCalls {
   readonly expiry: Expiry;
   /** For other members. */
   readonly peers: PeerLeases;
-  readonly #lists: LeaseLists;
+  readonly lists: LeaseLists;
   readonly #checkpoints: Checkpoints;
   readonly #leadership: LeadershipCheck;
 
   constructor(options: LeaseCallsOptions) {
-    this.#lists = new LeaseLists(options);
+    this.lists = new LeaseLists(options);
     this.#leadership = new LeadershipCheck(options);
     const leadership = this.#leadership;
-    this.unary = new LeaseService({ ...options, lists: this.#lists });
-    this.keepAlives = new KeepAlives({ ...options, leadership, replies: options.streams });
+    this.unary = new LeaseService({ ...options, lists: this.lists });
+    this.keepAlives = new KeepAlives({ ...options, leadership });
     this.expiry = new Expiry(options);
     this.peers = new PeerLeases({ ...options, leadership });
     this.#checkpoints = new Checkpoints(options);
-  }
-
-  /** The unary call is dead. */
-  cancel(callId: CallId): void {
-    this.#lists.cancel(callId);
   }
 
   /** Once a tick. */

@@ -65,7 +65,7 @@ class Rig {
     } as unknown as ReplySink;
     const { lessor, store, memory } = this;
     const jobs = new JobRunner(clock);
-    this.lists = new LeaseLists({ clock, store, jobs, lessor, memory, sink: () => sink });
+    this.lists = new LeaseLists({ clock, store, jobs, lessor, memory, sink });
     lessor.promote(0, 0);
   }
 

@@ -75,7 +75,7 @@ export class LeaseLists {
     if (this.#turn.isOver()) return false;
     const headBytes = head.length;
     const isWritten = write({ out: head, workBytes: 0 }).next().done === true;
-    if (isWritten) this.#options.sink().reply(callId, head.bytes, 0, head.length);
+    if (isWritten) this.#options.sink.reply(callId, head.bytes, 0, head.length);
     else head.length = headBytes;
     return isWritten;
   }

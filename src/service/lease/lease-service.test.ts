@@ -26,7 +26,7 @@ test("a member that is behind asks once about a lease that the leader has no lon
   let questions = 0;
   const consensus: Partial<Consensus> = { readNow: () => true };
   const options: Partial<LeaseServiceOptions> = {
-    ...{ clock, lessor, consensus: consensus as Consensus, sink: () => sink as ReplySink },
+    ...{ clock, lessor, consensus: consensus as Consensus, sink: sink as ReplySink },
     store: openStore({ backend: openMemoryBackend(), hashSeed: 1 }),
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
     keeper: {

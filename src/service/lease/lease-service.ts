@@ -117,7 +117,7 @@ export class LeaseService {
     splitLeaseId(id, this.#id);
     writeIdField(out, LeaseTag.id, this.#id.high, this.#id.low);
     writeNumberField(out, LeaseTag.ttl, TTL_UNKNOWN);
-    this.#options.sink().reply(callId, out.bytes, 0, out.length);
+    this.#options.sink.reply(callId, out.bytes, 0, out.length);
   }
 
   #answerTimeToLive(
@@ -133,7 +133,7 @@ export class LeaseService {
     writeNumberField(out, LeaseTag.ttl, Math.min(TTL_FOREVER_S, leftS));
     writeNumberField(out, LeaseTag.grantedTtl, lessor.ttlOf(slot));
     if (keys) lists.keys(callId, out, slot);
-    else sink().reply(callId, out.bytes, 0, out.length);
+    else sink.reply(callId, out.bytes, 0, out.length);
   }
 
   #begin(): ByteWriter {
@@ -146,6 +146,6 @@ export class LeaseService {
 
   #fail(callId: CallId, error: RequestError): void {
     const { code, message } = WIRE_ERRORS[error];
-    this.#options.sink().finish(callId, code, message);
+    this.#options.sink.finish(callId, code, message);
   }
 }

@@ -13,7 +13,7 @@ const STEP_REPLIES = 16;
 
 export interface SharedListOptions {
   readonly write: (body: ListBody) => Sliced<void>;
-  readonly sink: () => ReplySink;
+  readonly sink: ReplySink;
   readonly memory: ReplyMemory;
   /** The call has its reply or its error; not called for those that were cancelled. */
   readonly onAnswered: (callId: CallId) => void;
@@ -79,14 +79,14 @@ export class SharedList implements Job {
       this.#readers += 1;
       const source = new PartsSource([head, ...parts], this.#onRelease);
       const { sink, memory } = this.#options;
-      sink().replyFrom(callId, bytes, memory.untilRead(source));
+      sink.replyFrom(callId, bytes, memory.untilRead(source));
     }
     return this.#end();
   }
 
   #refuse(callId: CallId, { code, message }: WireError): void {
     this.#answered(callId);
-    this.#options.sink().finish(callId, code, message);
+    this.#options.sink.finish(callId, code, message);
   }
 
   #answered(callId: CallId): void {

@@ -10,7 +10,6 @@ import {
 } from "../../proto/gen/v3electionpb.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { CallId } from "../../rpc/rpc.ts";
-import { needsLeader } from "../streams.ts";
 import type { Claims, WaitersOptions } from "./waiters.ts";
 import { LOCK_ERRORS, withoutCode } from "./errors.ts";
 import { prefixOf } from "./key-names.ts";
@@ -113,16 +112,6 @@ export class ElectionService {
     this.#options.lines.forget(question.line, question.asker);
   }
 
-  /** There has been no leader for long; as `StreamCalls.leaderLost`. */
-  leaderLost(): void {
-    const { sink } = this.#options;
-    for (const callId of [...this.#observers.keys()]) {
-      if (!needsLeader(sink(), callId)) continue;
-      this.#options.reads.cancel(callId);
-      this.#end(callId, WIRE_ERRORS.noLeader);
-    }
-  }
-
   /** Ends calls of Observe and Leader. */
   stop(): void {
     for (const callId of [...this.#heldBytes.keys()]) {
@@ -144,7 +133,8 @@ export class ElectionService {
       this.#fail(callId, LOCK_ERRORS.leaderMissing);
       return;
     }
-    const { client } = this.#options;
+    const { client, sink } = this.#options;
+    const caller = sink.caller(callId);
     const owned = { key: copyOf(leader.key), createRevision: leader.rev };
     const failed = (error: WireError): void => this.#fail(callId, withoutCode(error));
     const done = (succeeded: boolean): void => {
@@ -152,8 +142,9 @@ export class ElectionService {
       else this.#reply(callId, this.#begin());
     };
     client.session(
+      caller,
       leader.lease,
-      (lease) => client.txn(change.txn(owned, lease), done, failed),
+      (lease) => client.txn(caller, change.txn(owned, lease), done, failed),
       failed,
     );
   }
@@ -192,7 +183,7 @@ export class ElectionService {
   }
 
   #reply(callId: CallId, { bytes, length }: ByteWriter): void {
-    this.#options.sink().reply(callId, bytes, 0, length);
+    this.#options.sink.reply(callId, bytes, 0, length);
   }
 
   #end(callId: CallId, error: WireError): void {
@@ -201,6 +192,6 @@ export class ElectionService {
   }
 
   #fail(callId: CallId, { code, message }: WireError): void {
-    this.#options.sink().finish(callId, code, message);
+    this.#options.sink.finish(callId, code, message);
   }
 }

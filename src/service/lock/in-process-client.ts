@@ -6,28 +6,21 @@ import {
   encodeLeaseGrantRequestToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
 import type { WireError } from "../../rpc/errors.ts";
-import type { KvService } from "../kv/kv-service.ts";
-import type { LeaseService } from "../lease/lease-service.ts";
-import type { InProcessCall, InProcessCalls } from "../in-process-calls.ts";
+import type { InProcessCall, InProcessFrontEnd } from "../../rpc/in-process.ts";
+import type { Caller } from "../../rpc/rpc.ts";
 
 /** The TTL of the lease that etcd grants when a caller names none. */
 const LEASE_TTL_S = 60;
 
-export interface OwnClientOptions {
-  readonly calls: InProcessCalls;
-  readonly kv: KvService;
-  readonly leases: LeaseService;
-}
-
 /**
- * The store's API for the member itself. One of `done` and `failed` is called, once, when the store
- * is in the state that the call left, maybe while an entry is applied.
+ * The KV and Lease calls that locks and elections make, with the identity of their caller. Either
+ * `done` or `failed` is called, once, before the store changes again (possibly during apply).
  */
 export class InProcessClient {
-  readonly #options: OwnClientOptions;
+  readonly #frontEnd: InProcessFrontEnd;
 
-  constructor(options: OwnClientOptions) {
-    this.#options = options;
+  constructor(frontEnd: InProcessFrontEnd) {
+    this.#frontEnd = frontEnd;
   }
 
   /**
@@ -35,39 +28,52 @@ export class InProcessClient {
    * time-out that was reported to `failed`.
    */
   txn(
+    caller: Caller,
     request: Uint8Array,
     done: (succeeded: boolean) => void,
     failed: (error: WireError) => void,
     late?: (succeeded: boolean) => void,
   ): void {
-    const { calls, kv } = this.#options;
     const tell = (to: (succeeded: boolean) => void): InProcessCall["answered"] => {
       return (bytes, start, end) => to(decodeTxnResponse(bytes, start, end).succeeded);
     };
     const call: InProcessCall = { answered: tell(done), refused: failed };
     const lateHandler = late && { answered: tell(late), refused: (): void => {} };
-    const callId = calls.begin(lateHandler === undefined ? call : { ...call, late: lateHandler });
-    kv.txn(callId, request, 0, request.length);
+    const result = lateHandler === undefined ? call : { ...call, late: lateHandler };
+    this.#frontEnd.call("etcdserverpb.KV/Txn", caller, request, result);
   }
 
-  delete(key: Uint8Array, done: () => void, failed: (error: WireError) => void): void {
-    const { calls, kv } = this.#options;
+  delete(
+    caller: Caller,
+    key: Uint8Array,
+    done: () => void,
+    failed: (error: WireError) => void,
+  ): void {
     const request = encodeDeleteRangeRequestToBytes({ ...createDeleteRangeRequest(), key });
-    const callId = calls.begin({ answered: done, refused: failed });
-    kv.deleteRange(callId, request, 0, request.length);
+    this.#frontEnd.call("etcdserverpb.KV/DeleteRange", caller, request, {
+      answered: done,
+      refused: failed,
+    });
   }
 
   /** `done` gets `lease`, or a new one when that is 0. */
-  session(lease: bigint, done: (lease: bigint) => void, failed: (error: WireError) => void): void {
+  session(
+    caller: Caller,
+    lease: bigint,
+    done: (lease: bigint) => void,
+    failed: (error: WireError) => void,
+  ): void {
     if (lease !== 0n) {
       done(lease);
       return;
     }
-    const { calls, leases } = this.#options;
     const request = encodeLeaseGrantRequestToBytes({ ttl: LEASE_TTL_S, id: 0n });
     const answered: InProcessCall["answered"] = (bytes, start, end) => {
       done(decodeLeaseGrantResponse(bytes, start, end).id);
     };
-    leases.grant(calls.begin({ answered, refused: failed }), request, 0, request.length);
+    this.#frontEnd.call("etcdserverpb.Lease/LeaseGrant", caller, request, {
+      answered,
+      refused: failed,
+    });
   }
 }

@@ -18,7 +18,7 @@ export interface LeaderResponsesOptions {
   readonly store: KvStore;
   readonly clock: Clock;
   readonly header: HeaderWriter;
-  readonly sink: () => ReplySink;
+  readonly sink: ReplySink;
 }
 
 /** Sends LeaderResponses: a header and a stored key. */
@@ -35,8 +35,8 @@ export class LeaderResponses {
   reply(callId: CallId, state: KeyState): void {
     const { store, sink } = this.#options;
     const large = this.#write(state, store.currentRevision, null);
-    if (large !== null) sink().replyFrom(callId, large.totalBytes, large);
-    else sink().reply(callId, this.#out.bytes, 0, this.#out.length);
+    if (large !== null) sink.replyFrom(callId, large.totalBytes, large);
+    else sink.reply(callId, this.#out.bytes, 0, this.#out.length);
   }
 
   /**
@@ -46,7 +46,7 @@ export class LeaderResponses {
   send(callId: CallId, state: KeyState, revision: number, view: ReadView | null): boolean {
     const large = this.#write(state, revision, view);
     if (large === null) return this.#send(callId);
-    this.#options.sink().sendFrom(callId, large.totalBytes, large);
+    this.#options.sink.sendFrom(callId, large.totalBytes, large);
     return false;
   }
 
@@ -63,7 +63,7 @@ export class LeaderResponses {
   }
 
   #send(callId: CallId): boolean {
-    return this.#options.sink().send(callId, this.#out.bytes, 0, this.#out.length);
+    return this.#options.sink.send(callId, this.#out.bytes, 0, this.#out.length);
   }
 
   /** Null: the message is in `#out`. */

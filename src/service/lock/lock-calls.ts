@@ -1,20 +1,23 @@
 import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { Clock } from "../../platform/clock.ts";
+import type { InProcessFrontEnd } from "../../rpc/in-process.ts";
 import type { JobRunner } from "../jobs.ts";
 import { ReplyMemory } from "../reply-memory.ts";
-import type { CallId } from "../../rpc/rpc.ts";
 import { Claims, type WaitersOptions } from "./waiters.ts";
 import { ElectionService } from "./election-service.ts";
 import { Lines } from "./wait-queues.ts";
 import { LockService } from "./lock-service.ts";
-import { InProcessClient, type OwnClientOptions } from "./in-process-client.ts";
+import { InProcessClient } from "./in-process-client.ts";
 import { WaiterKeys } from "./waiter-keys.ts";
 
 /** Memory of all callers that wait or observe: some 60,000 of them. etcd has no limit. */
 export const LOCK_BYTES_MAX = 64 * 1024 * 1024;
 
-export interface LockCallsOptions
-  extends Omit<WaitersOptions, "client" | "lines" | "keys" | "memory">, OwnClientOptions {
+export interface LockCallsOptions extends Omit<
+  WaitersOptions,
+  "client" | "lines" | "keys" | "memory"
+> {
+  readonly inProcess: InProcessFrontEnd;
   readonly clock: Clock;
   readonly hub: WatchHub;
   readonly jobs: JobRunner;
@@ -30,7 +33,7 @@ export class LockCalls {
   readonly memory = new ReplyMemory(LOCK_BYTES_MAX);
 
   constructor(options: LockCallsOptions) {
-    const client = new InProcessClient(options);
+    const client = new InProcessClient(options.inProcess);
     this.lines = new Lines(options);
     this.keys = new WaiterKeys({ ...options, client, lines: this.lines });
     const { lines, keys, memory } = this;
@@ -44,22 +47,6 @@ export class LockCalls {
   /** Once a tick. */
   tick(): void {
     this.keys.tick();
-  }
-
-  /** The reader has taken what was sent. */
-  writable(callId: CallId): void {
-    this.elections.writable(callId);
-  }
-
-  /** The call is dead. */
-  cancel(callId: CallId): void {
-    this.claims.cancel(callId);
-    this.elections.cancel(callId);
-  }
-
-  /** There has been no leader for long; as `StreamCalls.leaderLost`. */
-  leaderLost(): void {
-    this.elections.leaderLost();
   }
 
   /** Answers all who wait: the member stops. */

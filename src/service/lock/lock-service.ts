@@ -33,12 +33,12 @@ export class LockService {
       const out = this.#out;
       out.reset();
       header.write(out, store.currentRevision);
-      sink().reply(callId, out.bytes, 0, out.length);
+      sink.reply(callId, out.bytes, 0, out.length);
     };
     const failed = (error: WireError): void => {
       const { code, message } = withoutCode(error);
-      sink().finish(callId, code, message);
+      sink.finish(callId, code, message);
     };
-    client.delete(key, done, failed);
+    client.delete(sink.caller(callId), key, done, failed);
   }
 }

@@ -1,5 +1,6 @@
 import { Queue } from "../../base/queue.ts";
 import { newSpan } from "../../base/span.ts";
+import type { Caller } from "../../rpc/rpc.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Consensus } from "../consensus.ts";
@@ -18,6 +19,8 @@ const IN_FLIGHT_MAX = 64;
  */
 export interface WaiterKey extends OwnedKey {
   readonly id: string;
+  /** The caller that joined last. The key is deleted with its permissions. */
+  caller: Caller;
   /** The prefix of all keys of the same lock or election. */
   readonly prefix: Uint8Array;
   /** Number of calls on this member that want it and have no answer yet. */
@@ -78,18 +81,19 @@ export class WaiterKeys implements Job {
   }
 
   /** One more call wants the key of this lease that was created at `createRevision`. */
-  join(prefix: Uint8Array, lease: bigint, createRevision: number): WaiterKey {
+  join(caller: Caller, prefix: Uint8Array, lease: bigint, createRevision: number): WaiterKey {
     const key = keyOf(prefix, lease);
     const id = idOf({ key, createRevision });
     let one = this.#all.get(id);
     if (one === undefined) {
       one = {
-        ...{ id, key, prefix: key.subarray(0, prefix.length), createRevision },
+        ...{ id, caller, key, prefix: key.subarray(0, prefix.length), createRevision },
         ...{ modRevision: 0, freeRevision: 0, calls: 0, isHeld: false, deletion: null },
       };
       this.#all.set(id, one);
     }
     one.calls += 1;
+    one.caller = caller;
     return one;
   }
 
@@ -218,7 +222,12 @@ export class WaiterKeys implements Job {
       this.#isPaused = true;
       this.#later(one);
     };
-    this.#options.client.txn(deleteUntouchedTxn(one.key, one.modRevision), done, failed);
+    this.#options.client.txn(
+      one.caller,
+      deleteUntouchedTxn(one.key, one.modRevision),
+      done,
+      failed,
+    );
   }
 
   /**

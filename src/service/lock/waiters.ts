@@ -18,7 +18,7 @@ import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { ReplyMemory } from "../reply-memory.ts";
 import type { PendingReads } from "../reads.ts";
-import type { ReplySink, CallId } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId, Caller } from "../../rpc/rpc.ts";
 import type { WaiterKey, WaiterKeys } from "./waiter-keys.ts";
 import { LOCK_ERRORS, withoutCode } from "./errors.ts";
 import { keyOf, prefixOf } from "./key-names.ts";
@@ -51,7 +51,7 @@ export interface WaitersOptions {
   readonly header: HeaderWriter;
   readonly consensus: Consensus;
   readonly reads: PendingReads;
-  readonly sink: () => ReplySink;
+  readonly sink: ReplySink;
   readonly client: InProcessClient;
   readonly lines: Lines;
   readonly keys: WaiterKeys;
@@ -69,6 +69,7 @@ export interface WaitersOptions {
  */
 interface Claim extends Turn {
   readonly callId: CallId;
+  readonly caller: Caller;
   readonly kind: WaiterRequest["kind"];
   prefix: Uint8Array;
   state: "claiming" | "waiting" | "confirming" | "over";
@@ -108,18 +109,20 @@ export class Claims {
     const heldBytes = WAITER_BYTES + 3 * name.length + value.length;
     if (!this.#options.memory.take(heldBytes, 0)) {
       const { code, message } = LOCK_ERRORS.tooMany;
-      this.#options.sink().finish(callId, code, message);
+      this.#options.sink.finish(callId, code, message);
       return;
     }
     const claim: Claim = {
       ...{ callId, kind, lease, heldBytes, state: "claiming", prefix: prefixOf(name) },
       ...{ value: copyOf(value), from: 0, place: -1, line: null },
-      ...{ revision: 0, key: null },
+      revision: 0,
+      key: null,
+      caller: this.#options.sink.caller(callId),
       first: (behindRevision) => this.#first(claim, behindRevision),
     };
     this.#claims.set(callId, claim);
     const failed = (error: WireError): void => this.#fail(claim, error);
-    this.#options.client.session(lease, (id) => this.#claim(claim, id), failed);
+    this.#options.client.session(claim.caller, lease, (id) => this.#claim(claim, id), failed);
   }
 
   /** The call is dead. */
@@ -165,7 +168,7 @@ export class Claims {
     const failed = (error: WireError): void => this.#fail(claim, error);
     // The key may be put after its caller was told that it took too long: then it is deleted again.
     const txn = putTxn({ key: put.key, createRevision: 0 }, put.value, lease);
-    client.txn(txn, claimed, failed, claimed);
+    client.txn(claim.caller, txn, claimed, failed, claimed);
   }
 
   #claimed(claim: Claim, isNew: boolean): void {
@@ -217,7 +220,7 @@ export class Claims {
   /** Joins the key whose state was just read. */
   #join(claim: Claim): WaiterKey {
     const { keys } = this.#options;
-    const key = keys.join(claim.prefix, claim.lease, this.#state.createRevision);
+    const key = keys.join(claim.caller, claim.prefix, claim.lease, this.#state.createRevision);
     if (claim.key !== null) keys.leave(claim.key);
     claim.key = key;
     // The same bytes, which are kept once.
@@ -251,7 +254,7 @@ export class Claims {
     const late = (succeeded: boolean): void => {
       if (claim.state === "over") done(succeeded);
     };
-    this.#options.client.txn(txn, done, failed, late);
+    this.#options.client.txn(claim.caller, txn, done, failed, late);
   }
 
   #enter(claim: Claim): void {
@@ -316,7 +319,7 @@ export class Claims {
   #lose(claim: Claim): void {
     this.cancel(claim.callId);
     const { code, message } = withoutCode(WIRE_ERRORS.timeout);
-    this.#options.sink().finish(claim.callId, code, message);
+    this.#options.sink.finish(claim.callId, code, message);
   }
 
   #succeed(claim: Claim): void {
@@ -334,7 +337,7 @@ export class Claims {
     out.varint(result.length);
     out.raw(result, 0, result.length);
     this.#end(claim);
-    sink().reply(callId, out.bytes, 0, out.length);
+    sink.reply(callId, out.bytes, 0, out.length);
   }
 
   #fail(claim: Claim, error: WireError): void {
@@ -344,7 +347,7 @@ export class Claims {
 
   #finish(claim: Claim, { code, message }: WireError): void {
     this.#end(claim);
-    this.#options.sink().finish(claim.callId, code, message);
+    this.#options.sink.finish(claim.callId, code, message);
   }
 
   #end(claim: Claim): void {

@@ -47,12 +47,11 @@ test("Hash is over all buckets in order, without what depends on when a member c
     // Inside of an entry there is no root.
     openRoot: () => ((asked += 1) < 3 ? null : backend.openRoot()),
     jobs: new JobRunner(clock),
-    sink: () =>
-      ({
-        reply: (_callId: number, reply: Uint8Array, start: number, end: number) => {
-          found = decodeHashResponse(reply, start, end).hash;
-        },
-      }) as unknown as ReplySink,
+    sink: {
+      reply: (_callId: number, reply: Uint8Array, start: number, end: number) => {
+        found = decodeHashResponse(reply, start, end).hash;
+      },
+    } as unknown as ReplySink,
     header: createResponseHeader,
   });
   hashes.request(1, EMPTY, 0, 0);
@@ -87,7 +86,7 @@ test("of many that ask, a few have their hash made at a time", () => {
       return root;
     },
     jobs: new JobRunner(clock),
-    sink: () => ({ reply: (callId: number) => answered.push(callId) }) as unknown as ReplySink,
+    sink: { reply: (callId: number) => answered.push(callId) } as unknown as ReplySink,
     header: createResponseHeader,
   });
   for (let callId = 1; callId <= 100; callId += 1) hashes.request(callId, EMPTY, 0, 0);

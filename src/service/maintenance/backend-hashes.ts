@@ -31,7 +31,7 @@ export interface BackendHashesOptions {
   /** Opens the present state of the database; null when that is not possible now: ask again. */
   readonly openRoot: () => BackendRoot | null;
   readonly jobs: JobRunner;
-  readonly sink: () => ReplySink;
+  readonly sink: ReplySink;
   readonly header: () => ResponseHeader;
 }
 
@@ -78,7 +78,7 @@ export class BackendHashes {
     response.header = this.#options.header();
     response.hash = sum;
     const reply = encodeHashResponseToBytes(response);
-    this.#options.sink().reply(callId, reply, 0, reply.length);
+    this.#options.sink.reply(callId, reply, 0, reply.length);
   }
 }
 

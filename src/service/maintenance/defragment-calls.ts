@@ -8,7 +8,7 @@ import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 export interface DefragmentCallsOptions {
   /** Defragments the database file; calls `done` at the end. */
   readonly defragment: (done: () => void) => void;
-  readonly sink: () => ReplySink;
+  readonly sink: ReplySink;
 }
 
 /**
@@ -28,7 +28,7 @@ export class DefragmentCalls {
     defragment(() => {
       const reply = encodeDefragmentResponseToBytes(createDefragmentResponse());
       // If the caller has gone meanwhile, the sink sends nothing.
-      sink().reply(callId, reply, 0, reply.length);
+      sink.reply(callId, reply, 0, reply.length);
     });
   }
 }

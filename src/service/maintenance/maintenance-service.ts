@@ -30,7 +30,7 @@ export interface MaintenanceOptions {
   readonly proposer: Proposer;
   readonly alarms: Alarms;
   readonly hashes: KvHashes;
-  readonly sink: () => ReplySink;
+  readonly sink: ReplySink;
   readonly header: (revision: number) => ResponseHeader;
   /** True while this member is a learner. */
   readonly isLearner: () => boolean;
@@ -111,11 +111,11 @@ export class MaintenanceService {
   }
 
   #reply(callId: CallId, message: Uint8Array): void {
-    this.#options.sink().reply(callId, message, 0, message.length);
+    this.#options.sink.reply(callId, message, 0, message.length);
   }
 
   #fail(callId: CallId, error: WireError): void {
-    this.#options.sink().finish(callId, error.code, error.message);
+    this.#options.sink.finish(callId, error.code, error.message);
   }
 }
 

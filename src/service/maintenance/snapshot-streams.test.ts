@@ -14,6 +14,7 @@ import { openBolt } from "../../storage/bolt/tree/bolt-backend.ts";
 import { BoltReader } from "../../storage/bolt/tree/reader.ts";
 import { contentOf, RandomWriter } from "../../storage/testing/random-writer.ts";
 import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
+import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import {
   type DatabaseSnapshot,
   SNAPSHOT_CHUNK_BYTES,
@@ -51,7 +52,9 @@ class Reader implements ReplySink {
   sendFrom = (): void => assert.fail();
   isUnderMemoryPressure = (): boolean => false;
   metadata = (): undefined => undefined;
-  remoteAddress = (): string => "";
+  caller = SILENT_SINK.caller;
+  sendFramed = SILENT_SINK.sendFramed;
+  holdInput = SILENT_SINK.holdInput;
 }
 
 function newWorld(options: Partial<SnapshotStreamsOptions> = {}) {
@@ -64,7 +67,7 @@ function newWorld(options: Partial<SnapshotStreamsOptions> = {}) {
   const streams = new SnapshotStreams({
     clock,
     writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
-    sink: () => reader,
+    sink: reader,
     openSnapshot: () => {
       backend.commit();
       return backend.openSnapshot();
@@ -136,7 +139,7 @@ function rateBeside(indexAt: (ms: number) => number): number {
       const index = indexAt(clock.monotonicMs());
       return { appliedIndex: index, lastIndex: index };
     },
-    sink: () => reader,
+    sink: reader,
     openSnapshot: () => ({ totalBytes: 2 ** 40, read, close: () => {} }),
     newSha256: nodeCrypto.newSha256,
     storageVersion: () => "",
@@ -228,7 +231,7 @@ test("a damaged page ends it with the place, instead of an image that nobody can
     clock: world.clock,
     logger: { log: (level) => void levels.push(level) },
     writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
-    sink: () => reader,
+    sink: reader,
     openSnapshot: () => backend.openSnapshot(),
     newSha256: nodeCrypto.newSha256,
     storageVersion: () => "",
@@ -270,7 +273,7 @@ test("so many at a time have an image; the others wait for the end of one, in or
     send: () => false,
     finish: (callId: CallId, code: Code) => ended.set(callId, code),
   };
-  const world = newWorld({ openSnapshot: image, sink: () => sink as unknown as ReplySink });
+  const world = newWorld({ openSnapshot: image, sink: sink as unknown as ReplySink });
   const { clock, streams } = world;
   const begun = (): number => open + ended.size;
   for (let callId = 0; callId < SNAPSHOTS_MAX + 3; callId += 1)

@@ -41,7 +41,7 @@ export interface SnapshotStreamsOptions {
   readonly logger?: Pick<Logger, "log">;
   /** The writes of this member, to which snapshots give way. */
   readonly writes: () => Writes;
-  readonly sink: () => ReplySink;
+  readonly sink: ReplySink;
   /**
    * Commits, and opens an image of the database as it is then; null when that is not possible now:
    * ask again.
@@ -203,7 +203,7 @@ class SnapshotStream implements Job {
   }
 
   fail(code: Code, message: string): void {
-    this.#options.sink().finish(this.#callId, code, message);
+    this.#options.sink.finish(this.#callId, code, message);
     this.end();
   }
 
@@ -243,7 +243,7 @@ class SnapshotStream implements Job {
 
   #sendDigest(): boolean {
     this.#send(this.#digest.finish());
-    this.#options.sink().finish(this.#callId, Code.ok, "");
+    this.#options.sink.finish(this.#callId, Code.ok, "");
     this.end();
     return true;
   }
@@ -257,6 +257,6 @@ class SnapshotStream implements Job {
     if (this.#piece.encoded.length < size) this.#piece.encoded = new Uint8Array(size);
     const { encoded } = this.#piece;
     encodeSnapshotResponse(message, encoded, 0);
-    return this.#options.sink().send(this.#callId, encoded, 0, size);
+    return this.#options.sink.send(this.#callId, encoded, 0, size);
   }
 }

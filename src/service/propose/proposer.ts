@@ -8,7 +8,7 @@ import type { ConfChange } from "../../raft/conf-change.ts";
 import { type EncodedConfChange, encodeConfChange } from "../../raft/conf-change-codec.ts";
 import type { Consensus } from "../consensus.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
-import type { ReplySink, CallId } from "../../rpc/rpc.ts";
+import { type ReplySink, type CallId, NO_CALL } from "../../rpc/rpc.ts";
 import { EntryEncoder } from "./entry-encoder.ts";
 import { firstRequestId, requestIdHigh, requestIdLow } from "./request-id.ts";
 
@@ -57,7 +57,7 @@ export interface ProposerOptions {
   readonly memberId: bigint;
   readonly maxRequestBytes: number;
   readonly electionTimeoutMs: number;
-  readonly sink: () => ReplySink;
+  readonly sink: ReplySink;
   /** Proposes a change of membership. */
   readonly proposeChange: (change: EncodedConfChange) => void;
   /** See `timeoutReason`. */
@@ -65,8 +65,8 @@ export interface ProposerOptions {
   /** A proposal was refused or timed out: no result of it will be handed to `callId`. */
   readonly onGivenUp: (callId: CallId) => void;
   /**
-   * The token that gets the late result of a proposal that has timed out, if it is applied after
-   * all, or else another time-out; NOBODY for most, and without this function.
+   * Returns the call that receives the result if a timed-out proposal is applied after all, or
+   * NO_CALL.
    */
   readonly lateHandlerOf?: (callId: CallId) => CallId;
 }
@@ -224,9 +224,9 @@ export class Proposer {
     const { clock, lateHandlerOf } = this.#options;
     this.#table.expire(beforeMs, (callId, requestId) => {
       this.failures += 1;
-      const lateHandler = lateHandlerOf?.(callId) ?? NOBODY;
+      const lateHandler = lateHandlerOf?.(callId) ?? NO_CALL;
       const untilMs = clock.monotonicMs() + LATE_RESULT_MS;
-      if (lateHandler !== NOBODY)
+      if (lateHandler !== NO_CALL)
         this.#lateHandlers.set(requestId, { callId: lateHandler, untilMs });
       this.#giveUp(callId, WIRE_ERRORS[reason()]);
     });
@@ -262,6 +262,6 @@ export class Proposer {
 
   #giveUp(callId: CallId, error: WireError): void {
     this.#options.onGivenUp(callId);
-    this.#options.sink().finish(callId, error.code, error.message);
+    this.#options.sink.finish(callId, error.code, error.message);
   }
 }

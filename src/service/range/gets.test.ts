@@ -43,7 +43,7 @@ function newRig() {
     store,
     header,
     jobs: new JobRunner(clock),
-    sink: () => sink as ReplySink,
+    sink: sink as ReplySink,
   };
   const ranges = new RangeService(context);
   return { answers, clock, ranges, gets: new Gets(context, ranges) };

@@ -91,7 +91,7 @@ export class Gets {
   stop(): void {
     const { code, message } = WIRE_ERRORS.stopped;
     for (const callId of this.#callIds.subarray(0, this.#lookup.count)) {
-      this.#context.sink().finish(callId, code, message);
+      this.#context.sink.finish(callId, code, message);
     }
     this.#lookup.clear();
   }
@@ -124,7 +124,7 @@ export class Gets {
 
   #sendReplies(): void {
     const lookup = this.#lookup;
-    const sink = this.#context.sink();
+    const sink = this.#context.sink;
     for (let at = 0; at < lookup.count; at++) {
       const callId = this.#callIds[at];
       const start = this.#bounds[at];

@@ -12,6 +12,7 @@ import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
 import { ReplyMemory } from "../reply-memory.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
+import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { RangeService } from "./range-service.ts";
 
 const MIB = 1024 * 1024;
@@ -32,12 +33,12 @@ function newRig(memoryBytes?: number) {
   const errors: string[] = [];
   const keep = (_callId: CallId, _bytes: number, source: ByteSource) => void unread.push(source);
   const parts: Partial<ReplySink> = {
-    ...{ replyFrom: keep, sendFrom: keep, reply() {}, remoteAddress: () => "" },
+    ...{ replyFrom: keep, sendFrom: keep, reply() {}, caller: SILENT_SINK.caller },
     finish: (_callId, _code, message) => void errors.push(message),
   };
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
   const memory = new ReplyMemory(memoryBytes);
-  const sink = () => parts as ReplySink;
+  const sink = parts as ReplySink;
   const jobs = new JobRunner(clock);
   const ranges = new RangeService({ clock, store, header, jobs, sink }, memory);
   const settle = (): void => {

@@ -12,6 +12,7 @@ import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.t
 import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
+import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { RangeService } from "./range-service.ts";
 
 /** What each look at the clock takes: as if between two looks half a millisecond of work lay. */
@@ -35,6 +36,7 @@ function newRig() {
   const ended: CallId[] = [];
   const replies: Uint8Array[] = [];
   const sink: ReplySink = {
+    ...SILENT_SINK,
     reply: (callId, bytes, start, end) => {
       replies.push(bytes.slice(start, end));
       ended.push(callId);
@@ -52,11 +54,10 @@ function newRig() {
     },
     isUnderMemoryPressure: () => false,
     metadata: () => undefined,
-    remoteAddress: () => "",
   };
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
   const jobs = new JobRunner(clock);
-  const service = new RangeService({ clock, store, header, jobs, sink: () => sink });
+  const service = new RangeService({ clock, store, header, jobs, sink });
   return { clock, ended, replies, service, sink, store };
 }
 

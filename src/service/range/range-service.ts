@@ -68,7 +68,7 @@ export interface RangeContext {
   readonly store: KvStore;
   readonly header: HeaderWriter;
   readonly jobs: JobRunner;
-  readonly sink: () => ReplySink;
+  readonly sink: ReplySink;
   readonly rangeTimes?: ReadTimes;
 }
 
@@ -139,7 +139,7 @@ export class RangeService {
     if (request.countOnly) {
       const out = this.#begin();
       writeRangeEnd(out, false, measure.count);
-      this.#context.sink().reply(callId, out.bytes, 0, out.length);
+      this.#context.sink.reply(callId, out.bytes, 0, out.length);
       return;
     }
     if (!plan.isPlain) {
@@ -183,7 +183,7 @@ export class RangeService {
       clock,
       header,
       jobs,
-      sink: sink(),
+      sink,
       maxRequestBytes,
       memory: this.#memory,
       keptEntries: this.#keptEntries,
@@ -251,7 +251,7 @@ export class RangeService {
   #replyOne(callId: CallId, request: RangeRequest, revision: number): void {
     const out = this.#begin();
     this.#reader.write(request, revision, out);
-    const sink = this.#context.sink();
+    const sink = this.#context.sink;
     const isPulled = out.length > SMALL_ENTRY_BYTES && sink.isUnderMemoryPressure(callId);
     if (isPulled) this.#pullOne(callId, request, revision);
     else sink.reply(callId, out.bytes, 0, out.length);
@@ -278,13 +278,13 @@ export class RangeService {
       onRelease: () => memory.give(PULLED_ENTRY_BYTES),
     });
     const bytes = head.length + 1 + varintSize(size) + size + tail.length;
-    sink().replyFrom(callId, bytes, memory.untilRead(source));
+    sink.replyFrom(callId, bytes, memory.untilRead(source));
   }
 
   #replyAtOnce(callId: CallId, request: RangeRequest, revision: number): void {
     const out = this.#begin();
     this.#reader.write(request, revision, out);
-    this.#context.sink().reply(callId, out.bytes, 0, out.length);
+    this.#context.sink.reply(callId, out.bytes, 0, out.length);
   }
 
   #replyPlain(callId: CallId, request: RangeRequest, revision: number, bytes: number): void {
@@ -301,7 +301,7 @@ export class RangeService {
     else this.#cursor.copyFramed(copy);
     out.length = copy.offset;
     writeRangeEnd(out, measure.count > measure.kvs, measure.count);
-    this.#context.sink().reply(callId, out.bytes, 0, out.length);
+    this.#context.sink.reply(callId, out.bytes, 0, out.length);
   }
 
   /** Begins the stream in a later turn that has time for it, with the state as it is then. */
@@ -320,7 +320,7 @@ export class RangeService {
     const job = { step };
     this.#late.set(callId, job);
     const { jobs, sink } = this.#context;
-    jobs.add(job, sink().remoteAddress(callId));
+    jobs.add(job, sink.caller(callId).address);
   }
 
   /** Whether a stream that is to be sorted is a single chunk. */
@@ -341,7 +341,7 @@ export class RangeService {
     out.byte(TAG_RANGE_RESPONSE);
     out.varint(inner.length);
     out.raw(inner.bytes, 0, inner.length);
-    const sink = this.#context.sink();
+    const sink = this.#context.sink;
     sink.send(callId, out.bytes, 0, out.length);
     sink.finish(callId, Code.ok, "");
   }
@@ -360,7 +360,7 @@ export class RangeService {
       view,
       clock,
       head: out.bytes.slice(0, out.length),
-      sink: sink(),
+      sink,
       memory: this.#memory,
       keptEntries: this.#keptEntries,
       onEnd: () => {
@@ -369,7 +369,7 @@ export class RangeService {
       },
     });
     this.#large.set(callId, large);
-    jobs.add(large, sink().remoteAddress(callId));
+    jobs.add(large, sink.caller(callId).address);
   }
 
   /**
@@ -389,6 +389,6 @@ export class RangeService {
   }
 
   #fail(callId: CallId, error: WireError): void {
-    this.#context.sink().finish(callId, error.code, error.message);
+    this.#context.sink.finish(callId, error.code, error.message);
   }
 }

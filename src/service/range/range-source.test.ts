@@ -13,6 +13,7 @@ import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.t
 import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
+import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { RangeService } from "./range-service.ts";
 import { ReplyMemory } from "../reply-memory.ts";
 
@@ -49,6 +50,7 @@ function newRig(memory?: ReplyMemory, lookMs = 0) {
   const replies = new Map<CallId, { readonly totalBytes: number; readonly source: ByteSource }>();
   const refused: string[] = [];
   const sink: ReplySink = {
+    ...SILENT_SINK,
     reply: () => assert.fail("a large range"),
     replyFrom: (callId, totalBytes, source) => void replies.set(callId, { totalBytes, source }),
     send: () => assert.fail("no stream"),
@@ -56,11 +58,10 @@ function newRig(memory?: ReplyMemory, lookMs = 0) {
     finish: (_callId, _code, message) => void refused.push(message),
     isUnderMemoryPressure: () => false,
     metadata: () => undefined,
-    remoteAddress: () => "",
   };
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
   const jobs = new JobRunner(clock);
-  const service = new RangeService({ clock, store, header, jobs, sink: () => sink }, memory);
+  const service = new RangeService({ clock, store, header, jobs, sink }, memory);
   const ask = (callId: CallId, fields: Partial<RangeRequest>) => {
     const all = { key: Buffer.from("k"), rangeEnd: Buffer.from("l") };
     service.range(callId, Object.assign(createRangeRequest(), all, fields));

@@ -12,6 +12,7 @@ import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.t
 import { HeaderWriter } from "../header.ts";
 import { JobRunner } from "../jobs.ts";
 import type { ByteSource, ReplySink } from "../../rpc/rpc.ts";
+import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { RangeService } from "./range-service.ts";
 
 const KEYS = 50;
@@ -51,6 +52,7 @@ function stream(fields: Partial<RangeRequest>): (readonly [key: string, lease: n
   let isOver = false;
   let isTaken = false;
   const sink: ReplySink = {
+    ...SILENT_SINK,
     reply: () => assert.fail("a stream"),
     replyFrom: () => assert.fail("a stream"),
     send: (_callId, bytes, start, end) => {
@@ -67,11 +69,10 @@ function stream(fields: Partial<RangeRequest>): (readonly [key: string, lease: n
     },
     isUnderMemoryPressure: () => false,
     metadata: () => undefined,
-    remoteAddress: () => "",
   };
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
   const jobs = new JobRunner(clock);
-  const service = new RangeService({ clock, store, header, jobs, sink: () => sink });
+  const service = new RangeService({ clock, store, header, jobs, sink });
   service.rangeStream(1, Object.assign(createRangeRequest(), fields), 1 << 20);
   while (!isOver) {
     clock.turn();

@@ -109,7 +109,7 @@ export class RangeStream implements Job {
   /** Makes the next chunk, in its turn. */
   start(): void {
     const { jobs, sink, callId } = this.#options;
-    jobs.add(this, sink.remoteAddress(callId));
+    jobs.add(this, sink.caller(callId).address);
   }
 
   /** The reader has taken the last chunk. */

@@ -13,7 +13,7 @@ import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.t
 import { HeaderWriter } from "../header.ts";
 import { type Job, JobRunner } from "../jobs.ts";
 import type { ReplySink } from "../../rpc/rpc.ts";
-import { StreamCalls } from "../streams.ts";
+import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { WATCHER_MEMORY_MAX_BYTES, WatchService } from "./watch-service.ts";
 
 const CALL_ID = 1;
@@ -37,13 +37,12 @@ function newRig() {
   const store = openStore({ backend: openMemoryBackend(), hashSeed: 7 });
   const clock = new BusyClock(0);
   const jobs = new WaitingJobs(clock);
-  const quiet: Partial<ReplySink> = { send: () => true, remoteAddress: () => "" };
-  const sink = () => quiet as ReplySink;
+  const quiet: Partial<ReplySink> = { send: () => true, caller: SILENT_SINK.caller };
+  const sink = quiet as ReplySink;
   const watch = new WatchService({
     ...{ clock, store, jobs, sink, maxRequestBytes: 1024, progressIntervalMs: 1000 },
     random: { uint32: () => 1 } as Random,
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
-    streams: new StreamCalls(sink),
   });
   const ask = (requestUnion: WatchRequest["requestUnion"]): void => {
     const bytes = encodeWatchRequestToBytes({ requestUnion });

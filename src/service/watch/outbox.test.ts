@@ -6,7 +6,7 @@ import {
   encodeWatchResponseToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
 import { HeaderWriter } from "../header.ts";
-import type { ReplySink } from "../../rpc/rpc.ts";
+import { type ReplySink, sendEach } from "../../rpc/rpc.ts";
 import { Outbox } from "./outbox.ts";
 import { watchIdOf, WatchResponses } from "./responses.ts";
 
@@ -46,10 +46,16 @@ test("each watcher gets its events under its id, in order, whatever is sent toge
       return true;
     },
   } as unknown as ReplySink;
-  const outbox = new Outbox(() => {
-    batches.push(sent.length);
-    return sink;
-  }, new WatchResponses(header));
+  const outbox = new Outbox(
+    {
+      ...sink,
+      sendFramed: (callId, bytes, start, end) => {
+        batches.push(sent.length);
+        return sendEach(sink, callId, bytes.subarray(start, end));
+      },
+    },
+    new WatchResponses(header),
+  );
   const owners = [1, 2].map((callId) => ({ callId, noCapacity: () => assert.fail() }));
   const wanted: string[] = [];
   for (const [revision, valueBytes] of [
@@ -75,7 +81,7 @@ test("each watcher gets its events under its id, in order, whatever is sent toge
 test("a stream without room is told so", () => {
   let refusals = 0;
   const sink = { sendFramed: () => false } as unknown as ReplySink;
-  const outbox = new Outbox(() => sink, new WatchResponses(header));
+  const outbox = new Outbox(sink, new WatchResponses(header));
   const owner = { callId: 1, noCapacity: () => (refusals += 1) };
   outbox.events(owner, 5, watchIdOf(1n), bodyOf(5, 10));
   assert.equal(refusals, 0);

@@ -1,7 +1,7 @@
 import { ByteWriter, varintSize } from "../../base/byte-writer.ts";
 import { writeVarint } from "../../base/varint.ts";
 import { PREFIX_BYTES, writePrefix } from "../../wire/grpc/message-reader.ts";
-import { type ReplySink, sendEach, type CallId } from "../../rpc/rpc.ts";
+import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { WatchId, WatchResponses } from "./responses.ts";
 
 /**
@@ -24,7 +24,7 @@ export interface OutboxOwner {
  * the other, and to hand over each response costs more than to make it.
  */
 export class Outbox {
-  readonly #sink: () => ReplySink;
+  readonly #sink: ReplySink;
   readonly #responses: WatchResponses;
   readonly #batch = new ByteWriter();
   #owner: OutboxOwner | null = null;
@@ -36,7 +36,7 @@ export class Outbox {
   #idAt = 0;
   #idBytes = 0;
 
-  constructor(sink: () => ReplySink, responses: WatchResponses) {
+  constructor(sink: ReplySink, responses: WatchResponses) {
     this.#sink = sink;
     this.#responses = responses;
   }
@@ -80,11 +80,7 @@ export class Outbox {
     const messages = this.#messages;
     this.#messages = 0;
     this.#batch.reset();
-    const sink = this.#sink();
-    const hasCapacity =
-      sink.sendFramed?.(callId, bytes, 0, length, messages) ??
-      sendEach(sink, callId, bytes.subarray(0, length));
-    if (!hasCapacity) owner.noCapacity();
+    if (!this.#sink.sendFramed(callId, bytes, 0, length, messages)) owner.noCapacity();
   }
 }
 

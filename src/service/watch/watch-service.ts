@@ -2,10 +2,10 @@ import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
+import type { Handler } from "../../rpc/call.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { JobRunner } from "../jobs.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
-import type { StreamMethod, StreamReplies } from "../streams.ts";
 import { Outbox } from "./outbox.ts";
 import { type ProgressTimer, WatchProgress } from "./progress.ts";
 import { WatchResponses } from "./responses.ts";
@@ -25,15 +25,14 @@ export interface WatchServiceOptions {
   readonly store: KvStore;
   readonly header: HeaderWriter;
   readonly jobs: JobRunner;
-  readonly sink: () => ReplySink;
-  readonly streams: StreamReplies;
+  readonly sink: ReplySink;
   readonly maxRequestBytes: number;
   /** --watch-progress-notify-interval. */
   readonly progressIntervalMs: number;
 }
 
 /** The Watch API without transport: calls and what they send, events and where they go. */
-export class WatchService implements StreamMethod {
+export class WatchService implements Handler {
   readonly hub: WatchHub;
   /** Events that were sent. */
   eventsSent = 0;
@@ -49,7 +48,7 @@ export class WatchService implements StreamMethod {
   constructor(options: WatchServiceOptions) {
     this.#options = options;
     const { clock, random, store, jobs, maxRequestBytes, progressIntervalMs } = options;
-    const { sink, streams } = options;
+    const { sink } = options;
     this.hub = new WatchHub({
       store,
       hashSeed: random.uint32(),
@@ -67,7 +66,7 @@ export class WatchService implements StreamMethod {
       onTurn: () => outbox.flush(),
     });
     this.#context = {
-      ...{ clock, store, hub, sink, streams, jobs, responses, outbox },
+      ...{ clock, store, hub, sink, jobs, responses, outbox },
       fragmentBytes: maxRequestBytes + FRAGMENT_EXTRA_BYTES,
       takeMemory: (rangeBytes) => this.#takeMemory(rangeBytes),
       giveMemory: (rangeBytes) => {

@@ -5,7 +5,6 @@ import type { Clock } from "../../platform/clock.ts";
 import { decodeWatchRequest, type WatchCreateRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { Job, JobRunner } from "../jobs.ts";
 import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
-import type { StreamReplies } from "../streams.ts";
 import { LargeDelivery } from "./large-delivery.ts";
 import type { Outbox, OutboxOwner } from "./outbox.ts";
 import { type MissedEvents, missedEvents, readMissed } from "./missed-events.ts";
@@ -26,8 +25,7 @@ export interface WatchStreamContext {
   readonly clock: Clock;
   readonly store: KvStore;
   readonly hub: WatchHub;
-  readonly sink: () => ReplySink;
-  readonly streams: StreamReplies;
+  readonly sink: ReplySink;
   readonly responses: WatchResponses;
   readonly outbox: Outbox;
   readonly jobs: JobRunner;
@@ -166,7 +164,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   /** Ends the call. */
   fail(code: Code, message: string): void {
     if (this.#isClosed) return;
-    this.#context.streams.finish(this.callId, code, message);
+    this.#context.sink.finish(this.callId, code, message);
     this.#context.onEnd(this.callId);
   }
 
@@ -244,8 +242,8 @@ export class WatchStream implements WatchOwner, OutboxOwner {
         responses.head(revision, watcher, isFragment);
         return responses.out.bytes.slice(0, responses.out.length);
       },
-      send: (totalBytes, source) => sink().sendFrom(this.callId, totalBytes, source),
-      run: (job) => jobs.add(job, sink().remoteAddress(this.callId)),
+      send: (totalBytes, source) => sink.sendFrom(this.callId, totalBytes, source),
+      run: (job) => jobs.add(job, sink.caller(this.callId).address),
       drop: (job) => jobs.drop(job),
       onEnd: () => this.#largeEnded(),
       onLost: () => this.fail(Code.unavailable, "skein: history was compacted, watch again"),
@@ -294,21 +292,21 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   #send(bytes: Uint8Array, length: number): void {
     // Events that were gathered before have to be sent first.
     this.#context.outbox.flush();
-    if (!this.#context.sink().send(this.callId, bytes, 0, length)) this.#fillUp();
+    if (!this.#context.sink.send(this.callId, bytes, 0, length)) this.#fillUp();
   }
 
   #fillUp(): void {
     if (!this.#hasCapacity) return;
     this.#hasCapacity = false;
     // A client that does not read its answers may not send more requests.
-    this.#context.sink().holdInput?.(this.callId, true);
+    this.#context.sink.holdInput(this.callId, true);
   }
 
   #ensureCapacity(): void {
     if (this.#hasCapacity) return;
     this.#hasCapacity = true;
     const { sink, hub } = this.#context;
-    sink().holdInput?.(this.callId, false);
+    sink.holdInput(this.callId, false);
     if (this.#parked.size === 0 || this.#isResuming) return;
     this.#isResuming = true;
     hub.resumeAll(this.#resuming());

@@ -3,8 +3,12 @@
  * service behind it that answers in every possible way. It talks to the suite over the channel of
  * `fork`.
  */
-import type { RpcMethod, RpcService, ReplySink, CallId } from "../../../src/rpc/rpc.ts";
-import { LetterSource } from "../../../src/edge/testing/stub-service.ts";
+import type { ReplySink, CallId } from "../../../src/rpc/rpc.ts";
+import {
+  LetterSource,
+  type FakeMethod,
+  type FakeService,
+} from "../../../src/edge/testing/stub-service.ts";
 import { serveWith } from "../../../src/edge/testing/test-server.ts";
 import { Inbound } from "../../../src/wire/h2/inbound.ts";
 
@@ -27,7 +31,7 @@ export interface TargetReport {
   readonly framesTaken: readonly number[];
 }
 
-const METHODS: readonly RpcMethod[] = [
+const METHODS: readonly FakeMethod[] = [
   ...["Range", "Put", "DeleteRange", "Txn", "Compact"].map((name) => ({
     service: "etcdserverpb.KV",
     name,
@@ -43,17 +47,13 @@ const METHODS: readonly RpcMethod[] = [
 /**
  * Chooses its reply by a sum over the request's bytes: at once, later, large, an error, or none.
  */
-class VariedService implements RpcService {
+class VariedService implements FakeService {
   readonly methods = METHODS;
   /** The method of each call that was neither answered nor cancelled yet. */
   readonly live = new Map<CallId, number>();
   readonly sources = new Set<LetterSource>();
-  #sink!: ReplySink;
+  sink!: ReplySink;
   readonly #bytes = new Uint8Array(70_000).fill(120);
-
-  bind(sink: ReplySink): void {
-    this.#sink = sink;
-  }
 
   request(methodId: number, callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     this.live.set(callId, methodId);
@@ -68,7 +68,7 @@ class VariedService implements RpcService {
       case 2:
         // The call ends by itself when the source has been read.
         this.live.delete(callId);
-        return this.#sink.replyFrom(callId, sum * 16, this.#source(sum * 16));
+        return this.sink.replyFrom(callId, sum * 16, this.#source(sum * 16));
       case 3:
         return sum % 3 === 0 ? undefined : this.#reply(callId, 70_000);
       default:
@@ -86,7 +86,7 @@ class VariedService implements RpcService {
     if (METHODS[methodId]?.kind === "clientStream") return;
     const sum = end > start ? bytes[start]! + end - start : 0;
     if (sum % 11 === 10) this.#end(callId, 14);
-    else this.#sink.send(callId, this.#bytes, 0, (sum * 37) % 9000);
+    else this.sink.send(callId, this.#bytes, 0, (sum * 37) % 9000);
   }
 
   halfClose(callId: CallId): void {
@@ -105,18 +105,18 @@ class VariedService implements RpcService {
   }
 
   #reply(callId: CallId, size: number): void {
-    if (this.live.delete(callId)) this.#sink.reply(callId, this.#bytes, 0, size);
+    if (this.live.delete(callId)) this.sink.reply(callId, this.#bytes, 0, size);
   }
 
   #end(callId: CallId, code: number): void {
-    if (this.live.delete(callId)) this.#sink.finish(callId, code as 0, "as it is, 100 %: ä");
+    if (this.live.delete(callId)) this.sink.finish(callId, code as 0, "as it is, 100 %: ä");
   }
 
   #stream(callId: CallId, sum: number): void {
-    for (let i = sum % 5; i > 0; i--) this.#sink.send(callId, this.#bytes, 0, (sum * i) % 30_000);
+    for (let i = sum % 5; i > 0; i--) this.sink.send(callId, this.#bytes, 0, (sum * i) % 30_000);
     if (sum % 2 === 0) return this.#end(callId, 0);
     const size = sum * 4 + 1;
-    this.#sink.sendFrom(callId, size, this.#source(size));
+    this.sink.sendFrom(callId, size, this.#source(size));
   }
 
   #source(size: number): LetterSource {

@@ -36,7 +36,7 @@ class Client {
   }
 
   disconnect(): void {
-    this.#world.member.replica.service.router.cancel(this.#callId);
+    this.#world.member.dispatcher.cancel(this.#callId);
   }
 
   requestProgress(): void {

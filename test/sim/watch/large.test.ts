@@ -96,7 +96,7 @@ test("a call that ends lets go of the history of its large delivery", () => {
   const callId = inFlight(world);
   world.sink.take(callId, 10);
   const { source } = world.reader(callId).queue[0]!;
-  world.member.replica.service.router.cancel(callId);
+  world.member.dispatcher.cancel(callId);
   assert.equal(source!.read(new Uint8Array(100), 0, 100), -1, "nothing is read any more");
   const { revision } = world;
   world.compact(revision);
@@ -213,10 +213,10 @@ test("who does not read a large delivery is not asked for more", () => {
 test("a spurious drain notification starts no second message", () => {
   const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
   const callId = fragmentsInFlight(world);
-  const { router } = world.member.replica.service;
+  const { dispatcher } = world.member;
   for (let i = 0; i < 200; i += 1) {
-    router.writable(callId);
-    router.writable(callId);
+    dispatcher.writable(callId);
+    dispatcher.writable(callId);
     world.clock.runFor(1);
     const sources = world.reader(callId).queue.filter(({ source }) => source !== null);
     assert.ok(sources.length <= 1, "one at a time");
@@ -272,7 +272,7 @@ test("memory of watchers is given back as it was taken", () => {
   }
   for (const range of ranges) world.watch(callId, "k", range);
   assert.ok(watch.memoryBytes > 5 * 700);
-  world.member.replica.service.router.cancel(callId);
+  world.member.dispatcher.cancel(callId);
   world.clock.runFor(100);
   assert.equal(watch.memoryBytes, 0);
 });

@@ -1,4 +1,4 @@
-import type { ByteSource, ReplySink, CallId } from "../../../src/rpc/rpc.ts";
+import type { ByteSource, FrontEnd, CallId } from "../../../src/rpc/rpc.ts";
 
 /**
  * Number of bytes that the network side queues for a stream before it reports backpressure
@@ -34,7 +34,7 @@ export class StreamReader {
 }
 
 /** A network side with queues like the real one, whose clients read only when `take` is called. */
-export class StreamSink implements ReplySink {
+export class StreamSink implements FrontEnd {
   readonly readers = new Map<CallId, StreamReader>();
   /** Set by the test to the functions of the service. */
   writable: (callId: CallId) => void = () => {};
@@ -86,10 +86,6 @@ export class StreamSink implements ReplySink {
 
   metadata(): string | undefined {
     return undefined;
-  }
-
-  remoteAddress(): string {
-    return "sim";
   }
 
   /** Lets the client read up to `bytesMax` bytes. Returns how many it has read. */

@@ -205,7 +205,7 @@ test("a call that ends takes its watchers with it", () => {
   world.drain(callId);
   assert.equal(watch.hub.watchers, 500);
   assert.equal(watch.streams, 1);
-  world.member.replica.service.router.cancel(callId);
+  world.member.dispatcher.cancel(callId);
   world.clock.runFor(100);
   assert.equal(watch.hub.watchers, 0);
   assert.equal(watch.streams, 0);

@@ -16,7 +16,8 @@ import {
   type WatchResponse,
 } from "../../../src/proto/gen/etcdserverpb.ts";
 import type { MemberConfig } from "../../../src/replica/config.ts";
-import type { CallId } from "../../../src/rpc/rpc.ts";
+import { methodIdOf } from "../../../src/rpc/methods.ts";
+import { type CallId, anonymousCaller } from "../../../src/rpc/rpc.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { SimMember } from "../sim-member.ts";
@@ -37,18 +38,14 @@ export class WatchWorld {
   readonly clock = new VirtualClock();
   readonly sink = new StreamSink();
   readonly member: SimMember;
-  readonly #methods = new Map<string, number>();
-  #nextCallId = 1;
 
   constructor({ seed, lookMs = 0, config = {} }: WorldOptions) {
     const { clock, sink } = this;
     const disk = new VirtualDisk({ clock, seed });
     this.member = new SimMember({ clock, disk, seed, lookMs, config });
-    const { router } = this.member.replica.service;
-    router.bind(sink);
-    sink.writable = (callId) => router.writable(callId);
-    sink.cancel = (callId) => router.cancel(callId);
-    router.methods.forEach(({ service, name }, id) => this.#methods.set(`${service}/${name}`, id));
+    const { dispatcher } = this.member;
+    sink.writable = (callId) => dispatcher.writable(callId);
+    sink.cancel = (callId) => dispatcher.cancel(callId);
     assert.ok(clock.runUntil(() => this.member.replica.isReady, LIMIT_MS));
   }
 
@@ -58,8 +55,8 @@ export class WatchWorld {
 
   /** Opens a Watch call. */
   open(): CallId {
-    const callId = this.#begin();
-    this.member.replica.service.router.open(this.#methods.get("etcdserverpb.Watch/Watch")!, callId);
+    const callId = this.#begin("Watch/Watch");
+    this.member.dispatcher.open(callId);
     return callId;
   }
 
@@ -68,7 +65,7 @@ export class WatchWorld {
     const bytes = encodeWatchRequestToBytes({ requestUnion });
     const buffer = new Uint8Array(bytes.length + 2).fill(0xee);
     buffer.set(bytes, 1);
-    this.member.replica.service.router.message(callId, buffer, 1, bytes.length + 1);
+    this.member.dispatcher.message(callId, buffer, 1, bytes.length + 1);
     buffer.fill(0xdd);
   }
 
@@ -124,16 +121,19 @@ export class WatchWorld {
     }
   }
 
-  #begin(): CallId {
-    const callId = this.#nextCallId++;
+  #begin(method: string): CallId {
+    const callId = this.member.dispatcher.begin(
+      this.sink,
+      methodIdOf(`etcdserverpb.${method}`),
+      anonymousCaller("sim"),
+    );
     this.sink.readers.set(callId, new StreamReader());
     return callId;
   }
 
   #done(method: string, request: Uint8Array): void {
-    const callId = this.#begin();
-    const id = this.#methods.get(`etcdserverpb.${method}`)!;
-    this.member.replica.service.router.request(id, callId, request, 0, request.length);
+    const callId = this.#begin(method);
+    this.member.dispatcher.request(callId, request, 0, request.length);
     const reader = this.reader(callId);
     assert.ok(this.clock.runUntil(() => reader.end !== null, LIMIT_MS));
     assert.equal(reader.end, "ok");

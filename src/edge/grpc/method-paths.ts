@@ -1,8 +1,8 @@
-import type { MethodKind, RpcMethod } from "../../rpc/rpc.ts";
+import type { MethodKind, RpcMethod } from "../../rpc/methods.ts";
 import { headerToText, quoteHeader } from "../../wire/grpc/quote.ts";
 
 /** Finds methods by path, and has grpc-go's error texts for unknown ones. */
-export class MethodTable {
+export class MethodPaths {
   readonly methods: readonly RpcMethod[];
   /** The kind of each method, by method id. */
   readonly kinds: readonly MethodKind[];

@@ -1,4 +1,4 @@
-import type { Clock, TimerHandle } from "../../platform/clock.ts";
+import type { Clock, TimerHandle } from "../platform/clock.ts";
 import type { Call } from "./call.ts";
 
 /** Width of a slot, ms: a deadline is noticed up to this late. */

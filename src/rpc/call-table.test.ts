@@ -1,0 +1,86 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import { VirtualClock } from "../sim/world/clock.ts";
+import { CallTable, slotOf } from "./call-table.ts";
+import { Call } from "./call.ts";
+import { Deadlines } from "./deadlines.ts";
+import { METHODS } from "./methods.ts";
+import { anonymousCaller, Code } from "./rpc.ts";
+import { SILENT_SINK } from "./testing/silent-sink.ts";
+
+const CALLER = anonymousCaller("client");
+const begin = (table: CallTable): number => table.begin(SILENT_SINK, METHODS[0]!, CALLER);
+
+test("deadlines: each fires once, not early and at most 16 ms late, unless removed", () => {
+  const delays = fc.array(fc.tuple(fc.double({ min: 0.01, max: 20_000, noNaN: true }), fc.nat(9)), {
+    minLength: 1,
+    maxLength: 60,
+    size: "max",
+  });
+  fc.assert(
+    fc.property(delays, (rows) => {
+      const clock = new VirtualClock();
+      const firedMs = new Map<Call, number>();
+      const deadlines = new Deadlines(clock, (call) => {
+        assert.ok(!firedMs.has(call), "fired twice");
+        firedMs.set(call, clock.monotonicMs());
+      });
+      const calls = rows.map(([delayMs, kind]) => {
+        const call = new Call(0, METHODS[0]!, CALLER);
+        deadlines.add(call, clock.monotonicMs() + delayMs);
+        const dueMs = call.deadlineMs;
+        if (kind === 0) clock.runFor(delayMs / 2);
+        const isRemoved = kind === 1 && !firedMs.has(call);
+        if (isRemoved) deadlines.remove(call);
+        return { call, dueMs, isRemoved };
+      });
+      clock.runUntilIdle();
+      for (const { call, dueMs, isRemoved } of calls) {
+        const at = firedMs.get(call);
+        if (isRemoved) assert.equal(at, undefined);
+        else assert.ok(at !== undefined && at >= dueMs && at <= dueMs + 16, `${at} for ${dueMs}`);
+      }
+    }),
+    { numRuns: 100 },
+  );
+});
+
+test("call ids never repeat, and the id of an ended call finds nothing", () => {
+  const table = new CallTable(new VirtualClock());
+  const seen = new Set<number>();
+  for (let round = 0; round < 1000; round++) {
+    for (const id of [begin(table), begin(table), begin(table)]) {
+      assert.ok(!seen.has(id) && Number.isSafeInteger(id) && slotOf(id) < 3);
+      seen.add(id);
+      assert.equal(table.find(id)?.id, id);
+      table.finish(id, Code.ok, "");
+      assert.equal(table.find(id), null);
+    }
+  }
+  for (const id of [0, -1, 2 ** 53 - 1]) assert.equal(table.find(id), null);
+  assert.equal(table.size, 0);
+});
+
+test("a slot that has used up its ids is retired", () => {
+  const table = new CallTable(new VirtualClock());
+  const call = table.find(begin(table))!;
+  call.id = 2 ** 53 - 2 ** 20;
+  table.finish(call.id, Code.ok, "");
+  assert.equal(slotOf(begin(table)), 1);
+});
+
+test("deadlines: a near one does not wait for the timer of a far one", () => {
+  const clock = new VirtualClock();
+  const fired: number[] = [];
+  const deadlines = new Deadlines(clock, (call) => fired.push(call.id));
+  for (const delayMs of [5000, 20]) {
+    const call = new Call(0, METHODS[0]!, CALLER);
+    call.id = delayMs;
+    deadlines.add(call, clock.monotonicMs() + delayMs);
+    clock.runFor(36);
+  }
+  assert.deepEqual(fired, [20]);
+  clock.runFor(5000);
+  assert.deepEqual(fired, [20, 5000]);
+});

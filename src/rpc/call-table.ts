@@ -1,0 +1,202 @@
+/** The calls in flight in one process. Each begins in `begin` and ends in `#end`. */
+import type { Clock } from "../platform/clock.ts";
+import { Call, type Interceptor } from "./call.ts";
+import { Deadlines } from "./deadlines.ts";
+import type { WireError } from "./errors.ts";
+import type { RpcMethod } from "./methods.ts";
+import { PulledMessage } from "./pulled-message.ts";
+import {
+  anonymousCaller,
+  type ByteSource,
+  type Caller,
+  type CallId,
+  Code,
+  type FrontEnd,
+  NO_CALL,
+  type ReplySink,
+  sendEach,
+} from "./rpc.ts";
+
+/** Maximum number of calls in flight. The other 33 bits of an id count the uses of its slot. */
+const SLOT_COUNT = 2 ** 20;
+
+const NO_CALLER = anonymousCaller("");
+const DEADLINE_EXCEEDED = "context deadline exceeded";
+
+/** A small index that is unique among live calls. Front ends may index their own state by it. */
+export function slotOf(callId: CallId): number {
+  return callId & (SLOT_COUNT - 1);
+}
+
+/**
+ * Maps call ids to calls, and routes each answer to the front end that began the call. Records are
+ * reused, so a call allocates nothing here.
+ *
+ * Invariant: an id is never used twice, so a late answer cannot reach another call.
+ */
+export class CallTable implements ReplySink {
+  readonly interceptors: Interceptor[] = [];
+  /** Messages that front ends are still pulling. A message can outlive its call. */
+  readonly pulled = new Map<CallId, PulledMessage>();
+  readonly #calls: Call[] = [];
+  readonly #free: Call[] = [];
+  readonly #deadlines: Deadlines;
+  #size = 0;
+
+  constructor(clock: Clock) {
+    this.#deadlines = new Deadlines(clock, (call) => this.#expire(call));
+  }
+
+  /** Number of calls in flight. */
+  get size(): number {
+    return this.#size;
+  }
+
+  /** Adds a call and returns its id, or NO_CALL when the table is full. */
+  begin(frontEnd: FrontEnd, method: RpcMethod, caller: Caller): CallId {
+    let call = this.#free.pop();
+    if (call === undefined) {
+      if (this.#calls.length === SLOT_COUNT) return NO_CALL;
+      call = new Call(this.#calls.length + SLOT_COUNT, method, caller);
+      this.#calls.push(call);
+    }
+    call.frontEnd = frontEnd;
+    call.method = method;
+    call.caller = caller;
+    this.#size += 1;
+    return call.id;
+  }
+
+  /** Returns the call, or null if it has ended. */
+  find(callId: CallId): Call | null {
+    const call = this.#calls[slotOf(callId)];
+    return call !== undefined && call.id === callId && call.frontEnd !== null ? call : null;
+  }
+
+  /** Returns the ids of the live calls that match. Visits all calls, so it is for rare events. */
+  select(matches: (call: Call) => boolean): CallId[] {
+    return this.#calls
+      .filter((call) => call.frontEnd !== null && matches(call))
+      .map(({ id }) => id);
+  }
+
+  /** Sets the deadline, in monotonic ms, of a call that has none. */
+  setDeadline(callId: CallId, deadlineMs: number): void {
+    const call = this.find(callId);
+    if (call !== null) this.#deadlines.add(call, deadlineMs);
+  }
+
+  /** Removes a call that its front end has ended. Cancels the handler unless `code` is OK. */
+  remove(callId: CallId, code: Code, message: string): void {
+    const call = this.find(callId);
+    if (call === null) return;
+    const { handler } = call;
+    this.#end(call, code, message);
+    if (code !== Code.ok) handler?.cancel?.(callId);
+  }
+
+  /** Ends a call from outside its handler: sends `error` to the client and cancels the handler. */
+  abort(callId: CallId, { code, message }: WireError): void {
+    const handler = this.find(callId)?.handler;
+    this.finish(callId, code, message);
+    handler?.cancel?.(callId);
+  }
+
+  reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const call = this.find(callId);
+    if (call === null) return;
+    const { interceptors } = this;
+    for (let i = 0; i < interceptors.length; i++)
+      interceptors[i]!.replying?.(call, bytes, start, end);
+    this.#end(call, Code.ok, "").reply(callId, bytes, start, end);
+  }
+
+  replyFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
+    const frontEnd = this.#frontEnd(callId);
+    if (frontEnd === null) source.release();
+    else frontEnd.replyFrom(callId, totalBytes, this.#track(callId, totalBytes, source));
+  }
+
+  send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
+    return this.#frontEnd(callId)?.send(callId, bytes, start, end) ?? true;
+  }
+
+  sendFramed(
+    callId: CallId,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    messages: number,
+  ): boolean {
+    const frontEnd = this.#frontEnd(callId);
+    if (frontEnd === null) return true;
+    return (
+      frontEnd.sendFramed?.(callId, bytes, start, end, messages) ??
+      sendEach(this, callId, bytes.subarray(start, end))
+    );
+  }
+
+  sendFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
+    const frontEnd = this.#frontEnd(callId);
+    if (frontEnd === null) source.release();
+    else frontEnd.sendFrom(callId, totalBytes, this.#track(callId, totalBytes, source));
+  }
+
+  finish(callId: CallId, code: Code, message: string): void {
+    const call = this.find(callId);
+    if (call !== null) this.#end(call, code, message).finish(callId, code, message);
+  }
+
+  holdInput(callId: CallId, isHeld: boolean): void {
+    this.#frontEnd(callId)?.holdInput?.(callId, isHeld);
+  }
+
+  isUnderMemoryPressure(callId: CallId): boolean {
+    return this.#frontEnd(callId)?.isUnderMemoryPressure(callId) ?? false;
+  }
+
+  metadata(callId: CallId, key: string): string | undefined {
+    return this.#frontEnd(callId)?.metadata(callId, key);
+  }
+
+  caller(callId: CallId): Caller {
+    return this.find(callId)?.caller ?? NO_CALLER;
+  }
+
+  #frontEnd(callId: CallId): FrontEnd | null {
+    return this.find(callId)?.frontEnd ?? null;
+  }
+
+  #track(callId: CallId, totalBytes: number, source: ByteSource): PulledMessage {
+    const message = new PulledMessage(source, totalBytes, () => this.pulled.delete(callId));
+    this.pulled.set(callId, message);
+    return message;
+  }
+
+  #expire(call: Call): void {
+    const { id, handler } = call;
+    const frontEnd = this.#end(call, Code.deadlineExceeded, DEADLINE_EXCEEDED);
+    if (frontEnd.abort === undefined) frontEnd.finish(id, Code.deadlineExceeded, DEADLINE_EXCEEDED);
+    else frontEnd.abort(id, Code.deadlineExceeded, DEADLINE_EXCEEDED);
+    handler?.cancel?.(id);
+  }
+
+  /** Frees the record and returns the front end that the call had. */
+  #end(call: Call, code: Code, message: string): FrontEnd {
+    const { interceptors } = this;
+    for (let i = 0; i < interceptors.length; i++) interceptors[i]!.ended?.(call, code, message);
+    const frontEnd = call.frontEnd!;
+    this.#deadlines.remove(call);
+    call.deadlineMs = 0;
+    call.frontEnd = null;
+    call.handler = null;
+    call.caller = NO_CALLER;
+    this.#size -= 1;
+    // A slot that has used up its ids is retired.
+    if (call.id <= Number.MAX_SAFE_INTEGER - SLOT_COUNT) {
+      call.id += SLOT_COUNT;
+      this.#free.push(call);
+    }
+    return frontEnd;
+  }
+}

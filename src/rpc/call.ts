@@ -1,0 +1,83 @@
+/** The record of a call, and the interfaces of the code that acts on it. */
+import type { WireError } from "./errors.ts";
+import type { RpcMethod } from "./methods.ts";
+import type { Caller, CallId, Code, FrontEnd } from "./rpc.ts";
+
+/**
+ * Implements one method. Message bytes are `bytes[start, end)`, valid only until the function
+ * returns. `request` and `message` may throw ProtoError, which ends the call with gRPC's error.
+ */
+export interface Handler {
+  /** Starts a unary or server-streaming call. */
+  request?(callId: CallId, bytes: Uint8Array, start: number, end: number): void;
+  /** Starts a client-streaming or bidirectional call. */
+  open?(callId: CallId): void;
+  message?(callId: CallId, bytes: Uint8Array, start: number, end: number): void;
+  /** The client will send no more messages. */
+  halfClose?(callId: CallId): void;
+  /** The client has caught up after a `send` that returned false, or after a `sendFrom`. */
+  writable?(callId: CallId): void;
+  /** Something other than the handler ended the call. The handler frees what the call holds. */
+  cancel?(callId: CallId): void;
+  /**
+   * The service is being replaced. The handler forgets the call and returns the state that `resume`
+   * needs, which must not refer to the old service. Null means that the call cannot continue.
+   * `reserve` accounts for large buffers in that state; it returns false when memory is short.
+   */
+  suspend?(callId: CallId, reserve: (bytes: number) => boolean): object | null;
+  /** Continues a call that the previous service suspended. */
+  resume?(callId: CallId, state: object): void;
+}
+
+/**
+ * One call in flight. Later calls reuse the record, so keep the id and not the record.
+ *
+ * Invariant: `frontEnd` is null exactly while the record is free.
+ */
+export class Call {
+  id: CallId;
+  method: RpcMethod;
+  /** Authentication replaces it with a caller that has a user. */
+  caller: Caller;
+  frontEnd: FrontEnd | null = null;
+  /** Receives the events of the call, including its cancellation. Null until it is dispatched. */
+  handler: Handler | null = null;
+  /** Monotonic ms; 0 when there is no deadline. */
+  deadlineMs = 0;
+  /** Links of `Deadlines`. */
+  earlier: Call | null = null;
+  later: Call | null = null;
+  wheelSlot = -1;
+
+  constructor(id: CallId, method: RpcMethod, caller: Caller) {
+    this.id = id;
+    this.method = method;
+    this.caller = caller;
+  }
+}
+
+/**
+ * Sees every call of every front end. Interceptors run in the order of their registration. They
+ * must not begin or end calls, and must not keep `call` or the bytes.
+ */
+export interface Interceptor {
+  /**
+   * Runs once, just before the service gets the call. Returns an error to refuse it.
+   * `bytes[start, end)` is the request; it is empty if the client streams. May throw ProtoError.
+   */
+  admit?(call: Call, bytes: Uint8Array, start: number, end: number): WireError | null;
+  /** Sees a unary response just before `ended`, unless the response is pulled from a source. */
+  replying?(call: Call, bytes: Uint8Array, start: number, end: number): void;
+  /** Runs exactly once for each call, even if the call never reached `admit`. */
+  ended?(call: Call, code: Code, message: string): void;
+}
+
+/** What the dispatcher needs from the service that is attached to it. */
+export interface RpcService {
+  /** Indexed by method id. Null for a method that is not supported. */
+  readonly handlers: readonly (Handler | null)[];
+  /** Like `Interceptor.admit`, for rules that depend on the replica. It runs before those. */
+  admit?(call: Call, bytes: Uint8Array, start: number, end: number): WireError | null;
+  /** A front end is about to write to its sockets. Replies made now are part of that write. */
+  beforeFlush?(): void;
+}

@@ -1,0 +1,112 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MemoryBudget } from "../platform/sched/memory-budget.ts";
+import { decodeWatchRequest } from "../proto/gen/etcdserverpb.ts";
+import { VirtualClock } from "../sim/world/clock.ts";
+import type { Handler, RpcService } from "./call.ts";
+import { Dispatcher } from "./dispatcher.ts";
+import { WIRE_ERRORS } from "./errors.ts";
+import { methodIdOf, METHODS } from "./methods.ts";
+import { PartsSource } from "./parts.ts";
+import { anonymousCaller, type ByteSource, type CallId, type FrontEnd } from "./rpc.ts";
+import { SILENT_SINK } from "./testing/silent-sink.ts";
+import { SERVICE_WAIT_MS } from "./waiting-calls.ts";
+
+const serviceOf = (handler: Handler): RpcService => ({ handlers: METHODS.map(() => handler) });
+
+function newRig() {
+  const clock = new VirtualClock();
+  const memory = new MemoryBudget(Infinity, { waitingCalls: 10_000 });
+  const dispatcher = new Dispatcher({ clock, memory });
+  const results = new Map<CallId, string>();
+  const sources: ByteSource[] = [];
+  const frontEnd: FrontEnd = {
+    ...SILENT_SINK,
+    reply: (id, bytes, start, end) =>
+      results.set(id, Buffer.from(bytes.subarray(start, end)).toString()),
+    replyFrom: (_id, _bytes, source) => sources.push(source),
+    finish: (id, code, message) => results.set(id, `${code} ${message}`),
+  };
+  const begin = (path: string): CallId =>
+    dispatcher.begin(frontEnd, methodIdOf(`etcdserverpb.${path}`), anonymousCaller("client"));
+  const put = (text: string): CallId => {
+    const callId = begin("KV/Put");
+    const bytes = Buffer.from(text);
+    dispatcher.request(callId, bytes, 0, bytes.length);
+    bytes.fill(0);
+    return callId;
+  };
+  const echo = serviceOf({ request: (...request) => dispatcher.sink.reply(...request) });
+  return { clock, memory, dispatcher, results, sources, begin, put, echo };
+}
+
+test("calls wait for a service and run in order, unless cancelled or expired", () => {
+  const { clock, memory, dispatcher, results, put, echo } = newRig();
+  put("first");
+  dispatcher.cancel(put("cancelled"));
+  dispatcher.calls.setDeadline(put("expired"), clock.monotonicMs() + 50);
+  put("last");
+  clock.runFor(100);
+  dispatcher.attach(echo);
+  assert.deepEqual([...results.values()], ["4 context deadline exceeded", "first", "last"]);
+  assert.deepEqual([dispatcher.calls.size, memory.usedBytes], [0, 0]);
+});
+
+test("waiting is limited by memory, time and shutdown", () => {
+  const { clock, memory, dispatcher, results, put } = newRig();
+  const first = put("x".repeat(6000));
+  assert.match(results.get(put("x".repeat(6000)))!, /^14 .*try another member/);
+  assert.equal(results.has(first), false);
+  clock.runFor(SERVICE_WAIT_MS + 1);
+  assert.match(results.get(first)!, /^14 .*try another member/);
+  const waiting = put("a");
+  dispatcher.close();
+  for (const id of [waiting, put("b")])
+    assert.equal(results.get(id), "14 etcdserver: server stopped");
+  assert.equal(memory.usedBytes, 0);
+});
+
+test("detach fails calls in flight and releases sources that read the old store", () => {
+  const { dispatcher, results, sources, put } = newRig();
+  dispatcher.attach(serviceOf({ request: () => {} }));
+  const pending = put("a");
+  let releases = 0;
+  dispatcher.sink.replyFrom(put("b"), 9, new PartsSource([new Uint8Array(9)], () => releases++));
+  dispatcher.detach();
+  assert.deepEqual([...results], [[pending, "14 etcdserver: request timed out"]]);
+  assert.equal(releases, 1);
+  assert.equal(sources[0]!.read(new Uint8Array(9), 0, 9), -1);
+  assert.equal(sources[0]!.failure, WIRE_ERRORS.timeout);
+});
+
+test("a malformed stream message ends the call and cancels its handler once", () => {
+  const { dispatcher, results, begin } = newRig();
+  let cancels = 0;
+  dispatcher.attach(
+    serviceOf({
+      open: () => {},
+      message: (_id, ...message) => decodeWatchRequest(...message),
+      cancel: () => cancels++,
+    }),
+  );
+  const callId = begin("Watch/Watch");
+  dispatcher.open(callId);
+  dispatcher.message(callId, Uint8Array.of(0x08), 0, 1);
+  assert.equal(cancels, 1);
+  dispatcher.cancel(callId);
+  assert.match(results.get(callId)!, /^13 grpc: failed to unmarshal/);
+  assert.equal(cancels, 1);
+});
+
+test("an interceptor can refuse a call, and sees each call end once", () => {
+  const { dispatcher, begin, put, echo } = newRig();
+  const seen: string[] = [];
+  dispatcher.attach(echo);
+  dispatcher.intercept({
+    admit: (_call, _bytes, start, end) => (end - start > 2 ? WIRE_ERRORS.requestTooLarge : null),
+    replying: (_call, _bytes, start, end) => seen.push(`${end - start} bytes`),
+    ended: ({ method, caller }, code) => seen.push(`${caller.address} ${method.name} ${code}`),
+  });
+  for (const callId of [put("ok"), put("large"), begin("KV/Range")]) dispatcher.cancel(callId);
+  assert.deepEqual(seen, ["2 bytes", "client Put 0", "client Put 3", "client Range 1"]);
+});

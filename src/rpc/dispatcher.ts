@@ -1,0 +1,249 @@
+/** Connects the front ends of a process to the service of its current replica. */
+import { assert } from "../base/assert.ts";
+import { copyOf } from "../base/span.ts";
+import type { Clock } from "../platform/clock.ts";
+import type { MemoryAccount, MemoryBudget } from "../platform/sched/memory-budget.ts";
+import { ProtoError } from "../proto/wire.ts";
+import { CallTable } from "./call-table.ts";
+import type { Call, Handler, Interceptor, RpcService } from "./call.ts";
+import { UNREADABLE_MESSAGE, unreadableRequest, WIRE_ERRORS, type WireError } from "./errors.ts";
+import { isClientStreaming, METHODS, type RpcMethod } from "./methods.ts";
+import { type Caller, type CallId, Code, type FrontEnd, type ReplySink } from "./rpc.ts";
+import { WaitingCalls } from "./waiting-calls.ts";
+
+const NO_BYTES = new Uint8Array(0);
+
+/**
+ * Ends calls that cannot move to the next service. etcd's clients know this error: they retry a
+ * read, and they assume that a write may or may not have been applied.
+ */
+const INTERRUPTED = WIRE_ERRORS.timeout;
+
+export interface DispatcherOptions {
+  readonly clock: Clock;
+  readonly memory: MemoryBudget;
+  /** Default: etcd's API. */
+  readonly methods?: readonly RpcMethod[];
+}
+
+/**
+ * The entry point of all calls. It outlives services: while none is attached, calls wait.
+ *
+ * Message bytes are `bytes[start, end)` and are only borrowed. An answer may reach the front end
+ * before the function returns. Events for a call that has ended are ignored.
+ */
+export class Dispatcher {
+  /** Indexed by method id. */
+  readonly methods: readonly RpcMethod[];
+  readonly calls: CallTable;
+  readonly #memory: MemoryAccount;
+  readonly #waiting: WaitingCalls;
+  #service: RpcService | null = null;
+  #isClosed = false;
+
+  constructor({ clock, memory, methods = METHODS }: DispatcherOptions) {
+    this.methods = methods;
+    this.calls = new CallTable(clock);
+    this.#memory = memory.account("waitingCalls");
+    this.#waiting = new WaitingCalls(clock, this.calls, this.#memory);
+  }
+
+  /** Services answer calls through this. */
+  get sink(): ReplySink {
+    return this.calls;
+  }
+
+  /** The attached service, if any. */
+  get service(): RpcService | null {
+    return this.#service;
+  }
+
+  /** Registers an interceptor for the life of the process. */
+  intercept(interceptor: Interceptor): void {
+    this.calls.interceptors.push(interceptor);
+  }
+
+  /**
+   * Begins a call; `request` or `open` follows. Returns NO_CALL when too many calls are in flight.
+   */
+  begin(frontEnd: FrontEnd, methodId: number, caller: Caller): CallId {
+    return this.calls.begin(frontEnd, this.methods[methodId]!, caller);
+  }
+
+  /** Dispatches a unary or server-streaming call with its request. */
+  request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const call = this.calls.find(callId);
+    if (call === null) return;
+    if (this.#service === null) return this.#wait(call, copyOf(bytes, start, end));
+    try {
+      const refusal = this.#admit(this.#service, call, bytes, start, end);
+      if (refusal !== null) return this.calls.abort(callId, refusal);
+      const handler = this.#service.handlers[call.method.id] ?? null;
+      call.handler = handler;
+      if (handler === null) this.calls.abort(callId, unsupported(call.method));
+      else if (isClientStreaming(call.method)) handler.open!(callId);
+      else handler.request!(callId, bytes, start, end);
+    } catch (error) {
+      this.#refuseMalformed(callId, error);
+    }
+  }
+
+  /** Dispatches a client-streaming or bidirectional call. */
+  open(callId: CallId): void {
+    this.request(callId, NO_BYTES, 0, 0);
+  }
+
+  /** Delivers one message of a call that was opened. */
+  message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    try {
+      this.calls.find(callId)?.handler?.message?.(callId, bytes, start, end);
+    } catch (error) {
+      this.#refuseMalformed(callId, error);
+    }
+  }
+
+  /** The client will send no more messages. */
+  halfClose(callId: CallId): void {
+    this.calls.find(callId)?.handler?.halfClose?.(callId);
+  }
+
+  /** The client has caught up after a `send` that returned false, or after a `sendFrom`. */
+  writable(callId: CallId): void {
+    this.calls.find(callId)?.handler?.writable?.(callId);
+  }
+
+  /** The front end has sent all of a `replyFrom`, which ends the call. */
+  replied(callId: CallId): void {
+    this.calls.remove(callId, Code.ok, "");
+  }
+
+  /** The front end has ended the call: the client left, broke the protocol, or a source failed. */
+  cancel(callId: CallId, code: Code = Code.canceled, message = "context canceled"): void {
+    this.calls.remove(callId, code, message);
+  }
+
+  /** A front end is about to write to its sockets. */
+  beforeFlush(): void {
+    this.#service?.beforeFlush?.();
+  }
+
+  /** Routes calls to `service` from now on. Suspended streams resume, and waiting calls start. */
+  attach(service: RpcService): void {
+    assert(this.#service === null, "dispatcher: a service is already attached");
+    this.#service = service;
+    for (const [callId, { proceed, events }] of this.#waiting.drain()) {
+      proceed();
+      for (const event of events) {
+        if (typeof event === "string") this[event](callId);
+        else this.message(callId, event, 0, event.length);
+      }
+    }
+  }
+
+  /**
+   * Takes all calls away from the attached service, if there is one. Streams that can continue in
+   * the next service are suspended; other calls end with Unavailable. The store must still be
+   * readable, and the service must be stopped afterwards.
+   */
+  detach(): void {
+    if (this.#service === null) return;
+    this.beforeFlush();
+    this.#service = null;
+    const { calls } = this;
+    const dispatched = (isInProcess: boolean): CallId[] =>
+      calls.select(
+        (call) => call.handler !== null && (call.frontEnd!.isInProcess ?? false) === isInProcess,
+      );
+    // In-process calls end last. Otherwise their errors would become those of the clients' calls.
+    for (const callId of [...dispatched(false), ...dispatched(true)]) {
+      const call = calls.find(callId);
+      if (call !== null && !this.#suspend(call)) this.#interrupt(callId);
+    }
+    for (const [callId, message] of calls.pulled) {
+      if (calls.find(callId)?.handler !== this.#waiting) message.fail(INTERRUPTED);
+    }
+  }
+
+  /** No further service will be attached: ends the waiting calls, and lets no more calls wait. */
+  close(): void {
+    this.#isClosed = true;
+    for (const [callId] of this.#waiting.drain()) this.calls.abort(callId, WIRE_ERRORS.stopped);
+  }
+
+  #admit(
+    service: RpcService,
+    call: Call,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+  ): WireError | null {
+    const { interceptors } = this.calls;
+    let refusal = service.admit?.(call, bytes, start, end) ?? null;
+    for (let i = 0; refusal === null && i < interceptors.length; i++) {
+      refusal = interceptors[i]!.admit?.(call, bytes, start, end) ?? null;
+    }
+    return refusal;
+  }
+
+  #refuseMalformed(callId: CallId, error: unknown): void {
+    if (!(error instanceof ProtoError)) throw error;
+    const isUnary = this.calls.find(callId)?.method.kind === "unary";
+    const message = isUnary ? unreadableRequest(error) : `${UNREADABLE_MESSAGE}${error.message}`;
+    this.calls.abort(callId, { code: Code.internal, message });
+  }
+
+  #wait(call: Call, request: Uint8Array): void {
+    const { id } = call;
+    if (this.#isClosed) this.calls.abort(id, WIRE_ERRORS.stopped);
+    else
+      this.#waiting.add(call, request.length, () => this.request(id, request, 0, request.length));
+  }
+
+  /** Returns false if the call cannot continue in the next service. */
+  #suspend(call: Call): boolean {
+    const { id, handler } = call;
+    if (this.#isClosed || handler?.suspend === undefined || !this.#bufferPulled(id)) return false;
+    let stateBytes = 0;
+    const state = handler.suspend(id, (bytes) => {
+      const isReserved = this.#reserve(bytes);
+      if (isReserved) stateBytes += bytes;
+      return isReserved;
+    });
+    // The waiting call takes over this reservation.
+    this.#memory.release(stateBytes);
+    if (state === null || this.calls.find(id) === null) return false;
+    this.#waiting.add(call, stateBytes, () => {
+      call.handler = this.#service!.handlers[call.method.id]!;
+      call.handler.resume!(id, state);
+    });
+    return true;
+  }
+
+  /** Copies the rest of a half-sent message out of the store; false if that is not possible. */
+  #bufferPulled(callId: CallId): boolean {
+    const message = this.calls.pulled.get(callId);
+    if (message === undefined) return true;
+    const bytes = message.remainingBytes;
+    return this.#reserve(bytes) && message.buffer(() => this.#memory.release(bytes));
+  }
+
+  /** Unlike `tryTake`, refuses even a lone request: a watch response can be of any size. */
+  #reserve(bytes: number): boolean {
+    const memory = this.#memory;
+    return bytes <= memory.limitBytes && memory.tryTake(bytes);
+  }
+
+  /** Does not cancel the handler, because a cancelled lock waiter would lose its queue position. */
+  #interrupt(callId: CallId): void {
+    const finish = (): void => this.calls.finish(callId, INTERRUPTED.code, INTERRUPTED.message);
+    const call = this.calls.find(callId);
+    if (call === null || !this.calls.pulled.has(callId)) return finish();
+    // A status cannot overtake a half-sent message. The front end ends the call when its next read
+    // fails, or reports `writable` if it needs no further read.
+    call.handler = { writable: finish } satisfies Handler;
+  }
+}
+
+function unsupported({ path }: RpcMethod): WireError {
+  return { code: Code.unimplemented, message: `skein: ${path} is not supported by this version` };
+}

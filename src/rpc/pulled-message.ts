@@ -1,0 +1,64 @@
+import type { WireError } from "./errors.ts";
+import { PartsSource } from "./parts.ts";
+import type { ByteSource } from "./rpc.ts";
+
+/** Reads the remaining `bytes` of a source at once and releases it. Null if the source fails. */
+export function drainSource(source: ByteSource, bytes: number): Uint8Array | null {
+  const all = new Uint8Array(bytes);
+  let count = 0;
+  for (let at = 0; at < bytes && count >= 0; at += count) count = source.read(all, at, bytes - at);
+  source.release();
+  return count < 0 ? null : all;
+}
+
+/**
+ * A message that a front end is pulling from a service. Sources read from the store, and a slow
+ * client can outlive the store, so this wrapper can disconnect the front end from the source.
+ */
+export class PulledMessage implements ByteSource {
+  remainingBytes: number;
+  #source: ByteSource | null;
+  #failure: WireError | undefined;
+  readonly #onDisconnect: () => void;
+
+  /** `onDisconnect` is called once the message no longer uses a source. */
+  constructor(source: ByteSource, totalBytes: number, onDisconnect: () => void) {
+    this.#source = source;
+    this.remainingBytes = totalBytes;
+    this.#onDisconnect = onDisconnect;
+  }
+
+  get failure(): WireError | undefined {
+    return this.#source?.failure ?? this.#failure;
+  }
+
+  read(into: Uint8Array, at: number, maxBytes: number): number {
+    const count = this.#source?.read(into, at, maxBytes) ?? -1;
+    if (count > 0) this.remainingBytes -= count;
+    return count;
+  }
+
+  release(): void {
+    this.fail(this.failure);
+  }
+
+  /** Releases the source. Further reads fail with `error`. */
+  fail(error: WireError | undefined): void {
+    const source = this.#source;
+    if (source === null) return;
+    this.#source = null;
+    this.#failure = error;
+    this.#onDisconnect();
+    source.release();
+  }
+
+  /**
+   * Copies the unread part into memory and releases the source. `onFree` is called when the copy
+   * is no longer needed. Returns false if the source failed; the caller must then call `fail`.
+   */
+  buffer(onFree: () => void): boolean {
+    const rest = drainSource(this.#source!, this.remainingBytes);
+    this.#source = new PartsSource([rest ?? new Uint8Array(0)], onFree);
+    return rest !== null;
+  }
+}

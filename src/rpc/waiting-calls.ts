@@ -1,0 +1,95 @@
+import { copyOf } from "../base/span.ts";
+import type { Clock, TimerHandle } from "../platform/clock.ts";
+import type { MemoryAccount } from "../platform/sched/memory-budget.ts";
+import type { CallTable } from "./call-table.ts";
+import type { Call, Handler } from "./call.ts";
+import type { WireError } from "./errors.ts";
+import { type CallId, Code } from "./rpc.ts";
+
+/** Long enough to open a large database. After that, the client should try another member. */
+export const SERVICE_WAIT_MS = 30_000;
+/** Estimated memory of a waiting call or event, without its message. */
+const ENTRY_BYTES = 256;
+
+const NOT_READY: WireError = {
+  code: Code.unavailable,
+  message: "skein: this member is starting or installing a Raft snapshot; try another member",
+};
+
+/** Something that the client did while its call was waiting. Bytes are a stream message. */
+export type CallEvent = Uint8Array | "halfClose" | "writable";
+
+/** A call that waits for a service. */
+export interface WaitingCall {
+  /** Starts or resumes the call in the service that is attached by then. */
+  readonly proceed: () => void;
+  readonly events: CallEvent[];
+  readonly timer: TimerHandle;
+  reservedBytes: number;
+}
+
+/** The handler of all calls while no service is attached. It records their events for replay. */
+export class WaitingCalls implements Handler {
+  readonly #clock: Clock;
+  readonly #calls: CallTable;
+  readonly #memory: MemoryAccount;
+  /** In order of arrival. */
+  readonly #waiting = new Map<CallId, WaitingCall>();
+
+  constructor(clock: Clock, calls: CallTable, memory: MemoryAccount) {
+    this.#clock = clock;
+    this.#calls = calls;
+    this.#memory = memory;
+  }
+
+  /** Makes `call` wait, or ends it if there is no memory for the `bytes` that `proceed` holds. */
+  add(call: Call, bytes: number, proceed: () => void): void {
+    const { id } = call;
+    const timer = this.#clock.startTimer(SERVICE_WAIT_MS, () => this.#calls.abort(id, NOT_READY));
+    call.handler = this;
+    this.#waiting.set(id, { proceed, events: [], timer, reservedBytes: 0 });
+    this.#calls.holdInput(id, true);
+    this.#reserve(id, bytes);
+  }
+
+  /** Removes and yields the calls, oldest first. */
+  *drain(): Generator<[CallId, WaitingCall]> {
+    for (const [callId, waiting] of this.#waiting) {
+      this.cancel(callId);
+      this.#calls.holdInput(callId, false);
+      yield [callId, waiting];
+    }
+  }
+
+  message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    this.#reserve(callId, end - start)?.events.push(copyOf(bytes, start, end));
+  }
+
+  halfClose(callId: CallId): void {
+    this.#reserve(callId, 0)?.events.push("halfClose");
+  }
+
+  writable(callId: CallId): void {
+    // It goes first: replayed messages may fill the stream again, which would make it untrue.
+    this.#reserve(callId, 0)?.events.unshift("writable");
+  }
+
+  cancel(callId: CallId): void {
+    const waiting = this.#waiting.get(callId);
+    if (waiting === undefined) return;
+    this.#waiting.delete(callId);
+    this.#clock.cancelTimer(waiting.timer);
+    this.#memory.release(waiting.reservedBytes);
+  }
+
+  /** Returns null, and ends the call, when memory is short. */
+  #reserve(callId: CallId, bytes: number): WaitingCall | null {
+    if (!this.#memory.tryTake(ENTRY_BYTES + bytes)) {
+      this.#calls.abort(callId, NOT_READY);
+      return null;
+    }
+    const waiting = this.#waiting.get(callId)!;
+    waiting.reservedBytes += ENTRY_BYTES + bytes;
+    return waiting;
+  }
+}

@@ -1,0 +1,133 @@
+/** Binds each method of the method table to the code that implements it. */
+import type { Handler } from "../rpc/call.ts";
+import { type MethodPath, METHODS } from "../rpc/methods.ts";
+import type { AuthService } from "./auth/auth-service.ts";
+import type { ClusterCalls } from "./cluster/cluster-calls.ts";
+import type { HealthService } from "./health/health-service.ts";
+import type { CompactionWaits } from "./kv/compaction-waits.ts";
+import type { KvService } from "./kv/kv-service.ts";
+import type { LeaseCalls } from "./lease/lease-calls.ts";
+import type { LockCalls } from "./lock/lock-calls.ts";
+import type { BackendHashes } from "./maintenance/backend-hashes.ts";
+import type { DefragmentCalls } from "./maintenance/defragment-calls.ts";
+import type { MaintenanceService } from "./maintenance/maintenance-service.ts";
+import type { SnapshotStreams } from "./maintenance/snapshot-streams.ts";
+import type { RangeService } from "./range/range-service.ts";
+import type { PendingReads } from "./reads.ts";
+import type { WatchService } from "./watch/watch-service.ts";
+
+/** The objects that implement the methods. */
+export interface HandlerParts {
+  readonly kv: KvService;
+  readonly ranges: RangeService;
+  readonly compactions: CompactionWaits;
+  readonly reads: PendingReads;
+  readonly watch: WatchService;
+  readonly leases: LeaseCalls;
+  readonly cluster: ClusterCalls;
+  readonly maintenance: MaintenanceService;
+  readonly defragmentation: DefragmentCalls;
+  readonly backendHashes: BackendHashes;
+  readonly snapshots: SnapshotStreams;
+  readonly auth: AuthService;
+  readonly health: HealthService;
+  readonly locks: LockCalls;
+}
+
+type Request = NonNullable<Handler["request"]>;
+type Cancellable = Required<Pick<Handler, "cancel">>;
+/** The compiler requires an entry for every method. Null means not supported. */
+type Handlers<Prefix extends string = ""> = Record<
+  Extract<MethodPath, `${Prefix}${string}`>,
+  Handler | null
+>;
+
+/** Returns the handlers indexed by method id. */
+export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
+  const { kv, ranges, reads, maintenance, health } = parts;
+  const { unary: lease, keepAlives, lists } = parts.leases;
+  const { unary: cluster, leader } = parts.cluster;
+  const { locks, elections, claims } = parts.locks;
+  /** For a call that may wait for a read index, and also holds state in `owner`. */
+  const afterRead = (request: Request, owner: Cancellable): Handler => ({
+    request,
+    cancel: (callId) => {
+      reads.cancel(callId);
+      owner.cancel(callId);
+    },
+  });
+  const handlers: Handlers = {
+    "etcdserverpb.KV/Range": { request: kv.range.bind(kv), cancel: kv.cancelRange.bind(kv) },
+    "etcdserverpb.KV/RangeStream": {
+      ...afterRead(kv.rangeStream.bind(kv), ranges),
+      writable: ranges.writable.bind(ranges),
+    },
+    "etcdserverpb.KV/Put": { request: kv.put.bind(kv) },
+    "etcdserverpb.KV/DeleteRange": { request: kv.deleteRange.bind(kv) },
+    "etcdserverpb.KV/Txn": { request: kv.txn.bind(kv), cancel: kv.cancelTxn.bind(kv) },
+    "etcdserverpb.KV/Compact": cancellable(kv.compact.bind(kv), parts.compactions),
+    "etcdserverpb.Watch/Watch": parts.watch,
+    "etcdserverpb.Lease/LeaseGrant": { request: lease.grant.bind(lease) },
+    "etcdserverpb.Lease/LeaseRevoke": { request: lease.revoke.bind(lease) },
+    "etcdserverpb.Lease/LeaseKeepAlive": keepAlives,
+    "etcdserverpb.Lease/LeaseTimeToLive": afterRead(lease.timeToLive.bind(lease), lists),
+    "etcdserverpb.Lease/LeaseLeases": cancellable(lease.leases.bind(lease), lists),
+    "etcdserverpb.Cluster/MemberAdd": { request: cluster.memberAdd.bind(cluster) },
+    "etcdserverpb.Cluster/MemberRemove": { request: cluster.memberRemove.bind(cluster) },
+    "etcdserverpb.Cluster/MemberUpdate": { request: cluster.memberUpdate.bind(cluster) },
+    "etcdserverpb.Cluster/MemberList": cancellable(cluster.memberList.bind(cluster), reads),
+    "etcdserverpb.Cluster/MemberPromote": { request: cluster.memberPromote.bind(cluster) },
+    "etcdserverpb.Maintenance/Alarm": { request: maintenance.alarm.bind(maintenance) },
+    "etcdserverpb.Maintenance/Status": { request: maintenance.status.bind(maintenance) },
+    "etcdserverpb.Maintenance/Defragment": parts.defragmentation,
+    "etcdserverpb.Maintenance/Hash": parts.backendHashes,
+    "etcdserverpb.Maintenance/HashKV": cancellable(
+      maintenance.hashKv.bind(maintenance),
+      maintenance,
+    ),
+    "etcdserverpb.Maintenance/Snapshot": parts.snapshots,
+    "etcdserverpb.Maintenance/MoveLeader": leader,
+    "etcdserverpb.Maintenance/Downgrade": null,
+    ...authHandlers(parts),
+    "grpc.health.v1.Health/Check": { request: health.check.bind(health) },
+    "grpc.health.v1.Health/List": { request: health.list.bind(health) },
+    "grpc.health.v1.Health/Watch": health,
+    "v3electionpb.Election/Campaign": afterRead(elections.campaign.bind(elections), claims),
+    "v3electionpb.Election/Proclaim": { request: elections.proclaim.bind(elections) },
+    "v3electionpb.Election/Leader": afterRead(elections.leader.bind(elections), elections),
+    "v3electionpb.Election/Observe": {
+      ...afterRead(elections.observe.bind(elections), elections),
+      writable: elections.writable.bind(elections),
+    },
+    "v3electionpb.Election/Resign": { request: elections.resign.bind(elections) },
+    "v3lockpb.Lock/Lock": afterRead(locks.lock.bind(locks), claims),
+    "v3lockpb.Lock/Unlock": { request: locks.unlock.bind(locks) },
+  };
+  return METHODS.map(({ path }) => handlers[path as MethodPath]);
+}
+
+function authHandlers({ auth, reads }: HandlerParts): Handlers<"etcdserverpb.Auth/"> {
+  return {
+    "etcdserverpb.Auth/AuthEnable": null,
+    "etcdserverpb.Auth/AuthDisable": null,
+    "etcdserverpb.Auth/AuthStatus": cancellable(auth.status.bind(auth), reads),
+    "etcdserverpb.Auth/Authenticate": { request: auth.authenticate.bind(auth) },
+    "etcdserverpb.Auth/UserAdd": null,
+    "etcdserverpb.Auth/UserGet": cancellable(auth.userGet.bind(auth), reads),
+    "etcdserverpb.Auth/UserList": cancellable(auth.userList.bind(auth), reads),
+    "etcdserverpb.Auth/UserDelete": null,
+    "etcdserverpb.Auth/UserChangePassword": null,
+    "etcdserverpb.Auth/UserGrantRole": null,
+    "etcdserverpb.Auth/UserRevokeRole": null,
+    "etcdserverpb.Auth/RoleAdd": null,
+    "etcdserverpb.Auth/RoleGet": cancellable(auth.roleGet.bind(auth), reads),
+    "etcdserverpb.Auth/RoleList": cancellable(auth.roleList.bind(auth), reads),
+    "etcdserverpb.Auth/RoleDelete": null,
+    "etcdserverpb.Auth/RoleGrantPermission": null,
+    "etcdserverpb.Auth/RoleRevokePermission": null,
+  };
+}
+
+function cancellable(request: Request, owner: Cancellable): Handler {
+  return { request, cancel: (callId) => owner.cancel(callId) };
+}
