@@ -3,7 +3,7 @@ import { Client } from "skein/client";
 const client = new Client({ endpoints: ["127.0.0.1:2379"] });
 await client.kv.put("config/level", "info");
 
-// First all there is, then each change after it: nothing is missed in between.
+// Read the current keys, then watch from the next revision, so that no change is missed.
 const text = new TextDecoder();
 const { header, kvs } = await client.kv.range("config/", { prefix: true });
 const config = new Map(kvs.map(({ key, value }) => [text.decode(key), text.decode(value)]));

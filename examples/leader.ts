@@ -5,7 +5,7 @@ const election = new Election(client, "leader/scheduler");
 const session = await Session.open(client, { ttl: 10 });
 
 const leadership = await election.campaign(session, "node-1");
-// Whoever leads must stop when this fires: another one may lead by then.
+// The leader must stop its work when this fires: another candidate may already lead.
 leadership.signal.addEventListener("abort", () => console.log("not the leader any more"));
 for await (const { kv } of election.observe()) {
   console.log("leader:", new TextDecoder().decode(kv.value));

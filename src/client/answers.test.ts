@@ -140,7 +140,7 @@ test("while no member can give a token, watches and calls wait, as long as they 
   client.close();
 });
 
-test("who gave up waiting for a token is forgotten: nobody asks for one any more", async () => {
+test("login attempts stop when no caller waits for a token", async () => {
   const { cluster, client } = await rig(1, { auth: { username: "alice", password: "secret" } });
   cluster.servers[0]!.behaviour = silent;
   const puts = [1, 2].map(() => outcome(client.kv.put("k", "v", { timeoutMs: 1000 })));

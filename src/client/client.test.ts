@@ -10,7 +10,7 @@ import { parseEndpoint } from "./transport/endpoint.ts";
 import { encodeMethodBlock } from "./transport/method.ts";
 import { answer, outcome, rig, silent, unavailable } from "./testing/rig.ts";
 
-test("connects to every endpoint at once and spreads calls in turn", async () => {
+test("connects to every endpoint at once and spreads calls round-robin", async () => {
   const { cluster, client } = await rig(3);
   assert.deepEqual(
     cluster.servers.map((server) => server.connects),
@@ -161,7 +161,7 @@ test("calls wait for a member to come up; a write that was never sent waits too"
   const [write, read] = [client.kv.put("k", "v"), client.kv.get("k")].map(outcome);
   await cluster.advance(10_000);
   assert.equal(write!.state, undefined);
-  assert.match(client.troubles(), /10\.0\.0\.1:1000: ECONNREFUSED/);
+  assert.match(client.connectionErrors(), /10\.0\.0\.1:1000: ECONNREFUSED/);
   const tries = cluster.servers[0]!.connects;
   assert.ok(tries > 4 && tries < 20, `${tries} attempts in 10 s`);
   cluster.servers[0]!.up = true;
@@ -171,7 +171,7 @@ test("calls wait for a member to come up; a write that was never sent waits too"
   client.close();
 });
 
-test("no call waits while members restart in turn, however quickly and often", async () => {
+test("no call waits during rolling restarts, however quickly and often", async () => {
   const { cluster, client } = await rig(3);
   for (let turn = 0; turn < 30; turn += 1) {
     const server = cluster.servers[turn % 3]!;
@@ -305,7 +305,7 @@ test("a server that takes connections and says nothing is tried anew", async () 
   client.close();
 });
 
-test("more calls than the server allows streams wait for their turn", async () => {
+test("calls beyond the server's stream limit are queued", async () => {
   const cluster = new FakeCluster(1);
   const server = cluster.servers[0]!;
   server.maxConcurrentStreams = 2;
@@ -350,11 +350,11 @@ test("a connection that has used up its stream ids makes way for another", async
   const request = { methodBlock, extraFields: [], message: new Uint8Array(0) };
   const handler = {
     onMessage: () => {},
-    hungry: () => true,
+    wantsMore: () => true,
     onEnd: ({ code }: { readonly code: number }) => told.push(`ended with ${code}`),
   };
   const start = (): boolean =>
-    connection.start({ ...request, isOpen: false, paced: false }, handler) !== null;
+    connection.start({ ...request, isOpen: false, hasBackpressure: false }, handler) !== null;
   assert.deepEqual([start(), start(), start()], [true, true, false]);
   assert.deepEqual(told, ["ready", "gone"]);
   await cluster.run();

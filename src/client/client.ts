@@ -19,39 +19,36 @@ import type { Bytes } from "./types.ts";
 import { Namespace } from "./view.ts";
 import type { ClientView } from "./view.ts";
 
-/** Largest request by default: etcd refuses larger ones anyway. */
+/** Default request size limit. A server with default settings refuses larger requests. */
 const MAX_SEND_BYTES = 2 * 1024 * 1024;
-/** Largest reply by default: what gRPC can say. */
+/** Default response size limit: the maximum that gRPC supports. */
 const MAX_RECEIVE_BYTES = 2 ** 31 - 1;
-/** Attempts at one call, as in etcd's client. */
+/** Maximum attempts per call, as in etcd's client. */
 const RETRIES_MAX = 100;
-/** A connection that takes longer to open is given up, and dialled again. */
+/** A connection that takes longer to open is closed and dialled again. */
 const CONNECT_TIMEOUT_MS = 5000;
 
-/** Options of a client; only `endpoints` is needed. */
+/** Where and how to connect. Only `endpoints` is required. */
 export interface ClientOptions {
   /** `host:port`, `http://…`, `https://…`, `unix:…`. At least one. */
   readonly endpoints: readonly string[];
   /** Certificates. If this is given, endpoints without a scheme use TLS. */
   readonly tls?: TlsOptions;
   /**
-   * Name and password: the client fetches a token before the first call, and a new one when that is
-   * refused.
+   * User name and password. The client logs in before the first call, and again whenever the server
+   * rejects its token.
    */
   readonly auth?: { readonly username: string; readonly password: string };
-  /** A token that is sent as it is, instead of `auth`. */
+  /** A fixed auth token, such as a JWT. It takes precedence over `auth` and is never refreshed. */
   readonly token?: string;
-  /**
-   * Time limit of calls that have none of their own, ms. Without it calls wait for a member for
-   * ever.
-   */
+  /** Default timeout of calls, in ms. Without it, a call waits indefinitely for a member. */
   readonly timeoutMs?: number;
   readonly connectTimeoutMs?: number;
-  /** Pings on silent connections; null (default) sends none. The server allows one in 5 s. */
+  /** HTTP/2 pings on idle connections; off by default. Servers allow one ping per 5 s. */
   readonly keepalive?: Keepalive | null;
   readonly maxSendBytes?: number;
   readonly maxReceiveBytes?: number;
-  /** How often one call is attempted at most. */
+  /** Maximum attempts per call. Default: 100. */
   readonly retriesMax?: number;
   /** Called for every attempt that failed and is followed by another. */
   readonly onRetry?: (notice: RetryNotice) => void;
@@ -60,8 +57,8 @@ export interface ClientOptions {
 }
 
 /**
- * A client of one cluster. Connects to all endpoints at once, spreads calls over them in turn and
- * keeps the process alive until `close`.
+ * A client of one cluster. It connects to all endpoints, distributes calls round-robin, and keeps
+ * the process alive until `close`.
  */
 export class Client implements ClientView {
   readonly kv: Kv;
@@ -132,21 +129,23 @@ export class Client implements ClientView {
   }
 
   /**
-   * The changes of a key or a set of keys, each event once and in order, also across failures of
-   * connections and members. Leave the loop to end it. Throws as `Watches.watch`.
+   * Watches a key or a range. Events arrive exactly once and in order, even across connection and
+   * member failures. Leave the loop to cancel the watch.
+   * @throws WatchCompactedError if the next revision was compacted; EtcdError if the server refuses
+   * the watch.
    */
   watch(key: Bytes, options: WatchOptions = {}): AsyncGenerator<WatchBatch, void, undefined> {
     return this.#all.watch(key, options);
   }
 
-  /** The keys below `prefix`, seen without it; see `ClientView.namespace`. */
+  /** A view of the keys under `prefix`; see `ClientView.namespace`. */
   namespace(prefix: Bytes): ClientView {
     return this.#all.namespace(prefix);
   }
 
   /**
-   * Asks every watch of this client for its progress: it yields a batch without events once it has
-   * yielded everything up to now.
+   * Requests a progress notification for every watch of this client. Each watch yields an empty
+   * batch once it has caught up.
    */
   requestWatchProgress(): void {
     this.#watches.requestProgress();
@@ -176,21 +175,20 @@ export class Client implements ClientView {
   }
 
   /**
-   * Fetches the token for `auth` now instead of with the first call; does nothing without `auth`.
-   * Rejects with EtcdError when name and password are refused, or nobody answers within
-   * `connectTimeoutMs`.
+   * Logs in now instead of on the first call. Does nothing without the `auth` option. Rejects with
+   * EtcdError if the credentials are wrong or no member responds within `connectTimeoutMs`.
    */
   login(): Promise<void> {
     const limits = { platform: this.platform, timeoutMs: this.#connectTimeoutMs };
     return within(limits, (signal) => this.#rpc.renewToken(signal));
   }
 
-  /** Why endpoints cannot be reached right now; empty when all is well. */
-  troubles(): string {
-    return this.#pool.troubles();
+  /** The last connection error of each unreachable endpoint; empty if there is none. */
+  connectionErrors(): string {
+    return this.#pool.connectionErrors();
   }
 
-  /** Ends running calls with `Canceled` and closes all connections; nothing stays behind. */
+  /** Fails in-flight calls with `Canceled` and releases all connections and timers. */
   close(): void {
     for (const channel of this.#channels) channel.close();
   }

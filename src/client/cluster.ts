@@ -14,7 +14,7 @@ import { type Method, METHODS } from "./transport/method.ts";
 import type { Rpc } from "./transport/rpc.ts";
 import type { MemberAddResult, MemberListResult } from "./types.ts";
 
-/** Who belongs to the cluster, and changes of that: one at a time. */
+/** Cluster membership. The cluster accepts one change at a time. */
 export class Cluster {
   #rpc: Rpc;
 
@@ -22,7 +22,7 @@ export class Cluster {
     this.#rpc = rpc;
   }
 
-  /** All members; with `serializable` as the asked member knows them, without asking the leader. */
+  /** Lists the members. With `serializable`, the member responds from its local state. */
   async memberList(
     options: { readonly serializable?: boolean } & CallOptions = {},
   ): Promise<MemberListResult> {
@@ -46,12 +46,12 @@ export class Cluster {
     return { header, member, members };
   }
 
-  /** The member stops, and its id never comes back. */
+  /** Removes a member. The member stops, and its id cannot be reused. */
   memberRemove(id: bigint, options: CallOptions = {}): Promise<MemberListResult> {
     return this.#members(METHODS.memberRemove, encodeMemberRemoveRequestToBytes({ id }), options);
   }
 
-  /** The member listens for others at `peerUrls` from now on. */
+  /** Replaces a member's peer URLs. */
   memberUpdate(
     id: bigint,
     peerUrls: readonly string[],
@@ -61,12 +61,12 @@ export class Cluster {
     return this.#members(METHODS.memberUpdate, request, options);
   }
 
-  /** A learner that has caught up votes from now on. */
+  /** Promotes a learner that has caught up to a voting member. */
   memberPromote(id: bigint, options: CallOptions = {}): Promise<MemberListResult> {
     return this.#members(METHODS.memberPromote, encodeMemberPromoteRequestToBytes({ id }), options);
   }
 
-  /** All of these answers have the same form. */
+  /** The list, remove, update and promote responses have the same wire format. */
   async #members(
     method: Method,
     request: Uint8Array,

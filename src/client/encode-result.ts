@@ -57,7 +57,7 @@ function txnResponse(result: TxnResult): TxnResponse {
   return { header, succeeded, responses: result.responses.map(responseOp) };
 }
 
-/** A batch of a watch, or how it ended. */
+/** A watch batch or cancellation. */
 interface WatchAnswer {
   readonly header?: ResponseHeader | undefined;
   readonly events: readonly WatchEvent[];
@@ -72,7 +72,7 @@ function watchEvent({ type, kv, prevKv }: WatchEvent): Event {
   return { type: EVENT_TYPES[type], kv, prevKv };
 }
 
-/** Results as the protobuf messages they came from, e.g. to store or to pass them on. */
+/** Encodes results back into their protobuf messages. */
 export const encodeResult = {
   range: (result: RangeResult): Uint8Array => encodeRangeResponseToBytes(result as RangeResponse),
   put: (result: PutResult): Uint8Array => encodePutResponseToBytes(result as PutResponse),
@@ -90,7 +90,7 @@ export const encodeResult = {
     }),
   alarm: (result: AlarmResult): Uint8Array => encodeAlarmResponseToBytes(result as AlarmResponse),
   moveLeader: (result: MoveLeaderResult): Uint8Array => encodeMoveLeaderResponseToBytes(result),
-  /** For answers that have nothing but a header. */
+  /** For responses that have nothing but a header. */
   header: (header: ResponseHeader): Uint8Array => encodeResponseHeaderToBytes(header),
   memberAdd: (result: MemberAddResult): Uint8Array =>
     encodeMemberAddResponseToBytes(result as MemberAddResponse),

@@ -88,8 +88,8 @@ const TOKEN_ERRORS: readonly string[] = ["InvalidAuthToken", "AuthOldRevision", 
 export class EtcdError extends Error {
   override readonly name = "EtcdError";
   /**
-   * What happened, stable: etcd's own name (`Compacted`, `LeaseNotFound`, …) when the text is one
-   * of etcd's, otherwise the name of the gRPC status (`Unavailable`, `DeadlineExceeded`, …).
+   * A stable error name: etcd's (`Compacted`, `LeaseNotFound`, …) if etcd defines the message,
+   * otherwise that of the gRPC status (`Unavailable`, `DeadlineExceeded`, …).
    */
   readonly code: string;
   /** The gRPC status number on the wire. */
@@ -106,7 +106,7 @@ export class EtcdError extends Error {
   }
 }
 
-/** Whether the call may be made with a new token: the server does nothing with a refused one. */
+/** True if the server rejected the auth token. The call had no effect and can be retried. */
 export function isTokenError(error: unknown): boolean {
   return error instanceof EtcdError && TOKEN_ERRORS.includes(error.code);
 }

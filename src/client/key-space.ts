@@ -11,10 +11,9 @@ interface Selection {
 }
 
 /**
- * The keys below a prefix, seen without it: the prefix is added to the keys of requests and taken
- * off those of answers. Requests are copied, as they may be sent again; answers are changed in
- * place. The empty prefix changes nothing. An empty key is refused with `EmptyKey`, as by the
- * cluster.
+ * Maps a namespace onto the cluster's keys: adds the prefix to requests and strips it from
+ * responses. Requests are copied, because they may be resent; responses are changed in place. An
+ * empty key is refused with `EmptyKey`, as the server would. The empty prefix changes nothing.
  */
 export class KeySpace {
   readonly prefix: Uint8Array;
@@ -23,24 +22,24 @@ export class KeySpace {
     this.prefix = prefix;
   }
 
-  /** The space below a further prefix. */
+  /** A nested key space. */
   below(prefix: Bytes): KeySpace {
     return new KeySpace(this.#join(toBytes(prefix)));
   }
 
-  /** A request that names one key. @throws EtcdError */
+  /** Prefixes a single-key request. @throws EtcdError for an empty key. */
   one<T extends { readonly key: Uint8Array }>(request: T): T {
     if (this.prefix.length === 0) return request;
     return { ...request, key: this.#key(request.key) };
   }
 
-  /** A request or a condition that selects keys. @throws EtcdError */
+  /** Prefixes the range of a request or condition. @throws EtcdError for an empty key. */
   select<T extends Selection>(request: T): T {
     if (this.prefix.length === 0) return request;
     return { ...request, key: this.#key(request.key), rangeEnd: this.#end(request.rangeEnd) };
   }
 
-  /** @throws EtcdError */
+  /** Prefixes all keys of a transaction. @throws EtcdError for an empty key. */
   txn(request: TxnRequest): TxnRequest {
     if (this.prefix.length === 0) return request;
     return {
@@ -50,7 +49,7 @@ export class KeySpace {
     };
   }
 
-  /** Those of `keys` that have the prefix, without it. */
+  /** Keeps the keys that have the prefix, and strips it. */
   within(keys: readonly Uint8Array[]): readonly Uint8Array[] {
     const { length } = this.prefix;
     if (length === 0) return keys;
@@ -59,7 +58,7 @@ export class KeySpace {
     return keys.filter(isInside).map((key) => key.subarray(length));
   }
 
-  /** Takes the prefix off the keys of an answer. */
+  /** Takes the prefix off the keys of a response. */
   strip(kvs: readonly KeyValue[]): void {
     if (this.prefix.length === 0) return;
     for (const kv of kvs as readonly { key: Uint8Array }[]) {
@@ -67,12 +66,12 @@ export class KeySpace {
     }
   }
 
-  /** The same for a key that may be absent. */
+  /** Strips the prefix from an optional key. */
   stripOne(kv: KeyValue | undefined): void {
     if (kv !== undefined) this.strip([kv]);
   }
 
-  /** The same for all answers of a transaction. */
+  /** Strips the prefix from all responses of a transaction. */
   stripAll(answers: readonly OpResult[]): void {
     if (this.prefix.length === 0) return;
     for (const answer of answers) {

@@ -1,6 +1,6 @@
 import type { Bytes, KeySelector } from "./types.ts";
 
-const encoder = new TextEncoder();
+const ENCODER = new TextEncoder();
 
 /** One zero byte: as a range end it means "to the end of the key space". */
 const END_OF_KEYS = Uint8Array.of(0);
@@ -8,12 +8,12 @@ const NONE = new Uint8Array(0);
 
 /** Text as UTF-8; bytes as they are. */
 export function toBytes(bytes: Bytes): Uint8Array {
-  return typeof bytes === "string" ? encoder.encode(bytes) : bytes;
+  return typeof bytes === "string" ? ENCODER.encode(bytes) : bytes;
 }
 
 /**
- * The exclusive end of the keys that begin with `prefix`: its last byte below 0xff raised by one,
- * the rest cut; `\0` (no end) when there is no such byte.
+ * The exclusive range end for `prefix`: increments the last byte below 0xff and drops the bytes
+ * after it. Returns `\0` (unbounded) if there is no such byte.
  */
 export function prefixEnd(prefix: Bytes): Uint8Array {
   const bytes = toBytes(prefix);

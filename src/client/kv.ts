@@ -63,7 +63,7 @@ export class TxnBuilder {
     this.#kv = kv;
   }
 
-  /** All conditions must hold; none means yes. */
+  /** Adds conditions, all of which must hold. Without conditions the transaction succeeds. */
   if(...conditions: readonly Condition[]): this {
     this.#compare.push(...conditions);
     return this;
@@ -84,7 +84,7 @@ export class TxnBuilder {
     return this;
   }
 
-  /** Runs it. Rejects with EtcdError; nothing was changed when etcd refused it. */
+  /** Runs the transaction. Rejects with EtcdError; a refused transaction changes nothing. */
   commit(options: CallOptions = {}): Promise<TxnResult> {
     const { success, failure } = this.parts();
     return this.#kv.runTxn({ compare: this.#compare, success, failure }, options);
@@ -97,8 +97,8 @@ export class TxnBuilder {
 }
 
 /**
- * Keys and values. Every method rejects with `EtcdError`; reads are repeated on other members when
- * one fails, writes only when they surely were not seen.
+ * The KV API. Every method rejects with `EtcdError`. Failed reads are retried on other members;
+ * writes are retried only if the server certainly did not process them.
  */
 export class Kv {
   #rpc: Rpc;
@@ -118,15 +118,16 @@ export class Kv {
   async put(key: Bytes, value: Bytes, options: PutOptions & CallOptions = {}): Promise<PutResult> {
     const { ttl, ...others } = options;
     if (ttl === undefined) return this.#put(key, value, options);
-    if (others.lease !== undefined) throw new RangeError("put: a lease and a ttl");
+    if (others.lease !== undefined)
+      throw new RangeError("put: set either a lease or a ttl, not both");
     const { id } = await this.#lease.grant(ttl, options);
     try {
       return await this.#put(key, value, { ...others, lease: id });
     } catch (error) {
-      // A caller whose time is over, or who cancelled, does not wait for the lease to be revoked.
+      // After a timeout or cancellation, revoke the lease in the background.
       const isRefused = error instanceof EtcdError && error.isEtcd;
       const limits = isRefused ? options : { timeoutMs: ttl * MS_PER_S };
-      // If that fails too, the lease ends by itself.
+      // If the revocation fails too, the lease expires.
       const revoked = this.#lease.revoke(id, limits).catch(() => {});
       if (isRefused) await revoked;
       throw error;
@@ -146,7 +147,7 @@ export class Kv {
     return (await this.range(key, options)).kvs[0] ?? null;
   }
 
-  /** All keys that `key` and the options select, in one answer. */
+  /** All keys that `key` and the options select, in one response. */
   async range(key: Bytes, options: RangeOptions & CallOptions = {}): Promise<RangeResult> {
     const request = encodeRangeRequestToBytes(this.#space.select(rangeRequest(key, options)));
     const reply = await this.#rpc.unary(METHODS.range, request, options);
@@ -164,9 +165,8 @@ export class Kv {
   }
 
   /**
-   * The same read in pieces, all of one revision; a slow reader holds the server back. The server
-   * refuses revision filters and sorting other than by ascending key. Servers before 3.7 do not
-   * know it (`Unimplemented`).
+   * Streams a range in chunks from one revision, with backpressure. The server refuses revision
+   * filters and any order but ascending by key. Servers before 3.7 return `Unimplemented`.
    */
   async *rangeStream(
     key: Bytes,
@@ -206,7 +206,8 @@ export class Kv {
   }
 
   /**
-   * Forgets history before `revision`. With `physical` the answer waits until the space is free.
+   * Discards the history before `revision`. With `physical`, waits until it is removed from the
+   * database.
    */
   async compact(
     revision: number,

@@ -29,7 +29,10 @@ import type {
   StatusResult,
 } from "./types.ts";
 
-/** Health and upkeep. The member that answers is the next in turn: use one endpoint to ask one. */
+/**
+ * The Maintenance API. Calls go round-robin; to address one member, use a client with only that
+ * endpoint.
+ */
 export class Maintenance {
   #rpc: Rpc;
 
@@ -56,8 +59,8 @@ export class Maintenance {
   }
 
   /**
-   * The member's database file as it is now, piece by piece; the last piece is the SHA-256 of all
-   * others. Written one behind the other they are what `etcdutl snapshot restore` takes.
+   * Streams a database snapshot. The last chunk is the SHA-256 of the others. Concatenated, the
+   * chunks form a file for `etcdutl snapshot restore`.
    */
   async *snapshot(options: CallOptions = {}): AsyncGenerator<SnapshotPiece, void, undefined> {
     const request = encodeSnapshotRequestToBytes({});
@@ -66,7 +69,7 @@ export class Maintenance {
     }
   }
 
-  /** Hash of all that the member's database holds. To compare members, use `hashKv`. */
+  /** Hashes the member's entire database. To compare members, use `hashKv`. */
   async hash(options: CallOptions = {}): Promise<HashResult> {
     const reply = await this.#rpc.unary(METHODS.hash, encodeHashRequestToBytes({}), options);
     const response = decodeHashResponse(reply, 0, reply.length);
@@ -75,15 +78,15 @@ export class Maintenance {
   }
 
   /**
-   * Makes the member's database file as short as it can be. Returns when that is done, which may
-   * take minutes; an etcd member serves nothing meanwhile, a Skein member does.
+   * Shrinks the member's database file, which may take minutes. An etcd member blocks requests
+   * meanwhile; a Skein member does not.
    */
   async defragment(options: CallOptions = {}): Promise<void> {
     const request = encodeDefragmentRequestToBytes({});
     await this.#rpc.unary(METHODS.defragment, request, options);
   }
 
-  /** Hands leadership to another voter. Only the leader can: ask nobody else. */
+  /** Transfers leadership to another voter. The call must reach the current leader. */
   async moveLeader(targetId: bigint, options: CallOptions = {}): Promise<MoveLeaderResult> {
     const request = encodeMoveLeaderRequestToBytes({ targetID: targetId });
     const reply = await this.#rpc.unary(METHODS.moveLeader, request, options);
@@ -101,8 +104,7 @@ export class Maintenance {
   }
 
   /**
-   * Clears one alarm of one member; member 0 and alarm 0: all that are raised, one after the other.
-   * Returns what it cleared.
+   * Clears one alarm of one member, or all alarms if both fields are 0. Returns the cleared alarms.
    */
   async alarmDisarm(which: AlarmMember, options: CallOptions = {}): Promise<AlarmResult> {
     if (which.memberID === 0n && which.alarm === AlarmType.NONE) return this.#disarmAll(options);
@@ -114,12 +116,12 @@ export class Maintenance {
     return response as AlarmResult;
   }
 
-  /** A server clears what is named exactly and nothing else, so "all" is the client's to spell. */
+  /** The server only clears exact matches, so the client lists the alarms and clears each. */
   async #disarmAll(options: CallOptions): Promise<AlarmResult> {
     const { alarms } = await this.alarmList(options);
     const cleared: AlarmMember[] = [];
     for (const each of alarms) {
-      // One without a type is none: it would mean all, again.
+      // An alarm without a type could recurse into this method.
       if (each.alarm === AlarmType.NONE) continue;
       cleared.push(...(await this.alarmDisarm(each, options)).alarms);
     }

@@ -65,7 +65,7 @@ test("real sockets: calls, large answers, an end that leaves nothing", async (t)
 
 const probing = { skip: tellsTcpProbes ? false : "only Linux tells" };
 
-test("real sockets: a member that is gone without a word is found out", probing, async (t) => {
+test("real sockets: TCP keepalive is on, to detect a dead member", probing, async (t) => {
   const { endpoint, server } = await serve(t);
   const ports: number[] = [];
   server.on("connection", ({ remotePort }: Socket) => void ports.push(remotePort!));
@@ -76,7 +76,7 @@ test("real sockets: a member that is gone without a word is found out", probing,
   assert.ok(seconds !== null && seconds <= 15, `asked in ${seconds} s`);
 });
 
-test("real sockets: a server that is not there, a server that is none", async (t) => {
+test("real sockets: a closed port, and a server without HTTP/2", async (t) => {
   const plain = createServer((socket) => {
     // The client may have gone before it reads that.
     socket.on("error", () => {});
@@ -94,7 +94,7 @@ test("real sockets: a server that is not there, a server that is none", async (t
     );
     assert.equal(error.code, "DeadlineExceeded");
     // On a busy machine the call may end before its connection does.
-    while (client.troubles() === "") await new Promise((resolve) => setImmediate(resolve));
+    while (client.connectionErrors() === "") await new Promise((resolve) => setImmediate(resolve));
     client.close();
   }
 });

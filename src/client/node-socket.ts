@@ -11,11 +11,11 @@ import type {
   TlsOptions,
 } from "./platform.ts";
 
-/** One read of a plain socket; larger than a few dozen replies, small against a process. */
+/** Read buffer of a plaintext socket; it holds dozens of typical responses. */
 const READ_BUFFER_BYTES = 64 * 1024;
 /**
- * The system asks the other side of a silent connection whether it is there, as etcd's client has
- * it: a watch waits for ever, and would not notice that its member lost power.
+ * Idle time before TCP keepalive probes, as in etcd's client. Without probes, an idle watch would
+ * never notice that its member lost power.
  */
 const PROBE_AFTER_MS = 15_000;
 /** Node turns longer delays into 1 ms. */
@@ -41,7 +41,7 @@ function wire(socket: Socket, openEvent: string, handler: SocketHandler): Client
   };
 }
 
-function place(target: Target): { host: string; port: number } | { path: string } {
+function addressOf(target: Target): { host: string; port: number } | { path: string } {
   return target.kind === "unix" ? { path: target.path } : { host: target.host, port: target.port };
 }
 
@@ -53,11 +53,11 @@ function connectPlain(target: Target, handler: SocketHandler): ClientSocket {
       return true;
     },
   };
-  return wire(netConnect({ ...place(target), onread }), "connect", handler);
+  return wire(netConnect({ ...addressOf(target), onread }), "connect", handler);
 }
 
 function connectTls(target: Target, tls: TlsOptions, handler: SocketHandler): ClientSocket {
-  const options: ConnectionOptions = { ...place(target), ALPNProtocols: ["h2"] };
+  const options: ConnectionOptions = { ...addressOf(target), ALPNProtocols: ["h2"] };
   const host = target.kind === "tcp" ? target.host : "localhost";
   const name = tls.serverName ?? host;
   // Server name indication carries names only, never addresses (RFC 6066 §3).
@@ -104,7 +104,7 @@ class Timers {
   }
 }
 
-/** The real outside: Node's sockets, TLS and timers. */
+/** The client platform on Node's sockets, TLS and timers. */
 export function nodePlatform(): ClientPlatform {
   const timers = new Timers();
   return {

@@ -54,7 +54,7 @@ const RESULTS = {
   "<": CompareCompareResult.LESS,
 } as const;
 
-/** How a comparison compares. */
+/** A comparison operator. */
 export type Relation = keyof typeof RESULTS;
 
 /** One operation of a transaction; made by `ops`. */
@@ -70,7 +70,7 @@ export interface TxnParts {
   readonly failure?: readonly Op[];
 }
 
-/** A read on the wire. @throws RangeError when selectors collide. */
+/** Builds a RangeRequest. @throws RangeError if the selectors conflict. */
 export function rangeRequest(from: Bytes, options: RangeOptions): RangeRequest {
   const { key, rangeEnd } = selectKeys(from, options);
   return {
@@ -90,7 +90,7 @@ export function rangeRequest(from: Bytes, options: RangeOptions): RangeRequest {
   };
 }
 
-/** A write on the wire. */
+/** Builds a PutRequest. */
 export function putRequest(key: Bytes, value: Bytes, options: PutOptions): PutRequest {
   return {
     key: toBytes(key),
@@ -102,13 +102,13 @@ export function putRequest(key: Bytes, value: Bytes, options: PutOptions): PutRe
   };
 }
 
-/** A deletion on the wire. @throws RangeError when selectors collide. */
+/** Builds a DeleteRangeRequest. @throws RangeError if the selectors conflict. */
 export function deleteRequest(from: Bytes, options: DeleteOptions): DeleteRangeRequest {
   const { key, rangeEnd } = selectKeys(from, options);
   return { key, rangeEnd, prevKv: options.prevKv ?? false };
 }
 
-/** A transaction on the wire. */
+/** Builds a TxnRequest. */
 export function txnRequest(parts: TxnParts): TxnRequest {
   return {
     compare: [...(parts.compare ?? [])],
@@ -158,26 +158,26 @@ export const compare = {
     }),
   lease: (key: Bytes, relation: Relation, value: bigint): Condition =>
     condition(CompareCompareTarget.LEASE, key, relation, { case: "lease", value }),
-  /** Makes a condition hold for every key from its own to `rangeEnd`, exclusive. */
+  /** Extends a condition to every key in [key, rangeEnd). */
   withRange: (base: Condition, rangeEnd: Bytes): Condition => ({
     ...base,
     rangeEnd: toBytes(rangeEnd),
   }),
 } as const;
 
-/** The answer to a read. */
+/** The response to a read. */
 export function rangeResult(response: RangeResponse): RangeResult {
   response.header ??= createResponseHeader();
   return response as RangeResult;
 }
 
-/** The answer to a write. */
+/** The response to a write. */
 export function putResult(response: PutResponse): PutResult {
   response.header ??= createResponseHeader();
   return response as PutResult;
 }
 
-/** The answer to a deletion. */
+/** The response to a deletion. */
 export function deleteResult(response: DeleteRangeResponse): DeleteResult {
   response.header ??= createResponseHeader();
   return response as DeleteResult;
@@ -198,7 +198,7 @@ function opResult({ response }: ResponseOp): OpResult {
   }
 }
 
-/** The answer to a transaction. */
+/** The response to a transaction. */
 export function txnResult(response: TxnResponse): TxnResult {
   return {
     header: response.header ?? createResponseHeader(),

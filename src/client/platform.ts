@@ -18,7 +18,7 @@ export interface TlsOptions {
   readonly insecureSkipVerify?: boolean;
 }
 
-/** What a socket tells its owner. Nothing is called after `onClose`. */
+/** Socket events. Nothing is called after `onClose`. */
 export interface SocketHandler {
   /** Connected, and with TLS the handshake is done. */
   onOpen(): void;
@@ -26,13 +26,13 @@ export interface SocketHandler {
   onData(chunk: Uint8Array): void;
   /** After a `write` that returned false: the queue is empty again. */
   onDrain(): void;
-  /** The socket is gone or never was; `error` is a short reason. */
+  /** The socket closed or failed to connect; `error` is a short reason. */
   onClose(error: string): void;
 }
 
 /** A byte stream to one endpoint. */
 export interface ClientSocket {
-  /** Queues bytes, which must not change afterwards; false when the queue is over its mark. */
+  /** Queues bytes, which must not change afterwards. Returns false above the high-water mark. */
   write(bytes: Uint8Array): boolean;
   pause(): void;
   resume(): void;
@@ -40,14 +40,14 @@ export interface ClientSocket {
   destroy(): void;
 }
 
-/** All that the client needs of the outside; `node-socket.ts` is the real one. */
+/** The client's access to sockets, time and randomness. `node-socket.ts` implements it. */
 export interface ClientPlatform {
   /** Milliseconds since an arbitrary origin, never going back. */
   monotonicMs(): number;
   /** Any delay, Infinity included. */
   startTimer(delayMs: number, callback: () => void): TimerHandle;
   cancelTimer(handle: TimerHandle): void;
-  /** Calls back once, after what is due now was delivered; the end of a tick. */
+  /** Calls back once, at the end of the current event-loop iteration. */
   defer(callback: () => void): void;
   /** Uniform over [0, 1). */
   random(): number;

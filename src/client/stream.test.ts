@@ -95,7 +95,7 @@ test("a message larger than the window still comes through", async () => {
   client.close();
 });
 
-test("who asks for several messages ahead gets each, and the end", async () => {
+test("concurrent next() calls get each message, then the end", async () => {
   const { cluster, client } = await rig();
   const stream = client.callStream("/test/Stream", new Uint8Array(0));
   cluster.servers[0]!.behaviour = chunks(2, 10);

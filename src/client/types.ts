@@ -1,12 +1,12 @@
 /**
- * Types of requests and answers. Revisions, versions, counts and raft positions are numbers: the
+ * Types of requests and responses. Revisions, versions, counts and raft positions are numbers: the
  * cluster assigned them, they are below 2^53. Ids (cluster, member, lease) are bigint, exact.
  */
 
 /** Bytes, or text that is sent as UTF-8. */
 export type Bytes = Uint8Array | string;
 
-/** Who answered, and at which revision and term. */
+/** The responding member, with its revision and Raft term. */
 export interface ResponseHeader {
   readonly clusterId: bigint;
   readonly memberId: bigint;
@@ -46,10 +46,7 @@ export interface RangeOptions extends KeySelector {
   readonly revision?: number;
   readonly sortOrder?: SortOrder;
   readonly sortTarget?: SortTarget;
-  /**
-   * Answer from the state of the member that is asked, which may be stale, without asking the
-   * leader.
-   */
+  /** Read the member's local state, which may be stale, without contacting the leader. */
   readonly serializable?: boolean;
   readonly keysOnly?: boolean;
   readonly countOnly?: boolean;
@@ -59,13 +56,13 @@ export interface RangeOptions extends KeySelector {
   readonly maxCreateRevision?: number;
 }
 
-/** The answer to a read; its revision is the newest, also for reads of old ones. */
+/** The result of a read. The header has the current revision, even for a historical read. */
 export interface RangeResult {
   readonly header: ResponseHeader;
   readonly kvs: readonly KeyValue[];
   /** More keys matched than the limit let through. */
   readonly more: boolean;
-  /** Keys in the range, whatever limit and revision filters say. */
+  /** Number of keys in the range, ignoring the limit and the revision filters. */
   readonly count: number;
 }
 
@@ -85,26 +82,26 @@ export interface PutOptions {
   readonly ignoreLease?: boolean;
 }
 
-/** The answer to a write. */
+/** The response to a write. */
 export interface PutResult {
   readonly header: ResponseHeader;
   /** Set when asked for and the key existed. */
   readonly prevKv: KeyValue | undefined;
 }
 
-/** What to delete besides the key. */
+/** Which keys to delete, and whether to return them. */
 export interface DeleteOptions extends KeySelector {
   readonly prevKv?: boolean;
 }
 
-/** The answer to a deletion. */
+/** The response to a deletion. */
 export interface DeleteResult {
   readonly header: ResponseHeader;
   readonly deleted: number;
   readonly prevKvs: readonly KeyValue[];
 }
 
-/** One answer in a transaction, in the order of the branch that ran. */
+/** One response in a transaction, in the order of the branch that ran. */
 export type OpResult =
   | { readonly kind: "range"; readonly result: RangeResult }
   | { readonly kind: "put"; readonly result: PutResult }
@@ -113,7 +110,7 @@ export type OpResult =
   /** An operation that only newer servers know. */
   | { readonly kind: "unknown" };
 
-/** The answer to a transaction. */
+/** The response to a transaction. */
 export interface TxnResult {
   readonly header: ResponseHeader;
   /** Whether the comparisons held. */
@@ -121,7 +118,7 @@ export interface TxnResult {
   readonly responses: readonly OpResult[];
 }
 
-/** The answer to a compaction. */
+/** The response to a compaction. */
 export interface CompactResult {
   readonly header: ResponseHeader;
 }
@@ -155,12 +152,12 @@ export interface HashResult {
   readonly hash: number;
 }
 
-/** A part of a database file on its way. */
+/** One chunk of a database snapshot. */
 export interface SnapshotPiece {
-  /** Bytes of the file that follow this piece; 0 with the last two. */
+  /** Database bytes after this chunk; 0 in the last data chunk and in the checksum chunk. */
   readonly remainingBytes: number;
   readonly blob: Uint8Array;
-  /** Storage version of the database; empty when it does not say. */
+  /** Storage version of the database; empty if it has none. */
   readonly version: string;
 }
 
@@ -173,7 +170,7 @@ export interface HashKvResult {
   readonly hashRevision: number;
 }
 
-/** The answer to a change of the leader. */
+/** The response to a change of the leader. */
 export interface MoveLeaderResult {
   /** Undefined from etcd, which sends none. */
   readonly header: ResponseHeader | undefined;
@@ -201,13 +198,13 @@ export interface Member {
   readonly isLearner: boolean;
 }
 
-/** All members, also after a change of them. */
+/** The current members. */
 export interface MemberListResult {
   readonly header: ResponseHeader;
   readonly members: readonly Member[];
 }
 
-/** A member that was added, and all that there are now. */
+/** The added member and the resulting membership. */
 export interface MemberAddResult extends MemberListResult {
   readonly member: Member;
 }

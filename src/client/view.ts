@@ -17,8 +17,8 @@ export interface ClientView {
   readonly platform: ClientPlatform;
   watch(key: Bytes, options?: WatchOptions): AsyncGenerator<WatchBatch, void, undefined>;
   /**
-   * The keys below `prefix`, seen without it: in reads, writes, transactions, watches and the keys
-   * of leases. Leases themselves are those of the whole cluster.
+   * A view that adds `prefix` to the keys of requests and strips it from responses, in reads,
+   * writes, transactions, watches and lease keys. Lease ids remain cluster-wide.
    */
   namespace(prefix: Bytes): ClientView;
 }

@@ -51,7 +51,7 @@ function script(asked: WatchCreateRequest[], answers: readonly (readonly Uint8Ar
   };
 }
 
-test("a watch goes on where it broke off: nothing is lost, nothing comes twice", async () => {
+test("an interrupted watch resumes: nothing is lost, nothing comes twice", async () => {
   const { cluster, client } = await rig();
   const asked: WatchCreateRequest[] = [];
   cluster.servers[0]!.behaviour = script(asked, [
@@ -80,7 +80,7 @@ test("a watch goes on where it broke off: nothing is lost, nothing comes twice",
   client.close();
 });
 
-test("a watch with nothing to tell knows how far it is, and survives compaction", async () => {
+test("an idle watch tracks its progress and survives compaction", async () => {
   const { cluster, client } = await rig();
   const asked: WatchCreateRequest[] = [];
   cluster.servers[0]!.behaviour = script(asked, [
@@ -113,7 +113,7 @@ test("what was put before the first event came is not lost either", async () => 
   client.close();
 });
 
-test("a report that is asked for comes once the watch is there, also after a failure", async () => {
+test("a progress request is sent once the watch exists, also after a failure", async () => {
   const { cluster, client } = await rig();
   const asked: string[] = [];
   cluster.servers[0]!.behaviour = ({ connection, streamId, message }) => {
@@ -143,7 +143,7 @@ test("a report that is asked for comes once the watch is there, also after a fai
   client.close();
 });
 
-test("a report that is asked for too early is asked for again", async () => {
+test("an ignored progress request is repeated", async () => {
   const { cluster, client } = await rig();
   let requests = 0;
   cluster.servers[0]!.behaviour = ({ connection, streamId, message }) => {
@@ -171,7 +171,7 @@ test("a report that is asked for too early is asked for again", async () => {
   assert.equal(cluster.pending, 0, "a timer is left");
 });
 
-test("history that breaks off goes on behind its last event", async () => {
+test("an interrupted replay resumes after its last event", async () => {
   const { cluster, client } = await rig();
   const asked: WatchCreateRequest[] = [];
   cluster.servers[0]!.behaviour = script(asked, [
@@ -209,7 +209,7 @@ test("a watch that wants a login ends when there is nothing to log in with", asy
   client.close();
 });
 
-test("compaction and refusals are told, and end it", async () => {
+test("compaction and refusals end the watch with an error", async () => {
   const { cluster, client } = await rig();
   const compacted = [
     response(9, { created: true }),

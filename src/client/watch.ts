@@ -22,7 +22,7 @@ const REASON_COMPACTED = "etcdserver: mvcc: required revision has been compacted
 /** WatchCreateRequest.FilterType. */
 const FILTERS = { put: 0, delete: 1 } as const;
 const TYPE_DELETE = 1;
-/** The watch id in an answer to a progress request, which is for all watches of the call. */
+/** The watch id in a response to a progress request, which is for all watches of the call. */
 const ALL_WATCHES = -1n;
 /** Some cancel reasons contain a gRPC status, in this form. */
 const STATUS_TEXT = /^rpc error: code = (\w+) desc = (.*)$/s;
@@ -30,8 +30,10 @@ const PROGRESS_REQUEST = encodeWatchRequestToBytes({
   requestUnion: { case: "progressRequest", value: {} },
 });
 
-/** First pause before a report is asked for again, ms: a member looks at late watches so often. */
-const ASK_AGAIN_MS = 100;
+/**
+ * Initial delay before a progress request is repeated, in ms: the server's watcher sync interval.
+ */
+const PROGRESS_RETRY_MS = 100;
 
 /** What to watch, and from when on. */
 export interface WatchOptions extends KeySelector {
@@ -41,9 +43,9 @@ export interface WatchOptions extends KeySelector {
   readonly prevKv?: boolean;
   /** Kinds of events to leave out. */
   readonly without?: readonly ("put" | "delete")[];
-  /** Yield a batch without events now and then when nothing happens. */
+  /** Periodically yield an empty batch while there are no events. */
   readonly progressNotify?: boolean;
-  /** Begin with a batch without events: from then on nothing is missed. */
+  /** Yield an empty batch as soon as the server has created the watch. */
   readonly createdNotify?: boolean;
   readonly signal?: AbortSignal;
 }
@@ -51,12 +53,12 @@ export interface WatchOptions extends KeySelector {
 /** A change of a key. */
 export interface WatchEvent {
   readonly type: "put" | "delete";
-  /** Of a deletion only key and modRevision are set. */
+  /** For a deletion, only `key` and `modRevision` are set. */
   readonly kv: KeyValue;
   readonly prevKv: KeyValue | undefined;
 }
 
-/** Events of whole revisions. With it everything up to `revision` has been yielded. */
+/** The events of one or more complete revisions. All events up to `revision` have been yielded. */
 export interface WatchBatch {
   readonly header: ResponseHeader;
   readonly revision: number;
@@ -65,7 +67,7 @@ export interface WatchBatch {
 
 /** The server ended a watch; the message is its reason. */
 export class WatchCanceledError extends EtcdError {
-  /** The header of the answer that ended the watch; undefined when it was refused at once. */
+  /** The header of the response that ended the watch; undefined when it was refused at once. */
   readonly header: ResponseHeader | undefined;
 
   constructor(grpcCode: number, reason: string, header: ResponseHeader | undefined) {
@@ -86,15 +88,16 @@ export class WatchCompactedError extends WatchCanceledError {
 }
 
 /**
- * Watches as async iterators: each event once, in order, whatever happens to connections and
- * members. A watch that broke off is asked for again from the revision after the last batch; a
- * revision that came in part is dropped and comes again.
+ * Watches as async iterators. An interrupted watch resumes from the revision after its last batch.
+ * A partially received revision is dropped and received again.
+ *
+ * Invariant: each event is yielded exactly once, in revision order.
  */
 export class Watches {
   readonly #rpc: Rpc;
   readonly #platform: ClientPlatform;
   /** The watches that are running. */
-  readonly #places = new Set<Place>();
+  readonly #active = new Set<WatchProgress>();
 
   /** The calls of `rpc` must have no time limit. */
   constructor(rpc: Rpc, platform: ClientPlatform) {
@@ -114,20 +117,20 @@ export class Watches {
     const range = space.select(selectKeys(key, options));
     const { prevKv = false, progressNotify = false, without = [], signal } = options;
     const filters = without.map((kind) => FILTERS[kind]);
-    const isTold = options.createdNotify !== true;
-    const place = new Place(this.#platform, options.startRevision ?? 0, isTold);
-    // Always on: a watch that knows its progress loses nothing when older history is compacted.
+    const isAnnounced = options.createdNotify !== true;
+    const progress = new WatchProgress(this.#platform, options.startRevision ?? 0, isAnnounced);
+    // Always on: progress notifications keep an idle watch's resume revision ahead of compaction.
     const reports = { progressNotify: true };
     const created = { ...createWatchCreateRequest(), ...range, prevKv, ...reports, filters };
-    this.#places.add(place);
+    this.#active.add(progress);
     const leave = (): void => {
-      this.#places.delete(place);
-      place.end();
+      this.#active.delete(progress);
+      progress.end();
     };
     const forget = this.#rpc.onClose(leave);
     try {
       for (;;) {
-        const value = { ...created, fragment: true, startRevision: place.next };
+        const value = { ...created, fragment: true, startRevision: progress.next };
         const request = encodeWatchRequestToBytes({
           requestUnion: { case: "createRequest", value },
         });
@@ -135,7 +138,7 @@ export class Watches {
           const call = signal === undefined ? {} : { signal };
           for await (const batch of batches(
             this.#rpc.stream(METHODS.watch, request, call),
-            place,
+            progress,
             progressNotify,
           )) {
             for (const { kv, prevKv: before } of batch.events) {
@@ -145,7 +148,7 @@ export class Watches {
             yield batch;
           }
         } catch (error) {
-          await this.#goOn(error, signal);
+          await this.#recover(error, signal);
         }
         await pause(this.#platform, backoffMs(this.#platform), signal);
       }
@@ -157,68 +160,69 @@ export class Watches {
 
   /** Asks every running watch for its progress; see `Client.requestWatchProgress`. */
   requestProgress(): void {
-    for (const place of this.#places) place.requestProgress();
+    for (const progress of this.#active) progress.requestProgress();
   }
 
-  /** Returns when the watch can go on after `error`, else throws. */
-  async #goOn(error: unknown, signal: AbortSignal | undefined): Promise<void> {
-    if (isPassing(error)) return;
+  /** Returns if the watch can resume after `error`; otherwise throws. */
+  async #recover(error: unknown, signal: AbortSignal | undefined): Promise<void> {
+    if (isTransient(error)) return;
     if (!isTokenError(error) || !this.#rpc.hasRenewableToken) throw error;
     try {
       await this.#rpc.renewToken(signal);
     } catch (reason) {
-      // The next call will report it.
-      if (signal?.aborted !== true && !isPassing(reason)) throw reason;
+      // The next attempt reports a cancellation.
+      if (signal?.aborted !== true && !isTransient(reason)) throw reason;
     }
   }
 }
 
-/** Errors after which the watch goes on, at another member or later (as in etcd's client). */
-function isPassing(error: unknown): boolean {
+/** Errors after which the watch resumes, as in etcd's client. */
+function isTransient(error: unknown): boolean {
   if (!(error instanceof EtcdError) || error instanceof WatchCompactedError) return false;
   return error.grpcCode === GrpcCode.unavailable || error.grpcCode === GrpcCode.internal;
 }
 
-/** How far a watch has got, over all its calls. */
-class Place {
-  /** Where the next call is to begin if this one breaks off; 0: with what comes next. */
+/** The progress of a watch, kept across reconnects. */
+class WatchProgress {
+  /** The revision to resume from; 0 means after the server's current revision. */
   next: number;
   /** The caller knows that the watch exists, or did not ask for `createdNotify`. */
-  isTold: boolean;
+  isAnnounced: boolean;
   /** The call, once the member has confirmed the watch. */
   #call: StreamCall | null = null;
   #isReportDue = false;
   readonly #platform: ClientPlatform;
-  /** Asks for the report again. */
+  /** Repeats the progress request. */
   #timer: TimerHandle = 0;
 
-  constructor(platform: ClientPlatform, next: number, isTold: boolean) {
+  constructor(platform: ClientPlatform, next: number, isAnnounced: boolean) {
     this.#platform = platform;
     this.next = next;
-    this.isTold = isTold;
+    this.isAnnounced = isAnnounced;
   }
 
   requestProgress(): void {
     this.#isReportDue = true;
-    if (this.#call !== null) this.#ask(this.#call, ASK_AGAIN_MS);
+    if (this.#call !== null) this.#sendRequest(this.#call, PROGRESS_RETRY_MS);
   }
 
-  /** Nobody waits for a report any more. */
+  /** Cancels the pending progress request. */
   end(): void {
     this.#isReportDue = false;
     this.#platform.cancelTimer(this.#timer);
   }
 
-  /** The watch is there, as of `revision`. */
+  /** Records that the server created the watch at `revision`. */
   created(call: StreamCall, revision: number): void {
-    // From now on changes that happen while it is disconnected count, too.
+    // Pin the start revision, so that a reconnect misses no event.
     if (this.next === 0) this.next = revision + 1;
     this.#call = call;
-    if (this.#isReportDue) this.#ask(call, ASK_AGAIN_MS);
+    if (this.#isReportDue) this.#sendRequest(call, PROGRESS_RETRY_MS);
   }
 
   /**
-   * Everything up to `revision` has come. `isRequested`: the answer to `requestProgress` said so.
+   * Records that all events up to `revision` have arrived. `isRequested` marks the response to a
+   * progress request.
    */
   reached(revision: number, isRequested: boolean): void {
     // A progress report may name an older revision than events before it.
@@ -227,13 +231,13 @@ class Place {
   }
 
   /**
-   * Members ignore the request while the watch is still behind, so it is made again; each pause is
-   * twice as long, as answers may only be late.
+   * Members ignore a progress request while the watcher is unsynced, so it is repeated with
+   * exponential backoff.
    */
-  #ask(call: StreamCall, pauseMs: number): void {
+  #sendRequest(call: StreamCall, pauseMs: number): void {
     call.send(PROGRESS_REQUEST);
     this.#platform.cancelTimer(this.#timer);
-    this.#timer = this.#platform.startTimer(pauseMs, () => this.#ask(call, 2 * pauseMs));
+    this.#timer = this.#platform.startTimer(pauseMs, () => this.#sendRequest(call, 2 * pauseMs));
   }
 }
 
@@ -243,7 +247,7 @@ class Place {
  */
 async function* batches(
   call: StreamCall,
-  place: Place,
+  progress: WatchProgress,
   allReports: boolean,
 ): AsyncGenerator<WatchBatch, void, undefined> {
   let events: WatchEvent[] = [];
@@ -252,17 +256,17 @@ async function* batches(
     if (response.canceled) throw canceledError(response);
     const header = response.header ?? createResponseHeader();
     if (response.created) {
-      place.created(call, header.revision);
-      if (!place.isTold) yield { header, revision: place.next - 1, events: [] };
-      place.isTold = true;
+      progress.created(call, header.revision);
+      if (!progress.isAnnounced) yield { header, revision: progress.next - 1, events: [] };
+      progress.isAnnounced = true;
       continue;
     }
     for (const event of response.events) events.push(watchEvent(event));
     if (response.fragment) continue;
-    const told = events.at(-1)?.kv.modRevision ?? header.revision;
-    const batch = { header, revision: told, events };
+    const reached = events.at(-1)?.kv.modRevision ?? header.revision;
+    const batch = { header, revision: reached, events };
     const isRequested = response.watchId === ALL_WATCHES;
-    place.reached(told, isRequested);
+    progress.reached(reached, isRequested);
     events = [];
     if (batch.events.length > 0 || isRequested || allReports) yield batch;
   }

@@ -1,9 +1,9 @@
 import type { Address, ByteSocket, Listener, Network } from "../../platform/network.ts";
 
-/** A network that can be cut: then its connections break, and new ones are closed at once. */
+/** A network that can be partitioned: existing connections break and new ones are refused. */
 export class CuttableNetwork implements Network {
   readonly #network: Network;
-  /** Held weakly: only their owners are told when they close. */
+  /** Weak references, because only a socket's owner is notified when it closes. */
   readonly #sockets = new Set<WeakRef<ByteSocket>>();
   readonly #collected = new FinalizationRegistry((socket: WeakRef<ByteSocket>) => {
     this.#sockets.delete(socket);
@@ -14,7 +14,7 @@ export class CuttableNetwork implements Network {
     this.#network = network;
   }
 
-  /** Cuts the network, or mends it. */
+  /** Starts or heals the partition. */
   toggle(): void {
     this.#isCut = !this.#isCut;
     if (this.#isCut) for (const socket of this.#sockets) socket.deref()?.destroy();

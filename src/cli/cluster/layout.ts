@@ -9,46 +9,48 @@ const DEFAULT_PORTS = [2379, 22_379, 32_379, 42_379, 52_379, 62_379, 12_379];
 const FILE = "cluster.json";
 
 /** The name and the ports of a member. */
-export interface Place {
+export interface MemberPorts {
   readonly name: string;
   readonly clientPort: number;
   readonly peerPort: number;
 }
 
 /**
- * Chooses places for `count` members: those that `dir` was used with before; else the default ports
- * if all of them are free; else any free ports.
- * @throws UsageError when `dir` belongs to a cluster of another size.
+ * Chooses ports for `count` members: those saved in `dir`, else the default ports if all are free,
+ * else any free ports.
+ * @throws UsageError if `dir` belongs to a cluster of another size.
  */
-export async function layOut(count: number, dir: string): Promise<readonly Place[]> {
+export async function layOut(count: number, dir: string): Promise<readonly MemberPorts[]> {
   const file = path.join(dir, FILE);
   if (existsSync(file)) {
-    const places = JSON.parse(readFileSync(file, "utf8")) as readonly Place[];
-    if (places.length === count) return places;
-    throw new UsageError(`${dir} is of a cluster of ${places.length}: say so, or take another one`);
+    const layout = JSON.parse(readFileSync(file, "utf8")) as readonly MemberPorts[];
+    if (layout.length === count) return layout;
+    throw new UsageError(
+      `${dir} is of a cluster of ${layout.length}; use that size or another directory`,
+    );
   }
-  const places = (await defaultPlaces(count)) ?? (await anyPlaces(count));
+  const layout = (await defaultLayout(count)) ?? (await freeLayout(count));
   // Members know each other by their addresses, so these must stay the same.
-  writeFileSync(file, JSON.stringify(places));
-  return places;
+  writeFileSync(file, JSON.stringify(layout));
+  return layout;
 }
 
-async function defaultPlaces(count: number): Promise<readonly Place[] | null> {
-  const places = DEFAULT_PORTS.slice(0, count).map((port, at) => placeOf(at, port, port + 1));
-  for (const { clientPort, peerPort } of places) {
+async function defaultLayout(count: number): Promise<readonly MemberPorts[] | null> {
+  const layout = DEFAULT_PORTS.slice(0, count).map((port, at) => portsOf(at, port, port + 1));
+  for (const { clientPort, peerPort } of layout) {
     for (const port of [clientPort, peerPort]) if ((await listenAt(port)) === null) return null;
   }
-  return places;
+  return layout;
 }
 
-async function anyPlaces(count: number): Promise<readonly Place[]> {
+async function freeLayout(count: number): Promise<readonly MemberPorts[]> {
   const ports = new Set<number>();
   while (ports.size < 2 * count) ports.add((await listenAt(0))!);
   const all = [...ports];
-  return Array.from({ length: count }, (_, at) => placeOf(at, all[2 * at]!, all[2 * at + 1]!));
+  return Array.from({ length: count }, (_, at) => portsOf(at, all[2 * at]!, all[2 * at + 1]!));
 }
 
-function placeOf(at: number, clientPort: number, peerPort: number): Place {
+function portsOf(at: number, clientPort: number, peerPort: number): MemberPorts {
   return { name: `m${at + 1}`, clientPort, peerPort };
 }
 

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import path from "node:path";
 import { createInterface } from "node:readline";
-import type { Place } from "./layout.ts";
+import type { MemberPorts } from "./layout.ts";
 
 const SERVER = path.join(import.meta.dirname, "../../../scripts/start-local-member.cjs");
 const READY_TEXT = "ready to serve client requests";
@@ -13,23 +13,23 @@ const READY_TEXT = "ready to serve client requests";
 const STOP_MS = 5000;
 
 export interface LocalMemberOptions {
-  readonly place: Place;
+  readonly ports: MemberPorts;
   readonly dataDir: string;
   /** `--initial-cluster`. */
   readonly cluster: string;
   readonly onLine: (line: string) => void;
 }
 
-/** A member in a process of its own, which ends at the latest with this one. */
+/** A member in a child process, which never outlives this process. */
 export class LocalMember {
-  readonly place: Place;
+  readonly ports: MemberPorts;
   readonly #options: LocalMemberOptions;
   #child: ChildProcess | null = null;
   #isCutOff = false;
 
   constructor(options: LocalMemberOptions) {
     this.#options = options;
-    this.place = options.place;
+    this.ports = options.ports;
   }
 
   /**
@@ -37,10 +37,10 @@ export class LocalMember {
    * before.
    */
   start(): Promise<boolean> {
-    const { place, dataDir, cluster, onLine } = this.#options;
-    const [client, peer] = [place.clientPort, place.peerPort].map((at) => `http://127.0.0.1:${at}`);
+    const { ports, dataDir, cluster, onLine } = this.#options;
+    const [client, peer] = [ports.clientPort, ports.peerPort].map((at) => `http://127.0.0.1:${at}`);
     const flags = {
-      "--name": place.name,
+      "--name": ports.name,
       "--data-dir": dataDir,
       "--listen-client-urls": client!,
       "--advertise-client-urls": client!,
@@ -84,7 +84,7 @@ export class LocalMember {
     await (this.#child === null ? this.start() : this.stop());
   }
 
-  /** Cuts the member off from all others, or ends that. */
+  /** Partitions the member from its peers, or heals the partition. */
   toggleNetwork(): void {
     if (this.#child === null) return;
     this.#isCutOff = !this.#isCutOff;

@@ -1,7 +1,6 @@
 /**
- * A member of `npm run cluster`. Its standard input belongs to that program: each byte cuts the
- * member off from the others or lets it back, and when the program ends, in whatever way, so does
- * the member.
+ * A member of `npm run cluster`, controlled through standard input. Each byte toggles a network
+ * partition. The member exits when the input closes.
  */
 import { nodePlatform } from "../../platform/node/platform.ts";
 import { runProgram } from "../server/program.ts";

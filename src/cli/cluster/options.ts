@@ -8,14 +8,11 @@ const FLAGS: readonly FlagSpec[] = [
     name: "data-dir",
     type: "string",
     fallback: "",
-    usage: "keeps the cluster there, and goes on with it next time; without it nothing stays",
+    usage: "directory that keeps the cluster between runs (default: a temporary one)",
   },
 ];
 
-/**
- * The keys: `stop` has one for each member to stop or start it, `cutOff` one to cut it off or end
- * that.
- */
+/** Keyboard commands. `stop` and `cutOff` have one toggle key per member. */
 export const KEYS = { stop: "1234567", cutOff: "asdfghj", end: "q" } as const;
 
 /** The text of `--help`. */

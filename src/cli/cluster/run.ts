@@ -8,7 +8,7 @@ import { LocalMember } from "./local-member.ts";
 import { type ClusterOptions, KEYS } from "./options.ts";
 
 const STOP_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
-/** Ctrl-C, when the terminal passes on each key. */
+/** Ctrl-C as a terminal in raw mode sends it. */
 const INTERRUPT = "\u0003";
 /** Colours for the members' names in the log: cyan, yellow, green, magenta, blue, red, white. */
 const COLOURS = [36, 33, 32, 35, 34, 31, 37];
@@ -45,7 +45,7 @@ async function runMembers<T>(members: readonly LocalMember[], ending: Promise<T>
     if (started?.includes(false) === true) {
       throw new ToolError(Exit.error, "a member did not start: see above");
     }
-    if (started !== null) tell(members);
+    if (started !== null) printBanner(members);
     listen(members);
     return await ending;
   } finally {
@@ -54,24 +54,24 @@ async function runMembers<T>(members: readonly LocalMember[], ending: Promise<T>
 }
 
 async function newMembers(size: number, dir: string): Promise<readonly LocalMember[]> {
-  const places = await layOut(size, dir);
-  const cluster = places
+  const layout = await layOut(size, dir);
+  const cluster = layout
     .map(({ name, peerPort }) => `${name}=http://127.0.0.1:${peerPort}`)
     .join(",");
-  return places.map((place, at) => {
-    const { name } = place;
+  return layout.map((ports, at) => {
+    const { name } = ports;
     const label = process.stdout.isTTY ? `\u001B[${COLOURS[at]}m${name}\u001B[0m` : name;
     const onLine = (line: string): void => void process.stdout.write(`${label} ${line}\n`);
-    return new LocalMember({ place, dataDir: path.join(dir, name), cluster, onLine });
+    return new LocalMember({ ports, dataDir: path.join(dir, name), cluster, onLine });
   });
 }
 
 /** Prints the members' addresses, a command to try, and the keys. */
-function tell(members: readonly LocalMember[]): void {
-  const endpoints = members.map(({ place }) => `127.0.0.1:${place.clientPort}`);
+function printBanner(members: readonly LocalMember[]): void {
+  const endpoints = members.map(({ ports }) => `127.0.0.1:${ports.clientPort}`);
   const tool =
     process.env["npm_lifecycle_event"] === undefined ? "skeinctl" : "npm run -s skeinctl --";
-  const lines = members.map(({ place }, at) => `  ${place.name}  http://${endpoints[at]}`);
+  const lines = members.map(({ ports }, at) => `  ${ports.name}  http://${endpoints[at]}`);
   const [stop, cutOff] = [KEYS.stop, KEYS.cutOff].map((keys) => keys.slice(0, members.length));
   const keys = `keys: ${stop} stop or start, ${cutOff} cut off or let back, ${KEYS.end} ends all`;
   process.stdout.write(

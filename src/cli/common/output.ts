@@ -6,7 +6,7 @@ const STDERR = 2;
 const EXIT_PIPE = 141;
 /** How soon to try again when a pipe is full and does not block, ms. */
 const RETRY_MS = 1;
-const NOBODY_WAKES = new Int32Array(new SharedArrayBuffer(4));
+const SLEEP_CELL = new Int32Array(new SharedArrayBuffer(4));
 
 /**
  * Writes all of `bytes` to standard output (1) or error (2) before it returns, so that nothing is
@@ -22,7 +22,7 @@ export function writeOut(descriptor: number, bytes: Uint8Array): void {
       const { code } = error as NodeJS.ErrnoException;
       if (code === "EPIPE") process.exit(EXIT_PIPE);
       if (code !== "EAGAIN") giveUp(descriptor, (error as Error).message);
-      Atomics.wait(NOBODY_WAKES, 0, 0, RETRY_MS);
+      Atomics.wait(SLEEP_CELL, 0, 0, RETRY_MS);
     }
   }
 }

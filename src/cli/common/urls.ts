@@ -88,7 +88,7 @@ export function isLoopback({ address }: MemberUrl): boolean {
   return address.host.startsWith("127.") || /^(0*:)*0*1$/.test(address.host);
 }
 
-/** True for URLs that stand for all network interfaces, so that nobody can connect to them. */
+/** True for a wildcard address, which clients cannot dial. */
 export function isUnspecified({ address }: MemberUrl): boolean {
   return address.kind === "tcp" && /^(0\.0\.0\.0|[0:]+|)$/.test(address.host);
 }

@@ -38,7 +38,7 @@ export function certificates(flags: FlagSet, io: Io, prefix = ""): TlsOptions | 
   }
   const skip = prefix === "" && flags.flag("insecure-skip-tls-verify");
   const isPlainAllowed = flags.flag(`${prefix}insecure-transport`);
-  // Users who do not trust DNS want certificates for the domain, whatever hosts DNS returns.
+  // If DNS is not trusted, certificates must be valid for the domain, not the returned hosts.
   const isStrict = prefix === "" && !flags.flag("insecure-discovery");
   const serverName = isStrict ? fromByteString(flags.text("discovery-srv")) : "";
   const isPlain = cert === undefined && ca === undefined && !skip && serverName === "";
@@ -73,7 +73,7 @@ export async function identity(
         await io.promptSecret(`${prefix === "" ? "" : "Destination "}Password: `),
       );
   }
-  // Without a password nobody can log in, so etcd's client does not try either.
+  // Like etcd's client, do not log in with an empty password.
   if (password === "") return {};
   return { auth: { username: fromByteString(username), password: fromByteString(password) } };
 }

@@ -1,4 +1,7 @@
-/** What a run of the tool uses of the outside. All texts are byte strings (see go-text.ts). */
+import type { CommandNode } from "../common/command-tree.ts";
+import type { FlagSet } from "../common/flags.ts";
+
+/** The tool's access to its process. Input and output are byte strings (see go-text.ts). */
 export interface Io {
   out(text: string): void;
   err(text: string): void;
@@ -17,17 +20,14 @@ export interface Io {
   readFile(path: string): string;
   /** Begins to write a file. @throws when that is not possible. */
   newFile(path: string): NewFile;
-  /** Asks a question on the terminal without showing the answer. */
+  /** Asks a question on the terminal without showing the response. */
   promptSecret(prompt: string): Promise<string>;
   /**
    * Runs a program until it ends; `words` are its name and arguments. Its output goes where that of
    * this tool goes, and `env` is added to its environment.
    */
   runProgram(words: readonly string[], env: Readonly<Record<string, string>>): Promise<ProgramEnd>;
-  /**
-   * Aborted when the user or the system asks the tool to end. From the first call on the first
-   * signal does nothing else; another one later ends the tool.
-   */
+  /** Returns a signal that aborts on the first SIGINT or SIGTERM. A later one ends the process. */
   interruption(): AbortSignal;
 }
 
@@ -46,3 +46,14 @@ export interface NewFile {
   /** Deletes the file; does nothing after `finish`. */
   discard(): void;
 }
+
+/** What a command gets when it runs. */
+export interface Invocation {
+  readonly args: readonly string[];
+  /** The command's own flags and those that it inherits. */
+  readonly flags: FlagSet;
+  readonly io: Io;
+}
+
+/** A command or command group of skeinctl. */
+export type Command = CommandNode<Invocation>;

@@ -2,23 +2,24 @@ import type { Client } from "../../client/index.ts";
 import type { Io } from "./io.ts";
 import { log } from "./log.ts";
 
-/** How often connections are checked, ms; after a short break they are usually back by then. */
-const LOOK_MS = 2000;
+/** Interval of the connection check, in ms; long enough to miss most brief reconnects. */
+const CHECK_INTERVAL_MS = 2000;
 
 /**
- * For commands that wait without a time limit: logs when endpoints cannot be reached, and when they
- * can again, until `over` is aborted.
+ * Logs when endpoints become unreachable and when they recover, until `over` aborts. For commands
+ * that wait without a timeout.
  */
-export async function tellOutages(client: Client, io: Io, over: AbortSignal): Promise<void> {
-  let told = "";
+export async function logOutages(client: Client, io: Io, over: AbortSignal): Promise<void> {
+  let previous = "";
   for (;;) {
-    await io.sleep(LOOK_MS);
+    await io.sleep(CHECK_INTERVAL_MS);
     if (over.aborted) return;
-    const troubles = client.troubles();
-    if (troubles !== "" && told === "") {
-      log(io, "warn", "endpoints cannot be reached, waiting for them", { error: troubles });
+    const connectionErrors = client.connectionErrors();
+    if (connectionErrors !== "" && previous === "") {
+      log(io, "warn", "endpoints cannot be reached, waiting for them", { error: connectionErrors });
     }
-    if (troubles === "" && told !== "") log(io, "info", "the endpoints can be reached again");
-    told = troubles;
+    if (connectionErrors === "" && previous !== "")
+      log(io, "info", "the endpoints can be reached again");
+    previous = connectionErrors;
   }
 }

@@ -30,7 +30,7 @@ const SIGNAL_TEXTS: Readonly<Record<string, string>> = {
  * A second signal within this time counts as the same one, ms: a terminal and another program may
  * both send it.
  */
-const SAME_WISH_MS = 500;
+const DUPLICATE_SIGNAL_MS = 500;
 
 function startFailure(name: string, error: NodeJS.ErrnoException): ProgramEnd {
   const { code, errno } = error;
@@ -76,20 +76,20 @@ export function runProgram(
 
 /** See `Io.interruption`. */
 export function interruption(): AbortSignal {
-  const asked = new AbortController();
-  let askedMs = 0;
-  const hear = (signal: NodeJS.Signals): void => {
-    if (!asked.signal.aborted) {
-      askedMs = performance.now();
-      asked.abort();
+  const interrupt = new AbortController();
+  let interruptedMs = 0;
+  const onSignal = (signal: NodeJS.Signals): void => {
+    if (!interrupt.signal.aborted) {
+      interruptedMs = performance.now();
+      interrupt.abort();
       return;
     }
-    if (performance.now() - askedMs < SAME_WISH_MS) return;
-    process.off("SIGINT", hear);
-    process.off("SIGTERM", hear);
+    if (performance.now() - interruptedMs < DUPLICATE_SIGNAL_MS) return;
+    process.off("SIGINT", onSignal);
+    process.off("SIGTERM", onSignal);
     process.kill(process.pid, signal);
   };
-  process.on("SIGINT", hear);
-  process.on("SIGTERM", hear);
-  return asked.signal;
+  process.on("SIGINT", onSignal);
+  process.on("SIGTERM", onSignal);
+  return interrupt.signal;
 }

@@ -64,7 +64,7 @@ function promptSecret(prompt: string): Promise<string> {
   return new Promise((resolve) => {
     lines.once("close", () => {
       process.stdout.write("\n");
-      // The input has ended without an answer.
+      // The input has ended without a response.
       resolve("");
     });
     lines.question("", (answer) => {

@@ -112,7 +112,7 @@ test("wrong usage: etcdctl's words and exit codes", async () => {
       128,
       "tls: failed to find any PEM data in certificate input",
     ],
-    [["role", "add", "a"], 1, "add: not yet served by skeinctl"],
+    [["role", "add", "a"], 1, "add: not supported by skeinctl"],
     [["lease", "grant"], 128, "lease grant command needs TTL argument"],
     [["lease", "revoke"], 128, "lease revoke command needs 1 argument"],
     [["lease", "grant", "60", ...NOWHERE], 1, "failed to grant lease (context deadline exceeded)"],

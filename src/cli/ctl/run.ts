@@ -1,4 +1,4 @@
-import { execute } from "./command-tree.ts";
+import { execute } from "../common/command-tree.ts";
 import { rootCommand } from "./command/root.ts";
 import { ToolError } from "../common/exit.ts";
 import type { Io } from "./io.ts";
@@ -9,7 +9,11 @@ import type { Io } from "./io.ts";
  */
 export async function runCtl(argv: readonly string[], io: Io, version: string): Promise<number> {
   try {
-    return await execute(rootCommand(version), argv, io);
+    return await execute(rootCommand(version), argv, {
+      out: (text) => io.out(text),
+      usageError: (line, help) => io.err(line + help),
+      invocation: (args, flags) => ({ args, flags, io }),
+    });
   } catch (error) {
     if (!(error instanceof ToolError)) throw error;
     if (error.message !== "") io.err(`Error: ${error.message}\n`);

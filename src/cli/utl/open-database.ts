@@ -11,7 +11,7 @@ const RETRY_MS = 50;
 /** Errors on machines without a way to lock, and on file systems without locks. */
 const NO_LOCKS: ReadonlySet<string> = new Set(["ENOTSUP", "ENOLCK"]);
 
-/** Options of `openLocked`. */
+/** The file to open and how to lock it. */
 export interface OpenRequest {
   readonly path: string;
   /** How long to wait for the lock, ms; 0: for ever. */
@@ -52,9 +52,8 @@ export function warnOfChecksums({ disk, err }: World, path: string): void {
   try {
     const { checksumsProblem } = new CountedPages(disk, file, path);
     if (checksumsProblem === null) return;
-    err(
-      `Warning: ${checksumsPath} is of no use (${checksumsProblem}): a changed value is not noticed.\n`,
-    );
+    const risk = "a changed value is not noticed";
+    err(`Warning: ${checksumsPath} is of no use (${checksumsProblem}): ${risk}.\n`);
   } catch (error) {
     // The command will say what is wrong with the database.
     if (!(error instanceof BoltError)) throw error;
@@ -73,7 +72,7 @@ function tryLock(world: World, file: FileId, { path, write = false }: OpenReques
   }
 }
 
-/** The error begins with bbolt's word, and says what to do. */
+/** bbolt's "timeout" error, extended with a remedy. */
 function lockedError(path: string): ToolError {
   const why = `${path} is locked by a server or another tool`;
   const what = "Stop it, wait longer (--timeout), or work on a snapshot (snapshot save)";

@@ -1,6 +1,6 @@
 import type { World } from "./world.ts";
 
-/** How often the progress is shown, ms: it should seem to move, and cost nothing. */
+/** Minimum interval between progress updates, in ms. */
 const SHOW_EVERY_MS = 200;
 /** Moves to the start of the line and clears it. */
 const CLEAR_LINE = "\r\u001b[K";

@@ -84,7 +84,7 @@ test("wrong usage: etcdutl's words and exit codes", async () => {
     [[...restore, "--wal-dir=/"], 1, 'wal-dir "/" exists'],
     [["hashkv", "/no"], 1, "stat /no: no such file or directory"],
     [["hashkv", "/snap", "--rev=9999"], 1, "mvcc: required revision is a future revision"],
-    [["migrate"], 1, "migrate: not served by skeinutl"],
+    [["migrate"], 1, "migrate: not supported by skeinutl"],
     [
       ["defrag", "--data-dir=/no"],
       1,

@@ -1,5 +1,6 @@
 import { ToolError, Exit } from "../common/exit.ts";
-import { execute } from "./command-line.ts";
+import { execute } from "../common/command-tree.ts";
+import { fromByteString, toByteString } from "../go/go-text.ts";
 import { failureText } from "./failure.ts";
 import { rootCommand } from "./command/root.ts";
 import type { World } from "./world.ts";
@@ -11,7 +12,12 @@ export async function runUtl(
   version: string,
 ): Promise<number> {
   try {
-    return await execute(rootCommand(version), argv, world);
+    return await execute(rootCommand(version), argv.map(toByteString), {
+      out: (text) => world.out(fromByteString(text)),
+      // etcdutl repeats the error after the help.
+      usageError: (line, help) => world.err(fromByteString(line + help + line)),
+      invocation: (args, flags) => ({ args: args.map(fromByteString), flags, world }),
+    });
   } catch (error) {
     const text = error instanceof ToolError ? error.message : failureText(error);
     if (text === null) throw error;

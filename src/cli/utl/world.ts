@@ -1,9 +1,12 @@
+import type { CommandNode } from "../common/command-tree.ts";
+import type { FlagSet } from "../common/flags.ts";
+import { fromByteString } from "../go/go-text.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Crypto } from "../../platform/crypto.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { Digest } from "../../platform/crypto.ts";
 
-/** What a run of the tool uses of the outside. */
+/** The tool's access to its process, disk and clock. */
 export interface World {
   out(text: string): void;
   err(text: string): void;
@@ -14,8 +17,24 @@ export interface World {
   readonly crypto: Crypto;
   /** Makes a SHA-256. */
   readonly newDigest: () => Digest;
-  /** 32 random bits that nobody can predict. */
+  /** 32 unpredictable bits that seed hash tables. */
   readonly hashSeed: number;
   /** Resolves after `delayMs`. */
   sleep(delayMs: number): Promise<void>;
+}
+
+/** What a command gets when it runs. */
+export interface Invocation {
+  readonly args: readonly string[];
+  /** The command's own flags and those that it inherits. */
+  readonly flags: FlagSet;
+  readonly world: World;
+}
+
+/** A command or command group of skeinutl. */
+export type Command = CommandNode<Invocation>;
+
+/** The value of a string flag, decoded from its byte string. */
+export function textFlag(flags: FlagSet, name: string): string {
+  return fromByteString(flags.text(name));
 }

@@ -3,9 +3,9 @@ import type { CallOptions } from "../transport/channel.ts";
 import type { Bytes, KeyValue, ResponseHeader } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { WatchCompactedError } from "../watch.ts";
-import { FIRST, Line } from "./wait-queue.ts";
-import { Place } from "./ownership.ts";
-import type { PlaceKey } from "./ownership.ts";
+import { FIRST, WaitQueue } from "./wait-queue.ts";
+import { Ownership } from "./ownership.ts";
+import type { OwnerKey } from "./ownership.ts";
 import type { Session } from "./session.ts";
 import { resumingWatch } from "./resuming-watch.ts";
 import type { ResumingWatchOptions } from "./resuming-watch.ts";
@@ -26,24 +26,27 @@ export class Election {
   readonly #client: ClientView;
   readonly #name: string;
 
-  /** `name` as with Mutex. */
+  /** All keys under `NAME/` belong to the election. */
   constructor(client: ClientView, name: string) {
     this.#client = client;
     this.#name = name;
   }
 
   /**
-   * Waits until the session leads, for ever unless a limit is given. `value` is what others see as
-   * the leader's. Rejects as Mutex.lock.
+   * Waits until the session is the leader; there is no default timeout. Observers see `value`.
+   * Rejects like `Mutex.lock`.
    */
   async campaign(session: Session, value: Bytes, options: CallOptions = {}): Promise<Leadership> {
-    const { place } = await new Line(this.#client, session, this.#name).enter(value, options);
-    return new Leadership(place);
+    const { ownership } = await new WaitQueue(this.#client, session, this.#name).acquire(
+      value,
+      options,
+    );
+    return new Leadership(ownership);
   }
 
   /** Takes over a leadership that an earlier session won. `proclaim` fails if it is lost by now. */
-  resume(session: Session, leadership: PlaceKey): Leadership {
-    return new Leadership(new Place(this.#client, session, leadership));
+  resume(session: Session, leadership: OwnerKey): Leadership {
+    return new Leadership(new Ownership(this.#client, session, leadership));
   }
 
   /** The leader, or null when there is none. */
@@ -53,19 +56,18 @@ export class Election {
   }
 
   /**
-   * Yields the leader, each one that follows, and every value that they proclaim. A leader that was
-   * replaced at once may be left out, the newest never is. Ends with the loop; throws EtcdError
-   * when `signal` fires.
+   * Yields the current leader, every later leader, and every proclaimed value. A short-lived leader
+   * may be skipped, but never the latest. Throws EtcdError when `signal` aborts.
    */
   async *observe(
     options: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<Leader, void, undefined> {
     const { signal = new AbortController().signal } = options;
     const prefix = `${this.#name}/`;
-    let told: KeyValue | undefined;
+    let lastYielded: KeyValue | undefined;
     for (;;) {
       const { kv, platform } = this.#client;
-      // The caller's signal has any reason; `within` makes it an EtcdError.
+      // `within` turns the caller's arbitrary abort reason into an EtcdError.
       const { header, kvs } = await within({ platform, signal }, (own) =>
         retry(platform, own, (attempt) => kv.range(prefix, { ...FIRST, signal: attempt })),
       );
@@ -77,16 +79,16 @@ export class Election {
         await puts.return();
         continue;
       }
-      if (!isSame(leader, told)) yield { header, kv: leader };
-      told = leader;
+      if (!isSame(leader, lastYielded)) yield { header, kv: leader };
+      lastYielded = leader;
       for await (const change of this.#changes(leader.key, after)) {
-        told = change.kv;
+        lastYielded = change.kv;
         yield change;
       }
     }
   }
 
-  /** The puts, until a key is deleted or the history is compacted. */
+  /** Yields put events until a key is deleted or the history is compacted. */
   async *#changes(
     key: Bytes,
     options: ResumingWatchOptions,
@@ -104,47 +106,46 @@ export class Election {
   }
 }
 
-/** A won election, until it is resigned or its session is over. */
+/** Leadership of an election. It lasts until `resign` or the end of the session. */
 export class Leadership implements AsyncDisposable {
-  readonly #place: Place;
+  readonly #ownership: Ownership;
 
-  constructor(place: Place) {
-    this.#place = place;
+  constructor(ownership: Ownership) {
+    this.#ownership = ownership;
   }
 
   /** The key in the cluster that makes this session the leader. */
   get key(): string {
-    return this.#place.key;
+    return this.#ownership.key;
   }
 
   /** The fencing token: larger than that of every leader before. */
   get revision(): number {
-    return this.#place.revision;
+    return this.#ownership.revision;
   }
 
-  /** Fires when the session is over and the leadership with it. */
+  /** Aborts when the session ends, which also ends the leadership. */
   get signal(): AbortSignal {
-    return this.#place.session.signal;
+    return this.#ownership.session.signal;
   }
 
-  /** For `txn().if(…)`: the transaction is made only if we still lead. */
+  /** A condition for `txn().if(…)` that holds while this session is the leader. */
   isLeader(): Condition {
-    return this.#place.isHeld();
+    return this.#ownership.isHeld();
   }
 
   /**
-   * Changes the value that observers see. Rejects with NotOwnerError when this session leads no
-   * more.
+   * Changes the value that observers see. Rejects with NotOwnerError if the leadership was lost.
    */
   async proclaim(value: Bytes, options: CallOptions = {}): Promise<void> {
-    const { client, session } = this.#place;
-    const limits = { ...options, platform: client.platform, over: session.signal };
-    await within(limits, (signal) => this.#place.put(value, signal));
+    const { client, session } = this.#ownership;
+    const limits = { ...options, platform: client.platform, parent: session.signal };
+    await within(limits, (signal) => this.#ownership.put(value, signal));
   }
 
-  /** Lets others lead; resolves when they can. It may be called twice. */
+  /** Gives up the leadership. Idempotent. */
   resign(): Promise<void> {
-    return this.#place.leave();
+    return this.#ownership.release();
   }
 
   [Symbol.asyncDispose](): Promise<void> {

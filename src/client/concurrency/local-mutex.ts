@@ -1,16 +1,16 @@
 import { orAborted } from "../transport/within.ts";
 
 /**
- * Turns within one session. etcd sees a session as one owner, so callers in the same process that
- * want the same key have to be kept apart here. First come, first served.
+ * An in-process FIFO mutex per key. etcd treats a session as one owner, so callers that share a
+ * session must exclude each other locally.
  */
-export class Turns {
-  /** For each key that is taken: the callers that wait for it. */
+export class LocalMutexes {
+  /** The waiters of each locked key. */
   readonly #waiting = new Map<string, (() => void)[]>();
 
-  /** Resolves when it is the caller's turn; `finish` ends it. Rejects when `signal` fires first. */
-  async take(key: string, signal: AbortSignal): Promise<void> {
-    if (this.tryTake(key)) return;
+  /** Resolves when the caller holds the mutex. Rejects if `signal` aborts first. */
+  async acquire(key: string, signal: AbortSignal): Promise<void> {
+    if (this.tryAcquire(key)) return;
     const waiting = this.#waiting.get(key)!;
     const { promise, resolve } = Promise.withResolvers<void>();
     waiting.push(resolve);
@@ -19,20 +19,20 @@ export class Turns {
     } catch (error) {
       const at = waiting.indexOf(resolve);
       if (at >= 0) waiting.splice(at, 1);
-      else this.finish(key);
+      else this.release(key);
       throw error;
     }
   }
 
-  /** Takes the turn if nobody has it. */
-  tryTake(key: string): boolean {
+  /** Acquires the mutex if it is free. */
+  tryAcquire(key: string): boolean {
     if (this.#waiting.has(key)) return false;
     this.#waiting.set(key, []);
     return true;
   }
 
-  /** Ends a turn; the next caller has its turn. Call it once for each turn taken. */
-  finish(key: string): void {
+  /** Passes the mutex to the next waiter. Call it once per acquisition. */
+  release(key: string): void {
     const next = this.#waiting.get(key)?.shift();
     if (next === undefined) this.#waiting.delete(key);
     else next();

@@ -102,7 +102,7 @@ test("a member that takes calls and answers none holds up no lock", async () => 
   client.close();
 });
 
-test("a session can be closed whoever hangs", async () => {
+test("a session can be closed while a member hangs", async () => {
   for (const hanging of [0, 1]) {
     const { cluster, client, session } = await open(2);
     cluster.servers[hanging]!.behaviour = silent;
@@ -122,7 +122,7 @@ test("a session can be closed whoever hangs", async () => {
   client.close();
 });
 
-test("a member that has too much to do for the moment keeps no lock", async () => {
+test("a temporarily overloaded member does not block a lock", async () => {
   const { cluster, client, session } = await open(1);
   const [member] = cluster.servers;
   const refuse = ({ connection, streamId }: SeenCall): void =>
@@ -152,7 +152,7 @@ test("a member that has too much to do for the moment keeps no lock", async () =
   client.close();
 });
 
-test("a member that falls silent keeps no lock from who is the next", async () => {
+test("a hung member does not block the next waiter", async () => {
   const { cluster, client, session } = await open(2);
   const other = { ...createKeyValue(), key: Buffer.from("m/1"), createRevision: REVISION - 1 };
   let isFree = false;

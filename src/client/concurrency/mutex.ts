@@ -1,76 +1,76 @@
 import type { Condition } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { ResponseHeader } from "../types.ts";
-import { Line } from "./wait-queue.ts";
-import type { Entry } from "./wait-queue.ts";
-import type { Place } from "./ownership.ts";
+import { WaitQueue } from "./wait-queue.ts";
+import type { Acquired } from "./wait-queue.ts";
+import type { Ownership } from "./ownership.ts";
 import type { Session } from "./session.ts";
 
 /**
- * A lock. Sessions of all clients share it by its name, also those of etcd's Go client and `etcdctl
- * lock`. It goes to those who wait in the order in which they came.
+ * A distributed FIFO mutex, identified by its name. It is compatible with etcd's Go client and
+ * `etcdctl lock`.
  */
 export class Mutex {
-  readonly #line: Line;
+  readonly #queue: WaitQueue;
 
-  /** All keys below `NAME/` belong to the lock: when `a` is one, `a/b` must be none. */
+  /** All keys under `NAME/` belong to the mutex, so do not use both `a` and `a/b` as names. */
   constructor(session: Session, name: string) {
-    this.#line = new Line(session.client, session, name);
+    this.#queue = new WaitQueue(session.client, session, name);
   }
 
   /**
-   * Waits until this session has the lock, for ever unless a limit is given. Rejects with EtcdError
-   * when a limit or the session's end comes first, and with NotOwnerError when somebody deleted the
-   * session's key.
+   * Waits until this session holds the lock; there is no default timeout. Rejects with EtcdError on
+   * timeout, cancellation or the end of the session, and with NotOwnerError if the session's key
+   * was deleted.
    */
   async lock(options: CallOptions = {}): Promise<Lock> {
-    return new Lock(await this.#line.enter("", options));
+    return new Lock(await this.#queue.acquire("", options));
   }
 
   /** The lock if it is free, else null. */
   async tryLock(options: CallOptions = {}): Promise<Lock | null> {
-    const entry = await this.#line.tryEnter("", options);
-    return entry === null ? null : new Lock(entry);
+    const acquired = await this.#queue.tryAcquire("", options);
+    return acquired === null ? null : new Lock(acquired);
   }
 }
 
 /** A mutex that this session has locked, until it is unlocked or the session is over. */
 export class Lock implements AsyncDisposable {
-  /** The header of the answer that gave us the lock. */
+  /** The header of the response that confirmed the ownership. */
   readonly header: ResponseHeader;
-  readonly #place: Place;
+  readonly #ownership: Ownership;
 
-  constructor({ place, header }: Entry) {
-    this.#place = place;
+  constructor({ ownership, header }: Acquired) {
+    this.#ownership = ownership;
     this.header = header;
   }
 
   /** The key in the cluster that makes this session the owner. */
   get key(): string {
-    return this.#place.key;
+    return this.#ownership.key;
   }
 
   /**
-   * The fencing token: larger than that of every earlier owner. A store that remembers the largest
-   * one it has seen can refuse owners of the past.
+   * The fencing token: larger than that of every earlier owner. An external store can reject stale
+   * owners by remembering the largest token it has seen.
    */
   get revision(): number {
-    return this.#place.revision;
+    return this.#ownership.revision;
   }
 
-  /** Fires when the session is over and the lock with it. */
+  /** Aborts when the session ends, which also releases the lock. */
   get signal(): AbortSignal {
-    return this.#place.session.signal;
+    return this.#ownership.session.signal;
   }
 
-  /** For `txn().if(…)`: the transaction is made only if the lock is still ours. */
+  /** A condition for `txn().if(…)` that holds while this session owns the lock. */
   isOwner(): Condition {
-    return this.#place.isHeld();
+    return this.#ownership.isHeld();
   }
 
-  /** Resolves when the lock is free for others. It may be called twice. */
+  /** Releases the lock. Idempotent. */
   unlock(): Promise<void> {
-    return this.#place.leave();
+    return this.#ownership.release();
   }
 
   [Symbol.asyncDispose](): Promise<void> {

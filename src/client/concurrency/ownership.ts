@@ -5,66 +5,69 @@ import type { ClientView } from "../view.ts";
 import type { Session } from "./session.ts";
 import { retry } from "./retry.ts";
 
-/** The ownership is gone: its session ended, or somebody removed its key. */
+/** A lock or leadership was lost: its session ended, or its key was deleted. */
 export class NotOwnerError extends Error {
   override readonly name = "NotOwnerError";
 }
 
-/** A key and when it was created. */
-export interface PlaceKey {
+/** An owner's key and its create revision. */
+export interface OwnerKey {
   readonly key: string;
   readonly revision: number;
 }
 
-/** The first place of a line: a key that makes its session the owner as long as it is there. */
-export class Place {
+/** The head of a wait queue. The session owns the lock or leadership while this key exists. */
+export class Ownership {
   readonly client: ClientView;
   readonly session: Session;
   readonly key: string;
   readonly revision: number;
-  readonly #onLeft: () => void;
-  #left: Promise<void> | null = null;
+  readonly #onRelease: () => void;
+  #released: Promise<void> | null = null;
 
-  /** `onLeft` is called once, when the place was given up. */
-  constructor(client: ClientView, session: Session, { key, revision }: PlaceKey, onLeft = nothing) {
+  /** `onRelease` is called once, after the ownership is released. */
+  constructor(
+    client: ClientView,
+    session: Session,
+    { key, revision }: OwnerKey,
+    onRelease = nothing,
+  ) {
     this.client = client;
     this.session = session;
     this.key = key;
     this.revision = revision;
-    this.#onLeft = onLeft;
+    this.#onRelease = onRelease;
   }
 
-  /** True as long as the key is there. */
+  /** A transaction condition that holds while the key exists. */
   isHeld(): Condition {
     return compare.createRevision(this.key, "=", this.revision);
   }
 
-  /** Changes the value of the key. Rejects with NotOwnerError when it is not there any more. */
+  /** Changes the key's value. Rejects with NotOwnerError if the key no longer exists. */
   async put(value: Bytes, signal: AbortSignal): Promise<void> {
     const { kv, platform } = this.client;
     const put = ops.put(this.key, value, { lease: this.session.id });
     const isPut = await retry(platform, signal, async (attempt) => {
       for (;;) {
-        const there = await kv.get(this.key, { keysOnly: true, signal: attempt });
-        if (there?.createRevision !== this.revision) return false;
+        const current = await kv.get(this.key, { keysOnly: true, signal: attempt });
+        if (current?.createRevision !== this.revision) return false;
         // If this write arrives late, it does not replace a newer value.
-        const isSame = compare.modRevision(this.key, "=", there.modRevision);
+        const isSame = compare.modRevision(this.key, "=", current.modRevision);
         const parts = { compare: [isSame], success: [put] };
         if ((await kv.runTxn(parts, { signal: attempt })).succeeded) return true;
       }
     });
-    if (!isPut) throw new NotOwnerError(`${this.key} is not there any more`);
+    if (!isPut) throw new NotOwnerError(`${this.key} no longer exists`);
   }
 
-  /**
-   * Gives the place up: tries until that is done or the session is over, which has the same effect.
-   */
-  leave(): Promise<void> {
-    this.#left ??= this.#leave();
-    return this.#left;
+  /** Deletes the key. Retries until that succeeds or the session ends, which also deletes it. */
+  release(): Promise<void> {
+    this.#released ??= this.#release();
+    return this.#released;
   }
 
-  async #leave(): Promise<void> {
+  async #release(): Promise<void> {
     const { signal } = this.session;
     const { kv, platform } = this.client;
     const removal = { compare: [this.isHeld()], success: [ops.delete(this.key)] };
@@ -73,11 +76,11 @@ export class Place {
     } catch (error) {
       if (!signal.aborted) throw error;
     } finally {
-      this.#onLeft();
+      this.#onRelease();
     }
   }
 }
 
 function nothing(): void {
-  // Nobody waits for the place.
+  // A resumed leadership holds no local mutex.
 }

@@ -10,8 +10,8 @@ export interface ResumingWatchOptions extends WatchOptions {
 }
 
 /**
- * A watch that does not rely on one member: a member that hangs is as silent as one where nothing
- * happens, so after some silence the watch goes on at another. Throws as `Client.watch`.
+ * A watch that survives a hung member. A hung member looks the same as an idle key, so the watch
+ * resumes on the next member after `ATTEMPT_MS` without a response. Throws like `Client.watch`.
  */
 export async function* resumingWatch(
   client: ClientView,

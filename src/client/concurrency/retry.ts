@@ -4,16 +4,16 @@ import { pause } from "../transport/pause.ts";
 import { within } from "../transport/within.ts";
 
 /** Pause between two attempts, ms. */
-const AGAIN_MS = 100;
+const RETRY_DELAY_MS = 100;
 /**
- * How long one attempt may take, ms. A member gives up a request after some seconds (7 by default),
- * so one that is silent for longer hangs, and another is asked.
+ * Timeout of one attempt, in ms. A healthy member times a request out after 7 s by default, so a
+ * member that takes longer is considered hung.
  */
 export const ATTEMPT_MS = 10_000;
 
 /**
- * Makes a call until it is answered or `signal` fires, whatever happens to connections and members.
- * Each attempt gets a signal of its own. Only for calls that do no harm when they are made twice.
+ * Retries `call` after transient errors until it succeeds or `signal` aborts. Each attempt gets its
+ * own signal. The call must be idempotent.
  */
 export async function retry<T>(
   platform: ClientPlatform,
@@ -22,19 +22,19 @@ export async function retry<T>(
 ): Promise<T> {
   for (;;) {
     try {
-      return await within({ platform, over: signal, timeoutMs: ATTEMPT_MS }, call);
+      return await within({ platform, parent: signal, timeoutMs: ATTEMPT_MS }, call);
     } catch (error) {
-      if (signal.aborted || !isPassing(error)) throw error;
+      if (signal.aborted || !isTransient(error)) throw error;
     }
-    await pause(platform, AGAIN_MS, signal);
+    await pause(platform, RETRY_DELAY_MS, signal);
   }
 }
 
 /**
- * True when the call may succeed later: no member or leader could be reached, no answer came in
+ * True when the call may succeed later: no member or leader could be reached, no response came in
  * time, or the member is overloaded.
  */
-function isPassing(error: unknown): boolean {
+function isTransient(error: unknown): boolean {
   if (!(error instanceof EtcdError)) return false;
   if (error.code === "RequestTooManyRequests") return true;
   return error.grpcCode === GrpcCode.unavailable || error.grpcCode === GrpcCode.deadlineExceeded;

@@ -2,11 +2,11 @@ import { EtcdError, GrpcCode } from "../errors.ts";
 import type { KeptLease } from "../lease/kept-lease.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { ClientView } from "../view.ts";
-import { Turns } from "./local-mutex.ts";
+import { LocalMutexes } from "./local-mutex.ts";
 import { within } from "../transport/within.ts";
 import { retry } from "./retry.ts";
 
-/** After this time a dead client's locks are free for others; etcd's default. */
+/** Default session TTL in seconds, as in etcd's client. */
 const TTL_S = 60;
 const MS_PER_S = 1000;
 
@@ -21,16 +21,16 @@ export interface SessionOptions extends CallOptions {
 }
 
 /**
- * The life of this process as the cluster sees it: a lease that is kept alive. Locks and
- * leaderships belong to a session and end with it.
+ * A lease that is kept alive for as long as this process runs. Locks and leaderships belong to a
+ * session and end with it.
  */
 export class Session implements AsyncDisposable {
   readonly client: ClientView;
   readonly lease: KeptLease;
   /** Resolves when the session is over: with the reason when it was lost, with null otherwise. */
   readonly done: Promise<EtcdError | null>;
-  /** Keeps apart the callers in this process that want the same lock. */
-  readonly turns = new Turns();
+  /** Serializes callers in this process that contend for the same lock. */
+  readonly localMutexes = new LocalMutexes();
   readonly #over = new AbortController();
   readonly #settle: (reason: EtcdError | null) => void;
 
@@ -43,7 +43,7 @@ export class Session implements AsyncDisposable {
     lease.on("lost", (reason) => this.#end(reason, reason));
   }
 
-  /** Grants its lease, or goes on with the one that is given. Rejects with EtcdError. */
+  /** Grants a new lease, or resumes `options.lease`. Rejects with EtcdError. */
   static async open(client: ClientView, options: SessionOptions = {}): Promise<Session> {
     const { ttl = TTL_S, lease, ...call } = options;
     const kept =
@@ -53,19 +53,19 @@ export class Session implements AsyncDisposable {
     return new Session(client, kept);
   }
 
-  /** Id of its lease: the name by which the cluster knows it. */
+  /** The id of the session's lease. */
   get id(): bigint {
     return this.lease.id;
   }
 
-  /** Why the session may be over; null while it surely exists, and after it was closed. */
+  /** Why the session was lost; null while it is known to be alive, and after `close`. */
   get lost(): EtcdError | null {
     return this.lease.lost;
   }
 
   /**
-   * Fires when the session is over, lost or closed: whatever relies on its locks must stop then.
-   * Its reason is an EtcdError.
+   * Aborts with an EtcdError when the session is lost or closed. Work that relies on the session's
+   * locks must then stop.
    */
   get signal(): AbortSignal {
     // If the process was suspended, the lease may not have reported its loss yet.
@@ -75,8 +75,8 @@ export class Session implements AsyncDisposable {
   }
 
   /**
-   * Ends the session at once, with its locks and leaderships. Tries for as long as the lease lasts,
-   * unless a limit is given, and rejects when the cluster could not be reached.
+   * Revokes the lease, which releases all locks and leaderships. The default timeout is the lease's
+   * TTL. Rejects if the cluster cannot be reached in that time.
    */
   async close(options: CallOptions = {}): Promise<void> {
     const wasOver = this.signal.aborted;
@@ -88,7 +88,7 @@ export class Session implements AsyncDisposable {
     const revoke = async (signal: AbortSignal): Promise<void> => {
       attempts += 1;
       await lease.revoke(this.id, { signal }).catch((error: unknown) => {
-        // The attempt before had no answer, but did it.
+        // An earlier attempt revoked the lease, but its response was lost.
         const isDone = error instanceof EtcdError && error.code === "LeaseNotFound";
         if (!isDone || attempts === 1) throw error;
       });
@@ -96,7 +96,7 @@ export class Session implements AsyncDisposable {
     await within(limits, (signal) => retry(platform, signal, revoke));
   }
 
-  /** Stops renewing the lease: the locks stay for the rest of its time. */
+  /** Stops renewing the lease. The locks remain held until it expires. */
   release(): void {
     this.lease.release();
     this.#end(null, new EtcdError(GrpcCode.canceled, "session is closed"));

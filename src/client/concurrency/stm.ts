@@ -9,12 +9,11 @@ import type { ClientView } from "../view.ts";
 import { orAborted, within } from "../transport/within.ts";
 
 /**
- * What a transaction is kept from seeing, as with etcd's Go client:
- * - `serializable-snapshot`: all reads are of one revision, and what it read or writes has not
- *   changed since when it is committed;
- * - `serializable`: the same, but what it only writes may have changed;
- * - `repeatable-reads`: each key is read at its newest; what was read has not changed since;
- * - `read-committed`: nothing is checked when it is committed.
+ * Isolation levels, as in etcd's Go client:
+ * - `serializable-snapshot`: reads see one revision; read and written keys must be unchanged.
+ * - `serializable`: reads see one revision; read keys must be unchanged at commit.
+ * - `repeatable-reads`: each key is read at its latest revision, and must be unchanged at commit.
+ * - `read-committed`: the commit checks nothing.
  */
 export type Isolation =
   | "serializable-snapshot"
@@ -26,7 +25,7 @@ export type Isolation =
 export interface TransactOptions extends CallOptions {
   /** `serializable-snapshot` when absent. */
   readonly isolation?: Isolation;
-  /** Keys that are surely read: all of them are fetched with one call. */
+  /** Keys to prefetch in a single call. */
   readonly keys?: readonly Bytes[];
 }
 
@@ -39,29 +38,29 @@ export interface Transaction {
    * transaction has written.
    */
   revision(key: Bytes): Promise<number>;
-  /** Takes effect when the body has ended. */
+  /** Buffers a put until the commit. */
   put(key: Bytes, value: Bytes, options?: Pick<PutOptions, "lease">): void;
-  /** Takes effect when the body has ended. */
+  /** Buffers a deletion until the commit. */
   delete(key: Bytes): void;
 }
 
-/** What the body returned, and the answer that committed it. */
+/** The body's return value and the header of the commit. */
 export interface Transacted<T> {
   readonly value: T;
   readonly header: ResponseHeader;
 }
 
-/** Keys as they were at one revision; null: not there. */
+/** Keys at one revision; null for a key that does not exist. */
 interface Snapshot {
   readonly revision: number;
   readonly kvs: ReadonlyMap<string, KeyValue | null>;
 }
 
 /**
- * Software transactional memory: runs `body`, which reads and writes as if it were alone, and
- * commits what it wrote in one step. When somebody changed what matters to it, `body` runs again,
- * so it should do nothing else. What it throws ends the transaction, and nothing is written.
- * Rejects with EtcdError; one whose outcome is unknown (`Unavailable`) may have been committed.
+ * Software transactional memory: runs `body` and commits its writes atomically. On a conflict
+ * `body` runs again, so it must have no side effects. If `body` throws, nothing is written.
+ *
+ * Rejects with EtcdError. After `Unavailable`, the transaction may or may not have committed.
  */
 export function transact<T>(
   client: ClientView,
@@ -79,7 +78,7 @@ export function transact<T>(
         if (changed === null) return { value, header };
         before = changed;
       } catch (error) {
-        // The revision that it reads at was compacted meanwhile.
+        // Start over if the snapshot revision was compacted.
         if (!attempt.isCompacted) throw error;
         before = null;
       }
@@ -114,7 +113,7 @@ function idOf(key: Bytes): string {
  * Marks the promise as handled. When several reads fail, the body sees only the first failure; the
  * others must not end the process as unhandled rejections.
  */
-function forgivable<T>(read: Promise<T>): Promise<T> {
+function markHandled<T>(read: Promise<T>): Promise<T> {
   read.catch(() => {});
   return read;
 }
@@ -132,7 +131,7 @@ interface Write {
 
 /** One run of the body. */
 class Attempt implements Transaction {
-  /** The revision that it reads at is gone. */
+  /** True if a read failed because the snapshot revision was compacted. */
   isCompacted = false;
   readonly #client: ClientView;
   readonly #isolation: Isolation;
@@ -161,11 +160,11 @@ class Attempt implements Transaction {
   get(key: Bytes): Promise<Uint8Array | null> {
     const written = this.#writes.get(idOf(key));
     if (written !== undefined) return Promise.resolve(written.value);
-    return forgivable(this.#read(key).then((kv) => kv?.value ?? null));
+    return markHandled(this.#read(key).then((kv) => kv?.value ?? null));
   }
 
   revision(key: Bytes): Promise<number> {
-    return forgivable(this.#read(key).then((kv) => kv?.modRevision ?? 0));
+    return markHandled(this.#read(key).then((kv) => kv?.modRevision ?? 0));
   }
 
   put(key: Bytes, value: Bytes, options: Pick<PutOptions, "lease"> = {}): void {
@@ -176,7 +175,7 @@ class Attempt implements Transaction {
     this.#writes.set(idOf(key), { key, value: null, op: ops.delete(key) });
   }
 
-  /** Commits. `changed` is null, or, if a key that it read has changed, what those keys are now. */
+  /** Tries to commit. `changed` is null on success; on a conflict it has the current read set. */
   async commit(): Promise<{ readonly header: ResponseHeader; readonly changed: Snapshot | null }> {
     const reads = [...this.#reads.values()];
     const parts = {

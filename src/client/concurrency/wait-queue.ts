@@ -7,7 +7,7 @@ import { pause } from "../transport/pause.ts";
 import type { Bytes, KeyValue, OpResult, RangeOptions, ResponseHeader } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { WatchCompactedError } from "../watch.ts";
-import { NotOwnerError, Place } from "./ownership.ts";
+import { NotOwnerError, Ownership } from "./ownership.ts";
 import type { Session } from "./session.ts";
 import { resumingWatch } from "./resuming-watch.ts";
 import { orAborted, within } from "../transport/within.ts";
@@ -16,12 +16,12 @@ import { retry } from "./retry.ts";
 const HEX = 16;
 const NONE = new Uint8Array(0);
 /**
- * A member gives up a request after some seconds (7 by default), and its connection to the leader
- * after 5 s of silence. A write that was sent longer ago than this has happened, or never will.
+ * Upper bound on how late an unacknowledged write can still be applied, in ms: a member's request
+ * timeout (7 s by default) plus its peer connection timeout (5 s), with a margin.
  */
-const LATE_MS = 15_000;
+const LATE_WRITE_MS = 15_000;
 
-/** The key of a prefix that was created first: its session is the owner. */
+/** Selects the oldest key under a prefix. That key's session is the owner. */
 export const FIRST: RangeOptions = {
   prefix: true,
   sortTarget: "create",
@@ -29,8 +29,8 @@ export const FIRST: RangeOptions = {
   limit: 1,
 };
 
-/** The queue as it is after the session's key was written, or was not. */
-interface Standing {
+/** The session's position after an attempt to write its key. */
+interface QueuePosition {
   readonly header: ResponseHeader;
   /** The key's create revision; 0: it does not exist. */
   readonly revision: number;
@@ -38,60 +38,63 @@ interface Standing {
   readonly value: Uint8Array;
 }
 
-/** The first place and the answer that told of it. */
-export interface Entry {
-  readonly place: Place;
+/** An acquired ownership and the header of the response that confirmed it. */
+export interface Acquired {
+  readonly ownership: Ownership;
   readonly header: ResponseHeader;
 }
 
 /**
- * Sessions that want the same lock or election stand in line: each has a key `NAME/LEASE` (the
- * lease in hex), and the owner is the one whose key was created first. Keys and order are those of
- * etcd's Go client, so that both can share a line.
+ * The wait queue of a lock or election. Each waiter writes the key `NAME/LEASE` (lease id in hex).
+ * The layout is that of etcd's Go client, so both clients can share a queue.
+ *
+ * Invariant: the key with the lowest create revision is the owner.
  */
-export class Line {
+export class WaitQueue {
   readonly #client: ClientView;
   readonly #session: Session;
   readonly #prefix: string;
   readonly #key: string;
-  /** The key with the client's prefix, for `Turns`. */
-  readonly #turn: string;
+  /** The key including the namespace prefix; it names the session's local mutex. */
+  readonly #mutexKey: string;
 
   constructor(client: ClientView, session: Session, name: string) {
     this.#client = client;
     this.#session = session;
     this.#prefix = `${name}/`;
     this.#key = this.#prefix + session.id.toString(HEX);
-    this.#turn = bytesToKeyText(client.prefix) + bytesToKeyText(toBytes(this.#key));
+    this.#mutexKey = bytesToKeyText(client.prefix) + bytesToKeyText(toBytes(this.#key));
   }
 
-  /** Resolves when the session is the first. A caller that gave up leaves no key behind. */
-  enter(value: Bytes, options: CallOptions): Promise<Entry> {
+  /** Resolves when the session is the owner. On failure, the session's key is deleted. */
+  acquire(value: Bytes, options: CallOptions): Promise<Acquired> {
     return this.#within(options, async (signal) => {
-      await this.#session.turns.take(this.#turn, signal);
+      await this.#session.localMutexes.acquire(this.#mutexKey, signal);
       const writing = this.#write(value, [compare.createRevision(this.#key, "=", 0)]);
       return this.#orWithdraw(writing, async () => {
         const { header, revision, isFirst, value: old } = await orAborted(writing, signal);
         const first = isFirst ? header : await this.#untilFirst(revision, signal);
-        const entry = this.#entry(revision, first);
-        // A session that was taken over may have stood in line before, with another value.
-        if (compareBytes(old, toBytes(value)) !== 0) await entry.place.put(value, signal);
-        return entry;
+        const acquired = this.#acquired(revision, first);
+        // A resumed session may already have a key in the queue, with another value.
+        if (compareBytes(old, toBytes(value)) !== 0) await acquired.ownership.put(value, signal);
+        return acquired;
       });
     });
   }
 
-  /** The first place if nobody stands in line, else null; then nothing is written. */
-  tryEnter(value: Bytes, options: CallOptions): Promise<Entry | null> {
+  /**
+   * Acquires ownership if no other session is queued. Otherwise writes nothing and returns null.
+   */
+  tryAcquire(value: Bytes, options: CallOptions): Promise<Acquired | null> {
     return this.#within(options, async (signal) => {
-      if (!this.#session.turns.tryTake(this.#turn)) return null;
-      const nobody = compare.createRevision(this.#prefix, "=", 0);
-      const writing = this.#write(value, [compare.withRange(nobody, prefixEnd(this.#prefix))]);
+      if (!this.#session.localMutexes.tryAcquire(this.#mutexKey)) return null;
+      const isEmpty = compare.createRevision(this.#prefix, "=", 0);
+      const writing = this.#write(value, [compare.withRange(isEmpty, prefixEnd(this.#prefix))]);
       return this.#orWithdraw(writing, async () => {
         const { header, revision, isFirst } = await orAborted(writing, signal);
-        if (isFirst) return this.#entry(revision, header);
+        if (isFirst) return this.#acquired(revision, header);
         if (revision > 0) void this.#withdraw();
-        else this.#session.turns.finish(this.#turn);
+        else this.#session.localMutexes.release(this.#mutexKey);
         return null;
       });
     });
@@ -99,41 +102,38 @@ export class Line {
 
   #within<T>(options: CallOptions, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const { platform } = this.#client;
-    return within({ ...options, platform, over: this.#session.signal }, work);
+    return within({ ...options, platform, parent: this.#session.signal }, work);
   }
 
-  #entry(revision: number, header: ResponseHeader): Entry {
-    const onLeft = (): void => this.#session.turns.finish(this.#turn);
+  #acquired(revision: number, header: ResponseHeader): Acquired {
+    const onRelease = (): void => this.#session.localMutexes.release(this.#mutexKey);
     const key = { key: this.#key, revision };
-    return { header, place: new Place(this.#client, this.#session, key, onLeft) };
+    return { header, ownership: new Ownership(this.#client, this.#session, key, onRelease) };
   }
 
   /**
-   * Writes the key if the conditions hold, and finds out who is first. It may be repeated: then the
-   * key exists already. Only the session's end stops it, so that its outcome is known.
+   * Writes the key if the conditions hold, and reads the head of the queue. Idempotent. Only the
+   * end of the session cancels it, so the caller always learns the outcome.
    */
-  async #write(value: Bytes, onlyIf: readonly Condition[]): Promise<Standing> {
+  async #write(value: Bytes, onlyIf: readonly Condition[]): Promise<QueuePosition> {
     const { id, signal } = this.#session;
     const { kv, platform } = this.#client;
-    const look = [ops.get(this.#key), ops.get(this.#prefix, { ...FIRST, keysOnly: true })];
+    const reads = [ops.get(this.#key), ops.get(this.#prefix, { ...FIRST, keysOnly: true })];
     const put = ops.put(this.#key, value, { lease: id });
-    const parts = { compare: onlyIf, success: [put, ...look], failure: look };
+    const parts = { compare: onlyIf, success: [put, ...reads], failure: reads };
     let attempts = 0;
     const answer = await retry(platform, signal, (attempt) => {
       attempts += 1;
       return kv.runTxn(parts, { signal: attempt });
     });
     if (attempts > 1) void this.#sweep();
-    const [own, first] = answer.responses.slice(-look.length).map(keyOf);
-    const { createRevision: revision = 0, value: there = NONE } = own ?? {};
+    const [own, first] = answer.responses.slice(-reads.length).map(keyOf);
+    const { createRevision: revision = 0, value: current = NONE } = own ?? {};
     const isFirst = revision === first?.createRevision;
-    return { header: answer.header, revision, isFirst, value: there };
+    return { header: answer.header, revision, isFirst, value: current };
   }
 
-  /**
-   * Waits only for the session before this one: when an owner leaves, one session wakes up and not
-   * all.
-   */
+  /** Watches only the preceding waiter, so that a release wakes one session and not all of them. */
   async #untilFirst(revision: number, signal: AbortSignal): Promise<ResponseHeader> {
     const { kv, platform } = this.#client;
     const before = { prefix: true, maxCreateRevision: revision - 1, keysOnly: true, limit: 1 };
@@ -147,7 +147,7 @@ export class Line {
       );
       const [own, next] = responses.map(keyOf);
       if (own?.createRevision !== revision) {
-        throw new NotOwnerError(`${this.#key} was removed while it stood in line`);
+        throw new NotOwnerError(`${this.#key} was deleted from the wait queue`);
       }
       if (next === undefined) return header;
       await this.#untilGone(next.key, header.revision + 1, signal);
@@ -161,7 +161,7 @@ export class Line {
         if (events.length > 0) return;
       }
     } catch (error) {
-      // The next look at the queue tells.
+      // After a compaction the caller reads the queue again.
       if (!(error instanceof WatchCompactedError)) throw error;
     }
   }
@@ -170,7 +170,7 @@ export class Line {
     try {
       return await work();
     } catch (error) {
-      // A deletion must not overtake the write that it takes back.
+      // The deletion must not overtake the write that it undoes.
       const withdraw = (): Promise<void> => this.#withdraw();
       void writing.then(withdraw, withdraw);
       throw error;
@@ -178,29 +178,32 @@ export class Line {
   }
 
   /**
-   * An attempt without an answer may still be on its way through another member, and write the key
-   * after the session has given up. The next one in this session that has the turn deletes it.
+   * An unacknowledged attempt may still be in flight on another member, and recreate the key after
+   * its release. Deletes such a key later, unless another caller is using it by then.
    */
   async #sweep(): Promise<void> {
-    const { signal, turns } = this.#session;
-    await pause(this.#client.platform, LATE_MS, signal);
-    if (!signal.aborted && turns.tryTake(this.#turn)) await this.#withdraw();
+    const { signal, localMutexes } = this.#session;
+    await pause(this.#client.platform, LATE_WRITE_MS, signal);
+    if (!signal.aborted && localMutexes.tryAcquire(this.#mutexKey)) await this.#withdraw();
   }
 
-  /** Never rejects. The turn ends after it: the next one's key is the same. */
+  /**
+   * Deletes the key, then releases the local mutex, because the next caller uses the same key.
+   * Never rejects.
+   */
   async #withdraw(): Promise<void> {
-    const { signal, turns } = this.#session;
+    const { signal, localMutexes } = this.#session;
     const { kv, platform } = this.#client;
     const remove = async (attempt: AbortSignal): Promise<void> => {
-      const there = await kv.get(this.#key, { keysOnly: true, signal: attempt });
-      if (there === null) return;
-      // If this deletion arrives late, it does not touch the key of a later turn.
-      const isSame = compare.createRevision(this.#key, "=", there.createRevision);
+      const current = await kv.get(this.#key, { keysOnly: true, signal: attempt });
+      if (current === null) return;
+      // If this deletion arrives late, it must not delete a later caller's key.
+      const isSame = compare.createRevision(this.#key, "=", current.createRevision);
       const removal = { compare: [isSame], success: [ops.delete(this.#key)] };
       await kv.runTxn(removal, { signal: attempt });
     };
     await retry(platform, signal, remove).catch(() => {});
-    turns.finish(this.#turn);
+    localMutexes.release(this.#mutexKey);
   }
 }
 

@@ -10,23 +10,27 @@ import type { DuplexCall, DuplexHandler } from "../transport/duplex-call.ts";
 import { METHODS } from "../transport/method.ts";
 import type { Rpc } from "../transport/rpc.ts";
 
-/** Renewals without an answer on one stream, at most: members limit how many they queue. */
-const AHEAD_MAX = 1000;
+/** Maximum in-flight renewals per stream, because members limit how many they queue. */
+const IN_FLIGHT_MAX = 1000;
 
 /** Errors that concern the whole stream; all others concern a single lease. */
-const FOR_ALL: readonly number[] = [GrpcCode.unavailable, GrpcCode.canceled, GrpcCode.internal];
+const STREAM_ERRORS: readonly number[] = [
+  GrpcCode.unavailable,
+  GrpcCode.canceled,
+  GrpcCode.internal,
+];
 
-/** One renewal that was asked for. */
+/** One in-flight renewal. */
 interface Renewal {
   readonly id: bigint;
   timer: TimerHandle;
-  /** The stream on which it was asked for. */
+  /** The stream that carries the request. */
   stream: RenewalStream | null;
-  /** Exactly one of them is called; null after that. */
+  /** Null once the renewal has settled. */
   settle: { resolve(ttl: number): void; reject(error: EtcdError): void } | null;
 }
 
-/** The renewals of all leases that a client keeps, on one stream. */
+/** Multiplexes a client's lease renewals on one stream. */
 export class KeepAlives {
   readonly #rpc: Rpc;
   readonly #platform: ClientPlatform;
@@ -40,98 +44,98 @@ export class KeepAlives {
     this.#platform = platform;
   }
 
-  /** A lease is kept from now on; `onClose` is called when the client is closed before `leave`. */
+  /** Registers a kept lease. `onClose` is called if the client closes before `leave`. */
   join(onClose: (reason: EtcdError) => void): void {
     this.#kept.add(onClose);
     this.#forget ??= this.#rpc.onClose(() => {
-      for (const tell of [...this.#kept]) tell(closedError());
+      for (const notify of [...this.#kept]) notify(closedError());
     });
   }
 
-  /** The last one ends the stream. */
+  /** Unregisters a kept lease. The stream closes when none is left. */
   leave(onClose: (reason: EtcdError) => void): void {
     if (!this.#kept.delete(onClose) || this.#kept.size > 0) return;
     this.#forget?.();
     this.#forget = null;
-    this.#part();
+    this.#drain();
   }
 
   /**
-   * Renews a lease and resolves with its seconds from when it was asked, 0 when it is not there.
-   * Rejects with EtcdError when there is no answer in time; then the next renewal asks elsewhere.
+   * Renews a lease. Resolves with its TTL in seconds, or 0 if the lease does not exist. Rejects
+   * with EtcdError on timeout; later renewals then use a new stream.
    */
   renew(id: bigint, timeoutMs: number): Promise<number> {
     return new Promise((resolve, reject) => {
       const renewal: Renewal = { id, timer: 0, stream: null, settle: { resolve, reject } };
       renewal.timer = this.#platform.startTimer(timeoutMs, () => {
-        if (this.#stream === renewal.stream) this.#part();
-        renewal.stream?.giveUp(renewal);
+        if (this.#stream === renewal.stream) this.#drain();
+        renewal.stream?.timeOut(renewal);
       });
-      this.#ask(renewal);
+      this.#send(renewal);
     });
   }
 
-  #ask(renewal: Renewal): void {
+  #send(renewal: Renewal): void {
     if (this.#stream?.isFull !== false) {
-      this.#part();
-      const again = (innocent: Renewal): void => this.#ask(innocent);
-      this.#stream = new RenewalStream(this.#rpc, this.#platform, again);
+      this.#drain();
+      const resend = (unanswered: Renewal): void => this.#send(unanswered);
+      this.#stream = new RenewalStream(this.#rpc, this.#platform, resend);
     }
     renewal.stream = this.#stream;
-    this.#stream.ask(renewal);
+    this.#stream.send(renewal);
   }
 
-  #part(): void {
+  #drain(): void {
     const stream = this.#stream;
     this.#stream = null;
-    stream?.part();
+    stream?.drain();
   }
 }
 
-/** One call: answers come in the order of the requests. */
+/** One LeaseKeepAlive call. Responses arrive in request order. */
 class RenewalStream implements DuplexHandler {
   readonly #platform: ClientPlatform;
   readonly #call: DuplexCall;
-  readonly #again: (renewal: Renewal) => void;
-  readonly #asked = new Queue<Renewal>();
-  /** How many of `asked` still wait. */
+  readonly #resend: (renewal: Renewal) => void;
+  readonly #inFlight = new Queue<Renewal>();
+  /** Number of renewals in `#inFlight` that have not settled. */
   #waiting = 0;
-  #isParted = false;
+  #isDraining = false;
   #isEnded = false;
 
-  /** `again` gets the renewals that had no answer because another one was refused. */
-  constructor(rpc: Rpc, platform: ClientPlatform, again: (renewal: Renewal) => void) {
+  /** `resend` receives the renewals that were queued behind a refused one. */
+  constructor(rpc: Rpc, platform: ClientPlatform, resend: (renewal: Renewal) => void) {
     this.#platform = platform;
-    this.#again = again;
+    this.#resend = resend;
     this.#call = rpc.duplex(METHODS.leaseKeepAlives, this);
   }
 
   /** True when no further renewal should be sent on it. */
   get isFull(): boolean {
-    return this.#isEnded || this.#asked.size >= AHEAD_MAX;
+    return this.#isEnded || this.#inFlight.size >= IN_FLIGHT_MAX;
   }
 
-  ask(renewal: Renewal): void {
-    this.#asked.push(renewal);
+  send(renewal: Renewal): void {
+    this.#inFlight.push(renewal);
     this.#waiting += 1;
     this.#call.send(encodeLeaseKeepAliveRequestToBytes({ id: renewal.id }));
   }
 
-  /** No more renewals will come: it ends when none is waiting. */
-  part(): void {
-    this.#isParted = true;
+  /** Closes the stream once all in-flight renewals have settled. */
+  drain(): void {
+    this.#isDraining = true;
     this.#endIfDone();
   }
 
-  /** It took too long. */
-  giveUp(renewal: Renewal): void {
+  /** Fails a renewal with `DeadlineExceeded`. */
+  timeOut(renewal: Renewal): void {
     this.#settle(renewal)?.reject(deadlineExceeded());
     this.#endIfDone();
   }
 
   onMessage(message: Uint8Array): void {
     const { id, ttl } = decodeLeaseKeepAliveResponse(message, 0, message.length);
-    const renewal = this.#asked.shift();
+    const renewal = this.#inFlight.shift();
     if (renewal?.id !== id) {
       this.#call.abandon();
       this.onEnd(new EtcdError(GrpcCode.internal, "a keep-alive was answered out of order"));
@@ -143,14 +147,14 @@ class RenewalStream implements DuplexHandler {
 
   onEnd(error: EtcdError | null): void {
     this.#isEnded = true;
-    const reason = error ?? new EtcdError(GrpcCode.unavailable, "the keep-alives broke off");
-    const isForAll = FOR_ALL.includes(reason.grpcCode);
-    // Requests are served one by one: the first is the one that was refused.
-    let isGuilty = true;
-    for (let next = this.#asked.shift(); next !== undefined; next = this.#asked.shift()) {
-      if (isForAll || isGuilty) this.#settle(next)?.reject(reason);
-      else if (next.settle !== null) this.#again(next);
-      isGuilty = false;
+    const reason = error ?? new EtcdError(GrpcCode.unavailable, "the keep-alive stream ended");
+    const isStreamError = STREAM_ERRORS.includes(reason.grpcCode);
+    // The server handles requests in order, so the oldest one caused the error.
+    let isOldest = true;
+    for (let next = this.#inFlight.shift(); next !== undefined; next = this.#inFlight.shift()) {
+      if (isStreamError || isOldest) this.#settle(next)?.reject(reason);
+      else if (next.settle !== null) this.#resend(next);
+      isOldest = false;
     }
   }
 
@@ -164,7 +168,7 @@ class RenewalStream implements DuplexHandler {
   }
 
   #endIfDone(): void {
-    if (!this.#isParted || this.#waiting > 0 || this.#isEnded) return;
+    if (!this.#isDraining || this.#waiting > 0 || this.#isEnded) return;
     this.#isEnded = true;
     this.#call.abandon();
   }

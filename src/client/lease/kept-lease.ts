@@ -1,34 +1,41 @@
 import { EtcdError, GrpcCode } from "../errors.ts";
 import type { KeepAlives } from "./keep-alives.ts";
-import type { Lease } from "./lease.ts";
+
 import type { ClientPlatform, TimerHandle } from "../platform.ts";
 
 const MS_PER_S = 1000;
-/** What etcd says of a lease that is not there. */
+/** etcd's error message for an unknown lease. */
 export const LEASE_NOT_FOUND = "etcdserver: requested lease not found";
-/** A lease is renewed when a third of its time is over, as by etcd's client. */
+/** A lease is renewed after a third of its TTL, as in etcd's client. */
 const RENEWALS_PER_TTL = 3;
 /** Pause between two attempts that fail at once, ms (as in etcd's client). */
 const RETRY_MS = 500;
 /**
- * The first attempt of a renewal has a sixth of the lease's time, so that another member can be
- * asked when one does not answer; each one after it has twice as much, for members that are slow.
+ * The first renewal attempt times out after a sixth of the TTL, which leaves time to try another
+ * member. The timeout doubles with each attempt, to allow for slow members.
  */
 const FIRST_ATTEMPTS_PER_TTL = 6;
-/** The least time for an attempt, however short the lease: an answer may wait for a disk. */
+/** Minimum timeout of an attempt, in ms. Even a short lease's renewal may wait for a disk. */
 const ATTEMPT_MIN_MS = 500;
+
+interface LeaseRevoker {
+  revoke(id: bigint): Promise<unknown>;
+}
 
 /** A lease that is kept alive in the background; `Lease.keep` makes one. */
 export class KeptLease {
   readonly id: bigint;
-  /** Seconds that it lives on without a renewal. */
+  /** The granted TTL, in seconds. */
   readonly ttl: number;
-  readonly #lease: Lease;
+  readonly #lease: LeaseRevoker;
   readonly #keepAlives: KeepAlives;
   readonly #platform: ClientPlatform;
   readonly #onClose = (reason: EtcdError): void => this.#lose(reason);
   readonly #listeners: ((reason: EtcdError) => void)[] = [];
-  /** Until then the lease surely exists: its time, counted from when the last renewal was sent. */
+  /**
+   * The lease cannot expire before this time: the TTL from when the last successful renewal was
+   * sent.
+   */
   #safeUntilMs: number;
   #timer: TimerHandle = 0;
   /** Attempts since the last renewal. */
@@ -37,7 +44,7 @@ export class KeptLease {
   #lost: EtcdError | null = null;
 
   constructor(
-    lease: Lease,
+    lease: LeaseRevoker,
     keepAlives: KeepAlives,
     platform: ClientPlatform,
     granted: { readonly id: bigint; readonly ttl: number; readonly grantedMs: number },
@@ -52,7 +59,7 @@ export class KeptLease {
     keepAlives.join(this.#onClose);
   }
 
-  /** Why the lease may be gone; null while it surely exists, and after it was released. */
+  /** Why the lease was lost; null while it is known to be alive, and after `release`. */
   get lost(): EtcdError | null {
     // The process may have been suspended, and its timers with it.
     if (this.#platform.monotonicMs() >= this.#safeUntilMs) this.#expire();
@@ -60,9 +67,9 @@ export class KeptLease {
   }
 
   /**
-   * Calls `listener` once when the lease is lost: the server does not know it any more, or has not
-   * answered for so long that it must count as gone. If it is lost already, `listener` is called at
-   * once. An exception in a listener becomes an uncaught exception of the process.
+   * Calls `listener` once when the lease is lost: the server no longer has it, or no renewal
+   * succeeded within the TTL. If the lease is already lost, `listener` is called immediately. An
+   * exception in a listener becomes an uncaught exception.
    */
   on(_event: "lost", listener: (reason: EtcdError) => void): this {
     const { lost } = this;
@@ -71,20 +78,20 @@ export class KeptLease {
     return this;
   }
 
-  /** Stops renewing the lease: it ends when its time is over, and does not count as `lost`. */
+  /** Stops renewing the lease. It expires after its TTL and is not reported as lost. */
   release(): void {
     this.#isOver = true;
     this.#platform.cancelTimer(this.#timer);
     this.#keepAlives.leave(this.#onClose);
   }
 
-  /** Ends it at once, with its keys. */
+  /** Revokes the lease, which deletes its keys. */
   async revoke(): Promise<void> {
     this.release();
     await this.#lease.revoke(this.id);
   }
 
-  /** Plans the next attempt for `atMs`, or for the end of the lease's time if that comes first. */
+  /** Schedules the next attempt for `atMs`, but no later than the lease's expiry. */
   #schedule(atMs: number): void {
     const dueMs = Math.min(atMs, this.#safeUntilMs);
     const waitMs = Math.max(0, dueMs - this.#platform.monotonicMs());
@@ -92,22 +99,22 @@ export class KeptLease {
   }
 
   async #renew(): Promise<void> {
-    const askedMs = this.#platform.monotonicMs();
-    const leftMs = this.#safeUntilMs - askedMs;
+    const sentMs = this.#platform.monotonicMs();
+    const leftMs = this.#safeUntilMs - sentMs;
     if (leftMs <= 0) return this.#expire();
     try {
       const timeoutMs = Math.min(leftMs, this.#attemptMs());
       const ttl = await this.#keepAlives.renew(this.id, timeoutMs);
       if (ttl <= 0) throw new EtcdError(GrpcCode.notFound, LEASE_NOT_FOUND);
       this.#failures = 0;
-      this.#safeUntilMs = askedMs + ttl * MS_PER_S;
-      if (!this.#isOver) this.#schedule(askedMs + (ttl * MS_PER_S) / RENEWALS_PER_TTL);
+      this.#safeUntilMs = sentMs + ttl * MS_PER_S;
+      if (!this.#isOver) this.#schedule(sentMs + (ttl * MS_PER_S) / RENEWALS_PER_TTL);
     } catch (error) {
       if (this.#isOver) return;
       this.#failures += 1;
-      // Any other error may pass, so it is tried again.
+      // Any other error may be transient.
       if (error instanceof EtcdError && error.code === "LeaseNotFound") this.#lose(error);
-      else this.#schedule(askedMs + RETRY_MS);
+      else this.#schedule(sentMs + RETRY_MS);
     }
   }
 
@@ -125,7 +132,7 @@ export class KeptLease {
     this.release();
     this.#lost = reason;
     for (const listener of this.#listeners.splice(0)) {
-      // One by one in timers of their own: if one throws, the others are still called.
+      // Deferred separately, so that a listener that throws does not block the others.
       this.#platform.defer(() => listener(reason));
     }
   }

@@ -35,7 +35,7 @@ function keepAlives(cluster: FakeCluster): number {
   return cluster.seen.filter(({ path }) => path === `${LEASE}LeaseKeepAlive`).length;
 }
 
-test("a lease that is kept is renewed three times in its time, until it is released", async () => {
+test("a lease that is kept is renewed three times per TTL, until it is released", async () => {
   const { cluster, client } = await rig();
   cluster.servers[0]!.behaviour = member(() => 6);
   const keeping = client.lease.keep(5);
@@ -53,7 +53,7 @@ test("a lease that is kept is renewed three times in its time, until it is relea
   client.close();
 });
 
-test("a lease that the server does not know any more is lost, told once", async () => {
+test("a lease that the server does not know any more is reported lost once", async () => {
   const { cluster, client } = await rig();
   let ttl = 6;
   cluster.servers[0]!.behaviour = member(() => ttl);
@@ -71,7 +71,7 @@ test("a lease that the server does not know any more is lost, told once", async 
   client.close();
 });
 
-test("a member that does not answer: lost when its time may be over, not before", async () => {
+test("without responses, a lease is lost when its TTL has passed, not before", async () => {
   for (const behaviour of [silent, unavailable]) {
     const { cluster, client } = await rig();
     cluster.servers[0]!.behaviour = member(() => 6);
@@ -106,7 +106,7 @@ test("a member that is silent, or slow, loses no lease that another one renews",
   client.close();
 });
 
-test("a listener that throws keeps no other from hearing that the lease is lost", async () => {
+test("a listener that throws does not block the other listeners", async () => {
   const { cluster, client } = await rig();
   let ttl = 6;
   cluster.servers[0]!.behaviour = member(() => ttl);
@@ -146,11 +146,11 @@ test("put with a ttl has a lease of its own, which goes when the put is refused"
   assert.equal(cluster.seen.at(-1)!.path, `${LEASE}LeaseRevoke`);
   const both = outcome(client.kv.put("k", "v", { ttl: 5, lease: 3n }));
   await cluster.run();
-  assert.match(both.state!, /a lease and a ttl/);
+  assert.match(both.state!, /a lease or a ttl/);
   client.close();
 });
 
-test("a put with a ttl that was not answered is told at once, whoever is there then", async () => {
+test("a put with a ttl that times out fails without waiting for the revocation", async () => {
   const { cluster, client } = await rig();
   const [server] = cluster.servers;
   const grants = member(() => 6);
@@ -177,7 +177,7 @@ test("a put with a ttl that was not answered is told at once, whoever is there t
   client.close();
 });
 
-test("a refused put with a ttl waits for the end of its lease no longer than it may", async () => {
+test("a refused put with a ttl waits for the revocation only until its timeout", async () => {
   const { cluster, client } = await rig();
   const grants = member(() => 6);
   cluster.servers[0]!.behaviour = (call) => {
@@ -277,7 +277,7 @@ test("a stream that breaks loses no lease", async () => {
   client.close();
 });
 
-test("a renewal that something on the way cancels is made again", async () => {
+test("a renewal that a proxy cancels is retried", async () => {
   const { cluster, client } = await rig();
   let cancelled = 0;
   const serve = member(() => 6);
@@ -296,7 +296,7 @@ test("a renewal that something on the way cancels is made again", async () => {
   client.close();
 });
 
-test("the end of the client is the end of its leases, and leaves no timer", async () => {
+test("closing the client loses its leases, and leaves no timer", async () => {
   const world = await rig();
   const { cluster, client } = world;
   cluster.servers[0]!.behaviour = streaming(new Map(), () => 6);
@@ -325,7 +325,7 @@ test("a lease that is granted as the client is closed keeps no timer", async () 
   assert.equal(cluster.pending, 0);
 });
 
-test("a process that stood still for too long finds its lease lost at once", async () => {
+test("a process that was suspended too long finds its lease lost at once", async () => {
   const world = await rig();
   const { cluster, client } = world;
   cluster.servers[0]!.behaviour = streaming(new Map(), () => 6);

@@ -25,11 +25,11 @@ import type { Rpc } from "../transport/rpc.ts";
 export interface LeaseResult {
   readonly header: ResponseHeader;
   readonly id: bigint;
-  /** Seconds that it has from now on; the server raises a TTL that is too short. */
+  /** The TTL in seconds. The server raises a TTL that is below its minimum. */
   readonly ttl: number;
 }
 
-/** What is left of a lease. */
+/** The remaining lifetime of a lease. */
 export interface TimeToLiveResult {
   readonly header: ResponseHeader;
   readonly id: bigint;
@@ -37,11 +37,11 @@ export interface TimeToLiveResult {
   readonly ttl: number;
   /** Seconds it was granted; 0 when there is no such lease. */
   readonly grantedTtl: number;
-  /** Keys that go with it, if they were asked for; in no order. */
+  /** The attached keys, if requested; unordered. */
   readonly keys: readonly Uint8Array[];
 }
 
-/** All leases, those that end first at the front. */
+/** All leases, ordered by expiry. */
 export interface LeaseListResult {
   readonly header: ResponseHeader;
   readonly leases: readonly bigint[];
@@ -54,7 +54,7 @@ export interface LeaseParts {
   readonly keepAlives: KeepAlives;
 }
 
-/** Leases: keys that are put with one go when it ends. Every method rejects with `EtcdError`. */
+/** The Lease API. A lease's keys are deleted when it ends. Methods reject with `EtcdError`. */
 export class Lease {
   #rpc: Rpc;
   #platform: ClientPlatform;
@@ -68,7 +68,7 @@ export class Lease {
     this.#space = space;
   }
 
-  /** A lease of so many seconds, with the id that is given or one that the server chooses. */
+  /** Grants a lease. The server chooses the id unless `options.id` is set. */
   async grant(
     ttlSeconds: number,
     options: { readonly id?: bigint } & CallOptions = {},
@@ -79,7 +79,7 @@ export class Lease {
     return { header: header ?? createResponseHeader(), id, ttl };
   }
 
-  /** Ends a lease at once, with its keys. */
+  /** Revokes a lease, which deletes its keys. */
   async revoke(id: bigint, options: CallOptions = {}): Promise<{ header: ResponseHeader }> {
     const request = encodeLeaseRevokeRequestToBytes({ id });
     const reply = await this.#rpc.unary(METHODS.leaseRevoke, request, options);
@@ -117,8 +117,8 @@ export class Lease {
   }
 
   /**
-   * Grants a lease and keeps it alive in the background until it is released, revoked or lost. A
-   * process that has one does not end by itself.
+   * Grants a lease and renews it in the background until it is released, revoked or lost. A kept
+   * lease keeps the process alive.
    */
   async keep(
     ttlSeconds: number,
@@ -129,7 +129,7 @@ export class Lease {
     return new KeptLease(this, this.#keepAlives, this.#platform, { id, ttl, grantedMs });
   }
 
-  /** The same with an existing lease. Rejects with `LeaseNotFound` when there is none. */
+  /** Like `keep`, for an existing lease. Rejects with `LeaseNotFound` if it does not exist. */
   async resume(id: bigint, options: CallOptions = {}): Promise<KeptLease> {
     const grantedMs = this.#platform.monotonicMs();
     const { ttl } = await this.keepAliveOnce(id, options);

@@ -18,8 +18,8 @@ export interface SeenCall {
 /** What a fake server does with a request. */
 export type Behaviour = (call: SeenCall) => void;
 
-/** Turns without anything to deliver after which nothing more is expected of promises. */
-const IDLE_TURNS = 200;
+/** After this many microtasks without new work, all promise chains are assumed to have settled. */
+const IDLE_MICROTASKS = 200;
 
 /** Larger than any request of a test. */
 const MESSAGE_BYTES_MAX = 2 ** 24;
@@ -83,7 +83,7 @@ export class FakeConnection implements H2Handler {
     }
   }
 
-  /** The connection breaks, as both sides will find out. */
+  /** Breaks the connection for both sides. */
   drop(reason: string): void {
     if (!this.alive) return;
     this.alive = false;
@@ -206,7 +206,7 @@ export class FakeConnection implements H2Handler {
   }
 
   onSettings(): void {
-    // Whatever the client says.
+    // Any settings are accepted.
   }
 
   onDrained(): void {
@@ -238,9 +238,9 @@ export class FakeServer {
   behaviour: Behaviour = ({ connection, streamId }) =>
     connection.reply(streamId, new Uint8Array(0));
   up = true;
-  /** Takes connections and bytes, answers nothing at all. */
+  /** Accepts connections and bytes, but never responds. */
   frozen = false;
-  /** How finely what it sends is cut. */
+  /** Size of the chunks in which responses are delivered. */
   pieceBytes = 65_536;
   maxConcurrentStreams: number | undefined = undefined;
   connects = 0;
@@ -330,8 +330,8 @@ export class FakeCluster implements ClientPlatform {
   /** Delivers all that is due now, promises included. */
   async run(): Promise<void> {
     let idle = 0;
-    // Promise chains take a few turns before they show what they do next.
-    while (idle < IDLE_TURNS) {
+    // A promise chain needs several microtasks before it queues more work.
+    while (idle < IDLE_MICROTASKS) {
       const next = this.#queue.shift();
       if (next !== undefined) {
         next();
@@ -350,12 +350,12 @@ export class FakeCluster implements ClientPlatform {
     }
   }
 
-  /** Time passes, but the client's process stands still. */
+  /** Advances the clock without running timers, as if the process were suspended. */
   stall(ms: number): void {
     this.#nowMs += ms;
   }
 
-  /** Lets so much time pass, timer by timer. */
+  /** Advances the clock and runs the timers that become due. */
   async advance(ms: number): Promise<void> {
     const endMs = this.#nowMs + ms;
     await this.run();

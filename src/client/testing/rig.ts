@@ -9,7 +9,7 @@ export interface Rig {
   readonly client: Client;
 }
 
-/** A connected client of so many members. */
+/** A client connected to a fake cluster with `servers` members. */
 export async function rig(servers = 1, options: Partial<ClientOptions> = {}): Promise<Rig> {
   const cluster = new FakeCluster(servers);
   const client = new Client({ endpoints: cluster.endpoints, platform: cluster, ...options });
@@ -17,7 +17,7 @@ export async function rig(servers = 1, options: Partial<ClientOptions> = {}): Pr
   return { cluster, client };
 }
 
-/** What became of a promise, as a text; undefined while it is open. */
+/** Tracks a promise's outcome as text; undefined while it is pending. */
 export function outcome(promise: Promise<unknown>): { state: string | undefined } {
   const result: { state: string | undefined } = { state: undefined };
   promise.then(

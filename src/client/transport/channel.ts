@@ -16,7 +16,7 @@ export interface CallOptions {
   readonly signal?: AbortSignal;
 }
 
-/** An attempt failed, and the call is tried again: worth a line in a log. */
+/** Describes a failed attempt that will be retried. */
 export interface RetryNotice {
   readonly method: string;
   readonly attempt: number;
@@ -29,11 +29,11 @@ export interface Credentials {
   readonly ready: boolean;
   /** Undefined before the first `renew`, and when the cluster has no authentication. */
   readonly token: string | undefined;
-  /** False when a refused token is final, because the user gave it. */
+  /** False for a token that the user supplied: it cannot be refreshed. */
   readonly renewable: boolean;
   /**
-   * Fetches a new token; calls back with the reason when that fails. The returned function is for
-   * who does not wait for it any more.
+   * Fetches a new token and calls `done`, with the error on failure. Returns a function that
+   * cancels the callback.
    */
   renew(done: (error: EtcdError | null) => void): () => void;
 }
@@ -49,7 +49,7 @@ export interface ChannelOptions {
   readonly credentials: Credentials | null;
 }
 
-/** Pause between rounds of attempts, and the fraction by which it differs (etcd's client). */
+/** Backoff between rounds of attempts, and its jitter, as in etcd's client. */
 const BACKOFF_MS = 25;
 const BACKOFF_JITTER = 0.1;
 
@@ -73,7 +73,7 @@ export function closedError(): EtcdError {
   return new EtcdError(GrpcCode.canceled, "client is closed");
 }
 
-/** Shared by all calls of a client: how to put one on the wire. */
+/** Starts call attempts on the pool's connections, with shared settings and credentials. */
 export class Channel {
   readonly options: ChannelOptions;
   #blocks = new Map<string, Map<string, Uint8Array>>();
@@ -95,7 +95,7 @@ export class Channel {
   attempt(
     method: Method,
     message: Uint8Array | null,
-    how: { readonly deadlineMs: number | null; readonly paced: boolean },
+    how: { readonly deadlineMs: number | null; readonly hasBackpressure: boolean },
     handler: CallHandler,
   ): LiveCall | null {
     const connection = this.options.pool.pick();
@@ -111,12 +111,12 @@ export class Channel {
     const methodBlock = this.#blockOf(connection, method.path);
     const isOpen = method.isOpen ?? false;
     return connection.start(
-      { methodBlock, extraFields, message, isOpen, paced: how.paced },
+      { methodBlock, extraFields, message, isOpen, hasBackpressure: how.hasBackpressure },
       handler,
     );
   }
 
-  /** Remembers what must end when the client is closed; the returned function forgets it. */
+  /** Registers a callback for `close`. Returns a function that unregisters it. */
   track(end: () => void): () => void {
     this.#closers.add(end);
     return () => this.#closers.delete(end);
@@ -158,7 +158,7 @@ export class Channel {
   }
 }
 
-/** A status as an error, in the words of grpc. */
+/** Converts a gRPC status to an error. An undefined code becomes `Unknown`. */
 export function statusError(code: number, message: string): EtcdError {
   const known = code >= 0 && code < CODE_NAMES.length;
   return new EtcdError(known ? code : GrpcCode.unknown, message);

@@ -9,11 +9,11 @@ import type { ClientPlatform, ClientSocket, TimerHandle, TlsOptions } from "../p
 import { LiveCall } from "./live-call.ts";
 import type { CallHandler, CallStatus } from "./live-call.ts";
 
-/** How a connection watches over a silent server. */
+/** HTTP/2 ping settings for detecting a dead server. */
 export interface Keepalive {
   /** Ping after this time without a byte from the server, ms. */
   readonly timeMs: number;
-  /** Give the connection up when nothing comes within this time after the ping, ms. */
+  /** Close the connection if nothing arrives within this time after the ping, in ms. */
   readonly timeoutMs: number;
   readonly withoutStream: boolean;
 }
@@ -30,13 +30,13 @@ export interface ConnectionOptions {
   readonly firstStreamId?: number;
 }
 
-/** What the pool is told. */
+/** Events that a connection reports to its pool. */
 export interface ConnectionEvents {
   /** Calls can be made. */
   onReady(): void;
   /** No new calls: closed, refused or going away. Called once; running calls may still finish. */
   onGone(reason: string): void;
-  /** A stream has ended: there is room for one more call. */
+  /** A stream has ended, so there is capacity for another call. */
   onFree(): void;
   /** The socket is gone and every call has ended. */
   onClosed(): void;
@@ -52,11 +52,11 @@ export interface CallRequest {
   readonly message: Uint8Array | null;
   /** More messages may follow. */
   readonly isOpen: boolean;
-  /** Deliver messages only as fast as they are taken. */
-  readonly paced: boolean;
+  /** Grant flow-control credit only as the caller consumes messages. */
+  readonly hasBackpressure: boolean;
 }
 
-/** Credit for replies: a list of some MiB should not wait for round trips. */
+/** Flow-control windows, sized so that a response of a few MiB needs no extra round trip. */
 const STREAM_WINDOW_BYTES = 4 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES = 16 * 1024 * 1024;
 /** How often keepalive and shutdown are checked, ms. */
@@ -126,7 +126,7 @@ export class Connection implements H2Handler {
     return this.#state === "ready" && this.#h2.openableStreams() > 0;
   }
 
-  /** Calls that run. */
+  /** Number of in-flight calls. */
   get liveCalls(): number {
     return this.#calls.size;
   }
@@ -145,13 +145,13 @@ export class Connection implements H2Handler {
     if (streamId === 0) return null;
     const call = new LiveCall(streamId, this, handler, {
       maxBytes: this.#options.maxReceiveBytes,
-      paced: request.paced,
+      hasBackpressure: request.hasBackpressure,
     });
     this.#calls.set(streamId, call);
-    if (request.paced) this.#h2.setAutoCredit(streamId, false);
+    if (request.hasBackpressure) this.#h2.setAutoCredit(streamId, false);
     if (request.message !== null) this.#send(streamId, request.message, !request.isOpen);
     else this.#scheduleFlush();
-    if (this.#h2.isSpent()) this.#leave("it has had as many calls as a connection can have");
+    if (this.#h2.isSpent()) this.#leave("the connection ran out of stream ids");
     return call;
   }
 
@@ -169,7 +169,7 @@ export class Connection implements H2Handler {
     this.#scheduleFlush();
   }
 
-  /** Ends a call that is no longer wanted; its handler hears nothing more. */
+  /** Cancels a call. Its handler gets no further callbacks. */
   abandon(streamId: number): void {
     if (!this.#calls.delete(streamId)) return;
     this.#h2.sendReset(streamId, ErrorCode.cancel);
@@ -177,7 +177,7 @@ export class Connection implements H2Handler {
     this.#closeWhenDrained();
   }
 
-  /** Gives credit for bytes of a paced call. */
+  /** Returns flow-control credit for a call with backpressure. */
   consume(streamId: number, bytes: number): void {
     this.#h2.consume(streamId, bytes);
     this.#scheduleFlush();
@@ -225,7 +225,7 @@ export class Connection implements H2Handler {
   }
 
   onWritable(): void {
-    // Requests are queued whole; nothing waits for room.
+    // Requests are queued in full, so no sender waits for capacity.
   }
 
   onSourceFailed(): void {
@@ -277,7 +277,7 @@ export class Connection implements H2Handler {
     if (this.#h2.hasOutput()) this.#scheduleFlush();
   }
 
-  /** All requests of one tick leave in one write. */
+  /** Batches all requests of one event-loop iteration into one write. */
   #scheduleFlush(): void {
     if (this.#flushDue) return;
     this.#flushDue = true;
@@ -328,7 +328,7 @@ export class Connection implements H2Handler {
     this.#platform.cancelTimer(this.#timer);
     const reason = this.#reason === "" ? error : this.#reason;
     const calls = [...this.#calls.values()];
-    // Forgotten first: the engine would report them as reset.
+    // Clear the calls first, or the HTTP/2 engine would report them as reset.
     this.#calls.clear();
     this.#h2.lost();
     const closed = reason === "client is closed";

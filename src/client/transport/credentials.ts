@@ -9,17 +9,17 @@ import { METHODS } from "./method.ts";
 import type { ClientPlatform } from "../platform.ts";
 import type { Rpc } from "./rpc.ts";
 
-/** A token that the user gave: it is used as it is. */
+/** Credentials with a user-supplied token that is never refreshed. */
 export function fixedToken(token: string): Credentials {
-  return { token, ready: true, renewable: false, renew: told };
+  return { token, ready: true, renewable: false, renew: skipRenewal };
 }
 
-function told(done: (error: null) => void): () => void {
+function skipRenewal(done: (error: null) => void): () => void {
   done(null);
   return () => {};
 }
 
-/** A token got by name and password, before the first call and whenever it was refused. */
+/** Logs in with a password: before the first call, and whenever the token is rejected. */
 export class PasswordCredentials implements Credentials {
   readonly renewable = true;
   ready = false;
@@ -27,12 +27,12 @@ export class PasswordCredentials implements Credentials {
   #platform: ClientPlatform;
   #request: Uint8Array;
   #timeoutMs: number;
-  /** Calls without credentials: they must not wait for themselves. */
+  /** A channel without credentials, so that a login does not wait for itself. */
   #rpc: Rpc | null = null;
   #waiting = new Set<(error: EtcdError | null) => void>();
-  #isAsking = false;
+  #isLoggingIn = false;
 
-  /** A member that says nothing for `timeoutMs` is given up for another. */
+  /** A login attempt that takes longer than `timeoutMs` is retried on the next member. */
   constructor(platform: ClientPlatform, name: string, password: string, timeoutMs: number) {
     this.#platform = platform;
     this.#request = encodeAuthenticateRequestToBytes({ name, password });
@@ -45,35 +45,34 @@ export class PasswordCredentials implements Credentials {
   }
 
   /**
-   * One request serves all callers that ask meanwhile. A cluster without authentication needs no
-   * token. It has no time limit of its own: it goes on while anybody waits, and those who wait have
-   * limits.
+   * Concurrent callers share one login. It is retried for as long as any caller waits; the callers
+   * enforce their own timeouts. If authentication is disabled, the login succeeds without a token.
    */
   renew(done: (error: EtcdError | null) => void): () => void {
     this.#waiting.add(done);
-    if (!this.#isAsking && this.#rpc !== null) this.#ask(this.#rpc);
+    if (!this.#isLoggingIn && this.#rpc !== null) this.#login(this.#rpc);
     return () => this.#waiting.delete(done);
   }
 
-  #ask(rpc: Rpc): void {
-    this.#isAsking = true;
+  #login(rpc: Rpc): void {
+    this.#isLoggingIn = true;
     rpc.unary(METHODS.authenticate, this.#request, { timeoutMs: this.#timeoutMs }).then(
       (reply) => {
         this.token = decodeAuthenticateResponse(reply, 0, reply.length).token;
-        this.#tell(null);
+        this.#settle(null);
       },
       (error: unknown) => {
         const reason = error instanceof EtcdError ? error : new EtcdError(2, String(error));
         const isLate = reason.grpcCode === GrpcCode.deadlineExceeded;
         if (isLate && this.#waiting.size > 0) {
-          this.#platform.startTimer(backoffMs(this.#platform), () => this.#ask(rpc));
-        } else this.#tell(reason.code === "AuthNotEnabled" ? null : reason);
+          this.#platform.startTimer(backoffMs(this.#platform), () => this.#login(rpc));
+        } else this.#settle(reason.code === "AuthNotEnabled" ? null : reason);
       },
     );
   }
 
-  #tell(error: EtcdError | null): void {
-    this.#isAsking = false;
+  #settle(error: EtcdError | null): void {
+    this.#isLoggingIn = false;
     this.ready = error === null;
     const waiting = this.#waiting;
     this.#waiting = new Set();

@@ -4,20 +4,18 @@ import type { Channel, Credentials } from "./channel.ts";
 import type { CallHandler, CallStatus, LiveCall } from "./live-call.ts";
 import type { Method } from "./method.ts";
 
-/** Receives what comes on a two-way call. */
+/** Receives the events of a bidirectional call. */
 export interface DuplexHandler {
-  /** One whole message; the bytes are the handler's. */
+  /** One complete message. The handler owns the bytes. */
   onMessage(message: Uint8Array): void;
-  /**
-   * The call is over; null when it ended well. Never called before the constructor has returned.
-   */
+  /** The call ended; `error` is null on success. Never called from within the constructor. */
   onEnd(error: EtcdError | null): void;
 }
 
 /**
- * A call on which both sides send when they like. Messages wait until there is a connection. It
- * makes one attempt: after `Unavailable` the caller may start another, which gets a new token if
- * the old one was refused.
+ * A bidirectional streaming call. Messages are queued until a connection is ready. The call makes
+ * one attempt. If its token is rejected, it refreshes the token and ends with `Unavailable`, so
+ * that the caller starts a new call.
  */
 export class DuplexCall implements CallHandler {
   readonly #channel: Channel;
@@ -46,7 +44,7 @@ export class DuplexCall implements CallHandler {
     else if (!this.#isEnded) this.#unsent.push(message);
   }
 
-  /** Ends it at once; the handler hears nothing more. */
+  /** Cancels the call. The handler gets no further callbacks. */
   abandon(): void {
     const live = this.#live;
     this.#finish();
@@ -57,7 +55,7 @@ export class DuplexCall implements CallHandler {
     this.#handler.onMessage(message);
   }
 
-  hungry(): boolean {
+  wantsMore(): boolean {
     return true;
   }
 
@@ -66,7 +64,7 @@ export class DuplexCall implements CallHandler {
     const error = code === GrpcCode.ok ? null : statusError(code, message);
     const { credentials } = this.#channel.options;
     if (credentials?.renewable !== true || !isTokenError(error)) return this.#end(error);
-    const renewed = new EtcdError(GrpcCode.unavailable, "there is a new token now");
+    const renewed = new EtcdError(GrpcCode.unavailable, "the auth token was refreshed");
     this.#renew(credentials, (reason) => this.#end(reason ?? renewed));
   }
 
@@ -76,7 +74,7 @@ export class DuplexCall implements CallHandler {
 
   #start(): void {
     if (this.#isEnded) return;
-    const how = { deadlineMs: null, paced: false };
+    const how = { deadlineMs: null, hasBackpressure: false };
     const live = this.#channel.attempt(this.#method, null, how, this);
     if (live === null) {
       this.#forget.push(this.#channel.options.pool.whenReady(() => this.#start()));

@@ -1,6 +1,6 @@
 import type { Target } from "../platform.ts";
 
-/** One place where the cluster answers. */
+/** A parsed client endpoint. */
 export interface Endpoint {
   /** As the user gave it. */
   readonly text: string;

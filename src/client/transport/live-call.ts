@@ -8,29 +8,26 @@ import type { HeaderList } from "../../wire/h2/types.ts";
 import { GrpcCode } from "../errors.ts";
 
 /**
- * A reply up to this size gets its memory in one piece. Growing it step by step, as a server must
- * with strangers, makes three times the garbage.
+ * A response up to this size is allocated at once from its length prefix. Growing the buffer
+ * incrementally, as a server must for untrusted peers, triples the garbage.
  */
-const BELIEVED_BYTES = 4 * 1024 * 1024;
+const PREALLOCATE_BYTES_MAX = 4 * 1024 * 1024;
 
 /** How a call ended. */
 export interface CallStatus {
   readonly code: number;
   readonly message: string;
-  /** The server surely did not process the call, so it may be made again, even a write. */
+  /** The server certainly did not process the call, so even a write can be retried. */
   readonly unprocessed: boolean;
 }
 
-/** Who made the call. */
+/** Receives the events of one call attempt. */
 export interface CallHandler {
-  /** One whole message; the bytes are the handler's. */
+  /** One complete message. The handler owns the bytes. */
   onMessage(message: Uint8Array): void;
-  /**
-   * False: what arrives is kept back until `release`, and the server may send no more than its
-   * window.
-   */
-  hungry(): boolean;
-  /** The last thing that happens. */
+  /** Return false to withhold flow-control credit until `LiveCall.release`. */
+  wantsMore(): boolean;
+  /** Called once, after all messages. */
   onEnd(status: CallStatus): void;
 }
 
@@ -41,7 +38,7 @@ export interface CallOwner {
   send(streamId: number, message: Uint8Array): void;
 }
 
-/** gRPC's rule for answers that are not gRPC at all (HTTP status to gRPC code). */
+/** gRPC's rule for responses that are not gRPC at all (HTTP status to gRPC code). */
 function codeOfHttpStatus(status: string): number {
   if (status === "400") return GrpcCode.internal;
   if (status === "401") return 16;
@@ -57,17 +54,17 @@ const CODE_OF_RESET: ReadonlyMap<number, number> = new Map([
   [ErrorCode.inadequateSecurity, 7],
 ]);
 
-/** One call on one stream: puts messages together, finds the status. */
+/** One call attempt on an HTTP/2 stream. Reassembles messages and determines the status. */
 export class LiveCall implements MessageHandler {
   readonly streamId: number;
   readonly handler: CallHandler;
   /** Null while the call runs. */
   status: CallStatus | null = null;
-  /** We ended the call: the server should be told to stop. */
+  /** The client ended the call, so the stream must be reset. */
   mustReset = false;
   #owner: CallOwner;
   #maxBytes: number;
-  #paced: boolean;
+  #hasBackpressure: boolean;
   #heldBytes = 0;
   #reader: MessageReader;
 
@@ -75,17 +72,17 @@ export class LiveCall implements MessageHandler {
     streamId: number,
     owner: CallOwner,
     handler: CallHandler,
-    how: { readonly maxBytes: number; readonly paced: boolean },
+    how: { readonly maxBytes: number; readonly hasBackpressure: boolean },
   ) {
     this.streamId = streamId;
     this.handler = handler;
     this.#owner = owner;
     this.#maxBytes = how.maxBytes;
-    this.#reader = new MessageReader(how.maxBytes, BELIEVED_BYTES);
-    this.#paced = how.paced;
+    this.#reader = new MessageReader(how.maxBytes, PREALLOCATE_BYTES_MAX);
+    this.#hasBackpressure = how.hasBackpressure;
   }
 
-  /** The caller wants no more of it. */
+  /** Cancels the call. */
   abandon(): void {
     this.#owner.abandon(this.streamId);
   }
@@ -95,7 +92,7 @@ export class LiveCall implements MessageHandler {
     this.#owner.send(this.streamId, message);
   }
 
-  /** The caller of a paced call is hungry again. */
+  /** Returns the withheld flow-control credit. */
   release(): void {
     const heldBytes = this.#heldBytes;
     if (heldBytes === 0) return;
@@ -142,10 +139,10 @@ export class LiveCall implements MessageHandler {
 
   data(bytes: Uint8Array, start: number, end: number): void {
     if (this.status === null) this.#reader.feed(bytes, start, end, this);
-    if (!this.#paced) return;
-    // A message that is being put together gets credit at once: it may be larger than the window.
+    if (!this.#hasBackpressure) return;
+    // A partial message gets credit immediately, because it may be larger than the window.
     this.#heldBytes += end - start;
-    if (this.handler.hungry()) this.release();
+    if (this.handler.wantsMore()) this.release();
   }
 
   onMessage(flag: number, bytes: Uint8Array, start: number, end: number): boolean {
@@ -153,7 +150,7 @@ export class LiveCall implements MessageHandler {
       this.fail(GrpcCode.internal, "grpc: message is compressed without having been asked for");
       return false;
     }
-    // Not `slice`: of a Buffer, as which bytes may come, that is no copy.
+    // `bytes` may be a Buffer, whose `slice` does not copy.
     this.handler.onMessage(end - start === bytes.length ? bytes : copyOf(bytes, start, end));
     return true;
   }

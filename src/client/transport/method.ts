@@ -1,8 +1,8 @@
 import { encodeConstantBlock } from "../../wire/h2/hpack/encoder.ts";
 
 /**
- * What may be done with a call whose outcome is unknown. `read` changes nothing and may be made
- * again; `write` may not, unless the server surely did not see it.
+ * The retry policy after an unknown outcome. A `read` is retried. A `write` is retried only if the
+ * server certainly did not process it.
  */
 export type Policy = "read" | "write";
 
@@ -13,7 +13,7 @@ export interface Method {
   readonly policy: Policy;
   /** More requests may follow the first: the caller's side of the stream stays open. */
   readonly isOpen?: boolean;
-  /** A member that has lost its leader is to end the call instead of keeping it in silence. */
+  /** Sends `hasleader`, so that a member without a leader ends the call instead of stalling it. */
   readonly needsLeader?: boolean;
 }
 
@@ -42,7 +42,7 @@ export const METHODS = {
   leaseRevoke: method("/etcdserverpb.Lease/LeaseRevoke", "write"),
   leaseTimeToLive: method("/etcdserverpb.Lease/LeaseTimeToLive", "read"),
   leaseLeases: method("/etcdserverpb.Lease/LeaseLeases", "read"),
-  /** For a single renewal: one request, one answer. */
+  /** For a single renewal: one request, one response. */
   leaseKeepAlive: method("/etcdserverpb.Lease/LeaseKeepAlive", "read"),
   /** For a stream of renewals. Only a member with a leader can renew. */
   leaseKeepAlives: {

@@ -1,6 +1,6 @@
 import type { ClientPlatform } from "../platform.ts";
 
-/** Resolves after so long, or as soon as the signal fires. */
+/** Resolves after `ms`, or as soon as `signal` aborts. */
 export function pause(platform: ClientPlatform, ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const done = (): void => {

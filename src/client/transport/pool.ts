@@ -3,13 +3,13 @@ import type { Keepalive } from "./connection.ts";
 import type { Endpoint } from "./endpoint.ts";
 import type { ClientPlatform, TimerHandle, TlsOptions } from "../platform.ts";
 
-/** First pause before a failed endpoint is tried again, and the growth and end of it. */
+/** Exponential reconnect backoff: initial delay, factor and maximum. */
 const RECONNECT_FIRST_MS = 100;
 const RECONNECT_GROWTH = 1.6;
 const RECONNECT_MAX_MS = 3000;
-/** A connection that lasted this long counts as good: its end is followed by a new one at once. */
+/** A connection that lasted this long is redialled without a delay. */
 const GOOD_AFTER_MS = 2000;
-/** Pauses differ by this fraction, so that many clients do not return at once. */
+/** Jitter of the backoff, so that many clients do not reconnect at the same time. */
 const RECONNECT_JITTER = 0.2;
 
 export interface PoolOptions {
@@ -21,11 +21,11 @@ export interface PoolOptions {
   readonly maxReceiveBytes: number;
 }
 
-/** One endpoint: its connection while there is one, its pause when there is none. */
+/** One endpoint, with its connection or its reconnect timer. */
 interface Slot {
   readonly endpoint: Endpoint;
   connection: Connection | null;
-  /** Decides the next pause: none at 0, the first one at 1, then longer ones. */
+  /** Consecutive failures. They determine the backoff; 0 means no delay. */
   failures: number;
   readyAtMs: number | null;
   timer: TimerHandle;
@@ -33,8 +33,8 @@ interface Slot {
 }
 
 /**
- * Connections to all endpoints, made before they are needed and made anew when they end. Calls go
- * round-robin over those that are ready; a call that finds none waits for the next.
+ * Keeps a connection to every endpoint, and redials when one ends. Calls go round-robin over the
+ * ready connections, and wait if there is none.
  */
 export class Pool {
   #options: PoolOptions;
@@ -76,14 +76,14 @@ export class Pool {
     return null;
   }
 
-  /** Calls back once when a connection may be ready; the returned function forgets it. */
+  /** Calls back once when a connection may be ready. Returns a function that cancels this. */
   whenReady(callback: () => void): () => void {
     this.#waiting.add(callback);
     return () => this.#waiting.delete(callback);
   }
 
   /** Why endpoints are not connected, for messages; empty when all are. */
-  troubles(): string {
+  connectionErrors(): string {
     return this.#slots
       .filter((slot) => slot.lastError !== "")
       .map((slot) => `${slot.endpoint.text}: ${slot.lastError}`)
@@ -130,8 +130,8 @@ export class Pool {
     slot.lastError = reason;
     if (connection.liveCalls > 0) this.#leaving.add(connection);
     const nowMs = this.#options.platform.monotonicMs();
-    // A handshake ends the growth of the pause, as in gRPC. Otherwise a long pause shortens the
-    // next connection's life, and members that restart in turn leave the client without any.
+    // A completed handshake resets the backoff, as in gRPC. Otherwise a long delay shortens the
+    // next connection's life, and a rolling restart can leave the client with no connection.
     if (slot.readyAtMs !== null) {
       slot.failures = nowMs - slot.readyAtMs > GOOD_AFTER_MS ? 0 : Math.min(slot.failures, 1);
     }
@@ -142,7 +142,7 @@ export class Pool {
     slot.timer = this.#options.platform.startTimer(delayMs, () => this.#connect(slot));
   }
 
-  /** Waiting calls go on in the order in which they came, as long as there is room. */
+  /** Resumes waiting calls in FIFO order while a connection has capacity. */
   #wake(): void {
     for (const callback of this.#waiting) {
       if (!this.#slots.some((slot) => slot.connection?.ready === true)) return;

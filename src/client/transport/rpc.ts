@@ -25,7 +25,7 @@ export class Rpc {
     return new StreamCall(this.#channel, method, request, options);
   }
 
-  /** Both sides send when they like. */
+  /** Starts a bidirectional call. */
   duplex(method: Method, handler: DuplexHandler): DuplexCall {
     return new DuplexCall(this.#channel, method, handler);
   }
@@ -36,8 +36,8 @@ export class Rpc {
   }
 
   /**
-   * Fetches a new token, if that can be done; rejects with EtcdError when it is refused, and with
-   * the reason of `signal` when that fires first: then nobody waits for it here any more.
+   * Refreshes the token, if the client has a password. Rejects with EtcdError if the login fails,
+   * or with the reason of `signal` if that aborts first.
    */
   renewToken(signal?: AbortSignal): Promise<void> {
     const { credentials } = this.#channel.options;
@@ -59,8 +59,8 @@ export class Rpc {
   }
 
   /**
-   * Calls back when the client is closed, soon if it is already; the returned function cancels
-   * that.
+   * Calls back when the client closes, or asynchronously if it is already closed. Returns a
+   * function that cancels the callback.
    */
   onClose(callback: () => void): () => void {
     if (this.#channel.closed) {

@@ -6,15 +6,14 @@ import type { CallHandler, CallStatus, LiveCall } from "./live-call.ts";
 import type { Method } from "./method.ts";
 import type { TimerHandle } from "../platform.ts";
 
-interface Taker {
+interface Reader {
   resolve(next: IteratorResult<Uint8Array>): void;
   reject(error: EtcdError): void;
 }
 
 /**
- * A server-streaming call as an async iterator. Messages are asked for as they are taken: a slow
- * reader holds the server back instead of filling memory. It is started again after `Unavailable`
- * only as long as nothing was received. Leaving the loop early ends the call.
+ * A server-streaming call as an async iterator, with backpressure. It is retried after
+ * `Unavailable` only before the first message. Leaving the loop cancels the call.
  */
 export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array> {
   #channel: Channel;
@@ -25,8 +24,8 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
   #backoffTimer: TimerHandle = 0;
   #live: LiveCall | null = null;
   #queue: Uint8Array[] = [];
-  /** Callers that wait for the next message, the first at the front. */
-  readonly #takers: Taker[] = [];
+  /** Pending `next` calls, oldest first. */
+  readonly #readers: Reader[] = [];
   #ended = false;
   #error: EtcdError | null = null;
   #received = false;
@@ -66,7 +65,7 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
       return Promise.resolve({ done: true, value: undefined });
     }
     return new Promise((resolve, reject) => {
-      this.#takers.push({ resolve, reject });
+      this.#readers.push({ resolve, reject });
     });
   }
 
@@ -86,12 +85,12 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
   onMessage(message: Uint8Array): void {
     if (this.#ended) return;
     this.#received = true;
-    const taker = this.#takers.shift();
-    if (taker === undefined) this.#queue.push(message);
-    else taker.resolve({ done: false, value: message });
+    const reader = this.#readers.shift();
+    if (reader === undefined) this.#queue.push(message);
+    else reader.resolve({ done: false, value: message });
   }
 
-  hungry(): boolean {
+  wantsMore(): boolean {
     return this.#queue.length === 0;
   }
 
@@ -132,7 +131,7 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
 
   #try(): void {
     if (this.#ended) return;
-    const how = { deadlineMs: this.#deadlineMs, paced: true };
+    const how = { deadlineMs: this.#deadlineMs, hasBackpressure: true };
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
     if (this.#live === null) {
       this.#forget.push(this.#channel.options.pool.whenReady(() => this.#try()));
@@ -156,10 +155,10 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     this.#forget.length = 0;
     // One caller gets the error, the others the end of the iteration.
     if (error !== null) {
-      const taker = this.#takers.shift();
-      if (taker === undefined) this.#error = error;
-      else taker.reject(error);
+      const reader = this.#readers.shift();
+      if (reader === undefined) this.#error = error;
+      else reader.reject(error);
     }
-    for (const { resolve } of this.#takers.splice(0)) resolve({ done: true, value: undefined });
+    for (const { resolve } of this.#readers.splice(0)) resolve({ done: true, value: undefined });
   }
 }

@@ -6,11 +6,10 @@ import type { Method } from "./method.ts";
 import type { TimerHandle } from "../platform.ts";
 
 /**
- * One unary call from the caller's point of view: as many attempts as the rules allow.
- *
- * Rules: an attempt that the server surely did not process is made again whatever the method does.
- * Otherwise only reads are repeated, and only after `Unavailable`. A refused token is renewed and
- * the call made again, as the server does nothing with a refused token.
+ * A unary call with its retries:
+ * - An attempt that the server certainly did not process is always retried.
+ * - After `Unavailable`, only reads are retried.
+ * - A call with a rejected token had no effect, and is retried with a new token.
  */
 export class UnaryCall implements CallHandler {
   #channel: Channel;
@@ -55,7 +54,7 @@ export class UnaryCall implements CallHandler {
     this.#reply ??= message;
   }
 
-  hungry(): boolean {
+  wantsMore(): boolean {
     return true;
   }
 
@@ -89,7 +88,7 @@ export class UnaryCall implements CallHandler {
 
   #try(): void {
     if (this.#done) return;
-    const how = { deadlineMs: this.#deadlineMs, paced: false };
+    const how = { deadlineMs: this.#deadlineMs, hasBackpressure: false };
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
     if (this.#live === null) {
       this.#forget.push(this.#channel.options.pool.whenReady(() => this.#try()));
@@ -105,20 +104,20 @@ export class UnaryCall implements CallHandler {
   #failed(error: EtcdError, unprocessed: boolean): void {
     this.#attempt++;
     const { credentials, retriesMax, onRetry, pool } = this.#channel.options;
-    const goOn = this.#attempt < retriesMax;
-    if (goOn && credentials?.renewable === true && isTokenError(error)) {
+    const canRetry = this.#attempt < retriesMax;
+    if (canRetry && credentials?.renewable === true && isTokenError(error)) {
       this.#renew(credentials);
       return;
     }
     // Another member may be able to serve it.
     const wrongMember = error.code === "NotSupportedForLearner" && pool.size > 1;
     const repeatable = this.#method.policy === "read" && error.grpcCode === GrpcCode.unavailable;
-    if (!goOn || !(unprocessed || wrongMember || repeatable)) return this.#fail(error);
+    if (!canRetry || !(unprocessed || wrongMember || repeatable)) return this.#fail(error);
     onRetry?.({ method: this.#method.path, attempt: this.#attempt, error });
     this.#pause();
   }
 
-  /** No pause while other members are left to ask; then one per round over a majority of them. */
+  /** Backs off once per quorum of attempts; the attempts in between start immediately. */
   #pause(): void {
     const { platform, pool } = this.#channel.options;
     const quorum = Math.floor(pool.size / 2) + 1;

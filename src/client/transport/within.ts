@@ -4,24 +4,24 @@ import { type CallOptions, canceled, deadlineExceeded } from "./channel.ts";
 /** What can end an operation before it is done. */
 export interface Limits extends CallOptions {
   readonly platform: ClientPlatform;
-  /** Another signal; the operation then fails with its reason. */
-  readonly over?: AbortSignal;
+  /** The signal of an enclosing operation. When it aborts, this one fails with the same reason. */
+  readonly parent?: AbortSignal;
 }
 
 /**
- * Runs an operation of many calls as one: it rejects with `Canceled`, `DeadlineExceeded` or the
- * reason of `over` when one of them comes first. `work` must end when the signal it gets fires.
+ * Applies one timeout and cancellation to an operation of several calls. Rejects with `Canceled`,
+ * `DeadlineExceeded` or the reason of `parent`. `work` must stop when its signal aborts.
  */
 export async function within<T>(
-  { platform, over, signal, timeoutMs }: Limits,
+  { platform, parent, signal, timeoutMs }: Limits,
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
   const end = new AbortController();
   const stop = (): void => end.abort(canceled());
-  const finish = (): void => end.abort(over?.reason);
+  const finish = (): void => end.abort(parent?.reason);
   signal?.addEventListener("abort", stop, { once: true });
-  over?.addEventListener("abort", finish, { once: true });
-  if (over?.aborted === true) finish();
+  parent?.addEventListener("abort", finish, { once: true });
+  if (parent?.aborted === true) finish();
   if (signal?.aborted === true) stop();
   const expire = (): void => end.abort(deadlineExceeded());
   const timer = timeoutMs === undefined ? 0 : platform.startTimer(timeoutMs, expire);
@@ -32,7 +32,7 @@ export async function within<T>(
     throw end.signal.aborted ? end.signal.reason : error;
   } finally {
     signal?.removeEventListener("abort", stop);
-    over?.removeEventListener("abort", finish);
+    parent?.removeEventListener("abort", finish);
     platform.cancelTimer(timer);
   }
 }

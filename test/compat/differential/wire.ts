@@ -68,7 +68,7 @@ export class Wire {
         onEnd({ code: CODE_DEADLINE, message: "no answer in time", unprocessed: false });
       }, ANSWER_TIMEOUT_MS);
       const onMessage = (bytes: Uint8Array): void => void messages.push(bytes);
-      const call = this.#start(path, request, { onMessage, onEnd, hungry: () => true });
+      const call = this.#start(path, request, { onMessage, onEnd, wantsMore: () => true });
     });
   }
 
@@ -91,7 +91,7 @@ export class Wire {
       methodBlock = encodeMethodBlock(path, this.#authority, "http");
       this.#blocks.set(path, methodBlock);
     }
-    const how = { methodBlock, extraFields: [], isOpen: message === null, paced: false };
+    const how = { methodBlock, extraFields: [], isOpen: message === null, hasBackpressure: false };
     const call = this.#connection.start({ ...how, message }, handler);
     if (call === null) handler.onEnd(NOT_CONNECTED);
     return call;

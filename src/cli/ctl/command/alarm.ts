@@ -1,5 +1,5 @@
 import type { AlarmResult, Client } from "../../../client/index.ts";
-import type { Command, Invocation } from "../command-tree.ts";
+import type { Command, Invocation } from "../io.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { errorText, withSession } from "./session.ts";
 
@@ -9,7 +9,7 @@ const EVERY_ALARM = { memberID: 0n, alarm: 0 };
 async function runAlarm(
   invocation: Invocation,
   name: string,
-  ask: (client: Client, timeoutMs: number) => Promise<AlarmResult>,
+  request: (client: Client, timeoutMs: number) => Promise<AlarmResult>,
 ): Promise<number> {
   if (invocation.args.length !== 0) {
     throw new ToolError(Exit.badArgs, `alarm ${name} command accepts no arguments`);
@@ -17,7 +17,7 @@ async function runAlarm(
   return withSession(invocation, async ({ printer, timeoutMs, client }) => {
     let result: AlarmResult;
     try {
-      result = await ask(await client(), timeoutMs);
+      result = await request(await client(), timeoutMs);
     } catch (error) {
       if (error instanceof ToolError) throw error;
       throw new ToolError(Exit.error, errorText(error));

@@ -1,4 +1,4 @@
-import type { Command, Invocation } from "../command-tree.ts";
+import type { Command, Invocation } from "../io.ts";
 import { parseInt64 } from "../../go/go-number.ts";
 import { goQuote } from "../../go/go-text.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
@@ -30,7 +30,7 @@ async function runCompaction(invocation: Invocation): Promise<number> {
 export const COMPACTION: Command = {
   name: "compaction",
   args: "[options] <revision>",
-  summary: "Forgets the history before a revision",
+  summary: "Discards the history before a revision",
   group: "Key-value commands",
   flags: [
     { name: "physical", type: "bool", fallback: "false", usage: "wait until the space is free" },

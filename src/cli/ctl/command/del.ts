@@ -1,9 +1,8 @@
 import type { DeleteOptions } from "../../../client/index.ts";
-import type { Command, Invocation } from "../command-tree.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { goQuote } from "../../go/go-text.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import type { Io } from "../io.ts";
+import type { Command, Invocation, Io } from "../io.ts";
 import { checkRangeFlags, keyBytes } from "./key-args.ts";
 import { errorText, withSession } from "./session.ts";
 
@@ -12,11 +11,11 @@ export const DEL_FLAGS: readonly FlagSpec[] = [
   { name: "prefix", type: "bool", fallback: "false", usage: "all keys that begin with the key" },
   { name: "prev-kv", type: "bool", fallback: "false", usage: "show what was deleted" },
   { name: "from-key", type: "bool", fallback: "false", usage: "all keys from the key on" },
-  { name: "range", type: "bool", fallback: "false", usage: "yes, delete the range, do not wait" },
+  { name: "range", type: "bool", fallback: "false", usage: "delete a range without delay" },
 ];
 
 /** How long the user can interrupt the deletion of a range without `--range`, ms. */
-const SECOND_THOUGHTS_MS = 2000;
+const RANGE_DELETE_DELAY_MS = 2000;
 
 /**
  * The deletion that arguments and flags ask for. @throws ToolError with etcdctl's texts, in its
@@ -40,7 +39,7 @@ export async function delOperation(
         "interrupt the command within next 2 seconds to cancel. You can provide `--range` flag " +
         "to avoid the delay.\n",
     );
-    await io.sleep(SECOND_THOUGHTS_MS);
+    await io.sleep(RANGE_DELETE_DELAY_MS);
   }
   return { key, options: { ...range, prevKv: flags.flag("prev-kv") } };
 }

@@ -1,10 +1,9 @@
 import { EtcdError } from "../../../client/index.ts";
 import type { Client } from "../../../client/index.ts";
-import type { Command, Invocation } from "../command-tree.ts";
 import { goDuration, toByteString } from "../../go/go-text.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import type { Io } from "../io.ts";
+import type { Command, Invocation, Io } from "../io.ts";
 import type { EndpointHash, EndpointHealth, EndpointStatus } from "../print/printer.ts";
 import { ALARM_NAMES } from "../print/simple.ts";
 import { saturated } from "./key-args.ts";
@@ -16,10 +15,10 @@ export const CLUSTER_FLAG: FlagSpec = {
   name: "cluster",
   type: "bool",
   fallback: "false",
-  usage: "ask all endpoints that the cluster's members name",
+  usage: "use the endpoints of all cluster members",
 };
 
-/** Any key will do, as only the answer of the cluster matters. */
+/** The key need not exist: the health check only needs a linearizable read. */
 const HEALTH_KEY = "health";
 
 /** The endpoints to ask: the given ones, or with `--cluster` those of all members. */
@@ -39,7 +38,7 @@ export async function endpointsOf(
 }
 
 /** The active alarms as an error text; empty when there are none. */
-async function alarmComplaint(client: Client, timeoutMs: number): Promise<string> {
+async function alarmError(client: Client, timeoutMs: number): Promise<string> {
   try {
     const { alarms } = await client.maintenance.alarmList({ timeoutMs });
     if (alarms.length === 0) return "";
@@ -71,7 +70,7 @@ async function probe(endpoint: string, session: Session, io: Io): Promise<Endpoi
   }
   const tookMs = io.nowMs() - startMs;
   if (error === "") {
-    error = await alarmComplaint(client, Math.max(1, session.timeoutMs - tookMs));
+    error = await alarmError(client, Math.max(1, session.timeoutMs - tookMs));
   }
   return { endpoint, health: error === "", took: goDuration(tookMs), error };
 }
@@ -88,21 +87,19 @@ function runHealth(invocation: Invocation): Promise<number> {
   });
 }
 
-/**
- * Asks one endpoint after the other. Reports those that fail, and leaves them out of the result.
- */
-async function askEach<T>(
+/** Calls each endpoint in sequence. Failures are printed and omitted from the result. */
+async function callEach<T>(
   invocation: Invocation,
   session: Session,
   what: string,
-  ask: (endpoint: string, client: Client) => Promise<T>,
+  request: (endpoint: string, client: Client) => Promise<T>,
 ): Promise<{ readonly list: readonly T[]; readonly failure: string | null }> {
   const list: T[] = [];
   let failure: string | null = null;
   for (const endpoint of await endpointsOf(invocation, session)) {
     const client = await session.client([endpoint]);
     try {
-      list.push(await ask(endpoint, client));
+      list.push(await request(endpoint, client));
     } catch (error) {
       failure = errorText(error);
       invocation.io.err(`Failed to get the ${what} of endpoint ${endpoint} (${failure})\n`);
@@ -115,7 +112,7 @@ async function askEach<T>(
 function runStatus(invocation: Invocation): Promise<number> {
   return withSession(invocation, async (session) => {
     const { timeoutMs } = session;
-    const { list, failure } = await askEach<EndpointStatus>(
+    const { list, failure } = await callEach<EndpointStatus>(
       invocation,
       session,
       "status",
@@ -133,7 +130,7 @@ function runHashKv(invocation: Invocation): Promise<number> {
   return withSession(invocation, async (session) => {
     const { timeoutMs } = session;
     const revision = saturated(invocation.flags.number("rev"));
-    const { list, failure } = await askEach<EndpointHash>(
+    const { list, failure } = await callEach<EndpointHash>(
       invocation,
       session,
       "hash",
@@ -163,7 +160,7 @@ export const ENDPOINT: Command = {
         { name: "rev", type: "int64", fallback: "0", usage: "last revision to hash (0: newest)" },
       ],
     },
-    { name: "health", summary: "Tells whether the endpoints are healthy", run: runHealth },
+    { name: "health", summary: "Checks whether the endpoints are healthy", run: runHealth },
     { name: "status", summary: "Shows the state of the endpoints", run: runStatus },
   ],
 };

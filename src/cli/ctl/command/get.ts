@@ -1,6 +1,6 @@
 import type { KeyValue, RangeOptions, RangeResult } from "../../../client/index.ts";
 import type { Kv } from "../../../client/index.ts";
-import type { Command, Invocation } from "../command-tree.ts";
+import type { Command, Invocation } from "../io.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { goQuote } from "../../go/go-text.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
@@ -25,7 +25,7 @@ export const GET_FLAGS: readonly FlagSpec[] = [
     name: "consistency",
     type: "string",
     fallback: "l",
-    usage: "l (linearizable: newest) or s (serializable: what the member has)",
+    usage: "l (linearizable) or s (serializable: may be stale)",
   },
   { name: "order", type: "string", fallback: "", usage: "ASCEND or DESCEND" },
   {
@@ -34,10 +34,10 @@ export const GET_FLAGS: readonly FlagSpec[] = [
     fallback: "",
     usage: "CREATE, KEY, MODIFY, VALUE or VERSION",
   },
-  { name: "limit", type: "int64", fallback: "0", usage: "show so many keys at most" },
+  { name: "limit", type: "int64", fallback: "0", usage: "maximum number of keys" },
   { name: "prefix", type: "bool", fallback: "false", usage: "all keys that begin with the key" },
   { name: "from-key", type: "bool", fallback: "false", usage: "all keys from the key on" },
-  { name: "rev", type: "int64", fallback: "0", usage: "as things were at this revision" },
+  { name: "rev", type: "int64", fallback: "0", usage: "read at this revision" },
   { name: "keys-only", type: "bool", fallback: "false", usage: "leave out the values" },
   { name: "count-only", type: "bool", fallback: "false", usage: "only count the keys" },
   {
@@ -47,7 +47,7 @@ export const GET_FLAGS: readonly FlagSpec[] = [
     usage: "show values without keys (simple output)",
   },
   ...REVISION_FILTERS,
-  { name: "stream", type: "bool", fallback: "false", usage: "get the answer piece by piece" },
+  { name: "stream", type: "bool", fallback: "false", usage: "stream the response in chunks" },
 ];
 
 const ORDERS = { ASCEND: "ascend", DESCEND: "descend", "": "none" } as const;
@@ -60,7 +60,7 @@ const TARGETS = {
   "": "key",
 } as const;
 
-/** True when `--consistency` allows an old answer. @throws ToolError when it is neither l nor s. */
+/** True if `--consistency` allows a stale read. @throws ToolError unless it is l or s. */
 export function isSerializable(given: string, shown: string): boolean {
   if (given === "s") return true;
   if (given === "l") return false;

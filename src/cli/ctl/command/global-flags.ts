@@ -6,7 +6,7 @@ export const GLOBAL_FLAGS: readonly FlagSpec[] = [
     name: "endpoints",
     type: "strings",
     fallback: "127.0.0.1:2379",
-    usage: "where the cluster's members answer, separated by commas",
+    usage: "comma-separated client endpoints",
   },
   { name: "debug", type: "bool", fallback: "false", usage: "show the settings in use" },
   {
@@ -21,7 +21,7 @@ export const GLOBAL_FLAGS: readonly FlagSpec[] = [
     name: "dial-timeout",
     type: "duration",
     fallback: "2s",
-    usage: "how long getting credentials and connections may take",
+    usage: "timeout for connecting and logging in",
   },
   {
     name: "command-timeout",
@@ -33,7 +33,7 @@ export const GLOBAL_FLAGS: readonly FlagSpec[] = [
     name: "keepalive-time",
     type: "duration",
     fallback: "2s",
-    usage: "silence after which the server is pinged",
+    usage: "idle time after which the server is pinged",
   },
   {
     name: "keepalive-timeout",
@@ -51,7 +51,7 @@ export const GLOBAL_FLAGS: readonly FlagSpec[] = [
     name: "max-recv-bytes",
     type: "int",
     fallback: "0",
-    usage: "largest answer to take, in bytes (0: 2 GiB)",
+    usage: "largest response to accept, in bytes (0: 2 GiB)",
   },
   {
     name: "insecure-transport",
@@ -73,7 +73,7 @@ export const GLOBAL_FLAGS: readonly FlagSpec[] = [
   },
   { name: "cert", type: "string", fallback: "", usage: "file with the client's certificate" },
   { name: "key", type: "string", fallback: "", usage: "file with the key of the certificate" },
-  { name: "cacert", type: "string", fallback: "", usage: "file with the authorities to trust" },
+  { name: "cacert", type: "string", fallback: "", usage: "file with the CA certificates" },
   {
     name: "auth-jwt-token",
     type: "string",
@@ -84,7 +84,7 @@ export const GLOBAL_FLAGS: readonly FlagSpec[] = [
     name: "user",
     type: "string",
     fallback: "",
-    usage: "name[:password]; asked for when there is no password",
+    usage: "name[:password]; prompts for a missing password",
   },
   {
     name: "password",

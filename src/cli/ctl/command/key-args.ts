@@ -2,7 +2,7 @@ import type { KeySelector } from "../../../client/index.ts";
 import type { FlagSet } from "../../common/flags.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 
-/** The largest number that is exact. Larger ones are cut to it, which changes no answer. */
+/** Larger numbers are clamped to this. No revision or count reaches it. */
 const EXACT_MAX = 2n ** 53n;
 
 /** The bytes of a byte string (see go-text.ts). */
@@ -10,7 +10,7 @@ export function rawBytes(text: string): Uint8Array {
   return new Uint8Array(Buffer.from(text, "latin1"));
 }
 
-/** A 64-bit number as the client accepts it. */
+/** Clamps a 64-bit integer to the range that a `number` holds exactly. */
 export function saturated(value: bigint): number {
   if (value > EXACT_MAX) return Number(EXACT_MAX);
   return value < -EXACT_MAX ? -Number(EXACT_MAX) : Number(value);

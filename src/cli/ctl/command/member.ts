@@ -1,12 +1,10 @@
-import type { Command, Invocation } from "../command-tree.ts";
+import type { Command, Invocation } from "../io.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { isSerializable } from "./get.ts";
 import { MEMBER_ADD, MEMBER_PROMOTE, MEMBER_REMOVE, MEMBER_UPDATE } from "../member/changes.ts";
 import { errorText, withSession } from "./session.ts";
 
-/**
- * When `--consistency` is wrong, etcdctl shows the value of the same flag of `get`, its default.
- */
+/** etcdctl's error for a bad `--consistency` always shows the default of `get`'s flag. */
 const SHOWN_CONSISTENCY = "l";
 
 async function runList(invocation: Invocation): Promise<number> {

@@ -1,10 +1,9 @@
 import type { PutOptions } from "../../../client/index.ts";
-import type { Command, Invocation } from "../command-tree.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { parseInt64 } from "../../go/go-number.ts";
 import { goQuote } from "../../go/go-text.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import type { Io } from "../io.ts";
+import type { Command, Invocation, Io } from "../io.ts";
 import { rawBytes, saturated } from "./key-args.ts";
 import { errorText, withSession } from "./session.ts";
 
@@ -90,7 +89,7 @@ export const PUT: Command = {
   group: "Key-value commands",
   flags: [
     ...PUT_FLAGS,
-    { name: "ttl", type: "int64", fallback: "0", usage: "delete the key after so many seconds" },
+    { name: "ttl", type: "int64", fallback: "0", usage: "delete the key after this many seconds" },
   ],
   run: runPut,
 };

@@ -1,6 +1,5 @@
-import { pathOf } from "../command-tree.ts";
-import type { Command } from "../command-tree.ts";
-import { helpText, usageText } from "../help.ts";
+import { helpText, pathOf, unsupported, usageText } from "../../common/command-tree.ts";
+import type { Command } from "../io.ts";
 import { flagTable } from "../../common/flag-help.ts";
 import { ELECT } from "../concurrency/elect.ts";
 import { LOCK } from "../concurrency/lock.ts";
@@ -18,7 +17,6 @@ import { ENDPOINT } from "./endpoint.ts";
 import { GET } from "./get.ts";
 import { GLOBAL_FLAGS } from "./global-flags.ts";
 import { MEMBER } from "./member.ts";
-import { unsupportedGroup } from "./unsupported.ts";
 import { PUT } from "./put.ts";
 import { TXN } from "./txn.ts";
 
@@ -28,6 +26,19 @@ const UTILITY = "Utility commands";
 
 /** The version of etcd's API that the tool uses. */
 const API_VERSION = "3.7";
+
+function unsupportedGroup(
+  name: string,
+  summary: string,
+  how: { readonly group: string; readonly children: readonly string[] },
+): Command {
+  return {
+    name,
+    summary: `${summary} (not supported)`,
+    group: how.group,
+    children: how.children.map((child) => unsupported("skeinctl", child, `${name} ${child}`)),
+  };
+}
 
 function versionCommand(version: string): Command {
   return {

@@ -1,20 +1,23 @@
 import { Client, CODE_NAMES, EtcdError } from "../../../client/index.ts";
 import type { RetryNotice } from "../../../client/index.ts";
 import { certificates, identity } from "../access.ts";
-import type { Invocation } from "../command-tree.ts";
 import { discoveredEndpoints } from "../discovery.ts";
 import { fromByteString, toByteString } from "../../go/go-text.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import type { Io } from "../io.ts";
+import type { Invocation, Io } from "../io.ts";
 import { log } from "../log.ts";
-import { newPrinter } from "../print/new-printer.ts";
-import type { Printer } from "../print/printer.ts";
+import { FieldsPrinter } from "../print/fields.ts";
+import { JsonPrinter } from "../print/json.ts";
+import type { Printer, PrintOptions } from "../print/printer.ts";
+import { ProtobufPrinter } from "../print/protobuf.ts";
+import { SimplePrinter } from "../print/simple.ts";
+import { TablePrinter } from "../print/table.ts";
 import { applyEnvironment, dumpSettings } from "./environment.ts";
 
-/** Least time between keepalive pings, as in gRPC, ms. */
+/** Minimum interval of keepalive pings, as in gRPC, in ms. */
 const KEEPALIVE_MIN_MS = 10_000;
 
-/** What commands use that talk to the cluster. */
+/** The connection settings and printer of one command. */
 export interface Session {
   readonly printer: Printer;
   /** The endpoints to use, as they were given. */
@@ -22,8 +25,8 @@ export interface Session {
   /** Time limit for short commands, ms. */
   readonly timeoutMs: number;
   /**
-   * A client for these endpoints, by default for all; it is logged in, and the session closes it.
-   * @throws ToolError (exit code 2) when the login is refused.
+   * Returns a logged-in client for `endpoints` (default: all). The session closes it.
+   * @throws ToolError (exit code 2) if the login fails.
    */
   client(endpoints?: readonly string[]): Promise<Client>;
 }
@@ -61,7 +64,7 @@ export async function withSession(
     discovered.length > 0 ? discovered : flags.list("endpoints").map((each) => each.trim());
   const tls = certificates(flags, io);
   const token = flags.text("auth-jwt-token");
-  const who = token === "" ? await identity(flags, io) : { token: fromByteString(token) };
+  const login = token === "" ? await identity(flags, io) : { token: fromByteString(token) };
   const valueOnly = options.valueOnly ?? false;
   const printer = newPrinter(flags.text("write-out"), io, { hex: flags.flag("hex"), valueOnly });
   const maxSendBytes = Number(flags.number("max-request-bytes"));
@@ -69,7 +72,7 @@ export async function withSession(
   const opened: Client[] = [];
   const client = async (wanted: readonly string[] = endpoints): Promise<Client> => {
     const made = new Client({
-      ...who,
+      ...login,
       endpoints: wanted.map(fromByteString),
       ...(tls === undefined ? {} : { tls }),
       ...(maxSendBytes > 0 ? { maxSendBytes } : {}),
@@ -95,5 +98,25 @@ export async function withSession(
     return await body({ printer, endpoints, timeoutMs, client });
   } finally {
     for (const each of opened) each.close();
+  }
+}
+
+/**
+ * The printer for a format of `--write-out`. @throws ToolError (exit code 4) for an unknown one.
+ */
+function newPrinter(format: string, io: Io, options: PrintOptions): Printer {
+  switch (format) {
+    case "simple":
+      return new SimplePrinter(io, options);
+    case "fields":
+      return new FieldsPrinter(io, options);
+    case "json":
+      return new JsonPrinter(io, options);
+    case "protobuf":
+      return new ProtobufPrinter(io);
+    case "table":
+      return new TablePrinter(io);
+    default:
+      throw new ToolError(Exit.badFeature, "unsupported output format");
   }
 }

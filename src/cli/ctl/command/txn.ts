@@ -1,9 +1,8 @@
 import { ops } from "../../../client/index.ts";
 import type { Condition, Op } from "../../../client/index.ts";
-import type { Command, Invocation } from "../command-tree.ts";
 import { FlagSet, HelpRequest, UsageError } from "../../common/flags.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import type { Io } from "../io.ts";
+import type { Command, Invocation, Io } from "../io.ts";
 import { DEL_FLAGS, delOperation } from "./del.ts";
 import { GET_FLAGS, getOperation } from "./get.ts";
 import { PUT_FLAGS, putOperation } from "./put.ts";
@@ -103,7 +102,7 @@ export const TXN: Command = {
       short: "i",
       type: "bool",
       fallback: "false",
-      usage: "say what is to be typed next",
+      usage: "prompt for each part of the transaction",
     },
   ],
   run: runTxn,

@@ -1,8 +1,8 @@
 import { UsageError } from "../../common/flags.ts";
 import type { FlagSpec } from "../../common/flags.ts";
-import type { Command } from "../command-tree.ts";
+import type { Command } from "../io.ts";
 import { bashScript, fishScript, powershellScript, zshScript } from "./scripts.ts";
-import type { Place } from "./scripts.ts";
+import type { Completions } from "./scripts.ts";
 
 const SCRIPTS = {
   bash: bashScript,
@@ -11,16 +11,18 @@ const SCRIPTS = {
   zsh: zshScript,
 } as const;
 
-/**
- * The places of a command and of all commands below it. `shared`: the flags of the groups above.
- */
-function placesOf(command: Command, above = "", shared: readonly FlagSpec[] = []): Place[] {
+/** The completions of a command and its subcommands. `shared` has the inherited flags. */
+function completionsOf(
+  command: Command,
+  above = "",
+  shared: readonly FlagSpec[] = [],
+): Completions[] {
   const path = above + command.name;
   const children = command.children ?? [];
   const passedOn = [...shared, ...(command.sharedFlags ?? [])];
   const flags = [...(command.flags ?? []), ...passedOn].map(({ name }) => `--${name}`);
-  const place = { path, commands: children.map(({ name }) => name), flags: [...flags, "--help"] };
-  return [place, ...children.flatMap((child) => placesOf(child, `${path}/`, passedOn))];
+  const node = { path, commands: children.map(({ name }) => name), flags: [...flags, "--help"] };
+  return [node, ...children.flatMap((child) => completionsOf(child, `${path}/`, passedOn))];
 }
 
 /** The command `completion`, for the tree of commands that `root` returns. */
@@ -40,7 +42,7 @@ export function completion(root: () => Command): Command {
         throw new UsageError(`invalid argument "${shell}" for "${root().name} completion"`);
       }
       const tree = root();
-      io.out(SCRIPTS[shell as keyof typeof SCRIPTS](tree.name, placesOf(tree)));
+      io.out(SCRIPTS[shell as keyof typeof SCRIPTS](tree.name, completionsOf(tree)));
       return Promise.resolve(0);
     },
   };

@@ -1,5 +1,5 @@
 /** What can follow a command on the command line. */
-export interface Place {
+export interface Completions {
   /** The command with the groups above it, separated by `/`: `skeinctl/endpoint`. */
   readonly path: string;
   readonly commands: readonly string[];
@@ -12,11 +12,12 @@ export interface Place {
  * that are commands; others are flags, values or arguments. Then they offer what can come next.
  */
 const words = (list: readonly string[]): string => list.join(" ");
-const below = (places: readonly Place[]): readonly string[] => places.slice(1).map((p) => p.path);
+const below = (nodes: readonly Completions[]): readonly string[] =>
+  nodes.slice(1).map((p) => p.path);
 
 /** The completion script for bash. */
-export function bashScript(name: string, places: readonly Place[]): string {
-  const cases = places.map(
+export function bashScript(name: string, nodes: readonly Completions[]): string {
+  const cases = nodes.map(
     ({ path, commands, flags }) =>
       `    ${path}) commands='${words(commands)}' flags='${words(flags)}' ;;\n`,
   );
@@ -25,7 +26,7 @@ _${name}() {
   local place=${name} word commands flags
   for word in "\${COMP_WORDS[@]:1:COMP_CWORD-1}"; do
     case $place/$word in
-    ${below(places).join("|")}) place=$place/$word ;;
+    ${below(nodes).join("|")}) place=$place/$word ;;
     esac
   done
   case $place in
@@ -38,8 +39,8 @@ complete -o default -F _${name} ${name}
 }
 
 /** The completion script for zsh. */
-export function zshScript(name: string, places: readonly Place[]): string {
-  const cases = places.map(
+export function zshScript(name: string, nodes: readonly Completions[]): string {
+  const cases = nodes.map(
     ({ path, commands, flags }) =>
       `    ${path}) commands=(${words(commands)}) flags=(${words(flags)}) ;;\n`,
   );
@@ -50,7 +51,7 @@ _${name}() {
   local -a commands flags
   for word in "\${(@)words[2,CURRENT-1]}"; do
     case $place/$word in
-    ${below(places).join("|")}) place=$place/$word ;;
+    ${below(nodes).join("|")}) place=$place/$word ;;
     esac
   done
   case $place in
@@ -68,8 +69,8 @@ compdef _${name} ${name}
 }
 
 /** The completion script for fish. */
-export function fishScript(name: string, places: readonly Place[]): string {
-  const cases = places.map(
+export function fishScript(name: string, nodes: readonly Completions[]): string {
+  const cases = nodes.map(
     ({ path, commands, flags }) =>
       `    case ${path}\n` +
       `      string match -q -- '-*' (commandline -ct); and printf '%s\\n' ${words(flags)}\n` +
@@ -79,7 +80,7 @@ export function fishScript(name: string, places: readonly Place[]): string {
 function __${name}_words
   set -l place ${name}
   for word in (commandline -opc)[2..]
-    contains -- $place/$word ${words(below(places))}; and set place $place/$word
+    contains -- $place/$word ${words(below(nodes))}; and set place $place/$word
   end
   switch $place
 ${cases.join("")}  end
@@ -89,9 +90,9 @@ complete -c ${name} -f -a '(__${name}_words)'
 }
 
 /** The completion script for PowerShell. */
-export function powershellScript(name: string, places: readonly Place[]): string {
+export function powershellScript(name: string, nodes: readonly Completions[]): string {
   const list = (all: readonly string[]): string => `@(${all.map((each) => `'${each}'`).join(",")})`;
-  const entries = places.map(
+  const entries = nodes.map(
     ({ path, commands, flags }) => `    '${path}' = ${list(commands)}, ${list(flags)}\n`,
   );
   return `# Completion of ${name} for PowerShell:

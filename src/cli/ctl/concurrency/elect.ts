@@ -2,18 +2,15 @@ import { Election } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { fromByteString } from "../../go/go-text.ts";
 import { rawBytes } from "../command/key-args.ts";
-import type { Command, Invocation } from "../command-tree.ts";
-import { holdShown, withOwner, withPlace } from "./owned.ts";
+import type { Command, Invocation } from "../io.ts";
+import { printAndHold, withOwner, withContext } from "./owned.ts";
 
-/**
- * Time to live of the session, as in etcdctl, seconds: after a crash of this tool others can lead
- * then.
- */
+/** Session TTL in seconds, as in etcdctl. After a crash, the leadership ends within this time. */
 const TTL_S = 60;
 
 /** Shows each leader until the user interrupts it. */
 function observe(invocation: Invocation, name: string): Promise<number> {
-  return withPlace(invocation, async ({ client, printer, interrupted }) => {
+  return withContext(invocation, async ({ client, printer, interrupted }) => {
     const leaders = new Election(client, name).observe({ signal: interrupted });
     try {
       for await (const { header, kv } of leaders) {
@@ -26,11 +23,11 @@ function observe(invocation: Invocation, name: string): Promise<number> {
 }
 
 function campaign(invocation: Invocation, name: string, proposal: string): Promise<number> {
-  return withOwner(invocation, TTL_S, async (session, place) => {
-    const election = new Election(place.client, name);
-    const signal = place.interrupted;
+  return withOwner(invocation, TTL_S, async (session, context) => {
+    const election = new Election(context.client, name);
+    const signal = context.interrupted;
     const { key } = await election.campaign(session, rawBytes(proposal), { signal });
-    await holdShown(key, session, place, "elect: session expired");
+    await printAndHold(key, session, context, "elect: session expired");
   });
 }
 
@@ -56,7 +53,7 @@ function runElect(invocation: Invocation): Promise<number> {
 export const ELECT: Command = {
   name: "elect",
   args: "<election-name> [proposal]",
-  summary: "Leads an election until it is interrupted, or shows who leads",
+  summary: "Campaigns in an election, or observes its leader",
   group: "Concurrency commands",
   flags: [
     {
@@ -64,7 +61,7 @@ export const ELECT: Command = {
       short: "l",
       type: "bool",
       fallback: "false",
-      usage: "show who leads, and do not take part",
+      usage: "observe the leader without campaigning",
     },
   ],
   run: runElect,

@@ -2,8 +2,8 @@ import { Mutex } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { fromByteString, toByteString } from "../../go/go-text.ts";
 import { saturated } from "../command/key-args.ts";
-import type { Command, Invocation } from "../command-tree.ts";
-import { holdShown, withOwner } from "./owned.ts";
+import type { Command, Invocation } from "../io.ts";
+import { printAndHold, withOwner } from "./owned.ts";
 
 function runLock(invocation: Invocation): Promise<number> {
   const { args, flags, io } = invocation;
@@ -12,9 +12,11 @@ function runLock(invocation: Invocation): Promise<number> {
     const text = "lock takes a lock name argument and an optional command to execute";
     throw new ToolError(Exit.badArgs, text);
   }
-  return withOwner(invocation, saturated(flags.number("ttl")), async (session, place) => {
-    const lock = await new Mutex(session, fromByteString(name)).lock({ signal: place.interrupted });
-    if (command.length === 0) return holdShown(lock.key, session, place, "session expired");
+  return withOwner(invocation, saturated(flags.number("ttl")), async (session, context) => {
+    const lock = await new Mutex(session, fromByteString(name)).lock({
+      signal: context.interrupted,
+    });
+    if (command.length === 0) return printAndHold(lock.key, session, context, "session expired");
     // Ctrl-C interrupts the program, too; the lock is held until the program has ended.
     const { exitCode, error } = await io.runProgram(command, {
       ETCD_LOCK_KEY: toByteString(lock.key),
@@ -35,7 +37,7 @@ export const LOCK: Command = {
       name: "ttl",
       type: "int",
       fallback: "10",
-      usage: "seconds after which others get the lock when this tool is gone",
+      usage: "session TTL in seconds; the lock expires that long after a crash",
     },
   ],
   run: runLock,

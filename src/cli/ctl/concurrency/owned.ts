@@ -2,13 +2,13 @@ import { NotOwnerError, Session } from "../../../client/index.ts";
 import type { Client } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { errorText, withSession } from "../command/session.ts";
-import type { Invocation } from "../command-tree.ts";
+import type { Invocation } from "../io.ts";
 import { log } from "../log.ts";
-import { tellOutages } from "../outage.ts";
+import { logOutages } from "../outage.ts";
 import type { Printer } from "../print/printer.ts";
 
-/** What `lock` and `elect` use. */
-export interface Place {
+/** The state that `lock` and `elect` share. */
+export interface Context {
   readonly client: Client;
   readonly printer: Printer;
   /** Aborted when the user wants to end the tool. */
@@ -16,16 +16,16 @@ export interface Place {
 }
 
 /** Runs `work` with a client. Errors of the client end the tool. */
-export function withPlace(
+export function withContext(
   invocation: Invocation,
-  work: (place: Place, timeoutMs: number) => Promise<void>,
+  work: (context: Context, timeoutMs: number) => Promise<void>,
 ): Promise<number> {
   const { io } = invocation;
   return withSession(invocation, async ({ printer, timeoutMs, client }) => {
     const interrupted = io.interruption();
     try {
       const connected = await client();
-      void tellOutages(connected, io, interrupted);
+      void logOutages(connected, io, interrupted);
       await work({ client: connected, printer, interrupted }, timeoutMs);
     } catch (error) {
       if (error instanceof ToolError) throw error;
@@ -37,21 +37,21 @@ export function withPlace(
 }
 
 /**
- * As `withPlace`, with a session whose time to live is `ttl` seconds. The session is closed after
- * the work, which gives up everything that it owns.
+ * Like `withContext`, with a session of `ttl` seconds. Closing the session afterwards releases its
+ * locks and leaderships.
  */
 export function withOwner(
   invocation: Invocation,
   ttl: number,
-  work: (session: Session, place: Place) => Promise<void>,
+  work: (session: Session, context: Context) => Promise<void>,
 ): Promise<number> {
-  return withPlace(invocation, async (place, timeoutMs) => {
-    const session = await Session.open(place.client, { ttl, signal: place.interrupted });
+  return withContext(invocation, async (context, timeoutMs) => {
+    const session = await Session.open(context.client, { ttl, signal: context.interrupted });
     session.lease.on("lost", ({ message }) =>
-      log(invocation.io, "warn", "the session was lost, and what it owned", { error: message }),
+      log(invocation.io, "warn", "the session was lost, along with its locks", { error: message }),
     );
     try {
-      await work(session, place);
+      await work(session, context);
     } finally {
       await session.close({ timeoutMs });
     }
@@ -59,20 +59,20 @@ export function withOwner(
 }
 
 /**
- * Shows the key that the session owns, and waits until the user ends the tool. @throws ToolError
- * when the session is lost before.
+ * Prints the owner key and waits for an interrupt.
+ * @throws ToolError if the session is lost first.
  */
-export async function holdShown(
+export async function printAndHold(
   key: string,
   session: Session,
-  { client, printer, interrupted }: Place,
+  { client, printer, interrupted }: Context,
   whenLost: string,
 ): Promise<void> {
   printer.get(await client.kv.range(key, { signal: interrupted }));
-  const asked = new Promise<void>((resolve) => {
+  const interrupt = new Promise<void>((resolve) => {
     interrupted.addEventListener("abort", () => resolve(), { once: true });
     if (interrupted.aborted) resolve();
   });
-  await Promise.race([asked, session.done]);
+  await Promise.race([interrupt, session.done]);
   if (!interrupted.aborted) throw new ToolError(Exit.error, whenLost);
 }

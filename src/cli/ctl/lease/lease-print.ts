@@ -7,13 +7,13 @@ import type {
 } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { goQuote } from "../../go/go-text.ts";
-import type { Invocation } from "../command-tree.ts";
+import type { Invocation } from "../io.ts";
 import { leaseHex } from "../print/fields.ts";
 import { header, headerFields, object } from "../print/json.ts";
 import { unsupported } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
 
-/** Prints answers about leases, in the format of `--write-out`. */
+/** Prints responses about leases, in the format of `--write-out`. */
 export interface LeasePrinter {
   granted(result: LeaseResult): void;
   revoked(id: bigint, header: ResponseHeader): void;
@@ -125,7 +125,7 @@ function fieldsPrinter(out: Out, isHex: boolean): LeasePrinter {
   };
 }
 
-/** etcdctl only writes the header, and cannot print the answer to `revoke`. */
+/** etcdctl only writes the header, and cannot print the response to `revoke`. */
 function protobufPrinter(out: Out): LeasePrinter {
   const head = ({ header: of }: { readonly header: ResponseHeader }): void =>
     out(byteText(encodeResult.header(of)));

@@ -4,7 +4,7 @@ import { parseInt64 } from "../../go/go-number.ts";
 import { goQuote } from "../../go/go-text.ts";
 import { saturated } from "../command/key-args.ts";
 import { errorText, withSession } from "../command/session.ts";
-import type { Command, Invocation } from "../command-tree.ts";
+import type { Command, Invocation } from "../io.ts";
 import { type LeasePrinter, newLeasePrinter } from "./lease-print.ts";
 
 const MS_PER_S = 1000;
@@ -22,7 +22,7 @@ const RETRY_MS = 500;
 /** Longest delay of a Node timer (24 days), ms; a longer one would run after 1 ms. */
 const PAUSE_MAX_MS = 2 ** 31 - 1;
 
-/** What the commands use. */
+/** The state that the lease commands share. */
 interface Work {
   readonly client: Client;
   readonly timeoutMs: number;
@@ -60,9 +60,9 @@ function leaseId(text: string): bigint {
   throw new ToolError(Exit.badArgs, `bad lease ID arg (${id.error}), expecting ID in Hex`);
 }
 
-function onlyArgument({ args }: Invocation, complaint: string): string {
+function onlyArgument({ args }: Invocation, usage: string): string {
   const [only] = args;
-  if (only === undefined || args.length !== 1) throw new ToolError(Exit.badArgs, complaint);
+  if (only === undefined || args.length !== 1) throw new ToolError(Exit.badArgs, usage);
   return only;
 }
 
@@ -84,8 +84,8 @@ async function runRevoke(invocation: Invocation): Promise<number> {
 }
 
 async function runTimeToLive(invocation: Invocation): Promise<number> {
-  const complaint = "lease timetolive command needs lease ID as argument";
-  const id = leaseId(onlyArgument(invocation, complaint));
+  const usage = "lease timetolive command needs lease ID as argument";
+  const id = leaseId(onlyArgument(invocation, usage));
   const keys = invocation.flags.flag("keys");
   return run(invocation, badConnection, async ({ client, printer }) => {
     printer.timeToLive(await client.lease.timeToLive(id, { keys }), keys);
@@ -99,8 +99,8 @@ async function runList(invocation: Invocation): Promise<number> {
 }
 
 async function runKeepAlive(invocation: Invocation): Promise<number> {
-  const complaint = "lease keep-alive command needs lease ID as argument";
-  const id = leaseId(onlyArgument(invocation, complaint));
+  const usage = "lease keep-alive command needs lease ID as argument";
+  const id = leaseId(onlyArgument(invocation, usage));
   return run(invocation, badConnection, async (work) => {
     const { client, printer } = work;
     if (invocation.flags.flag("once")) printer.keptAlive(await client.lease.keepAliveOnce(id));
@@ -133,20 +133,25 @@ export const LEASE: Command = {
   summary: "Commands about leases",
   group: "Concurrency commands",
   children: [
-    { name: "grant", args: "<ttl>", summary: "Makes a lease of so many seconds", run: runGrant },
+    { name: "grant", args: "<ttl>", summary: "Grants a lease (TTL in seconds)", run: runGrant },
     {
       name: "keep-alive",
       args: "[options] <lease id>",
       summary: "Keeps a lease alive",
-      flags: [{ name: "once", type: "bool", fallback: "false", usage: "once, not for ever" }],
+      flags: [{ name: "once", type: "bool", fallback: "false", usage: "renew once and exit" }],
       run: runKeepAlive,
     },
     { name: "list", summary: "Shows all leases", run: runList },
-    { name: "revoke", args: "<lease id>", summary: "Ends a lease, with its keys", run: runRevoke },
+    {
+      name: "revoke",
+      args: "<lease id>",
+      summary: "Revokes a lease and deletes its keys",
+      run: runRevoke,
+    },
     {
       name: "timetolive",
       args: "[options] <lease id>",
-      summary: "Shows what is left of a lease",
+      summary: "Shows the remaining TTL of a lease",
       flags: [{ name: "keys", type: "bool", fallback: "false", usage: "show its keys too" }],
       run: runTimeToLive,
     },

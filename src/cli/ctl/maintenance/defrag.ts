@@ -1,10 +1,10 @@
 import { goDuration } from "../../go/go-text.ts";
-import type { Command, Invocation } from "../command-tree.ts";
+import type { Command, Invocation } from "../io.ts";
 import { CLUSTER_FLAG, endpointsOf } from "../command/endpoint.ts";
 import { errorText, withSession } from "../command/session.ts";
 import { Exit } from "../../common/exit.ts";
 
-/** Defragments one endpoint after the other, as an etcd serves nothing meanwhile. */
+/** Defragments the endpoints in sequence, because an etcd member blocks requests meanwhile. */
 function runDefrag(invocation: Invocation): Promise<number> {
   const { io } = invocation;
   return withSession(invocation, async (session) => {

@@ -5,7 +5,7 @@ import { parseUint64 } from "../../go/go-number.ts";
 import { goQuote } from "../../go/go-text.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Session } from "../command/session.ts";
-import type { Command, Invocation } from "../command-tree.ts";
+import type { Command, Invocation } from "../io.ts";
 import { header, object } from "../print/json.ts";
 import { unsupported } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
@@ -64,7 +64,7 @@ function runMoveLeader(invocation: Invocation): Promise<number> {
 export const MOVE_LEADER: Command = {
   name: "move-leader",
   args: "<member id>",
-  summary: "Hands leadership to another member",
+  summary: "Transfers leadership to another member",
   group: "Cluster maintenance commands",
   run: runMoveLeader,
 };

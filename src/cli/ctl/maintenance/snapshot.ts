@@ -1,11 +1,10 @@
 import { type Client, EtcdError } from "../../../client/index.ts";
 import { humanBytes } from "../../../base/units.ts";
 import { fromByteString, goDuration, toByteString } from "../../go/go-text.ts";
-import type { Command, Invocation } from "../command-tree.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Session } from "../command/session.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import type { Io, NewFile } from "../io.ts";
+import type { Command, Invocation, Io, NewFile } from "../io.ts";
 import { log } from "../log.ts";
 
 /** etcdctl's exit code when a snapshot could not be saved. */
@@ -29,13 +28,13 @@ async function receive(
   options: { readonly timeoutMs?: number },
 ): Promise<Received> {
   let [bytes, version] = [0, ""];
-  let saidMs = io.nowMs();
+  let loggedMs = io.nowMs();
   for await (const piece of client.maintenance.snapshot(options)) {
     file.write(piece.blob);
     bytes += piece.blob.length;
     version = piece.version;
-    if (io.nowMs() - saidMs < PROGRESS_MS) continue;
-    saidMs = io.nowMs();
+    if (io.nowMs() - loggedMs < PROGRESS_MS) continue;
+    loggedMs = io.nowMs();
     const total = humanBytes(bytes + piece.remainingBytes);
     log(io, "info", "fetching snapshot", { fetched: humanBytes(bytes), total });
   }

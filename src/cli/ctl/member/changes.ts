@@ -5,7 +5,7 @@ import type { FlagSpec } from "../../common/flags.ts";
 import { parseUrl } from "../../common/urls.ts";
 import { parseUint64 } from "../../go/go-number.ts";
 import { fromByteString, goQuote, toByteString } from "../../go/go-text.ts";
-import type { Command, Invocation } from "../command-tree.ts";
+import type { Command, Invocation } from "../io.ts";
 import { memberAnswer } from "../print/json.ts";
 import { unsupported } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
@@ -15,24 +15,24 @@ const PEER_URLS: FlagSpec = {
   name: "peer-urls",
   type: "string",
   fallback: "",
-  usage: "where it listens for other members, comma separated",
+  usage: "comma-separated peer URLs of the member",
 };
 
-/** An id as it appears in sentences: at least 16 characters, filled with spaces. */
-function placed(id: bigint): string {
+/** An id in hex, padded with spaces to 16 characters as etcdctl prints it. */
+function paddedId(id: bigint): string {
   return id.toString(16).padStart(16);
 }
 
-/** Makes one change of membership, and prints the answer. */
+/** Makes one change of membership, and prints the response. */
 function change<Result extends MemberListResult>(
   invocation: Invocation,
-  ask: (client: Client, timeoutMs: number) => Promise<Result>,
+  request: (client: Client, timeoutMs: number) => Promise<Result>,
   sentence: (result: Result) => string,
 ): Promise<number> {
   const { flags, io } = invocation;
   return withSession(invocation, async ({ timeoutMs, client }) => {
     try {
-      const result = await ask(await client(), timeoutMs);
+      const result = await request(await client(), timeoutMs);
       const format = flags.text("write-out");
       if (format === "simple") io.out(sentence(result));
       else if (format === "json") io.out(`${memberAnswer(result, flags.flag("hex"))}\n`);
@@ -46,7 +46,7 @@ function change<Result extends MemberListResult>(
   });
 }
 
-/** The answers to all changes except for `add` have the form of a list. */
+/** The responses to all changes except for `add` have the form of a list. */
 function encoded(result: MemberListResult | MemberAddResult): Uint8Array {
   return "member" in result ? encodeResult.memberAdd(result) : encodeResult.memberList(result);
 }
@@ -96,7 +96,7 @@ function runAdd(invocation: Invocation): Promise<number> {
         peerURLs.map((url) => `${id === member.id ? name : toByteString(known)}=${url}`),
       );
       return [
-        `Member ${placed(member.id)} ${how} cluster ${placed(header.clusterId)}`,
+        `Member ${paddedId(member.id)} ${how} cluster ${paddedId(header.clusterId)}`,
         "",
         `ETCD_NAME=${goQuote(name)}`,
         `ETCD_INITIAL_CLUSTER="${cluster.join(",")}"`,
@@ -111,13 +111,13 @@ function runAdd(invocation: Invocation): Promise<number> {
 function runOn(
   invocation: Invocation,
   done: string,
-  ask: (client: Client, id: bigint, timeoutMs: number) => Promise<MemberListResult>,
+  request: (client: Client, id: bigint, timeoutMs: number) => Promise<MemberListResult>,
 ): Promise<number> {
   const id = idOf(invocation);
   return change(
     invocation,
-    (client, timeoutMs) => ask(client, id, timeoutMs),
-    ({ header }) => `Member ${placed(id)} ${done} cluster ${placed(header.clusterId)}\n`,
+    (client, timeoutMs) => request(client, id, timeoutMs),
+    ({ header }) => `Member ${paddedId(id)} ${done} cluster ${paddedId(header.clusterId)}\n`,
   );
 }
 
@@ -136,7 +136,7 @@ export const MEMBER_ADD: Command = {
   summary: "Adds a member, to be started afterwards",
   flags: [
     PEER_URLS,
-    { name: "learner", type: "bool", fallback: "false", usage: "it does not vote yet" },
+    { name: "learner", type: "bool", fallback: "false", usage: "add it as a non-voting learner" },
   ],
   run: runAdd,
 };
@@ -156,7 +156,7 @@ export const MEMBER_PROMOTE: Command = {
 export const MEMBER_REMOVE: Command = {
   name: "remove",
   args: "<member id>",
-  summary: "Removes a member, which stops for good",
+  summary: "Removes a member permanently",
   run: (invocation) =>
     runOn(invocation, "removed from", ({ cluster }, id, timeoutMs) =>
       cluster.memberRemove(id, { timeoutMs }),

@@ -2,19 +2,19 @@ import { ops, prefixEnd } from "../../../client/index.ts";
 import type { Client, KeyValue, Op } from "../../../client/index.ts";
 
 /**
- * Most bytes of values in one transaction; a single larger value is sent alone. Members accept
- * requests of 1.5 MiB.
+ * Maximum value bytes per transaction, below the 1.5 MiB request limit. A larger value is sent
+ * alone.
  */
 const TXN_BYTES = 1024 * 1024;
 
-/** Options of `Copier`. */
+/** The source, destination and key mapping of a mirror. */
 export interface MirrorPlan {
   readonly from: Client;
   readonly to: Client;
   readonly prefix: Uint8Array;
   /** Replaces `prefix` in the keys of the copies. */
   readonly newPrefix: Uint8Array;
-  /** Most operations of one transaction. */
+  /** Maximum operations per transaction. */
   readonly txnOpsMax: number;
 }
 

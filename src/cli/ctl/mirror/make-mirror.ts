@@ -5,18 +5,17 @@ import { fromByteString } from "../../go/go-text.ts";
 import { certificates, identity } from "../access.ts";
 import { rawBytes, saturated } from "../command/key-args.ts";
 import { errorText, withSession } from "../command/session.ts";
-import type { Command, Invocation } from "../command-tree.ts";
-import type { Io } from "../io.ts";
+import type { Command, Invocation, Io } from "../io.ts";
 import { Copier } from "./copier.ts";
 
 /** How often the number of copied keys is printed, ms. */
 const REPORT_MS = 30_000;
 
 const FLAGS: readonly FlagSpec[] = [
-  { name: "prefix", type: "string", fallback: "", usage: "only keys that begin so" },
-  { name: "rev", type: "int64", fallback: "0", usage: "only what happened from this revision on" },
-  { name: "max-txn-ops", type: "int64", fallback: "128", usage: "keys of one transaction at most" },
-  { name: "dest-prefix", type: "string", fallback: "", usage: "what the copies have as prefix" },
+  { name: "prefix", type: "string", fallback: "", usage: "mirror only keys with this prefix" },
+  { name: "rev", type: "int64", fallback: "0", usage: "mirror changes from this revision on" },
+  { name: "max-txn-ops", type: "int64", fallback: "128", usage: "operations per transaction" },
+  { name: "dest-prefix", type: "string", fallback: "", usage: "key prefix at the destination" },
   { name: "no-dest-prefix", type: "bool", fallback: "false", usage: "copies without the prefix" },
   { name: "dest-cert", type: "string", fallback: "", usage: "--cert for the destination" },
   { name: "dest-key", type: "string", fallback: "", usage: "--key for the destination" },
@@ -42,9 +41,9 @@ async function destination(
   timeoutMs: number,
 ): Promise<Client> {
   const tls = certificates(flags, io, "dest-");
-  const who = await identity(flags, io, "dest-");
+  const login = await identity(flags, io, "dest-");
   const endpoints = [fromByteString(endpoint)];
-  return new Client({ ...who, endpoints, timeoutMs, ...(tls === undefined ? {} : { tls }) });
+  return new Client({ ...login, endpoints, timeoutMs, ...(tls === undefined ? {} : { tls }) });
 }
 
 /** The prefix of the copied keys. @throws ToolError when both flags for it are given. */
@@ -95,7 +94,7 @@ function runMirror(invocation: Invocation): Promise<number> {
 export const MAKE_MIRROR: Command = {
   name: "make-mirror",
   args: "[options] <destination>",
-  summary: "Copies keys to another cluster, and what happens to them",
+  summary: "Continuously mirrors keys to another cluster",
   group: "Utility commands",
   flags: FLAGS,
   run: runMirror,

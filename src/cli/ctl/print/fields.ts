@@ -22,7 +22,7 @@ import type {
 
 type Value = string | number | bigint | boolean;
 
-/** Prints answers with one `"Name" : value` per line. */
+/** Prints responses with one `"Name" : value` per line. */
 export class FieldsPrinter implements Printer {
   #io: Io;
   #hex: boolean;
@@ -162,7 +162,7 @@ export class FieldsPrinter implements Printer {
   }
 }
 
-/** What etcdctl prints for an answer without a header. */
+/** What etcdctl prints for a response without a header. */
 const NO_HEADER: ResponseHeader = { clusterId: 0n, memberId: 0n, revision: 0, raftTerm: 0 };
 
 /** The id of a lease in hexadecimal, at least 16 characters long with the sign. */

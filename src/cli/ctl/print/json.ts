@@ -65,7 +65,7 @@ function text(value: string): Encoded {
   return value === "" ? null : quoted(value);
 }
 
-/** The fields of a header, for answers that have them among their own. */
+/** The header's fields, for responses that inline them. */
 export function headerFields(value: ResponseHeader): (readonly [name: string, value: Encoded])[] {
   return [
     ["cluster_id", number(value.clusterId)],
@@ -204,7 +204,7 @@ function member(value: Member, id: Encoded): string {
 }
 
 /**
- * An answer with all members, and with the added one if there is one. With `isHex`, ids are
+ * A response with all members, and with the added one if there is one. With `isHex`, ids are
  * hexadecimal texts, and empty lists are not left out.
  */
 export function memberAnswer(result: MemberListResult | MemberAddResult, isHex: boolean): string {
@@ -232,7 +232,7 @@ function endpoints(values: readonly string[]): string {
   return values.length === 0 ? "null" : array(values);
 }
 
-/** Prints answers as one line of JSON, with the fields of the protobuf messages. */
+/** Prints responses as one line of JSON, with the fields of the protobuf messages. */
 export class JsonPrinter implements Printer {
   #io: Io;
   #hex: boolean;

@@ -33,15 +33,13 @@ export interface EndpointHash {
   readonly hashKv: HashKvResult;
 }
 
-/** An answer of a watch, or its end. */
+/** A response of a watch, or its end. */
 export interface WatchAnswer {
   /** Undefined when the watch was refused at once. */
   readonly header: ResponseHeader | undefined;
   readonly events: readonly WatchEvent[];
   readonly canceled: boolean;
-  /**
-   * Above 0 when the watch was cancelled, as the history that it needs was compacted up to there.
-   */
+  /** The compaction revision if a compaction cancelled the watch; otherwise 0. */
   readonly compactRevision: number;
 }
 
@@ -62,14 +60,14 @@ export interface Printer {
   endpointHashKv(list: readonly EndpointHash[]): void;
 }
 
-/** How answers are shown. */
+/** How responses are shown. */
 export interface PrintOptions {
   readonly hex: boolean;
   /** The flag `get --print-value-only`. */
   readonly valueOnly: boolean;
 }
 
-/** @throws ToolError, as the format does not support this answer. */
+/** @throws ToolError, as the format does not support this response. */
 export function unsupported(format: string): never {
   throw new ToolError(Exit.badFeature, `${format} not supported as output format`);
 }

@@ -12,7 +12,7 @@ import { unsupported } from "./printer.ts";
 import type { Printer, WatchAnswer } from "./printer.ts";
 import { byteText } from "./simple.ts";
 
-/** Writes answers as protobuf messages, without a newline. */
+/** Writes responses as protobuf messages, without a newline. */
 export class ProtobufPrinter implements Printer {
   #io: Io;
 

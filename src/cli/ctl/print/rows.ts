@@ -32,7 +32,7 @@ function percentUnused(sizeBytes: number, inUseBytes: number): number {
   return sizeBytes === 0 ? 0 : 100 - Math.trunc((inUseBytes * 100) / sizeBytes);
 }
 
-/** The table of `endpoint status`, with sizes for people. */
+/** The table of `endpoint status`, with human-readable sizes. */
 export function statusRows(list: readonly EndpointStatus[]): Rows {
   return {
     header: [

@@ -28,7 +28,7 @@ export function byteText(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
 }
 
-/** Prints answers in a form that people can read, and shells can split. */
+/** Prints responses in a form that people can read, and shells can split. */
 export class SimplePrinter implements Printer {
   #io: Io;
   #options: PrintOptions;

@@ -7,7 +7,7 @@ import type { EndpointHash, EndpointHealth, EndpointStatus, Printer } from "./pr
 import { hashRows, healthRows, memberRows, statusRows } from "./rows.ts";
 import type { Rows } from "../../common/table.ts";
 
-/** Prints lists of members or endpoints as tables; other answers are not supported. */
+/** Prints lists of members or endpoints as tables; other responses are not supported. */
 export class TablePrinter implements Printer {
   #io: Io;
 

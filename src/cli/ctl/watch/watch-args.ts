@@ -12,16 +12,16 @@ export const WATCH_FLAGS: readonly FlagSpec[] = [
     short: "i",
     type: "bool",
     fallback: "false",
-    usage: "read watches from standard input, one a line",
+    usage: "read watches from standard input, one per line",
   },
   { name: "prefix", type: "bool", fallback: "false", usage: "all keys that begin with the key" },
-  { name: "rev", type: "int64", fallback: "0", usage: "what happened from this revision on, too" },
+  { name: "rev", type: "int64", fallback: "0", usage: "revision to start from" },
   { name: "prev-kv", type: "bool", fallback: "false", usage: "show what the key held before" },
   {
     name: "progress-notify",
     type: "bool",
     fallback: "false",
-    usage: "show now and then how far the watch is when nothing happens",
+    usage: "print periodic progress notifications",
   },
 ];
 
@@ -32,7 +32,7 @@ const END_VARIABLE = "ETCDCTL_WATCH_RANGE_END";
 /**
  * What to watch, and the program to run for each event: its name and arguments, or an empty list.
  */
-export interface WatchOrder {
+export interface WatchSpec {
   readonly key: Uint8Array;
   readonly options: WatchOptions;
   readonly command: readonly string[];
@@ -85,7 +85,7 @@ export function watchWords(args: readonly string[], flags: FlagSet, io: Io): Wat
  * The watch that arguments and flags ask for. @throws ToolError without a key, or when the range is
  * given twice.
  */
-export function watchOrder({ keys, command }: WatchWords, flags: FlagSet): WatchOrder {
+export function watchSpec({ keys, command }: WatchWords, flags: FlagSet): WatchSpec {
   const [key, second] = keys;
   if (key === undefined) throw new ToolError(Exit.badArgs, BAD_NUMBER);
   // With more arguments etcdctl ignores all except for the key.

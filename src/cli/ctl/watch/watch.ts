@@ -8,20 +8,19 @@ import type { Client, WatchBatch, WatchEvent } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { goQuote, toByteString } from "../../go/go-text.ts";
 import { errorText, withSession } from "../command/session.ts";
-import type { Command, Invocation } from "../command-tree.ts";
-import type { Io } from "../io.ts";
-import { tellOutages } from "../outage.ts";
+import type { Command, Invocation, Io } from "../io.ts";
+import { logOutages } from "../outage.ts";
 import type { Printer, WatchAnswer } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
-import { readOrders } from "./orders.ts";
-import { WATCH_FLAGS, watchOrder, watchWords } from "./watch-args.ts";
-import type { WatchOrder } from "./watch-args.ts";
+import { readWatchCommands } from "./interactive.ts";
+import { WATCH_FLAGS, watchSpec, watchWords } from "./watch-args.ts";
+import type { WatchSpec } from "./watch-args.ts";
 
 /** etcdctl's exit code when a watch was cancelled. */
 const EXIT_CANCELED = 5;
 
 /** What all watches of one run share. */
-interface Scene {
+interface WatchContext {
   readonly client: Client;
   readonly printer: Printer;
   readonly io: Io;
@@ -69,8 +68,8 @@ function endOf(error: unknown): WatchAnswer {
 }
 
 /** Prints everything that a watch reports; resolves when it is cancelled. @throws ToolError. */
-async function show({ key, options, command }: WatchOrder, scene: Scene): Promise<void> {
-  const { client, printer, io, over } = scene;
+async function show({ key, options, command }: WatchSpec, context: WatchContext): Promise<void> {
+  const { client, printer, io, over } = context;
   const batches = client.watch(key, { ...options, signal: over });
   for (;;) {
     let next: IteratorResult<WatchBatch, void>;
@@ -95,18 +94,18 @@ async function show({ key, options, command }: WatchOrder, scene: Scene): Promis
 function runWatch(invocation: Invocation): Promise<number> {
   const { args, flags, io } = invocation;
   const isInteractive = flags.flag("interactive");
-  const order = isInteractive ? null : watchOrder(watchWords(args, flags, io), flags);
+  const spec = isInteractive ? null : watchSpec(watchWords(args, flags, io), flags);
   return withSession(invocation, async ({ printer, client }) => {
     const over = new AbortController();
-    const scene = { client: await client(), printer, io, over: over.signal };
-    void tellOutages(scene.client, io, over.signal);
+    const context = { client: await client(), printer, io, over: over.signal };
+    void logOutages(context.client, io, over.signal);
     try {
-      if (order === null) {
+      if (spec === null) {
         const failure = Promise.withResolvers<never>();
-        const begin = (next: WatchOrder): void => void show(next, scene).catch(failure.reject);
-        return await Promise.race([failure.promise, readOrders(io, scene.client, begin)]);
+        const begin = (next: WatchSpec): void => void show(next, context).catch(failure.reject);
+        return await Promise.race([failure.promise, readWatchCommands(io, context.client, begin)]);
       }
-      await show(order, scene);
+      await show(spec, context);
       throw new ToolError(EXIT_CANCELED, "watch is canceled by the server");
     } finally {
       over.abort();

@@ -2,7 +2,7 @@ import { readCompactionMarks } from "../../../state/mvcc/store/compaction.ts";
 import type { BackendReader } from "../../../storage/backend/backend.ts";
 import { checkSnapshot, type CheckStage } from "../../../storage/restore/snapshot-check.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import { type Command, type Invocation, textFlag } from "../command-line.ts";
+import { type Command, type Invocation, textFlag } from "../world.ts";
 import { openLocked } from "../open-database.ts";
 import { formatOf, reportText } from "../print/print.ts";
 import { Progress } from "../progress.ts";
@@ -41,7 +41,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
 export const CHECK: Command = {
   name: "check",
   args: "<filename>",
-  summary: "Lists all that is wrong with a snapshot or a database file",
+  summary: "Lists all problems in a snapshot or a database file",
   argCount: 1,
   run,
 };

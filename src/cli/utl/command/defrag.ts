@@ -1,7 +1,7 @@
 import { type DefragmentationStage, defragment } from "../../../storage/restore/defragment.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { humanBytes } from "../../../base/units.ts";
-import { type Command, type Invocation, textFlag } from "../command-line.ts";
+import { type Command, type Invocation, textFlag } from "../world.ts";
 import { failureText } from "../failure.ts";
 import { logInfo } from "../log.ts";
 import { openLocked } from "../open-database.ts";

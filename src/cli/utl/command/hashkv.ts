@@ -6,7 +6,7 @@ import { CountedPages } from "../../../storage/restore/counted-pages.ts";
 import { SnapshotFileError } from "../../../storage/restore/snapshot-file.ts";
 import { ReadOnlyBackend } from "../../../storage/restore/read-only-backend.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import { type Command, type Invocation, textFlag } from "../command-line.ts";
+import { type Command, type Invocation, textFlag } from "../world.ts";
 import { openLocked } from "../open-database.ts";
 import { formatOf, hashText, type KvHash } from "../print/print.ts";
 import { Progress } from "../progress.ts";
@@ -27,7 +27,7 @@ function hashOf(world: World, store: KvStore, wanted: bigint): KvHash {
   if (wanted < 0n) {
     return { hash: crc32c(Buffer.from("key")), hashRevision: Number(wanted), compactRevision };
   }
-  // Revisions end at 2^53, and rounding does not bring a larger number below that.
+  // Revisions are below 2^53, so a larger number is still a future revision after rounding.
   const revision = wanted === 0n ? store.currentRevision : Number(wanted);
   const refused = wanted === 0n ? null : store.checkRevision(revision);
   if (refused !== null) throw new ToolError(Exit.error, REFUSED[refused]);

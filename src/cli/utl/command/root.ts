@@ -1,5 +1,6 @@
 import type { FlagSpec } from "../../common/flags.ts";
-import { type Command, unsupported, type RootCommand } from "../command-line.ts";
+import { unsupported } from "../../common/command-tree.ts";
+import type { Command } from "../world.ts";
 import { CHECK } from "./check.ts";
 import { DEFRAG } from "./defrag.ts";
 import { HASHKV } from "./hashkv.ts";
@@ -37,17 +38,17 @@ function versionCommand(version: string): Command {
 }
 
 /** The tree of all commands, with those of etcdutl that are missing. */
-export function rootCommand(version: string): RootCommand {
+export function rootCommand(version: string): Command {
   return {
     name: "skeinutl",
     summary: "Works on data directories and snapshot files of Skein and etcd, offline",
-    flags: GLOBAL_FLAGS,
+    sharedFlags: GLOBAL_FLAGS,
     children: [
       CHECK,
-      unsupported("completion", "Writes a completion script for a shell"),
+      unsupported("skeinutl", "completion", "Writes a completion script for a shell"),
       DEFRAG,
       HASHKV,
-      unsupported("migrate", "Changes the storage version of a data directory"),
+      unsupported("skeinutl", "migrate", "Changes the storage version of a data directory"),
       {
         name: "snapshot",
         summary: "Commands about snapshot files",

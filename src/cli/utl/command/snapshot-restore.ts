@@ -2,7 +2,7 @@ import { DiskError } from "../../../platform/disk.ts";
 import { removeRestored, restore, type Restore } from "../../../storage/restore/restore.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import { type Command, type Invocation, textFlag } from "../command-line.ts";
+import { type Command, type Invocation, textFlag } from "../world.ts";
 import { clusterOf } from "../initial-cluster.ts";
 import { logInfo } from "../log.ts";
 import { quoted } from "../print/print.ts";
@@ -21,7 +21,7 @@ const FLAGS: readonly FlagSpec[] = [
     name: "wal-dir",
     type: "string",
     fallback: "",
-    usage: "directory for the log, when it is not to be in the data directory",
+    usage: "WAL directory, if outside the data directory",
   },
   { name: "name", type: "string", fallback: "default", usage: "name of the restored member" },
   {
@@ -34,7 +34,7 @@ const FLAGS: readonly FlagSpec[] = [
     name: "initial-cluster-token",
     type: "string",
     fallback: "etcd-cluster",
-    usage: "makes the ids of the new cluster its own",
+    usage: "makes the new cluster's ids unique",
   },
   {
     name: "initial-advertise-peer-urls",
@@ -46,25 +46,25 @@ const FLAGS: readonly FlagSpec[] = [
     name: "skip-hash-check",
     type: "bool",
     fallback: "false",
-    usage: "do not look at the digest (for a file copied from a data directory)",
+    usage: "skip the SHA-256 check (for a file copied from a data directory)",
   },
   {
     name: "initial-memory-map-size",
     type: "string",
     fallback: "10737418240",
-    usage: "taken and ignored: files are not mapped into memory",
+    usage: "accepted and ignored: files are not mapped into memory",
   },
   {
     name: "bump-revision",
     type: "string",
     fallback: "0",
-    usage: "raise the newest revision by so much",
+    usage: "amount to add to the latest revision",
   },
   {
     name: "mark-compacted",
     type: "bool",
     fallback: "false",
-    usage: "have what is below the raised revision compacted (with --bump-revision only)",
+    usage: "mark the bumped revision as compacted (with --bump-revision only)",
   },
 ];
 
@@ -109,7 +109,13 @@ function restoreOf({ args, flags, world }: Invocation): Restore {
   const progress = new Progress(world);
   const { disk, clock, newDigest } = world;
   return {
-    ...{ disk, clock, newDigest, source, dataDir, walDir, cluster },
+    disk,
+    clock,
+    newDigest,
+    source,
+    dataDir,
+    walDir,
+    cluster,
     skipDigest: flags.flag("skip-hash-check"),
     bumpRevision: bumpRevision === 0 ? null : bumpRevision,
     onProgress: (stage, done, total) => {
@@ -152,7 +158,7 @@ function run(invocation: Invocation): Promise<number> {
   try {
     restore(work);
   } catch (error) {
-    // Nobody must start a member that is restored only in part.
+    // A partially restored directory must not be left for a member to start from.
     removeRestored(work);
     throw error;
   }

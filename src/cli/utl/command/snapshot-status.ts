@@ -6,7 +6,7 @@ import {
   type SnapshotStatus,
 } from "../../../storage/restore/snapshot-status.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import { type Command, type Invocation, textFlag } from "../command-line.ts";
+import { type Command, type Invocation, textFlag } from "../world.ts";
 import { openLocked } from "../open-database.ts";
 import { formatOf, statusText } from "../print/print.ts";
 import { Progress } from "../progress.ts";

@@ -24,7 +24,7 @@ export class Listener implements CallHandler {
     this.#call.close();
   }
 
-  hungry(): boolean {
+  wantsMore(): boolean {
     return true;
   }
 

@@ -3,8 +3,8 @@ import { Exit, ToolError } from "../../common/exit.ts";
 import { FlagSet, HelpRequest, UsageError } from "../../common/flags.ts";
 import { splitWords } from "../command/txn-language.ts";
 import type { Io } from "../io.ts";
-import { isKeyInEnvironment, WATCH_FLAGS, watchOrder, watchWords } from "./watch-args.ts";
-import type { WatchOrder } from "./watch-args.ts";
+import { isKeyInEnvironment, WATCH_FLAGS, watchSpec, watchWords } from "./watch-args.ts";
+import type { WatchSpec } from "./watch-args.ts";
 
 /** Parses the flags of one line; none stays set for the next one. */
 function parseFlags(words: readonly string[], flags: FlagSet): readonly string[] {
@@ -17,8 +17,8 @@ function parseFlags(words: readonly string[], flags: FlagSet): readonly string[]
   }
 }
 
-/** The watch that a line asks for. Null for a small mistake, which is reported. */
-function orderOf(line: string, words: readonly string[], io: Io): WatchOrder | null {
+/** Parses the watch of one input line. Prints a recoverable error and returns null. */
+function specOf(line: string, words: readonly string[], io: Io): WatchSpec | null {
   const refuse = (reason: string): null => {
     io.err(`Invalid command ${line} (${reason})\n`);
     return null;
@@ -29,7 +29,7 @@ function orderOf(line: string, words: readonly string[], io: Io): WatchOrder | n
   const flags = new FlagSet(WATCH_FLAGS);
   const found = watchWords(parseFlags(words, flags), flags, io);
   try {
-    return watchOrder(found, flags);
+    return watchSpec(found, flags);
   } catch (error) {
     if (error instanceof ToolError) return refuse(error.message);
     throw error;
@@ -40,10 +40,10 @@ function orderOf(line: string, words: readonly string[], io: Io): WatchOrder | n
  * Reads the lines of `watch -i`: `watch` with arguments and flags, or `progress`. Never resolves.
  * @throws ToolError when the input ends, or a line is wrong.
  */
-export async function readOrders(
+export async function readWatchCommands(
   io: Io,
   client: Client,
-  begin: (order: WatchOrder) => void,
+  begin: (spec: WatchSpec) => void,
 ): Promise<never> {
   for (;;) {
     const given = await io.readLine();
@@ -55,8 +55,8 @@ export async function readOrders(
     if (word === undefined) io.err(`Invalid command: ${line} (watch and progress supported)\n`);
     else if (word === "progress") client.requestWatchProgress();
     else if (word === "watch") {
-      const order = orderOf(line, words, io);
-      if (order !== null) begin(order);
+      const spec = specOf(line, words, io);
+      if (spec !== null) begin(spec);
     } else io.err(`Invalid command ${line} (only support watch)\n`);
   }
 }
