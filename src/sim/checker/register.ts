@@ -1,8 +1,8 @@
 import { assert } from "../../base/assert.ts";
 
 /**
- * One operation on one register, as its client saw it: it has read `reads` and written `writes`.
- * Null: it did not report what it read, or did not write. All written values are different.
+ * One operation on one register, as its client saw it. `reads` is the value read, or null if
+ * unknown. `writes` is the value written, or null for a read. Written values must be unique.
  */
 export interface Operation {
   readonly callMs: number;
@@ -12,12 +12,12 @@ export interface Operation {
   readonly writes: number | null;
 }
 
-/** Most operations that can be pending at a time: a set of them is part of a number. */
+/** Maximum number of pending operations: a state stores them as a bit set in one number. */
 const OPEN_MAX = 36;
 const SETS = 2 ** OPEN_MAX;
-/** The set that has only this slot. */
+/** The bit of each slot. */
 const BITS: readonly number[] = Array.from({ length: OPEN_MAX }, (_, slot) => 2 ** slot);
-/** Most values of one register: the rest of that number is the position of a value. */
+/** Maximum number of distinct values: the remaining bits of a state index the value. */
 const VALUES_MAX = Number.MAX_SAFE_INTEGER / SETS;
 
 interface Event {
@@ -27,12 +27,13 @@ interface Event {
 }
 
 /**
- * Checks whether `operations` are linearizable: whether each can take effect at one moment between
- * its call and its return, so that together they explain all results. Returns null if so, else the
- * first operation that cannot be explained. The method is that of Wing and Gong, in order of time:
- * it keeps every possible state of the register, with the pending operations that took effect in
- * it. When an operation returns, it must be one of these. The time is linear in the number of
- * operations, and exponential only in the number of pending ones.
+ * Checks whether `operations` are linearizable. Returns null if so, or else the first operation
+ * that has no valid linearization point.
+ *
+ * This is Wing and Gong's search, run in time order. It tracks every possible state: a value and
+ * the pending operations that have taken effect. When an operation returns, only the states that
+ * include it remain. The cost is linear in the number of operations, and exponential in the number
+ * of concurrent ones.
  */
 export function findViolation(operations: readonly Operation[], initial: number): Operation | null {
   const search = new Search(initial);
@@ -43,14 +44,14 @@ export function findViolation(operations: readonly Operation[], initial: number)
   return null;
 }
 
-/** Calls and returns in order of time. Operations that touch at one moment count as concurrent. */
+/** Sorts calls and returns by time. On a tie calls come first, so the operations overlap. */
 function eventsOf(operations: readonly Operation[]): Event[] {
   const read = new Set(operations.map(({ reads }) => reads));
   const events: Event[] = [];
   for (const operation of operations) {
     const { callMs, returnMs, writes } = operation;
     const isOpenEnded = returnMs === Number.POSITIVE_INFINITY;
-    // Nothing shows whether it took effect, so it is left out.
+    // An unanswered write whose value was never read cannot affect the result.
     if (isOpenEnded && !read.has(writes)) continue;
     events.push({ atMs: callMs, operation, isReturn: false });
     if (!isOpenEnded) events.push({ atMs: returnMs, operation, isReturn: true });
@@ -64,13 +65,13 @@ function eventsOf(operations: readonly Operation[]): Event[] {
  */
 class Search {
   readonly #values: number[] = [];
-  readonly #places = new Map<number, number>();
+  readonly #indexes = new Map<number, number>();
   /** Pending operations by slot. */
   readonly #slots: (Operation | null)[] = [];
   #states: Set<number>;
 
   constructor(initial: number) {
-    this.#states = new Set([this.#placeOf(initial) * SETS]);
+    this.#states = new Set([this.#indexOf(initial) * SETS]);
   }
 
   open(operation: Operation): void {
@@ -109,7 +110,7 @@ class Search {
       if (operation === null || operation.writes === null || has(state, slot)) continue;
       if (operation.reads !== null && operation.reads !== value) continue;
       const happened = (state % SETS) + BITS[slot];
-      yield this.#withReads(this.#placeOf(operation.writes) * SETS + happened);
+      yield this.#withReads(this.#indexOf(operation.writes) * SETS + happened);
     }
   }
 
@@ -137,11 +138,11 @@ class Search {
     }
   }
 
-  #placeOf(value: number): number {
-    const known = this.#places.get(value);
+  #indexOf(value: number): number {
+    const known = this.#indexes.get(value);
     if (known !== undefined) return known;
     assert(this.#values.length < VALUES_MAX - 1, "too many values of one register");
-    this.#places.set(value, this.#values.length);
+    this.#indexes.set(value, this.#values.length);
     return this.#values.push(value) - 1;
   }
 }

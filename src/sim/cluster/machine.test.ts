@@ -4,21 +4,21 @@ import { Prng } from "../../base/prng.ts";
 import type { ByteSocket } from "../../platform/network.ts";
 import { VirtualClock } from "../world/clock.ts";
 import { VirtualSwitch } from "../world/network.ts";
-import { Machine, type Outside } from "./machine.ts";
+import { Machine, type SimPlatform } from "./machine.ts";
 
 const PORT = 2380;
 
 /** A machine with a program that records its events, and a socket to it. */
 function machineWithLog(): {
   clock: VirtualClock;
-  machine: Machine<Outside>;
+  machine: Machine<SimPlatform>;
   events: string[];
   socket: ByteSocket;
 } {
   const clock = new VirtualClock();
   const hub = new VirtualSwitch({ clock, seed: 1 });
   const events: string[] = [];
-  const program = (outside: Outside): Outside => {
+  const program = (outside: SimPlatform): SimPlatform => {
     const accept = (socket: ByteSocket): void =>
       socket.attach({
         onData: (bytes) => events.push(`data ${new TextDecoder().decode(bytes)}`),

@@ -7,11 +7,11 @@ import type { VirtualSwitch } from "../world/network.ts";
 import { ProcessClock } from "../world/process-clock.ts";
 import { SeededRandom } from "../world/random.ts";
 
-/** What a simulated process gets of the platform. */
-export type Outside = Pick<Platform, "clock" | "disk" | "network" | "random">;
+/** The platform interfaces available to a simulated process. */
+export type SimPlatform = Pick<Platform, "clock" | "disk" | "network" | "random">;
 
 /** A program. It starts with what is on its disk, and runs until it is crashed. */
-export type SimProcess<P> = (outside: Outside) => P;
+export type SimProcess<P> = (outside: SimPlatform) => P;
 
 export interface MachineOptions<P> {
   readonly name: string;
@@ -19,7 +19,7 @@ export interface MachineOptions<P> {
   readonly hub: VirtualSwitch;
   readonly prng: Prng;
   readonly program: SimProcess<P>;
-  /** How long one operation of the disk takes: a random time between these. */
+  /** Range of the random latency of one disk operation. */
   readonly diskMs: { readonly min: number; readonly max: number };
 }
 
@@ -36,7 +36,7 @@ export class Machine<P> {
   #isStalled = false;
   #isRetired = false;
   #rate = 1;
-  /** The disk reads these for each operation. */
+  /** Shared with the disk, so that `slowDisk` affects the next operation. */
   readonly #diskMs: { min: number; max: number };
 
   constructor(options: MachineOptions<P>) {
@@ -53,7 +53,7 @@ export class Machine<P> {
     });
   }
 
-  /** What the program has returned; null while it does not run. */
+  /** The return value of the program, or null while the process is down. */
   get running(): P | null {
     return this.#running;
   }
@@ -91,23 +91,20 @@ export class Machine<P> {
     this.#isStalled = false;
   }
 
-  /** Ends the process for good: `start` does nothing from now on. */
+  /** Shuts the machine down permanently: later calls of `start` do nothing. */
   retire(): void {
     if (this.#running !== null) this.crash("kill");
     this.#isRetired = true;
   }
 
-  /** Stops the process without ending it. Its disk goes on working, and its sockets fill up. */
+  /** Pauses the process. Its disk keeps working, and its socket buffers fill up. */
   stall(): void {
     this.#isStalled = true;
     this.#clock.stall();
     this.#options.hub.stall(this.name);
   }
 
-  /**
-   * Lets the process go on. It gets all events that it has missed, in the order of an event loop:
-   * timers first.
-   */
+  /** Resumes the process. It receives the missed events in event-loop order, timers first. */
   resume(): void {
     if (!this.#isStalled) return;
     this.#isStalled = false;
@@ -123,7 +120,7 @@ export class Machine<P> {
     this.#clock.setRate(rate);
   }
 
-  /** Makes operations of the disk take `times` as long as at the start. */
+  /** Sets the disk latency to `times` the configured latency. */
   slowDisk(times: number): void {
     const { min, max } = this.#options.diskMs;
     this.#diskMs.min = min * times;

@@ -1,9 +1,14 @@
 import type { Prng } from "../../base/prng.ts";
-import { type Arena, calmWeather, type Victim, victimOf } from "../cluster/arena.ts";
-import type { Weather } from "../world/stream.ts";
+import {
+  type NemesisTarget,
+  noMessageFaults,
+  type Victim,
+  victimOf,
+} from "../cluster/nemesis-target.ts";
+import type { MessageFaults } from "../world/stream.ts";
 import type { Draw } from "./timeline.ts";
 
-/** The longest time by which a message comes late, also when its fault has ended meanwhile. */
+/** Maximum extra delay of a message. The delay can outlast the fault that caused it. */
 export const LATE_MS_MAX = 3000;
 
 /** A fault that lasts for some time. */
@@ -13,38 +18,38 @@ export interface Fault<P> {
   /**
    * Begins the fault, and returns a function that ends it; null when there was nothing to break.
    */
-  readonly begin: (arena: Arena<P>) => (() => void) | null;
+  readonly begin: (cluster: NemesisTarget<P>) => (() => void) | null;
 }
 
 /** Long enough for elections, and short enough for progress in between. */
 const FAULT_MS = { min: 100, max: 4000 } as const;
 
 /**
- * Makes a fault of `kind` that lasts a random time. All random numbers are drawn now, so that
- * faults can be left out without changing the others.
+ * Defines a fault with a random duration. Each fault has its own forked generator, so omitting one
+ * does not change the others.
  */
 export function fault<P>(
   kind: string,
-  begin: (arena: Arena<P>, prng: Prng) => (() => void) | null,
+  begin: (cluster: NemesisTarget<P>, prng: Prng) => (() => void) | null,
 ): Draw<Fault<P>> {
   return (prng) => {
     const own = prng.fork();
     const forMs = FAULT_MS.min + own.float() ** 2 * (FAULT_MS.max - FAULT_MS.min);
-    return { kind, forMs, begin: (arena) => begin(arena, own) };
+    return { kind, forMs, begin: (cluster) => begin(cluster, own) };
   };
 }
 
 /** Ends a process and starts it again. With `power` it loses everything that was not synced. */
 export function crash<P>(mode: "kill" | "power"): Draw<Fault<P>> {
-  return fault(mode, (arena, prng) => crashAll([victimOf(arena, prng)], mode));
+  return fault(mode, (cluster, prng) => crashAll([victimOf(cluster, prng)], mode));
 }
 
 /** Several machines, perhaps all, lose power at the same moment. */
 export function blackout<P>(): Draw<Fault<P>> {
-  return fault("blackout", (arena, prng) => {
+  return fault("blackout", (cluster, prng) => {
     const chance = prng.chance(0.5) ? 1 : 0.5;
     return crashAll(
-      arena.machines.filter(() => prng.chance(chance)),
+      cluster.machines.filter(() => prng.chance(chance)),
       "power",
     );
   });
@@ -61,8 +66,8 @@ function crashAll<P>(machines: readonly Victim<P>[], mode: "kill" | "power"): ((
 
 /** A process stops working for a while, and its sockets fill up. */
 export function stall<P>(): Draw<Fault<P>> {
-  return fault("stall", (arena, prng) => {
-    const victim = victimOf(arena, prng);
+  return fault("stall", (cluster, prng) => {
+    const victim = victimOf(cluster, prng);
     if (victim.running === null || victim.isStalled) return null;
     victim.stall();
     return () => victim.resume();
@@ -71,8 +76,8 @@ export function stall<P>(): Draw<Fault<P>> {
 
 /** A clock runs up to twice as fast or as slow. */
 export function skew<P>(): Draw<Fault<P>> {
-  return fault("skew", (arena, prng) => {
-    const victim = victimOf(arena, prng);
+  return fault("skew", (cluster, prng) => {
+    const victim = victimOf(cluster, prng);
     victim.setRate(2 ** (prng.float() * 2 - 1));
     return () => victim.setRate(1);
   });
@@ -92,8 +97,8 @@ function slowerDisk<P>(
   kind: string,
   times: { readonly min: number; readonly max: number },
 ): Draw<Fault<P>> {
-  return fault(kind, (arena, prng) => {
-    const victim = victimOf(arena, prng);
+  return fault(kind, (cluster, prng) => {
+    const victim = victimOf(cluster, prng);
     victim.slowDisk(prng.between(times.min, times.max));
     return () => victim.slowDisk(1);
   });
@@ -106,20 +111,20 @@ function cut<P>(
   kind: string,
   shape: (prng: Prng, count: number, victim: number) => Shape,
 ): Draw<Fault<P>> {
-  return fault(kind, (arena, prng) => {
-    const names = arena.machines.map(({ name }) => name);
-    const victim = names.indexOf(victimOf(arena, prng).name);
+  return fault(kind, (cluster, prng) => {
+    const names = cluster.machines.map(({ name }) => name);
+    const victim = names.indexOf(victimOf(cluster, prng).name);
     const isCut = shape(prng, names.length, victim);
-    const ways: (readonly [string, string])[] = [];
+    const links: (readonly [string, string])[] = [];
     for (const [from, name] of names.entries()) {
       for (const [to, other] of names.entries()) {
-        if (from !== to && isCut(from, to)) ways.push([name, other]);
+        if (from !== to && isCut(from, to)) links.push([name, other]);
       }
     }
-    if (ways.length === 0) return null;
-    for (const [from, to] of ways) arena.hub.block(from, to);
+    if (links.length === 0) return null;
+    for (const [from, to] of links) cluster.hub.block(from, to);
     return () => {
-      for (const [from, to] of ways) arena.hub.unblock(from, to);
+      for (const [from, to] of links) cluster.hub.unblock(from, to);
     };
   });
 }
@@ -140,7 +145,7 @@ export function partition<P>(): Draw<Fault<P>> {
   });
 }
 
-/** Either nobody hears from one machine, or it hears from nobody. */
+/** One machine loses either all outgoing or all incoming traffic. */
 export function oneWay<P>(): Draw<Fault<P>> {
   return cut("one-way cut", (prng, _count, victim) => {
     const isMute = prng.chance(0.5);
@@ -157,8 +162,8 @@ export function bridge<P>(): Draw<Fault<P>> {
 }
 
 /** Connections between machines are cut at random, each direction on its own. */
-export function tatters<P>(): Draw<Fault<P>> {
-  return cut("tatters", (prng, count) => {
+export function randomCuts<P>(): Draw<Fault<P>> {
+  return cut("random cuts", (prng, count) => {
     const chance = prng.float() * 0.6;
     const isCut = Array.from({ length: count * count }, () => prng.chance(chance));
     return (from, to) => isCut[from * count + to]!;
@@ -167,13 +172,13 @@ export function tatters<P>(): Draw<Fault<P>> {
 
 /** Everything to and from one machine is slow, by up to a large part of an election timeout. */
 export function slowLink<P>(): Draw<Fault<P>> {
-  return fault("slow link", (arena, prng) => {
-    const { name } = victimOf(arena, prng);
+  return fault("slow link", (cluster, prng) => {
+    const { name } = victimOf(cluster, prng);
     const moreMs = prng.between(20, 300);
     const slow = (ms: number): void => {
-      for (const other of arena.machines) {
-        arena.hub.slow(name, other.name, ms);
-        arena.hub.slow(other.name, name, ms);
+      for (const other of cluster.machines) {
+        cluster.hub.slow(name, other.name, ms);
+        cluster.hub.slow(other.name, name, ms);
       }
     };
     slow(moreMs);
@@ -181,31 +186,34 @@ export function slowLink<P>(): Draw<Fault<P>> {
   });
 }
 
-function badWeather<P>(kind: string, draw: (prng: Prng) => Partial<Weather>): Draw<Fault<P>> {
-  return fault(kind, ({ weather }, prng) => {
+function messageFault<P>(
+  kind: string,
+  draw: (prng: Prng) => Partial<MessageFaults>,
+): Draw<Fault<P>> {
+  return fault(kind, ({ messageFaults }, prng) => {
     const changed = draw(prng);
-    const before = Object.keys(changed) as (keyof Weather)[];
-    Object.assign(weather, changed);
+    const before = Object.keys(changed) as (keyof MessageFaults)[];
+    Object.assign(messageFaults, changed);
     return () => {
-      const still = calmWeather();
-      for (const key of before) weather[key] = still[key];
+      const still = noMessageFaults();
+      for (const key of before) messageFaults[key] = still[key];
     };
   });
 }
 
 /** Messages between members are lost. */
 export function loss<P>(): Draw<Fault<P>> {
-  return badWeather("loss", (prng) => ({ lossChance: prng.float() * 0.5 }));
+  return messageFault("loss", (prng) => ({ lossChance: prng.float() * 0.5 }));
 }
 
 /** Messages arrive twice or more often. */
 export function duplication<P>(): Draw<Fault<P>> {
-  return badWeather("duplication", (prng) => ({ duplicateChance: prng.float() * 0.5 }));
+  return messageFault("duplication", (prng) => ({ duplicateChance: prng.float() * 0.5 }));
 }
 
 /** Some messages arrive late, by up to seconds, after others that were sent later. */
 export function reorder<P>(): Draw<Fault<P>> {
-  return badWeather("reorder", (prng) => ({
+  return messageFault("reorder", (prng) => ({
     lateChance: prng.float() * 0.5,
     lateMs: prng.chance(0.5) ? 50 : LATE_MS_MAX,
   }));

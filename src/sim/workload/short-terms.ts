@@ -1,84 +1,78 @@
 import type { Prng } from "../../base/prng.ts";
-import type { Arena, Victim } from "../cluster/arena.ts";
+import type { NemesisTarget, Victim } from "../cluster/nemesis-target.ts";
 import { type Fault, fault } from "./nemeses.ts";
 import type { Draw } from "./timeline.ts";
 
-/** How often to look for a new leader, ms: mostly before its first messages arrive. */
-const LOOK_MS = 2;
-/** A leader leads for this long at most, ms. */
+/** Polling interval for a new leader; usually shorter than the delivery of its first messages. */
+const POLL_MS = 2;
+/** Maximum time before a new leader is deposed. */
 const TERM_MS_MAX = 150;
-/**
- * How much faster clocks run, and how much slower one disk is. So leaders change while it writes.
- */
-const HURRIED = { hasteMin: 4, hasteMax: 12, slownessMin: 30, slownessMax: 300 };
-/**
- * So extreme that an entry can be replaced, and added again, while it is written for the first
- * time.
- */
-const FRANTIC = { hasteMin: 10, hasteMax: 25, slownessMin: 300, slownessMax: 600 };
-/** How often the second values are used; they cost much, as clocks tick so often. */
-const FRANTIC_CHANCE = 0.3;
+/** Factors for all clock rates and one disk's latency, so that leaders change during a write. */
+const MODERATE = { rateMin: 4, rateMax: 12, slowdownMin: 30, slowdownMax: 300 };
+/** Factors at which an entry can be overwritten and appended again during its first write. */
+const EXTREME = { rateMin: 10, rateMax: 25, slowdownMin: 300, slowdownMax: 600 };
+/** Probability of using `EXTREME`, which is expensive because the clocks tick so often. */
+const EXTREME_CHANCE = 0.3;
 
 /**
- * Each leader is cut off or crashed soon after its election, and comes back when the next one
- * leads. So logs end with entries that few members have, and members that wrote such entries lead
- * again.
+ * Isolates or crashes each leader soon after its election, and restores it when the next leader is
+ * deposed. This leaves uncommitted log tails on members that may later lead again.
  */
 export function shortTerms<P>(): Draw<Fault<P>> {
-  return fault("short terms", (arena, prng) => {
-    const turmoil = new Turmoil(arena, prng);
-    return () => turmoil.end();
+  return fault("short terms", (cluster, prng) => {
+    const churn = new LeaderChurn(cluster, prng);
+    return () => churn.end();
   });
 }
 
-class Turmoil<P> {
-  readonly #arena: Arena<P>;
+class LeaderChurn<P> {
+  readonly #cluster: NemesisTarget<P>;
   readonly #prng: Prng;
-  /** The last leader, and a function that brings it back. */
-  #fallen: Victim<P> | null = null;
+  /** The last deposed leader; `#restore` brings it back. */
+  #deposed: Victim<P> | null = null;
   #restore: () => void = () => {};
   readonly #slow: Victim<P>;
   #isOver = false;
 
-  constructor(arena: Arena<P>, prng: Prng) {
-    this.#arena = arena;
+  constructor(cluster: NemesisTarget<P>, prng: Prng) {
+    this.#cluster = cluster;
     this.#prng = prng;
-    this.#slow = arena.machines[prng.below(arena.machines.length)]!;
-    const pace = prng.chance(FRANTIC_CHANCE) ? FRANTIC : HURRIED;
-    this.#slow.slowDisk(prng.between(pace.slownessMin, pace.slownessMax));
-    this.#hurry(prng.between(pace.hasteMin, pace.hasteMax));
-    this.#look();
+    this.#slow = cluster.machines[prng.below(cluster.machines.length)]!;
+    const factors = prng.chance(EXTREME_CHANCE) ? EXTREME : MODERATE;
+    this.#slow.slowDisk(prng.between(factors.slowdownMin, factors.slowdownMax));
+    this.#setClockRates(prng.between(factors.rateMin, factors.rateMax));
+    this.#poll();
   }
 
   end(): void {
     this.#isOver = true;
     this.#restore();
     this.#slow.slowDisk(1);
-    this.#hurry(1);
+    this.#setClockRates(1);
   }
 
-  #hurry(rate: number): void {
-    for (const machine of this.#arena.machines) machine.setRate(rate);
+  #setClockRates(rate: number): void {
+    for (const machine of this.#cluster.machines) machine.setRate(rate);
   }
 
-  #look(): void {
+  #poll(): void {
     if (this.#isOver) return;
-    const leader = this.#arena.leader();
-    const isNew = leader !== null && leader !== this.#fallen;
-    this.#arena.clock.startTimer(isNew ? this.#termMs() : LOOK_MS, () => {
-      if (isNew && !this.#isOver) this.#overthrow(leader);
-      this.#look();
+    const leader = this.#cluster.leader();
+    const isNew = leader !== null && leader !== this.#deposed;
+    this.#cluster.clock.startTimer(isNew ? this.#termMs() : POLL_MS, () => {
+      if (isNew && !this.#isOver) this.#depose(leader);
+      this.#poll();
     });
   }
 
-  /** Half of the leaders last no time at all: their log only gets its first entry. */
+  /** Half of the leaders are deposed immediately, with only their first entry appended. */
   #termMs(): number {
     return this.#prng.chance(0.5) ? 0 : this.#prng.float() ** 2 * TERM_MS_MAX;
   }
 
-  #overthrow(leader: Victim<P>): void {
+  #depose(leader: Victim<P>): void {
     this.#restore();
-    this.#fallen = leader;
+    this.#deposed = leader;
     this.#restore = this.#prng.chance(0.3) ? this.#crash(leader) : this.#cutOff(leader);
   }
 
@@ -90,9 +84,9 @@ class Turmoil<P> {
     };
   }
 
-  /** Mostly one follower stays connected, so that two members have the end of the log. */
+  /** Isolates the leader. Usually one follower stays connected and receives the log tail. */
   #cutOff({ name }: Victim<P>): () => void {
-    const { hub, machines } = this.#arena;
+    const { hub, machines } = this.#cluster;
     const kept = this.#prng.chance(0.7) ? this.#slow.name : name;
     const names = machines.map((machine) => machine.name);
     const others = names.filter((other) => other !== name && other !== kept);

@@ -3,13 +3,10 @@ import { Queue } from "../../base/queue.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import { Timers } from "./timers.ts";
 
-/** Number of timers for which there is room at the start. */
+/** Initial capacity, in timers. */
 const HANDLES_MIN = 4096;
 
-/**
- * Most steps of a run. More mean that the code under test goes on for ever; an error is better than
- * a hanging test.
- */
+/** Step limit of one run, so that a livelock fails the test instead of hanging it. */
 const STEPS_MAX = 50_000_000;
 
 /**
@@ -19,7 +16,7 @@ const STEPS_MAX = 50_000_000;
  */
 export class VirtualClock implements Clock {
   readonly #timers = new Timers();
-  /** By handle: 1 while the timer waits. A byte takes much less than an entry of a set. */
+  /** Indexed by handle: 1 while the timer is pending. Uses much less memory than a `Set`. */
   #isPending = new Uint8Array(HANDLES_MIN);
   #pendingCount = 0;
   readonly #deferred = new Queue<() => void>();

@@ -10,17 +10,17 @@ import { VirtualScan } from "./disk/scan.ts";
 import { Tree, VirtualDir } from "./disk/tree.ts";
 import { FaultPlan } from "./faults.ts";
 import type { FaultPoint } from "./faults.ts";
-import { Snippets } from "./snippets.ts";
+import { SlabCopier } from "./slab-copier.ts";
 import type { Trace } from "./trace.ts";
 
 /** How a process ends: "kill" leaves the page cache, "power" loses it. */
 export type CrashMode = "kill" | "power";
 
-/** Options of `VirtualDisk`. Failures are planned separately, in `faults`. */
+/** Device characteristics. To inject errors, use `VirtualDisk.faults`. */
 export interface VirtualDiskOptions {
   readonly clock: Clock;
   readonly seed: number;
-  /** How long one operation of a list takes: a random time between these. Default 0. */
+  /** Range of the random latency of each submitted operation. Default 0. */
   readonly latencyMs?: { readonly min: number; readonly max: number };
   /** Writes fail with ENOSPC when files would need more. Default: no limit. */
   readonly capacityBytes?: number;
@@ -29,7 +29,7 @@ export interface VirtualDiskOptions {
   readonly trace?: Trace;
   /** Passes completions to the process, which may be stalled; default: calls them at once. */
   readonly complete?: (callback: () => void) => void;
-  /** Called before each step that changes files or names, or syncs them: the moment for `fork`. */
+  /** Called before each modification or sync. Call `fork` here to test a crash at that step. */
   readonly beforeChange?: (op: FaultPoint, path: string) => void;
 }
 
@@ -44,10 +44,7 @@ interface List {
   readonly done: DiskDone;
 }
 
-/**
- * What stays when a process ends: the device with its contents, planned failures and random
- * numbers.
- */
+/** The state that survives a process crash. */
 interface Machine {
   readonly options: VirtualDiskOptions;
   readonly tree: Tree;
@@ -64,7 +61,7 @@ export class VirtualDisk implements Disk {
   readonly #machine: Machine;
   readonly #handles = new Map<FileId, Handle>();
   readonly #lists = new Queue<List>();
-  readonly #snippets = new Snippets();
+  readonly #copier = new SlabCopier();
   #running: { readonly list: List; step: number } | null = null;
   #nextFile = 1;
   #dead = false;
@@ -79,7 +76,7 @@ export class VirtualDisk implements Disk {
     };
   }
 
-  /** The planned failures; they stay when a process ends. */
+  /** The errors to inject. They survive a process crash. */
   get faults(): FaultPlan {
     return this.#machine.faults;
   }
@@ -90,9 +87,8 @@ export class VirtualDisk implements Disk {
   }
 
   /**
-   * Ends the process at any point of its work: the present operation may have happened in part,
-   * later lists never begin, and no callback is called any more. Returns the disk for the next
-   * process.
+   * Crashes the process and returns the disk for the next one. The write in flight may be torn.
+   * Queued operations and callbacks are dropped.
    */
   crash(mode: CrashMode): VirtualDisk {
     const { prng, tree } = this.#machine;
@@ -106,8 +102,8 @@ export class VirtualDisk implements Disk {
   }
 
   /**
-   * A copy of the device as `crash` would leave it now, in a world with its own clock and random
-   * numbers, and without planned failures. This process goes on.
+   * Returns a crashed copy of the disk, with its own clock and seed and no injected errors. The
+   * original is not affected.
    */
   fork(
     mode: CrashMode,
@@ -152,7 +148,7 @@ export class VirtualDisk implements Disk {
     return new VirtualScan({
       prng: this.#machine.prng,
       read: (target, offset) => this.readSync(file, target, offset),
-      later: (callback) => this.#later(() => this.#tell(callback)),
+      later: (callback) => this.#later(() => this.#notify(callback)),
     });
   }
 
@@ -303,16 +299,16 @@ export class VirtualDisk implements Disk {
   #finish(error: DiskError | null): void {
     const { done } = this.#running!.list;
     this.#running = null;
-    this.#tell(() => done(error));
+    this.#notify(() => done(error));
     this.#next();
   }
 
-  #tell(completion: () => void): void {
+  #notify(completion: () => void): void {
     const { clock, complete } = this.#machine.options;
-    const tell = (): void => {
+    const notify = (): void => {
       if (!this.#dead) completion();
     };
-    clock.startTimer(0, complete === undefined ? tell : () => complete(tell));
+    clock.startTimer(0, complete === undefined ? notify : () => complete(notify));
   }
 
   #later(callback: () => void): void {
@@ -331,7 +327,7 @@ export class VirtualDisk implements Disk {
     const code = this.#machine.faults.check(op.op, path);
     this.#machine.options.trace?.add(`disk ${describe(op, path, code)}`);
     if (code !== null) {
-      this.#spoil(op);
+      this.#applyFailure(op);
       throw new DiskError(code, path, op.op);
     }
     this.#perform(op);
@@ -360,22 +356,19 @@ export class VirtualDisk implements Disk {
     }
   }
 
-  /**
-   * What a failed operation leaves behind: a part of a write; for a sync see
-   * `VirtualFile.failSync`.
-   */
-  #spoil(op: DiskOp): void {
+  /** Applies the side effects of a failure: a torn write, or `VirtualFile.failSync`. */
+  #applyFailure(op: DiskOp): void {
     if (op.op === "sync") this.#handle(op.file).file.failSync(this.#machine.prng);
     if (op.op === "write") this.#tear(op);
   }
 
-  /** The operation during which the process ends: a write is done up to some sector. */
+  /** Tears the write that is in flight at a crash. */
   #tearRunning(): void {
     const op = this.#running?.list.ops[this.#running.step];
     if (!this.#dead && op?.op === "write") this.#tear(op);
   }
 
-  /** A write is interrupted between two sectors, as the kernel copies whole pages. */
+  /** Writes a random prefix that ends at a sector boundary. */
   #tear(op: DiskOp & { op: "write" }): void {
     if (op.end === op.start) return;
     const stop = op.offset + this.#machine.prng.below(op.end - op.start);
@@ -452,7 +445,7 @@ export class VirtualDisk implements Disk {
   #ownBytes(op: DiskOp): DiskOp {
     if (op.op !== "write" || op.bytes.buffer instanceof SharedArrayBuffer) return op;
     const { file, start, end, offset } = op;
-    const bytes = this.#snippets.copy(op.bytes, start, end);
+    const bytes = this.#copier.copy(op.bytes, start, end);
     return { op: "write", file, bytes, start: 0, end: bytes.length, offset };
   }
 

@@ -1,8 +1,6 @@
 import type { DiskOp } from "../../platform/disk.ts";
 
-/**
- * Operations that can be made to fail: those of lists, the same as blocking calls, and some more.
- */
+/** Operations that can be made to fail, in both their asynchronous and blocking forms. */
 export type FaultPoint = DiskOp["op"] | "open" | "read" | "mkdir" | "lock";
 
 /** One planned failure. */
@@ -11,7 +9,7 @@ export interface Fault {
   readonly op?: FaultPoint;
   /** Only for paths that contain this text. */
   readonly path?: string;
-  /** How many such operations succeed before; default 0. */
+  /** Number of matching operations that succeed first; default 0. */
   readonly after?: number;
   /** How many of them then fail; default 1. */
   readonly times?: number;
@@ -28,7 +26,7 @@ export class FaultPlan {
   readOnly = false;
   /** Number of operations that have failed as planned. */
   hits = 0;
-  /** Is told of each of them. */
+  /** Called for each injected failure. */
   onHit: (op: FaultPoint, path: string) => void = () => {};
 
   add(fault: Fault): void {

@@ -64,7 +64,7 @@ test("bytes arrive in order, after the latency, in other pieces", () => {
   assert.equal(a.text, "back");
 });
 
-test("ends: in order, half closed, destroyed", () => {
+test("ends: graceful, half closed, destroyed", () => {
   const { clock, a, b } = connected(2);
   a.write("last");
   a.socket.end();
@@ -195,10 +195,14 @@ test("equal seeds, equal traces", () => {
   assert.notEqual(run(1), run(2));
 });
 
-test("on a port for messages each write travels alone, by the weather", () => {
+test("on a datagram port each write can be lost, duplicated or delayed", () => {
   const clock = new VirtualClock();
-  const weather = { lossChance: 0, duplicateChance: 0, lateChance: 0, lateMs: 0 };
-  const hub = new VirtualSwitch({ clock, seed: 3, messagePorts: new Map([[PORT.port, weather]]) });
+  const messageFaults = { lossChance: 0, duplicateChance: 0, lateChance: 0, lateMs: 0 };
+  const hub = new VirtualSwitch({
+    clock,
+    seed: 3,
+    messagePorts: new Map([[PORT.port, messageFaults]]),
+  });
   const received: string[] = [];
   hub.host("b").listen(
     PORT,
@@ -215,8 +219,8 @@ test("on a port for messages each write travels alone, by the weather", () => {
   hub.host("a").connect(PORT, a.take, (error) => assert.fail(error));
   clock.runUntilIdle();
   const sent = Array.from({ length: 100 }, (_, i) => `message ${i}`);
-  const arrivedOf = (changed: Partial<typeof weather>): string[] => {
-    Object.assign(weather, { lossChance: 0, duplicateChance: 0, lateChance: 0 }, changed);
+  const arrivedOf = (changed: Partial<typeof messageFaults>): string[] => {
+    Object.assign(messageFaults, { lossChance: 0, duplicateChance: 0, lateChance: 0 }, changed);
     received.length = 0;
     for (const text of sent) {
       a.write(text);

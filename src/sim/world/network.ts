@@ -1,9 +1,9 @@
 import { Prng } from "../../base/prng.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Address, ByteSocket, Listener, Network } from "../../platform/network.ts";
-import { Snippets } from "./snippets.ts";
+import { SlabCopier } from "./slab-copier.ts";
 import { VirtualSocket } from "./stream.ts";
-import type { Link, Weather } from "./stream.ts";
+import type { Link, MessageFaults } from "./stream.ts";
 import type { Trace } from "./trace.ts";
 
 /** Default for `connectTimeoutMs`. */
@@ -18,18 +18,15 @@ const LOCAL: ReadonlySet<string> = new Set(["", "localhost", "127.0.0.1", "0.0.0
 export interface VirtualSwitchOptions {
   readonly clock: Clock;
   readonly seed: number;
-  /** How long a packet takes between two hosts: a random time between these. Default 0.1 to 0.5. */
+  /** Range of the random one-way latency. Default 0.1 to 0.5 ms. */
   readonly latencyMs?: { readonly min: number; readonly max: number };
-  /**
-   * How long it takes until a connection to a host that cannot be reached fails, ms. Default 5000.
-   */
+  /** Timeout for connecting to an unreachable host. Default 5000 ms. */
   readonly connectTimeoutMs?: number;
   /**
-   * Ports on which each `write` is a message of its own, which can get lost or late as its
-   * `Weather` says. Members never use such ports; they are for tests of code that must tolerate
-   * lost messages.
+   * Ports on which each `write` is a datagram that can be lost, duplicated or delayed. Only tests
+   * listen on these ports; real members use streams.
    */
-  readonly messagePorts?: ReadonlyMap<number, Weather>;
+  readonly messagePorts?: ReadonlyMap<number, MessageFaults>;
   readonly trace?: Trace;
 }
 
@@ -42,7 +39,7 @@ interface Listening {
 export class VirtualSwitch implements Link {
   readonly clock: Clock;
   readonly prng: Prng;
-  readonly snippets = new Snippets();
+  readonly copier = new SlabCopier();
   latencyMs: { readonly min: number; readonly max: number };
   readonly #trace: Trace | undefined;
   readonly #listeners = new Map<string, Listening>();
@@ -51,13 +48,13 @@ export class VirtualSwitch implements Link {
   readonly #blocked = new Map<string, Set<string>>();
   /** By sender and receiver: the additional delay in ms. */
   readonly #slow = new Map<string, Map<string, number>>();
-  /** By stalled host: the callbacks that wait until it goes on. */
+  /** By stalled host: the callbacks to run when it resumes. */
   readonly #stalled = new Map<string, (() => void)[]>();
   /** By host: how many processes have ended there. */
-  readonly #deaths = new Map<string, number>();
-  /** By message. Hosts that are down are tried all the time, and each new stack trace is slow. */
+  readonly #crashes = new Map<string, number>();
+  /** Errors cached by message: peers redial constantly, and capturing a stack trace is slow. */
   readonly #errors = new Map<string, Error>();
-  readonly #messagePorts: ReadonlyMap<number, Weather>;
+  readonly #messagePorts: ReadonlyMap<number, MessageFaults>;
   readonly #connectTimeoutMs: number;
   #nextPort = FIRST_FREE_PORT;
 
@@ -65,7 +62,7 @@ export class VirtualSwitch implements Link {
     this.clock = options.clock;
     this.prng = new Prng(options.seed);
     this.latencyMs = options.latencyMs ?? { min: 0.1, max: 0.5 };
-    this.#messagePorts = options.messagePorts ?? new Map<number, Weather>();
+    this.#messagePorts = options.messagePorts ?? new Map<number, MessageFaults>();
     this.#connectTimeoutMs = options.connectTimeoutMs ?? CONNECT_TIMEOUT_MS;
     this.#trace = options.trace;
   }
@@ -84,11 +81,11 @@ export class VirtualSwitch implements Link {
   /** Makes packets from `from` to `to` take longer, by `moreMs` to twice that; 0 ends it. */
   slow(from: string, to: string, moreMs: number): void {
     this.#note(`slow ${from} ${to} ${moreMs}`);
-    const ways = this.#slow.get(from) ?? new Map<string, number>();
-    if (moreMs === 0) ways.delete(to);
-    else ways.set(to, moreMs);
-    if (ways.size === 0) this.#slow.delete(from);
-    else this.#slow.set(from, ways);
+    const links = this.#slow.get(from) ?? new Map<string, number>();
+    if (moreMs === 0) links.delete(to);
+    else links.set(to, moreMs);
+    if (links.size === 0) this.#slow.delete(from);
+    else this.#slow.set(from, links);
   }
 
   blocked(from: string, to: string): boolean {
@@ -99,10 +96,10 @@ export class VirtualSwitch implements Link {
     return this.#stalled.size > 0 && this.#stalled.has(host);
   }
 
-  tell(host: string, callback: () => void): void {
-    const deaths = this.#deaths.get(host);
+  notify(host: string, callback: () => void): void {
+    const crashes = this.#crashes.get(host);
     this.clock.startTimer(0, () => {
-      if (this.#deaths.get(host) !== deaths) return;
+      if (this.#crashes.get(host) !== crashes) return;
       const later = this.#stalled.get(host);
       if (later === undefined) callback();
       else later.push(callback);
@@ -115,29 +112,29 @@ export class VirtualSwitch implements Link {
     if (!this.#stalled.has(name)) this.#stalled.set(name, []);
   }
 
-  /** Lets the process go on; everything that has waited for it is due now. */
+  /** Resumes the process and delivers its pending events. */
   resume(name: string): void {
     this.#note(`resume ${name}`);
     const waiting = this.#stalled.get(name) ?? [];
     this.#stalled.delete(name);
-    for (const callback of waiting) this.tell(name, callback);
+    for (const callback of waiting) this.notify(name, callback);
     for (const socket of this.#open()) if (socket.host === name) socket.pump();
   }
 
-  /** Cuts the connection from `from` to `to`, in this direction only. What is sent waits. */
+  /** Blocks traffic from `from` to `to`, in this direction only. Stream data is queued. */
   block(from: string, to: string): void {
     this.#note(`block ${from} ${to}`);
-    const deaf = this.#blocked.get(from);
-    if (deaf === undefined) this.#blocked.set(from, new Set([to]));
-    else deaf.add(to);
+    const unreachable = this.#blocked.get(from);
+    if (unreachable === undefined) this.#blocked.set(from, new Set([to]));
+    else unreachable.add(to);
   }
 
-  /** Ends such a cut; what has waited is delivered. */
+  /** Reverses `block` and delivers the queued data. */
   unblock(from: string, to: string): void {
     this.#note(`unblock ${from} ${to}`);
-    const deaf = this.#blocked.get(from);
-    deaf?.delete(to);
-    if (deaf?.size === 0) this.#blocked.delete(from);
+    const unreachable = this.#blocked.get(from);
+    unreachable?.delete(to);
+    if (unreachable?.size === 0) this.#blocked.delete(from);
     for (const socket of this.#open()) if (socket.peerHost === from) socket.pump();
   }
 
@@ -149,7 +146,7 @@ export class VirtualSwitch implements Link {
     }
   }
 
-  /** Ends all cuts; what has waited is delivered. */
+  /** Unblocks all traffic and delivers the queued data. */
   heal(): void {
     this.#note("heal");
     this.#blocked.clear();
@@ -171,7 +168,7 @@ export class VirtualSwitch implements Link {
    */
   crash(name: string): void {
     this.#note(`crash ${name}`);
-    this.#deaths.set(name, (this.#deaths.get(name) ?? 0) + 1);
+    this.#crashes.set(name, (this.#crashes.get(name) ?? 0) + 1);
     this.#stalled.delete(name);
     for (const [key, { host }] of this.#listeners) if (host === name) this.#listeners.delete(key);
     for (const socket of this.#open()) {
@@ -205,31 +202,33 @@ export class VirtualSwitch implements Link {
     const to = hostOf(from, address);
     const key = keyOf(to, address);
     this.#note(`connect ${from} ${key}`);
-    const deaths = this.#deaths.get(from);
+    const crashes = this.#crashes.get(from);
     const fail = (reason: string): void => {
-      if (this.#deaths.get(from) === deaths) done.failed(this.#errorOf(`${reason} ${key}`));
+      if (this.#crashes.get(from) === crashes) done.failed(this.#errorOf(`${reason} ${key}`));
     };
     if (this.blocked(from, to) || this.blocked(to, from)) {
-      this.clock.startTimer(this.#connectTimeoutMs, () => this.tell(from, () => fail("ETIMEDOUT")));
+      this.clock.startTimer(this.#connectTimeoutMs, () =>
+        this.notify(from, () => fail("ETIMEDOUT")),
+      );
       return;
     }
     this.clock.startTimer(this.delayMs(from, to), () => {
       const listening = this.#listeners.get(key);
       const backMs = this.delayMs(to, from);
-      if (this.#deaths.get(from) !== deaths) return;
+      if (this.#crashes.get(from) !== crashes) return;
       if (listening === undefined) {
-        this.clock.startTimer(backMs, () => this.tell(from, () => fail("ECONNREFUSED")));
+        this.clock.startTimer(backMs, () => this.notify(from, () => fail("ECONNREFUSED")));
         return;
       }
       const port = address.kind === "tcp" ? address.port : 0;
-      const weather = this.#messagePorts.get(port) ?? null;
-      const client = new VirtualSocket(this, { host: from, remoteAddress: key }, weather);
-      const server = new VirtualSocket(this, { host: to, remoteAddress: from }, weather);
+      const messageFaults = this.#messagePorts.get(port) ?? null;
+      const client = new VirtualSocket(this, { host: from, remoteAddress: key }, messageFaults);
+      const server = new VirtualSocket(this, { host: to, remoteAddress: from }, messageFaults);
       VirtualSocket.join(client, server);
       this.#sockets.add(client).add(server);
-      this.tell(to, () => listening.accept(server));
+      this.notify(to, () => listening.accept(server));
       this.clock.startTimer(backMs, () => {
-        this.tell(from, () => {
+        this.notify(from, () => {
           if (client.closed) fail("ECONNRESET");
           else done.connected(client);
         });

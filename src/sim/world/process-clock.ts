@@ -56,7 +56,7 @@ export class ProcessClock implements Clock {
     this.#deferred = [];
   }
 
-  /** Calls `callback`, a completion of the disk, in its turn and not while stalled. */
+  /** Runs a disk completion in FIFO order, or queues it while the process is stalled. */
   complete(callback: () => void): void {
     if (this.#isDead) return;
     this.#completions.push(callback);

@@ -3,11 +3,9 @@ import { Queue } from "../../base/queue.ts";
 import type { Prng } from "../../base/prng.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
-import type { Snippets } from "./snippets.ts";
+import type { SlabCopier } from "./slab-copier.ts";
 
-/**
- * Bytes that may be on their way before `write` returns false, as in the buffers of a real socket.
- */
+/** Simulated socket buffer size: `write` returns false when more bytes are in flight. */
 const HIGH_WATER_BYTES = 256 * 1024;
 
 /** How likely the bytes of one `write` arrive in two pieces. */
@@ -17,23 +15,23 @@ const SPLIT_CHANCE = 0.2;
 export interface Link {
   readonly clock: Clock;
   readonly prng: Prng;
-  /** For the copies that receivers get. */
-  readonly snippets: Snippets;
-  /** A random time for one packet. */
+  /** Allocates the copies that are passed to receivers. */
+  readonly copier: SlabCopier;
+  /** Returns a random latency for one packet. */
   delayMs(from: string, to: string): number;
-  /** True while nothing gets from one host to the other; then data waits. */
+  /** True while traffic in this direction is blocked. */
   blocked(from: string, to: string): boolean;
   /** True while the process on `host` does not read its sockets. */
   stalled(host: string): boolean;
-  /** Calls `callback` in a turn of its own, as soon as the process on `host` is not stalled. */
-  tell(host: string, callback: () => void): void;
+  /** Calls `callback` asynchronously, once the process on `host` is not stalled. */
+  notify(host: string, callback: () => void): void;
 }
 
 /**
- * How single messages fare on ports where each `write` is a message (see VirtualSwitch). Late
- * messages arrive after others that were sent later. The values may be changed at any time.
+ * Fault probabilities on datagram ports (see `messagePorts`). A late message can be overtaken by
+ * later ones. The values may be changed at any time.
  */
-export interface Weather {
+export interface MessageFaults {
   lossChance: number;
   duplicateChance: number;
   lateChance: number;
@@ -41,12 +39,12 @@ export interface Weather {
   lateMs: number;
 }
 
-type Parcel = { readonly atMs: number; readonly bytes: Uint8Array | null };
+type Packet = { readonly atMs: number; readonly bytes: Uint8Array | null };
 
-/** Why an end is closed. "silent": its owner is not told, as the process has ended. */
+/** Why a socket closed. "silent" skips the handler, because the process has crashed. */
 export type Closing = string | null | "silent";
 
-/** Fills bytes that a receiver was given, once its call is over. */
+/** Overwrites received bytes after the handler returns. */
 const SCRUB = 0xdb;
 
 /**
@@ -58,11 +56,11 @@ export class VirtualSocket implements ByteSocket {
   readonly remoteAddress: string;
   readonly #link: Link;
   /** Null for a normal stream; otherwise each `write` is a message. */
-  readonly #weather: Weather | null;
+  readonly #messageFaults: MessageFaults | null;
   #peer: VirtualSocket | null = null;
   #handler: SocketHandler | null = null;
   /** Data on its way to this end; null bytes stand for the end of the stream. */
-  readonly #incoming = new Queue<Parcel>();
+  readonly #incoming = new Queue<Packet>();
   #lastAtMs = 0;
   #armed = false;
   #paused = false;
@@ -75,12 +73,12 @@ export class VirtualSocket implements ByteSocket {
   constructor(
     link: Link,
     ends: { readonly host: string; readonly remoteAddress: string },
-    weather: Weather | null,
+    messageFaults: MessageFaults | null,
   ) {
     this.#link = link;
     this.host = ends.host;
     this.remoteAddress = ends.remoteAddress;
-    this.#weather = weather;
+    this.#messageFaults = messageFaults;
   }
 
   /** Connects two ends. */
@@ -105,8 +103,8 @@ export class VirtualSocket implements ByteSocket {
 
   write(bytes: Uint8Array): boolean {
     if (this.#closed || this.#ended || bytes.length === 0) return !this.#overFull;
-    if (this.#weather !== null) {
-      this.#post(bytes, this.#weather);
+    if (this.#messageFaults !== null) {
+      this.#post(bytes, this.#messageFaults);
       return true;
     }
     const cut =
@@ -145,24 +143,24 @@ export class VirtualSocket implements ByteSocket {
     if (this.#peer !== null) this.#peer.#resetLater();
   }
 
-  /** Closes this end, and tells its owner in a turn of its own. Data on its way here is lost. */
+  /** Closes this end and notifies its handler asynchronously. Undelivered input is lost. */
   close(reason: Closing): void {
     if (this.#closed) return;
     this.#closed = true;
     this.#incoming.clear();
     const handler = this.#handler;
     if (reason === "silent" || handler === null) return;
-    this.#link.tell(this.host, () => handler.onClose(reason));
+    this.#link.notify(this.host, () => handler.onClose(reason));
   }
 
-  /** Delivers data that is due, one piece per turn. */
+  /** Schedules the delivery of queued data, one packet per clock step. */
   pump(): void {
-    const parcel = this.#incoming.peek();
-    if (parcel === undefined || this.#armed || this.#paused || this.#handler === null) return;
+    const packet = this.#incoming.peek();
+    if (packet === undefined || this.#armed || this.#paused || this.#handler === null) return;
     if (this.#closed || this.#isHeldBack()) return;
     this.#armed = true;
     const { clock } = this.#link;
-    clock.startTimer(Math.max(0, parcel.atMs - clock.monotonicMs()), () => {
+    clock.startTimer(Math.max(0, packet.atMs - clock.monotonicMs()), () => {
       this.#armed = false;
       this.#deliver();
       this.pump();
@@ -181,14 +179,16 @@ export class VirtualSocket implements ByteSocket {
    * Sends a single message: it may get lost, arrive twice or late, and is lost if the connection is
    * cut.
    */
-  #post(bytes: Uint8Array, weather: Weather): void {
+  #post(bytes: Uint8Array, messageFaults: MessageFaults): void {
     const { prng, clock } = this.#link;
     const peer = this.#peer!;
-    if (prng.chance(weather.lossChance)) return;
+    if (prng.chance(messageFaults.lossChance)) return;
     do {
-      const lateMs = prng.chance(weather.lateChance) ? prng.float() * weather.lateMs : 0;
+      const lateMs = prng.chance(messageFaults.lateChance)
+        ? prng.float() * messageFaults.lateMs
+        : 0;
       clock.startTimer(this.#delayMs() + lateMs, () => peer.#receive(bytes));
-    } while (prng.chance(weather.duplicateChance));
+    } while (prng.chance(messageFaults.duplicateChance));
   }
 
   /**
@@ -214,11 +214,11 @@ export class VirtualSocket implements ByteSocket {
 
   #deliver(): void {
     if (this.#closed || this.#paused || this.#isHeldBack()) return;
-    const parcel = this.#incoming.shift();
-    if (parcel === undefined) return;
-    if (parcel.bytes !== null) {
-      if (this.#weather === null) this.#peer!.#taken(parcel.bytes.length);
-      this.#lend(parcel.bytes);
+    const packet = this.#incoming.shift();
+    if (packet === undefined) return;
+    if (packet.bytes !== null) {
+      if (this.#messageFaults === null) this.#peer!.#taken(packet.bytes.length);
+      this.#lend(packet.bytes);
       return;
     }
     this.#peerEnded = true;
@@ -232,7 +232,7 @@ export class VirtualSocket implements ByteSocket {
    * clears the copy after the call, which finds readers that keep it.
    */
   #lend(bytes: Uint8Array): void {
-    const lent = this.#link.snippets.copy(bytes, 0, bytes.length);
+    const lent = this.#link.copier.copy(bytes, 0, bytes.length);
     this.#handler!.onData(lent);
     lent.fill(SCRUB);
   }
@@ -242,7 +242,7 @@ export class VirtualSocket implements ByteSocket {
     this.#queuedBytes -= bytes;
     if (this.#queuedBytes > 0 || !this.#overFull) return;
     this.#overFull = false;
-    this.#link.tell(this.host, () => {
+    this.#link.notify(this.host, () => {
       if (!this.#closed) this.#handler?.onDrain();
     });
   }

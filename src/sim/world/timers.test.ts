@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
-import { Snippets } from "./snippets.ts";
+import { SlabCopier } from "./slab-copier.ts";
 import { Timers } from "./timers.ts";
 
 const SEED = Number(process.env["SEED"] ?? 1);
@@ -25,10 +25,10 @@ test(`timers come by time, then by number (SEED=${SEED})`, () => {
   assert.equal(timers.size, left.length);
 });
 
-test("snippets are copies of their own", () => {
-  const snippets = new Snippets();
+test("copies from one slab are independent", () => {
+  const copier = new SlabCopier();
   const source = Uint8Array.from({ length: 5000 }, (_, at) => at);
-  const copies = [1, 64, 65, 1000, 4096, 5000].map((end) => snippets.copy(source, 0, end));
+  const copies = [1, 64, 65, 1000, 4096, 5000].map((end) => copier.copy(source, 0, end));
   const expected = copies.map(({ length }) => source.slice(0, length));
   source.fill(0);
   assert.deepEqual(copies, expected);

@@ -1,18 +1,18 @@
-/** Number of timers for which there is room at the start. */
-const PLACES_MIN = 256;
+/** Initial capacity, in timers. */
+const CAPACITY_MIN = 256;
 
 /**
- * Callbacks in order of time, and at the same time in order of their numbers. A binary heap with
- * its keys in typed arrays: a simulated world uses it more than nearly anything else.
+ * A binary min-heap of callbacks, ordered by time and then by number. The keys are in typed arrays
+ * because this is one of the simulator's hottest structures.
  */
 export class Timers {
   #size = 0;
   /**
    * The heap: the time of each timer, its number, and the position of its callback in `#callbacks`.
    */
-  #times = new Float64Array(PLACES_MIN);
-  #numbers = new Uint32Array(PLACES_MIN);
-  #places = new Uint32Array(PLACES_MIN);
+  #times = new Float64Array(CAPACITY_MIN);
+  #numbers = new Uint32Array(CAPACITY_MIN);
+  #indexes = new Uint32Array(CAPACITY_MIN);
   readonly #callbacks: ((() => void) | null)[] = [];
   readonly #free: number[] = [];
 
@@ -33,12 +33,12 @@ export class Timers {
   /** Adds a timer. Each `number` may be used only once, and is below 2^32. O(log n). */
   push(atMs: number, number: number, callback: () => void): void {
     if (this.#size === this.#times.length) this.#grow();
-    let place = this.#free.pop();
-    if (place === undefined) place = this.#callbacks.push(callback) - 1;
-    else this.#callbacks[place] = callback;
+    let index = this.#free.pop();
+    if (index === undefined) index = this.#callbacks.push(callback) - 1;
+    else this.#callbacks[index] = callback;
     const times = this.#times;
     const numbers = this.#numbers;
-    const places = this.#places;
+    const indexes = this.#indexes;
     let at = this.#size;
     this.#size = at + 1;
     while (at > 0) {
@@ -47,30 +47,30 @@ export class Timers {
       if (parentMs < atMs || (parentMs === atMs && numbers[parent]! < number)) break;
       times[at] = parentMs;
       numbers[at] = numbers[parent]!;
-      places[at] = places[parent]!;
+      indexes[at] = indexes[parent]!;
       at = parent;
     }
     times[at] = atMs;
     numbers[at] = number;
-    places[at] = place;
+    indexes[at] = index;
   }
 
   /** Removes the first timer and returns its callback; there must be one. O(log n). */
   pop(): () => void {
-    const place = this.#places[0]!;
-    const callback = this.#callbacks[place]!;
-    this.#callbacks[place] = null;
-    this.#free.push(place);
+    const index = this.#indexes[0]!;
+    const callback = this.#callbacks[index]!;
+    this.#callbacks[index] = null;
+    this.#free.push(index);
     this.#size -= 1;
     if (this.#size > 0) this.#sink();
     return callback;
   }
 
-  /** Moves the last timer to the front, and then down to its place. */
+  /** Moves the last timer to the root and sifts it down. */
   #sink(): void {
     const times = this.#times;
     const numbers = this.#numbers;
-    const places = this.#places;
+    const indexes = this.#indexes;
     const size = this.#size;
     const atMs = times[size]!;
     const number = numbers[size]!;
@@ -89,12 +89,12 @@ export class Timers {
       if (atMs < childMs || (atMs === childMs && number < numbers[child]!)) break;
       times[at] = childMs;
       numbers[at] = numbers[child]!;
-      places[at] = places[child]!;
+      indexes[at] = indexes[child]!;
       at = child;
     }
     times[at] = atMs;
     numbers[at] = number;
-    places[at] = places[size]!;
+    indexes[at] = indexes[size]!;
   }
 
   #grow(): void {
@@ -102,10 +102,10 @@ export class Timers {
     const times = new Float64Array(length);
     times.set(this.#times);
     this.#times = times;
-    const [numbers, places] = [new Uint32Array(length), new Uint32Array(length)];
+    const [numbers, indexes] = [new Uint32Array(length), new Uint32Array(length)];
     numbers.set(this.#numbers);
-    places.set(this.#places);
+    indexes.set(this.#indexes);
     this.#numbers = numbers;
-    this.#places = places;
+    this.#indexes = indexes;
   }
 }

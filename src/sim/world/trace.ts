@@ -4,9 +4,8 @@ import { crc32cUpdate } from "../../base/crc32c.ts";
 const LINES_KEPT = 200;
 
 /**
- * A record of what has happened in a simulated world, line by line. Two runs with the same seed
- * must end with the same hash; otherwise something has influenced the run that does not depend on
- * the seed.
+ * The event log of a simulation. Two runs with the same seed must have the same hash. A mismatch
+ * means that the code is not deterministic.
  */
 export class Trace {
   readonly #encoder = new TextEncoder();

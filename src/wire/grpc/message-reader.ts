@@ -1,12 +1,10 @@
 /**
- * Before each message stand a flag (one byte) and its length (four bytes); gRPC over HTTP/2,
- * "Length-Prefixed-Message".
+ * Size of the message prefix: a flag byte and a four-byte length (gRPC over HTTP/2,
+ * "Length-Prefixed-Message").
  */
 export const PREFIX_BYTES = 5;
 
-/**
- * Smallest buffer for a message that comes in pieces, bytes: a full DATA frame of the default size.
- */
+/** Initial buffer size for a fragmented message: one DATA frame of the default size. */
 const FIRST_BUFFER_BYTES = 16_384;
 
 /** Gets the messages that a `MessageReader` finds. */
@@ -18,9 +16,7 @@ export interface MessageHandler {
    * bytes that were fed.
    */
   onMessage(flag: number, bytes: Uint8Array, start: number, end: number): boolean;
-  /**
-   * Called when a message of `lengthBytes`, more than allowed, is announced. The rest is dropped.
-   */
+  /** Called when a prefix announces a length above the limit. The rest of the chunk is dropped. */
   onTooLarge(lengthBytes: number): void;
 }
 
@@ -31,19 +27,19 @@ export interface MessageHandler {
  */
 export class MessageReader {
   readonly #maxBytes: number;
-  readonly #believedBytes: number;
+  readonly #preallocBytes: number;
   readonly #prefix = new Uint8Array(PREFIX_BYTES);
   #prefixHave = 0;
   #body: Uint8Array | null = null;
   #bodyHave = 0;
 
   /**
-   * `maxBytes`: size of the largest message, inclusive. `believedBytes`: up to this much is set
-   * aside as soon as it is announced.
+   * `maxBytes` is the largest allowed message, inclusive. Up to `preallocBytes` are allocated as
+   * soon as the prefix announces the length.
    */
-  constructor(maxBytes: number, believedBytes = FIRST_BUFFER_BYTES) {
+  constructor(maxBytes: number, preallocBytes = FIRST_BUFFER_BYTES) {
     this.#maxBytes = maxBytes;
-    this.#believedBytes = believedBytes;
+    this.#preallocBytes = preallocBytes;
   }
 
   /** Memory used for an incomplete message, bytes. */
@@ -57,14 +53,14 @@ export class MessageReader {
   }
 
   /**
-   * True when the prefix of a message is complete and the message is not. For grpc-go, a stream
-   * that ends within a prefix ends before that message.
+   * True when the prefix is complete but the message is not. Only this counts as truncation:
+   * grpc-go ignores an incomplete prefix at the end of a stream.
    */
   get midBody(): boolean {
     return this.#prefixHave === PREFIX_BYTES;
   }
 
-  /** Puts the reader into the state of a new one. */
+  /** Discards any incomplete message. */
   reset(): void {
     this.#prefixHave = 0;
     this.#body = null;
@@ -105,7 +101,7 @@ export class MessageReader {
       return end;
     }
     const take = Math.min(end - at, length - this.#bodyHave);
-    const body = this.#room(this.#bodyHave + take, length);
+    const body = this.#ensureCapacity(this.#bodyHave + take, length);
     copyInto(body, this.#bodyHave, bytes, at, at + take);
     this.#bodyHave += take;
     if (this.#bodyHave < length) return end;
@@ -114,10 +110,10 @@ export class MessageReader {
     return handler.onMessage(flag, body, 0, length) ? at + take : end;
   }
 
-  #room(needBytes: number, lengthBytes: number): Uint8Array {
+  #ensureCapacity(needBytes: number, lengthBytes: number): Uint8Array {
     const old = this.#body;
     if (old !== null && old.length >= needBytes) return old;
-    const doubled = Math.max(needBytes, this.#believedBytes, old === null ? 0 : 2 * old.length);
+    const doubled = Math.max(needBytes, this.#preallocBytes, old === null ? 0 : 2 * old.length);
     const body = new Uint8Array(Math.min(doubled, lengthBytes));
     if (old !== null) body.set(old.subarray(0, this.#bodyHave));
     this.#body = body;

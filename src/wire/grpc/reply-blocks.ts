@@ -8,7 +8,7 @@ const GRPC_CONTENT_TYPE = "application/grpc";
  * cause many.
  */
 const CACHED_BLOCKS_MAX = 512;
-/** Longer texts than that are hostile. */
+/** Longer error texts come from hostile input and are not cached. */
 const CACHED_TEXT_MAX = 256;
 
 /** The header block of a reply that has messages. */
@@ -59,7 +59,7 @@ export class StatusBlocks {
     const block = encodeConstantBlock(fields());
     if (key.length > CACHED_TEXT_MAX) return block;
     if (cache.size >= CACHED_BLOCKS_MAX) cache.clear();
-    // A copy: as part of a header it would hold all of that, which may be megabytes.
+    // Copy the key: a sliced string would retain the whole header, which may be megabytes.
     cache.set(Buffer.from(key).toString(), block);
     return block;
   }

@@ -1,9 +1,6 @@
 import { quoteHeader } from "./quote.ts";
 
-/**
- * Longer timeouts are cut to this, ms (95,000 years): up to here fractions of a millisecond are
- * exact.
- */
+/** Longer timeouts are clamped to this (95,000 years), which keeps deadlines below 2^53 ms. */
 const TIMEOUT_MAX_MS = 3e15;
 
 /** Most digits that the protocol allows. */
@@ -43,10 +40,7 @@ export function parseGrpcTimeout(value: string): number {
   return Math.min(count * unit, TIMEOUT_MAX_MS);
 }
 
-/**
- * Why a `grpc-timeout` is malformed, in grpc-go's words (the part after `malformed grpc-timeout:
- * `).
- */
+/** Returns grpc-go's error text for a bad value, without the "malformed grpc-timeout" prefix. */
 export function describeBadTimeout(value: string): string {
   if (value.length < 2) return `transport: timeout string is too short: ${quoteHeader(value)}`;
   if (value.length > DIGITS_MAX + 1) {

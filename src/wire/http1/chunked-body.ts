@@ -1,6 +1,6 @@
-/** What the server needs of the connection. */
+/** The output side of a connection. */
 export interface Wire {
-  /** True: bytes may change once `queuedBytes()` is 0. Otherwise the connection keeps them. */
+  /** If true, written buffers may be reused once `queuedBytes()` is 0. Otherwise never. */
   readonly copiesOnWrite?: boolean;
   write(bytes: Uint8Array): void;
   /** Bytes that were written, but not taken by the network yet. */
@@ -9,27 +9,24 @@ export interface Wire {
   end(): void;
 }
 
-/**
- * Bytes that are copied together so that they leave in one write. More take longer to copy, into
- * memory that is new, than further writes do.
- */
+/** Maximum bytes coalesced into one write. Above this, copying costs more than another write. */
 export const COPIED_BYTES_MAX = 256 * 1024;
-/** The smallest buffer: where the connection keeps what it gets, many chunks share one. */
+/** Minimum buffer size, so that small chunks share a buffer even if it cannot be reused. */
 const BUFFER_BYTES_MIN = 16 * 1024;
-/** Room in front of a chunk: eight hexadecimal digits of its size, and a line end. */
+/** Space reserved before a chunk: eight hexadecimal size digits and CRLF. */
 const HEAD_BYTES = 10;
-/** The line end behind a chunk. */
+/** The CRLF after a chunk. */
 const TAIL_BYTES = 2;
 const CR = 13;
 const LF = 10;
 
 /**
- * A body of unknown length, sent in chunks (RFC 9112, 7.1). Its writer encodes straight into the
- * buffer that goes to the connection, and that buffer is used again: V8 counts the memory of dead
- * buffers too, and answers megabytes of them with a collection of the whole heap.
+ * A body of unknown length, sent in chunks (RFC 9112, 7.1). The caller encodes directly into the
+ * send buffer. The buffer is reused, because megabytes of discarded buffers would trigger a full
+ * garbage collection.
  */
 export class ChunkedBody {
-  /** The buffer that `append` refers to; that may replace it. */
+  /** The buffer that `append` returns offsets into. `append` and `flush` may replace it. */
   bytes = new Uint8Array(BUFFER_BYTES_MIN);
   /** The data of the chunk that is being filled: `bytes[#start, #end)`. */
   #start = HEAD_BYTES;
@@ -42,10 +39,7 @@ export class ChunkedBody {
     this.#wire = wire;
   }
 
-  /**
-   * Makes the body `count` bytes longer, and returns where they are in `bytes`. The caller has to
-   * set all of them before its next call.
-   */
+  /** Reserves `count` bytes and returns their offset in `bytes`. Fill them before the next call. */
   append(count: number): number {
     if (this.#end + count + TAIL_BYTES > this.bytes.length) this.#ensureCapacity(count);
     const at = this.#end;
@@ -84,7 +78,7 @@ export class ChunkedBody {
     this.#wire.end();
   }
 
-  /** Goes on in a new buffer, as the connection may still be sending from this one. */
+  /** Switches to a new buffer, because the connection may still be sending from the old one. */
   #ensureCapacity(count: number): void {
     if (this.#end - this.#start + count > COPIED_BYTES_MAX) this.#seal();
     const moved = this.bytes.subarray(this.#start, this.#end);
@@ -96,7 +90,7 @@ export class ChunkedBody {
     this.#end = HEAD_BYTES + moved.length;
   }
 
-  /** Puts its size and the line ends around the data. An empty chunk would end the body. */
+  /** Frames the pending data as a chunk. Skips empty data: an empty chunk would end the body. */
   #seal(): void {
     const { bytes } = this;
     const [start, end] = [this.#start, this.#end];

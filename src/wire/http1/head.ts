@@ -2,7 +2,7 @@
 export interface Head {
   /** Method, target, version; or version, status, reason. */
   readonly line: readonly [string, string, string];
-  /** By lower-case name; those of a repeated field joined with ", ". */
+  /** Values by lower-case name. The values of a repeated field are joined with ", ". */
   readonly fields: ReadonlyMap<string, string>;
 }
 
@@ -15,7 +15,7 @@ export function encodeHead(line: string, fields: readonly HeadField[]): Uint8Arr
   return new TextEncoder().encode(`${line}\r\n${lines.join("")}\r\n`);
 }
 
-/** Parses what comes before the empty line; null when it is no HTTP/1.1 head. */
+/** Parses the start line and header fields, without the final empty line. Null if malformed. */
 export function parseHead(text: string): Head | null {
   const [first = "", ...rest] = text.split("\r\n");
   const line = /^(\S+) (\S+)(?: (.*))?$/u.exec(first);

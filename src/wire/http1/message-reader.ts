@@ -2,22 +2,22 @@ import { type Head, parseHead } from "./head.ts";
 
 /** Longest head, bytes. Go's servers allow a megabyte; members send some hundred bytes. */
 const HEAD_BYTES_MAX = 64 * 1024;
-/** Longest line with the size of a chunk, or of a trailer, bytes. */
+/** Maximum length of a chunk-size line or trailer line. */
 const LINE_BYTES_MAX = 1024;
 
-/** Digits of a chunk's size: more than a number holds would be rounded. */
+/** Maximum hexadecimal digits in a chunk size, so that the value stays below 2^53. */
 const SIZE_DIGITS_MAX = 12;
 
 const CARRIAGE_RETURN = 13;
 const LINE_FEED = 10;
 
-/** Gets the messages that a connection brings. Bytes are valid only during the call. */
+/** Receives the parsed messages. Bytes are valid only during the call. */
 export interface MessageHandler {
   onHead(head: Head): void;
   onBody(bytes: Uint8Array, start: number, end: number): void;
   /** The message is complete; the next one may follow. */
   onEnd(): void;
-  /** This is not HTTP/1.1. Nothing more is read. */
+  /** The input is not valid HTTP/1.1. The reader ignores all further input. */
   onMalformed(reason: string): void;
 }
 
@@ -56,7 +56,7 @@ export class MessageReader {
     }
   }
 
-  /** To be called when the stream has ended; false when that cuts off a message. */
+  /** Signals the end of the stream. Returns false if a message was truncated. */
   end(): boolean {
     const isWhole =
       this.#state === "toEnd" || (this.#state === "head" && this.#head + this.#line === "");
@@ -81,9 +81,9 @@ export class MessageReader {
   }
 
   /**
-   * Reads the end of a chunk and the size of the next one without making texts of them: members
-   * send a chunk for each message. Leaves to `#text` what is cut or written in other ways. Returns
-   * the end of what was read.
+   * Fast path for the CRLF after a chunk and the next size line. It allocates no strings, because
+   * peers send a chunk per message. `#text` handles split or unusual lines. Returns the offset
+   * after the consumed bytes.
    */
   #betweenChunks(bytes: Uint8Array, at: number): number {
     let start = at;
@@ -185,12 +185,12 @@ function latin1(bytes: Uint8Array, start: number, end: number): string {
   return text;
 }
 
-/** True when a line ends at `at` as it should, and both of its bytes are here. */
+/** True if a complete CRLF begins at `at`. */
 function isLineEnd(bytes: Uint8Array, at: number): boolean {
   return bytes[at] === CARRIAGE_RETURN && bytes[at + 1] === LINE_FEED;
 }
 
-/** The value of a digit as members write it; -1 for any other byte, and behind the end. */
+/** The value of a lower-case hexadecimal digit; -1 for anything else. */
 function hexDigit(byte: number | undefined): number {
   if (byte === undefined) return -1;
   if (byte >= 48 && byte <= 57) return byte - 48;

@@ -36,17 +36,17 @@ const REASONS: Readonly<Record<number, string>> = {
   503: "Service Unavailable",
 };
 
-/** A client that asks again with this much of its answers unread would pile them up. */
+/** A new request is refused above this much unread output, so that responses cannot pile up. */
 const UNREAD_BYTES_MAX = 256 * 1024;
 
-const NOBODY = { onBody: () => {}, onEnd: () => {} };
+const DISCARD_BODY = { onBody: () => {}, onEnd: () => {} };
 
 /** The server's side of one HTTP/1.1 connection: one request after the other (RFC 9112). */
 export class ServerConnection {
   readonly #wire: Wire;
   readonly #serve: Serve;
   readonly #reader: MessageReader;
-  #taker: ReturnType<Serve> = NOBODY;
+  #bodyHandler: ReturnType<Serve> = DISCARD_BODY;
   #isAnswered = true;
   #isRequestComplete = false;
 
@@ -56,10 +56,10 @@ export class ServerConnection {
     this.#reader = new MessageReader(
       {
         onHead: (head) => this.#begin(head),
-        onBody: (bytes, start, end) => this.#taker.onBody(bytes, start, end),
+        onBody: (bytes, start, end) => this.#bodyHandler.onBody(bytes, start, end),
         onEnd: () => {
           this.#isRequestComplete = true;
-          this.#taker.onEnd();
+          this.#bodyHandler.onEnd();
         },
         onMalformed: (reason) => this.#refuse(reason),
       },
@@ -79,14 +79,14 @@ export class ServerConnection {
 
   #begin(head: Head): void {
     this.#isRequestComplete = false;
-    // Members do not send a request before they have the answer to the last one.
+    // Pipelining is not supported: peers wait for a response before the next request.
     if (!this.#isAnswered || this.#wire.queuedBytes() > UNREAD_BYTES_MAX) {
       this.#refuse("a request before the answer to the last one");
       return;
     }
     this.#isAnswered = false;
     const keepsAlive = head.fields.get("connection")?.toLowerCase() !== "close";
-    this.#taker = this.#serve({
+    this.#bodyHandler = this.#serve({
       head,
       reply: (status, fields, body) => this.#reply(status, fields, body, keepsAlive),
       stream: (fields) => this.#stream(fields),
@@ -115,7 +115,7 @@ export class ServerConnection {
 
   #refuse(reason: string): void {
     this.#reader.stop();
-    this.#taker = NOBODY;
+    this.#bodyHandler = DISCARD_BODY;
     this.#isAnswered = true;
     const body = new TextEncoder().encode(`400 Bad Request: ${reason}`);
     const fields: HeadField[] = [

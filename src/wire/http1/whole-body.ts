@@ -1,15 +1,12 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { Serve } from "./server.ts";
 
-/**
- * Collects a body of at most `bytesMax`; `done` gets it when it is complete, or null when it is
- * longer.
- */
+/** Collects a request body and passes it to `done`, or null if it exceeds `bytesMax`. */
 export function wholeBody(
   bytesMax: number,
   done: (body: Uint8Array | null) => void,
 ): ReturnType<Serve> {
-  // One buffer: a list of tiny chunks would take a hundred times their bytes.
+  // Use one buffer: a list of tiny chunks would need a hundred times their size in memory.
   const body = new ByteWriter();
   let bytes = 0;
   return {

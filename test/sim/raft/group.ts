@@ -1,12 +1,12 @@
 import type { Prng } from "../../../src/base/prng.ts";
 import { Queue } from "../../../src/base/queue.ts";
 import { type ConfState, StateType } from "../../../src/raft/types.ts";
-import type { Arena } from "../../../src/sim/cluster/arena.ts";
+import type { NemesisTarget } from "../../../src/sim/cluster/nemesis-target.ts";
 import { Machine } from "../../../src/sim/cluster/machine.ts";
 import type { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { VirtualSwitch } from "../../../src/sim/world/network.ts";
-import type { Weather } from "../../../src/sim/world/stream.ts";
-import { calmWeather } from "../../../src/sim/cluster/arena.ts";
+import type { MessageFaults } from "../../../src/sim/world/stream.ts";
+import { noMessageFaults } from "../../../src/sim/cluster/nemesis-target.ts";
 import { hostOf, Member } from "./member.ts";
 import { CLIENT_PORT, PEER_PORT, type Tuning } from "./tuning.ts";
 
@@ -25,10 +25,10 @@ export function membersOf(confState: ConfState): readonly bigint[] {
 }
 
 /** All machines of a Raft group, including those that wait to join or to be switched off. */
-export class Group implements Arena<Member> {
+export class Group implements NemesisTarget<Member> {
   readonly clock: VirtualClock;
   readonly hub: VirtualSwitch;
-  readonly weather: Weather = calmWeather();
+  readonly messageFaults: MessageFaults = noMessageFaults();
   machines: readonly Machine<Member>[] = [];
   /** Machines whose member may have changed since the inspector took them from here. */
   readonly changed = new Queue<Machine<Member>>();
@@ -54,8 +54,8 @@ export class Group implements Arena<Member> {
       latencyMs: LATENCY_MS,
       connectTimeoutMs: CONNECT_TIMEOUT_MS,
       messagePorts: new Map([
-        [PEER_PORT, this.weather],
-        [CLIENT_PORT, calmWeather()],
+        [PEER_PORT, this.messageFaults],
+        [CLIENT_PORT, noMessageFaults()],
       ]),
     });
     const voters = Array.from({ length: options.voters }, (_, at) => BigInt(at + 1));

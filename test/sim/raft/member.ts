@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { ByteWriter } from "../../../src/base/byte-writer.ts";
-import type { Outside } from "../../../src/sim/cluster/machine.ts";
+import type { SimPlatform } from "../../../src/sim/cluster/machine.ts";
 import { Queue } from "../../../src/base/queue.ts";
 import { decodeConfChange } from "../../../src/raft/conf-change-codec.ts";
 import { impliedCommit } from "../../../src/raft/log/implied-commit.ts";
@@ -15,7 +15,7 @@ import {
   type HardState,
   type Snapshot,
 } from "../../../src/raft/types.ts";
-import { Snippets } from "../../../src/sim/world/snippets.ts";
+import { SlabCopier } from "../../../src/sim/world/slab-copier.ts";
 import { decodeMessage, encodeMessage, idOf, numberOf } from "./codec.ts";
 import { LogFile } from "./log-file.ts";
 import { Post, receiveOn } from "./post.ts";
@@ -71,7 +71,7 @@ export class Member {
   /** The membership after the last applied entry. */
   confState: ConfState;
   readonly #onChange: () => void;
-  readonly #outside: Outside;
+  readonly #outside: SimPlatform;
   readonly #tuning: Tuning;
   readonly #storage = new NewestState(() => this.#state());
   readonly #log: LogFile;
@@ -79,14 +79,14 @@ export class Member {
   readonly #requests: Requests;
   readonly #peers: Post;
   readonly #out = new ByteWriter();
-  readonly #snippets = new Snippets();
+  readonly #copier = new SlabCopier();
   #isCompacting = false;
   #isCollecting = false;
   readonly #applying = new Queue<() => void>();
   /** Index of the last snapshot that was received from a leader. */
   restoredIndex = 0;
 
-  constructor(outside: Outside, { id, voters, tuning, onChange }: MemberOptions) {
+  constructor(outside: SimPlatform, { id, voters, tuning, onChange }: MemberOptions) {
     this.#onChange = onChange;
     this.#outside = outside;
     this.#tuning = tuning;
@@ -190,7 +190,7 @@ export class Member {
       const { to, type } = message;
       const out = this.#out;
       encodeMessage(out, message);
-      const isSent = this.#peers.send(hostOf(to), this.#snippets.copy(out.bytes, 0, out.length));
+      const isSent = this.#peers.send(hostOf(to), this.#copier.copy(out.bytes, 0, out.length));
       if (type === MessageType.snap) this.#reportSnapshot(to);
       else if (!isSent && type === MessageType.app) this.node.reportUnreachable(to);
     }

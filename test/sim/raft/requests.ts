@@ -3,7 +3,7 @@ import { copyBytes } from "../../../src/base/byte-writer.ts";
 import type { ReadState } from "../../../src/raft/output/ready.ts";
 import type { RawNode } from "../../../src/raft/raw-node.ts";
 import { EntryType } from "../../../src/raft/types.ts";
-import type { Outside } from "../../../src/sim/cluster/machine.ts";
+import type { SimPlatform } from "../../../src/sim/cluster/machine.ts";
 import { idOf, pack, packBytes, Reader } from "./codec.ts";
 import {
   type Command,
@@ -83,7 +83,7 @@ export function decodeAnswer(bytes: Uint8Array): { token: number; answer: Answer
 export class Requests {
   readonly #node: RawNode;
   readonly #registers: Registers;
-  readonly #outside: Outside;
+  readonly #outside: SimPlatform;
   /** Commands that were proposed, by `keyOf`. */
   readonly #commands = new Map<number, Waiting>();
   /** Reads that wait for a read index, by the number in their context. */
@@ -100,7 +100,7 @@ export class Requests {
   readonly #life: number;
   #nextRead = 1;
 
-  constructor(node: RawNode, registers: Registers, outside: Outside) {
+  constructor(node: RawNode, registers: Registers, outside: SimPlatform) {
     this.#node = node;
     this.#registers = registers;
     this.#outside = outside;

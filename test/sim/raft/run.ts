@@ -1,7 +1,7 @@
 import { Prng } from "../../../src/base/prng.ts";
 import { ReadOnlyOption } from "../../../src/raft/config.ts";
 import { stateName, StateType } from "../../../src/raft/types.ts";
-import { calm } from "../../../src/sim/cluster/arena.ts";
+import { calm } from "../../../src/sim/cluster/nemesis-target.ts";
 import { allFaults } from "../../../src/sim/workload/all-faults.ts";
 import { type Fault, LATE_MS_MAX } from "../../../src/sim/workload/nemeses.ts";
 import { every, merge, type Timeline } from "../../../src/sim/workload/timeline.ts";

@@ -73,7 +73,7 @@ class Sparse {
     return copy;
   }
 
-  /** Behind this offset there are only zeros. */
+  /** All bytes from this offset on are zero. */
   get storedBytes(): number {
     return this.#pieces.length * PIECE_BYTES;
   }
@@ -86,7 +86,7 @@ class Sparse {
     return bytes;
   }
 
-  /** Makes `bytes`, which must not be used elsewhere, this piece. */
+  /** Stores `bytes` as this piece, and takes ownership of the array. */
   #put(piece: number, bytes: Uint8Array): void {
     while (this.#pieces.length < piece) this.#pieces.push(undefined);
     this.#pieces[piece] = bytes;
@@ -108,7 +108,7 @@ export class VirtualFile {
   #mediumSize = 0;
   /** Bytes of the device's capacity that this file uses. */
   chargedBytes = 0;
-  /** The open file that has the lock of each kind; see VirtualDisk. */
+  /** The handle that holds the lock, by lock kind. */
   readonly locks = new Map<string, object>();
 
   get size(): number {
@@ -188,8 +188,7 @@ export class VirtualFile {
   }
 
   /**
-   * A power loss: of what was not synced, any sectors may be on the medium, with the old or the new
-   * size.
+   * Simulates a power loss. A random subset of dirty sectors survives, with the old or new size.
    */
   losePower(prng: Prng): void {
     this.writeBack(prng, 0.5);
@@ -200,7 +199,7 @@ export class VirtualFile {
     this.#size = this.#mediumSize;
   }
 
-  /** Damages the medium without anybody noticing: the byte at `offset` is XORed with `mask`. */
+  /** Corrupts the file silently: XORs the byte at `offset` with `mask`. */
   flip(offset: number, mask: number): void {
     const byte = new Uint8Array(1);
     for (const side of [this.#cache, this.#medium]) {

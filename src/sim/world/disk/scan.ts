@@ -2,9 +2,9 @@ import { assert } from "../../../base/assert.ts";
 import type { Prng } from "../../../base/prng.ts";
 import { DiskError, type FileScan } from "../../../platform/disk.ts";
 
-/** How likely the bytes that are asked for are not in the system's cache. */
+/** Probability that a read misses the OS page cache. */
 const UNCACHED_CHANCE = 0.5;
-/** A read takes up to this many times the bytes that are asked for. */
+/** Maximum read-ahead, as a multiple of the requested length. */
 const AHEAD_FACTOR_MAX = 3;
 
 export interface VirtualScanOptions {
@@ -16,12 +16,12 @@ export interface VirtualScanOptions {
 }
 
 /**
- * A scan of a file of `VirtualDisk`. Its bytes are old: it reads ahead, and before it lets the
- * caller wait. The next read spoils them.
+ * A sequential scan of a `VirtualDisk` file. To expose caller bugs, it reads as early as possible,
+ * so its data can be stale. Each read also overwrites the previously returned buffer.
  */
 export class VirtualScan implements FileScan {
   readonly #options: VirtualScanOptions;
-  /** The last read was for the bytes [#start, #end), and has got these. */
+  /** Result of the last read, which requested the range [#start, #end). */
   #bytes = new Uint8Array(0);
   #start = 0;
   #end = 0;

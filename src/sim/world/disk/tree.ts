@@ -5,25 +5,22 @@ import { VirtualFile } from "./file.ts";
 /** A file or a directory. */
 export type TreeNode = VirtualFile | VirtualDir;
 
-/** A change of names that happens completely or not at all, in one or two directories. */
+/** An atomic change to the entries of one or two directories. */
 interface Change {
   readonly edits: readonly { dir: VirtualDir; name: string; node: TreeNode | null }[];
   durable: boolean;
 }
 
-/** The copies of changes when a device is copied. */
+/** Maps each original change to its copy while a disk is cloned. */
 type ChangeCopies = Map<Change, Change>;
 
-/**
- * A directory: the names that programs see, those that remain after a power loss, and the changes
- * between.
- */
+/** A directory: its visible entries, its durable entries, and the unsynced changes. */
 export class VirtualDir {
   readonly names = new Map<string, TreeNode>();
   readonly #durable = new Map<string, TreeNode>();
   #pending: Change[] = [];
 
-  /** Applies `edits` for programs. They become durable when one of the directories is synced. */
+  /** Makes `edits` visible. They become durable when one of the directories is synced. */
   static change(edits: Change["edits"]): void {
     const change: Change = { edits, durable: false };
     for (const { dir, name, node } of edits) {
@@ -36,10 +33,7 @@ export class VirtualDir {
     this.#makeDurable(this.#pending.length);
   }
 
-  /**
-   * A power loss: of the changes since the last sync the first ones survive, a random number of
-   * them.
-   */
+  /** Simulates a power loss: a random prefix of the unsynced changes survives. */
   losePower(prng: Prng): void {
     this.#makeDurable(prng.below(this.#pending.length + 1));
   }
@@ -140,7 +134,7 @@ export class Tree {
     throw new DiskError(node === undefined ? "ENOENT" : "ENOTDIR", path, operation);
   }
 
-  /** The directory in which the last name of `path` is, and that name. */
+  /** Returns the parent directory and the base name of `path`. */
   parent(path: string, operation: string): { dir: VirtualDir; name: string } {
     const parts = partsOf(path);
     const name = parts.pop();

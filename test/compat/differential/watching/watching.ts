@@ -84,8 +84,8 @@ export class Watching {
       stream.say(bytes, revisions.compacted);
       return before ?? this.settle(revisions);
     }
-    // This request arrives while events are still being sent; those in `#requestProgress` come after
-    // them.
+    // This request arrives while events are still being sent; those in `#requestProgress` come
+    // after them.
     stream.say(bytes, revisions.compacted);
     const before = await this.settleSurely(revisions);
     return before ?? this.#requestProgress(stream, revisions);

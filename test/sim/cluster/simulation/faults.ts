@@ -1,5 +1,5 @@
 import type { Prng } from "../../../../src/base/prng.ts";
-import { victimOf } from "../../../../src/sim/cluster/arena.ts";
+import { victimOf } from "../../../../src/sim/cluster/nemesis-target.ts";
 import {
   blackout,
   bridge,
@@ -14,7 +14,7 @@ import {
   slowDisk,
   slowLink,
   stall,
-  tatters,
+  randomCuts,
 } from "../../../../src/sim/workload/nemeses.ts";
 import { shortTerms } from "../../../../src/sim/workload/short-terms.ts";
 import { type Draw, mix } from "../../../../src/sim/workload/timeline.ts";
@@ -152,7 +152,7 @@ function victimOn(field: Field, prng: Prng): Host {
 /** The kinds of faults in a cluster simulation. */
 export const CLUSTER_FAULTS: readonly string[] = [
   ...["kill", "power", "relapse", "changed places", "blackout", "stall", "long stall", "skew"],
-  ...["isolation", "partition", "one-way cut", "bridge", "tatters", "slow link", "reset"],
+  ...["isolation", "partition", "one-way cut", "bridge", "random cuts", "slow link", "reset"],
   ...["disk error", "slow disk", "hanging disk", "short terms"],
 ];
 
@@ -169,7 +169,7 @@ export function clusterFaults(field: Field, isSkewed: boolean): Draw<Fault<SimMe
     hangingDisk<SimMember>(),
     reset(field),
   ];
-  rarely.push(partition(), oneWay(), bridge(), tatters(), slowLink());
+  rarely.push(partition(), oneWay(), bridge(), randomCuts(), slowLink());
   const hurried = isSkewed ? [skew<SimMember>(), shortTerms<SimMember>()] : [];
   return mix(
     ...hurried.map((draw) => [6, draw] as const),

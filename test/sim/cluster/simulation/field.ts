@@ -1,5 +1,9 @@
 import type { CrashMode } from "../../../../src/sim/world/disk.ts";
-import { type Arena, calmWeather, type Victim } from "../../../../src/sim/cluster/arena.ts";
+import {
+  type NemesisTarget,
+  noMessageFaults,
+  type Victim,
+} from "../../../../src/sim/cluster/nemesis-target.ts";
 import { NO_SLOT } from "../../../../src/state/lease/lease-table.ts";
 import type { Tally } from "../../seeds/tally.ts";
 import type { SimMember } from "../../sim-member.ts";
@@ -100,9 +104,9 @@ export class Host implements Victim<SimMember> {
 export const DISK_MS = { min: 0.5, max: 8 } as const;
 
 /** All machines of a cluster simulation, with the operations that faults need. */
-export class Field implements Arena<SimMember> {
+export class Field implements NemesisTarget<SimMember> {
   readonly world: ClusterWorld;
-  readonly weather = calmWeather();
+  readonly messageFaults = noMessageFaults();
   readonly #tally: Tally;
   #hosts: Host[];
   /** The leader of each term. */

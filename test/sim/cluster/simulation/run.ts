@@ -1,6 +1,6 @@
 import { Prng } from "../../../../src/base/prng.ts";
 import { DEFAULT_FEATURE_GATES } from "../../../../src/replica/config.ts";
-import { calm } from "../../../../src/sim/cluster/arena.ts";
+import { calm } from "../../../../src/sim/cluster/nemesis-target.ts";
 import type { Fault } from "../../../../src/sim/workload/nemeses.ts";
 import { every, type Timeline } from "../../../../src/sim/workload/timeline.ts";
 import type { Outcome, Plan } from "../../seeds/plan.ts";

@@ -1,11 +1,11 @@
 import type { Prng } from "../../base/prng.ts";
 import type { VirtualClock } from "../world/clock.ts";
 import type { VirtualSwitch } from "../world/network.ts";
-import type { Weather } from "../world/stream.ts";
+import type { MessageFaults } from "../world/stream.ts";
 import type { Machine } from "./machine.ts";
 
-/** Weather (see `Weather`) in which every message arrives once and in time. */
-export function calmWeather(): Weather {
+/** Returns settings under which every message arrives once and on time. */
+export function noMessageFaults(): MessageFaults {
   return { lossChance: 0, duplicateChance: 0, lateChance: 0, lateMs: 0 };
 }
 
@@ -16,28 +16,28 @@ export type Victim<P> = Pick<
   | ("stall" | "resume" | "setRate" | "slowDisk")
 >;
 
-/** A cluster as faults see it. */
-export interface Arena<P> {
+/** The cluster into which faults are injected. */
+export interface NemesisTarget<P> {
   readonly clock: VirtualClock;
   readonly hub: VirtualSwitch;
-  /** How messages between the machines get lost or late. */
-  readonly weather: Weather;
+  /** Current probabilities of message loss, duplication and delay. */
+  readonly messageFaults: MessageFaults;
   /** The machines that take part; the list may change. */
   readonly machines: readonly Victim<P>[];
-  /** The machine that leads, if that is known; it is the best target. */
+  /** The current leader, or null if unknown. */
   leader(): Victim<P> | null;
 }
 
 /** Chooses one of the machines; the leader more often than the others. */
-export function victimOf<P>(arena: Arena<P>, prng: Prng): Victim<P> {
-  const leader = arena.leader();
+export function victimOf<P>(cluster: NemesisTarget<P>, prng: Prng): Victim<P> {
+  const leader = cluster.leader();
   if (leader !== null && prng.chance(0.4)) return leader;
-  return arena.machines[prng.below(arena.machines.length)]!;
+  return cluster.machines[prng.below(cluster.machines.length)]!;
 }
 
 /** Ends all faults. */
-export function calm<P>({ hub, weather, machines }: Arena<P>): void {
-  Object.assign(weather, calmWeather());
+export function calm<P>({ hub, messageFaults, machines }: NemesisTarget<P>): void {
+  Object.assign(messageFaults, noMessageFaults());
   hub.heal();
   for (const machine of machines) {
     machine.setRate(1);
