@@ -14,12 +14,15 @@ if (parseInt(process.versions.node, 10) < 24) {
   process.exit(1);
 }
 
+/** In a cgroup below 512 MiB, a smaller heap is worth the more frequent collections. */
+const SEMI_SPACE_MIB = (process.constrainedMemory() || Infinity) < 512 * 1024 * 1024 ? 4 : 16;
+
 const HEAP = [
   // Start with a large heap: each step of growth under load costs a full collection.
-  "--initial-old-space-size=64",
-  "--min-semi-space-size=16",
+  `--initial-old-space-size=${4 * SEMI_SPACE_MIB}`,
+  `--min-semi-space-size=${SEMI_SPACE_MIB}`,
   // Under load V8 would double it, and there are two such spaces.
-  "--max-semi-space-size=16",
+  `--max-semi-space-size=${SEMI_SPACE_MIB}`,
   // Buffers count against the heap's limit. Without this V8 has a second limit for them, 64 MiB
   // after the last collection: beyond it each new buffer starts a full collection, five a second.
   "--external-memory-accounted-in-global-limit",

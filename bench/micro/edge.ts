@@ -18,6 +18,8 @@ import { NodeClock } from "../../src/platform/node/clock.ts";
 import { NodeGzip } from "../../src/platform/node/gzip.ts";
 import { NodeNetwork } from "../../src/platform/node/network.ts";
 import type { Logger } from "../../src/platform/logger.ts";
+import { MemoryBudget } from "../../src/platform/sched/memory-budget.ts";
+import { Scheduler } from "../../src/platform/sched/scheduler.ts";
 import type { ReplySink } from "../../src/rpc/rpc.ts";
 
 const METHODS: readonly FakeMethod[] = [
@@ -54,6 +56,8 @@ const port = Number(process.argv[2] ?? 0);
 const service = new StaticService(Number(process.argv[3] ?? 32));
 const clock = new NodeClock();
 const server = new GrpcServer({
+  scheduler: new Scheduler(clock),
+  memory: new MemoryBudget(),
   clock,
   dispatcher: dispatcherFor(service, clock),
   limits: DEFAULT_GRPC_LIMITS,

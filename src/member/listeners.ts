@@ -9,7 +9,7 @@ import { plainOverHttp2 } from "../edge/http/over-http2.ts";
 import { HttpRoutes } from "../edge/http/routes.ts";
 import type { Address } from "../platform/network.ts";
 import type { HttpHandler } from "../platform/http.ts";
-import type { Platform } from "../platform/platform.ts";
+import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import { SharedTurns } from "../platform/shared-turns.ts";
 import { NodeGzip } from "../platform/node/gzip.ts";
 import { NodeHttpServer } from "../platform/node/http-server.ts";
@@ -30,14 +30,14 @@ const STREAMS_UNLIMITED = 4_294_967_295;
  */
 export class Listeners {
   readonly #config: MemberConfig;
-  readonly #platform: Platform;
+  readonly #platform: ProcessPlatform;
   readonly #grpc: GrpcServer;
   readonly #http: NodeHttpServer;
   readonly #metricsHttp: NodeHttpServer;
   readonly #ports: ClientPort[] = [];
 
   /** Opens nothing yet; `listen` does. */
-  constructor(config: MemberConfig, platform: Platform, replica: Replica) {
+  constructor(config: MemberConfig, platform: ProcessPlatform, replica: Replica) {
     this.#config = config;
     this.#platform = platform;
     const health = new Health(healthSource(replica), platform.metrics);
@@ -51,10 +51,11 @@ export class Listeners {
     this.#grpc = openGrpc(config, platform, replica, plainOverHttp2(mainInTurn));
     this.#grpc.counters.register(platform.metrics);
     if (config.hasExtensiveMetrics) this.#grpc.counters.timeCalls(platform.metrics);
-    this.#http = new NodeHttpServer(mainInTurn, platform.clock);
+    this.#http = new NodeHttpServer(mainInTurn, platform.clock, platform.scheduler);
     this.#metricsHttp = new NodeHttpServer(
       (request, respond) => turns.add(() => metrics.handle(request, respond)),
       platform.clock,
+      platform.scheduler,
     );
   }
 
@@ -141,13 +142,15 @@ export function takenUrl(url: MemberUrl, address: Address): MemberUrl {
 
 function openGrpc(
   config: MemberConfig,
-  platform: Platform,
+  platform: ProcessPlatform,
   replica: Replica,
   plain: PlainHandler,
 ): GrpcServer {
   const { clock, logger } = platform;
   const streams = config.maxConcurrentStreams;
   return new GrpcServer({
+    scheduler: platform.scheduler,
+    memory: platform.memory,
     clock,
     logger,
     plain,
@@ -165,7 +168,7 @@ function openGrpc(
 
 function httpRoutes(
   config: MemberConfig,
-  platform: Platform,
+  platform: ProcessPlatform,
   replica: Replica,
   kind: { readonly health: Health; readonly metricsOnly: boolean; exposeMetrics: () => string },
 ): HttpRoutes {

@@ -326,6 +326,8 @@ export class Replica {
     const { clock, random, logger } = this.#platform;
     const { heartbeatIntervalMs, electionTimeoutMs, preVote } = this.#config;
     return new Group({
+      scheduler: this.#platform.scheduler,
+      memory: this.#platform.memory,
       ...{ clock, random, logger: raftLogger(logger), preVote },
       id: this.start.memberId,
       start: this.storage.logStart(),

@@ -276,6 +276,7 @@ function newContext(options: ServiceOptions, service: RpcService): Context {
   const inProcess = new InProcessFrontEnd(dispatcher, service);
   const compactions = new CompactionWaits(options.isCompacting);
   const proposer = new Proposer({
+    waitingBytesMax: options.memory.capBytes("proposals"),
     ...options,
     sink,
     proposeChange: (change) => options.control.proposeChange(change),

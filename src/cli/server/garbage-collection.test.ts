@@ -57,7 +57,7 @@ test("little garbage or live memory does not trigger a collection", () => {
 
 test("garbage is collected once after each flood of calls, and not after a usual load", () => {
   let collections = 0;
-  const flood = new FloodCollection(() => (collections += 1));
+  const flood = new FloodCollection(1024 * MIB, () => (collections += 1));
   const counts = [127, 0, 128, 224, 16, 15, 0, 200, 0].map((mib) => {
     flood.check(mib * MIB);
     return collections;

@@ -10,10 +10,12 @@ const IDLE_UTILIZATION = 0.01;
 const IDLE_CHECKS = 5;
 /** Garbage is collected only if there may be at least this many bytes of it. */
 const GARBAGE_MIN = 24 * 1024 * 1024;
-/** A flood starts when in-flight calls hold this many bytes. */
-const FLOOD_BYTES = 128 * 1024 * 1024;
-/** A flood ends when in-flight calls hold fewer bytes than this. */
-const FLOOD_END_BYTES = 16 * 1024 * 1024;
+/** A flood starts when in-flight calls hold this part of the memory budget. */
+const FLOOD_FRACTION = 1 / 8;
+/** Calls that hold less are ordinary load, however small the budget is. */
+const FLOOD_BYTES_MIN = 16 * 1024 * 1024;
+/** A flood ends when in-flight calls hold less than this part of what starts one. */
+const FLOOD_END_FRACTION = 1 / 8;
 /** Interval of the flood check, in ms. A new flood takes several intervals to build up. */
 const FLOOD_CHECK_MS = 100;
 
@@ -60,27 +62,29 @@ export class IdleCollection {
  */
 export class FloodCollection {
   readonly #collect: () => void;
+  readonly #floodBytes: number;
   #isFlooded = false;
 
-  constructor(collect: () => void) {
+  constructor(budgetBytes: number, collect: () => void) {
+    this.#floodBytes = Math.max(budgetBytes * FLOOD_FRACTION, FLOOD_BYTES_MIN);
     this.#collect = collect;
   }
 
   /** Call periodically with the bytes held by in-flight calls. */
   check(callBytes: number): void {
-    if (callBytes >= FLOOD_BYTES) this.#isFlooded = true;
-    if (!this.#isFlooded || callBytes >= FLOOD_END_BYTES) return;
+    if (callBytes >= this.#floodBytes) this.#isFlooded = true;
+    if (!this.#isFlooded || callBytes >= this.#floodBytes * FLOOD_END_FRACTION) return;
     this.#isFlooded = false;
     this.#collect();
   }
 }
 
 /** Starts the timers that collect garbage when the process is idle and after a flood. */
-export function startCollections(callBytes: () => number): void {
+export function startCollections(budgetBytes: number, callBytes: () => number): void {
   const memory = memoryOfProcess();
   const idle = new IdleCollection(memory);
   setInterval(() => idle.check(), IDLE_CHECK_MS).unref();
-  const flood = new FloodCollection(() => memory.collect());
+  const flood = new FloodCollection(budgetBytes, () => memory.collect());
   setInterval(() => flood.check(callBytes()), FLOOD_CHECK_MS).unref();
 }
 

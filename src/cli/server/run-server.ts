@@ -5,6 +5,7 @@ import { RemovedError } from "../../replica/start-error.ts";
 import type { NodeLogger } from "../../platform/node/logger.ts";
 import { createNodeLogger } from "../../platform/node/logger.ts";
 import type { NodePlatform } from "../../platform/node/platform.ts";
+import { budgetBytesOf, MEMORY_LIMIT_ADVISED_BYTES } from "../../platform/sched/memory-budget.ts";
 import { bannerText } from "./banner.ts";
 import type { LogSettings } from "./flags/interpret.ts";
 import type { Note } from "./flags/note.ts";
@@ -81,6 +82,7 @@ export async function runServer(
     "advertise-client-urls": config.advertiseClientUrls.map((url) => url.text),
   });
   const platform = newPlatform(logger);
+  const budgetBytes = logMemoryBudget(config, platform);
   const signal = nextStopSignal();
   const starting = startMember(config, platform);
   const started = starting.catch((error: unknown) => failToStart(error, logger));
@@ -98,7 +100,7 @@ export async function runServer(
     const { clientUrls } = member;
     process.stdout.write(bannerText({ version: ownVersion(), config, clientUrls, fromNpm }));
   }
-  startCollections(() => member.callBytes());
+  startCollections(budgetBytes, () => member.callBytes());
   const end = await Promise.race([signal, member.closed]);
   if (typeof end !== "string") {
     restoreDefaultSignals();
@@ -117,6 +119,19 @@ export async function runServer(
   platform.close();
   await logger.close();
   exitWithSignal(end);
+}
+
+/** Logs the size of the memory budget and returns it. Warns if the limit is too low. */
+function logMemoryBudget(config: MemberConfig, platform: NodePlatform): number {
+  const limitBytes = config.memoryLimitBytes || platform.memoryLimitBytes;
+  const budgetBytes = budgetBytesOf(limitBytes);
+  const fields = { "memory-limit-bytes": limitBytes, "budget-bytes": budgetBytes };
+  platform.logger.log("info", "sized the memory budget", fields);
+  if (limitBytes < MEMORY_LIMIT_ADVISED_BYTES) {
+    const remedy = `Allow the member at least ${MEMORY_LIMIT_ADVISED_BYTES / 2 ** 20} MiB.`;
+    platform.logger.log("warn", "the process may exceed its memory limit under load", { remedy });
+  }
+  return budgetBytes;
 }
 
 /** Go's name of a signal, as etcd logs it. */

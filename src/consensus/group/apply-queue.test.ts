@@ -4,12 +4,14 @@ import { Message, MessageType } from "../../raft/message.ts";
 import { EntryType, NO_DATA } from "../../raft/types.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { ApplyQueue } from "./apply-queue.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 
 test("a slow entry counts once, and time without entries not at all", () => {
   const clock = new VirtualClock();
   let doneMs = 0;
   const queue: ApplyQueue = new ApplyQueue({
     clock,
+    scheduler: new Scheduler(clock),
     stateMachine: { isBlocked: true, apply: () => (clock.monotonicMs() < doneMs ? 0 : 1) },
     applied: { index: 0, term: 1 },
     onMore: () => queue.run(),

@@ -1,13 +1,9 @@
 import type { Clock } from "../../platform/clock.ts";
+import { type Scheduler, SLICE_MS, type Task } from "../../platform/sched/scheduler.ts";
 import type { Message } from "../../raft/message.ts";
 import type { StateMachine } from "../state-machine.ts";
 
-/**
- * How long one turn goes on starting slices of apply; each slice has a time limit of its own, about
- * as short.
- */
-const APPLY_TURN_MS = 1;
-/** How often a blocked state machine is asked again, ms. */
+/** Retry interval while the state machine is blocked, in ms. */
 const BLOCKED_RETRY_MS = 1;
 /** An entry that takes longer counts as slow (etcd's default). */
 const SLOW_MS = 100;
@@ -16,15 +12,16 @@ const NO_RESPONSES: readonly Message[] = [];
 
 export interface ApplyQueueOptions {
   readonly clock: Clock;
+  readonly scheduler: Scheduler;
   readonly stateMachine: StateMachine;
   /** The last entry that the state has at the start. */
   readonly applied: { readonly index: number; readonly term: number };
-  /** Called in a later turn when there is more to apply. */
+  /** Called from the scheduler when apply can continue. */
   readonly onMore: () => void;
 }
 
 /** Committed entries that wait to be applied, which happens a slice at a time. */
-export class ApplyQueue {
+export class ApplyQueue implements Task {
   readonly #options: ApplyQueueOptions;
   readonly #queue: Message[] = [];
   /** How many entries of the first message are applied. */
@@ -35,9 +32,9 @@ export class ApplyQueue {
   /** The last applied entry. */
   index: number;
   term: number;
-  /** How often the next entry took long, waits for the database included. */
+  /** The number of slow entries. Time spent waiting for the database counts. */
   slowApplies = 0;
-  /** Since when the entry behind `#timedIndex` has its turn, monotonic ms; Infinity: none has. */
+  /** When the entry after `#timedIndex` became next to apply, monotonic ms; Infinity while idle. */
   #sinceMs = Number.POSITIVE_INFINITY;
   #timedIndex = -1;
 
@@ -47,7 +44,7 @@ export class ApplyQueue {
     this.term = options.applied.term;
   }
 
-  /** Takes in a MsgStorageApply. */
+  /** Queues a MsgStorageApply. */
   add(work: Message): void {
     this.#queue.push(work);
   }
@@ -60,12 +57,12 @@ export class ApplyQueue {
     return responses;
   }
 
-  /** Applies as much as a turn allows; `onMore` follows when something is left. */
+  /** Applies entries for one time slice. `onMore` is called later if some are left. */
   run(): void {
     const queue = this.#queue;
     if (this.#isWaiting || queue.length === 0) return;
-    const { clock, stateMachine } = this.#options;
-    const deadlineMs = this.#noteTime() + APPLY_TURN_MS;
+    const { clock, scheduler, stateMachine } = this.#options;
+    const deadlineMs = this.#noteTime() + SLICE_MS.apply;
     while (queue.length > 0 && this.#applySlice(queue[0]!)) {
       if (this.#noteTime() >= deadlineMs) break;
     }
@@ -75,8 +72,8 @@ export class ApplyQueue {
       return;
     }
     this.#isWaiting = true;
-    if (stateMachine.isBlocked) clock.startTimer(BLOCKED_RETRY_MS, this.#goOn);
-    else clock.defer(this.#goOn);
+    if (stateMachine.isBlocked) clock.startTimer(BLOCKED_RETRY_MS, () => this.step());
+    else scheduler.add(this, "apply");
   }
 
   /** Nothing more is applied. */
@@ -84,7 +81,7 @@ export class ApplyQueue {
     this.#isStopped = true;
   }
 
-  /** Returns the time, and counts it if what was applied since the last look took long. */
+  /** Returns the current time. Counts a slow apply if the latest progress took too long. */
   #noteTime(): number {
     const nowMs = this.#options.clock.monotonicMs();
     if (this.index !== this.#timedIndex) {
@@ -95,10 +92,11 @@ export class ApplyQueue {
     return nowMs;
   }
 
-  readonly #goOn = (): void => {
+  step(): boolean {
     this.#isWaiting = false;
     if (!this.#isStopped) this.#options.onMore();
-  };
+    return true;
+  }
 
   /** True when all of `work` is applied, and it is off the queue. */
   #applySlice({ entries, responses }: Message): boolean {

@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DiskError } from "../../platform/disk.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { QUIET } from "../../raft/logger.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import { type Entry, type HardState, NO_CONF_STATE } from "../../raft/types.ts";
@@ -23,7 +25,7 @@ class EndlessLog implements LogStorage {
   isBroken = false;
   openReaders = 0;
   readBytes = 0;
-  /** Called in a later turn once something is durable. */
+  /** Called asynchronously once a save is durable. */
   onDurable = (): void => {};
   #ticket = 0;
 
@@ -89,8 +91,8 @@ class Rig {
   readonly clock = new VirtualClock();
   readonly log = new EndlessLog();
   readonly group: Group;
-  /** Indexes of the states that the newcomer was sent. */
-  readonly states: number[] = [];
+  /** Indexes of the Raft snapshots that the newcomer was sent. */
+  readonly snapshots: number[] = [];
   /** The last entry that it has. */
   last = 0;
   isSilent = false;
@@ -103,10 +105,14 @@ class Rig {
   #queued = 0;
   #freeMs = 0;
 
-  /** `written`: MiB before the newcomer comes; it needs the whole state if they are not kept. */
+  /**
+   * `written`: MiB before the newcomer joins. It needs a Raft snapshot if they are not retained.
+   */
   constructor(keptEntriesMax = 10, written = 20) {
     const { clock, log } = this;
     this.group = new Group({
+      scheduler: new Scheduler(clock),
+      memory: new MemoryBudget(),
       id: 1n,
       start: {
         hardState: { term: 0, vote: 0n, commit: 0 },
@@ -144,7 +150,7 @@ class Rig {
     assert.ok(clock.runUntil(() => this.group.isLeader, 10_000));
     this.write(written);
     this.isSilent = false;
-    assert.ok(clock.runUntil(() => this.states.length > 0, 10_000));
+    assert.ok(clock.runUntil(() => this.snapshots.length > 0, 10_000));
   }
 
   /** Writes `count` MiB, one after the other. */
@@ -157,9 +163,9 @@ class Rig {
     }
   }
 
-  /** The newcomer has the state that it was sent last. */
-  takeState(): void {
-    this.last = this.states.at(-1)!;
+  /** The newcomer installs the last snapshot that it was sent. */
+  installSnapshot(): void {
+    this.last = this.snapshots.at(-1)!;
     this.group.reportSnapshot(NEWCOMER, true);
   }
 
@@ -168,7 +174,7 @@ class Rig {
     return this.clock.runUntil(() => this.last === this.group.lastIndex, 20_000);
   }
 
-  /** As the transport does: what has no room in the queue to a peer is dropped, and reported. */
+  /** Like the transport: drops and reports messages that overflow the peer's send queue. */
   #carry(message: Message): void {
     const { clock } = this;
     if (message.to !== NEWCOMER || message.type !== MessageType.app) {
@@ -200,7 +206,7 @@ class Rig {
     };
     if (type === MessageType.vote) answer(MessageType.voteResp);
     if (type === MessageType.heartbeat) answer(MessageType.heartbeatResp, { context });
-    if (type === MessageType.snap) this.states.push(message.snapshot!.metadata.index);
+    if (type === MessageType.snap) this.snapshots.push(message.snapshot!.metadata.index);
     if (type !== MessageType.app) return;
     const end = index + entries.length;
     entries.forEach((entry, at) => assert.equal(entry.index, index + at + 1));
@@ -214,14 +220,14 @@ class Rig {
   }
 }
 
-test("more is written during a state than memory holds: its receiver needs no other one", () => {
+test("more is written during a Raft snapshot than memory holds: its receiver needs no other one", () => {
   const rig = new Rig();
   rig.write(200);
-  rig.takeState();
+  rig.installSnapshot();
   rig.write(20);
   const beganMs = rig.clock.monotonicMs();
-  assert.ok(rig.catchUp(), `${rig.states.length} states`);
-  assert.equal(rig.states.length, 1);
+  assert.ok(rig.catchUp(), `${rig.snapshots.length} snapshots`);
+  assert.equal(rig.snapshots.length, 1);
   const tookMs = rig.clock.monotonicMs() - beganMs;
   assert.ok(tookMs < 1000, `not at every heartbeat only: ${tookMs} ms`);
   rig.write(20);
@@ -229,11 +235,11 @@ test("more is written during a state than memory holds: its receiver needs no ot
   assert.deepEqual([rig.log.openReaders, rig.log.keptFrom], [0, Number.POSITIVE_INFINITY]);
 });
 
-test("who does not answer is read ahead for, but not without end", () => {
+test("read-ahead for a silent follower is bounded", () => {
   const rig = new Rig();
   rig.write(72);
   rig.isSilent = true;
-  rig.takeState();
+  rig.installSnapshot();
   rig.clock.runFor(10_000);
   assert.ok(rig.log.readBytes <= 9 * MIB, `${rig.log.readBytes} bytes`);
   rig.isSilent = false;
@@ -242,68 +248,68 @@ test("who does not answer is read ahead for, but not without end", () => {
   assert.equal(rig.log.readBytes, 40 * MIB, "everything once");
 });
 
-test("who was sent a state for long has as long to start on it, and half a minute", () => {
+test("a follower gets the duration of the transfer plus 30 s to install a snapshot", () => {
   for (const sentMs of [0, 80_000]) {
     const rig = new Rig();
     rig.clock.runFor(sentMs);
     rig.write(50);
     rig.isSilent = true;
-    rig.takeState();
+    rig.installSnapshot();
     rig.clock.runFor(sentMs + 30_000);
     assert.equal(rig.log.keptFrom, rig.last + 1);
     rig.clock.runFor(1000);
     assert.equal(rig.log.keptFrom, Number.POSITIVE_INFINITY, "given up");
     rig.isSilent = false;
-    assert.ok(rig.clock.runUntil(() => rig.states.length === 2, 10_000));
-    rig.takeState();
+    assert.ok(rig.clock.runUntil(() => rig.snapshots.length === 2, 10_000));
+    rig.installSnapshot();
     assert.ok(rig.catchUp());
   }
 });
 
-test("where the log has no room or cannot be read another state is sent", () => {
+test("another snapshot is sent if the log lacks disk space or is unreadable", () => {
   for (const fault of ["no room", "unreadable"]) {
     const rig = new Rig();
     rig.write(50);
-    rig.takeState();
+    rig.installSnapshot();
     if (fault === "no room") rig.log.first = 60;
     else rig.log.isBroken = true;
     assert.ok(
-      rig.clock.runUntil(() => rig.states.length === 2, 10_000),
+      rig.clock.runUntil(() => rig.snapshots.length === 2, 10_000),
       fault,
     );
     rig.log.isBroken = false;
     rig.write(50);
-    rig.takeState();
+    rig.installSnapshot();
     assert.ok(rig.catchUp());
-    assert.equal(rig.states.length, 2);
+    assert.equal(rig.snapshots.length, 2);
   }
 });
 
-test("a line that was full once does not carry the same entries for ever", () => {
+test("retransmissions do not keep a send queue full", () => {
   const rig = new Rig(5000, 40);
-  rig.takeState();
+  rig.installSnapshot();
   rig.write(1);
   assert.ok(rig.catchUp());
   rig.clock.runFor(100);
   const { carried } = rig;
   rig.mibMs = 20;
   rig.write(28);
-  // More slowly than the line allows.
+  // Slower than the link allows.
   for (let i = 0; i < 100; i += 1) {
     rig.write(1);
     rig.clock.runFor(25);
   }
   assert.ok(rig.catchUp());
   assert.equal(rig.carried - carried, 128);
-  assert.equal(rig.states.length, 1);
+  assert.equal(rig.snapshots.length, 1);
 });
 
-test("what has gathered for a newcomer leaves bit by bit, from the disk and from memory", () => {
+test("the backlog of a newcomer is throttled, from the disk and from memory", () => {
   for (const written of [20, 60]) {
     const rig = new Rig(5000, 40);
     rig.write(written);
     rig.isSilent = true;
-    rig.takeState();
+    rig.installSnapshot();
     rig.clock.runFor(1000);
     rig.isSilent = false;
     assert.ok(rig.catchUp());
@@ -315,7 +321,7 @@ test("a newcomer is not left to itself while it lacks more than is kept for any 
   const rig = new Rig(6);
   rig.write(24);
   rig.isSilent = true;
-  rig.takeState();
+  rig.installSnapshot();
   // One answer for more than half of what is in memory.
   rig.last += 14;
   const fields = { from: NEWCOMER, term: rig.group.term, index: rig.last };
@@ -323,5 +329,5 @@ test("a newcomer is not left to itself while it lacks more than is kept for any 
   rig.clock.runFor(1000);
   rig.isSilent = false;
   assert.ok(rig.catchUp());
-  assert.equal(rig.states.length, 1);
+  assert.equal(rig.snapshots.length, 1);
 });

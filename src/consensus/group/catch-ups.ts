@@ -4,63 +4,62 @@ import { ProgressState } from "../../raft/tracker/progress.ts";
 import type { Entry } from "../../raft/types.ts";
 import type { LogStorage } from "../state-machine.ts";
 import type { TransferThrottleOptions } from "../../platform/sched/transfer-throttle.ts";
+import type { Resources } from "../../platform/sched/resources.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import type { RecentLog } from "./recent-log.ts";
 
-/** Payload of applied entries that are kept in memory for slow followers. */
-const KEPT_BYTES_MAX = 32 * 1024 * 1024;
 /**
- * For a member that is sent the state, this many times the usual number of entries stay in memory.
- * To find the first one on the disk, up to a whole segment has to be read.
+ * While a follower receives a Raft snapshot, this many times the usual number of entries stay in
+ * memory. Finding an entry on disk can mean reading a whole segment.
  */
 const KEPT_FACTOR = 4;
 /**
- * How long a member that got the whole state has to take up the entries behind it (etcd: 30 s), and
- * as long again as the sending took: it starts on that state, and has to read all of it. Each entry
- * that it takes gives it this time again for the next.
+ * How long entries are retained for a follower after it has received a Raft snapshot (etcd: 30 s).
+ * The duration of the transfer is added, because the follower has to read the whole snapshot. Each
+ * acknowledged entry renews the timeout.
  */
 const CATCH_UP_MS = 30_000;
-/**
- * How often the log hears which entries it has to keep, and checks whether the disk has room for
- * them, ms.
- */
-const LOOK_MS = 100;
+/** Interval for telling the WAL which entries to retain, and checking disk space, in ms. */
+const RETENTION_CHECK_MS = 100;
 
-/** A whole state that is being sent to a member, or was taken over by it. */
-interface SentState {
+/** A Raft snapshot that is being sent to a follower, or that the follower has received. */
+interface SentSnapshot {
   readonly beganMs: number;
-  /** The last entry that its receiver has, once it has the state. */
+  /** The follower's last entry, assuming that it installs the snapshot. */
   match: number;
-  /** True once it has taken an entry behind the state. */
+  /** True once the follower has acknowledged an entry after the snapshot. */
   hasBegun: boolean;
-  /** Entries are kept for this member until then; Infinity while the state is being sent. */
+  /** Entries are retained until this time; Infinity while the snapshot is being sent. */
   untilMs: number;
 }
 
-export interface CatchUpOptions extends TransferThrottleOptions {
+export interface CatchUpOptions extends TransferThrottleOptions, Resources {
   readonly log: Pick<LogStorage, "keepFrom" | "readerAt" | "isUnreadable">;
   readonly recent: RecentLog;
   readonly logger: RaftLogger;
-  /** Entries for member `id` are in memory that were not before. */
+  /** More entries for follower `id` have been read into memory. */
   readonly onFetched: (id: bigint) => void;
 }
 
 /**
- * Keeps entries for members that were sent the whole state. Under load many entries come while a
- * state is on its way, and without them such a member would need another state, and so on for ever.
- * So they are kept in the log on the disk, and read from there when they have left memory.
+ * Retains entries for followers that were sent a Raft snapshot. Under load, many entries are
+ * committed during the transfer. Without them the follower would need one snapshot after another.
+ * They are therefore retained in the WAL, and read from there once they have left memory.
  */
 export class CatchUps {
   readonly #options: CatchUpOptions;
+  readonly #memory: MemoryAccount;
   readonly #ahead: ReadAhead;
-  readonly #states = new Map<bigint, SentState>();
-  #lookedMs = Number.NEGATIVE_INFINITY;
+  readonly #snapshots = new Map<bigint, SentSnapshot>();
+  #checkedMs = Number.NEGATIVE_INFINITY;
   /** Entries before this one can no longer be read from the log. */
   #lostBefore = 0;
 
   constructor(options: CatchUpOptions) {
     const { recent, logger, onFetched } = options;
     this.#options = options;
+    this.#memory = options.memory.account("raftLog");
     this.#ahead = new ReadAhead({
       ...options,
       onRead: onFetched,
@@ -76,52 +75,57 @@ export class CatchUps {
     return this.#ahead.entries(low, high, maxBytes);
   }
 
-  /** Member `id` is sent a state that has everything up to `index`. */
+  /** Records that a Raft snapshot at `index` is being sent to follower `id`. */
   began(id: bigint, index: number): void {
     const beganMs = this.#options.clock.monotonicMs();
     const untilMs = Number.POSITIVE_INFINITY;
-    this.#states.set(id, { match: index, hasBegun: false, beganMs, untilMs });
-    this.#lookedMs = Number.NEGATIVE_INFINITY;
+    this.#snapshots.set(id, { match: index, hasBegun: false, beganMs, untilMs });
+    this.#checkedMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** The state was taken over by member `id`, or was lost. */
+  /** Records that the snapshot for follower `id` was delivered or lost. */
   ended(id: bigint, isDelivered: boolean): void {
-    const state = this.#states.get(id);
+    const state = this.#snapshots.get(id);
     if (state === undefined) return;
     const nowMs = this.#options.clock.monotonicMs();
     if (isDelivered) state.untilMs = nowMs + CATCH_UP_MS + (nowMs - state.beganMs);
-    else this.#states.delete(id);
+    else this.#snapshots.delete(id);
   }
 
   /**
-   * To be called before the Raft core gets a message of member `id`. If that is back with its
-   * state, what has gathered for it so far is paced: to send megabytes at once would hold up the
-   * writes. Later entries are not, so that it catches up however fast they come.
+   * Call before the Raft core gets a message from member `id`. If that member has just installed
+   * its snapshot, its backlog is throttled, because sending megabytes at once would delay writes.
+   * Later entries are not throttled, so the follower catches up at any write rate.
    */
   heard(id: bigint, appliedIndex: number): void {
-    const state = this.#states.size === 0 ? undefined : this.#states.get(id);
+    const state = this.#snapshots.size === 0 ? undefined : this.#snapshots.get(id);
     if (state === undefined || state.hasBegun || state.untilMs === Number.POSITIVE_INFINITY) return;
     this.#options.recent.throttledIndex = appliedIndex;
   }
 
-  /** This member leads no more: nothing is kept for others. */
+  /** Stops retaining entries, when this member loses leadership. */
   clear(): void {
-    this.#states.clear();
+    this.#snapshots.clear();
     this.#options.recent.throttledIndex = 0;
     for (const id of this.#ahead.ids) this.#ahead.drop(id);
   }
 
-  /** Forgets entries that no member will need; `usual`: how many are kept in any case. */
+  /** Evicts entries that no follower needs. The last `usual` entries stay, if memory allows. */
   trim(raft: Raft, usual: number): void {
     const { clock, log, recent } = this.#options;
     const nowMs = clock.monotonicMs();
     const needed =
-      this.#states.size === 0 ? Number.POSITIVE_INFINITY : this.#needed(raft, nowMs, usual);
+      this.#snapshots.size === 0 ? Number.POSITIVE_INFINITY : this.#needed(raft, nowMs, usual);
     const { applied } = raft.log;
     const wanted = Math.min(applied - needed + 1, usual * KEPT_FACTOR);
-    recent.forget(applied, Math.max(usual, wanted), KEPT_BYTES_MAX);
-    if (nowMs - this.#lookedMs >= LOOK_MS) {
-      this.#lookedMs = nowMs;
+    const memory = this.#memory;
+    // Other replicas of this process share the account.
+    const keptBytesMax = Math.max(0, memory.capBytes - memory.usedBytes + memory.heldBytes);
+    recent.forget(applied, Math.max(usual, wanted), keptBytesMax);
+    // Anything beyond that is not applied yet, and is bounded by the `proposals` cap.
+    memory.set(Math.min(recent.payloadBytes, keptBytesMax));
+    if (nowMs - this.#checkedMs >= RETENTION_CHECK_MS) {
+      this.#checkedMs = nowMs;
       const readableFrom = log.keepFrom(needed);
       if (readableFrom > needed) this.#lostBefore = readableFrom;
     }
@@ -129,24 +133,24 @@ export class CatchUps {
     if (recent.firstIndex() <= recent.olderIndex || this.#ahead.isBusy) this.#readFor(raft);
   }
 
-  /** The first entry needed by a member that got a state and was not given up. */
+  /** The first entry that a snapshot's receiver still needs. Forgets receivers that timed out. */
   #needed({ log, tracker }: Raft, nowMs: number, usual: number): number {
     const { forgottenIndex, throttledIndex } = this.#options.recent;
-    // Half way through the entries that stay in memory anyway, it is a follower like any other.
+    // A follower has caught up once it is halfway through the entries that stay in memory anyway.
     const keptIndex = Math.max(forgottenIndex, log.applied - usual);
     const throughIndex = Math.max((keptIndex + log.applied) / 2, throttledIndex);
     let needed = Number.POSITIVE_INFINITY;
-    for (const [id, state] of this.#states) {
+    for (const [id, state] of this.#snapshots) {
       const match = tracker.progress(id)?.match ?? Number.POSITIVE_INFINITY;
-      const isNews = match > state.match;
-      if (isNews) {
+      const hasAdvanced = match > state.match;
+      if (hasAdvanced) {
         state.match = match;
         state.hasBegun = true;
         state.untilMs = Math.max(state.untilMs, nowMs + CATCH_UP_MS);
       }
-      const isThrough = isNews && match >= throughIndex;
+      const hasCaughtUp = hasAdvanced && match >= throughIndex;
       const isLost = state.match + 1 < this.#lostBefore;
-      if (isThrough || isLost || nowMs > state.untilMs) this.#states.delete(id);
+      if (hasCaughtUp || isLost || nowMs > state.untilMs) this.#snapshots.delete(id);
       else needed = Math.min(needed, state.match + 1);
     }
     return needed;

@@ -58,7 +58,7 @@ export class DurableLog {
     return this.#acks.length > 0 && this.#acks[0]!.ticket <= this.#durableTicket;
   }
 
-  /** True while nothing new may be sent; see `noteChange`. */
+  /** True while no new Ready may be handled; see `noteChange`. */
   get isNotingChange(): boolean {
     return this.#noteTicket > this.#durableTicket;
   }
@@ -76,7 +76,7 @@ export class DurableLog {
     this.#noted.appended(entries);
     if (hardState !== null || entries.length > 0) {
       const state = hardState && this.#noted.saved(hardState, this.#durableIndex);
-      // The log may know the term already, and syncs no commit index unless it is told to.
+      // The WAL may have the term already, and then `save` would not sync the hard state.
       const isState = state !== null && mustSync && entries.length === 0;
       const ticket = isState ? this.#log.saveCommit(state) : this.#log.save(state, entries);
       if (mustSync) this.#sync(ticket);
@@ -86,9 +86,9 @@ export class DurableLog {
   }
 
   /**
-   * In a cluster of two, the leader makes a committed change of membership durable before anybody
-   * hears of it: the other member may be gone for good then, and after a restart this one has to
-   * know that it is alone.
+   * In a cluster of two, the leader makes the commit of a membership change durable before it tells
+   * the follower. A removed follower may never return, so after a restart the leader has to know
+   * that it is the only voter.
    */
   noteChange(): void {
     const { state, tracker, log } = this.#node.core;
@@ -115,7 +115,7 @@ export class DurableLog {
     if (done > 0) this.#acks.splice(0, done);
   }
 
-  /** `entry` and those behind it replace the end of the log, whether that was saved or not. */
+  /** The log is overwritten from `index` on, so that part no longer counts as durable. */
   #replaceFrom({ index }: Entry): void {
     this.#durableIndex = Math.min(this.#durableIndex, index - 1);
     for (const ack of this.#acks) ack.lastIndex = Math.min(ack.lastIndex, index - 1);
@@ -128,8 +128,8 @@ export class DurableLog {
   }
 
   /**
-   * If this save notes a change of membership, responses that waited for earlier syncs wait for
-   * this one.
+   * Syncs up to `ticket`. If that records the commit of a membership change, all pending responses
+   * wait for this sync too.
    */
   #sync(ticket: number): void {
     this.#syncTicket = ticket;
@@ -140,12 +140,12 @@ export class DurableLog {
 }
 
 /**
- * Makes a candidate's requests for votes wait for its disk, as its answers do: returns `responses`,
- * then the first `count` of `messages`. Otherwise it could be elected, lose its term in a power
- * loss, and be elected for the same term once more; then it would write other entries of that term
- * than some members have already. Or late votes could elect it for a log that it has lost. (The
- * Raft core lets go of these requests at once, as etcd's does, but etcd writes before it sends
- * them.)
+ * Makes a candidate's vote requests wait for the disk: returns `responses`, followed by the first
+ * `count` of `messages`.
+ *
+ * Otherwise the candidate could win, forget its term in a power loss, win the same term again, and
+ * write conflicting entries in it. Late votes could also elect it for a log that it has lost. The
+ * Raft core releases vote requests at once, as etcd's does; etcd also syncs before it sends them.
  */
 export function behindAll(
   responses: readonly Message[],

@@ -10,6 +10,8 @@ import { SeededRandom } from "../../sim/world/random.ts";
 import type { LogStorage, StateMachine } from "../state-machine.ts";
 import { Group } from "./group.ts";
 import { APPLY_BACKLOG_MAX } from "./proposals.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 
 /** A log whose durability the test decides. */
 class ManualLog implements LogStorage {
@@ -98,6 +100,8 @@ function newRig(learners: readonly bigint[] = [], onTick = (): void => {}): Rig 
   const fatal: Error[] = [];
   const sent: Message[] = [];
   const group = new Group({
+    scheduler: new Scheduler(clock),
+    memory: new MemoryBudget(),
     id: 1n,
     start: {
       hardState: { term: 0, vote: 0n, commit: 0 },
@@ -139,7 +143,7 @@ function newRig(learners: readonly bigint[] = [], onTick = (): void => {}): Rig 
 
 const DATA = new Uint8Array(10);
 
-/** Some turns of the loop: time cannot be run while a stuck machine is asked in every turn. */
+/** Runs some event-loop iterations. Time cannot advance while a stuck state machine is polled. */
 function spin(clock: VirtualClock): void {
   for (let step = 0; step < 50; step += 1) clock.step(clock.monotonicMs());
 }
@@ -154,7 +158,7 @@ test("nothing is applied before the log reports it durable", () => {
   assert.deepEqual(machine.applied, [1, 2]);
 });
 
-test("proposals of one turn share a save; those during a sync gather for the next", () => {
+test("proposals of one iteration share a save; those during a sync gather for the next", () => {
   const { clock, log, group } = newRig();
   const before = log.flushes;
   for (let i = 0; i < 50; i += 1) group.propose(DATA);
@@ -163,7 +167,7 @@ test("proposals of one turn share a save; those during a sync gather for the nex
   assert.equal(log.saved.length, 51);
 });
 
-test("a full log is not saved into; what waited goes when there is room", () => {
+test("a full log is not saved into; queued entries follow when it has capacity", () => {
   const { clock, log, machine, group, sync } = newRig();
   log.full = true;
   group.propose(DATA);
@@ -195,7 +199,7 @@ test("reads that were confirmed wait for apply", () => {
   assert.equal(group.readNow(), true);
 });
 
-test("who decides alone reads at once only where nobody else may know of more", () => {
+test("a single voter reads at once only where nobody else may know of more", () => {
   const { clock, log, machine, group, sync } = newRig();
   const change = (type: ConfChangeType): ConfChange => ({
     id: 1n,
@@ -204,7 +208,7 @@ test("who decides alone reads at once only where nobody else may know of more", 
     context: DATA,
   });
   const [adding, removing] = [change(ConfChangeType.addNode), change(ConfChangeType.removeNode)];
-  // A learner is one that is told first; as a voter it takes writes, and acknowledges them.
+  // The learner may apply its promotion first, and then acknowledge writes as a voter.
   machine.isBlocked = true;
   group.proposeConfChange(encodeConfChange(adding));
   spin(clock);
@@ -214,12 +218,12 @@ test("who decides alone reads at once only where nobody else may know of more", 
   machine.isBlocked = false;
   clock.runFor(10);
   group.applyConfChange(asV2(adding));
-  // It acknowledges what is behind its removal, too, before it knows of that.
+  // The other member acknowledges entries after its removal before it learns of the removal.
   group.proposeConfChange(encodeConfChange(removing));
   group.propose(DATA);
   spin(clock);
   sync();
-  // That the first change is committed comes to the disk before the second is acknowledged.
+  // The commit of the first change is durable before the second is acknowledged.
   sync();
   machine.apply = (entries, from) => {
     if (entries[from]!.index !== 3) return 0;
@@ -242,7 +246,7 @@ test("who decides alone reads at once only where nobody else may know of more", 
   assert.equal(group.readNow(), true);
 });
 
-/** A rig that follows member 2, in the term behind its own. */
+/** A rig that follows member 2 in the next term. */
 function newFollower() {
   const rig = newRig();
   const { clock, log, group, sent } = rig;
@@ -298,7 +302,7 @@ test("a change is acknowledged once the disk knows that the one before is commit
   const second = log.ticket;
   durable(first);
   assert.equal(acknowledged(), 2);
-  // What says that the first is committed comes behind the second, while that is being synced.
+  // The commit of the first change arrives while the second is being synced.
   append(4, EntryType.normal, 3);
   assert.deepEqual(log.states.map((state) => state?.commit).slice(-2), [1, 2]);
   durable(second);
@@ -328,7 +332,7 @@ test("the same where a full log held back the term, which was noted with the cha
   assert.equal(acknowledged(), 4);
 });
 
-test("who cannot apply takes only so much more from the leader, and goes on later", () => {
+test("a follower that cannot apply accepts a bounded backlog, and resumes later", () => {
   const { clock, group, machine, log, append, durable } = newFollower();
   const data = new Uint8Array(1024 * 1024);
   const appendMany = (): void => {
@@ -347,7 +351,7 @@ test("who cannot apply takes only so much more from the leader, and goes on late
   assert.equal(group.lastIndex, lastIndex + 200);
 });
 
-test("who decides alone answers no read without what a learner may show already", () => {
+test("a single voter answers no read without what a learner may show already", () => {
   const { clock, machine, group, readable, sync } = newRig([2n]);
   assert.equal(group.readNow(), true);
   machine.isBlocked = true;
@@ -365,7 +369,7 @@ test("who decides alone answers no read without what a learner may show already"
   assert.equal(group.readNow(), true);
 });
 
-test("who decides alone tells nobody a read index before it knows what is committed", () => {
+test("a single voter tells nobody a read index before it knows what is committed", () => {
   const { clock, group, sent, sync } = newRig([2n]);
   const told = (): number[] => {
     const request = new Message(MessageType.readIndex, 1n);
@@ -378,7 +382,7 @@ test("who decides alone tells nobody a read index before it knows what is commit
   group.receive(Object.assign(answer, { from: 2n, term: group.term + 1 }));
   spin(clock);
   assert.equal(group.isLeader, false);
-  // For its trial, and for its term.
+  // Once for the pre-vote, and once for the new term.
   sync();
   sync();
   assert.equal(group.isLeader, true, "again, as it is alone");
@@ -447,7 +451,7 @@ test("an exception while applying stops the group and is reported", () => {
   assert.equal(group.appliedIndex, applied);
 });
 
-test("a leader's state is no news to a log that has its last entry: the log is kept", () => {
+test("a Raft snapshot is not installed if the log has its last entry", () => {
   const { clock, group } = newRig();
   group.propose(DATA);
   clock.runFor(10);
@@ -464,7 +468,7 @@ test("what the sockets hold when a tick is due goes before it", () => {
   const events: string[] = [];
   const { clock } = newRig([], () => events.push("tick"));
   assert.ok(clock.runUntil(() => events.length > 0, 1000));
-  // As in Node, input comes after the timers of a turn, and before what they have deferred.
+  // As in Node, input is handled after timers and before the callbacks that they deferred.
   clock.startTimer(100, () => events.push("input"));
   clock.runFor(150);
   assert.deepEqual(events, ["tick", "input", "tick"]);

@@ -20,19 +20,19 @@ import { CatchUps } from "./catch-ups.ts";
 import { behindAll, DurableLog } from "./durable-log.ts";
 import type { GroupOptions } from "./options.ts";
 import { StuckDisk } from "./stuck-disk.ts";
-import { Proposals, type Refusal, UNAPPLIED_BYTES_MAX } from "./proposals.ts";
+import { Proposals, type Refusal } from "./proposals.ts";
 import { ReadRounds } from "./read-rounds.ts";
 import { RecentLog } from "./recent-log.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 
 /** Bytes of entries in one message to a peer, and messages in flight to it: etcd's limits. */
 const MESSAGE_BYTES_MAX = 1024 * 1024;
 const INFLIGHT_MESSAGES_MAX = 512;
 /**
- * Bytes of entries in flight to a peer: half of its queue. What has no room there is dropped, and
- * then sent again with all that follows the last answer, while that is still in the queue: a line
- * that is full once would carry the same entries for ever.
+ * The part of a peer's send queue that entries in flight may fill. Once the queue overflows,
+ * retransmissions would keep it full.
  */
-const INFLIGHT_BYTES_MAX = 8 * 1024 * 1024;
+const INFLIGHT_FRACTION = 1 / 2;
 /**
  * Bytes of entries that are handed to apply at a time: enough to keep it busy while the next ones
  * are prepared.
@@ -42,9 +42,9 @@ const APPLYING_BYTES_MAX = 4 * 1024 * 1024;
 const ENTRY_BYTES = 128;
 
 /**
- * The Ready loop of one Raft group: persists, sends, applies, answers reads. Proposals and reads of
- * one turn of the event loop share one Ready, and so one write and one sync; while that runs, the
- * other members replicate the same entries.
+ * The Ready loop of one Raft group: persists, sends and applies entries, and confirms reads. All
+ * proposals and reads of one event-loop iteration share one Ready, and so one write and one sync.
+ * Followers replicate the entries while that sync runs.
  */
 export class Group {
   readonly id: bigint;
@@ -54,15 +54,13 @@ export class Group {
   readonly #node: RawNode;
   readonly #recent: RecentLog;
   readonly #proposals: Proposals;
+  readonly #proposalMemory: MemoryAccount;
   readonly #reads: ReadRounds;
   readonly #applying: ApplyQueue;
   readonly #catchUps: CatchUps;
   #lastLead = NONE;
   #wasLeader = false;
-  /**
-   * The last entry before the present configuration: up to there others may have committed entries,
-   * too.
-   */
+  /** The last index at the latest membership change. Other members may have committed up to it. */
   #sharedUpTo = 0;
   readonly #disk: DurableLog;
   readonly #stuckDisk = new StuckDisk();
@@ -72,12 +70,12 @@ export class Group {
   #stopped = false;
 
   constructor(options: GroupOptions) {
-    const { id, start, random } = options;
+    const { id, start, random, memory, scheduler } = options;
     this.id = id;
     this.#options = options;
     this.#recent = new RecentLog(start, {
       entries: (low, high, maxBytes) => this.#catchUps.entries(low, high, maxBytes),
-      // Only a placeholder: when it is sent, the state of that moment takes its place.
+      // Only a placeholder: the transport substitutes a current snapshot when it sends the message.
       snapshot: () => this.#snapshot(),
     });
     this.#catchUps = new CatchUps({
@@ -86,7 +84,7 @@ export class Group {
       writes: () => this,
       onFetched: (peer) => {
         this.#node.fetched(peer);
-        // At once, so that the time for sending counts as the transfer's.
+        // Runs inline, so that the throttle charges the time for sending to the transfer.
         this.#run();
       },
     });
@@ -102,7 +100,7 @@ export class Group {
       bytesPerMessageMax: MESSAGE_BYTES_MAX,
       committedBytesPerReadyMax: APPLYING_BYTES_MAX,
       inflightMessagesMax: INFLIGHT_MESSAGES_MAX,
-      inflightBytesMax: INFLIGHT_BYTES_MAX,
+      inflightBytesMax: memory.peerQueueBytesMax * INFLIGHT_FRACTION,
       checkQuorum: true,
       preVote: options.preVote,
       logger: options.logger,
@@ -110,13 +108,15 @@ export class Group {
     const { clock, stateMachine, log } = options;
     this.#disk = new DurableLog({ log, start, recent: this.#recent, node: this.#node });
     this.#applying = new ApplyQueue({
+      scheduler,
       clock,
       stateMachine,
       applied: start.applied,
-      // Goes on in a later turn, after the sockets had theirs.
       onMore: () => this.#run(),
     });
+    this.#proposalMemory = memory.account("proposals");
     this.#proposals = new Proposals({
+      memory,
       clock,
       node: this.#node,
       timeoutMs: options.proposalTimeoutMs,
@@ -157,7 +157,7 @@ export class Group {
     return this.#node.core.state === StateType.leader;
   }
 
-  /** What was slow or lost so far, for the metrics. */
+  /** Counts of slow and lost read-index rounds and of slow applies, for metrics. */
   get troubles(): Record<"slowRounds" | "lostRounds" | "slowApplies", number> {
     const { slowRounds, lostRounds } = this.#reads;
     return { slowRounds, lostRounds, slowApplies: this.#applying.slowApplies };
@@ -181,7 +181,10 @@ export class Group {
     this.#catchUps.clear();
   }
 
-  /** Null when `data` was taken; it must not change afterwards. Without a leader it waits. */
+  /**
+   * Proposes `data`, which must not change afterwards. Returns null if it was accepted. Without a
+   * leader, the proposal is queued.
+   */
   propose(data: Uint8Array): Refusal | null {
     const refusal = this.#proposals.add(data);
     if (refusal !== null) return refusal;
@@ -189,7 +192,7 @@ export class Group {
     return null;
   }
 
-  /** False, and `data` is not proposed, unless this member leads; else as `propose`. */
+  /** Like `propose`, but never forwards: returns false unless this member is the leader. */
   proposeAsLeader(data: Uint8Array): boolean {
     const isTaken = !this.#stopped && this.#proposals.addAsLeader(data);
     if (isTaken) this.#schedule();
@@ -226,14 +229,14 @@ export class Group {
   }
 
   /**
-   * The index up to which member `id` has the log durably, as the leader knows it; undefined: there
-   * is no such member. Null where this member does not lead.
+   * The match index of member `id`. Undefined if there is no such member; null if this member is
+   * not the leader.
    */
   matchOf(id: bigint): number | null | undefined {
     return this.isLeader ? this.#node.core.tracker.progress(id)?.match : null;
   }
 
-  /** If this member leads, it hands leadership to `to` as soon as that one has the whole log. */
+  /** If this member is the leader, transfers leadership to `to` once that member is up to date. */
   transferLeadership(to: bigint): void {
     if (this.#stopped) return;
     this.#node.transferLeader(to);
@@ -241,9 +244,9 @@ export class Group {
   }
 
   /**
-   * True when `snapshot`, which a leader of `term` sent, is news: this member has not committed as
-   * much, and is one of the snapshot's members. If its log has all that already, the log is kept:
-   * what follows in it may be committed, counting this member's acknowledgement.
+   * Whether to install `snapshot`, sent by the leader of `term`: it must be beyond our commit index
+   * and list this member. If our log already has the snapshot's last entry, the log is kept
+   * instead, because later entries may have been committed with our acknowledgement.
    */
   wantsSnapshot({ metadata }: Snapshot, term: number): boolean {
     const { core } = this.#node;
@@ -260,7 +263,7 @@ export class Group {
     return { term, vote: term === core.term ? core.vote : NONE, commit };
   }
 
-  /** Reports whether the state that was sent to member `id` has arrived. */
+  /** Reports whether the Raft snapshot for member `id` was delivered. */
   reportSnapshot(id: bigint, isDelivered: boolean): void {
     if (this.#stopped) return;
     this.#catchUps.ended(id, isDelivered);
@@ -279,7 +282,7 @@ export class Group {
     if (!this.#stopped) this.#node.reportUnreachable(id);
   }
 
-  /** Takes in a message of another member. */
+  /** Handles a message from another member. */
   receive(message: Message): void {
     if (this.#stopped) return;
     const { type, term, entries } = message;
@@ -293,15 +296,15 @@ export class Group {
   }
 
   /**
-   * True while committed entries wait for apply that take too much memory, as when the disk of the
-   * database is stuck and that of the log is not. Then entries of the leader count as lost on the
-   * way: it sends them again. Those that are not committed must not hold up others, which may be
-   * needed to commit them.
+   * True while committed but unapplied entries take too much memory, for example when the
+   * database's disk is stuck and the WAL's is not. Appends are then dropped, and the leader
+   * retransmits them. Uncommitted entries alone never block appends, which may be needed to commit
+   * them.
    */
   #isFarBehind(): boolean {
     const waiting = this.commitIndex - this.#applying.index;
     const heldBytes = this.#recent.payloadBytes + waiting * ENTRY_BYTES;
-    return waiting > 0 && heldBytes > UNAPPLIED_BYTES_MAX;
+    return waiting > 0 && heldBytes > this.#proposalMemory.capBytes;
   }
 
   /**
@@ -321,17 +324,17 @@ export class Group {
   }
 
   /**
-   * Takes part in the next round of reads: `onReadable` follows with the number that is returned,
-   * or a higher one.
+   * Joins the next read-index round and returns its number. `onReadable` is later called with that
+   * number or a higher one.
    */
   readIndex(): number {
     this.#schedule();
-    return this.#reads.ask();
+    return this.#reads.request();
   }
 
   /**
-   * The others have confirmed that this member led at this time, monotonic ms, or later; −Infinity
-   * when it does not lead. Reads that ask for a read index renew it.
+   * The latest time at which a quorum confirmed this member's leadership, monotonic ms; −Infinity
+   * if it is not the leader. Each read-index round renews it.
    */
   ledMs(): number {
     return this.isLeader ? this.#reads.ledMs : Number.NEGATIVE_INFINITY;
@@ -348,8 +351,8 @@ export class Group {
     const { clock, tickMs } = this.#options;
     clock.startTimer(tickMs, () => {
       if (this.#stopped) return;
-      // What the sockets already hold goes first. After a stall there is one tick, not one for each
-      // that was missed: a busy process must not depose a healthy leader.
+      // Deferred, so that received messages are handled first. Ticks missed in a stall are not made
+      // up for: a busy process must not depose a healthy leader.
       clock.defer(() => this.#tick());
     });
   }
@@ -389,12 +392,11 @@ export class Group {
     }
   }
 
-  /** Works off Readys until the Raft core has none. */
+  /** Handles Readys until the Raft core has none. */
   #work(): void {
     do {
       this.#disk.release((responses) => this.#deliver(responses));
-      // Asked here too, as a round may have ended with the last apply while other reads wait for
-      // the next.
+      // The last apply may have ended a round while other reads wait for the next one.
       this.#requestReads();
       for (let next = this.#next(); next !== null; next = this.#next()) this.#handle(next);
     } while (this.#disk.isDue);
@@ -427,7 +429,7 @@ export class Group {
     }
     if (count > 0 && messages[count - 1]!.type === MessageType.storageAppend) {
       count -= 1;
-      // Not only at a candidate: it may have gone on to a later term since.
+      // Checks the messages and not the role: the member may have moved to a later term since.
       const isCampaign = messages.some(({ type }) => type === MessageType.vote);
       const { responses } = messages[count]!;
       this.#disk.persist(ready, isCampaign ? behindAll(responses, messages, count) : responses);
@@ -476,6 +478,7 @@ export class Group {
     const isAlone = core.tracker.isSingleton;
     const kept = core.tracker.peers.length > 1 ? this.#options.keptEntriesMax : 0;
     this.#catchUps.trim(core, kept);
+    this.#proposalMemory.set(this.#proposals.pendingBytes);
     // The only voter need not wait for an election timeout: nobody else can lead.
     const isIdle = core.lead === NONE && core.state === StateType.follower;
     if (isAlone && isIdle && core.isPromotable && core.log.applied === core.log.committed) {

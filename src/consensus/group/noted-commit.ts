@@ -2,18 +2,18 @@ import { type Entry, EntryType, type HardState } from "../../raft/types.ts";
 import type { LogStart } from "./recent-log.ts";
 
 /**
- * Decides when the commit index has to be durable. Usually it is just written with the next
- * entries, since a member that forgets it is told again. But committed changes of membership have
- * to be remembered.
+ * Decides when the commit index has to be durable. Usually it is only written with the next
+ * entries, because the leader repeats it. But the commit of a membership change must not be lost.
  *
- * A leader makes the next change once one is in force. A member that acknowledges the second, and
- * forgets in a power loss that the first is committed, would count votes as before both: by a
- * majority that need not have a member in common with the present one. (etcd saves the commit index
- * together with the entries.) For a power loss before the acknowledgement see `impliedCommit`.
+ * A leader proposes a second change once the first is applied. Suppose that a member acknowledges
+ * the second, and forgets in a power loss that the first is committed. It would count votes in the
+ * configuration before both changes, whose quorum need not overlap the current one. (etcd saves the
+ * commit index together with the entries.) For a power loss before the acknowledgement, see
+ * `impliedCommit`.
  */
 export class NotedCommit {
   #commit: number;
-  /** Indexes of changes of which the disk may not know that they are committed, ascending. */
+  /** Indexes of membership changes whose commit may not be durable, ascending. */
   readonly #changes: number[] = [];
 
   constructor({ hardState, entries }: LogStart) {
@@ -22,12 +22,12 @@ export class NotedCommit {
     this.synced();
   }
 
-  /** The oldest change that the disk may not know to be committed; Infinity: there is none. */
+  /** The oldest change whose commit may not be durable; Infinity if there is none. */
   get firstChange(): number {
     return this.#changes[0] ?? Number.POSITIVE_INFINITY;
   }
 
-  /** `entries` are in the log, in place of those with their indexes. */
+  /** Records that `entries` were appended, replacing any entries with the same indexes. */
   appended(entries: readonly Entry[]): void {
     const changes = this.#changes;
     const first = entries[0]?.index ?? Number.POSITIVE_INFINITY;
@@ -36,16 +36,15 @@ export class NotedCommit {
   }
 
   /**
-   * The hard state to save: without a commit index beyond `durableIndex`, up to which the disk has
-   * entries. A start relies on that: a log that says an entry is committed, and does not have it,
-   * was damaged.
+   * The hard state to save, with its commit index capped at `durableIndex`. Recovery relies on the
+   * cap: a log that lacks an entry that it marks as committed is damaged.
    */
   saved({ term, vote, commit }: HardState, durableIndex: number): HardState {
     this.#commit = Math.max(this.#commit, Math.min(commit, durableIndex));
     return { term, vote, commit: this.#commit };
   }
 
-  /** The last save is being synced; returns true when a change has to wait for that. */
+  /** Call when the last save is being synced. Returns true if it records the commit of a change. */
   synced(): boolean {
     const { length } = this.#changes;
     while (this.firstChange <= this.#commit) this.#changes.shift();

@@ -1,11 +1,12 @@
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
+import type { Resources } from "../../platform/sched/resources.ts";
 import type { RaftLogger } from "../../raft/logger.ts";
 import type { Message } from "../../raft/message.ts";
 import type { LogStorage, StateMachine } from "../state-machine.ts";
 import type { LogStart } from "./recent-log.ts";
 
-export interface GroupOptions {
+export interface GroupOptions extends Resources {
   readonly id: bigint;
   readonly start: LogStart;
   readonly log: LogStorage;
@@ -26,9 +27,9 @@ export interface GroupOptions {
   readonly send: (messages: readonly Message[]) => void;
   /** False when a message to member `id` would be dropped. */
   readonly canReach: (id: bigint) => boolean;
-  /** Bytes that wait for the network in front of a proposal to member `id`. */
+  /** Bytes queued for member `id` ahead of a new proposal. */
   readonly queuedBytes: (id: bigint) => number;
-  /** This member leads from now on, or does not any more. */
+  /** Called when this member gains or loses leadership. */
   readonly onRole: (isLeader: boolean) => void;
   /** The reads of `round`, and of all earlier rounds, can be answered now. */
   readonly onReadable: (round: number) => void;

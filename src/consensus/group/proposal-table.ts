@@ -3,14 +3,14 @@ import { assert } from "../../base/assert.ts";
 /** Slots at the start; doubled when all are in use. A power of two. */
 const SLOTS_INITIAL = 1024;
 /**
- * The result of `take` when nobody waits: the entry was proposed by another member or before a
- * restart, or has timed out.
+ * No call waits for the entry: it was proposed by another member or before a restart, or its call
+ * has timed out.
  */
 export const NOBODY = -1;
 
 /**
- * Who waits for which proposal. Request ids are consecutive (in their low 48 bits, as in etcd), so
- * the table is a ring indexed by id: no hashing, no object per proposal.
+ * Maps proposals to the calls that wait for them. Request ids are consecutive in their low 48 bits,
+ * as in etcd, so the table is a ring indexed by id, without an object per proposal.
  *
  * Invariant: every waiting id lies in (nextId - slots, nextId].
  */
@@ -36,7 +36,7 @@ export class ProposalTable {
     return this.#waiting;
   }
 
-  /** Size of all requests that somebody waits for. */
+  /** The total size of the requests of all waiting calls. */
   get waitingBytes(): number {
     return this.#waitingBytes;
   }
@@ -58,16 +58,13 @@ export class ProposalTable {
     return id;
   }
 
-  /** Gives the next id without a token: nobody waits for it. */
+  /** Allocates the next id for a proposal that no call waits for. */
   addUnwaited(): number {
     this.#lastId += 1;
     return this.#lastId;
   }
 
-  /**
-   * The token that waits for `id`, or NOBODY; it goes on waiting. Id 0, which marks empty slots,
-   * has none.
-   */
+  /** The call that waits for `id`, or NOBODY. Id 0 marks empty slots and never has a call. */
   peek(id: number): number {
     const at = this.#slotOf(id);
     return id !== 0 && this.#ids[at] === id ? this.#callIds[at]! : NOBODY;
@@ -78,7 +75,7 @@ export class ProposalTable {
     return this.peek(id) === NOBODY ? Infinity : this.#startedMs[this.#slotOf(id)]!;
   }
 
-  /** Ends the wait for `id`; returns its token or NOBODY. */
+  /** Ends the wait for `id`, and returns its call id or NOBODY. */
   take(id: number): number {
     const at = this.#slotOf(id);
     if (id === 0 || this.#ids[at] !== id) return NOBODY;

@@ -1,4 +1,5 @@
 import type { Clock } from "../../platform/clock.ts";
+import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import type { EncodedConfChange } from "../../raft/conf-change-codec.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
 import { type Entry, EntryType, NONE } from "../../raft/types.ts";
@@ -10,18 +11,16 @@ import { WaitingProposals } from "./waiting-proposals.ts";
  */
 export const APPLY_BACKLOG_MAX = 5000;
 
-/** Payload bytes proposed and not yet applied, beyond which proposals are refused. */
-export const UNAPPLIED_BYTES_MAX = 128 * 1024 * 1024;
 /**
- * The same, beyond which forwarded proposals are dropped. Higher, as their callers hear nothing of
- * that, and the leader's own clients must not take all the room.
+ * Forwarded proposals are dropped at this multiple of the `proposals` cap. It is above 1 because
+ * their clients get no error, and the leader's own clients must not take all capacity.
  */
-const FORWARDED_BYTES_MAX = 2 * UNAPPLIED_BYTES_MAX;
+const FORWARDED_FACTOR = 2;
 /**
- * With this much queued for the leader, proposals wait. Well below the limit of that queue, which
- * drops messages: nobody sends a proposal again.
+ * Proposals wait while this part of the send queue to the leader is used. A full queue drops
+ * messages, and proposals are never retransmitted.
  */
-const FORWARDING_BYTES_MAX = 4 * 1024 * 1024;
+const FORWARDING_FRACTION = 1 / 4;
 /**
  * A replaced leader that is still alive forwards proposals that it had not put into its log. They
  * are applied within this time after the next leader's first entry, or never.
@@ -35,6 +34,7 @@ export type Refusal = "uncommitted limit" | "too many requests";
 
 export interface ProposalsOptions {
   readonly clock: Clock;
+  readonly memory: MemoryBudget;
   readonly node: RawNode;
   /** Callers give up a proposal after this time. */
   readonly timeoutMs: number;
@@ -42,38 +42,48 @@ export interface ProposalsOptions {
   readonly applied: () => { readonly index: number; readonly term: number };
   /** False when a message to member `id` would be lost. */
   readonly canReach: (id: bigint) => boolean;
-  /** Bytes that wait for the network in front of a proposal to member `id`. */
+  /** Bytes queued for member `id` ahead of a new proposal. */
   readonly queuedBytes: (id: bigint) => number;
 }
 
 /** One leader replaced another. */
-interface Succession {
+interface LeaderChange {
   readonly term: number;
-  /** The leader before; NONE: this member knew none. */
+  /** The previous leader; NONE if this member knew none. */
   readonly before: bigint;
-  /** When the leader before last got proposals from here. */
+  /** When this member last sent proposals to the previous leader. */
   readonly givenMs: number;
   /** When it was noticed that an entry of `term` is applied; null: none is yet. */
   appliedMs: number | null;
 }
 
 /**
- * Proposals on their way to the leader, wherever it is. They wait while there is none, while it
- * hands over, and while it cannot be reached or the line to it is full.
+ * Passes proposals to the leader, local or remote. They are queued while there is no leader, during
+ * a leadership transfer, and while the leader is unreachable or its send queue is full.
  */
 export class Proposals {
   readonly #options: ProposalsOptions;
+  readonly #bytesMax: number;
+  readonly #forwardingBytesMax: number;
   readonly #waiting = new WaitingProposals();
   /** The leader that last got proposals from here, its term, and when that was. */
   #leader = NONE;
   #term = 0;
   #givenMs = Number.NEGATIVE_INFINITY;
-  #succession: Succession | null = null;
-  /** The last term whose leader was chosen by the one before it (MsgTimeoutNow). */
+  #leaderChange: LeaderChange | null = null;
+  /** The last term that began with a leadership transfer (MsgTimeoutNow). */
   #handedOverTerm = 0;
 
   constructor(options: ProposalsOptions) {
     this.#options = options;
+    // The fixed cap: readers that use up the total must not make writes fail.
+    this.#bytesMax = options.memory.capBytes("proposals");
+    this.#forwardingBytesMax = options.memory.peerQueueBytesMax * FORWARDING_FRACTION;
+  }
+
+  /** Payload of the proposals that are queued here or not committed yet. */
+  get pendingBytes(): number {
+    return this.#options.node.core.uncommittedBytes + this.#waiting.payloadBytes;
   }
 
   /** Null when `data` was taken; it must not change afterwards. */
@@ -82,8 +92,8 @@ export class Proposals {
     const { core } = node;
     const waiting = core.log.committed - applied().index + this.#waiting.count;
     if (waiting > APPLY_BACKLOG_MAX) return "too many requests";
-    const bytes = core.uncommittedBytes + this.#waiting.payloadBytes;
-    if (bytes > 0 && bytes + data.length > UNAPPLIED_BYTES_MAX) return "uncommitted limit";
+    const bytes = this.pendingBytes;
+    if (bytes > 0 && bytes + data.length > this.#bytesMax) return "uncommitted limit";
     this.#waiting.add({ type: EntryType.normal, data });
     return null;
   }
@@ -108,12 +118,11 @@ export class Proposals {
   }
 
   /**
-   * Takes proposals that another member forwarded, taking this one for the leader. That member has
-   * checked whether there is room. If there is none here, they are dropped, as if lost on the way.
+   * Queues proposals that another member forwarded after checking its own limits. If this member is
+   * over its limit, they are dropped like a lost message.
    */
   addForwarded(entries: readonly Entry[]): void {
-    const bytes = this.#options.node.core.uncommittedBytes + this.#waiting.payloadBytes;
-    if (bytes > FORWARDED_BYTES_MAX) return;
+    if (this.pendingBytes > FORWARDED_FACTOR * this.#bytesMax) return;
     for (const entry of entries) this.#waiting.add(entry);
   }
 
@@ -152,36 +161,37 @@ export class Proposals {
   lostBeforeMs(): number {
     const { clock, node, applied, canReach } = this.#options;
     const { core } = node;
-    if (core.lead !== NONE && core.term !== this.#term) this.#succeed();
-    const succession = this.#succession;
-    if (succession === null || applied().term < succession.term) return Number.NEGATIVE_INFINITY;
+    if (core.lead !== NONE && core.term !== this.#term) this.#recordLeaderChange();
+    const leaderChange = this.#leaderChange;
+    if (leaderChange === null || applied().term < leaderChange.term)
+      return Number.NEGATIVE_INFINITY;
     const nowMs = clock.monotonicMs();
-    succession.appliedMs ??= nowMs;
-    const { before, appliedMs, givenMs, term } = succession;
+    leaderChange.appliedMs ??= nowMs;
+    const { before, appliedMs, givenMs, term } = leaderChange;
     const isDead = term !== this.#handedOverTerm && !canReach(before);
     const passesOn = before !== NONE && before !== core.id && !isDead;
     if (passesOn && nowMs - appliedMs < PASS_ON_MS) return Number.NEGATIVE_INFINITY;
     return givenMs + INSTANT_MS;
   }
 
-  /** How much the leader can be given now. During a hand-over proposals wait for the next one. */
+  /** Bytes that the leader can accept now; 0 during a leadership transfer. */
   #availableBytes(): number {
     const { node, canReach, queuedBytes } = this.#options;
     const { id, lead, transferee } = node.core;
     if (lead === NONE || transferee !== NONE) return 0;
     if (lead === id) return Number.POSITIVE_INFINITY;
-    return canReach(lead) ? FORWARDING_BYTES_MAX - queuedBytes(lead) : 0;
+    return canReach(lead) ? this.#forwardingBytesMax - queuedBytes(lead) : 0;
   }
 
   #given(nowMs: number): void {
-    if (this.#options.node.core.term !== this.#term) this.#succeed();
+    if (this.#options.node.core.term !== this.#term) this.#recordLeaderChange();
     this.#givenMs = nowMs;
   }
 
-  #succeed(): void {
+  #recordLeaderChange(): void {
     const { core } = this.#options.node;
     const { term } = core;
-    this.#succession = { term, before: this.#leader, givenMs: this.#givenMs, appliedMs: null };
+    this.#leaderChange = { term, before: this.#leader, givenMs: this.#givenMs, appliedMs: null };
     this.#term = term;
     this.#leader = core.lead;
   }

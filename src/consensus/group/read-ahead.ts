@@ -1,24 +1,22 @@
 import { endWithin } from "../../raft/log/sizes.ts";
 import { type Entry, NO_ENTRIES } from "../../raft/types.ts";
 import type { LogReader, LogStorage } from "../state-machine.ts";
-import {
-  TransferThrottle,
-  type TransferThrottleOptions,
-} from "../../platform/sched/transfer-throttle.ts";
+import type { Writes } from "../../platform/sched/transfer-throttle.ts";
+import type { Resources } from "../../platform/sched/resources.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { RecentLog } from "./recent-log.ts";
 
 /**
- * Bytes of entries in memory for one member: those that it has not acknowledged, and the next ones.
- * Half of a peer's queue, so that none is dropped there and has to be read again. With a round trip
- * of 10 ms this allows 800 MB/s.
+ * Entries in memory for one follower, unacknowledged or not sent yet, as a part of its send queue.
+ * More could overflow the queue. With 8 MiB and a round trip of 10 ms this allows 800 MB/s.
  */
-const AHEAD_BYTES_MAX = 8 * 1024 * 1024;
-/** Bytes of the log that are read in one turn: half a millisecond where entries are small. */
-const TURN_BYTES = 64 * 1024;
+const AHEAD_FRACTION = 1 / 2;
+/** Bytes of the log that are read in one step: half a millisecond if entries are small. */
+const STEP_BYTES = 64 * 1024;
 /** Memory of an entry besides its data. */
 const ENTRY_BYTES = 128;
 
-/** The entries that were read in one turn. */
+/** The entries that were read in one step. */
 interface Piece {
   readonly entries: readonly Entry[];
   readonly bytes: number;
@@ -35,30 +33,30 @@ interface Window {
   reader: LogReader | null;
 }
 
-export interface ReadAheadOptions extends TransferThrottleOptions {
+export interface ReadAheadOptions extends Resources {
+  readonly writes: () => Writes;
   readonly log: Pick<LogStorage, "readerAt" | "isUnreadable">;
   readonly recent: RecentLog;
   /** Entries for member `id` were read. */
   readonly onRead: (id: bigint) => void;
-  /** The log cannot be read at a place that a member needs. */
+  /** An entry that a follower needs cannot be read. */
   readonly onFailure: (error: Error) => void;
 }
 
 /**
- * Reads old entries, from the log on the disk or from memory, for members that are behind. The Raft
- * core asks for entries and sends all that it gets at once, so they are read before it asks, some
- * in each turn, with pauses as for other long transfers.
+ * Prefetches old entries, from the WAL or from memory, for followers that are behind. The Raft core
+ * immediately sends all entries that it can get, so this class limits the rate by reading them as a
+ * throttled task.
  */
-export class ReadAhead {
+export class ReadAhead implements Task {
   readonly #options: ReadAheadOptions;
-  readonly #pace: TransferThrottle;
+  readonly #scheduler: Scheduler;
   /** By member id, the one that has waited longest first. */
   readonly #windows = new Map<bigint, Window>();
-  #isReading = false;
 
   constructor(options: ReadAheadOptions) {
     this.#options = options;
-    this.#pace = new TransferThrottle(options);
+    this.#scheduler = options.scheduler.throttled(options.writes);
   }
 
   /** Ids of the members that entries are read for. */
@@ -66,7 +64,7 @@ export class ReadAhead {
     return this.#windows.keys();
   }
 
-  /** True when there is such a member. */
+  /** True while entries are read for any follower. */
   get isBusy(): boolean {
     return this.#windows.size > 0;
   }
@@ -86,8 +84,8 @@ export class ReadAhead {
   }
 
   /**
-   * Member `id` has everything before entry `index`, and needs that one next. For one that
-   * `isProbed` only the first piece is read: all of them would leave at once when it answers.
+   * Records that follower `id` needs entry `index` next. If it `isProbed`, only one piece is read:
+   * otherwise all pieces would be sent in a burst when it answers.
    */
   want(id: bigint, index: number, isProbed: boolean): void {
     let window = this.#windows.get(id);
@@ -96,16 +94,14 @@ export class ReadAhead {
       window = { pieces: [], first: index, next: index, bytes: 0, bytesMax: 0, reader: null };
       this.#windows.set(id, window);
     }
-    window.bytesMax = isProbed ? 1 : AHEAD_BYTES_MAX;
+    window.bytesMax = isProbed ? 1 : this.#options.memory.peerQueueBytesMax * AHEAD_FRACTION;
     const { pieces } = window;
     while (pieces.length > 0 && pieces[0]!.entries.at(-1)!.index < index) {
       const { entries, bytes } = pieces.shift()!;
       window.first += entries.length;
       window.bytes -= bytes;
     }
-    if (this.#isReading || !this.#hasCapacity(window)) return;
-    this.#isReading = true;
-    this.#pace.next(this.#turn);
+    if (this.#hasCapacity(window)) this.#scheduler.add(this);
   }
 
   /** Nothing is read for member `id` any more. */
@@ -118,18 +114,17 @@ export class ReadAhead {
     return bytes < bytesMax && next <= this.#options.recent.olderIndex;
   }
 
-  readonly #turn = (): void => {
+  step(): boolean {
     for (const [id, window] of this.#windows) {
       if (!this.#hasCapacity(window)) continue;
       // Next time the other members come first.
       this.#windows.delete(id);
       this.#windows.set(id, window);
       this.#read(id, window);
-      this.#pace.next(this.#turn);
-      return;
+      return false;
     }
-    this.#isReading = false;
-  };
+    return true;
+  }
 
   #read(id: bigint, window: Window): void {
     const { log, onRead, onFailure } = this.#options;
@@ -151,15 +146,15 @@ export class ReadAhead {
     onRead(id);
   }
 
-  /** None while the first one is still looked for. @throws Error when the log cannot be read. */
+  /** Empty while the reader still seeks the first entry. @throws Error if the log is unreadable. */
   #nextEntries(window: Window): readonly Entry[] {
     const { log, recent } = this.#options;
     if (window.next <= recent.forgottenIndex) {
       window.reader ??= log.readerAt(window.next);
-      return window.reader.read(recent.forgottenIndex, (index) => recent.term(index), TURN_BYTES);
+      return window.reader.read(recent.forgottenIndex, (index) => recent.term(index), STEP_BYTES);
     }
     window.reader?.close();
     window.reader = null;
-    return recent.inMemory(window.next, recent.olderIndex + 1, TURN_BYTES);
+    return recent.inMemory(window.next, recent.olderIndex + 1, STEP_BYTES);
   }
 }

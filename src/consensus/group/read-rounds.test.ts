@@ -9,12 +9,12 @@ function applied(rounds: ReadRounds, index: number): readonly number[] {
   return found;
 }
 
-test("who asks while a round is in flight waits for the next", () => {
+test("a read that arrives while a round is in flight waits for the next", () => {
   const rounds = new ReadRounds(7);
   assert.equal(rounds.begin(0), null, "nobody asked");
-  assert.equal(rounds.ask(), 1);
+  assert.equal(rounds.request(), 1);
   const first = rounds.begin(0)!;
-  assert.equal(rounds.ask(), 2);
+  assert.equal(rounds.request(), 2);
   assert.equal(rounds.begin(499), null);
   rounds.confirm(first, 5);
   const second = rounds.begin(499)!;
@@ -28,18 +28,18 @@ test("who asks while a round is in flight waits for the next", () => {
 
 test("a lost round is answered by the next", () => {
   const rounds = new ReadRounds(7);
-  rounds.ask();
+  rounds.request();
   assert.notEqual(rounds.begin(0), null);
   const next = rounds.begin(500)!;
   rounds.confirm(next, 3);
   assert.deepEqual(applied(rounds, 3), [2]);
 });
 
-test("an answer that comes late is one all the same", () => {
+test("a late answer still confirms its round", () => {
   const rounds = new ReadRounds(7);
-  rounds.ask();
+  rounds.request();
   const first = rounds.begin(0)!;
-  rounds.ask();
+  rounds.request();
   const second = rounds.begin(500)!;
   rounds.confirm(first, 3);
   assert.deepEqual(applied(rounds, 3), [1]);
@@ -54,7 +54,7 @@ test("an answer that comes late is one all the same", () => {
 
 test("another leader is asked at once", () => {
   const rounds = new ReadRounds(7);
-  rounds.ask();
+  rounds.request();
   const before = rounds.begin(0)!;
   rounds.leaderChanged(true);
   rounds.confirm(before, 3);
@@ -67,7 +67,7 @@ test("another leader is asked at once", () => {
 test("rounds that were applied together are told once", () => {
   const rounds = new ReadRounds(7);
   for (const index of [3, 4, 5]) {
-    rounds.ask();
+    rounds.request();
     rounds.confirm(rounds.begin(0)!, index);
   }
   assert.deepEqual(applied(rounds, 4), [2]);

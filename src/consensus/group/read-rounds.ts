@@ -13,25 +13,25 @@ interface Confirmed {
 }
 
 /**
- * Reads that ask for a read index share one, in rounds: those that come while a round is in flight
- * wait for the next, since the index of this one may be older than the writes they have to see. An
- * answer counts for all earlier rounds as well.
+ * Batches linearizable reads into rounds that share one read index. A read that arrives during a
+ * round waits for the next, because the current round's index may miss writes that the read has to
+ * see. The answer for a round also confirms all earlier rounds.
  */
 export class ReadRounds {
-  /** Names the round in flight to the leader: first half the member, second half the round. */
+  /** The context of the round in flight: four bytes of salt, then the round's number. */
   readonly #context: DataView;
   #next = 1;
-  /** Somebody waits for the next round. */
+  /** True if a read waits for the next round. */
   #isWanted = false;
   #inFlight = NO_ROUND;
   /** The last round that reads have asked for. */
-  #asked = NO_ROUND;
+  #requested = NO_ROUND;
   /** Answers to this round and earlier ones are ignored. */
   #settled = NO_ROUND;
   #startedMs = Number.NEGATIVE_INFINITY;
-  /** When each round began that may still be answered. */
+  /** Start times of the rounds that may still be answered. */
   readonly #beganMs = new Map<number, number>();
-  /** The leader certainly led at this time, monotonic ms, or later; −Infinity: nobody knows. */
+  /** The latest time at which leadership was confirmed, monotonic ms; −Infinity if never. */
   ledMs = Number.NEGATIVE_INFINITY;
   /** Rounds that were answered and wait for apply, by index ascending. */
   readonly #confirmed: Confirmed[] = [];
@@ -49,9 +49,9 @@ export class ReadRounds {
   /**
    * Asks for a read index: returns the number of the next round, the same one until that begins.
    */
-  ask(): number {
+  request(): number {
     this.#isWanted = true;
-    this.#asked = this.#next;
+    this.#requested = this.#next;
     return this.#next;
   }
 
@@ -71,9 +71,8 @@ export class ReadRounds {
   }
 
   /**
-   * The leader has confirmed `index` for a round. A late answer, when the next round is already
-   * in flight, still counts for its own round: with members that are far apart, all answers are
-   * late.
+   * Records the read index of a round. An answer counts even after the next round has begun:
+   * between distant members, all answers are that late.
    */
   confirm(context: Uint8Array, index: number): void {
     const round = this.#roundOf(context);
@@ -82,7 +81,7 @@ export class ReadRounds {
     this.ledMs = this.#beganMs.get(round)!;
     for (const began of this.#beganMs.keys()) if (began <= round) this.#beganMs.delete(began);
     this.#confirmed.push({ index, round });
-    if (round === this.#inFlight || round >= this.#asked) this.#inFlight = NO_ROUND;
+    if (round === this.#inFlight || round >= this.#requested) this.#inFlight = NO_ROUND;
   }
 
   /** Everything up to `index` is applied: reports the last round that can be answered now. */

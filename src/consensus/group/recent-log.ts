@@ -16,7 +16,7 @@ import {
  */
 const TRIM_ENTRIES_LEAST = 1024;
 
-/** Where a group goes on after a start. */
+/** The Raft state from which a group resumes at startup. */
 export interface LogStart {
   readonly hardState: HardState;
   /** The configuration at `applied`. */
@@ -29,16 +29,16 @@ export interface LogStart {
 
 /** Provides followers with old entries: those up to `RecentLog.olderIndex`. */
 export interface OlderLog {
-  /** Some of the entries [low, high) that are offered, as `Storage.entries`; none: not yet. */
+  /** A prefix of the entries [low, high), as `Storage.entries`; empty if they are not read yet. */
   entries(low: number, high: number, maxBytes: number): readonly Entry[];
   /** A snapshot to send instead of entries; null when there is none now. */
   snapshot(): Snapshot | null;
 }
 
 /**
- * The log as the Raft core reads it. In memory: what is not applied yet, and before that as much as
- * slow followers may need. Of older entries only the terms are kept, as far back as entries are
- * offered.
+ * The Raft core's view of the log. It holds all unapplied entries in memory, and some applied ones
+ * for slow followers. For older entries that are still offered from the WAL, it holds only the
+ * terms.
  */
 export class RecentLog implements Storage {
   /** Applied entries up to this one come from the older log, even if they are in memory. */
@@ -53,7 +53,7 @@ export class RecentLog implements Storage {
   readonly #older: OlderLog;
   /** The first entry that the Raft core may ask for. */
   #offeredFrom: number;
-  /** Where each term of forgotten entries begins; the first is that before what is offered. */
+  /** The first index of each term of evicted entries, back to the entry before `#offeredFrom`. */
   readonly #terms: { readonly index: number; readonly term: number }[];
 
   constructor(start: LogStart, older: OlderLog) {
@@ -62,7 +62,7 @@ export class RecentLog implements Storage {
     this.#older = older;
     const { applied } = start;
     const first = this.#entries[0];
-    // The term of an entry before all others is asked for, too; it may only be known at `applied`.
+    // Raft also needs the term before the first entry. It is known only if that entry is `applied`.
     if (first === undefined || first.index === applied.index + 1) this.#previous = { ...applied };
     else {
       this.#previous = { index: first.index, term: first.term };
@@ -100,18 +100,18 @@ export class RecentLog implements Storage {
     return this.inMemory(low, high, maxBytes);
   }
 
-  /** As `entries`, for those behind `forgottenIndex`, whether they are paced or not. */
+  /** Like `entries`, for entries after `forgottenIndex`, bypassing the throttle. */
   inMemory(low: number, high: number, maxBytes: number): readonly Entry[] {
     if (high > this.lastIndex() + 1) panic(`entries' hi(${high}) is out of bound`);
-    const start = this.#placeOf(low);
-    const end = endWithin(this.#entries, start, this.#placeOf(high), maxBytes);
+    const start = this.#positionOf(low);
+    const end = endWithin(this.#entries, start, this.#positionOf(high), maxBytes);
     return this.#entries.slice(start, end);
   }
 
   term(index: number): number {
     if (index === this.#previous.index) return this.#previous.term;
     if (index < this.#offeredFrom - 1 || index > this.lastIndex()) return TERM_UNKNOWN;
-    if (index > this.#previous.index) return this.#entries[this.#placeOf(index)]!.term;
+    if (index > this.#previous.index) return this.#entries[this.#positionOf(index)]!.term;
     return this.#terms.findLast((begin) => begin.index <= index)!.term;
   }
 
@@ -130,7 +130,7 @@ export class RecentLog implements Storage {
   /** Appends `entries`; they replace all entries from their first index on. */
   append(entries: readonly Entry[]): void {
     if (entries.length === 0) return;
-    const at = this.#placeOf(entries[0]!.index);
+    const at = this.#positionOf(entries[0]!.index);
     assert(at >= this.#from && at <= this.#entries.length, "recent log: a gap");
     for (let i = at; i < this.#entries.length; i += 1) {
       this.#payloadBytes -= this.#entries[i]!.data.length;
@@ -168,9 +168,7 @@ export class RecentLog implements Storage {
     this.#from = 0;
   }
 
-  /**
-   * From now on members that need an entry before `index` get the whole state. It can only rise.
-   */
+  /** Followers that need an entry before `index` now get a Raft snapshot. The bound only rises. */
   offerFrom(index: number): void {
     const wanted = Math.min(index, this.#previous.index + 1);
     if (wanted <= this.#offeredFrom) return;
@@ -179,7 +177,7 @@ export class RecentLog implements Storage {
     while (terms.length > 1 && terms[1]!.index < wanted) terms.shift();
   }
 
-  #placeOf(index: number): number {
+  #positionOf(index: number): number {
     return index - this.#previous.index - 1 + this.#from;
   }
 }

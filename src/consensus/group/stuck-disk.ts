@@ -2,25 +2,24 @@ import type { RawNode } from "../../raft/raw-node.ts";
 import { NONE, StateType } from "../../raft/types.ts";
 import type { Acknowledgement } from "./durable-log.ts";
 
-/** A write that takes so many times as long as others before is stuck. */
+/** A write is stuck if it takes this many times as long as recent writes. */
 const SLOWER = 3;
 
 /**
- * Makes a leader with a stuck disk hand over. The others commit without it, but it applies only
- * entries that it has itself, and its state says which leases end; while it leads, its clients
- * wait. So it hands over when one write takes an election timeout longer than the others', and much
- * longer than those before, if the others are a majority. (An etcd sends no heartbeats while it
- * writes, so another member is elected.)
+ * Transfers leadership away from a leader whose disk is stuck. The followers can commit without it,
+ * but it applies only entries that are durable locally, so its clients and lease expiry would wait.
+ * (etcd sends no heartbeats while it writes, so another member is elected.)
  *
- * Where all disks are that slow the next leader would be no better, and there may be none for long:
- * votes are written, too.
+ * The transfer needs a write that lags an election timeout behind the followers, and a quorum of
+ * active followers. The write must also be much slower than recent ones: if all disks are slow, the
+ * next leader would be no better, and its election would be slow too.
  */
 export class StuckDisk {
   #oldest: Acknowledgement | undefined;
-  /** How long the present write has taken, and how long since the others have its entries. */
+  /** Ticks since the current write began, and since the followers committed its entries. */
   #ticks = 0;
   #lateTicks = 0;
-  /** How long writes took lately; falls while they are quicker. */
+  /** The duration of recent slow writes. It decays while writes are faster. */
   #usualTicks = 0;
 
   /** To be called once a tick; `oldest` are the responses that have waited longest for the disk. */

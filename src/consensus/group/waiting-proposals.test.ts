@@ -6,7 +6,7 @@ import { WaitingProposals } from "./waiting-proposals.ts";
 const LARGE = { type: EntryType.normal, data: new Uint8Array(1024 * 1024) };
 const WAIT_MS = 7000;
 
-test("proposals are dropped in time, also while a slow line takes one now and then", () => {
+test("proposals are dropped in time, also while a slow link takes one now and then", () => {
   const waiting = new WaitingProposals();
   for (const nowMs of [0, 1000, 2000]) {
     for (let i = 0; i < 3; i += 1) waiting.add(LARGE);

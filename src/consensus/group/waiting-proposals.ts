@@ -8,13 +8,13 @@ const MESSAGE_BYTES_MAX = 1024 * 1024;
 type Proposed = Pick<Entry, "type" | "data">;
 
 /**
- * Proposals that were not given to the Raft core yet: those of this turn, and those that wait for a
- * leader.
+ * Proposals not yet given to the Raft core: those of this event-loop iteration, and those that wait
+ * for a leader.
  */
 export class WaitingProposals {
   #entries: Entry[] = [];
   #payloadBytes = 0;
-  /** How many of them have waited for a leader since when, oldest first. */
+  /** Batches of proposals that wait for a leader, oldest first. */
   #held: { count: number; readonly sinceMs: number }[] = [];
 
   get count(): number {
@@ -30,7 +30,7 @@ export class WaitingProposals {
     this.#payloadBytes += data.length;
   }
 
-  /** The oldest, as many as go in one message; at least one when there are any. */
+  /** Removes the oldest proposals that fit into one message; at least one, if there are any. */
   take(): readonly Entry[] {
     if (this.#payloadBytes <= MESSAGE_BYTES_MAX) {
       this.#held = [];
@@ -67,8 +67,8 @@ export class WaitingProposals {
   }
 
   /**
-   * They have to wait for a leader. Drops those that have waited for `waitMs`: their callers were
-   * told that they failed, and would be surprised to see them applied.
+   * Marks the queued proposals as waiting for a leader. Drops those that have waited for `waitMs`,
+   * because their calls have already failed with a timeout.
    */
   hold(nowMs: number, waitMs: number): void {
     const held = this.#held;

@@ -126,11 +126,11 @@ test("header bombs: endless CONTINUATION, one field many times, lists too long",
     const rig = setUp({ maxHeaderListBytes: 1024 * 1024 });
     const client = rig.client();
     attack(client, rig);
-    assert.ok(rig.server.core.headerBudget.takenBytes < heldMaxBytes, name);
+    assert.ok(rig.server.core.headerBudget.usedBytes < heldMaxBytes, name);
     assertAlive(rig);
     client.socket.destroy();
     rig.settle();
-    assert.equal(rig.server.core.headerBudget.takenBytes, 0, name);
+    assert.equal(rig.server.core.headerBudget.usedBytes, 0, name);
     assert.equal(rig.server.calls, 0, name);
     assert.equal(rig.server.memoryUsedBytes, 0, name);
   }

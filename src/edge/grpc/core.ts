@@ -1,13 +1,15 @@
 import type { Clock } from "../../platform/clock.ts";
 import type { Gzip } from "../../platform/gzip.ts";
 import type { Logger } from "../../platform/logger.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { Resources } from "../../platform/sched/resources.ts";
+import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import { slotOf } from "../../rpc/call-table.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import type { Code, CallId } from "../../rpc/rpc.ts";
 import { StatusBlocks } from "../../wire/grpc/reply-blocks.ts";
 import { CODE_COUNT } from "../../wire/grpc/status.ts";
 import { SlabPool } from "../../wire/h2/output.ts";
-import type { HeaderBudget } from "../../wire/h2/types.ts";
 import { Call } from "./call.ts";
 import { GrpcCounters } from "./counters.ts";
 import { Flusher } from "./flusher.ts";
@@ -16,7 +18,6 @@ import type { GrpcConnection } from "./connection.ts";
 import {
   CALL_RECORD_BYTES,
   type GrpcLimits,
-  HEADER_ASSEMBLY_BYTES,
   MODEST_CONNECTION_BYTES,
   RESERVE_FACTOR,
 } from "./limits.ts";
@@ -37,8 +38,7 @@ export type PlainHandler = (
   respond: (status: number, contentType: string, body: Uint8Array) => void,
 ) => void;
 
-/** Options of a gRPC door. */
-export interface GrpcServerOptions {
+export interface GrpcServerOptions extends Resources {
   readonly clock: Clock;
   readonly dispatcher: Dispatcher;
   readonly limits: GrpcLimits;
@@ -66,7 +66,8 @@ export class ServerCore {
   readonly methods: MethodPaths;
   readonly head: RequestHead;
   readonly blocks = new StatusBlocks();
-  readonly headerBudget: HeaderBudget;
+  readonly headerBudget: MemoryAccount;
+  readonly scheduler: Scheduler;
   readonly slabs = new SlabPool();
   /**
    * Memory used for queued replies, calls, incomplete messages and metadata of all connections,
@@ -93,7 +94,8 @@ export class ServerCore {
       return isMoreInput;
     });
     this.head = new RequestHead(this.methods, this.counters);
-    this.headerBudget = { takenBytes: 0, maxBytes: HEADER_ASSEMBLY_BYTES };
+    this.headerBudget = options.memory.account("headers");
+    this.scheduler = options.scheduler;
   }
 
   /**

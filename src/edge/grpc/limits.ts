@@ -127,9 +127,6 @@ export const THROTTLED_SLICE_BYTES = 1024;
 /** Number of turns for which slices stay so small. */
 export const THROTTLED_ITERATIONS = 1000;
 
-/** How long replies are packed in one turn, ms. A reply of 128 KiB may take 3 ms. */
-export const PACK_TURN_MS = 1;
-
 /** How often connections are checked for pings, handshakes and closing, ms. */
 export const TICK_MS = 1000;
 
@@ -150,6 +147,3 @@ export const STREAM_WINDOW_BYTES = 1024 * 1024;
 
 /** The same for all streams of a connection together, bytes. */
 export const CONNECTION_WINDOW_BYTES = 2 * 1024 * 1024;
-
-/** Most bytes of incomplete header blocks, for all connections together. */
-export const HEADER_ASSEMBLY_BYTES = 64 * 1024 * 1024;

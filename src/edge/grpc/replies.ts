@@ -1,5 +1,4 @@
 import { type ByteSource, Code, type FrontEnd, sendEach, type CallId } from "../../rpc/rpc.ts";
-import { TurnBudget } from "../../service/turn-budget.ts";
 import { PACK_MAX_BYTES } from "../../wire/grpc/compression.ts";
 import { PREFIX_BYTES, writePrefix } from "../../wire/grpc/message-reader.ts";
 import { decodeBinaryValue, isBinaryKey } from "../../wire/grpc/metadata.ts";
@@ -13,7 +12,6 @@ import {
 import type { Call } from "./call.ts";
 import type { GrpcConnection } from "./connection.ts";
 import type { ServerCore } from "./core.ts";
-import { PACK_TURN_MS } from "./limits.ts";
 
 const NOTHING = new Uint8Array(0);
 
@@ -38,12 +36,8 @@ export class Replies implements FrontEnd {
   /** The same for messages that already have their prefixes. */
   readonly #framed: MessageParts = { prefix: NOTHING, bytes: NOTHING, start: 0, end: 0 };
 
-  /** What is answered later in a turn goes out as it is. */
-  readonly #packing: TurnBudget;
-
   constructor(core: ServerCore) {
     this.#core = core;
-    this.#packing = new TurnBudget(core.clock, PACK_TURN_MS);
   }
 
   reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
@@ -202,7 +196,8 @@ export class Replies implements FrontEnd {
   #fill(call: Call, bytes: Uint8Array, start: number, end: number): void {
     const parts = this.#parts;
     const isSmall = end > start && end - start <= PACK_MAX_BYTES;
-    if (call.gzip && isSmall && !this.#packing.isOver()) {
+    // Once the time slice is used up, replies are sent uncompressed.
+    if (call.gzip && isSmall && this.#core.scheduler.hasTime("bulk")) {
       const packed = this.#core.gzip.pack(bytes, start, end);
       writePrefix(this.#prefix, FLAG_PACKED, packed.length);
       parts.bytes = packed;

@@ -9,6 +9,8 @@ import { type GrpcLimits, grpcLimits } from "../grpc/limits.ts";
 import { RawClient } from "./raw-client.ts";
 import { StubService, dispatcherFor } from "./stub-service.ts";
 import type { ByteSocket } from "../../platform/network.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 
 /** A logger that drops everything. */
 export const SILENT_LOGGER: Logger = {
@@ -27,6 +29,8 @@ export class ServerRig {
   constructor(limits: Partial<GrpcLimits> = {}, plain?: PlainHandler) {
     const { clock, service } = this;
     this.server = new GrpcServer({
+      scheduler: new Scheduler(clock),
+      memory: new MemoryBudget(),
       clock,
       dispatcher: dispatcherFor(service, clock),
       gzip: new NodeGzip(),

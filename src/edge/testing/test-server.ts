@@ -4,6 +4,8 @@ import { NodeHttpServer } from "../../platform/node/http-server.ts";
 import { NodeNetwork } from "../../platform/node/network.ts";
 import { MetricsRegistry } from "../../base/metrics/registry.ts";
 import type { Address } from "../../platform/network.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { ClientPort } from "../client-port.ts";
 import { GrpcServer } from "../grpc/server.ts";
 import { type GrpcLimits, grpcLimits } from "../grpc/limits.ts";
@@ -56,7 +58,10 @@ export function serveWith(
       return gzip.pack(bytes, 0, bytes.length);
     },
   });
+  const scheduler = new Scheduler(clock);
   const server = new GrpcServer({
+    scheduler,
+    memory: new MemoryBudget(),
     clock,
     dispatcher: dispatcherFor(service, clock),
     gzip,
@@ -65,7 +70,11 @@ export function serveWith(
     plain: plainOverHttp2((request, respond) => routes.handle(request, respond)),
   });
   server.counters.register(metrics);
-  const http = new NodeHttpServer((request, respond) => routes.handle(request, respond), clock);
+  const http = new NodeHttpServer(
+    (request, respond) => routes.handle(request, respond),
+    clock,
+    scheduler,
+  );
   const port = new ClientPort({
     clock,
     network: new NodeNetwork(),

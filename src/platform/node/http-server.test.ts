@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { socketPair } from "../../edge/testing/memory-socket.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { HTTP_IDLE_MS, NodeHttpServer } from "./http-server.ts";
+import { Scheduler } from "../sched/scheduler.ts";
 
 /** Lets Node's streams and the virtual clock run until both have nothing to do. */
 async function settle(clock: VirtualClock): Promise<void> {
@@ -16,10 +17,14 @@ async function settle(clock: VirtualClock): Promise<void> {
 test("headers that drip in are cut off; a connection that asks now and then is not", async (t) => {
   const clock = new VirtualClock();
   let answered = 0;
-  const server = new NodeHttpServer((_request, respond) => {
-    answered++;
-    respond({ status: 200, headers: [], body: "ok" });
-  }, clock);
+  const server = new NodeHttpServer(
+    (_request, respond) => {
+      answered++;
+      respond({ status: 200, headers: [], body: "ok" });
+    },
+    clock,
+    new Scheduler(clock),
+  );
   t.after(() => server.close());
   const clients = Array.from({ length: 2 }, () => {
     const [client, served] = socketPair(clock);
@@ -48,10 +53,14 @@ test("headers that drip in are cut off; a connection that asks now and then is n
 test("many connections that ask much at once share the turns", async (t) => {
   const clock = new BusyClock(0.6);
   let answered = 0;
-  const server = new NodeHttpServer((_request, respond) => {
-    answered += 1;
-    respond({ status: 200, headers: [], body: "ok" });
-  }, clock);
+  const server = new NodeHttpServer(
+    (_request, respond) => {
+      answered += 1;
+      respond({ status: 200, headers: [], body: "ok" });
+    },
+    clock,
+    new Scheduler(clock),
+  );
   t.after(() => server.close());
   const connections = 50;
   const each = 20;
@@ -84,7 +93,7 @@ test("many connections that ask much at once share the turns", async (t) => {
 
 test("what many sockets bring in one turn is not parsed in it", async (t) => {
   const clock = new BusyClock(0.6);
-  const server = new NodeHttpServer(() => assert.fail("no request"), clock);
+  const server = new NodeHttpServer(() => assert.fail("no request"), clock, new Scheduler(clock));
   t.after(() => server.close());
   let refused = 0;
   const connections = 50;
@@ -110,11 +119,15 @@ test("what many sockets bring in one turn is not parsed in it", async (t) => {
 test("a client that closes its side when it has asked gets all its answers", async (t) => {
   const clock = new VirtualClock();
   const late: (() => void)[] = [];
-  const server = new NodeHttpServer((request, respond) => {
-    const answer = (): void => respond({ status: 200, headers: [], body: "ok" });
-    if (request.target === "/late") late.push(answer);
-    else answer();
-  }, clock);
+  const server = new NodeHttpServer(
+    (request, respond) => {
+      const answer = (): void => respond({ status: 200, headers: [], body: "ok" });
+      if (request.target === "/late") late.push(answer);
+      else answer();
+    },
+    clock,
+    new Scheduler(clock),
+  );
   t.after(() => server.close());
   // More than one slice of small requests, and one request that is not answered at once.
   for (const [path, count] of [

@@ -3,7 +3,7 @@ import { Duplex } from "node:stream";
 import type { Clock, TimerHandle } from "../clock.ts";
 import type { HttpHandler, HttpRequest, HttpServer } from "../http.ts";
 import type { ByteSocket, SocketHandler } from "../network.ts";
-import { SharedTurns } from "../shared-turns.ts";
+import type { Scheduler, Task } from "../sched/scheduler.ts";
 
 /**
  * Most HTTP/1.1 connections at a time. They come from browsers, probes and scrapers, not from the
@@ -34,14 +34,14 @@ const SLICE_BYTES = 1024;
 export class NodeHttpServer implements HttpServer {
   readonly #server: http.Server;
   readonly #clock: Clock;
-  readonly #turns: SharedTurns;
+  readonly #scheduler: Scheduler;
   readonly #connections = new Set<SocketStream>();
   #timer: TimerHandle | null = null;
   #closed = false;
 
-  constructor(handler: HttpHandler, clock: Clock) {
+  constructor(handler: HttpHandler, clock: Clock, scheduler: Scheduler) {
     this.#clock = clock;
-    this.#turns = new SharedTurns(clock);
+    this.#scheduler = scheduler;
     // Importing the module would read all its exports, which also loads Node's web client: 75 ms.
     this.#server = process
       .getBuiltinModule("node:http")
@@ -66,7 +66,7 @@ export class NodeHttpServer implements HttpServer {
   accept(socket: ByteSocket): SocketHandler | null {
     if (this.#closed || this.#connections.size >= HTTP_CONNECTIONS_MAX) return null;
     const gone = (): void => void this.#connections.delete(stream);
-    const stream: SocketStream = new SocketStream(socket, this.#clock, this.#turns, gone);
+    const stream: SocketStream = new SocketStream(socket, this.#clock, this.#scheduler, gone);
     this.#connections.add(stream);
     this.#timer ??= this.#clock.startTimer(SWEEP_MS, this.#sweep);
     this.#server.emit("connection", stream);
@@ -155,16 +155,16 @@ function judgeHost(rawHeaders: readonly string[]): string | null {
 }
 
 /**
- * A socket as a stream of Node. Its requests are served one after the other, each in its own turn
- * of the event loop, and connections take turns. While a request waits nothing is read. So a client
+ * A socket as a stream of Node. Its requests are served one after the other, each in its own step
+ * of the scheduler, round robin over connections. While a request waits nothing is read. So a client
  * that sends many requests without reading the answers only delays itself.
  */
-class SocketStream extends Duplex {
+class SocketStream extends Duplex implements Task {
   readonly handler: SocketHandler;
   idleSinceMs: number;
   readonly #socket: ByteSocket;
   readonly #clock: Clock;
-  readonly #turns: SharedTurns;
+  readonly #scheduler: Scheduler;
   /** Requests that were read, but not begun; at most what fits into a slice. */
   #jobs: (() => void)[] = [];
   #serving = false;
@@ -173,13 +173,12 @@ class SocketStream extends Duplex {
   /** True when the client sends no more. The parser is told when all requests are answered. */
   #ended = false;
   #endTold = false;
-  #turnDue = false;
   #waiting: ((error?: Error | null) => void) | null = null;
 
   /** `gone` is called when the socket is closed, which may be later than the end of the stream. */
-  constructor(socket: ByteSocket, clock: Clock, turns: SharedTurns, gone: () => void) {
+  constructor(socket: ByteSocket, clock: Clock, scheduler: Scheduler, gone: () => void) {
     super({ allowHalfOpen: true });
-    this.#turns = turns;
+    this.#scheduler = scheduler;
     this.#socket = socket;
     this.#clock = clock;
     this.idleSinceMs = clock.monotonicMs();
@@ -205,24 +204,26 @@ class SocketStream extends Duplex {
   /** Calls `job`, which answers a request, when all earlier requests are answered. */
   serve(job: () => void): void {
     this.#jobs.push(job);
-    if (!this.#serving) this.#nextTurn();
+    if (!this.#serving) this.#schedule();
   }
 
   /** To be called when the present request is answered. */
   served(): void {
     this.#serving = false;
     this.idleSinceMs = this.#clock.monotonicMs();
-    this.#nextTurn();
+    this.#schedule();
   }
 
-  #nextTurn(): void {
-    if (this.#turnDue) return;
-    this.#turnDue = true;
-    this.#turns.add(() => this.#turn());
+  #schedule(): void {
+    this.#scheduler.add(this, "request");
   }
 
-  #turn(): void {
-    this.#turnDue = false;
+  step(): boolean {
+    this.#advance();
+    return true;
+  }
+
+  #advance(): void {
     if (this.destroyed) {
       this.#jobs = [];
       this.#held = null;
@@ -239,7 +240,7 @@ class SocketStream extends Duplex {
     if (this.destroyed) return;
     this.#held = Buffer.concat(this.#held === null ? [chunk] : [this.#held, chunk]);
     this.#socket.pause();
-    if (!this.busy) this.#nextTurn();
+    if (!this.busy) this.#schedule();
   }
 
   /** Gives a slice to the parser, which may find requests in it. */
@@ -248,7 +249,7 @@ class SocketStream extends Duplex {
     if (held === null) return this.#tellEnd();
     this.#held = held.length > SLICE_BYTES ? held.subarray(SLICE_BYTES) : null;
     const wantsMore = this.push(held.subarray(0, SLICE_BYTES));
-    if (this.#held !== null) return this.#nextTurn();
+    if (this.#held !== null) return this.#schedule();
     if (this.#ended) this.#tellEnd();
     else if (wantsMore) this.#socket.resume();
   }

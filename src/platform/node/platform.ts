@@ -1,3 +1,4 @@
+import { totalmem } from "node:os";
 import { MetricsRegistry } from "../../base/metrics/registry.ts";
 import type { Logger } from "../logger.ts";
 import type { Platform } from "../platform.ts";
@@ -22,6 +23,7 @@ const PEER_CONNECTIONS_MAX = 4096;
 
 /** The platform of a real process, with its means to close it. */
 export interface NodePlatform extends Platform {
+  readonly memoryLimitBytes: number;
   /** Ends the disk thread. To be called after the member has closed. */
   close(): void;
 }
@@ -40,6 +42,8 @@ export function nodePlatform(logger: Logger): NodePlatform {
     network: new NodeNetwork(),
     peerConnectionsMax: peersMax,
     clientNetwork: new NodeNetwork({ maxConnections: clientsMax }),
+    // libuv reads the limit of cgroup v1 or v2. Without one it reports 0 or a huge number.
+    memoryLimitBytes: Math.min(process.constrainedMemory() || Infinity, totalmem()),
     resolver: new NodeResolver(),
     random: new NodeRandom(),
     crypto: nodeCrypto,

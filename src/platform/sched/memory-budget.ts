@@ -7,7 +7,7 @@ const MIB = 1024 * 1024;
 const RUNTIME_BYTES = 96 * MIB;
 /** The budget's part of the rest. The other part is for the key index and uncollected garbage. */
 const BUDGET_FRACTION = 0.5;
-/** The smallest budget: room for a few requests of the default maximum size. */
+/** The smallest budget: enough for a few requests of the default maximum size. */
 const TOTAL_BYTES_MIN = 16 * MIB;
 /** The largest budget. Longer queues would add latency and no throughput. */
 const TOTAL_BYTES_MAX = 1024 * MIB;
@@ -52,6 +52,15 @@ const ACCOUNTS = {
   /** Cached database pages. */
   pageCache: { max: 64, min: 4 },
 } as const;
+
+/** Below this limit, the runtime and the smallest budget may not fit. */
+export const MEMORY_LIMIT_ADVISED_BYTES = 256 * MIB;
+
+/** What all accounts together may hold in a process with this memory limit. */
+export function budgetBytesOf(limitBytes: number): number {
+  const availableBytes = Math.floor((limitBytes - RUNTIME_BYTES) * BUDGET_FRACTION);
+  return Math.min(Math.max(availableBytes, TOTAL_BYTES_MIN), TOTAL_BYTES_MAX);
+}
 
 /** What memory is used for. */
 export type AccountName = keyof typeof ACCOUNTS;
@@ -144,8 +153,7 @@ export class MemoryBudget {
   /** `caps` replaces the caps of single accounts, in bytes, for tests. */
   constructor(limitBytes = Infinity, caps: Partial<Record<AccountName, number>> = {}) {
     this.limitBytes = limitBytes;
-    const availableBytes = Math.floor((limitBytes - RUNTIME_BYTES) * BUDGET_FRACTION);
-    const totalBytes = Math.min(Math.max(availableBytes, TOTAL_BYTES_MIN), TOTAL_BYTES_MAX);
+    const totalBytes = budgetBytesOf(limitBytes);
     this.#total = { capBytes: totalBytes, usedBytes: 0 };
     for (const name of Object.keys(ACCOUNTS) as AccountName[]) {
       const { min, max } = ACCOUNTS[name];

@@ -30,6 +30,9 @@ export const SLICE_MS = {
   background: 0.5,
 } as const;
 
+/** Ends a slice in the simulator, whose time stands still meanwhile. Real time runs out first. */
+const SLICE_STEPS_MAX = 4096;
+
 /** The kind of a piece of work, which decides its share of each event-loop iteration. */
 export type Priority = keyof typeof SLICE_MS;
 
@@ -76,11 +79,11 @@ class Lane {
   #runSlice(): void {
     let nowMs = this.#clock.monotonicMs();
     this.#deadlineMs = nowMs + this.#sliceMs;
-    do {
+    for (let left = SLICE_STEPS_MAX; left > 0 && nowMs < this.#deadlineMs; left -= 1) {
       this.queue.step(this.#deadlineMs, nowMs);
       if (this.queue.size === 0) return;
       nowMs = this.#clock.monotonicMs();
-    } while (nowMs < this.#deadlineMs);
+    }
   }
 }
 

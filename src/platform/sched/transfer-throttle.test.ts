@@ -6,17 +6,17 @@ import { TransferThrottle, type Writes } from "./transfer-throttle.ts";
 /** What happens beside a transfer. */
 interface Beside {
   readonly writesAt?: (ms: number) => Writes;
-  /** Other work in each turn of the event loop. */
+  /** Other work in each event-loop iteration. */
   readonly othersMs?: number;
   readonly turnMs?: number;
-  /** How long the reader lets it wait after the turn that began at `ms`. */
+  /** How long the reader lets it wait after the slice that began at `ms`. */
   readonly readerMsAt?: (ms: number) => number;
 }
 
 const NO_WRITES: Writes = { appliedIndex: 7, lastIndex: 7 };
 
-/** When the turns of a transfer begin within a second. */
-function turnsBeside(beside: Beside): readonly number[] {
+/** When the slices of a transfer begin within a second. */
+function slicesBeside(beside: Beside): readonly number[] {
   const { writesAt = () => NO_WRITES, othersMs = 0, turnMs = 0.5, readerMsAt = () => 0 } = beside;
   const clock = new BusyClock();
   const later = clock.defer.bind(clock);
@@ -25,24 +25,24 @@ function turnsBeside(beside: Beside): readonly number[] {
       clock.spentMs += othersMs;
       callback();
     });
-  const pace = new TransferThrottle({ clock, writes: () => writesAt(clock.monotonicMs()) });
-  const turnsMs: number[] = [];
-  const turn = (): void => {
+  const throttle = new TransferThrottle({ clock, writes: () => writesAt(clock.monotonicMs()) });
+  const slicesMs: number[] = [];
+  const slice = (): void => {
     const beganMs = clock.monotonicMs();
-    turnsMs.push(beganMs);
+    slicesMs.push(beganMs);
     clock.spentMs += turnMs;
     const readerMs = readerMsAt(beganMs);
-    if (readerMs === 0) pace.next(turn);
-    else clock.startTimer(readerMs, () => pace.next(turn));
+    if (readerMs === 0) throttle.next(slice);
+    else clock.startTimer(readerMs, () => throttle.next(slice));
   };
-  pace.next(turn);
+  throttle.next(slice);
   clock.runUntil(() => clock.monotonicMs() >= 1000);
-  return turnsMs;
+  return slicesMs;
 }
 
-/** How much of the time from `fromMs` to `toMs` went to turns, in percent. */
-function shareOf(turnsMs: readonly number[], fromMs = 0, toMs = 1000, turnMs = 0.5): number {
-  const { length } = turnsMs.filter((ms) => ms >= fromMs && ms < toMs);
+/** How much of the time from `fromMs` to `toMs` went to slices, in percent. */
+function shareOf(slicesMs: readonly number[], fromMs = 0, toMs = 1000, turnMs = 0.5): number {
+  const { length } = slicesMs.filter((ms) => ms >= fromMs && ms < toMs);
   return Math.round((100 * length * turnMs) / (toMs - fromMs));
 }
 
@@ -55,29 +55,29 @@ function stalledWrites(fromMs = 0, toMs = 0): (ms: number) => Writes {
 }
 
 test("a transfer has all of the time while nobody else has work", () => {
-  assert.equal(shareOf(turnsBeside({}), 100), 100);
+  assert.equal(shareOf(slicesBeside({}), 100), 100);
 });
 
-test("beside other work it has its share, whoever takes the longer turns", () => {
+test("beside other work it has its share, whoever takes the longer slices", () => {
   for (const [othersMs, turnMs] of [
     [0.06, 0.5],
     [4, 0.5],
     [0.06, 3],
   ]) {
-    const share = shareOf(turnsBeside({ othersMs, turnMs }), 0, 1000, turnMs);
+    const share = shareOf(slicesBeside({ othersMs, turnMs }), 0, 1000, turnMs);
     assert.equal(share, 30, `${turnMs} ms beside ${othersMs}`);
   }
 });
 
 test("the gaps between writes are not filled to the brim", () => {
-  assert.equal(shareOf(turnsBeside({ writesAt: stalledWrites() })), 30);
+  assert.equal(shareOf(slicesBeside({ writesAt: stalledWrites() })), 30);
 });
 
 test("it stands still while writes pile up, and makes up for that in short rows", () => {
-  const turnsMs = turnsBeside({ writesAt: stalledWrites(400, 500), othersMs: 0.01 });
-  assert.deepEqual([shareOf(turnsMs, 405, 500), shareOf(turnsMs)], [0, 30]);
+  const slicesMs = slicesBeside({ writesAt: stalledWrites(400, 500), othersMs: 0.01 });
+  assert.deepEqual([shareOf(slicesMs, 405, 500), shareOf(slicesMs)], [0, 30]);
   const isRowOf = (count: number) =>
-    turnsMs.some((ms, at) => isAfter(turnsMs[at + count - 1], ms, (count - 1) * 0.5));
+    slicesMs.some((ms, at) => isAfter(slicesMs[at + count - 1], ms, (count - 1) * 0.5));
   assert.deepEqual([isRowOf(4), isRowOf(5)], [true, false]);
 });
 
@@ -88,33 +88,33 @@ function isAfter(ms: number, earlierMs: number, gapMs: number): boolean {
 test("writes that never end, as without a quorum, put it off for a quarter of a second", () => {
   const single = (ms: number): Writes => ({ appliedIndex: 7, lastIndex: ms < 100 ? 7 : 8 });
   for (const writesAt of [stalledWrites(100, Infinity), single]) {
-    const turnsMs = turnsBeside({ writesAt });
-    assert.deepEqual([shareOf(turnsMs, 105, 345), shareOf(turnsMs, 400, 1000)], [0, 30]);
+    const slicesMs = slicesBeside({ writesAt });
+    assert.deepEqual([shareOf(slicesMs, 105, 345), shareOf(slicesMs, 400, 1000)], [0, 30]);
   }
 });
 
-test("a reader that lets it wait a little after each turn does not raise its share", () => {
-  const turnsMs = turnsBeside({ othersMs: 0.06, readerMsAt: () => 0.1 });
-  assert.equal(shareOf(turnsMs), 30);
+test("a reader that lets it wait a little after each slice does not raise its share", () => {
+  const slicesMs = slicesBeside({ othersMs: 0.06, readerMsAt: () => 0.1 });
+  assert.equal(shareOf(slicesMs), 30);
 });
 
-test("a turn that stood still is not followed by a longer rest", () => {
-  const [firstMs, secondMs] = turnsBeside({ othersMs: 0.06, turnMs: 400 });
+test("a slice that stood still is not followed by a longer rest", () => {
+  const [firstMs, secondMs] = slicesBeside({ othersMs: 0.06, turnMs: 400 });
   assert.equal(Math.round(secondMs - firstMs), 650);
 });
 
 test("the wait for a slow reader earns no right to go before writes", () => {
   const readerMsAt = (ms: number): number => (ms < 400 ? 50 : 0);
-  const turnsMs = turnsBeside({ writesAt: stalledWrites(400, 500), readerMsAt });
-  assert.ok(turnsMs.filter((ms) => ms >= 400 && ms < 500).length <= 1);
+  const slicesMs = slicesBeside({ writesAt: stalledWrites(400, 500), readerMsAt });
+  assert.ok(slicesMs.filter((ms) => ms >= 400 && ms < 500).length <= 1);
 });
 
 test("writes that another leader has replaced are not waited for", () => {
   const writesAt = (ms: number): Writes => ({ appliedIndex: 7, lastIndex: ms < 50 ? 9 : 7 });
-  assert.equal(shareOf(turnsBeside({ writesAt }), 100, 200), 100);
+  assert.equal(shareOf(slicesBeside({ writesAt }), 100, 200), 100);
 });
 
-test("others on the core run before a turn, and a write that they send goes first", () => {
+test("others on the core run before a slice, and a write that they send goes first", () => {
   const clock = new BusyClock();
   const writes = { ...NO_WRITES };
   const events: string[] = [];
@@ -124,11 +124,11 @@ test("others on the core run before a turn, and a write that they send goes firs
     writes.lastIndex += 1;
     clock.startTimer(5, () => (writes.appliedIndex += 1));
   };
-  const pace = new TransferThrottle({
+  const throttle = new TransferThrottle({
     clock: Object.assign(clock, { stepAside }),
     writes: () => writes,
   });
-  pace.next(() => events.push(`turn after ${writes.appliedIndex}`));
+  throttle.next(() => events.push(`slice after ${writes.appliedIndex}`));
   clock.runUntilIdle();
-  assert.deepEqual(events, ["write", "turn after 8"]);
+  assert.deepEqual(events, ["write", "slice after 8"]);
 });

@@ -3,28 +3,24 @@ import type { Clock } from "../clock.ts";
 /** The part of the time that a transfer gets while the member has other work. */
 const SHARE = 0.3;
 /**
- * A turn gives way to a write until it is this many times as late as that is old. So a transfer
- * runs beside writes that are quick, and stands still while they pile up behind a slow sync or a
- * collection of garbage.
+ * A slice is delayed by up to this multiple of the age of the oldest pending write. A transfer thus
+ * runs alongside fast writes, and pauses while they queue behind a slow sync or garbage collection.
  */
-const PATIENCE = 10;
-/**
- * A turn that is this late gives way no more: writes may wait for ever, perhaps for the very member
- * that the transfer is for.
- */
+const WRITE_AGE_FACTOR = 10;
+/** The longest such delay. Writes may be waiting for the very member that receives the transfer. */
 const LATE_MS_MAX = 250;
-/** The rest after a turn that stood still, as on a stuck disk: receivers give up after 30 s. */
+/** The longest pause after a slow slice, as on a stuck disk. Receivers time out after 30 s. */
 const REST_MS_MAX = 250;
-/** Late turns that follow each other without a look at the sockets: two milliseconds in all. */
-const TURNS_IN_A_ROW_MAX = 4;
+/** Overdue slices that may run in one event-loop iteration: two milliseconds in all. */
+const SLICES_IN_A_ROW_MAX = 4;
 /** If the event loop comes back later than this, it had other work. */
 const ALONE_MS = 0.05;
 /** A member counts as writing for this long after a write, so also in the gaps between them. */
 const WRITING_MS = 20;
-/** How often a turn that gives way looks at the writes. */
+/** Interval at which a delayed slice checks the pending writes again. */
 const POLL_MS = 1;
 
-/** Where the writes of a member are: the entries between the two indexes are in flight. */
+/** A member's progress. The entries between the two indexes are pending writes. */
 export interface Writes {
   readonly appliedIndex: number;
   readonly lastIndex: number;
@@ -32,26 +28,26 @@ export interface Writes {
 
 export interface TransferThrottleOptions {
   readonly clock: Clock;
-  /** The writes of this member, to which the transfer gives way. */
+  /** The writes that take precedence over the transfer. */
   readonly writes: () => Writes;
 }
 
 /**
- * Says when the turns of a long transfer run, each about half a millisecond long. They follow each
- * other while the member has nothing else to do. Otherwise they get SHARE of the time, and give way
- * to writes that have waited for long. What they lose so is made up for: the transfer is paid for
- * by the writes that are quick (docs/decisions/0017-throttling-transfers.md).
+ * Decides when the time slices of a long transfer run; used by `Scheduler.throttled`. On an idle
+ * member they run back to back. Otherwise they get SHARE of the time, and yield to writes that have
+ * waited long. They make up for that delay once writes are fast again
+ * (docs/decisions/0017-throttling-transfers.md).
  */
 export class TransferThrottle {
   readonly #clock: Clock;
   readonly #writes: WriteAge;
-  /** When the next turn should begin. */
+  /** When the next slice should begin. */
   #dueMs = 0;
-  /** When the last turn ended without asking for another; null while one is asked for. */
+  /** When the last slice ended without requesting another; null while one is requested. */
   #pausedMs: number | null = 0;
-  #isTurning = false;
-  /** The turn that was asked for, until it begins. */
-  #turn: (() => void) | null = null;
+  #isRunning = false;
+  /** The requested slice, until it begins. */
+  #slice: (() => void) | null = null;
 
   constructor({ clock, writes }: TransferThrottleOptions) {
     this.#clock = clock;
@@ -59,77 +55,78 @@ export class TransferThrottle {
   }
 
   /**
-   * Calls `turn` when the next one may begin, never inside this call. One at a time can be asked
-   * for, also by the turn before it.
+   * Calls `slice` when it is due, never inside this call. Only one slice can be pending. A running
+   * slice may request the next.
    */
-  next(turn: () => void): void {
-    const isAsked = this.#turn !== null;
-    this.#turn = turn;
-    if (!isAsked && !this.#isTurning) this.#schedule();
+  next(slice: () => void): void {
+    const isRequested = this.#slice !== null;
+    this.#slice = slice;
+    if (!isRequested && !this.#isRunning) this.#schedule();
   }
 
   #schedule(): void {
     const clock = this.#clock;
-    const askedMs = clock.monotonicMs();
-    // To wait for a slow reader is not to be late.
+    const requestedMs = clock.monotonicMs();
+    // Time spent waiting for a slow reader is not made up for.
     if (this.#pausedMs !== null) {
       const lateMs = Math.max(this.#pausedMs - this.#dueMs, 0);
-      this.#dueMs = Math.max(this.#dueMs, askedMs - lateMs);
+      this.#dueMs = Math.max(this.#dueMs, requestedMs - lateMs);
     }
     this.#pausedMs = null;
     clock.defer(() => {
       const nowMs = clock.monotonicMs();
-      const isAlone = nowMs - askedMs < ALONE_MS && !this.#writes.isWriting(nowMs);
+      const isAlone = nowMs - requestedMs < ALONE_MS && !this.#writes.isWriting(nowMs);
       if (isAlone) this.#dueMs = nowMs;
       this.#try(isAlone);
     });
   }
 
   /**
-   * Takes turns if their time has come, and else waits for that. `hasCore`: other threads on the
-   * same core, such as the one that writes the log, have had it. Linux lets those wait for up to a
-   * tick, 4 ms, behind turns that follow each other.
+   * Runs the due slices, or waits until one is due. `hasYielded`: other threads on this core, such
+   * as the WAL writer, have had a chance to run. Linux can otherwise delay them by 4 ms.
    */
-  #try(hasCore: boolean): void {
+  #try(hasYielded: boolean): void {
     const clock = this.#clock;
     const nowMs = clock.monotonicMs();
-    const untilMs = nowMs - Math.min(this.#writes.ageMs(nowMs) * PATIENCE, LATE_MS_MAX);
+    const untilMs = nowMs - Math.min(this.#writes.ageMs(nowMs) * WRITE_AGE_FACTOR, LATE_MS_MAX);
     if (this.#dueMs > untilMs) {
       clock.startTimer(Math.max(this.#dueMs - nowMs, POLL_MS), () => this.#try(true));
-    } else if (hasCore || clock.stepAside === undefined) {
-      this.#takeTurns(untilMs);
+    } else if (hasYielded || clock.stepAside === undefined) {
+      this.#runSlices(untilMs);
     } else {
       clock.stepAside();
-      // They may have sent something.
+      // Handle any events from those threads first.
       clock.defer(() => this.#try(true));
     }
   }
 
-  /** Takes the turns that were due at `untilMs`, as far as they are asked for. */
-  #takeTurns(untilMs: number): void {
+  /** Runs the requested slices that were due at `untilMs`. */
+  #runSlices(untilMs: number): void {
     const clock = this.#clock;
-    // What is owed stays bounded, also where the event loop is too slow for the share.
+    // Bounds the backlog, even if the event loop is too busy to give the transfer its share.
     this.#dueMs = Math.max(this.#dueMs, clock.monotonicMs() - 2 * LATE_MS_MAX);
-    this.#isTurning = true;
-    for (let left = TURNS_IN_A_ROW_MAX; left > 0 && this.#dueMs <= untilMs; left -= 1) {
-      const turn = this.#turn;
-      if (turn === null) break;
-      this.#turn = null;
+    this.#isRunning = true;
+    for (let left = SLICES_IN_A_ROW_MAX; left > 0 && this.#dueMs <= untilMs; left -= 1) {
+      const slice = this.#slice;
+      if (slice === null) break;
+      this.#slice = null;
       const beganMs = clock.monotonicMs();
-      turn();
+      slice();
       const tookMs = clock.monotonicMs() - beganMs;
       this.#dueMs += Math.min(tookMs / SHARE, tookMs + REST_MS_MAX);
     }
-    this.#isTurning = false;
-    if (this.#turn === null) this.#pausedMs = clock.monotonicMs();
+    this.#isRunning = false;
+    if (this.#slice === null) this.#pausedMs = clock.monotonicMs();
     else this.#schedule();
   }
 }
 
-/** Estimates how long writes have waited, from a look now and then: it costs the writes nothing. */
+/** Estimates the age of pending writes by sampling, so that the write path pays nothing. */
 class WriteAge {
   readonly #writes: () => Writes;
-  /** The last entry at some look, and the time of that look. Later entries are younger. */
+  /**
+   * The last index at an earlier sample, and the time of that sample. Later entries are younger.
+   */
   #markIndex = 0;
   #markMs = Number.POSITIVE_INFINITY;
   /** No write that is in flight is older than this time. */
@@ -144,7 +141,7 @@ class WriteAge {
 
   /** No write that is in flight is older than this, ms; 0 when there is none. */
   ageMs(nowMs: number): number {
-    this.#look(nowMs);
+    this.#sample(nowMs);
     return nowMs - this.#sinceMs;
   }
 
@@ -153,10 +150,10 @@ class WriteAge {
     return this.ageMs(nowMs) > 0 || nowMs - this.#lastMs <= WRITING_MS;
   }
 
-  #look(nowMs: number): void {
+  #sample(nowMs: number): void {
     const { appliedIndex, lastIndex } = this.#writes();
     if (lastIndex !== this.#lastIndex) [this.#lastIndex, this.#lastMs] = [lastIndex, nowMs];
-    // Another leader may have replaced the marked entry by fewer.
+    // A new leader may have truncated the log before the marked entry.
     if (appliedIndex < Math.min(this.#markIndex, lastIndex)) return;
     this.#sinceMs = appliedIndex >= lastIndex ? nowMs : Math.min(this.#markMs, nowMs);
     [this.#markIndex, this.#markMs] = [lastIndex, nowMs];

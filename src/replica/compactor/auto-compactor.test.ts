@@ -58,7 +58,7 @@ test("a period below an hour: first after the period, then every period", () => 
   world.runTo(9.99);
   assert.deepEqual(world.asked, []);
   world.runTo(41);
-  // Eleven samples are kept, one a minute, and one is taken just after each look.
+  // Eleven samples are kept, one a minute, and one is taken just after each check.
   assert.deepEqual(world.asked, [
     [10, 1000],
     [20, 1009],

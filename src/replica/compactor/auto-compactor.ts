@@ -12,14 +12,14 @@ export type AutoCompaction =
   | { readonly mode: "periodic"; readonly retentionMs: number }
   | { readonly mode: "revision"; readonly retentionRevisions: number };
 
-/** When to compact, and up to what. */
+/** Decides when to compact, and up to which revision. */
 export interface CompactionPlan {
-  /** Time between two looks, ms. */
+  /** Time between two checks, in ms. */
   readonly intervalMs: number;
   /** The name of the mode in the log, as etcd has it. */
   readonly name: string;
   readonly fields: LogFields;
-  /** Called at start and after each look, with the store's newest revision. */
+  /** Called at startup and after each check, with the store's current revision. */
   sample?(revision: number): void;
   /** The revision to compact to now; 0 for none. */
   due(nowMs: number, revision: number): number;
@@ -33,11 +33,9 @@ export interface AutoCompactorOptions {
   readonly plan: CompactionPlan;
   /** The store's newest revision. */
   readonly revision: () => number;
-  /**
-   * Only the leader compacts. The others look and sample too, so that they are ready to take over.
-   */
+  /** Only the leader compacts. Followers also take samples, so that they can take over. */
   readonly isLeader: () => boolean;
-  /** Compacts through the log as any client would; `done` follows, with why it failed or null. */
+  /** Proposes a compaction. `done` gets the error, or null. */
   readonly compact: (revision: number, done: (error: RequestError | null) => void) => void;
 }
 
@@ -51,7 +49,7 @@ export function planOf(
     : new RevisionPlan(config.retentionRevisions);
 }
 
-/** Asks its plan now and then whether a compaction is due, and has it done. */
+/** Periodically checks its plan, and proposes a compaction when one is due. */
 export class AutoCompactor {
   readonly #options: AutoCompactorOptions;
   #timer: TimerHandle | null = null;
@@ -74,10 +72,10 @@ export class AutoCompactor {
   #rest(): void {
     const { clock, plan, revision } = this.#options;
     plan.sample?.(revision());
-    this.#timer = clock.startTimer(plan.intervalMs, this.#look);
+    this.#timer = clock.startTimer(plan.intervalMs, this.#check);
   }
 
-  readonly #look = (): void => {
+  readonly #check = (): void => {
     this.#timer = null;
     if (this.#isStopped) return;
     const { clock, plan, revision, isLeader } = this.#options;
@@ -95,7 +93,7 @@ export class AutoCompactor {
     compact(revision, (error) => {
       if (this.#isStopped) return;
       const nowMs = clock.monotonicMs();
-      // Somebody else has compacted as far, which is as good.
+      // "compacted": a client has already compacted this far.
       if (error === null || error === "compacted") {
         const took = durationText(nowMs - startMs);
         logger.log("info", `completed auto ${name} compaction`, { ...fields, took });

@@ -1,46 +1,46 @@
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Histogram } from "../../platform/metrics.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { Committer } from "../../state/apply/committer.ts";
 
-/** How long the work rests while an older view is still read. */
+/** Retry interval while a read view still needs the revisions to remove, in ms. */
 const WAIT_FOR_VIEWS_MS = 50;
 
-/** Length of a slice of a step: the sockets have their turn before the next one. */
-const SLICE_MS = 0.5;
-/** Keys or revisions between two looks at the clock. */
+/** Keys or revisions between two clock reads. */
 const CLOCK_EVERY = 64;
-/** How often it checks whether the end of the work is durable, ms. */
-const DISK_POLL_MS = 1;
+/** Polling interval while waiting for a commit or for a long entry, in ms. */
+const POLL_MS = 1;
 
 /** Watches compactions, for metrics. All times are in ms. */
 export interface CompactionObserver {
   readonly indexSlices: Histogram;
   readonly databaseSlices: Histogram;
-  /** The work is durable; compactions that were accepted meanwhile count as one with it. */
+  /** The compaction is durable. Compactions accepted while it ran are included in it. */
   finished(durationMs: number): void;
 }
 
-/** Time of a slice by what it worked on; null: not on this. */
+/** The time that a slice spent on each part; null if it did not work on that part. */
 type SpentMs = Record<"index" | "database", number | null>;
 
 export interface CompactionDriverOptions {
   readonly clock: Clock;
+  readonly scheduler: Scheduler;
   readonly store: KvStore;
   readonly committer: Committer;
-  /** Keys or revisions visited in one step (etcd: --compaction-batch-limit). */
+  /** Keys or revisions visited in one batch (etcd: --compaction-batch-limit). */
   readonly batchRevisions: number;
-  /** Pause between steps (etcd: --compaction-sleep-interval). */
+  /** Pause between batches (etcd: --compaction-sleep-interval). */
   readonly sleepMs: number;
   /** The work is done and durable. */
   readonly onFinished: () => void;
   readonly observer: CompactionObserver;
 }
 
-/** Carries out accepted compactions in the background, in steps with pauses. */
-export class CompactionDriver {
+/** Runs accepted compactions as a background task, in batches with pauses. */
+export class CompactionDriver implements Task {
   readonly #options: CompactionDriverOptions;
-  /** Keys or revisions that are left in this step. */
+  /** Keys or revisions that are left in this batch. */
   #left = 0;
   #running = false;
   #startMs = 0;
@@ -60,41 +60,44 @@ export class CompactionDriver {
     if (this.#running || this.#stopped) return;
     this.#running = true;
     this.#startMs = this.#options.clock.monotonicMs();
-    this.#options.clock.defer(this.#step);
+    this.#schedule();
   }
 
   stop(): void {
     this.#stopped = true;
   }
 
-  readonly #step = (): void => {
-    if (this.#stopped) return;
+  readonly #schedule = (): void => this.#options.scheduler.add(this);
+
+  step(deadlineMs: number): boolean {
+    if (this.#stopped) return true;
     const { clock, store, committer, batchRevisions, sleepMs } = this.#options;
     // While a long entry is being applied, nobody else may write to the store.
     if (store.pendingChanges > 0) {
-      clock.startTimer(1, this.#step);
-      return;
+      clock.startTimer(POLL_MS, this.#schedule);
+      return true;
     }
     if (this.#left === 0) this.#left = batchRevisions;
-    const state = this.#slice();
+    const state = this.#slice(deadlineMs);
     if (state === "idle") {
-      if (committer.isSealed) return;
+      if (committer.isSealed) return true;
       committer.commit();
       this.#awaitDisk();
     } else if (state === "waiting") {
-      clock.startTimer(WAIT_FOR_VIEWS_MS, this.#step);
+      clock.startTimer(WAIT_FOR_VIEWS_MS, this.#schedule);
     } else if (this.#left > 0) {
-      clock.defer(this.#step);
+      return false;
     } else {
-      clock.startTimer(sleepMs, this.#step);
+      clock.startTimer(sleepMs, this.#schedule);
     }
-  };
+    return true;
+  }
 
   readonly #awaitDisk = (): void => {
     if (this.#stopped) return;
     const { clock, store, committer, onFinished, observer } = this.#options;
-    if (store.finishedCompactRevision !== store.compactRevision) this.#step();
-    else if (!committer.isFree) clock.startTimer(DISK_POLL_MS, this.#awaitDisk);
+    if (store.finishedCompactRevision !== store.compactRevision) this.#schedule();
+    else if (!committer.isFree) clock.startTimer(POLL_MS, this.#awaitDisk);
     else {
       this.#running = false;
       observer.finished(clock.monotonicMs() - this.#startMs);
@@ -102,10 +105,9 @@ export class CompactionDriver {
     }
   };
 
-  #slice(): "idle" | "working" | "waiting" {
+  #slice(deadlineMs: number): "idle" | "working" | "waiting" {
     const { clock, store } = this.#options;
     let nowMs = clock.monotonicMs();
-    const deadlineMs = nowMs + SLICE_MS;
     const spent: SpentMs = { index: null, database: null };
     let state: "idle" | "working" | "waiting";
     do {

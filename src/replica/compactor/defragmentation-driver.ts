@@ -1,38 +1,32 @@
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Stopwatch } from "../../platform/metrics.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
 import type { Defragmentation } from "../../storage/bolt/tree/defragmentation.ts";
 import type { Committer } from "../../state/apply/committer.ts";
 
-/** Length of a slice of the work … */
-const SLICE_MS = 0.5;
-/** … and the pause after it: a fifth of the event loop at most. */
+/** The pause after each time slice, so that the work takes at most a fifth of the event loop. */
 const PAUSE_MS = 2;
-/**
- * While the disk does a commit of this work, the log has to wait. Afterwards the disk is left to
- * the log for this many times as long.
- */
+/** A commit delays WAL syncs, so each is followed by a pause this many times as long. */
 const DISK_PAUSE_FACTOR = 4;
-/** How often the driver looks whether a commit is durable. */
+/** Polling interval while waiting for a commit or for a long entry, in ms. */
 const POLL_MS = 1;
-/**
- * How often it checks whether a reader has released old pages, ms, and how often in a row before it
- * gives up.
- */
+/** Retry interval, in ms, and maximum number of retries while a reader holds old pages. */
 const HELD_PAUSE_MS = 50;
 const HELD_PAUSES_MAX = 100;
-/** Begins by itself when this part of the file is free … */
+/** Automatic defragmentation starts when this fraction of the file is free. */
 const FREE_PART_MIN = 0.5;
-/** … and at least so many bytes: less is not worth writing the rest. */
+/** It also needs this many free bytes: less is not worth rewriting the rest. */
 const FREE_BYTES_MIN = 64 * 1024 * 1024;
 /** A run that had to wait for a reader goes over the file again if this part is still free. */
 const AGAIN_FREE_PART_MIN = 1 / 8;
-/** How often it checks how much of the file is free, ms. */
-const LOOK_INTERVAL_MS = 10_000;
+/** Interval for checking the file's free space, in ms. */
+const CHECK_INTERVAL_MS = 10_000;
 
 export interface DefragmentationDriverOptions {
   readonly clock: Clock;
+  readonly scheduler: Scheduler;
   readonly store: KvStore;
   readonly committer: Committer;
   readonly backend: BoltBackend;
@@ -41,13 +35,13 @@ export interface DefragmentationDriverOptions {
 }
 
 /**
- * Makes the database file shorter, on request or because much of it is free, in slices between
- * entries and with pauses, while the member serves. One run at a time.
+ * Shrinks the database file online, on request or when much of it is free. It works in time slices
+ * between entries. Only one run is active at a time.
  */
-export class DefragmentationDriver {
+export class DefragmentationDriver implements Task {
   readonly #options: DefragmentationDriverOptions;
   #work: Defragmentation | null = null;
-  /** Callbacks for the end of this run, and those that came too late for it. */
+  /** Callbacks for the end of this run, and for the end of the next run. */
   #waiting: (() => void)[] = [];
   #next: (() => void)[] = [];
   /** When the commit began that has to be durable before the next slice; -1: there is none. */
@@ -57,14 +51,14 @@ export class DefragmentationDriver {
   /** Whether this run has waited for a reader, and whether it is on its second attempt. */
   #wasHeld = false;
   #isAgain = false;
-  #lookMs = 0;
+  #nextCheckMs = 0;
   #isStopped = false;
 
   constructor(options: DefragmentationDriverOptions) {
     this.#options = options;
   }
 
-  /** True while it works. */
+  /** True during a run. */
   get isWorking(): boolean {
     return this.#work !== null;
   }
@@ -79,12 +73,12 @@ export class DefragmentationDriver {
     if (this.#work === null) this.#begin();
   }
 
-  /** To be called now and then: begins a run when much of the file is free. */
+  /** Call periodically. Starts a run when much of the file is free. */
   tick(): void {
     const { clock, backend } = this.#options;
     const nowMs = clock.monotonicMs();
-    if (this.#work !== null || nowMs < this.#lookMs) return;
-    this.#lookMs = nowMs + LOOK_INTERVAL_MS;
+    if (this.#work !== null || nowMs < this.#nextCheckMs) return;
+    this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS;
     const freeBytes = this.#freeBytes();
     if (freeBytes >= FREE_BYTES_MIN && freeBytes >= backend.fileBytes * FREE_PART_MIN)
       this.#begin();
@@ -97,7 +91,7 @@ export class DefragmentationDriver {
     this.#work = null;
   }
 
-  /** Also those behind the last page, which a run has left that was cut short. */
+  /** Includes space after the last page, which an interrupted run can leave. */
   #freeBytes(): number {
     const { fileBytes, sizeInUseBytes } = this.#options.backend;
     return fileBytes - sizeInUseBytes;
@@ -112,26 +106,26 @@ export class DefragmentationDriver {
     this.#isAgain = false;
     this.#endTiming = this.#options.stopwatch?.();
     this.#work = this.#options.backend.newDefragmentation();
-    this.#options.clock.defer(this.#step);
+    this.#schedule();
   }
 
-  readonly #step = (): void => {
-    if (this.#work === null) return;
+  readonly #schedule = (): void => this.#options.scheduler.add(this);
+
+  step(deadlineMs: number, nowMs: number): boolean {
+    if (this.#work === null) return true;
     const { clock, store, committer } = this.#options;
     // While a long entry is being applied, nothing may be committed.
     if (!committer.isFree || store.pendingChanges > 0) {
-      clock.startTimer(POLL_MS, this.#step);
-      return;
+      clock.startTimer(POLL_MS, this.#schedule);
+      return true;
     }
-    const nowMs = clock.monotonicMs();
     if (this.#commitMs >= 0) {
       const pauseMs = DISK_PAUSE_FACTOR * (nowMs - this.#commitMs);
       this.#commitMs = -1;
-      clock.startTimer(pauseMs, this.#step);
-      return;
+      clock.startTimer(pauseMs, this.#schedule);
+      return true;
     }
-    const untilMs = nowMs + SLICE_MS;
-    let state = this.#work.step(() => clock.monotonicMs() >= untilMs);
+    let state = this.#work.step(() => clock.monotonicMs() >= deadlineMs);
     this.#wasHeld ||= state === "held";
     if (state === "done" && this.#beginsAgain()) state = "working";
     this.#heldPauses = state === "held" ? this.#heldPauses + 1 : 0;
@@ -140,13 +134,14 @@ export class DefragmentationDriver {
     } else if (state === "commit") {
       this.#commitMs = nowMs;
       committer.commit();
-      clock.startTimer(POLL_MS, this.#step);
+      clock.startTimer(POLL_MS, this.#schedule);
     } else {
-      clock.startTimer(state === "held" ? HELD_PAUSE_MS : PAUSE_MS, this.#step);
+      clock.startTimer(state === "held" ? HELD_PAUSE_MS : PAUSE_MS, this.#schedule);
     }
-  };
+    return true;
+  }
 
-  /** The pages that a reader has given back meanwhile were no room for the first attempt. */
+  /** Starts a second attempt if the first could not use the pages that a reader was holding. */
   #beginsAgain(): boolean {
     const { backend } = this.#options;
     if (!this.#wasHeld || this.#isAgain) return false;
@@ -160,7 +155,7 @@ export class DefragmentationDriver {
     this.#endTiming?.();
     this.#work?.end();
     this.#work = null;
-    this.#lookMs = this.#options.clock.monotonicMs() + LOOK_INTERVAL_MS;
+    this.#nextCheckMs = this.#options.clock.monotonicMs() + CHECK_INTERVAL_MS;
     for (const done of this.#waiting.splice(0)) done();
     if (this.#next.length > 0) this.#begin();
   }

@@ -2,26 +2,26 @@ import { durationText } from "../../base/units.ts";
 import type { LogFields } from "../../platform/logger.ts";
 import type { CompactionPlan } from "./auto-compactor.ts";
 
-/** Longest time between two compactions: also with longer periods there is one each hour. */
+/** The longest time between two compactions, even if the retention period is longer. */
 const INTERVAL_MS_MAX = 3_600_000;
 /** Samples, and attempts, in one interval. */
 const SAMPLES_PER_INTERVAL = 10;
-/** etcd reckons in nanoseconds and cuts what is left of a division. */
+/** etcd computes in nanoseconds, with integer division. */
 const NS_PER_MS = 1e6;
 /** A timer cannot be finer; etcd with a period below 10 ns does not start. */
 const INTERVAL_MS_MIN = 1;
 
 /**
- * Keeps the history of a period: remembers the revision at ten moments of every interval, and
- * compacts to the one that is a period old. The first time after a period, then each interval (the
- * period, at most an hour); what did not succeed is tried again at the next sample.
+ * Retains one period of history. It samples the revision ten times per interval, and compacts to
+ * the sample that is one period old. The first compaction is after one period, and later ones
+ * follow each interval (the period, at most an hour). A failure is retried at the next sample.
  */
 export class PeriodicPlan implements CompactionPlan {
   readonly name = "periodic";
   readonly intervalMs: number;
   readonly fields: LogFields;
   readonly #samplesMax: number;
-  /** Oldest first; with all of them, the first is a period old. */
+  /** Oldest first. When the list is full, the first sample is one period old. */
   readonly #samples: number[] = [];
   /** How long after the last successful compaction the next one is due. */
   #waitMs: number;

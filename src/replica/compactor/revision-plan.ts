@@ -1,7 +1,7 @@
 import type { LogFields } from "../../platform/logger.ts";
 import type { CompactionPlan } from "./auto-compactor.ts";
 
-/** etcd's, not configurable. */
+/** Fixed, as in etcd. */
 const INTERVAL_MS = 300_000;
 
 /** Keeps the newest revisions: every five minutes compacts to `retention` below the newest. */

@@ -9,8 +9,9 @@ import {
   type RestoredIndex,
 } from "../../state/mvcc/store/restore.ts";
 import type { Disk } from "../../platform/disk.ts";
-import type { Platform } from "../../platform/platform.ts";
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { Random } from "../../platform/random.ts";
+import { reservePageCache } from "../../storage/bolt/pages/page-file.ts";
 import { type BoltBackend, openingBolt } from "../../storage/bolt/tree/bolt-backend.ts";
 import type { CommitObserver } from "../../storage/bolt/pages/page-store.ts";
 import { checksumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
@@ -43,7 +44,7 @@ export interface OpenedStorage {
 
 /** How storage is opened. */
 export interface StorageOptions {
-  readonly platform: Platform;
+  readonly platform: ProcessPlatform;
   readonly config: MemberConfig;
   readonly wal: WalOptions;
   /** Called for each commit, for metrics. */
@@ -58,7 +59,7 @@ export interface StorageOptions {
  */
 export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> {
   const { platform, config, wal, onCommit } = options;
-  const { clock, disk, logger } = platform;
+  const { clock, disk, logger, scheduler, memory } = platform;
   const path = databasePath(config);
   refuseHalfRestored(disk, config.dataDir);
   adoptReceivedState({ disk, dataDir: config.dataDir, walDir: config.walDir });
@@ -67,7 +68,19 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
   const sink = new IndexBuilder(platform.random.uint32());
   const indexFile = new IndexFile(platform, config.dataDir);
   const known = yield* indexFile.fingerprint();
-  const bolt = { disk, clock, path, checksums, sink, known, onCommit, onFailure: wal.onFailure };
+  const frameBytesMax = reservePageCache(memory.account("pageCache"));
+  const bolt = {
+    disk,
+    clock,
+    scheduler,
+    frameBytesMax,
+    path,
+    checksums,
+    sink,
+    known,
+    onCommit,
+    onFailure: wal.onFailure,
+  };
   // No log is made without the lock on the database: etcd would replace it with its own.
   let file = disk.existsSync(path) || !walExists(wal) ? yield* openingBolt(bolt) : null;
   let start: StartState | null = null;
@@ -79,7 +92,8 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     // An etcd that catches up writes a commit index together with the entries that it commits.
     const wasOurs = file === null || file.wasOurs;
     const log = { ...wal, commitIsDurable: wal.commitIsDurable === true && wasOurs };
-    start = yield* openingLog(platform, config, log, newestSnapshot(path, config, index));
+    const choice = newestSnapshot(path, config, index, memory.capBytes("raftLog"));
+    start = yield* openingLog(platform, config, log, choice);
     const end = { "last-term": termAt(start, start.lastIndex), "last-index": start.lastIndex };
     logger.log("info", "read the log", end);
     if (schema !== null) {
@@ -117,7 +131,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
 
 /** Makes the lessor from the stored leases and the keys attached to them, in steps. */
 export function* openingLessor(
-  platform: Platform,
+  platform: ProcessPlatform,
   config: MemberConfig,
   { backend, restored }: OpenedStorage,
 ): Sliced<Lessor> {
@@ -174,10 +188,12 @@ function newestSnapshot(
   path: string,
   { walDir, snapshotCatchupEntries: tailEntries, snapshotCount }: MemberConfig,
   consistentIndex: number,
+  tailBytesMax: number,
 ): StartChoice {
   return {
     appliedIndex: consistentIndex,
     tailEntries,
+    tailBytesMax,
     snapshotEntries: snapshotCount,
     choose: (newest) => {
       if (newest === undefined) {

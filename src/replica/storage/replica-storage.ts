@@ -8,7 +8,7 @@ import type { LogStart } from "../../consensus/group/recent-log.ts";
 import type { KeyIndex } from "../../state/mvcc/index/key-index.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import type { KvStore, KvStoreOptions } from "../../state/mvcc/store/store.ts";
-import type { Platform } from "../../platform/platform.ts";
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { BackendRoot } from "../../storage/backend/backend.ts";
 import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
 import type { FileSnapshot } from "../../storage/bolt/pages/file-snapshot.ts";
@@ -17,6 +17,7 @@ import type { MemberConfig } from "../config.ts";
 import { runInTurns } from "../in-turns.ts";
 import { maintenanceMetrics, type MaintenanceTimes } from "../metrics/maintenance-metrics.ts";
 import { DiskReserve } from "../../platform/disk-reserve.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import { IndexFile } from "./index-file.ts";
 import { checkingOldSegments } from "./old-segments.ts";
 import { impliedCommitOf, type StartState, termAt } from "./open-log.ts";
@@ -37,7 +38,7 @@ const CLOSE_POLL_MS = 1;
 export type OpenSnapshot = Pick<FileSnapshot, "totalBytes" | "prepare" | "read" | "close">;
 
 export interface ReplicaStorageOptions {
-  readonly platform: Platform;
+  readonly platform: ProcessPlatform;
   readonly config: MemberConfig;
   readonly opened: OpenedStorage;
   /** As the database has it; changed by entries only. */
@@ -64,7 +65,9 @@ export class ReplicaStorage {
   readonly quota: Quota;
   /** Directory of the database file and of snapshots. */
   readonly snapDir: string;
-  readonly #platform: Platform;
+  readonly #platform: ProcessPlatform;
+  readonly #walMemory: MemoryAccount;
+  readonly #batchMemory: MemoryAccount;
   readonly #times: MaintenanceTimes;
   readonly #start: StartState;
   readonly #membership: Membership;
@@ -87,6 +90,8 @@ export class ReplicaStorage {
     const { start, backend, schema, restored } = opened;
     const { clock, disk, logger, random } = platform;
     this.#platform = platform;
+    this.#walMemory = platform.memory.account("wal");
+    this.#batchMemory = platform.memory.account("backendBatch");
     this.#times = maintenanceMetrics(platform);
     this.#start = start;
     this.#membership = membership;
@@ -110,6 +115,7 @@ export class ReplicaStorage {
     this.committer = new Committer(backend, applied, {
       intervalMs: config.backendBatchIntervalMs,
       ops: config.backendBatchLimitOps,
+      openBytesMax: this.#batchMemory.capBytes,
     });
     const { store, committer } = this;
     this.#snapshotter = new Snapshotter({
@@ -123,12 +129,14 @@ export class ReplicaStorage {
       times: this.#times.snapshots,
     });
     this.#compaction = new CompactionDriver({
+      scheduler: platform.scheduler,
       ...{ clock, store, committer, onFinished },
       batchRevisions: config.compactionBatchLimitRevisions,
       sleepMs: config.compactionSleepIntervalMs,
       observer: this.#times.compaction,
     });
     this.#defragmentation = new DefragmentationDriver({
+      scheduler: platform.scheduler,
       ...{ clock, store, committer, backend },
       stopwatch: this.#times.defragmentation,
     });
@@ -171,6 +179,8 @@ export class ReplicaStorage {
 
   /** To be called once a tick: does the work that is due, unless an entry is half applied. */
   tick(): void {
+    this.#walMemory.set(this.wal.pendingBytes());
+    this.#batchMemory.set(this.backend.pendingBytes);
     if (this.store.pendingChanges > 0) return;
     const { clock } = this.#platform;
     this.#version.tick(clock.monotonicMs());

@@ -69,6 +69,7 @@ class Rig {
     } as unknown as ReplySink;
     this.reads = new PendingReads(consensus, clock);
     this.proposer = new Proposer({
+      waitingBytesMax: Infinity,
       clock,
       random: new SeededRandom(1),
       consensus,

@@ -21,7 +21,7 @@ class Leader {
     lessor.grant(1n, 5, 0);
     const asked: Partial<Consensus> = {
       readNow: () => false,
-      readIndex: () => rounds.ask(),
+      readIndex: () => rounds.request(),
       ledMs: () => rounds.ledMs,
     };
     const consensus = asked as Consensus;

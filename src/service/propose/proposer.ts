@@ -1,6 +1,5 @@
 import type { RequestError } from "../../state/kv/errors.ts";
 import { NOBODY, ProposalTable } from "../../consensus/group/proposal-table.ts";
-import { UNAPPLIED_BYTES_MAX } from "../../consensus/group/proposals.ts";
 import { joinLeaseId } from "../../state/lease/lease-id.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
@@ -56,6 +55,8 @@ export interface ProposerOptions {
   readonly consensus: Consensus;
   readonly memberId: bigint;
   readonly maxRequestBytes: number;
+  /** The cap of the `proposals` account. */
+  readonly waitingBytesMax: number;
   readonly electionTimeoutMs: number;
   readonly sink: ReplySink;
   /** Proposes a change of membership. */
@@ -112,7 +113,7 @@ export class Proposer {
   ): void {
     const { clock, consensus, maxRequestBytes } = this.#options;
     // On a follower only this table knows how much was forwarded and is not applied yet.
-    const isFull = this.#table.waitingBytes >= UNAPPLIED_BYTES_MAX;
+    const isFull = this.#table.waitingBytes >= this.#options.waitingBytesMax;
     const requestId = this.#table.add(callId, clock.monotonicMs(), range.end - range.start);
     const data = this.#encoder.encode(field, bytes, range, requestId);
     if (data.length > maxRequestBytes) {

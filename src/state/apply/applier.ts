@@ -9,6 +9,7 @@ import type { Lessor } from "../lease/lessor.ts";
 import type { Prefetch } from "../mvcc/index/prefetch.ts";
 import type { KvStore } from "../mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
+import { SLICE_MS } from "../../platform/sched/scheduler.ts";
 import {
   type AlarmRequest,
   decodeInternalRaftRequest,
@@ -45,8 +46,6 @@ import { chunksOf, NO_CHUNKS } from "../kv/txn/result.ts";
 import { RangeReader } from "../kv/range/range-reader.ts";
 import { readV2Put, type V2Entry } from "./v2-entry.ts";
 
-/** Length of a slice: short enough for ticks, reads and sockets in between. */
-const SLICE_MS = 1;
 /** Small entries between two looks at the clock. */
 const CLOCK_EVERY_ENTRIES = 16;
 /** Entries whose keys are prefetched together. Without it a put takes six cache misses in a row. */
@@ -131,7 +130,7 @@ export class Applier implements StateMachine {
   apply(entries: readonly Entry[], from: number): number {
     const { clock, committer } = this.#options;
     const startMs = clock.monotonicMs();
-    const deadlineMs = startMs + SLICE_MS;
+    const deadlineMs = startMs + SLICE_MS.apply;
     let at = from;
     while (at < entries.length && !committer.isBehind) {
       const entry = entries[at]!;

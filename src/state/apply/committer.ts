@@ -4,7 +4,6 @@ import {
   COMMIT_BYTES_MAX,
   COMMIT_INTERVAL_MS,
   COMMIT_OPS_MAX,
-  OPEN_BYTES_MAX,
 } from "../../storage/backend/backend.ts";
 import {
   type ConsistentIndex,
@@ -21,6 +20,8 @@ export interface CommitLimits {
   /** Age of the oldest change in the batch, ms. */
   readonly intervalMs: number;
   readonly ops: number;
+  /** Apply pauses when the open batch reaches this size during a commit. Default: no limit. */
+  readonly openBytesMax?: number;
 }
 
 const LIMITS_DEFAULT: CommitLimits = { intervalMs: COMMIT_INTERVAL_MS, ops: COMMIT_OPS_MAX };
@@ -36,6 +37,8 @@ const LIMITS_DEFAULT: CommitLimits = { intervalMs: COMMIT_INTERVAL_MS, ops: COMM
 export class Committer {
   readonly #backend: Backend;
   readonly #limits: CommitLimits;
+  readonly #openBytesMax: number;
+  readonly #commitBytes: number;
   #index: number;
   #term: number;
   #openedMs = 0;
@@ -53,6 +56,8 @@ export class Committer {
   constructor(backend: Backend, start = NOTHING_APPLIED, limits = LIMITS_DEFAULT) {
     this.#backend = backend;
     this.#limits = limits;
+    this.#openBytesMax = limits.openBytesMax ?? Infinity;
+    this.#commitBytes = Math.min(COMMIT_BYTES_MAX, this.#openBytesMax);
     this.#index = start.index;
     this.#term = start.term;
     this.#closed = start;
@@ -77,7 +82,7 @@ export class Committer {
 
   /** Backpressure: true when apply must pause until the disk catches up. */
   get isBehind(): boolean {
-    return this.#backend.pendingBytes >= OPEN_BYTES_MAX && !this.isFree;
+    return this.#backend.pendingBytes >= this.#openBytesMax && !this.isFree;
   }
 
   /** Call when an entry is completely applied. */
@@ -88,7 +93,7 @@ export class Committer {
     this.#term = term;
     const backend = this.#backend;
     const { pendingOps, pendingBytes } = backend;
-    const isDue = pendingOps >= this.#limits.ops || pendingBytes >= COMMIT_BYTES_MAX;
+    const isDue = pendingOps >= this.#limits.ops || pendingBytes >= this.#commitBytes;
     if (isDue && this.isFree) this.commit();
   }
 

@@ -25,11 +25,6 @@ export const COMMIT_INTERVAL_MS = 100;
 export const COMMIT_OPS_MAX = 10_000;
 /** or this many bytes, which limits how many pages one commit has to write. */
 export const COMMIT_BYTES_MAX = 8 * 1024 * 1024;
-/**
- * How far the next batch may grow, in bytes, while one is on its way to the disk. Then entries are
- * no longer applied until the disk is done.
- */
-export const OPEN_BYTES_MAX = 64 * 1024 * 1024;
 
 /**
  * A value that was read from the `key` bucket stays valid for this many further reads of values.

@@ -18,8 +18,6 @@ import type { WalContent, WalError, WalSnapshot, WalStart } from "./types.ts";
  * longer than reading it. A slab stays in memory as long as one of its entries does.
  */
 const SLAB_BYTES = 256 * 1024;
-/** Most payload of applied entries that is kept in memory for members that are a little behind. */
-const TAIL_BYTES_MAX = 32 * 1024 * 1024;
 /** Bytes of records between two pauses: about half a millisecond. */
 const PAUSE_BYTES = 256 * 1024;
 
@@ -35,6 +33,8 @@ export interface StartChoice {
    * large. Default 0.
    */
   readonly tailEntries?: number;
+  /** The most payload that those entries may have. Default: no limit. */
+  readonly tailBytesMax?: number;
   /**
    * How many entries there usually are between two snapshots. If given, segments that end before
    * the newest snapshot and the tail may be passed over; see `OpenedWal.unread`.
@@ -99,11 +99,12 @@ export function* scanLog(
   reader: RecordReader,
   appliedIndex: number,
   tailEntries = 0,
+  tailBytesMax = Infinity,
 ): Sliced<LogScan> {
   let metadata: Uint8Array | null = null;
   let hardState: HardState | null = null;
   let snapshotIndex = 0;
-  const entries = new Entries(reader, appliedIndex, tailEntries);
+  const entries = new Entries(reader, appliedIndex, tailEntries, tailBytesMax);
   const snapshots: WalSnapshot[] = [];
   const synced = new SyncedPart(reader);
   let bytesUntilPause = PAUSE_BYTES;
@@ -305,9 +306,16 @@ class Entries {
   readonly #terms = new Terms();
   /** Payload bytes of the applied entries in `kept`, roughly. */
   #tailBytes = 0;
+  readonly #tailBytesMax: number;
   readonly #slabs = new Slabs();
 
-  constructor(reader: RecordReader, appliedIndex: number, tailEntries: number) {
+  constructor(
+    reader: RecordReader,
+    appliedIndex: number,
+    tailEntries: number,
+    tailBytesMax: number,
+  ) {
+    this.#tailBytesMax = tailBytesMax;
     this.#reader = reader;
     this.#appliedIndex = appliedIndex;
     this.#before = Math.max(appliedIndex - tailEntries, 0);
@@ -384,7 +392,7 @@ class Entries {
     this.kept.push({ type, term, index, data: this.#slabs.keep(data) });
     if (index > this.#appliedIndex) return;
     this.#tailBytes += data.length;
-    if (this.#tailBytes <= TAIL_BYTES_MAX) return;
+    if (this.#tailBytes <= this.#tailBytesMax) return;
     // Too much: only the newest entry is kept. A member that is further behind needs the whole
     // state.
     const passed = this.kept.splice(0, this.kept.length - 1);

@@ -234,7 +234,7 @@ function* read(
   // If the guess does not reach back to the newest snapshot, all is read.
   for (let first = guess; ; first = 0) {
     const reader = new RecordReader(options.disk, held.slice(first));
-    const scan = yield* scanLog(reader, appliedIndex, tailEntries);
+    const scan = yield* scanLog(reader, appliedIndex, tailEntries, wanted.tailBytesMax);
     const newest = newestOf(scan, appliedIndex);
     if (first > 0 && (newest === undefined || newest.index < held[first]!.index)) continue;
     const content = contentFrom(reader, scan, wanted.choose(newest));

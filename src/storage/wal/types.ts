@@ -8,12 +8,6 @@ import type { ConfState, Entry, HardState } from "../../raft/types.ts";
 export const SEGMENT_BYTES = 64_000_000;
 
 /**
- * Bytes framed and not yet durable beyond which `Wal.isFull` answers true. One batch of this size
- * takes about a tenth of a second to write; more would only hide a slow disk and cost memory.
- */
-export const PENDING_BYTES_MAX = 16 * 1024 * 1024;
-
-/**
  * Segments that only other members need are deleted when less than this is free on the disk: four
  * times what a member reserves for its own writes (`DISK_RESERVE_BYTES`), so that no client is
  * refused because of them. Between two checks far less is written.
@@ -60,7 +54,7 @@ export interface WalOptions {
   readonly observer?: WalObserver;
   /** For tests; default SEGMENT_BYTES. */
   readonly segmentBytes?: number;
-  /** For tests; default PENDING_BYTES_MAX. */
+  /** `isFull` is true once this many bytes are not durable yet. Default: no limit. */
   readonly pendingBytesMax?: number;
   /**
    * True when the writer of this log saved a commit index only after the entries up to it were

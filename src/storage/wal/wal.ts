@@ -13,7 +13,7 @@ import type { WalContent, WalOptions, WalSnapshot, WalStart } from "./types.ts";
 export type { StartChoice } from "./content.ts";
 export type { OpenedWal, Wal, WalContent, WalObserver, WalOptions } from "./types.ts";
 export type { WalSnapshot, WalStart } from "./types.ts";
-export { PENDING_BYTES_MAX, SEGMENT_BYTES, SLOW_SYNC_MS, WalError } from "./types.ts";
+export { SEGMENT_BYTES, SLOW_SYNC_MS, WalError } from "./types.ts";
 export { encodeMetadata } from "./codec.ts";
 export { createWal, openingWal, openWal } from "./open.ts";
 

@@ -10,13 +10,7 @@ import { FrameWriter } from "./frame-writer.ts";
 import type { Run } from "./frame-writer.ts";
 import { SegmentPreparer } from "./next-segment.ts";
 import type { GrowingSegment } from "./next-segment.ts";
-import {
-  KEPT_FREE_BYTES,
-  KEPT_FREE_PART,
-  PENDING_BYTES_MAX,
-  SEGMENT_BYTES,
-  WalError,
-} from "./types.ts";
+import { KEPT_FREE_BYTES, KEPT_FREE_PART, SEGMENT_BYTES, WalError } from "./types.ts";
 import type { Wal, WalOptions, WalSnapshot } from "./types.ts";
 
 /**
@@ -90,7 +84,7 @@ export class WalWriter implements Wal {
     assert(last.file !== null, "the last segment is open");
     this.#options = options;
     this.#segmentBytes = options.segmentBytes ?? SEGMENT_BYTES;
-    this.#pendingBytesMax = options.pendingBytesMax ?? PENDING_BYTES_MAX;
+    this.#pendingBytesMax = options.pendingBytesMax ?? Infinity;
     this.#metadata = start.metadata;
     this.#state = start.hardState ?? this.#state;
     this.#lastIndex = start.lastIndex;

@@ -21,7 +21,8 @@ import {
   windowUpdate,
 } from "./testing/raw-frames.ts";
 import { newRig, type Rig } from "./testing/recorder.ts";
-import { ErrorCode, type H2Options, type HeaderBudget } from "./types.ts";
+import { ErrorCode, type H2Options } from "./types.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 
 const calm = `goaway:${ErrorCode.enhanceYourCalm}`;
 const answer = encodeConstantBlock([[":status", "200"]]);
@@ -163,28 +164,28 @@ describe("header bombs", () => {
   });
 
   test("CONTINUATION without end, large: bounded by the shared budget", () => {
-    const headerBudget: HeaderBudget = { takenBytes: 0, maxBytes: 1024 * 1024 };
+    const headerBudget = new MemoryBudget(Infinity, { headers: 1024 * 1024 }).account("headers");
     const rigs = [server({ headerBudget }), server({ headerBudget })];
     const piece = rawFrame(FrameType.continuation, 0, 1, new Uint8Array(16_000));
     for (const rig of rigs) rig.connection.receive(rawFrame(1, 0, 1, requestBlock()));
     for (let i = 0; i < 1000; i++) {
       for (const rig of rigs) rig.connection.receive(piece);
-      assert.ok(headerBudget.takenBytes <= headerBudget.maxBytes);
+      assert.ok(headerBudget.usedBytes <= headerBudget.capBytes);
     }
     for (const rig of rigs) assert.equal(verdict(rig.frames()), calm);
-    assert.equal(headerBudget.takenBytes, 0);
+    assert.equal(headerBudget.usedBytes, 0);
   });
 
   test("a connection that is lost gives the budget back", () => {
-    const headerBudget: HeaderBudget = { takenBytes: 0, maxBytes: 1024 * 1024 };
+    const headerBudget = new MemoryBudget(Infinity, { headers: 1024 * 1024 }).account("headers");
     const rig = server({ headerBudget });
     rig.connection.receive(rawFrame(1, 0, 1, requestBlock()));
     for (let i = 0; i < 10; i++) {
       rig.connection.receive(rawFrame(FrameType.continuation, 0, 1, new Uint8Array(16_000)));
     }
-    assert.ok(headerBudget.takenBytes > 0);
+    assert.ok(headerBudget.usedBytes > 0);
     rig.connection.lost();
-    assert.equal(headerBudget.takenBytes, 0);
+    assert.equal(headerBudget.usedBytes, 0);
   });
 
   test("a list that goes on and on when it is too large is not decoded to its end", () => {

@@ -138,11 +138,11 @@ class Answering extends Recorder {
     const body = bodyOf(id, replyBytes);
     for (let at = this.#left.get(id)!; ;) {
       const end = Math.min(body.length, at + pieceBytes);
-      const room = this.connection.sendData(id, body, at, end, false);
+      const isWritable = this.connection.sendData(id, body, at, end, false);
       at = end;
       this.#left.set(id, at);
       if (at === body.length) return this.connection.sendHeaders(id, trailer, true);
-      if (!room) return;
+      if (!isWritable) return;
     }
   }
 }
@@ -183,10 +183,10 @@ class Asking extends Recorder {
     for (let at = this.#left.get(id)!; ;) {
       const end = Math.min(body.length, at + pieceBytes);
       const last = end === body.length;
-      const room = this.connection.sendData(id, body, at, end, last);
+      const isWritable = this.connection.sendData(id, body, at, end, last);
       at = end;
       this.#left.set(id, at);
-      if (last || !room) return;
+      if (last || !isWritable) return;
     }
   }
 }

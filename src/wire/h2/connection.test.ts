@@ -202,7 +202,7 @@ describe("pulled bodies", () => {
 });
 
 describe("fairness", () => {
-  test("waiting streams take turns of a frame each", () => {
+  test("waiting streams alternate of a frame each", () => {
     const rig = serverWith(3, 200_000);
     const body = new Uint8Array(150_000);
     for (const id of [1, 3, 5]) rig.connection.sendData(id, body, 0, body.length, false);

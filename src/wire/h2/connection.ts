@@ -166,18 +166,18 @@ export class H2Connection {
     parts.bytes = bytes;
     parts.start = start;
     parts.end = end;
-    const room = this.sendMessage(streamId, parts, endStream);
+    const isWritable = this.sendMessage(streamId, parts, endStream);
     parts.bytes = NOTHING;
-    return room;
+    return isWritable;
   }
 
   /** As `sendData`, for a prefix and bytes in one frame. `parts` is only read during the call. */
   sendMessage(streamId: number, parts: MessageParts, endStream: boolean): boolean {
     const stream = this.#sendable(streamId);
     if (stream === undefined) return true;
-    const room = this.#core.sender.data(stream, parts, endStream);
-    if (!room) this.#checkQueue();
-    return room;
+    const isWritable = this.#core.sender.data(stream, parts, endStream);
+    if (!isWritable) this.#checkQueue();
+    return isWritable;
   }
 
   /**
@@ -192,7 +192,7 @@ export class H2Connection {
   }
 
   /**
-   * Sends a body that is read from a source when there is room for it, behind what is queued
+   * Sends a body that is read from a source when there is space for it, behind what is queued
    * already. Without trailers, `onWritable` reports its end. If the stream accepts nothing any
    * more, the source is released at once.
    */
@@ -241,6 +241,20 @@ export class H2Connection {
     if (auto) this.consume(streamId, stream.heldBytes);
   }
 
+  /**
+   * Changes the window of all streams, open and future, to at most `streamWindowBytes` (RFC 9113
+   * §6.9.2). Only `streamWindowBytes` is enforced, because data may already be in flight.
+   */
+  announceStreamWindow(bytes: number): void {
+    this.#core.announceStreamWindow(bytes);
+  }
+
+  /** Enlarges the window of one stream by `bytes`. */
+  widenStreamWindow(streamId: number, bytes: number): void {
+    const stream = this.#core.streams.get(streamId);
+    if (stream !== undefined) this.#core.creditStream(stream, bytes);
+  }
+
   /** Sends PING; `onPingAck` returns `payload` (32 bits). */
   ping(payload: number): void {
     if (!this.#core.failed) this.#core.sender.out.ping(0, payload);
@@ -265,7 +279,7 @@ export class H2Connection {
     const core = this.#core;
     if (core.failed || core.closing || this.#shutdownMs >= 0) return;
     if (!core.isServer) {
-      core.sayLastStream();
+      core.sendFinalGoaway();
       return;
     }
     this.#shutdownMs = core.config.nowMs();
@@ -279,7 +293,7 @@ export class H2Connection {
     if (core.failed) return;
     const now = core.config.nowMs();
     if (this.#shutdownMs >= 0 && now - this.#shutdownMs >= SHUTDOWN_PING_WAIT_MS) {
-      core.sayLastStream();
+      core.sendFinalGoaway();
     }
     switch (this.#keepalive?.step(now, core.streams.live)) {
       case KeepaliveStep.ping:

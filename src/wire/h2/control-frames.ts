@@ -202,7 +202,7 @@ export class ControlFrames {
     const high = readUint32(frame.bytes, frame.start);
     if (high === 0) core.handler.onPingAck(low);
     else if (high !== OWN_PING_MARK || low === KEEPALIVE_PING) return this.spend(1);
-    else if (low === SHUTDOWN_PING) core.sayLastStream();
+    else if (low === SHUTDOWN_PING) core.sendFinalGoaway();
   }
 
   /** GOAWAY, §6.8. */
@@ -246,6 +246,6 @@ export class ControlFrames {
     const stream = core.streams.get(streamId);
     if (stream !== undefined) core.streamError(stream, code);
     else if (this.isIdle(streamId)) core.fail(code, "bad PRIORITY");
-    else core.strangerError(streamId, code, false);
+    else core.unknownStreamError(streamId, code, false);
   }
 }

@@ -30,7 +30,7 @@ export interface H2Config {
   readonly outputHighWaterBytes: number;
   readonly streamHighWaterBytes: number;
   readonly autoCredit: boolean;
-  readonly headerBudget: HeaderBudget;
+  readonly headerBudget: HeaderBudget | undefined;
   readonly slabs: SlabPool;
 }
 
@@ -53,7 +53,7 @@ function fillIn(options: H2Options): H2Config {
     outputHighWaterBytes: options.outputHighWaterBytes ?? limits.OUTPUT_HIGH_WATER_BYTES,
     streamHighWaterBytes: options.streamHighWaterBytes ?? limits.STREAM_HIGH_WATER_BYTES,
     autoCredit: options.autoCredit ?? true,
-    headerBudget: options.headerBudget ?? { takenBytes: 0, maxBytes: limits.HEADER_BUDGET_BYTES },
+    headerBudget: options.headerBudget,
     slabs: options.slabs ?? new SlabPool(),
   };
 }
@@ -95,6 +95,8 @@ export class H2Core implements SenderOwner {
   closing = false;
   /** Streams of the peer above this id are ignored, after our last GOAWAY. */
   acceptUpTo = Number.MAX_SAFE_INTEGER;
+  /** The SETTINGS_INITIAL_WINDOW_SIZE that we sent last. */
+  #announcedWindow: number;
   #drained = false;
 
   constructor(role: "server" | "client", options: H2Options, handler: H2Handler) {
@@ -105,6 +107,7 @@ export class H2Core implements SenderOwner {
     this.guard = new FloodGuard(this.config.nowMs);
     this.sender = new Sender(this, this.guard, this.config);
     this.ownStreamWindow = Math.max(this.config.streamWindowBytes, INITIAL_WINDOW_BYTES);
+    this.#announcedWindow = this.config.streamWindowBytes;
     this.receiveWindow = this.config.connectionWindowBytes;
   }
 
@@ -153,7 +156,7 @@ export class H2Core implements SenderOwner {
   }
 
   /** Resets a stream that is not in the table. `remember`: true when it never was. */
-  strangerError(streamId: number, code: ErrorCode, remember: boolean): void {
+  unknownStreamError(streamId: number, code: ErrorCode, remember: boolean): void {
     this.sender.out.rstStream(streamId, code);
     if (remember) this.streams.remember(streamId, ClosedHow.resetByUs);
     this.chargeReset();
@@ -186,17 +189,26 @@ export class H2Core implements SenderOwner {
     this.creditBytes = 0;
   }
 
-  /** The same for a single stream. */
+  /** See `H2Connection.announceStreamWindow`. */
+  announceStreamWindow(bytes: number): void {
+    if (this.failed || bytes === this.#announcedWindow) return;
+    this.#announcedWindow = bytes;
+    this.sender.out.settings([[Setting.initialWindowSize, bytes]]);
+    // Credit that was too small for a frame may exceed the new window, and would block the peer.
+    for (const stream of this.streams.all()) this.creditStream(stream, 0);
+  }
+
+  /** Returns credit for a single stream, once it is enough to be worth a frame. */
   creditStream(stream: H2Stream, bytes: number): void {
     stream.creditBytes += bytes;
-    if (stream.receiveEnded || stream.creditBytes < this.config.streamWindowBytes / 2) return;
+    if (stream.receiveEnded || stream.creditBytes < this.#announcedWindow / 2) return;
     this.sender.out.windowUpdate(stream.id, stream.creditBytes);
     stream.receiveWindow += stream.creditBytes;
     stream.creditBytes = 0;
   }
 
   /** Sends the last GOAWAY of a graceful end. */
-  sayLastStream(): void {
+  sendFinalGoaway(): void {
     if (this.closing || this.failed) return;
     this.closing = true;
     this.acceptUpTo = this.lastPeerStreamId;

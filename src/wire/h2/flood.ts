@@ -33,8 +33,8 @@ class TokenBucket {
 }
 
 /**
- * Tells floods from normal use. Frames that cause work and carry nothing, and streams that are
- * opened only to be reset, take tokens from a budget; time and real traffic refill it.
+ * Distinguishes floods from normal use with token buckets. Frames without content and stream resets
+ * take tokens. Time and real traffic refill the buckets.
  */
 export class FloodGuard {
   readonly #control: TokenBucket;

@@ -120,7 +120,7 @@ export class Inbound implements FrameSink {
     const endStream = (frame.flags & Flag.endStream) !== 0;
     if (stream === undefined) return this.#lateData(streamId, flowBytes);
     stream.receiveWindow -= flowBytes;
-    const wrong = this.#judgeData(stream, end - start, endStream);
+    const wrong = this.#validateData(stream, end - start, endStream);
     if (wrong !== ErrorCode.noError) {
       core.credit(flowBytes);
       return core.streamError(stream, wrong);
@@ -136,7 +136,7 @@ export class Inbound implements FrameSink {
   }
 
   /** @returns the error to reset the stream with, or noError. */
-  #judgeData(stream: H2Stream, dataBytes: number, endStream: boolean): ErrorCode {
+  #validateData(stream: H2Stream, dataBytes: number, endStream: boolean): ErrorCode {
     if (stream.receiveEnded) return ErrorCode.streamClosed;
     if (!stream.headersSeen) return ErrorCode.protocolError;
     if (stream.receiveWindow < 0) return ErrorCode.flowControlError;
@@ -176,7 +176,7 @@ export class Inbound implements FrameSink {
         // for ever.
         return flowBytes === 0 ? this.#control.spend(1) : undefined;
       default:
-        return core.strangerError(streamId, ErrorCode.streamClosed, false);
+        return core.unknownStreamError(streamId, ErrorCode.streamClosed, false);
     }
   }
 

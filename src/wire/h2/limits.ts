@@ -28,16 +28,16 @@ export const OUTPUT_HIGH_WATER_BYTES = 64 * 1024;
 export const STREAM_HIGH_WATER_BYTES = 64 * 1024;
 
 /**
- * Messages up to this size are sent at once, even while larger ones wait for their turn; that
+ * Messages up to this size are sent at once, even while larger ones are queued; that
  * delays these by microseconds.
  */
 export const SMALL_MESSAGE_BYTES = 4096;
 
 /**
- * Most bytes that a stream sends in its turn when several wait: the smallest frame size that every
+ * Most bytes that a stream sends per round when several wait: the smallest frame size that every
  * peer accepts.
  */
-export const TURN_BYTES = 16_384;
+export const QUANTUM_BYTES = 16_384;
 
 /**
  * Most bytes of control frames (acknowledgements, resets, credit) that a peer can make us queue
@@ -63,16 +63,13 @@ export const SEND_QUEUE_MAX_BYTES = 256 * 1024 * 1024;
  */
 export const STREAMS_HARD_MAX = 131_072;
 
-/** A header block may come in this many CONTINUATION frames, whatever their size, */
+/** A header block may have this many CONTINUATION frames of any size. */
 export const CONTINUATION_FREE_FRAMES = 16;
-/** and in one more for each of this many bytes. No honest client uses smaller frames. */
+/** Each further frame needs this many bytes. No legitimate client uses smaller frames. */
 export const CONTINUATION_LEAST_BYTES = 1024;
 
 /** Header blocks up to this size do not count for the shared budget. */
 export const HEADER_BLOCK_FREE_BYTES = 64 * 1024;
-
-/** Memory for incomplete header blocks on all connections of a door, bytes. */
-export const HEADER_BUDGET_BYTES = 64 * 1024 * 1024;
 
 /**
  * Budget for frames that cause work and carry nothing: PING, WINDOW_UPDATE, PRIORITY, unknown
@@ -87,9 +84,9 @@ export const CONTROL_FRAMES_PER_SECOND = 500;
  * with content that it sends.
  */
 export const CONTROL_FRAMES_EARNED = 4;
-/** A SETTINGS frame costs this many tokens, */
+/** The base cost of a SETTINGS frame, in tokens. */
 export const SETTINGS_FRAME_COST = 20;
-/** and one more for each of this many open streams, as we have to go through all of them. */
+/** It costs one more token per this many open streams, because all have to be updated. */
 export const SETTINGS_STREAMS_PER_COST = 256;
 
 /**

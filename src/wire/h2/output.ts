@@ -9,17 +9,17 @@ const SLAB_BYTES_LEAST = 2048;
 /** Size of the slabs of a busy connection. Allocating larger ones would mean mapping pages. */
 const SLAB_BYTES_MOST = 64 * 1024;
 /**
- * Size of the slabs of a connection that sends large replies: two turns of four full frames fit in,
- * so that pending output need not be moved.
+ * Slab size for a connection that sends large replies. Two flushes of four full frames fit, so
+ * pending output need not be moved.
  */
 const LARGE_SLAB_BYTES = 160 * 1024;
-/** Size for the output of several turns that leaves with one write; see `Sender.pump`. */
+/** Slab size for a burst of frames that is sent in one write; see `Sender.pump`. */
 export const BURST_SLAB_BYTES = 288 * 1024;
-/** Size for a queued message of 32 KiB, as snapshots have them, with what surrounds it. */
+/** Slab size for a queued 32 KiB snapshot message with its framing. */
 const PIECE_BYTES = 36 * 1024;
 /** Sizes of slabs that are used again, ascending. */
 const POOLED_BYTES = [PIECE_BYTES, SLAB_BYTES_MOST, LARGE_SLAB_BYTES, BURST_SLAB_BYTES];
-/** Free slabs that are kept of each size, 17 MiB in all; that many can be in use in one turn. */
+/** Free slabs kept of each size, 17 MiB in all. One event-loop iteration can use that many. */
 const SPARE_MAX = 32;
 
 /**
@@ -37,7 +37,7 @@ export class SlabPool {
     return this.#spare[size]!.pop() ?? Buffer.allocUnsafeSlow(POOLED_BYTES[size]!);
   }
 
-  /** Takes `slab` back. Nobody may read it any more. */
+  /** Returns `slab` to the pool. It must not be read afterwards. */
   give(slab: Uint8Array): void {
     const spare = this.#spare[POOLED_BYTES.indexOf(slab.length)];
     if (spare !== undefined && spare.length < SPARE_MAX) spare.push(slab);
@@ -46,7 +46,7 @@ export class SlabPool {
 
 /**
  * Output on its way to the socket, in slabs. Bytes that were taken are never overwritten, so the
- * socket may hold them as long as it likes. To write: call `reserve`, fill the room, move `end`.
+ * socket may hold them as long as it likes. To write: call `reserve`, fill the space, move `end`.
  *
  * Invariant: `[start, end)` of `bytes` is written and not taken; what is before `start` was taken.
  */
@@ -62,7 +62,7 @@ export class OutputBuffer {
    */
   #lastTaken: Uint8Array = NOTHING;
   readonly #pool: SlabPool;
-  /** Slabs that are full. The socket may still hold them, and need not say when it is done. */
+  /** Full slabs that the socket may still be using. */
   readonly #lent: Uint8Array[] = [];
 
   constructor(pool: SlabPool = new SlabPool()) {
@@ -74,7 +74,7 @@ export class OutputBuffer {
     return this.end - this.start;
   }
 
-  /** Makes room for `more` bytes at `end`. */
+  /** Makes space for `more` bytes at `end`. */
   reserve(more: number): void {
     if (this.end + more > this.bytes.length) this.#newSlab(more);
   }
@@ -111,7 +111,7 @@ export class OutputBuffer {
     this.bytes = new Uint8Array(0);
   }
 
-  /** Writes a frame header; there must be room. */
+  /** Writes a frame header; there must be space. */
   frameHeader(length: number, type: number, flags: number, streamId: number): void {
     const { bytes, end } = this;
     bytes[end] = length >>> 16;
@@ -211,7 +211,7 @@ export class OutputBuffer {
     const held = end - start;
     const slab = this.#slabFor(held + more);
     if (held > 0) slab.set(bytes.subarray(start, end), 0);
-    // If nothing of it was taken, no socket has it.
+    // If no bytes of the slab were taken, the socket has no reference to it.
     if (start === 0) this.#pool.give(bytes);
     else if (bytes.length >= SLAB_BYTES_MOST && this.#lent.length < SPARE_MAX)
       this.#lent.push(bytes);

@@ -70,7 +70,7 @@ describe("sources that have nothing yet", () => {
     }
     source.have = 300;
     assert.equal(connection.takeOutput()?.length, 9 + 300);
-    assert.equal(source.asked, 11, "there was room for more, but no more bytes");
+    assert.equal(source.asked, 11, "there was space for more, but no more bytes");
     source.have = 5000;
     const frames = rig.frames();
     assert.deepEqual(

@@ -13,17 +13,17 @@ import {
   HEADER_TABLE_BYTES,
   QUEUED_ITEM_BYTES,
   SMALL_MESSAGE_BYTES,
-  TURN_BYTES,
+  QUANTUM_BYTES,
 } from "./limits.ts";
 import { BURST_SLAB_BYTES, OutputBuffer, type SlabPool } from "./output.ts";
-import { type H2Stream, ItemKind, SendItem, TurnList } from "./stream.ts";
+import { type H2Stream, ItemKind, SendItem, StreamList } from "./stream.ts";
 import type { MessageParts, ReplyParts, SourceParts } from "./types.ts";
 
 /** Smallest buffer of a queue, so that small messages of a stopped stream can share one. */
 const PIECE_BYTES_LEAST = 2048;
 /**
- * How many sources without data are asked in one call. Each may have worked for its answer (tens of
- * microseconds), and a connection may have thousands.
+ * The most sources without data that one `pump` polls. Each poll may take tens of microseconds, and
+ * a connection may have thousands of sources.
  */
 const PAUSES_MAX = 4;
 const NOTHING = new Uint8Array(0);
@@ -36,7 +36,6 @@ export interface SenderOwner {
   sourceFailed(streamId: number): void;
 }
 
-/** Options of `Sender`. */
 export interface SenderLimits {
   readonly nowMs: () => number;
   readonly outputHighWaterBytes: number;
@@ -48,9 +47,9 @@ export interface SenderLimits {
  * Sends HEADERS and DATA under flow control (RFC 9113 §5.2).
  *
  * What fits is written to the output at once. The rest waits in its stream, and waiting streams
- * take turns of one frame whenever output is taken. Each stream is in one of these lists:
+ * send one frame each whenever output is taken. Each stream is in one of these lists:
  *
- *   ready    can send now (or only waits for room in the output)
+ *   ready    can send now (or only waits for space in the output)
  *   starved  needs connection window; becomes ready when there is some
  *   paused   its source had no data; becomes ready when output is taken the next time
  *   none     needs stream window, or has nothing to send
@@ -66,9 +65,9 @@ export class Sender {
   /** Bytes in the queues of all streams. */
   queuedBytes = 0;
   #queuedItems = 0;
-  readonly #ready = new TurnList();
-  readonly #starved = new TurnList();
-  readonly #paused = new TurnList();
+  readonly #ready = new StreamList();
+  readonly #starved = new StreamList();
+  readonly #paused = new StreamList();
   /** Number of sources without data in the present `pump`. */
   #pauses = 0;
   /** When the present `pump` has to end; 0: when the output is full. */
@@ -76,9 +75,7 @@ export class Sender {
   readonly #owner: SenderOwner;
   readonly #guard: FloodGuard;
   readonly #limits: SenderLimits;
-  /**
-   * Calls to the owner that follow a round of turns: ids of streams, negative if the source failed.
-   */
+  /** Pending notifications of the owner: stream ids, negated if the source failed. */
   readonly #owed: number[] = [];
   #pumping = false;
   /** True when HEADERS or DATA were sent since the last ping of the peer. */
@@ -210,12 +207,10 @@ export class Sender {
   }
 
   /**
-   * Lets waiting streams take turns until the output is full. At least one frame is sent, so that
-   * small replies cannot stop a large one for good. Sources that had no data are asked once more,
-   * after all streams that were ready before.
-   *
-   * With `untilMs` (of `nowMs`; 0: none) the time decides instead: it stops then, and before that
-   * goes on until the largest slab is full.
+   * Writes frames of waiting streams, round robin, until the output is full. At least one frame is
+   * written, so small replies cannot starve a large one. Sources that had no data are polled again
+   * after the ready streams. If `untilMs` is not 0, it continues until that time or until the
+   * largest slab is full.
    */
   pump(untilMs: number): void {
     if (this.#pumping) return;
@@ -223,7 +218,7 @@ export class Sender {
     this.#untilMs = untilMs;
     this.#readyAll(this.#paused);
     this.#takeTurns(this.#limits.outputHighWaterBytes);
-    const mostBytes = BURST_SLAB_BYTES - 2 * TURN_BYTES;
+    const mostBytes = BURST_SLAB_BYTES - 2 * QUANTUM_BYTES;
     if (untilMs === 0 || this.#ready.head === null || this.#isTurnOver(mostBytes)) return;
     this.out.reserve(BURST_SLAB_BYTES - this.out.pending);
     this.#takeTurns(mostBytes);
@@ -233,7 +228,7 @@ export class Sender {
     this.#pumping = true;
     for (;;) {
       for (let stream = this.#ready.head; stream !== null; stream = this.#ready.head) {
-        this.#turn(stream);
+        this.#sendNext(stream);
         if (this.#isTurnOver(pendingBytes)) break;
       }
       if (this.#owed.length === 0) break;
@@ -252,7 +247,7 @@ export class Sender {
     return this.#untilMs > 0 && this.#limits.nowMs() >= this.#untilMs;
   }
 
-  #readyAll(list: TurnList): void {
+  #readyAll(list: StreamList): void {
     for (let stream = list.head; stream !== null; stream = list.head) {
       list.remove(stream);
       this.#ready.push(stream);
@@ -313,11 +308,10 @@ export class Sender {
     const { queue } = stream;
     let item = queue.length === 0 ? undefined : queue[queue.length - 1];
     if (item?.kind !== ItemKind.bytes || item.bytes.length - item.end < size) {
-      // Only a second message shows that there are several, so only then room for more is
-      // allocated.
+      // Spare capacity is allocated only once a second message is queued.
       const isShared = item?.kind === ItemKind.bytes && size < PIECE_BYTES_LEAST / 2;
-      const room = isShared ? PIECE_BYTES_LEAST : size;
-      item = new SendItem(ItemKind.bytes, this.#limits.slabs.take(room));
+      const space = isShared ? PIECE_BYTES_LEAST : size;
+      item = new SendItem(ItemKind.bytes, this.#limits.slabs.take(space));
       item.end = 0;
       this.#push(stream, item);
     }
@@ -348,8 +342,8 @@ export class Sender {
     if (stream.list === null) this.#ready.push(stream);
   }
 
-  /** Gives the first stream of `ready` its turn; afterwards it is in the right list, or closed. */
-  #turn(stream: H2Stream): void {
+  /** Sends one frame of the first ready stream, then requeues or closes the stream. */
+  #sendNext(stream: H2Stream): void {
     this.#ready.remove(stream);
     const item = stream.queue[0];
     if (item === undefined) return;
@@ -365,8 +359,8 @@ export class Sender {
       this.#starved.push(stream);
       return;
     }
-    const room = Math.min(TURN_BYTES, this.frameMaxBytes, stream.sendWindow, this.window);
-    const size = owed === 0 ? 0 : Math.min(owed, room);
+    const space = Math.min(QUANTUM_BYTES, this.frameMaxBytes, stream.sendWindow, this.window);
+    const size = owed === 0 ? 0 : Math.min(owed, space);
     if (item.source !== undefined) this.#sourceTurn(stream, item, size);
     else this.#bytesTurn(stream, item, size);
   }

@@ -7,24 +7,23 @@ export const ClosedHow = { unknown: 0, ended: 1, resetByPeer: 2, resetByUs: 3 } 
  * Size of the arrays at the start. At least this many closed streams are remembered, for late
  * frames.
  */
-const PLACES_LEAST = 128;
+const SLOTS_MIN = 128;
 /** Largest size of the arrays; when there are more live streams, some are kept in a map. */
-const PLACES_MOST = 4096;
+const SLOTS_MAX = 4096;
 /** How many records of closed streams are kept for new ones. */
 const SPARE_MAX = 256;
 
 /**
- * The live streams of a connection by id, and how recent ones have ended.
- *
- * Ids only rise, by two, so some bits of an id give its place, and a lookup reads the array once.
- * When a newer stream needs the place of an old one that is still live, the old one moves to a map.
+ * The live streams of a connection by id, and how recent streams ended. Ids rise by two, so the low
+ * bits of an id select its slot in an array. When a new stream needs the slot of a live one, the
+ * older stream moves to a map.
  */
 export class StreamTable {
   live = 0;
-  #places: (H2Stream | undefined)[] = new Array(PLACES_LEAST).fill(undefined);
-  #mask = PLACES_LEAST - 1;
-  #closedIds = new Int32Array(PLACES_LEAST);
-  #closedHow = new Uint8Array(PLACES_LEAST);
+  #places: (H2Stream | undefined)[] = new Array(SLOTS_MIN).fill(undefined);
+  #mask = SLOTS_MIN - 1;
+  #closedIds = new Int32Array(SLOTS_MIN);
+  #closedHow = new Uint8Array(SLOTS_MIN);
   readonly #elsewhere = new Map<number, H2Stream>();
   readonly #spare: H2Stream[] = [];
 
@@ -38,7 +37,7 @@ export class StreamTable {
   open(id: number, sendWindow: number, receiveWindow: number): H2Stream {
     const stream = this.#spare.pop() ?? new H2Stream();
     stream.begin(id, sendWindow, receiveWindow);
-    if (this.live >= this.#mask && this.#mask + 1 < PLACES_MOST) this.#grow();
+    if (this.live >= this.#mask && this.#mask + 1 < SLOTS_MAX) this.#grow();
     const place = (id >>> 1) & this.#mask;
     const settled = this.#places[place];
     if (settled !== undefined) this.#elsewhere.set(settled.id, settled);

@@ -6,9 +6,7 @@ export const ItemKind = { bytes: 0, headers: 1, source: 2 } as const;
 /** One item that waits to be sent. */
 export class SendItem {
   readonly kind: number;
-  /**
-   * For `bytes`: `[start, end)` waits, and there may be room behind it. For `headers`: the block.
-   */
+  /** For `bytes`: `[start, end)` is queued, and the rest is spare. For `headers`: the block. */
   readonly bytes: Uint8Array;
   start = 0;
   end: number;
@@ -67,7 +65,7 @@ export class H2Stream {
   /** The list of the sender that the stream is in, and its neighbours there. */
   next: H2Stream | null = null;
   previous: H2Stream | null = null;
-  list: TurnList | null = null;
+  list: StreamList | null = null;
 
   /** Makes the record that of a new stream. */
   begin(id: number, sendWindow: number, receiveWindow: number): void {
@@ -87,10 +85,8 @@ export class H2Stream {
   }
 }
 
-/**
- * A list of streams that take turns. The links are in the streams, so adding and removing is cheap.
- */
-export class TurnList {
+/** An intrusive doubly linked list of streams, for round robin. */
+export class StreamList {
   head: H2Stream | null = null;
   tail: H2Stream | null = null;
 

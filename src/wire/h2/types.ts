@@ -87,7 +87,7 @@ export interface ReplyParts extends MessageParts {
 
 /**
  * A body of exactly `prefix.length + totalBytes` bytes, which is read from its source when there is
- * room for it.
+ * space for it.
  */
 export interface SourceParts {
   /** Copied. */
@@ -168,10 +168,11 @@ export interface KeepaliveRule {
   readonly withoutStream: boolean;
 }
 
-/** Memory for the incomplete header blocks of all connections of a door. */
+/** Memory for the incomplete header blocks of all connections of a server. */
 export interface HeaderBudget {
-  takenBytes: number;
-  readonly maxBytes: number;
+  /** False if `bytes` are not available. */
+  tryTake(bytes: number): boolean;
+  release(bytes: number): void;
 }
 
 /**
@@ -186,7 +187,7 @@ export interface H2Options {
    */
   readonly nowMs?: () => number;
   /**
-   * Our SETTINGS_MAX_CONCURRENT_STREAMS. undefined: not announced; `streamsHardMax` limits the
+   * Our SETTINGS_MAX_CONCURRENT_STREAMS. undefined: not announced; `STREAMS_HARD_MAX` limits the
    * number.
    */
   readonly maxConcurrentStreams?: number;
@@ -214,6 +215,6 @@ export interface H2Options {
   readonly pingRule?: PingRule;
   readonly keepalive?: KeepaliveRule;
   readonly headerBudget?: HeaderBudget;
-  /** Memory for output that the connections of a door share. */
+  /** Memory for output that the connections of a server share. */
   readonly slabs?: SlabPool;
 }

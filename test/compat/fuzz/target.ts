@@ -156,7 +156,7 @@ function report(): TargetReport {
     connections: server.connections,
     calls: server.calls,
     memoryUsedBytes: server.memoryUsedBytes,
-    headerBytes: server.core.headerBudget.takenBytes,
+    headerBytes: server.core.headerBudget.usedBytes,
     serviceCalls: service.live.size,
     sources: service.sources.size,
     handled: server.counters.handled.reduce((sum, count) => sum + count, 0),

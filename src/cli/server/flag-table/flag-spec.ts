@@ -8,6 +8,7 @@ export type FlagKind =
   | "int"
   | "int64"
   | "duration"
+  | "size"
   | "urls"
   | "list"
   | "sortedList"

@@ -46,6 +46,12 @@ export const MEMBER_FLAGS = section("Member", [
     { deprecation: "--max-snapshots is deprecated and will go in v3.8." },
   ],
   ["max-wals", "uint", "5", "WAL files kept, 0 for all."],
+  [
+    "memory-limit",
+    "size",
+    "0",
+    "Memory that caches and queues are sized for, such as 512MiB; 0 is the cgroup or machine limit.",
+  ],
   ["memory-mlock", "bool", "false", "Keeps all memory in RAM.", IGNORED],
   [
     "quota-backend-bytes",

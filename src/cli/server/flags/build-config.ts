@@ -113,7 +113,7 @@ export function buildConfig(
     listenMetricsUrls: settings.urls("listen-metrics-urls"),
     cors: settings.list("cors"),
     hostWhitelist: settings.list("host-whitelist"),
-    memoryLimitBytes: 0,
+    memoryLimitBytes: settings.number("memory-limit"),
     quotaBackendBytes: quota || DEFAULT_QUOTA_BACKEND_BYTES,
     autoCompaction: autoCompaction(settings),
     hasExtensiveMetrics: settings.text("metrics") === "extensive",

@@ -73,6 +73,7 @@ const GO_TYPES: Readonly<Record<FlagKind, string>> = {
   int: "int",
   int64: "int64",
   duration: "time.Duration",
+  size: "string",
   urls: "string",
   list: "[]string",
   sortedList: "[]string",
@@ -117,6 +118,10 @@ function fileValue(flag: FlagSpec, found: unknown): Parsed<Value> {
   switch (flag.kind) {
     case "bool":
       return typeof found === "boolean" ? { value: found } : wrong;
+    case "size": {
+      const parsed = parseValue(flag, String(found));
+      return "value" in parsed ? parsed : { error: `${flag.name}: ${parsed.error}` };
+    }
     case "duration":
       return Number.isInteger(found) ? { value: (found as number) / NS_PER_MS } : wrong;
     case "uint":

@@ -323,3 +323,15 @@ test("max-cluster-version is one of three, in a file also without quotes", () =>
   assert.match(reasonOf(["--max-cluster-version=3.4"]), /invalid value/);
   assert.match(reasonOf(["--config-file=f"], inFile("3.7.0")), /must be 3.5, 3.6 or 3.7/);
 });
+
+test("--memory-limit takes bytes, or a decimal or binary unit", () => {
+  const sizes = ["4096", "512MiB", "1.5Gi", "2GB"].map(
+    (size) => configOf(["--memory-limit", size]).memoryLimitBytes,
+  );
+  assert.deepEqual(sizes, [4096, 2 ** 29, 1.5 * 2 ** 30, 2e9]);
+  assert.equal(
+    configOf(["--config-file=f"], { file: "memory-limit: 1Gi" }).memoryLimitBytes,
+    2 ** 30,
+  );
+  assert.match(reasonOf(["--memory-limit=-1"]), /expected a size such as 512MiB/);
+});

@@ -50,6 +50,8 @@ export function parseValue(flag: FlagSpec, text: string): Parsed<Value> {
       const parsed = parseDurationMs(text, text);
       return "value" in parsed ? parsed : { error: "parse error" };
     }
+    case "size":
+      return parseSize(text);
     case "urls":
       return parseUrls(text);
     case "list":
@@ -78,6 +80,15 @@ function splitList(text: string): readonly string[] {
     .split(",")
     .map((part) => part.trim())
     .filter((part) => part !== "");
+}
+
+/** Bytes, with an optional decimal (`M`, `MB`) or binary (`Mi`, `MiB`) unit. */
+function parseSize(text: string): Parsed<number> {
+  const match = /^(\d+(?:\.\d+)?)(?:([KMGT])(I)?)?B?$/.exec(text.toUpperCase());
+  if (match === null) return { error: "expected a size such as 512MiB, 2GB or 1073741824" };
+  const [, amount, unit, binary] = match;
+  const power = unit === undefined ? 0 : "KMGT".indexOf(unit) + 1;
+  return { value: Math.floor(Number(amount) * (binary === undefined ? 1000 : 1024) ** power) };
 }
 
 function parseInteger(kind: FlagKind, text: string): Parsed<number> {

@@ -22,6 +22,8 @@ const OPS_PER_STEP = 64;
 /**
  * Limit for the ranges and earlier values in the reply of one transaction, if more than one
  * operation has any: otherwise 128 ranges of everything would take 128 times the store.
+ * This is not an account of the memory budget: it decides the result of an applied entry, which
+ * must not depend on the member that applies it.
  */
 const TXN_REPLY_BYTES_MAX = 256 * 1024 * 1024;
 

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { newSpan } from "../../../base/span.ts";
 import { type DiskError, SCAN_BYTES_MAX } from "../../../platform/disk.ts";
+import { Scheduler } from "../../../platform/sched/scheduler.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
 import { type BoltBackend, openBolt } from "../tree/bolt-backend.ts";
@@ -86,7 +87,12 @@ class Rig {
 
   #open(): BoltBackend {
     const onFailure = (error: DiskError): never => assert.fail(String(error));
-    return openBolt({ disk: this.disk, clock: this.clock, path: PATH, onFailure });
+    return openBolt({
+      disk: this.disk,
+      scheduler: new Scheduler(this.clock),
+      path: PATH,
+      onFailure,
+    });
   }
 }
 

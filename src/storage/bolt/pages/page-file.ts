@@ -2,6 +2,7 @@ import { copyBytes } from "../../../base/byte-writer.ts";
 import { type ByteSpan, copyOf, copyOfSpan, newSpan } from "../../../base/span.ts";
 import { DiskError } from "../../../platform/disk.ts";
 import type { Disk, FileId } from "../../../platform/disk.ts";
+import type { MemoryAccount } from "../../../platform/sched/memory-budget.ts";
 import { LeafPlaces } from "../cache/leaf-places.ts";
 import { PageCache } from "../cache/page-cache.ts";
 import { FRAME_LOADS_MIN, PageFrames } from "../cache/page-frames.ts";
@@ -35,20 +36,26 @@ import { isRevisionKey } from "./revision-key.ts";
 const SECOND_META_FIRST = 1024;
 const SECOND_META_TRIES = 15;
 /**
- * Memory for pages whose bytes must not change while somebody has them: branches, and leaves that
- * cursors walk over.
+ * The size of the cache for branch pages and for leaves under cursors, relative to the frames that
+ * hold the pages of single lookups.
  */
-const CACHE_BYTES = 16 * 1024 * 1024;
+const CACHE_PER_FRAME_BYTE = 1 / 3;
 /**
  * The same for leaves of the `key` bucket, of which a compaction or a hash walks over all, once.
  * So few die young. In the larger cache they would grow old, and only full collections free them.
  */
 const WALKED_BYTES = 512 * 1024;
-/**
- * Memory for whole pages that single lookups read. With the index of a million keys (84 MiB) and
- * Node itself this stays below the 400 MiB that such a member may take.
- */
-const FRAME_BYTES = 48 * 1024 * 1024;
+/** Memory for frames in offline tools, which have no budget and read most pages only once. */
+const OFFLINE_FRAME_BYTES = 24 * 1024 * 1024;
+/** The cache of a file that is opened while other files hold the whole account. */
+const RESERVED_BYTES_MIN = 4 * 1024 * 1024;
+
+/** Reserves the rest of `account` for the caches of one file. Returns its `frameBytesMax`. */
+export function reservePageCache(account: MemoryAccount): number {
+  const bytes = Math.max(account.capBytes - account.usedBytes, RESERVED_BYTES_MIN);
+  account.take(bytes);
+  return Math.round(bytes / (1 + CACHE_PER_FRAME_BYTE));
+}
 
 /**
  * Most bytes of neighbouring leaves that are read with one call; they stay in the processor's
@@ -95,11 +102,11 @@ export class PageFile implements PageSource {
    * Looks for the meta pages of an open file.
    * @throws BoltError when neither is valid, or the file is shorter than they say.
    */
-  constructor(disk: Disk, file: FileId, path: string, frameBytesMax = FRAME_BYTES) {
+  constructor(disk: Disk, file: FileId, path: string, frameBytesMax = OFFLINE_FRAME_BYTES) {
     this.#disk = disk;
     this.#file = file;
     this.path = path;
-    this.#cache = new PageCache(Math.min(CACHE_BYTES, frameBytesMax));
+    this.#cache = new PageCache(Math.ceil(frameBytesMax * CACHE_PER_FRAME_BYTE));
     this.#walked = new PageCache(Math.min(WALKED_BYTES, frameBytesMax));
     this.#fileBytes = disk.sizeSync(file);
     const { meta, mark, offset } = this.#newestMeta();

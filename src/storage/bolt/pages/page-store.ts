@@ -1,8 +1,9 @@
 import { assert } from "../../../base/assert.ts";
 import { type ByteSpan, copyOf } from "../../../base/span.ts";
-import type { Sliced } from "../../../base/sliced.ts";
+import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import type { Clock } from "../../../platform/clock.ts";
 import type { Disk, DiskError, DiskOp, FileId } from "../../../platform/disk.ts";
+import type { Scheduler } from "../../../platform/sched/scheduler.ts";
 import { ARENA_BYTES, PageArenas } from "../cache/page-arenas.ts";
 import { PageScan } from "../cache/page-scan.ts";
 import { pageChecksum } from "../checksums/page-checksum.ts";
@@ -62,10 +63,8 @@ export interface PageStoreOptions {
   readonly checksums: PageChecksums;
   /** Makes the checksums durable with each commit; null: they are only in memory. */
   readonly checksumFile: ChecksumFile | null;
-  /**
-   * Lets long work pause between turns of the event loop; without it, each commit is prepared in
-   * one go.
-   */
+  /** Runs large commits in steps. Without it each commit is prepared at once. */
+  readonly scheduler?: Scheduler | undefined;
   readonly clock?: Clock | undefined;
   readonly onCommit?: CommitObserver | undefined;
   /** Called once, when nothing can be made durable any more. */
@@ -351,17 +350,15 @@ export class PageStore implements TreePages, PageSource {
     this.#waiting = null;
     this.#inFlight = commit;
     commit.beganMs = this.#nowMs();
-    this.#inTurns(this.#submitting(commit));
+    this.#runSliced(this.#submitting(commit));
   }
 
-  /** Runs `work`, with a pause in each turn of the event loop where it asks for one. */
-  #inTurns(work: Sliced<void>): void {
-    const { clock } = this.#options;
-    while (work.next().done !== true) {
-      if (clock === undefined) continue;
-      clock.defer(() => this.#inTurns(work));
-      return;
-    }
+  /** Runs the first step of `work` now, and the others at the priority of apply, which needs it. */
+  #runSliced(work: Sliced<void>): void {
+    const { scheduler } = this.#options;
+    if (scheduler === undefined) return inOneGo(work);
+    const step = (): boolean => work.next().done === true;
+    if (!step()) scheduler.add({ step }, "apply");
   }
 
   #nowMs(): number {
@@ -386,7 +383,7 @@ export class PageStore implements TreePages, PageSource {
     this.durableBatch = commit.batch;
     this.#length.committed(commit.txid, commit.endPage);
     this.#options.checksumFile?.committed(commit);
-    this.#inTurns(this.#finishing(commit));
+    this.#runSliced(this.#finishing(commit));
   }
 
   /** Ends a commit: its pages are now read from the disk. Then starts the next commit. */

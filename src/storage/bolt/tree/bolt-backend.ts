@@ -4,6 +4,7 @@ import { newSpan } from "../../../base/span.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import type { Clock } from "../../../platform/clock.ts";
 import type { Disk, DiskError, FileId } from "../../../platform/disk.ts";
+import type { Scheduler } from "../../../platform/sched/scheduler.ts";
 import { PLAIN_BUCKETS } from "../../backend/backend.ts";
 import type {
   Backend,
@@ -72,13 +73,13 @@ export interface BoltOptions {
   readonly sink?: ChangeSink;
   /** The sink gets nothing if the database has this `fingerprint`. */
   readonly known?: string | null;
-  /**
-   * Lets commits pause between turns of the event loop, and measures them. Absent: each in one go.
-   */
+  /** Times commits. */
   readonly clock?: Clock;
+  /** Runs large commits in steps. Without it each commit is prepared at once. */
+  readonly scheduler?: Scheduler;
   /** Called after each commit. */
   readonly onCommit?: CommitObserver;
-  /** Memory for whole pages that lookups read; default FRAME_BYTES of page-file.ts. */
+  /** Memory for whole pages that lookups read; see `reservePageCache`. */
   readonly frameBytesMax?: number;
 }
 
@@ -208,7 +209,7 @@ class FileBackend implements BoltBackend, BatchView {
   #isChanged = false;
 
   constructor(options: BoltOptions, opened: Opened) {
-    const { disk, onFailure, clock, onCommit } = options;
+    const { disk, onFailure, clock, scheduler, onCommit } = options;
     const { file, pages, checksumFile } = opened;
     this.#disk = disk;
     this.#file = file;
@@ -225,7 +226,7 @@ class FileBackend implements BoltBackend, BatchView {
     const onNewPage = (id: number): void => this.#branches.drop(id);
     this.#clock = clock ?? null;
     const told = { onNewPage, onFailure, onCommit };
-    this.#store = new PageStore({ ...opened, disk, clock, isFree, ...told });
+    this.#store = new PageStore({ ...opened, disk, clock, scheduler, isFree, ...told });
     if (listPages > 0) this.#store.free(freeListPage, listPages);
     this.#trees = readBuckets(this.#store, rootPage);
     this.#topPage = rootPage;

@@ -2,7 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../../base/span.ts";
 import type { DiskError } from "../../../platform/disk.ts";
-import { VirtualClock } from "../../../sim/world/clock.ts";
+import { Scheduler, SLICE_MS } from "../../../platform/sched/scheduler.ts";
+import { BusyClock } from "../../../sim/world/busy-clock.ts";
+import type { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
 import { type BoltBackend, openBolt } from "./bolt-backend.ts";
 
@@ -11,10 +13,12 @@ const VALUE_BYTES = 1000;
 const MIB = 1024 * 1024;
 
 function newWorld(): { readonly clock: VirtualClock; readonly backend: BoltBackend } {
-  const clock = new VirtualClock();
+  // Every step uses up its time slice.
+  const clock = new BusyClock(SLICE_MS.apply);
+  const scheduler = new Scheduler(clock);
   const disk = new VirtualDisk({ clock, seed: SEED, latencyMs: { min: 0, max: 1 } });
   const onFailure = (error: DiskError): never => assert.fail(String(error));
-  return { clock, backend: openBolt({ disk, clock, path: "/db", onFailure }) };
+  return { clock, backend: openBolt({ disk, scheduler, path: "/db", onFailure }) };
 }
 
 /** Appends changes from revision `from` on; returns the next revision. */

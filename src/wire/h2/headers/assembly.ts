@@ -22,9 +22,9 @@ export class HeaderAssembly {
   #frames = 0;
   #chargedBytes = 0;
   readonly #maxBytes: number;
-  readonly #budget: HeaderBudget;
+  readonly #budget: HeaderBudget | undefined;
 
-  constructor(maxBytes: number, budget: HeaderBudget) {
+  constructor(maxBytes: number, budget: HeaderBudget | undefined) {
     this.#maxBytes = maxBytes;
     this.#budget = budget;
   }
@@ -52,7 +52,7 @@ export class HeaderAssembly {
   release(): void {
     this.streamId = 0;
     this.length = 0;
-    this.#budget.takenBytes -= this.#chargedBytes;
+    this.#budget?.release(this.#chargedBytes);
     this.#chargedBytes = 0;
     if (this.bytes.length > KEPT_BYTES) this.bytes = new Uint8Array(0);
   }
@@ -62,8 +62,7 @@ export class HeaderAssembly {
     const charge = Math.max(0, size - HEADER_BLOCK_FREE_BYTES);
     const more = charge - this.#chargedBytes;
     if (more > 0) {
-      if (this.#budget.takenBytes + more > this.#budget.maxBytes) return false;
-      this.#budget.takenBytes += more;
+      if (this.#budget?.tryTake(more) === false) return false;
       this.#chargedBytes = charge;
     }
     const bigger = new Uint8Array(size);

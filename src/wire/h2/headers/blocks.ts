@@ -83,7 +83,7 @@ export class HeaderBlocks {
   #late(streamId: number): void {
     const core = this.#core;
     if (core.streams.closedHow(streamId) === ClosedHow.resetByPeer) {
-      core.strangerError(streamId, ErrorCode.streamClosed, false);
+      core.unknownStreamError(streamId, ErrorCode.streamClosed, false);
     } else if (!core.guard.control(1)) {
       core.fail(ErrorCode.enhanceYourCalm, "too many late frames");
     }
@@ -100,7 +100,7 @@ export class HeaderBlocks {
     }
     const contentLength = this.#check.request(this.decoder.list);
     const refusal = this.#refusal(frame, contentLength);
-    if (refusal !== ErrorCode.noError) return core.strangerError(streamId, refusal, true);
+    if (refusal !== ErrorCode.noError) return core.unknownStreamError(streamId, refusal, true);
     const stream = core.streams.open(streamId, core.peerStreamWindow, core.ownStreamWindow);
     stream.autoCredit = core.config.autoCredit;
     stream.reported = true;
@@ -114,7 +114,7 @@ export class HeaderBlocks {
   #refusal(frame: BlockFrame, contentLength: number): ErrorCode {
     const core = this.#core;
     if (frame.selfDependent) return ErrorCode.protocolError;
-    // grpc-go answers this to a list above its limit.
+    // grpc-go uses this code for a header list above its limit.
     if (this.decoder.list.truncated) return ErrorCode.frameSizeError;
     if (contentLength === MALFORMED) return ErrorCode.protocolError;
     if (frame.endStream && contentLength > 0) return ErrorCode.protocolError;

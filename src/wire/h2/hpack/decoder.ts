@@ -162,8 +162,8 @@ export class HpackDecoder {
     const start = this.#at;
     this.#at += length;
     if (!huffman) return latin1Text(block, start, this.#at);
-    const room = huffmanDecodedMax(length);
-    const into = room <= SCRATCH_BYTES ? this.#scratch : new Uint8Array(room);
+    const space = huffmanDecodedMax(length);
+    const into = space <= SCRATCH_BYTES ? this.#scratch : new Uint8Array(space);
     const decoded = huffmanDecode(block, start, this.#at, into);
     return decoded < 0 ? undefined : latin1Text(into, 0, decoded);
   }

@@ -1,8 +1,8 @@
 import { DecodedField } from "../headers/kind.ts";
 
 /**
- * Evicted entries up to this size stay in the ring until their place is needed. Every request has
- * one such entry (`grpc-timeout`), and clearing its place would cost more than it frees.
+ * Evicted entries up to this size stay in the ring until their slot is reused. Every request has
+ * one such entry (`grpc-timeout`), and clearing its slot would cost more than it frees.
  */
 const KEPT_SIZE_BYTES = 128;
 
@@ -15,7 +15,7 @@ export class DynamicTable {
   maxBytes: number;
   sizeBytes = 0;
   count = 0;
-  /** The length is a power of two. `#head` counts all insertions, and gives the next place. */
+  /** The length is a power of two. `#head` counts all insertions, and gives the next slot. */
   #ring: DecodedField[] = [];
   #head = 0;
   #mask = -1;

@@ -75,7 +75,7 @@ export function huffmanDecodedMax(bytes: number): number {
 }
 
 /**
- * Decodes `from[start, end)` into `into` at 0, which must have room for `huffmanDecodedMax`.
+ * Decodes `from[start, end)` into `into` at 0, which must have space for `huffmanDecodedMax`.
  * @returns the number of octets, or -1 when the code holds EOS or ends in padding that is longer
  *   than 7 bits or not all ones (RFC 7541 §5.2).
  */
@@ -138,7 +138,7 @@ export function huffmanLength(text: string): number {
   return (bits + 7) >>> 3;
 }
 
-/** Encodes a latin1 string at `at`; there must be room for `huffmanLength`. @returns the end. */
+/** Encodes a latin1 string at `at`; there must be space for `huffmanLength`. @returns the end. */
 export function huffmanEncode(text: string, into: Uint8Array, at: number): number {
   let window = 0;
   let bits = 0;

@@ -96,9 +96,9 @@ export function takeAll(connection: H2Connection): Uint8Array {
   }
 }
 
-/** Passes output between two connections until both are silent; at most `turnsMax` times. */
-export function converse(a: H2Connection, b: H2Connection, turnsMax = 100_000): void {
-  for (let turn = 0; turn < turnsMax; turn++) {
+/** Passes output between two connections until both are silent; at most `roundsMax` times. */
+export function converse(a: H2Connection, b: H2Connection, roundsMax = 100_000): void {
+  for (let turn = 0; turn < roundsMax; turn++) {
     const fromA = a.takeOutput();
     if (fromA !== null) b.receive(fromA);
     const fromB = b.takeOutput();

@@ -1,0 +1,128 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Sliced } from "../../base/sliced.ts";
+import { BusyClock } from "../../sim/world/busy-clock.ts";
+import { Scheduler, SLICE_MS, type Task } from "./scheduler.ts";
+
+function newRig() {
+  const clock = new BusyClock();
+  const order: string[] = [];
+  /** A task of `steps` steps, each of which takes `costMs`. */
+  const task = (name: string, steps: number, costMs = 0): Task => {
+    let left = steps;
+    return {
+      step: () => {
+        order.push(name);
+        clock.spentMs += costMs;
+        return (left -= 1) <= 0;
+      },
+    };
+  };
+  /** Runs one event-loop iteration, and returns the steps that ran in it. */
+  const iterate = (): string => {
+    for (let left = clock.waiting; left > 0; left -= 1) clock.step(0);
+    return order.splice(0).join("");
+  };
+  return { clock, scheduler: new Scheduler(clock), task, iterate };
+}
+
+test("each priority gets its slice in every iteration, and no more", () => {
+  const { scheduler, task, iterate } = newRig();
+  scheduler.add(task("i", 100, SLICE_MS.input / 3), "input");
+  scheduler.add(task("b", 100, SLICE_MS.background / 2));
+  assert.deepEqual([iterate(), iterate()], ["iiibb", "iiibb"]);
+});
+
+test("an owner with many tasks gets as many steps as an owner with one", () => {
+  const { scheduler, task, iterate } = newRig();
+  for (const name of "123") scheduler.add(task(name, 2), "background", "greedy");
+  scheduler.add(task("a", 2), "background", "modest");
+  scheduler.add(task("b", 2));
+  assert.equal(iterate(), "1ab2ab3123");
+});
+
+test("scopes share one slice, and stopping one leaves the other running", () => {
+  const { scheduler, task, iterate } = newRig();
+  const [first, second] = [scheduler.scope(), scheduler.scope()];
+  const costMs = SLICE_MS.background / 4;
+  for (const name of "123") first.add(task(name, 100, costMs), "background", name);
+  second.add(task("b", 100, costMs));
+  assert.equal(iterate(), "1b2b");
+  first.scope().add(task("n", 1));
+  first.stop();
+  first.add(task("x", 1));
+  assert.equal(iterate(), "bbbb");
+});
+
+test("a task is queued once, and not run after it is dropped", () => {
+  const { scheduler, task, iterate } = newRig();
+  const [a, b, c] = [task("a", 1), task("b", 1), task("c", 1)];
+  for (const each of [a, a, b]) scheduler.add(each);
+  scheduler.add(c, "watch", "owner");
+  scheduler.drop(b);
+  scheduler.drop(c);
+  assert.equal(iterate(), "a");
+});
+
+test("a step may add or drop its own task", () => {
+  const { scheduler, iterate } = newRig();
+  let steps = 0;
+  const task: Task = {
+    step: () => {
+      steps += 1;
+      if (steps === 1) scheduler.add(task, "background", "owner");
+      else scheduler.drop(task);
+      return steps !== 2;
+    },
+  };
+  scheduler.add(task, "background", "owner");
+  iterate();
+  assert.equal(steps, 2);
+});
+
+test("the other tasks continue after one has thrown", () => {
+  const { scheduler, task, iterate } = newRig();
+  scheduler.add({ step: () => assert.fail("damaged page") }, "background", "owner");
+  scheduler.add(task("a", 2), "background", "owner");
+  assert.throws(iterate, /damaged page/);
+  assert.equal(iterate(), "aa");
+});
+
+test("inline work of all scopes has one slice per iteration", () => {
+  const { clock, scheduler, iterate } = newRig();
+  assert.equal(scheduler.hasTime("request"), true);
+  clock.spentMs += SLICE_MS.request;
+  assert.equal(scheduler.scope().hasTime("request"), false);
+  assert.equal(scheduler.hasTime("bulk"), true);
+  iterate();
+  assert.equal(clock.waiting, 0);
+  assert.equal(scheduler.hasTime("request"), true);
+});
+
+test("a generator reports its result or its error", () => {
+  const { scheduler, iterate } = newRig();
+  function* work(fails: boolean): Sliced<string> {
+    yield;
+    if (fails) throw new Error("failed");
+    return "done";
+  }
+  const seen: string[] = [];
+  for (const fails of [false, true]) {
+    scheduler.run(
+      work(fails),
+      (result) => seen.push(result),
+      (error) => seen.push(String(error)),
+    );
+  }
+  iterate();
+  assert.deepEqual(seen, ["done", "Error: failed"]);
+});
+
+test("a throttled scope pauses between slices while writes are in flight", () => {
+  const { clock, scheduler, task, iterate } = newRig();
+  const transfers = scheduler.throttled(() => ({ appliedIndex: 0, lastIndex: 1 }));
+  transfers.add(task("t", 3, SLICE_MS.background));
+  assert.equal(iterate() + iterate() + iterate(), "t");
+  clock.runFor(1000);
+  assert.equal(iterate(), "tt");
+});
