@@ -2,9 +2,12 @@
 export class Heap<T> {
   readonly #items: T[] = [];
   readonly #compare: (a: T, b: T) => number;
+  readonly #onMove: ((item: T, index: number) => void) | undefined;
 
-  constructor(compare: (a: T, b: T) => number) {
+  /** `onMove` reports each new index of an element, for `removeAt`; -1 once it is removed. */
+  constructor(compare: (a: T, b: T) => number, onMove?: (item: T, index: number) => void) {
     this.#compare = compare;
+    this.#onMove = onMove;
   }
 
   get size(): number {
@@ -17,39 +20,54 @@ export class Heap<T> {
 
   /** O(log n). */
   push(item: T): void {
-    const items = this.#items;
-    let at = items.length;
-    items.push(item);
-    while (at > 0) {
-      const parent = (at - 1) >> 1;
-      if (this.#compare(items[parent], item) <= 0) break;
-      items[at] = items[parent];
-      at = parent;
-    }
-    items[at] = item;
+    const last = this.#items.push(item) - 1;
+    this.#set(this.#siftUp(last, item), item);
   }
 
   /** O(log n). */
   pop(): T | undefined {
-    const items = this.#items;
-    const top = items[0];
-    const last = items.pop();
-    if (items.length > 0 && last !== undefined) this.#sink(last);
-    return top;
+    return this.size === 0 ? undefined : this.removeAt(0);
   }
 
-  #sink(item: T): void {
+  /** Removes and returns the element at `index`, which must be in [0, size). O(log n). */
+  removeAt(index: number): T {
+    const removed = this.#items[index];
+    const last = this.#items.pop()!;
+    if (index < this.size) this.#set(this.#siftDown(this.#siftUp(index, last), last), last);
+    this.#onMove?.(removed, -1);
+    return removed;
+  }
+
+  /** Moves the hole at `from` up until `item` fits into it. Returns the hole's index. */
+  #siftUp(from: number, item: T): number {
+    const items = this.#items;
+    let at = from;
+    while (at > 0) {
+      const parent = (at - 1) >> 1;
+      if (this.#compare(items[parent], item) <= 0) break;
+      this.#set(at, items[parent]);
+      at = parent;
+    }
+    return at;
+  }
+
+  /** Like `#siftUp`, downwards. */
+  #siftDown(from: number, item: T): number {
     const items = this.#items;
     const size = items.length;
-    let at = 0;
+    let at = from;
     for (;;) {
       let child = 2 * at + 1;
-      if (child >= size) break;
+      if (child >= size) return at;
       if (child + 1 < size && this.#compare(items[child + 1], items[child]) < 0) child++;
-      if (this.#compare(item, items[child]) <= 0) break;
-      items[at] = items[child];
+      if (this.#compare(item, items[child]) <= 0) return at;
+      this.#set(at, items[child]);
       at = child;
     }
-    items[at] = item;
+  }
+
+  #set(index: number, item: T): void {
+    this.#items[index] = item;
+    this.#onMove?.(item, index);
   }
 }
