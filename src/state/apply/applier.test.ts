@@ -36,6 +36,7 @@ const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 interface Machine {
   readonly applier: Applier;
+  readonly committer: Committer;
   readonly store: KvStore;
   readonly membership: Membership;
   /** The reported results, one per line. */
@@ -71,12 +72,13 @@ function newMachine(quotaBytes = NO_QUOTA, clock: Clock = new VirtualClock()): M
     storesCheckpoints: () => true,
   };
   const membership = new Membership();
+  const committer = new Committer(backend);
   const applier = new Applier({
     memberId: 0n,
     clock,
     store,
     backend,
-    committer: new Committer(backend),
+    committer,
     membership,
     alarms: new Alarms(),
     authStore: new AuthStore(backend),
@@ -89,7 +91,7 @@ function newMachine(quotaBytes = NO_QUOTA, clock: Clock = new VirtualClock()): M
       throw new Error("no core here");
     },
   });
-  return { applier, store, membership, said };
+  return { applier, committer, store, membership, said };
 }
 
 function entry(index: number, request: InternalRaftRequest["request"]): Entry {
@@ -337,4 +339,17 @@ test("entries of the v2 API set the cluster's version and a member's name", () =
     v2Put(2, "/0/members/a/attributes", `{"name":"m1","clientURLs":null}`),
   ]);
   assert.deepEqual([membership.clusterVersion, membership.get(10n)!.name], ["3.5.0", "m1"]);
+});
+
+test("a partly applied entry cannot be committed", () => {
+  const machine = newMachine(NO_QUOTA, new BusyClock(1));
+  const keys = 5000;
+  for (let at = 0; at < keys; at += 1) applyAll(machine, [put(at + 1, `k${at}`)]);
+  const all = { ...createDeleteRangeRequest(), key: utf8("k"), rangeEnd: utf8("l") };
+  const entries = [entry(keys + 1, { case: "deleteRange", value: all })];
+  assert.equal(machine.applier.apply(entries, 0), 0);
+  assert.throws(() => machine.committer.commit(), /middle of an entry/u);
+  applyAll(machine, entries);
+  machine.committer.commit();
+  assert.equal(machine.committer.durable.index, keys + 1);
 });

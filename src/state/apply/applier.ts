@@ -1,3 +1,4 @@
+import { assert } from "../../base/assert.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import type { AuthStore } from "../auth/auth-store.ts";
 import { ChunkWriter } from "../../base/chunk-writer.ts";
@@ -137,6 +138,7 @@ export class Applier implements StateMachine {
       if ((at - from) % PREFETCH_ENTRIES === 0) this.#prefetchKeys(entries, at);
       if (this.#long === null) this.#start(entry);
       if (this.#long !== null && !this.#resume(this.#long, deadlineMs)) break;
+      assert(this.#store.pendingChanges === 0, "apply: an entry left unpublished changes");
       committer.advance(entry.index, entry.term);
       at += 1;
       const isLarge = this.#hasReadValue || entry.data.length >= STEP_BYTES;
@@ -145,6 +147,7 @@ export class Applier implements StateMachine {
       if (isDue && clock.monotonicMs() >= deadlineMs) break;
     }
     this.#times?.sliceEnded(startMs, this.#long === null);
+    committer.hasPartialEntry = this.#store.pendingChanges > 0;
     return at - from;
   }
 

@@ -1,3 +1,4 @@
+import { assert } from "../../base/assert.ts";
 import { DiskError } from "../../platform/disk.ts";
 import {
   type Backend,
@@ -47,6 +48,8 @@ export class Committer {
    * so no further commit is allowed.
    */
   isSealed = false;
+  /** Set by the applier when a time slice ends with part of an entry's changes in the batch. */
+  hasPartialEntry = false;
   /** The number of the last committed batch, and the last entry in it. */
   #batch = 0;
   #closed: ConsistentIndex;
@@ -87,6 +90,7 @@ export class Committer {
 
   /** Call when an entry is completely applied. */
   advance(index: number, term: number): void {
+    this.hasPartialEntry = false;
     // An entry that is replayed and skipped after a restart must not lower the index.
     if (index <= this.#index) return;
     this.#index = index;
@@ -122,6 +126,8 @@ export class Committer {
    */
   commit(): number {
     if (this.isSealed) throw new DiskError("EIO", "the database", "after a fault, commit to");
+    // After a crash, replay would apply the committed part a second time.
+    assert(!this.hasPartialEntry, "apply: commit in the middle of an entry");
     if (this.isFree) this.#durable = this.#closed;
     this.#closed = { index: this.#index, term: this.#term };
     writeConsistentIndex(this.#backend, this.#closed);

@@ -1,3 +1,4 @@
+import { assert } from "../../base/assert.ts";
 import { leaseHash } from "./lease-hash.ts";
 import { type LeaseId, splitLeaseId } from "./lease-id.ts";
 
@@ -105,6 +106,8 @@ export class LeaseTable {
 
   /** Takes a lease out. */
   remove(slot: number): void {
+    assert(this.ttl[slot] !== 0, "lease: the slot is already free");
+    assert(this.keyCount[slot] === 0, "lease: removed with keys attached");
     const buckets = this.#buckets;
     const mask = buckets.length - 1;
     let hole = this.#hash(this.#high[slot]!, this.#low[slot]!) & mask;

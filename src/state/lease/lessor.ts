@@ -1,3 +1,4 @@
+import { assert } from "../../base/assert.ts";
 import type { LeaseChange } from "../mvcc/types.ts";
 import { Attachments } from "./attachments.ts";
 import { DueHeap } from "./due-heap.ts";
@@ -133,6 +134,7 @@ export class Lessor {
    * but can no longer be renewed.
    */
   beginRevoke(slot: number): void {
+    assert(this.#revoking === NO_SLOT, "lease: another revoke is in flight");
     this.#revoking = slot;
   }
 
@@ -359,6 +361,7 @@ export class Lessor {
 
   /** Starts the lease's timer, from the checkpointed remaining TTL if there is one. */
   #start(slot: number, extendMs: number, nowMs: number): void {
+    assert(this.#isPrimary, "lease: only the primary starts timers");
     const expiryMs = nowMs + extendMs + this.#secondsLeft(slot) * MS_PER_S;
     this.#table.expiryMs[slot] = expiryMs;
     this.#expiries.set(slot, expiryMs);

@@ -47,7 +47,9 @@ export function refusalOfChange(
 
 /** Applies a change that `refusalOfChange` has accepted. */
 export function applyChange(membership: Membership, { type, nodeId, context }: Change): void {
+  assert(!membership.isRemoved(nodeId), "membership: change of a removed member");
   if (type === ConfChangeType.removeNode) {
+    assert(!membership.isOnlyVoter(nodeId), "membership: removal of the last voter");
     membership.remove(nodeId);
     return;
   }

@@ -1,3 +1,4 @@
+import { assert } from "../../../base/assert.ts";
 import { newSpan } from "../../../base/span.ts";
 import type { Backend, BackendReader, ChangeCursor } from "../../../storage/backend/backend.ts";
 import type { KeyIndex } from "../index/key-index.ts";
@@ -104,6 +105,7 @@ export class Compaction {
    * one.
    */
   schedule(revision: number): void {
+    assert(revision > this.#scheduled, "mvcc: the compact revision must increase");
     if (this.#scheduled === this.#finished) {
       this.#hash = new CompactionHash(this.#finished);
       this.#hashedTarget = revision;
@@ -126,6 +128,7 @@ export class Compaction {
   }
 
   #begin(target: number): void {
+    assert(target > this.#finished && target <= this.#scheduled, "mvcc: bad compaction target");
     this.#target = target;
     this.#removedBelow = this.#target;
     this.#phase = "index";

@@ -103,6 +103,7 @@ export class WatcherGroup implements GroupHandle {
   /** Adds a watcher for which `canTake` is true: it gets all events from `watcher.from` on. */
   join(watcher: Watcher): void {
     assert(this.canTake(watcher.from), "watch: the group is past the start revision");
+    assert(watcher.group === null, "watch: the watcher is already in a group");
     watcher.group = this;
     if (this.#state === "idle" && watcher.from === this.position + 1) {
       this.#subscriptions.join(watcher);
@@ -247,6 +248,7 @@ export class WatcherGroup implements GroupHandle {
   }
 
   #advance(position: number): void {
+    assert(position >= this.position, "watch: a group moved backwards");
     this.position = position;
     for (let next = this.#scheduled.peek(); next !== undefined; next = this.#scheduled.peek()) {
       if (next.from > position + 1) return;
