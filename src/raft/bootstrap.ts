@@ -6,7 +6,7 @@ import type { Raft } from "./core/raft.ts";
 import { becomeFollower } from "./core/roles.ts";
 import { type Entry, NO_DATA, NONE } from "./types.ts";
 
-/** One of the first members of a group. */
+/** A founding member of a group. */
 export interface Peer {
   readonly id: bigint;
   /** Data of the application; it is sent in the entry that adds the member. */
@@ -14,10 +14,10 @@ export interface Peer {
 }
 
 /**
- * Gives a new group its first entries: each adds a member, and all are committed. Every member must
- * do this itself, with the same peers in the same order, and apply the entries as any others. The
- * core knows the members at once, so that one of them can campaign.
- * @throws AssertionError when there are no peers, or the log is not empty.
+ * Appends a new group's first entries: one committed configuration change per peer. Every member
+ * must call this with the same peers in the same order, and apply the entries as usual. The
+ * configuration takes effect immediately, so that a member can campaign.
+ * @throws AssertionError if there are no peers, or the log is not empty.
  */
 export function bootstrapRaft(raft: Raft, peers: readonly Peer[]): void {
   assert(peers.length > 0, "must provide at least one peer to Bootstrap");

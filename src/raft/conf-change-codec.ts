@@ -31,10 +31,7 @@ export function encodeConfChange(change: ConfChange): EncodedConfChange {
   return { type: EntryType.confChange, data: taken(out) };
 }
 
-/**
- * Encodes a change as raftpb's ConfChangeV2. The one that leaves a joint configuration has no
- * bytes.
- */
+/** Encodes a raftpb.ConfChangeV2. LEAVE_JOINT encodes to zero bytes. */
 export function encodeConfChangeV2(change: ConfChangeV2): EncodedConfChange {
   const out = new ByteWriter();
   if (change.transition !== 0) writeNumber(out, 1, change.transition);

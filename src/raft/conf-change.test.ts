@@ -42,7 +42,7 @@ test("the change that leaves a joint configuration has no bytes", () => {
   assert.deepEqual(decodeConfChange({ type: EntryType.confChangeV2, data: NO_DATA }), LEAVE_JOINT);
 });
 
-test("bytes that are no change are a broken log", () => {
+test("a malformed change fails an assertion", () => {
   for (const bytes of [[0x08], [0x22, 5, 1], [0x0d, 1, 1, 1, 1], Array<number>(12).fill(0xff)]) {
     const data = Uint8Array.from(bytes);
     assert.throws(() => decodeConfChange({ type: EntryType.confChange, data }), /malformed/);
@@ -64,7 +64,7 @@ test("which changes enter or leave a joint configuration", () => {
   assert.deepEqual(of(jointExplicit, one), [false, true, false]);
 });
 
-test("how a change is told", () => {
+test("a change is formatted for logs", () => {
   const context = new TextEncoder().encode('a"\n\u{1}é');
   const changes = [{ type: addLearnerNode, nodeId: 18n }];
   assert.equal(

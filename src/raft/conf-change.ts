@@ -82,7 +82,7 @@ const TRANSITION_NAMES = [
   "ConfChangeTransitionJointExplicit",
 ];
 
-/** A change as log lines show it. */
+/** A change formatted for logs. */
 export function describeConfChange(change: ConfChangeV2): string {
   let text = `transition:${TRANSITION_NAMES[change.transition] ?? change.transition}`;
   for (const { type, nodeId } of change.changes) {

@@ -1,14 +1,11 @@
 import type { Storage } from "./log/storage.ts";
 import type { RaftLogger } from "./logger.ts";
 
-/**
- * How the leader makes sure that it still leads before it answers a read: a quorum confirms it, or
- * it relies on its lease.
- */
+/** How the leader confirms its leadership before a read: by a quorum, or by its leader lease. */
 export const ReadOnlyOption = { safe: 0, leaseBased: 1 } as const;
 export type ReadOnlyOption = (typeof ReadOnlyOption)[keyof typeof ReadOnlyOption];
 
-/** Options of `RawNode`. Sizes are bytes, times are ticks. */
+/** The configuration of one Raft node. Sizes are in bytes, times in ticks. */
 export interface RaftConfig {
   /** Neither 0 nor one of the storage threads (`isLocalThread`). */
   readonly id: bigint;
@@ -23,7 +20,8 @@ export interface RaftConfig {
    */
   readonly applied?: number;
   /**
-   * True: writing and applying are asked for by messages, and `advance` is not used. Default false.
+   * If true, the core requests writes and applies through MsgStorageAppend and MsgStorageApply, and
+   * `advance` is not used. Default false.
    */
   readonly asyncStorageWrites?: boolean;
   /**
@@ -40,31 +38,30 @@ export interface RaftConfig {
    * Largest payload of entries that the leader has not committed yet. 0, the default: unlimited.
    */
   readonly uncommittedBytesMax?: number;
-  /** Most messages with entries on their way to one peer; at least 1. */
+  /** Maximum number of MsgApp in flight to one peer; at least 1. */
   readonly inflightMessagesMax: number;
   /**
-   * Largest payload on its way to one peer; `bytesPerMessageMax` must be set, and not above it. 0,
-   * the default: unlimited.
+   * Maximum payload in flight to one peer; must be >= `bytesPerMessageMax`. Default 0: no limit.
    */
   readonly inflightBytesMax?: number;
   readonly checkQuorum?: boolean;
   readonly preVote?: boolean;
   /**
-   * Tells a leader of an earlier term about the present one. `checkQuorum` and `preVote` imply it.
-   * Without any of the three such a leader is ignored, as by etcd's library; then a member that is
-   * ahead in terms, and does not know the present voters, never catches up.
+   * Respond to a leader of an earlier term, so that it steps down. Implied by `checkQuorum` and
+   * `preVote`. With all three off, such a leader is ignored, as in etcd-io/raft. A member with a
+   * higher term and an outdated configuration then never catches up.
    */
   readonly answersOldLeaders?: boolean;
   /**
-   * A request for a vote in a later term restarts the election timer even when it is refused, as in
+   * A vote request in a later term restarts the election timer even when it is refused, as in
    * etcd's library. Without `preVote` that makes some elections much longer. Default false.
    */
   readonly refusalRestartsTimer?: boolean;
   /** `leaseBased` needs `checkQuorum`. */
   readonly readOnly?: ReadOnlyOption;
   /**
-   * In a group with one voter the leader answers every read at once, as in etcd's library, even
-   * where its index may be stale. By default it drops those reads, and they are asked for again.
+   * In a single-voter group, answer every read at once as etcd-io/raft does, even if the index may
+   * be stale. By default the leader drops such reads, and the application retries them.
    */
   readonly hastySingleVoter?: boolean;
   readonly disableProposalForwarding?: boolean;

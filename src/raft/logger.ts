@@ -14,7 +14,7 @@ export const QUIET: RaftLogger = {
   error: () => {},
 };
 
-/** A member id as log lines show it. */
+/** A member id formatted for logs. */
 export function hex(id: bigint): string {
   return id.toString(16);
 }

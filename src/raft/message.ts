@@ -66,7 +66,7 @@ export class Message {
   rejectHint = 0;
   context: Uint8Array = NO_DATA;
   vote = NONE;
-  /** To be delivered when the work that a storage message asks for is done. */
+  /** Messages to deliver after this storage message has been processed. */
   responses: readonly Message[] = NO_MESSAGES;
 
   constructor(type: MessageType, to: bigint) {

@@ -24,9 +24,9 @@ import {
 } from "./types.ts";
 
 /**
- * One member of a Raft group, without I/O, clock or threads of its own. The application calls its
- * methods, and takes what there is to do from it, one Ready at a time. It acknowledges a Ready with
- * `advance`; in asynchronous mode with the responses of its storage messages.
+ * One member of a Raft group, without I/O, clock or threads. The application calls its methods and
+ * then processes the resulting Readys one at a time. It acknowledges a Ready with `advance`, or in
+ * asynchronous mode by stepping the responses of the storage messages.
  */
 export class RawNode {
   /** The state, for inspection only: nobody but the core may change it. */
@@ -46,7 +46,7 @@ export class RawNode {
   }
 
   /**
-   * Begins a new group instead of opening an existing one. To be called once, before anything else.
+   * Begins a new group instead of opening an existing one. Call once, before anything else.
    * @throws AssertionError when there are no peers, or the log is not empty.
    */
   bootstrap(peers: readonly Peer[]): void {
@@ -58,7 +58,7 @@ export class RawNode {
     return statusOf(this.core);
   }
 
-  /** Moves logical time on by one step. */
+  /** Advances the logical clock by one tick. */
   tick(): void {
     tick(this.core);
   }
@@ -85,7 +85,7 @@ export class RawNode {
   }
 
   /**
-   * Proposes a change of membership. If the leader does not allow it now, an empty entry is
+   * Proposes a membership change. If the leader does not allow it now, an empty entry is
    * appended instead.
    */
   proposeConfChange(change: EncodedConfChange): RaftError | null {
@@ -100,7 +100,7 @@ export class RawNode {
   }
 
   /**
-   * To be called for every configuration entry when it is applied. If the application refuses the
+   * Call forevery configuration entry when it is applied. If the application refuses the
    * change, pass one that does nothing. Returns the configuration that snapshots must contain.
    * @throws AssertionError for a change that is not possible.
    */
@@ -152,10 +152,7 @@ export class RawNode {
     this.#report(MessageType.snapStatus, id, !isDelivered);
   }
 
-  /**
-   * Says that storage now has the entries that `id` needs next, after it could not return them at
-   * once.
-   */
+  /** Reports that storage has fetched the entries that peer `id` needs; see `Storage.entries`. */
   fetched(id: bigint): void {
     const peer = this.core.tracker.progress(id);
     if (this.core.state !== StateType.leader || peer === undefined) return;
@@ -180,9 +177,9 @@ export class RawNode {
   }
 
   /**
-   * Asks for a read index. The answer is a ReadState with the same `context`. There is none without
-   * a leader, when a message is lost, or from a single voter that was only just elected; then ask
-   * again.
+   * Requests a read index, which arrives as a ReadState with the same `context`. The caller must
+   * retry: the request is dropped if there is no leader, a message is lost, or a single voter has
+   * only just been elected.
    */
   readIndex(context: Uint8Array): void {
     const request = new Message(MessageType.readIndex, NONE);

@@ -17,7 +17,7 @@ export interface Status extends SoftState, HardState {
 
 const NO_PROGRESS: ReadonlyMap<bigint, Progress> = new Map<bigint, Progress>();
 
-/** The present state. Only `progress` goes on changing afterwards. */
+/** The current state. Only `progress` goes on changing afterwards. */
 export function statusOf(raft: Raft): Status {
   const { id, term, vote, lead, state, transferee, log, tracker } = raft;
   return {

@@ -1,13 +1,12 @@
 /**
- * The id that stands for no member. Ids are exact unsigned 64-bit integers, and `bigint`
- * everywhere. They are only compared and used as keys, never computed with, so no memory is
- * allocated for them.
+ * The id that means "no member". Ids are unsigned 64-bit `bigint`s. They are only compared and used
+ * as keys, which does not allocate.
  */
 export const NONE = 0n;
 
-/** Stands for the thread that writes to storage, as the receiver of messages. */
+/** The message address of the local append thread. */
 export const LOCAL_APPEND_THREAD = 0xffff_ffff_ffff_ffffn;
-/** Stands for the thread that applies entries, as the receiver of messages. */
+/** The message address of the local apply thread. */
 export const LOCAL_APPLY_THREAD = 0xffff_ffff_ffff_fffen;
 
 /** True for the ids of the two storage threads. */
@@ -18,13 +17,13 @@ export function isLocalThread(id: bigint): boolean {
 /** An index or size without limit; printed as `∞`. */
 export const UNLIMITED = Number.POSITIVE_INFINITY;
 
-/** The data of an entry, or context of a message, that has none. */
+/** Empty entry data or message context. */
 export const NO_DATA: Uint8Array = new Uint8Array(0);
 
 /**
- * The data of the empty entry that replaces a refused change of membership. It has no bytes, but is
- * another object than NO_DATA: the library encodes the type of such an entry, and of no other
- * normal one, so its size differs.
+ * The data of the empty entry that replaces a rejected configuration change. It is a different
+ * object from NO_DATA because etcd-io/raft encodes the type field of this entry, unlike that of
+ * other normal entries. That changes the entry's size.
  */
 export const REFUSED_DATA: Uint8Array = new Uint8Array(0);
 
@@ -71,7 +70,7 @@ export const NO_CONF_STATE: ConfState = {
   autoLeave: false,
 };
 
-/** What a snapshot contains: the effects of the log up to `index`, whose entry there has `term`. */
+/** The configuration, index and term at the last entry that a snapshot covers. */
 export interface SnapshotMetadata {
   readonly confState: ConfState;
   readonly index: number;
@@ -97,7 +96,7 @@ export function stateName(state: StateType): string {
   return STATE_NAMES[state]!;
 }
 
-/** State that is not persisted: who leads, and the role of this member. */
+/** Volatile state: the current leader and this member's role. */
 export interface SoftState {
   /** `NONE` when it is not known. */
   readonly lead: bigint;

@@ -10,13 +10,10 @@ export interface Changed {
   readonly progress: ProgressMap;
 }
 
-/** The new configuration, or why the change is not allowed, in etcd's words. */
+/** The new configuration, or etcd's error text if the change is not allowed. */
 export type ChangeOutcome = Changed | { readonly error: string };
 
-/**
- * Computes new configurations from a base, which stays as it is: the caller decides whether to
- * switch.
- */
+/** Computes new configurations without modifying the base. The caller decides whether to switch. */
 export class Changer {
   readonly #base: ChangeBase;
 
@@ -41,7 +38,7 @@ export class Changer {
   }
 
   /**
-   * Makes any changes through a joint configuration: the present voters become its outgoing half,
+   * Makes any changes through a joint configuration: the current voters become its outgoing half,
    * the new ones its incoming half.
    */
   enterJoint(autoLeave: boolean, changes: readonly ConfChangeSingle[]): ChangeOutcome {
@@ -98,7 +95,7 @@ function applyChanges(
   return draft.incoming.size === 0 ? "removed all voters" : undefined;
 }
 
-/** How many ids are in only one of the sets. */
+/** The size of the symmetric difference. */
 function countChanged(a: ReadonlySet<bigint>, b: ReadonlySet<bigint>): number {
   let common = 0;
   for (const id of a) if (b.has(id)) common += 1;

@@ -5,7 +5,7 @@ import { Inflights } from "../tracker/inflights.ts";
 import { Progress } from "../tracker/progress.ts";
 import type { InflightLimits, ProgressMap } from "../tracker/tracker.ts";
 
-/** What a change starts from. */
+/** The configuration and progress before a change. */
 export interface ChangeBase {
   readonly config: TrackerConfig;
   readonly progress: ProgressMap;
@@ -54,8 +54,8 @@ export class ConfigDraft {
   }
 
   /**
-   * Adds a learner, or demotes a voter. One that still votes in the outgoing half cannot be counted
-   * as a learner yet: it waits in learnersNext.
+   * Adds a learner, or demotes a voter. A voter of the outgoing half is put into `learnersNext`
+   * until the joint configuration ends.
    */
   makeLearner(id: bigint): void {
     const progress = this.progress.get(id);
@@ -115,8 +115,8 @@ export class ConfigDraft {
   }
 
   /**
-   * A new member counts as recently active. Otherwise a check of the quorum right after the change
-   * would count it as lost.
+   * A new member starts as recently active, so that an immediate CheckQuorum does not count it as
+   * down.
    */
   #addProgress(id: bigint, isLearner: boolean): void {
     const { inflightMax, inflightBytesMax } = this.#limits;

@@ -1,6 +1,6 @@
 import type { ConfigDraft } from "./draft.ts";
 
-/** What is wrong with a configuration, in etcd's words; undefined when it is sound. */
+/** Returns etcd's error text for the first violated invariant, or undefined. */
 export function findViolation(draft: ConfigDraft): string | undefined {
   return (
     findMissingProgress(draft) ??

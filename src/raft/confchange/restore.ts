@@ -6,7 +6,7 @@ import type { InflightLimits } from "../tracker/tracker.ts";
 import type { ConfState } from "../types.ts";
 import { type Changed, type ChangeOutcome, Changer } from "./changer.ts";
 
-/** What the progress of the members starts from. */
+/** Initial values for each member's progress. */
 export interface RestoreOptions {
   readonly lastIndex: number;
   readonly limits: InflightLimits;

@@ -6,14 +6,14 @@ import { releaseUncommitted } from "../leader/append.ts";
 import { stepLeader } from "../leader/leader.ts";
 import type { Raft } from "./raft.ts";
 
-/** To be called when the application has applied `entries`. */
+/** Call when the application has applied `entries`. */
 export function entriesApplied(raft: Raft, entries: readonly Entry[]): void {
   if (entries.length === 0) return;
   appliedTo(raft, entries[entries.length - 1]!.index, totalEncodedBytes(entries));
   releaseUncommitted(raft, totalPayloadBytes(entries));
 }
 
-/** To be called when the snapshot is stored, and the application has its state. */
+/** Call when the snapshot is persisted and the application has installed it. */
 export function snapshotApplied(raft: Raft, { metadata }: Snapshot): void {
   raft.log.unstable.stableSnapshotTo(metadata.index);
   appliedTo(raft, metadata.index, 0);

@@ -6,7 +6,7 @@ import { receiveFromLeader } from "./follower.ts";
 import type { Raft } from "./raft.ts";
 import { becomeFollower } from "./roles.ts";
 
-/** Handles a message of the present term as a candidate or pre-candidate. */
+/** Handles a message of the current term as a candidate or pre-candidate. */
 export function stepCandidate(raft: Raft, message: Message): RaftError | null {
   switch (message.type) {
     case MessageType.prop:
@@ -19,7 +19,7 @@ export function stepCandidate(raft: Raft, message: Message): RaftError | null {
       receiveFromLeader(raft, message);
       break;
     case MessageType.preVoteResp:
-      // Late answers from the pre-election do not count in the election, nor the other way round.
+      // Late pre-vote responses do not count in the election, and vice versa.
       if (raft.state === StateType.preCandidate) voteReceived(raft, message);
       break;
     case MessageType.voteResp:

@@ -6,14 +6,11 @@ import type { Raft } from "./raft.ts";
 import { broadcastAppend } from "../leader/replication.ts";
 import { becomeCandidate, becomeFollower, becomeLeader, becomePreCandidate } from "./roles.ts";
 
-/** Why a member campaigns. The text of `transfer` is sent with the requests for votes. */
+/** Why a member campaigns. The text of `transfer` is sent with the vote requests. */
 export const CampaignType = {
   preElection: "CampaignPreElection",
   election: "CampaignElection",
-  /**
-   * The leader has asked for it: the others vote even though they have heard from the leader
-   * recently.
-   */
+  /** Leadership transfer: members vote even if they have heard from the leader recently. */
   transfer: "CampaignTransfer",
 } as const;
 export type CampaignType = (typeof CampaignType)[keyof typeof CampaignType];
@@ -28,7 +25,7 @@ export function hup(raft: Raft, type: CampaignType): void {
   } else if (!raft.isPromotable) {
     logger.warning(`${hex(id)} is unpromotable and can not campaign`);
   } else if (raft.log.hasUnappliedConfChange()) {
-    // It could win with a quorum of a configuration that has been replaced.
+    // The member could otherwise win with a quorum of an outdated configuration.
     logger.warning(
       `${hex(id)} cannot campaign at term ${raft.term} ` +
         "since there are still pending configuration changes to apply",
@@ -40,15 +37,15 @@ export function hup(raft: Raft, type: CampaignType): void {
 }
 
 function campaign(raft: Raft, type: CampaignType): void {
-  const isTrial = type === CampaignType.preElection;
-  if (isTrial) becomePreCandidate(raft);
+  const isPreVote = type === CampaignType.preElection;
+  if (isPreVote) becomePreCandidate(raft);
   else becomeCandidate(raft);
-  const term = isTrial ? raft.term + 1 : raft.term;
-  const requestType = isTrial ? MessageType.preVote : MessageType.vote;
+  const term = isPreVote ? raft.term + 1 : raft.term;
+  const requestType = isPreVote ? MessageType.preVote : MessageType.vote;
   for (const id of raft.tracker.voterIds) {
     if (id === raft.id) {
-      // The vote for oneself counts only once it is durable, like any other.
-      const vote = new Message(answerTo(requestType), id);
+      // The candidate's own vote counts only once it is durable, like any other vote.
+      const vote = new Message(voteResponseType(requestType), id);
       vote.term = term;
       raft.send(vote);
     } else {
@@ -92,7 +89,7 @@ export function voteRequested(raft: Raft, request: Message): void {
     raft.vote === request.from ||
     (raft.vote === NONE && raft.lead === NONE) ||
     (!isReal && request.term > raft.term);
-  const response = new Message(answerTo(request.type), request.from);
+  const response = new Message(voteResponseType(request.type), request.from);
   if (!mayVote || !raft.log.isUpToDate(request.index, request.logTerm)) {
     raft.logger.info(describeVote(raft, "rejected", "from", request));
     response.term = raft.term;
@@ -101,7 +98,7 @@ export function voteRequested(raft: Raft, request: Message): void {
     return;
   }
   raft.logger.info(describeVote(raft, "cast", "for", request));
-  // The term of the request: a candidate ignores answers with a lower term than its own.
+  // The term of the request: a candidate ignores responses with a lower term than its own.
   response.term = request.term;
   raft.send(response);
   if (!isReal) return;
@@ -109,7 +106,7 @@ export function voteRequested(raft: Raft, request: Message): void {
   raft.vote = request.from;
 }
 
-/** A request for a vote as log lines show it. */
+/** A vote request formatted for logs. */
 export function describeVote(raft: Raft, verb: string, by: string, request: Message): string {
   return (
     `${hex(raft.id)} ${raft.describeLog()} ${verb} ${messageTypeName(request.type)} ${by} ` +
@@ -118,11 +115,11 @@ export function describeVote(raft: Raft, verb: string, by: string, request: Mess
   );
 }
 
-function answerTo(requestType: MessageType): MessageType {
+function voteResponseType(requestType: MessageType): MessageType {
   return requestType === MessageType.vote ? MessageType.voteResp : MessageType.preVoteResp;
 }
 
-/** Counts the answer of a member to a request for its vote. */
+/** Counts a MsgVoteResp or MsgPreVoteResp. */
 export function voteReceived(raft: Raft, { type, from, reject }: Message): void {
   const [id, name] = [hex(raft.id), messageTypeName(type)];
   const verdict = reject ? `${name} rejection` : name;
@@ -131,7 +128,7 @@ export function voteReceived(raft: Raft, { type, from, reject }: Message): void 
   const { granted, rejected, result } = raft.tracker.tallyVotes();
   raft.logger.info(`${id} has received ${granted} ${name} votes and ${rejected} vote rejections`);
   if (result === VoteResult.lost) {
-    // An answer to a pre-election may have a higher term, which this member has not entered.
+    // Keep our own term: a pre-vote response may carry a future one.
     becomeFollower(raft, raft.term, NONE);
   } else if (result === VoteResult.won) {
     if (raft.state === StateType.preCandidate) {

@@ -7,7 +7,7 @@ import type { Raft } from "./raft.ts";
 import { readAnswered, readAtFollower } from "../leader/read-index.ts";
 import { snapshotReceived } from "./snapshot-receiver.ts";
 
-/** Handles a message of the present term as a follower. */
+/** Handles a message of the current term as a follower. */
 export function stepFollower(raft: Raft, message: Message): RaftError | null {
   switch (message.type) {
     case MessageType.prop:
@@ -30,7 +30,7 @@ export function stepFollower(raft: Raft, message: Message): RaftError | null {
         `${hex(raft.id)} [term ${raft.term}] received MsgTimeoutNow from ` +
           `${hex(message.from)} and starts an election to get leadership.`,
       );
-      // Without a pre-election, as the leader itself has asked for this.
+      // Skip pre-vote, because the leader requested this election.
       hup(raft, CampaignType.transfer);
       break;
     case MessageType.readIndex:

@@ -2,17 +2,14 @@ import { hex } from "../logger.ts";
 import { Message, MessageType } from "../message.ts";
 import type { Raft } from "./raft.ts";
 
-/**
- * Adds entries from the leader to the log; when they do not fit, the answer says where the logs may
- * agree.
- */
+/** Handles MsgApp. If the previous entry does not match, the response carries a rejection hint. */
 export function appendReceived(raft: Raft, message: Message): void {
   const { log } = raft;
   const { index, logTerm, entries } = message;
   const answer = new Message(MessageType.appResp, message.from);
   if (index < log.committed) {
     answer.index = log.committed;
-  } else if (log.appendBehind(index, logTerm, entries)) {
+  } else if (log.maybeAppend(index, logTerm, entries)) {
     const last = index + entries.length;
     // Later entries of this log may come from another leader.
     log.commitTo(Math.min(message.commit, last));
@@ -24,8 +21,8 @@ export function appendReceived(raft: Raft, message: Message): void {
 }
 
 /**
- * Refuses entries that do not follow this log. Up to `index` the leader's log has no term above
- * `logTerm`, so entries of this log with a higher term cannot be in it.
+ * Rejects a MsgApp. Up to `index` the leader's log has no term above `logTerm`, so the hint can
+ * skip our entries with higher terms.
  */
 function reject(raft: Raft, { from, index, logTerm }: Message, answer: Message): void {
   const { log } = raft;

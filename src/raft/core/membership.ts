@@ -60,7 +60,7 @@ function refusalOf(raft: Raft, change: ConfChangeV2): string | null {
 }
 
 /**
- * Switches to the configuration that `change` leads to. To be called when its entry is applied.
+ * Switches to the configuration that `change` leads to. Call when its entry is applied.
  * @throws AssertionError for a change that is not possible, such as removing the last voter.
  */
 export function applyConfChange(raft: Raft, change: ConfChangeV2): ConfState {
@@ -84,7 +84,7 @@ function changed(changer: Changer, change: ConfChangeV2): ChangeOutcome {
 
 /**
  * Switches to the configuration of a snapshot or of a restart; the progress of all members starts
- * anew.
+ * again.
  */
 export function restoreConfState(raft: Raft, confState: ConfState): void {
   const { limits } = raft.tracker;

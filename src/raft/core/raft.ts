@@ -10,9 +10,8 @@ import { ReadOnly } from "../leader/read-only.ts";
 import type { Settings } from "./settings.ts";
 
 /**
- * The state of one member of a group, with the few functions that concern nothing else: sending,
- * and starting a term or role. The rules of Raft are functions in the files beside this one. Only
- * the core changes the state.
+ * The state of one Raft node, with helpers to send messages and reset a term. The algorithm itself
+ * is the functions in core/ and leader/, and only they may change this state.
  */
 export class Raft {
   readonly id: bigint;
@@ -40,8 +39,8 @@ export class Raft {
   /** The member to which leadership is being transferred. */
   transferee = NONE;
   /**
-   * While this index is not applied no configuration change is allowed. It is at least the index of
-   * the last change in the log.
+   * No configuration change may be proposed until this index is applied.
+   * Invariant: on the leader, it is >= the index of the last configuration change in the log.
    */
   pendingConfIndex = 0;
   /** Payload of the leader's entries that were not applied yet, bytes. */
@@ -49,12 +48,12 @@ export class Raft {
 
   /** Messages that can be sent at once. */
   readonly messages: Gathered<Message> = new Gathered();
-  /** Messages that can be sent when all entries so far, also those being written, are durable. */
+  /** Messages held back until all entries and the hard state so far are durable. */
   readonly messagesAfterAppend: Gathered<Message> = new Gathered();
   readonly readStates: Gathered<ReadState> = new Gathered();
   /**
-   * Read requests that wait for the first commit of this term. Before it a leader does not know
-   * everything that is committed (paper, 8).
+   * Reads that wait for the first commit of this term. Until then the leader's commit index may be
+   * too low (paper, section 8).
    */
   parkedReads: Message[] = [];
 
@@ -104,13 +103,13 @@ export class Raft {
   }
 
   /**
-   * Sends `message` with the next Ready. Answers that promise durability are held back until it is
-   * reached, also those that this member sends to itself.
+   * Queues `message` for the next Ready. Append and vote responses are held back until the state
+   * they acknowledge is durable, including those that this member sends to itself.
    */
   send(message: Message): void {
     const { type } = message;
     if (message.from === NONE) message.from = this.id;
-    if (isOfElection(type)) {
+    if (isVoteMessage(type)) {
       if (message.term === 0) panic(`term should be set when sending ${messageTypeName(type)}`);
     } else {
       if (message.term !== 0) panic(`term should not be set when sending ${messageTypeName(type)}`);
@@ -142,10 +141,7 @@ export class Raft {
     return own !== undefined && !own.isLearner && this.log.unstable.snapshot === null;
   }
 
-  /**
-   * True when an entry of this term is committed. Only then a leader knows everything that is
-   * committed.
-   */
+  /** True once an entry of this term is committed, so that a leader's commit index is current. */
   get hasCommittedInTerm(): boolean {
     return this.log.term(this.log.committed) === this.term;
   }
@@ -159,7 +155,7 @@ export class Raft {
   }
 }
 
-function isOfElection(type: MessageType): boolean {
+function isVoteMessage(type: MessageType): boolean {
   return (
     type === MessageType.vote ||
     type === MessageType.voteResp ||

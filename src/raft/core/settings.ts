@@ -52,7 +52,7 @@ export function checkedSettings(config: RaftConfig): Settings {
     heartbeatTicks: config.heartbeatTicks,
     random: config.random,
     bytesPerMessageMax,
-    // With 0 nothing would ever be applied. One byte lets one entry at a time pass.
+    // A limit of 0 would block apply forever. A limit of 1 allows one entry at a time.
     committedBytesPerReadyMax: config.committedBytesPerReadyMax || bytesPerMessageMax || 1,
     uncommittedBytesMax: config.uncommittedBytesMax || UNLIMITED,
     inflightLimits: { inflightMax: config.inflightMessagesMax, inflightBytesMax },

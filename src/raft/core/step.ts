@@ -10,8 +10,8 @@ import type { Raft } from "./raft.ts";
 import { becomeFollower } from "./roles.ts";
 
 /**
- * Handles one message: first the rules about terms, then what all roles do alike, then what the
- * present role does.
+ * Handles one message: first the term rules, then the role-independent types, then the rest
+ * according to the current role.
  */
 export function step(raft: Raft, message: Message): RaftError | null {
   const { term } = message;
@@ -56,7 +56,7 @@ function stepRole(raft: Raft, message: Message): RaftError | null {
 }
 
 /**
- * True for a request for votes that must be ignored, as the leader was heard from within an
+ * True for a vote request that must be ignored, as the leader was heard from within an
  * election timeout. It may come from a member that was removed or cut off (paper, end of section
  * 6).
  */
@@ -72,10 +72,7 @@ function isWithinLease(raft: Raft, message: Message): boolean {
   return true;
 }
 
-/**
- * Enters the higher term of a message. Requests for a pre-election, and granted ones, change no
- * term.
- */
+/** Adopts the higher term of a message, except for MsgPreVote and a granted MsgPreVoteResp. */
 function enterTermOf(raft: Raft, message: Message): void {
   const { type, from, term } = message;
   if (type === MessageType.preVote) return;
@@ -84,19 +81,19 @@ function enterTermOf(raft: Raft, message: Message): void {
     `${hex(raft.id)} [term: ${raft.term}] received a ${messageTypeName(type)} message ` +
       `with higher term from ${hex(from)} [term: ${term}]`,
   );
-  const isLeaders =
+  const isFromLeader =
     type === MessageType.app || type === MessageType.heartbeat || type === MessageType.snap;
   const { electionElapsed, randomizedElectionTicks } = raft;
   const isTimerKept = keepsTimer(raft, message);
-  becomeFollower(raft, term, isLeaders ? from : NONE);
+  becomeFollower(raft, term, isFromLeader ? from : NONE);
   if (!isTimerKept) return;
   raft.electionElapsed = electionElapsed;
   raft.randomizedElectionTicks = randomizedElectionTicks;
 }
 
 /**
- * A vote that is refused does not restart the election timer (paper, figure 2). Otherwise members
- * whose logs are behind put off, with each of their campaigns, those who could win.
+ * Rejecting a vote does not reset the election timer (paper, figure 2). Otherwise every campaign by
+ * a member with a stale log would delay the members that can win.
  */
 function keepsTimer(raft: Raft, { type, index, logTerm }: Message): boolean {
   if (raft.state === StateType.leader || raft.settings.refusalRestartsTimer) return false;
@@ -108,13 +105,11 @@ function stepOlderTerm(raft: Raft, message: Message): void {
   const { checkQuorum, preVote, answersOldLeaders } = raft.settings;
   const isReplication = type === MessageType.heartbeat || type === MessageType.app;
   if (isReplication && (checkQuorum || preVote || answersOldLeaders)) {
-    // The sender leads in a lower term. This member cannot win an election, as the others follow
-    // that leader, and they would not enter its term. The answer tells the sender of the higher
-    // term: it steps down, and the next election is in a term that all share.
+    // The sender is the leader of a lower term. Its followers ignore our vote requests, so we could
+    // never rejoin. This response carries our term and makes the sender step down.
     raft.send(new Message(MessageType.appResp, message.from));
   } else if (type === MessageType.preVote) {
-    // Without an answer both could be stuck: the one with the lower term, the other with the older
-    // log.
+    // Without a response, a member with a lower term and one with an older log could deadlock.
     raft.logger.info(describeVote(raft, "rejected", "from", message));
     const answer = new Message(MessageType.preVoteResp, message.from);
     answer.term = raft.term;
@@ -131,9 +126,9 @@ function stepOlderTerm(raft: Raft, message: Message): void {
 }
 
 /**
- * Handles the end of a write that began in an older term. The entries may have been replaced since,
- * and written anew; then a write that is still going on may replace what is durable now. So nothing
- * counts as durable except a snapshot, which stays valid.
+ * Handles a MsgStorageAppendResp from an older term. Its entries may since have been replaced and
+ * appended again, and a write still in flight may overwrite them (the ABA problem). So they are not
+ * marked stable. A snapshot stays valid across terms.
  */
 function appendedInOlderTerm(raft: Raft, { type, term, index, snapshot }: Message): void {
   if (index !== 0) {

@@ -3,7 +3,7 @@ import { NONE, StateType } from "../types.ts";
 import type { Raft } from "./raft.ts";
 import { step } from "./step.ts";
 
-/** Moves logical time on by one step. */
+/** Advances the logical clock by one tick. */
 export function tick(raft: Raft): void {
   if (raft.state === StateType.leader) tickLeader(raft);
   else tickOther(raft);
@@ -22,7 +22,7 @@ function tickLeader(raft: Raft): void {
   if (raft.electionElapsed >= raft.settings.electionTicks) {
     raft.electionElapsed = 0;
     if (raft.settings.checkQuorum) stepLocal(raft, MessageType.checkQuorum);
-    // The transfer has taken too long and is given up: this member goes on leading.
+    // Abort a leadership transfer that has not finished within an election timeout.
     raft.transferee = NONE;
   }
   if (raft.state !== StateType.leader) return;

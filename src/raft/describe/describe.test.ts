@@ -16,7 +16,7 @@ const entry = (index: number, text: string) => ({
 
 // The recorded test files compare most outputs; this test has what they do not show.
 
-test("a message with everything, answers within answers", () => {
+test("a message with everything, including nested responses", () => {
   const inner = new Message(MessageType.appResp, 0n);
   inner.from = 0xabn;
   inner.reject = true;

@@ -11,7 +11,7 @@ export function describeMessage(message: Message): string {
   return describeHead(message, "") + describeResponses(message, "");
 }
 
-/** As `describeMessage`, without the responses of a storage message. */
+/** Like `describeMessage`, without the responses of a storage message. */
 export function describeStorageWork(message: Message): string {
   return describeHead(message, "");
 }

@@ -6,7 +6,7 @@ import { releaseParkedReads } from "./read-index.ts";
 import { broadcastAppend, maybeCommit, sendAppend } from "./replication.ts";
 import { sendTimeoutNow } from "./transfer.ts";
 
-/** Handles a peer's answer to entries or to a snapshot. The leader answers its own entries, too. */
+/** Handles MsgAppResp, including the leader's acknowledgement of its own entries. */
 export function appendAnswered(raft: Raft, peer: Progress, answer: Message): void {
   peer.recentActive = true;
   if (answer.reject) rejected(raft, peer, answer);
@@ -14,8 +14,8 @@ export function appendAnswered(raft: Raft, peer: Progress, answer: Message): voi
 }
 
 /**
- * Handles a refusal: the peer's log does not fit where the entries begin. Its hint is the index and
- * term of an entry that it has; up to there the logs can only agree where our term is not higher.
+ * Handles a rejected MsgApp. The hint is the index and term of an entry in the peer's log. At or
+ * below that index, the logs can match only where our term is not higher.
  */
 function rejected(raft: Raft, peer: Progress, answer: Message): void {
   const { index, rejectHint, logTerm } = answer;
@@ -33,9 +33,9 @@ function rejected(raft: Raft, peer: Progress, answer: Message): void {
 }
 
 function accepted(raft: Raft, peer: Progress, index: number): void {
-  // Even an answer without news shows that the peer can be sent entries again.
-  const isNews = peer.maybeUpdate(index);
-  if (!isNews && !(peer.match === index && peer.state === ProgressState.probe)) return;
+  // A response that does not advance `match` can still end the probe state.
+  const hasAdvanced = peer.maybeUpdate(index);
+  if (!hasAdvanced && !(peer.match === index && peer.state === ProgressState.probe)) return;
   resume(raft, peer, index);
   const isSelf = peer.id === raft.id;
   if (maybeCommit(raft)) {
@@ -55,8 +55,8 @@ function accepted(raft: Raft, peer: Progress, index: number): void {
 }
 
 /**
- * Goes on sending entries. After a snapshot, whichever it was, that is possible when our log
- * reaches back to the peer's last entry.
+ * Resumes replication. A peer in the snapshot state resumes as soon as our log contains its next
+ * entry, whichever snapshot it installed.
  */
 function resume(raft: Raft, peer: Progress, index: number): void {
   switch (peer.state) {

@@ -18,8 +18,7 @@ export function appendOwn(raft: Raft, proposed: readonly Entry[]): boolean {
     return false;
   }
   const last = raft.log.lastIndex();
-  // Most proposals are a single entry. A list that is created with it takes no more memory than
-  // needed.
+  // Most proposals have one entry, and an array literal does not over-allocate.
   const entries = [placed(proposed[0]!, raft.term, last + 1)];
   for (let at = 1; at < proposed.length; at += 1) {
     entries.push(placed(proposed[at]!, raft.term, last + 1 + at));
@@ -35,8 +34,9 @@ function placed({ type, data }: Entry, term: number, index: number): Entry {
 }
 
 /**
- * A proposal above the limit is accepted if there is no other one. Entries without data always are,
- * so that the first entry of a leader and the end of a joint configuration are never refused.
+ * Charges a proposal to the uncommitted-size limit. An oversized proposal is accepted if nothing
+ * else is uncommitted. Empty entries are always accepted, so a new leader's first entry and the
+ * leave-joint entry cannot be dropped.
  */
 function addUncommitted(raft: Raft, bytes: number): boolean {
   const sum = raft.uncommittedBytes + bytes;
@@ -47,10 +47,7 @@ function addUncommitted(raft: Raft, bytes: number): boolean {
   return true;
 }
 
-/**
- * To be called when entries with this payload were applied. Those of earlier terms were not
- * counted.
- */
+/** Releases the payload of applied entries. Clamped, because earlier terms were not counted. */
 export function releaseUncommitted(raft: Raft, bytes: number): void {
   raft.uncommittedBytes = Math.max(raft.uncommittedBytes - bytes, 0);
 }

@@ -12,7 +12,7 @@ import { broadcastAppend, broadcastHeartbeat, sendAppend } from "./replication.t
 import { becomeFollower } from "../core/roles.ts";
 import { transferRequested } from "./transfer.ts";
 
-/** Handles a message of the present term as the leader. */
+/** Handles a message of the current term as the leader. */
 export function stepLeader(raft: Raft, message: Message): RaftError | null {
   switch (message.type) {
     case MessageType.beat:
@@ -34,7 +34,7 @@ export function stepLeader(raft: Raft, message: Message): RaftError | null {
   }
 }
 
-/** Steps down if a quorum has been silent: then another member may lead by now. */
+/** Steps down unless a quorum has been active since the last check. */
 function checkQuorum(raft: Raft): void {
   const { tracker, logger, id } = raft;
   if (!tracker.quorumActive()) {
@@ -87,9 +87,8 @@ function stepAboutPeer(raft: Raft, message: Message): void {
 }
 
 /**
- * Handles the answer to a heartbeat. If the peer lacks entries it gets an append even when its
- * window is full: should everything on the way be lost, the answer to this one (without entries)
- * makes room.
+ * Handles MsgHeartbeatResp. A lagging peer gets a MsgApp even if its inflight window is full. If
+ * all messages in flight were lost, the response to this empty MsgApp frees the window.
  */
 function heartbeatAnswered(raft: Raft, peer: Progress, { from, context }: Message): void {
   peer.recentActive = true;
@@ -101,8 +100,8 @@ function heartbeatAnswered(raft: Raft, peer: Progress, { from, context }: Messag
 }
 
 /**
- * Handles the report about a sent snapshot. In either case entries follow only when the peer has
- * answered, this or a heartbeat.
+ * Handles MsgSnapStatus. Replication stays paused until the peer responds to the snapshot or to a
+ * heartbeat.
  */
 function snapshotReported(raft: Raft, peer: Progress, isFailed: boolean): void {
   if (peer.state !== ProgressState.snapshot) return;
@@ -115,10 +114,7 @@ function snapshotReported(raft: Raft, peer: Progress, isFailed: boolean): void {
   peer.isFlowPaused = true;
 }
 
-/**
- * Handles the report that a peer cannot be reached: what was sent without waiting for answers is
- * probably lost.
- */
+/** Handles MsgUnreachable. Pipelined appends were probably lost, so go back to probing. */
 function unreachableReported(raft: Raft, peer: Progress): void {
   if (peer.state === ProgressState.replicate) peer.becomeProbe();
   raft.logger.debug(

@@ -7,8 +7,8 @@ import { broadcastHeartbeat } from "./replication.ts";
 /** Handles a read request at the leader. */
 export function readAtLeader(raft: Raft, request: Message): void {
   if (raft.tracker.isSingleton) {
-    // The commit index may be less than was acknowledged: after a restart, until the first commit
-    // of the term, and at a removed leader while another member decides alone.
+    // The commit index can be stale in two cases: after a restart, until the first commit of the
+    // term, and on a removed leader while another member is the only voter.
     const isSure = raft.hasCommittedInTerm && raft.tracker.decidesAlone(raft.id);
     if (isSure || raft.settings.hastySingleVoter) answer(raft, request, raft.log.committed);
   } else if (raft.hasCommittedInTerm) {
@@ -18,10 +18,7 @@ export function readAtLeader(raft: Raft, request: Message): void {
   }
 }
 
-/**
- * To be called after a commit: once it is the first one of the term, requests that waited for it go
- * on.
- */
+/** Call after a commit. Resumes the reads that waited for the first commit of the term. */
 export function releaseParkedReads(raft: Raft): void {
   if (raft.parkedReads.length === 0) return;
   if (!raft.hasCommittedInTerm) {
@@ -49,7 +46,7 @@ function confirm(raft: Raft, request: Message): void {
   broadcastHeartbeat(raft);
 }
 
-/** Handles the answer to a heartbeat: answers all reads that a quorum has confirmed by now. */
+/** Handles the response to a heartbeat: answers all reads that a quorum has confirmed by now. */
 export function readsConfirmed(raft: Raft, from: bigint, context: Uint8Array): void {
   if (raft.settings.isLeaseBased || context.length === 0) return;
   raft.reads.acknowledge(from, context);

@@ -9,12 +9,12 @@ export interface ReadRequest {
 }
 
 const NO_REQUESTS: readonly ReadRequest[] = [];
-/** Positions are sent as eight bytes, the lowest first. */
+/** Positions are encoded as eight bytes, little-endian. */
 const POSITION_BYTES = 8;
 
 /**
  * Reads that wait until a quorum has confirmed the leader. They are numbered in the order of
- * arrival; a heartbeat carries the number of the last one, and its answer confirms all up to there.
+ * arrival; a heartbeat carries the number of the last one, and its response confirms all up to there.
  */
 export class ReadOnly {
   #queue: ReadRequest[] = [];
@@ -25,7 +25,7 @@ export class ReadOnly {
   /** The context of the last heartbeat; it is used again as long as the position stays the same. */
   #context: Uint8Array = NO_DATA;
 
-  /** Forgets all requests and confirmations, as they are not valid for another leadership. */
+  /** Drops all requests and acknowledgements, which are valid for one term only. */
   reset(): void {
     this.#queue = [];
     this.#confirmed = 0;
@@ -46,7 +46,7 @@ export class ReadOnly {
     return this.#context;
   }
 
-  /** To be called when `from` has answered a heartbeat with `context`. */
+  /** Call when `from` has answered a heartbeat with `context`. */
   acknowledge(from: bigint, context: Uint8Array): void {
     const position = positionOf(context);
     if (position > (this.#acks.get(from) ?? 0)) this.#acks.set(from, position);

@@ -33,8 +33,8 @@ export function sendAppend(raft: Raft, peer: Progress, sendIfEmpty: boolean): bo
 }
 
 /**
- * The entries for `peer`; null when they are no longer in the log. None while its window is full:
- * if everything on the way was lost, the answer to a message without entries makes room again.
+ * The entries to send to `peer`, or null if they are compacted. Empty while the inflight window is
+ * full: the response to an empty MsgApp frees the window if the earlier messages were lost.
  */
 function entriesFor(raft: Raft, peer: Progress): readonly Entry[] | null {
   if (peer.state === ProgressState.replicate && peer.inflights.isFull) return NO_ENTRIES;
@@ -77,8 +77,8 @@ export function broadcastAppend(raft: Raft, sendIfEmpty: boolean): void {
 }
 
 /**
- * Sends heartbeats. Their commit index is no higher than what the peer is known to have: later
- * entries of its log may be others.
+ * Sends heartbeats. The commit index is capped at each peer's `match`, because its log may differ
+ * from ours after that.
  */
 export function broadcastHeartbeat(raft: Raft): void {
   const context = raft.reads.context();

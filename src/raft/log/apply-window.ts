@@ -1,6 +1,8 @@
 /**
- * How far applying has got, and how much may be applied at a time. `applying` is the last index
- * that was handed out, `applied` the last one that was acknowledged.
+ * Flow control for apply. `applying` is the last index handed to the application, and `applied` the
+ * last one that it acknowledged.
+ *
+ * Invariant: applied <= applying.
  */
 export class ApplyWindow {
   applied: number;
@@ -25,18 +27,18 @@ export class ApplyWindow {
   }
 
   /** Encoded bytes that can still be handed out. */
-  get room(): number {
+  get freeBytes(): number {
     return this.bytesMax - this.#bytes;
   }
 
-  /** To be called when entries up to `index` were handed out; `isCut`: not all of them had room. */
+  /** Records that entries up to `index` were handed out. `isCut`: the limit held some back. */
   accept(index: number, bytes: number, isCut: boolean): void {
     this.applying = index;
     this.#bytes += bytes;
     this.#isPaused = this.#bytes >= this.bytesMax || isCut;
   }
 
-  /** To be called when entries up to `index` are applied, one by one or by a snapshot. */
+  /** Call when entries up to `index` are applied, one by one or by a snapshot. */
   appliedTo(index: number, bytes: number): void {
     this.applied = index;
     if (this.applying < index) this.applying = index;

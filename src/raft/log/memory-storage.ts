@@ -106,8 +106,8 @@ export class MemoryStorage implements Storage {
   }
 
   /**
-   * Adds `entries`; all stored entries from the index of the first one on are removed before.
-   * @throws AssertionError when there would be a gap.
+   * Appends `entries`, first truncating the log at the index of the first one.
+   * @throws AssertionError if that would leave a gap.
    */
   append(entries: readonly Entry[]): void {
     if (entries.length === 0) return;

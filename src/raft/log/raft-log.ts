@@ -61,7 +61,7 @@ export class RaftLog {
     return this.#storage.term(index);
   }
 
-  /** As `term`, but 0 when it is unknown, as log lines show it. */
+  /** Like `term`, but 0 when it is unknown, formatted for logs. */
   termOrZero(index: number): number {
     return Math.max(this.term(index), 0);
   }
@@ -95,17 +95,16 @@ export class RaftLog {
     const cut = Math.min(high, offset);
     const stored = this.#storage.entries(low, cut, maxBytes);
     if (stored === null || high <= offset || stored.length < cut - low) return stored;
-    const room = maxBytes - totalEncodedBytes(stored);
-    if (room <= 0) return stored;
-    const rest = this.unstable.slice(offset, high, room);
-    // A single entry that is too large passes only when it is the first one.
-    if (rest.length === 1 && totalEncodedBytes(rest) > room) return stored;
+    const freeBytes = maxBytes - totalEncodedBytes(stored);
+    if (freeBytes <= 0) return stored;
+    const rest = this.unstable.slice(offset, high, freeBytes);
+    // Only the first entry of the result may exceed the limit.
+    if (rest.length === 1 && totalEncodedBytes(rest) > freeBytes) return stored;
     return [...stored, ...rest];
   }
 
   /**
-   * Appends entries behind the committed index, in place of all from there on; returns the last
-   * index.
+   * Appends entries, replacing any uncommitted suffix that they overlap. Returns the last index.
    */
   append(entries: readonly Entry[], start = 0): number {
     if (start < entries.length) {
@@ -119,11 +118,11 @@ export class RaftLog {
   }
 
   /**
-   * Adds the entries that follow (`previous`, `previousTerm`), from the first that differs from
-   * this log. False when this log has no such entry to follow.
-   * @throws AssertionError when a committed entry would be replaced.
+   * Appends the entries after (`previous`, `previousTerm`), starting with the first that differs
+   * from this log. Returns false if the previous entry does not match.
+   * @throws AssertionError if a committed entry would be replaced.
    */
-  appendBehind(previous: number, previousTerm: number, entries: readonly Entry[]): boolean {
+  maybeAppend(previous: number, previousTerm: number, entries: readonly Entry[]): boolean {
     if (!this.matchesTerm(previous, previousTerm)) return false;
     const start = this.#firstDifferent(entries);
     if (start === entries.length) return true;
@@ -151,9 +150,8 @@ export class RaftLog {
   }
 
   /**
-   * The largest index up to `index` at which this log can agree with another one. Of that one it is
-   * known that its terms up to there are not above `term`, as terms never fall. An index whose term
-   * is no longer known counts as agreeing.
+   * The largest index <= `index` whose term is <= `term` or unknown (etcd: findConflictByTerm).
+   * Terms never decrease, so a log that has `term` at `index` cannot match ours in between.
    */
   lastIndexWithTermUpTo(index: number, term: number): number {
     let at = index;
@@ -222,13 +220,13 @@ export class RaftLog {
   nextCommitted(allowUnstable: boolean): readonly Entry[] {
     if (!this.hasNextCommitted(allowUnstable)) return NO_ENTRIES;
     const high = this.#appliableTo(allowUnstable) + 1;
-    const entries = this.slice(this.window.applying + 1, high, this.window.room);
+    const entries = this.slice(this.window.applying + 1, high, this.window.freeBytes);
     assert(entries !== null, "raft log: unapplied entries were compacted");
     assert(entries.length > 0, "raft log: storage must give unapplied entries at once");
     return entries;
   }
 
-  /** To be called when `entries` from `nextCommitted` were handed out. */
+  /** Call when `entries` from `nextCommitted` were handed out. */
   acceptApplying(entries: readonly Entry[], allowUnstable: boolean): void {
     const last = entries[entries.length - 1]!.index;
     const isCut = last < this.#appliableTo(allowUnstable);
@@ -236,7 +234,7 @@ export class RaftLog {
   }
 
   /**
-   * To be called when entries up to `index` are applied. `bytes`: their encoded size, for those
+   * Call when entries up to `index` are applied. `bytes`: their encoded size, for those
    * that were handed out.
    */
   appliedTo(index: number, bytes: number): void {
@@ -266,7 +264,7 @@ export class RaftLog {
     return Math.min(this.committed, this.unstable.offset - 1);
   }
 
-  /** The state of the log as log lines show it. */
+  /** The state of the log formatted for logs. */
   toString(): string {
     const { unstable, window } = this;
     return (

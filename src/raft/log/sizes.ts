@@ -2,9 +2,8 @@ import { varintSize } from "../../base/byte-writer.ts";
 import { type Entry, EntryType, REFUSED_DATA } from "../types.ts";
 
 /**
- * Bytes of an entry in protobuf, with which the sizes of messages and of entries to apply are
- * limited. Term and index are always encoded. The type is left out for normal entries (but see
- * REFUSED_DATA), and data when it is empty.
+ * The protobuf size of an entry, used for the message and apply limits. Term and index are always
+ * encoded. Empty data is omitted, as is the type of a normal entry (but see REFUSED_DATA).
  */
 export function encodedBytes({ type, term, index, data }: Entry): number {
   let bytes = 2 + varintSize(term) + varintSize(index);
@@ -20,7 +19,7 @@ export function totalEncodedBytes(entries: readonly Entry[]): number {
   return bytes;
 }
 
-/** Bytes of the data alone, with which uncommitted entries and those on their way are limited. */
+/** Total size of the entries' data, used for the uncommitted and inflight limits. */
 export function totalPayloadBytes(entries: readonly Entry[]): number {
   let bytes = 0;
   for (let at = 0; at < entries.length; at += 1) bytes += entries[at]!.data.length;
@@ -28,8 +27,8 @@ export function totalPayloadBytes(entries: readonly Entry[]): number {
 }
 
 /**
- * How many of `entries[start, end)` fit into `maxBytes`, as an exclusive end. The first entry
- * always passes, or one above the limit could never be sent.
+ * The exclusive end of the prefix of `entries[start, end)` that fits into `maxBytes`. The first
+ * entry is always included, so that an oversized entry can be sent.
  */
 export function endWithin(
   entries: readonly Entry[],

@@ -19,16 +19,15 @@ export const TERM_UNKNOWN = -1;
  */
 export interface Storage {
   /**
-   * The state that was persisted; read once, at the start. The configuration is that after the
-   * entry `RaftConfig.applied`, or that of the snapshot when everything behind it is applied again.
+   * The persisted state, read once at startup. The configuration must be the one at
+   * `RaftConfig.applied`, or the snapshot's if all later entries are applied again.
    */
   initialState(): { readonly hardState: HardState; readonly confState: ConfState };
   /**
-   * Entries from `low` to before `high`: at most `maxBytes` of encoded size, but always at least
-   * one. Null when `low` is compacted. Empty while the entries have to be fetched from somewhere
-   * slower; the member that needs them gets nothing until `RawNode.fetched` is called. Entries that
-   * are not applied yet must come at once.
-   * @throws AssertionError when `high` is beyond the log.
+   * Entries [low, high), limited to `maxBytes` of encoded size but at least one. Null if `low` is
+   * compacted. May be empty while old entries are fetched from slower storage; call
+   * `RawNode.fetched` when they are available. Unapplied entries must be returned immediately.
+   * @throws AssertionError if `high` is beyond the log.
    */
   entries(low: number, high: number, maxBytes: number): readonly Entry[] | null;
   /** The term of an entry in [firstIndex - 1, lastIndex]; TERM_UNKNOWN elsewhere. */

@@ -69,16 +69,13 @@ export class Unstable {
     return this.#snapshotInProgress ? null : this.snapshot;
   }
 
-  /** To be called when everything was handed out to be persisted. */
+  /** Call when everything was handed out to be persisted. */
   acceptInProgress(): void {
     this.offsetInProgress = this.offset + this.#entries.length;
     if (this.snapshot !== null) this.#snapshotInProgress = true;
   }
 
-  /**
-   * To be called when storage has everything up to the entry (`index`, `term`), and no write is
-   * going on that replaces any of it.
-   */
+  /** Marks entries up to (`index`, `term`) as stable. No write in flight may overwrite them. */
   stableTo(index: number, term: number): void {
     const found = this.term(index);
     if (found === TERM_UNKNOWN) {
@@ -95,7 +92,7 @@ export class Unstable {
     }
   }
 
-  /** To be called when storage has the snapshot at `index`. */
+  /** Call when storage has the snapshot at `index`. */
   stableSnapshotTo(index: number): void {
     if (this.snapshot?.metadata.index !== index) return;
     this.snapshot = null;
@@ -111,10 +108,7 @@ export class Unstable {
     this.#snapshotInProgress = false;
   }
 
-  /**
-   * Adds `entries` from position `start` on, in place of everything from the index of the first one
-   * on.
-   */
+  /** Appends `entries[start..]`, first truncating the log at the index of the first of them. */
   truncateAndAppend(entries: readonly Entry[], start: number): void {
     const from = entries[start]!.index;
     const next = this.offset + this.#entries.length;

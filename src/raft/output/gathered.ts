@@ -1,9 +1,9 @@
-/** A longer array than this is not kept for the next Ready. */
+/** Larger backing arrays are not reused. */
 const KEPT_MAX = 16;
 
 /**
- * Collects things until the next Ready takes them. Most Readys take one or two: they get a list of
- * exactly that length, and the array in which things are collected is used again.
+ * Buffers items for the next Ready. Most Readys take one or two, so `take` returns an array of the
+ * exact size and the backing array is reused.
  */
 export class Gathered<T> {
   #items: (T | undefined)[] = [];

@@ -97,7 +97,7 @@ test("messages of storage are taken from the pseudo-nodes only, answers from mem
   assert.equal(node.step(answer), "raft: cannot step as peer not found");
 });
 
-test("messages without room for entries do not keep them from being applied, one at a time", () => {
+test("with a message size limit of 0, entries are applied one at a time", () => {
   const testNode = new TestNode({ id: 1n, voters: [1n], config: { bytesPerMessageMax: 0 } });
   testNode.node.campaign();
   testNode.work();

@@ -14,11 +14,11 @@ import {
 const NO_MESSAGES: readonly Message[] = [];
 const NO_READS: readonly ReadState[] = [];
 
-/** Makes the Readys: everything that the core has to tell, each thing once. */
+/** Builds Readys from the core's pending output. Each item is handed out once. */
 export class Outbox {
   readonly #raft: Raft;
   readonly #isAsync: boolean;
-  /** The state that was last told. */
+  /** The soft and hard state as of the last Ready. */
   #lead: bigint;
   #state: StateType;
   #term: number;
@@ -100,8 +100,8 @@ export class Outbox {
   }
 
   /**
-   * Synchronous mode: adds answers for others behind all other messages, and keeps those for
-   * oneself until `advance`.
+   * Synchronous mode: appends responses to peers after all other messages, and holds self-addressed
+   * responses until `advance`.
    */
   #addAnswers({ snapshot, committedEntries }: Ready): void {
     const raft = this.#raft;

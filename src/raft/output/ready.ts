@@ -10,7 +10,7 @@ export interface ReadState {
   readonly context: Uint8Array;
 }
 
-/** What the application has to do next. Each thing is handed out once. */
+/** The work that the application must do next. Each item is handed out once. */
 export interface Ready {
   /** Null when it has not changed since the last Ready. */
   readonly softState: SoftState | null;

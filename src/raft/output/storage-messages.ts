@@ -3,9 +3,7 @@ import { Message, MessageType } from "../message.ts";
 import { type Entry, LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, type Snapshot } from "../types.ts";
 import type { Ready } from "./ready.ts";
 
-/**
- * Asks storage to make these things durable, and then to deliver the responses that wait for it.
- */
+/** Builds a MsgStorageAppend: persist the Ready's state, then deliver the attached responses. */
 export function storageAppend(
   raft: Raft,
   { entries, hardState, snapshot }: Pick<Ready, "entries" | "hardState" | "snapshot">,
@@ -28,9 +26,9 @@ export function storageAppend(
 }
 
 /**
- * The response that says that everything handed out so far is durable. It names the last entry
- * whenever there are unstable ones, even if the write has none: a response of an older term does
- * not count for entries, so a later one has to acknowledge them.
+ * Builds a MsgStorageAppendResp, which acknowledges everything handed out so far. It names the last
+ * entry whenever there are unstable entries, even if this write has none. Responses from older
+ * terms are ignored, so a later response must acknowledge their entries.
  */
 export function storageAppendResponse(raft: Raft, snapshot: Snapshot | null): Message {
   const message = new Message(MessageType.storageAppendResp, raft.id);

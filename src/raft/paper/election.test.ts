@@ -1,4 +1,4 @@
-// Raft paper (extended version), sections 5.2 and 5.4.1: leader election and who may be elected.
+// Raft paper (extended version), sections 5.2 and 5.4.1: elections and the election restriction.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
@@ -86,7 +86,7 @@ test("5.2: a candidate wins with votes of a majority of the servers in the full 
   }
 });
 
-test("5.2: the vote of a server counts once, and its first word counts", () => {
+test("5.2: the vote of a server counts once, and the first one counts", () => {
   const testNode = new TestNode({ id: 1n, voters: votersOf(5) });
   testNode.node.campaign();
   testNode.work();
@@ -114,7 +114,7 @@ test("5.2: each server votes for at most one candidate in a term, first come, fi
   }
 });
 
-test("5.2: who grants a vote waits an election timeout before it campaigns", () => {
+test("5.2: a server that grants a vote waits an election timeout before it campaigns", () => {
   const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 1 });
   testNode.tick(9);
   testNode.receive(MessageType.vote, 2n, { term: 1 });

@@ -138,7 +138,7 @@ test("9.6: a pre-vote is denied to a log that is not up-to-date", () => {
   assert.deepEqual([answer!.reject, answer!.term], [true, 2]);
 });
 
-test("9.6: one that is behind in its term is told so, and catches up", () => {
+test("9.6: a server with a stale term learns the new one, and catches up", () => {
   const lab = new Lab(3, { preVote: true }, [
     { term: 2, log: [1, 1] },
     { term: 5, log: [1] },
@@ -218,7 +218,7 @@ test("10.2: the window is bounded in bytes too, by one message softly", () => {
   assert.equal(bytes, 120);
 });
 
-test("a message holds as many entries as its limit has room for, and at least one", () => {
+test("a message holds as many entries as fit within its limit, and at least one", () => {
   const lab = new Lab(2, { bytesPerMessageMax: 100 }, [{ term: 1, log: [1, 1] }, { term: 1 }]);
   lab.elect(1);
   lab.isolate(2);

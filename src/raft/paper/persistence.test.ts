@@ -32,7 +32,7 @@ test("3.8: entries are durable before they are acknowledged", () => {
   );
 });
 
-test("3.8: a refusal waits as well, for what it was founded on may not last", () => {
+test("3.8: a rejection also waits until the state it is based on is durable", () => {
   const testNode = new AsyncTestNode({ id: 1n, voters: VOTERS });
   testNode.receive(MessageType.vote, 2n, { term: 3 });
   testNode.receive(MessageType.vote, 3n, { term: 3 });

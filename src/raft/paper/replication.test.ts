@@ -167,7 +167,7 @@ test("5.3: a conflicting entry and all that follow it are deleted, others are no
 test("5.3: a conflict with a committed entry stops the server instead", () => {
   const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 2, log: [1, 1], commit: 2 });
   assert.throws(() => {
-    testNode.node.core.log.appendBehind(1, 1, [entry(2, 2)]);
+    testNode.node.core.log.maybeAppend(1, 1, [entry(2, 2)]);
   }, /conflict with committed entry/);
 });
 

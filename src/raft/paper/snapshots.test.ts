@@ -76,7 +76,7 @@ test("7: while it is in flight nothing else is sent; a report of failure tries a
   assert.deepEqual(lab.testNode(3).node.status().commit, 12);
 });
 
-test("7: a report of success goes on behind the snapshot, when the member is heard of", () => {
+test("7: a report of success resumes after the snapshot, once the member responds", () => {
   const lab = compactedLab();
   const { node } = lab.testNode(1);
   lab.isLost = ({ type, to }) => to === 3n && type === MessageType.snap;
@@ -116,7 +116,7 @@ test("7: a snapshot not newer than what is committed is answered, and ignored", 
   assert.equal(String(testNode.node.status().config.voters), "(1 2 3)");
 });
 
-test("7: a snapshot of what is compacted long since does not take the state back", () => {
+test("7: a snapshot older than the compacted log does not roll the state back", () => {
   const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 2 });
   testNode.receive(MessageType.snap, 2n, { snapshot: snapshotOf(7, 2) });
   testNode.work();

@@ -3,7 +3,7 @@ import { jointVote, type VoteResult } from "./vote-result.ts";
 
 /**
  * Two sets of voters that decide together, each by majority (paper, section 6). Except during a
- * change of membership the outgoing one is empty and decides nothing. Immutable.
+ * membership change the outgoing one is empty and decides nothing. Immutable.
  */
 export class JointConfig {
   readonly incoming: MajorityConfig;
@@ -14,7 +14,7 @@ export class JointConfig {
     this.outgoing = outgoing;
   }
 
-  /** True during a change of membership through a joint configuration. */
+  /** True during a membership change through a joint configuration. */
   get isJoint(): boolean {
     return this.outgoing.size > 0;
   }

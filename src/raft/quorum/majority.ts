@@ -1,7 +1,7 @@
 import { majorityIndex } from "./committed-index.ts";
 import { majorityVote, type VoteResult } from "./vote-result.ts";
 
-/** A value for each member that is known, by id; a Map will do. */
+/** Per-member values by id. A Map satisfies this interface. */
 export interface Known<T> {
   get(id: bigint): T | undefined;
 }

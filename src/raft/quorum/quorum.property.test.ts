@@ -37,10 +37,7 @@ test(`committed index: as many have reached it as must, whatever the way; seed $
   }
 });
 
-/**
- * Computed from the definition: won when all ways in which the missing votes can come win, lost
- * when none does.
- */
+/** From the definition: won if every outcome of the missing votes wins, lost if none does. */
 function votedOut(joint: JointConfig, votes: ReadonlyMap<bigint, boolean>): VoteResult {
   const missing = joint.ids().filter((id) => !votes.has(id));
   let won = 0;

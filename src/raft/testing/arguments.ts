@@ -11,7 +11,7 @@ const UINT64_MAX = 2n ** 64n - 1n;
 const TRUE = ["1", "t", "T", "TRUE", "true", "True"];
 const FALSE = ["0", "f", "F", "FALSE", "false", "False"];
 
-/** A member id or other unsigned 64-bit number. @throws CommandError in Go's words. */
+/** A member id or other unsigned 64-bit number. @throws CommandError with Go's error text. */
 export function parseUint(text: string): bigint {
   const refuse = (why: string): CommandError =>
     new CommandError(`strconv.ParseUint: parsing ${JSON.stringify(text)}: ${why}`);
@@ -21,13 +21,13 @@ export function parseUint(text: string): bigint {
   return value;
 }
 
-/** An index, a count or a number of ticks. @throws CommandError in Go's words. */
+/** An index, a count or a number of ticks. @throws CommandError with Go's error text. */
 export function parseNumber(text: string): number {
   if (INTEGER.test(text)) return Number(text);
   throw new CommandError(`strconv.ParseInt: parsing ${JSON.stringify(text)}: invalid syntax`);
 }
 
-/** A boolean as Go parses it. @throws CommandError in Go's words. */
+/** A boolean as Go parses it. @throws CommandError with Go's error text. */
 export function parseBool(text: string): boolean {
   if (TRUE.includes(text)) return true;
   if (FALSE.includes(text)) return false;

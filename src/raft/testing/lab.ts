@@ -4,7 +4,7 @@ import type { Message } from "../message.ts";
 import { StateType } from "../types.ts";
 import { TestNode, type TestNodeOptions } from "./test-node.ts";
 
-/** Only a group that sends messages for ever needs more rounds than this. */
+/** Only a group that sends messages forever needs more rounds than this. */
 const SETTLE_ROUNDS_MAX = 1_000;
 
 /** A group of members in one process, whose network the test can cut. */

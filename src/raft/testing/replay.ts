@@ -56,7 +56,7 @@ function carryOut(directive: Directive, interpret: Interpreter): string {
 
 const CONTEXT_LINES = 3;
 
-/** The mismatch for people: where the outputs begin to differ, with some lines before. */
+/** Formats a mismatch: the first differing line, with some context. */
 export function describeMismatch({ line, command, expected, actual }: Mismatch): string {
   const wanted = expected.split("\n");
   const found = actual.split("\n");

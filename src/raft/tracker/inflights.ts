@@ -1,8 +1,8 @@
 import { assert } from "../../base/assert.ts";
 
 /**
- * The messages with entries that are on their way to one peer: a ring with the last index and the
- * payload bytes of each. It doubles its size up to the limit, and allocates nothing otherwise.
+ * The window of MsgApp in flight to one peer: a ring buffer with each message's last index and
+ * payload size. It allocates only when it doubles, up to the limit.
  */
 export class Inflights {
   readonly #countMax: number;
@@ -19,7 +19,7 @@ export class Inflights {
     this.#bytesMax = bytesMax;
   }
 
-  /** Number of messages on their way. */
+  /** Number of messages in flight. */
   get count(): number {
     return this.#count;
   }
@@ -32,7 +32,7 @@ export class Inflights {
   }
 
   /**
-   * To be called when a message with entries up to `lastIndex` is sent. @throws AssertionError when
+   * Call when a message with entries up to `lastIndex` is sent. @throws AssertionError when
    * full.
    */
   add(lastIndex: number, bytes: number): void {
@@ -45,7 +45,7 @@ export class Inflights {
     this.#bytes += bytes;
   }
 
-  /** To be called when everything up to `index` (inclusive) has arrived. */
+  /** Call when everything up to `index` (inclusive) has arrived. */
   freeTo(index: number): void {
     while (this.#count > 0 && this.#ring[2 * this.#start]! <= index) {
       this.#bytes -= this.#ring[2 * this.#start + 1]!;
@@ -54,7 +54,7 @@ export class Inflights {
     }
   }
 
-  /** Last index of each message on its way, oldest first; for inspection. */
+  /** Last index of each message in flight, oldest first; for inspection. */
   lastIndexes(): number[] {
     const slots = this.#ring.length / 2;
     return Array.from({ length: this.#count }, (_, at) => {

@@ -15,10 +15,11 @@ export interface ProgressOptions {
 }
 
 /**
- * What a leader knows of a peer's log. Invariant: match < next. In state `probe` it sends one
- * message at a time, to find where the logs agree. In `replicate` it sends without waiting for
- * answers. In `snapshot` it sends nothing until the peer answers, or the end of the transfer is
- * reported.
+ * The leader's view of a peer's log. In state `probe` the leader sends one message at a time, to
+ * find where the logs match. In `replicate` it pipelines messages. In `snapshot` it sends no
+ * entries until the peer responds or the transfer's result is reported.
+ *
+ * Invariant: match < next.
  */
 export class Progress {
   readonly id: bigint;
@@ -45,7 +46,7 @@ export class Progress {
     this.inflights = options.inflights;
   }
 
-  /** A copy with the same window, as messages stay on their way when the configuration changes. */
+  /** A copy that shares `inflights`, because messages stay in flight across configurations. */
   clone(): Progress {
     const { id, next, isLearner, inflights } = this;
     const copy = new Progress({ id, next, isLearner, inflights });
@@ -72,24 +73,21 @@ export class Progress {
     return this.state === ProgressState.snapshot || this.isFlowPaused;
   }
 
-  /**
-   * Goes on with the entry after those that are known to be at the peer: up to `match`, or up to
-   * the snapshot that was sent.
-   */
+  /** Enters the probe state, starting after `match` or after the snapshot that was sent. */
   becomeProbe(): void {
     const known = this.state === ProgressState.snapshot ? this.pendingSnapshot : 0;
     this.#enter(ProgressState.probe);
     this.next = Math.max(this.match, known) + 1;
-    this.#forgetCommitBehindNext();
+    this.#capSentCommit();
   }
 
-  /** Sends without waiting for answers, from match + 1 on. */
+  /** Sends without waiting for responses, from match + 1 on. */
   becomeReplicate(): void {
     this.#enter(ProgressState.replicate);
     this.next = this.match + 1;
   }
 
-  /** To be called when a snapshot at `index` is sent. */
+  /** Call when a snapshot at `index` is sent. */
   becomeSnapshot(index: number): void {
     this.#enter(ProgressState.snapshot);
     this.pendingSnapshot = index;
@@ -97,7 +95,7 @@ export class Progress {
     this.#sentCommit = index;
   }
 
-  /** To be called when a message with `count` entries of `bytes` payload is sent. */
+  /** Call when a message with `count` entries of `bytes` payload is sent. */
   sentEntries(count: number, bytes: number): void {
     assert(this.state !== ProgressState.snapshot, "sending append in unhandled state");
     if (this.state === ProgressState.probe) {
@@ -108,7 +106,7 @@ export class Progress {
       this.next += count;
       this.inflights.add(this.next - 1, bytes);
     }
-    // Sending a message without entries does not end a pause; only an answer does.
+    // Sending a message without entries does not end a pause; only a response does.
     this.isFlowPaused = this.inflights.isFull;
   }
 
@@ -122,12 +120,12 @@ export class Progress {
     return commit > this.#sentCommit && this.#sentCommit < this.next - 1;
   }
 
-  /** To be called when a message with this commit index is sent. */
+  /** Call when a message with this commit index is sent. */
   sentCommit(commit: number): void {
     this.#sentCommit = commit;
   }
 
-  /** To be called when the peer has everything up to `index`; false when that was known. */
+  /** Records that the peer has all entries up to `index`. Returns false for a stale response. */
   maybeUpdate(index: number): boolean {
     if (index <= this.match) return false;
     this.match = index;
@@ -137,20 +135,20 @@ export class Progress {
   }
 
   /**
-   * To be called when the peer has refused entries that follow `rejected`. Up to `hint` its log may
-   * agree with ours. False for an answer to an old message.
+   * Lowers `next` after the peer rejected the entries following index `rejected`. Its log may match
+   * ours up to `hint`. Returns false for a stale response.
    */
   maybeDecreaseTo(rejected: number, hint: number): boolean {
     if (this.state === ProgressState.replicate) {
       if (rejected <= this.match) return false;
       this.next = this.match + 1;
-      this.#forgetCommitBehindNext();
+      this.#capSentCommit();
       return true;
     }
     // There is one probe at a time, so another index belongs to an earlier message.
     if (rejected !== this.next - 1) return false;
     this.next = Math.max(Math.min(rejected, hint + 1), this.match + 1);
-    this.#forgetCommitBehindNext();
+    this.#capSentCommit();
     this.isFlowPaused = false;
     return true;
   }
@@ -168,7 +166,7 @@ export class Progress {
   }
 
   /** A commit index that was sent with entries may be lost together with them. */
-  #forgetCommitBehindNext(): void {
+  #capSentCommit(): void {
     if (this.#sentCommit > this.next - 1) this.#sentCommit = this.next - 1;
   }
 

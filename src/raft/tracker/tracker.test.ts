@@ -75,7 +75,7 @@ test("the first vote of a member counts, and learners are not in the count", () 
   assert.deepEqual(tracker.tallyVotes(), { granted: 0, rejected: 0, result: VoteResult.pending });
 });
 
-test("one voter decides alone, unless another half asks to be heard", () => {
+test("one voter decides alone, except in a joint configuration", () => {
   assert.equal(trackerOf({ voters: [1n], learners: [2n] }).isSingleton, true);
   assert.equal(trackerOf({ voters: [1n], votersOutgoing: [1n] }).isSingleton, false);
   assert.equal(trackerOf({ voters: [1n, 2n] }).isSingleton, false);

@@ -8,7 +8,7 @@ import type { Progress } from "./progress.ts";
 /** The progress of all members, this one included, by id. */
 export type ProgressMap = ReadonlyMap<bigint, Progress>;
 
-/** Limits for the messages on their way to each peer. */
+/** Limits for the messages in flight to each peer. */
 export interface InflightLimits {
   readonly inflightMax: number;
   /** Payload bytes; 0 means no limit. */
@@ -23,7 +23,7 @@ export interface VoteTally {
 }
 
 /**
- * The present configuration, with the progress of every member and the votes of the present
+ * The current configuration, with the progress of every member and the votes of the current
  * election. What a leader needs for each message is computed without allocating memory.
  */
 export class ProgressTracker {
@@ -66,7 +66,7 @@ export class ProgressTracker {
 
   /** The progress of member `id`; undefined when it is not a member. */
   progress(id: bigint): Progress | undefined {
-    // Groups are small, and a Map takes longer to hash a bigint than this to compare a few.
+    // Groups are small, and comparing a few bigints is faster than hashing one.
     const peers = this.#peers;
     for (let at = 0; at < peers.length; at += 1) if (peers[at]!.id === id) return peers[at];
     return undefined;
@@ -112,7 +112,7 @@ export class ProgressTracker {
     return jointVote(incoming, outgoing) === VoteResult.won;
   }
 
-  /** The votes of the present election, for inspection. */
+  /** The votes of the current election, for inspection. */
   get votes(): ReadonlyMap<bigint, boolean> {
     return this.#votes;
   }

@@ -60,7 +60,7 @@ export function addNodes(environment: Environment, directive: Directive): void {
       refusalRestartsTimer: true,
       applied: index,
       logger: environment.output,
-      // So that files do not depend on chance; those that wait for a timeout set it.
+      // Keeps scenarios deterministic. A scenario that depends on a timeout sets it explicitly.
       random: () => 0,
       ...settings,
       snapshot,

@@ -3,11 +3,11 @@ import { DataFileError, type Directive } from "../data-file.ts";
 import { type Environment, isWithinNode } from "./environment.ts";
 
 /**
- * Commands that the library's own recordings do not have. With them our scenarios reach more; a
- * program around the Go library, which knows the same commands, gives the expected output.
+ * Commands that etcd-io/raft's test language lacks. Our oracle implements them on top of the Go
+ * library, and provides the expected output.
  */
 
-/** `read-index ID CONTEXT`: the answer is a ReadState in a Ready. */
+/** `read-index ID CONTEXT`: the response is a ReadState in a Ready. */
 export function readIndex(environment: Environment, directive: Directive): void {
   const context = directive.args[1]?.key ?? "";
   environment.node(firstId(directive)).raw.readIndex(new TextEncoder().encode(context));

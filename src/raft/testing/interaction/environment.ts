@@ -14,7 +14,7 @@ export interface Selection {
   readonly isDropped: boolean;
 }
 
-/** The state of one file: nodes, messages on their way between them, and the output. */
+/** The state of one file: nodes, messages in flight between them, and the output. */
 export class Environment {
   readonly output = new Output();
   /** The node at position n has id n + 1. */

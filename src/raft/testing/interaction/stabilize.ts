@@ -6,8 +6,8 @@ import { processAppend, processApply, processReady } from "./process.ts";
 import type { ScenarioNode } from "./scenario-node.ts";
 
 /**
- * Passes after which the nodes are said to go on for ever. Twenty are many. A log that was
- * compacted before it was applied never settles, in the library neither.
+ * Rounds after which `stabilize` gives up; twenty is already unusual. A log that was compacted
+ * before it was applied never stabilizes, in etcd-io/raft either.
  */
 const PASSES_MAX = 1_000;
 

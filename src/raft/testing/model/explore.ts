@@ -20,11 +20,11 @@ export interface Bounds {
   readonly crashes: number;
   /** Heartbeats that leaders send. */
   readonly beats: number;
-  /** Messages on their way at a time. */
+  /** Messages in flight at a time. */
   readonly messages: number;
   /**
-   * Writes that one disk has pending while its member goes on. 0: a member waits for each write,
-   * and may crash before it is durable, when the messages that do not wait for it have left.
+   * Maximum pending writes per disk while the member keeps taking input. With 0 the member waits
+   * for each write, but may still crash after sending the messages that do not depend on it.
    */
   readonly writes: number;
   /** True: member 1 already leads in term 1, and its first entry is committed everywhere. */
@@ -195,8 +195,8 @@ class Explorer {
   }
 
   /**
-   * False for a message that its receiver is sure to ignore: one of an older term than the durable
-   * one, or an answer to a candidate or leader that it no longer is.
+   * False if the receiver is certain to ignore the message: its term is below the durable term, or
+   * it responds to a role that the receiver has left.
    */
   #isAlive(message: number, members: readonly number[]): boolean {
     const { sender, content } = this.#members.messages.value(message);

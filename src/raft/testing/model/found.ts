@@ -25,9 +25,9 @@ const COVERED = -2;
 const ROWS_AT_FIRST = 1024;
 
 /**
- * The worlds that were found, numbered from 0 on. One world covers another if it has the same
- * members and history, all messages of the other, and has spent nothing that the other has left.
- * Messages need not arrive and events need not happen, so it can do all that the other can.
+ * The discovered worlds, numbered from 0. World A covers world B if it has the same members and
+ * history, all of B's messages, and all of B's remaining events. Messages and events are optional,
+ * so A can then reach everything that B can.
  */
 export class Found {
   readonly #width: number;

@@ -2,7 +2,7 @@ import { Interner } from "./interner.ts";
 import type { MemberView, Members } from "./members.ts";
 
 /**
- * The history of the world, which no single member knows: who has led, and what was committed when.
+ * Ghost state: the leader of each term and the committed entries, which no member knows in full.
  */
 interface Ghost {
   /** The leading member by term; -1 for none yet. */
@@ -24,7 +24,7 @@ export class Ghosts {
   readonly #ghosts = new Interner<Ghost>();
   /** By state and ghost. */
   readonly #next: number[][] = [];
-  /** By ghost and the looks of the three members. */
+  /** Keyed by the ghost state and the `looks` of the three members. */
   readonly #checked: boolean[][][][] = [];
 
   constructor(members: Members) {

@@ -48,7 +48,7 @@ export interface Outcome {
 interface MemberState extends MemberView {
   /** The inputs that lead to this state. */
   readonly path: readonly number[];
-  /** By input, as far as the core was asked. */
+  /** Memoized outcomes, by input. */
   readonly outcomes: Outcome[];
 }
 
@@ -60,9 +60,9 @@ interface Letter {
 }
 
 /**
- * Members as tables: a state is a number, and an input leads to another state and to messages. For
- * each pair the core itself is asked once, by repeating all inputs from the start. So a world of
- * millions of states takes only some thousand runs of the core.
+ * Members as transition tables: a numbered state and an input lead to a new state and messages. The
+ * real core computes each transition once, by replaying all inputs. Millions of world states
+ * therefore need only thousands of runs of the core.
  */
 export class Members {
   readonly messages = new Interner<Letter>();

@@ -14,8 +14,8 @@ const SMALL: Bounds = {
 };
 
 /**
- * From empty logs. Room for more messages allows all that four do, yet makes fewer states: there is
- * no need to try every choice of four.
+ * Starts from empty logs. A higher message limit covers all behaviours of a limit of four with
+ * fewer states, because the search need not try every way to drop messages.
  */
 const FROM_NOTHING: Bounds = { ...SMALL, isElected: false, entries: 2, messages: 20 };
 
