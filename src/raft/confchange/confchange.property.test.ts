@@ -51,7 +51,7 @@ function rolesOf({ config, progress }: Changed): Map<bigint, "voter" | "learner"
   assert.deepEqual(
     new Set(progress.keys()),
     new Set([...roles.keys(), ...config.voters.outgoing.ids, ...config.learnersNext]),
-    "who is a member is replicated to, and nobody else",
+    "exactly the members have a progress",
   );
   return roles;
 }

@@ -32,7 +32,7 @@ test("5.1: a server with a smaller term updates it to the larger one, and follow
   }
 });
 
-test("5.1: only what leaders send tells who leads in a newer term", () => {
+test("5.1: only leader messages identify the leader of a newer term", () => {
   for (const [type, lead] of [
     [MessageType.app, 2n],
     [MessageType.heartbeat, 2n],

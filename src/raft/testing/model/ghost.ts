@@ -24,7 +24,7 @@ export class Ghosts {
   readonly #ghosts = new Interner<Ghost>();
   /** By state and ghost. */
   readonly #next: number[][] = [];
-  /** Keyed by the ghost state and the `looks` of the three members. */
+  /** Keyed by the ghost state and the `look` of each member. */
   readonly #checked: boolean[][][][] = [];
 
   constructor(members: Members) {
