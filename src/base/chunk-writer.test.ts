@@ -4,7 +4,7 @@ import { ByteWriter } from "./byte-writer.ts";
 import { ChunkWriter } from "./chunk-writer.ts";
 import { Prng } from "./prng.ts";
 
-test("what is written in chunks is what one buffer would have", () => {
+test("chunked output equals the output of a single buffer", () => {
   const prng = new Prng(20_261_122);
   const plain = new ByteWriter();
   const chunked = new ChunkWriter();

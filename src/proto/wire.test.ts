@@ -150,7 +150,7 @@ test("strings that are not UTF-8 are refused, short and long", () => {
   }
 });
 
-test("strings: byte order mark kept, lone surrogates replaced, room counted", () => {
+test("strings: byte order mark kept, lone surrogates replaced, size exact", () => {
   for (const text of ["\ufeffa", "é", "😀", "a\ud800b", "\udc00", "\ud800", "x".repeat(100)]) {
     const expected = textBytes(text);
     assert.equal(textSize(text), expected.length);
@@ -296,7 +296,7 @@ test("bytes are views of the input", () => {
   assert.equal(hexOf(put.key), "7a");
 });
 
-test("encoders assert that there is room", () => {
+test("encoders assert that the output fits", () => {
   const put = { ...api.createPutRequest(), key: textBytes("key") };
   assert.throws(() => api.encodePutRequest(put, new Uint8Array(4), 0), { name: "AssertionError" });
 });

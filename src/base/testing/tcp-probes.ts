@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from "node:fs";
 
-/** Linux tells of each socket which timer runs for it. */
+/** Linux reports the active timer of each socket. */
 const TABLE = "/proc/net/tcp";
 const ESTABLISHED = "01";
 /** Kept for a connection on which nothing is in flight. */
@@ -8,12 +8,12 @@ const PROBE_TIMER = "02";
 const NO_TIMER = "00";
 const TICKS_PER_S = 100;
 
-/** Whether this system tells of the probes of its TCP connections. */
+/** Whether this system reports TCP keepalive timers. */
 export const tellsTcpProbes = existsSync(TABLE);
 
 /**
- * Seconds until the system asks the other side of a connection whether it is there, for the one
- * over IPv4 whose own port is `port`; null: it never does. Waits until nothing is in flight on it.
+ * Seconds until the next keepalive probe of the IPv4 connection with local port `port`; null if
+ * keepalive is off. Waits until the connection has no data in flight.
  */
 export async function secondsToTcpProbe(port: number): Promise<number | null> {
   const own = port.toString(16).toUpperCase().padStart(4, "0");

@@ -22,7 +22,7 @@ test("timers come in order, not early, never inside the call, and can be cancell
   assert.deepEqual(seen, ["soon", "late"]);
 });
 
-test("defer runs after the current turn, in order", async () => {
+test("deferred callbacks run later, in order", async () => {
   const clock = new NodeClock();
   const seen: number[] = [];
   await new Promise<void>((done) => {
@@ -36,7 +36,7 @@ test("defer runs after the current turn, in order", async () => {
   assert.deepEqual(seen, [1, 2]);
 });
 
-test("a closed clock calls nobody", async () => {
+test("closing a clock cancels its timers", async () => {
   const clock = new NodeClock();
   clock.startTimer(0, () => assert.fail("called"));
   clock.close();

@@ -103,7 +103,7 @@ test("a list succeeds although the thread's end is noticed before it", async () 
   assert.equal(await closing.exit, 0);
 });
 
-test("a disk that hangs holds no event loop, however quiet that was", async () => {
+test("a hung disk does not block even a quiet event loop", async () => {
   const dir = await mkdtemp(join(tmpdir(), "disk-test-"));
   // To open a named pipe blocks until somebody opens its other end.
   const pipe = join(dir, "pipe");

@@ -81,7 +81,7 @@ test("every socket brings its own bytes while others read into the same buffer",
 
 const probing = { skip: tellsTcpProbes ? false : "only Linux tells" };
 
-test("who is gone without a word is found out", probing, async (t) => {
+test("TCP keepalive is enabled to detect dead peers", probing, async (t) => {
   const { accepted, port } = await listen(t);
   await client(t, port);
   await until(() => accepted.length === 1);
@@ -167,7 +167,7 @@ test("a write that the peer's reset undoes closes the socket, once", async (t) =
   assert.match(told[0]!, /^close (EPIPE|ECONNRESET)$/);
 });
 
-test("a reset is told with its code, and nothing after it", async (t) => {
+test("a reset is reported with its code, as the last event", async (t) => {
   const { accepted, port } = await listen(t);
   const peer = await client(t, port);
   await until(() => accepted.length === 1);
@@ -176,7 +176,7 @@ test("a reset is told with its code, and nothing after it", async (t) => {
   assert.deepEqual(accepted[0]!.told, ["close ECONNRESET"]);
 });
 
-test("connections beyond the limit are closed; one that ends makes room", async (t) => {
+test("connections over the limit are closed until another one ends", async (t) => {
   const { accepted, port } = await listen(t, 2);
   await client(t, port);
   await client(t, port);
@@ -191,7 +191,7 @@ test("connections beyond the limit are closed; one that ends makes room", async 
   await until(() => accepted.length === 3);
 });
 
-test("what clients may have leaves enough to the member", () => {
+test("the client connection limit reserves descriptors for the member", () => {
   assert.equal(clientConnectionsMax(20_000), 19_744);
   assert.equal(clientConnectionsMax(300), 150);
   assert.equal(clientConnectionsMax(Infinity), Infinity, "the system does not say");
@@ -210,7 +210,7 @@ test("connect: both ends of a stream of our own", async (t) => {
   await until(() => made.text === "back" && accepted[0]!.text === "there");
 });
 
-test("a Node without user buffers serves as well", async (t) => {
+test("sockets also work on a Node without user buffers", async (t) => {
   const accepted: Recorder[] = [];
   const server = net.createServer({ pauseOnConnect: true, allowHalfOpen: true }, (socket) => {
     Object.assign((socket as unknown as { _handle: object })._handle, { useUserBuffer: null });

@@ -17,7 +17,7 @@ const served = [...schema.packages.values()]
   .flatMap((p) => p.messages)
   .filter((m) => messageDescriptors[m.fullName] !== undefined);
 
-test("every served message: JSON equal to another library's, and back", () => {
+test("every API message: JSON equal to another library's, and back", () => {
   assert.ok(served.length > 110);
   for (const model of served) {
     const descriptor = messageDescriptors[model.fullName];

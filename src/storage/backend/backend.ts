@@ -19,11 +19,11 @@ export const PLAIN_BUCKETS = [
 /** The name of one of these buckets. */
 export type PlainBucket = (typeof PLAIN_BUCKETS)[number];
 
-/** A commit closes the open batch when it is this old (etcd: backend-batch-interval), */
+/** The open batch is committed when it is this old (etcd: backend-batch-interval). */
 export const COMMIT_INTERVAL_MS = 100;
-/** or holds this many operations (etcd: backend-batch-limit), */
+/** The open batch is committed at this many operations (etcd: backend-batch-limit). */
 export const COMMIT_OPS_MAX = 10_000;
-/** or this many bytes, which limits how many pages one commit has to write. */
+/** The open batch is committed at this size, which bounds the pages that one commit writes. */
 export const COMMIT_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
@@ -61,7 +61,7 @@ export interface ChangeCursor {
   next(): boolean;
 }
 
-/** Reads a backend: its present state, or that of an open root. */
+/** Read access to a backend's current state, or to a `BackendRoot`. */
 export interface BackendReader {
   /**
    * Sets `out` to the value, valid until the next write; false and `out` unchanged when there is
@@ -77,8 +77,8 @@ export interface BackendReader {
    */
   getChange(main: number, sub: number, out: ByteSpan): boolean;
   /**
-   * As `getChange` for the first `batch.count` revisions of a batch, which is faster than one after
-   * the other. Returns how many were found before the first that is missing.
+   * Batched `getChange` for the first `batch.count` revisions; faster than separate calls. Stops at
+   * the first missing revision and returns the number found.
    */
   getChanges(batch: ChangeBatch): number;
   /** A cursor before the first revision. */
@@ -110,30 +110,30 @@ export function newChangeBatch(countMax: number): ChangeBatch {
   };
 }
 
-/** Makes `found` value number `i` of `batch`. */
+/** Stores `found` as the result at position `i` of `batch`. */
 export function putFound(batch: ChangeBatch, i: number, found: ByteSpan): void {
   batch.bytes[i] = found.bytes;
   batch.starts[i] = found.start;
   batch.ends[i] = found.end;
 }
 
-/** The state at the moment when it was opened; writes go on beside it and do not change it. */
+/** A point-in-time view, like a bbolt read transaction. Later writes do not affect it. */
 export interface BackendRoot extends BackendReader {
   /** Releases the state; the root and its cursors must not be used again. May be called twice. */
   close(): void;
 }
 
 /**
- * A bucketed, ordered store with batch transactions, one writer, many readers. All calls are
- * synchronous; a file engine may read a missing page on the way.
+ * An ordered key-value store with buckets, batch transactions, one writer and many readers. All
+ * calls are synchronous; a cache miss blocks on a page read.
  *
- * Every write goes into the open batch and is seen by reads at once. `commit` closes the batch; all
- * of it becomes durable or none of it. A crash loses whole batches from the end, never a part of
- * one: the caller puts the consistent index into the same batch as its effects.
+ * Writes go into the open batch and are visible to reads at once. `commit` makes the batch durable
+ * atomically. A crash can lose the latest batches but never part of one, so the caller writes the
+ * consistent index in the same batch as the effects of the entries.
  *
- * The `key` bucket is written as a log of changes: keys are revisions (main 8 bytes big-endian,
- * `_`, sub 8 bytes, `t` for a tombstone), appended in strictly rising order and deleted by
- * compaction. main < 2^53, sub < 2^31.
+ * The `key` bucket is a log of changes. Its keys are revisions: main (8 bytes, big-endian), `_`,
+ * sub (8 bytes), and `t` for a tombstone. They are appended in strictly increasing order and
+ * deleted by compaction. main < 2^53, sub < 2^31.
  */
 export interface Backend extends BackendReader {
   /** Copies key and value. An empty value is a value. */
@@ -142,9 +142,9 @@ export interface Backend extends BackendReader {
   delete(bucket: PlainBucket, key: Uint8Array): boolean;
 
   /**
-   * Appends a change with room for `valueBytes`. Sets `out` to that room, which the caller must
-   * fill before any other call to the backend; values that were read before stay valid until then.
-   * (main, sub) must be above all revisions appended so far (asserted).
+   * Appends a change and points `out` at `valueBytes` of space for its value. The caller must fill
+   * that space before its next call to the backend; values read earlier stay valid until then.
+   * Asserts that (main, sub) is greater than every revision appended so far.
    */
   appendChange(change: ChangeId, valueBytes: number, out: ByteSpan): void;
   /** Deletes a change; false when there was none. */
@@ -167,31 +167,29 @@ export interface Backend extends BackendReader {
    * quota limits.
    */
   readonly sizeBytes: number;
-  /** Bytes of it that hold live data (etcd's dbSizeInUse). */
+  /** The part of `sizeBytes` that holds live data (etcd's dbSizeInUse). */
   readonly sizeInUseBytes: number;
 
   /**
-   * Does background work that gives back space after deletes, for about `maxBytes` at most. Returns
-   * true while there is more to do. Cheap when there is nothing.
+   * Reclaims space after deletes, processing about `maxBytes` at most. Returns true if work
+   * remains. Cheap when there is none.
    */
   maintain(maxBytes: number): boolean;
 }
 
-/** Names a change of the `key` bucket. */
+/** Identifies a change in the `key` bucket. */
 export interface ChangeId {
   readonly main: number;
   readonly sub: number;
   readonly isTombstone: boolean;
 }
 
-/**
- * Receives all changes of a `key` bucket in rising order, while something else reads the bucket.
- */
+/** Receives every change of the `key` bucket in revision order, as a side effect of a scan. */
 export interface ChangeSink {
   /**
    * A change and its value, `bytes[start, end)`. The bytes stay the same until the next `flush`.
    */
   add(change: ChangeId, bytes: Uint8Array, start: number, end: number): void;
-  /** From now on the bytes that were passed may change. */
+  /** Signals that the bytes passed to `add` are about to be overwritten. */
   flush(): void;
 }

@@ -4,9 +4,8 @@ import type { Disk, DiskDone, DiskOp, FileId, FileScan } from "../../platform/di
 import type { LockKind, OpenOptions } from "../../platform/disk.ts";
 
 /**
- * A disk for programs that do one thing after the other: `submit` does the work at once on this
- * thread, and `settle` calls the callbacks. So code made for a member (backend, log, snapshot
- * files) works without an event loop. All other calls go to the disk that was given.
+ * A Disk wrapper that lets offline tools use the backend, WAL and snapshot code without an event
+ * loop. `submit` runs the operations at once on this thread, and `settle` runs the callbacks.
  */
 export class BlockingDisk implements Disk {
   /** How many bytes were read so far, for showing progress. */
@@ -18,7 +17,7 @@ export class BlockingDisk implements Disk {
     this.#disk = disk;
   }
 
-  /** Calls the callbacks of all that was submitted so far, and of what they submit. */
+  /** Runs all pending callbacks, including those of lists that the callbacks submit. */
   settle(): void {
     while (this.#completions.length > 0) {
       const due = this.#completions;

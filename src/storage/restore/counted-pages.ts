@@ -8,13 +8,13 @@ import type { OnProgress } from "./snapshot-file.ts";
 const CACHE_BYTES = 8 * 1024 * 1024;
 
 /**
- * The pages of a database or snapshot for a tool: reports how many were read. Like a member, it
- * refuses a page that does not match the checksum which Skein left for it in the data directory.
+ * A PageFile for offline tools that reports progress as pages are read. If the data directory has
+ * Skein's page checksums, pages are verified against them.
  */
 export class CountedPages extends PageFile {
-  /** True when there are such checksums. */
+  /** True if page checksums were loaded. */
   readonly hasChecksums: boolean;
-  /** Why there are none although Skein wrote last; else null. */
+  /** Why the checksums are unusable although Skein was the last writer; otherwise null. */
   readonly checksumsProblem: string | null;
   readonly #onProgress: OnProgress;
   #pagesRead = 0;
@@ -34,13 +34,13 @@ export class CountedPages extends PageFile {
     this.verifyWith(checksums);
   }
 
-  /** To be called before another pass through the file. */
-  countAnew(): void {
+  /** Resets the progress count before another pass over the file. */
+  resetProgress(): void {
     this.#pagesRead = 0;
   }
 
-  override glance(id: number): Uint8Array {
-    const bytes = super.glance(id);
+  override viewRaw(id: number): Uint8Array {
+    const bytes = super.viewRaw(id);
     this.#pagesRead += bytes.length / this.pageBytes;
     this.#onProgress(Math.min(this.#pagesRead, this.endPage), this.endPage);
     return bytes;

@@ -35,11 +35,13 @@ export interface Defragmentation {
 }
 
 /**
- * Checks the database, writes it anew without free pages, checks the new file, and puts it in place
- * of the old one. Content, revisions and hashes stay. The new file is durable before the old one
- * goes; a crash leaves one of the two, and perhaps `db.tmp…`, which the next start deletes. It gets
- * checksums if the old one has them: they also tell a start that Skein wrote the log last.
- * @throws DamagedDatabaseError, BoltError, DiskError; the content is then as it was.
+ * Defragments offline: checks the database, copies it without free pages, checks the copy, and
+ * renames it over the original. Content, revisions and hashes do not change.
+ *
+ * A crash leaves either the old or the new file, and perhaps a `db.tmp*` that the next start
+ * deletes. The copy gets page checksums only if the original has them, because they also indicate
+ * that Skein wrote the WAL last.
+ * @throws DamagedDatabaseError, BoltError, DiskError; the content is then unchanged.
  */
 export function defragment(work: Defragmentation): Defragmented {
   const { disk, file, path } = work;
@@ -48,7 +50,7 @@ export function defragment(work: Defragmentation): Defragmented {
   const checksumsPath = checksumsPathOf(path);
   const bytesBefore = disk.sizeSync(file);
   const original = pagesOf(work, "original");
-  const { pairs } = requireSound(original);
+  const { pairs } = requireIntact(original);
   if (disk.existsSync(temporary)) disk.unlinkSync(temporary);
   const target = disk.openSync(temporary, { write: true, create: true, exclusive: true });
   const copy = { ...work, file: target, path: temporary };
@@ -58,7 +60,7 @@ export function defragment(work: Defragmentation): Defragmented {
     const checksums = requireComplete(copy, pairs);
     if (original.hasChecksums)
       writeMetaPage(copy, meta, writeChecksums(disk, checksumsPath, meta, checksums));
-    // One sync for everything: nobody opens the file before it is renamed.
+    // One sync is enough, because the file is not used until it is renamed.
     disk.syncSync(target);
   } catch (error) {
     disk.closeSync(target);
@@ -69,7 +71,7 @@ export function defragment(work: Defragmentation): Defragmented {
   disk.renameSync(temporary, path);
   disk.syncDirSync(dir);
   if (original.hasChecksums) {
-    // A crash before this leaves the old checksums, which a start knows to be stale.
+    // A crash before this rename leaves the old checksums, which startup detects as stale.
     disk.renameSync(`${checksumsPath}.new`, checksumsPath);
     disk.syncDirSync(parentOf(checksumsPath));
   }
@@ -90,8 +92,7 @@ function writeCopy(source: CountedPages, copy: Defragmentation): Meta {
   output.flush();
   const older = { pageBytes, rootPage, freeListPage: NO_PAGE, endPage: output.endPage, txid };
   const newer = { ...older, txid: txid + 1 };
-  // Both meta pages are valid, as in a new database: if a torn write destroys one, the other
-  // counts.
+  // Write two valid meta pages, as in a new database, so that one survives a torn write.
   for (const meta of [older, newer]) writeMetaPage(copy, meta, 0);
   return newer;
 }
@@ -123,7 +124,7 @@ function requireComplete(copy: Defragmentation, pairs: number): PageChecksums {
   const pages = pagesOf(copy, "copy");
   const checksums = new PageChecksums();
   pages.verifyWith(checksums);
-  const found = requireSound(pages);
+  const found = requireIntact(pages);
   if (found.pairs === pairs && found.freePages === 0) return checksums;
   throw new DamagedDatabaseError(
     `the copy has ${found.pairs} pairs and ${found.freePages} free pages, ` +
@@ -131,7 +132,7 @@ function requireComplete(copy: Defragmentation, pairs: number): PageChecksums {
   );
 }
 
-function requireSound(pages: CountedPages): CheckReport {
+function requireIntact(pages: CountedPages): CheckReport {
   const report = checkDatabase(pages);
   const [problem] = report.problems;
   if (problem !== undefined) throw new DamagedDatabaseError(`the database is damaged: ${problem}`);

@@ -15,7 +15,7 @@ export function beginRestore(disk: Disk, dataDir: string): void {
   for (const dir of [`${dataDir}/member`, dataDir, parentOf(dataDir)]) disk.syncDirSync(dir);
 }
 
-/** Takes the mark away, durably. Everything else must be durable before. */
+/** Durably removes the restore marker. All restored files must already be durable. */
 export function endRestore(disk: Disk, dataDir: string): void {
   disk.unlinkSync(markPath(dataDir));
   disk.syncDirSync(`${dataDir}/member`);

@@ -1,8 +1,8 @@
 import type { BackendReader } from "../backend/backend.ts";
 
 /**
- * Main revision of the newest change in the `key` bucket; 0 when it is empty. Found by bisection,
- * since the bucket can only be walked upward and may have a hundred million changes.
+ * The main revision of the newest change in the `key` bucket; 0 if it is empty. Uses binary search,
+ * because cursors only move forward and the bucket may have 100 million changes.
  */
 export function lastMain(reader: BackendReader): number {
   const changes = reader.changes();

@@ -4,8 +4,8 @@ import { BucketTrees, readBuckets } from "../bolt/tree/bucket-trees.ts";
 import type { PageFile } from "../bolt/pages/page-file.ts";
 
 /**
- * A database file as a Backend that can only be read, so that a key space can be opened on it. Any
- * write is a bug (asserted). etcdutl opens the file for writing; here it stays as it is.
+ * A read-only Backend over a database file, so that tools can open an MVCC store on it. Writes fail
+ * an assertion. Unlike etcdutl, this never modifies the file.
  */
 export class ReadOnlyBackend extends BucketTrees implements Backend, BackendRoot {
   readonly durableBatch = 0;
@@ -14,7 +14,7 @@ export class ReadOnlyBackend extends BucketTrees implements Backend, BackendRoot
   readonly sizeBytes: number;
   readonly sizeInUseBytes: number;
 
-  /** @throws BoltError when the bucket of buckets is damaged. */
+  /** @throws BoltError if the root bucket is corrupt. */
   constructor(pages: PageFile) {
     super(pages, readBuckets(pages, pages.meta.rootPage));
     this.sizeBytes = pages.meta.endPage * pages.pageBytes;
@@ -25,7 +25,7 @@ export class ReadOnlyBackend extends BucketTrees implements Backend, BackendRoot
     return this;
   }
 
-  /** Asked for by `BackendRoot`; there is nothing to release. */
+  /** Required by `BackendRoot`; there is nothing to release. */
   close(): void {}
 
   maintain(): boolean {

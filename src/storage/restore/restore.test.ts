@@ -114,15 +114,15 @@ test("a raised revision: an empty change and a compaction to be done", () => {
     const rig = newRig();
     const end = { key: "key 1", value: isTombstone ? null : "end" };
     writeSnapshot(rig.disk, "/snap", [...CHANGES, end]);
-    const told: number[] = [];
-    const onBump = (from: number, to: number): void => void told.push(from, to);
+    const callbacks: number[] = [];
+    const onBump = (from: number, to: number): void => void callbacks.push(from, to);
     restoreIn(rig.disk, rig, { bumpRevision: 1_000_000_000, onBump });
     const reader = readerOf(rig.disk, DB);
     const changes = reader.changes();
     changes.seek(1_000_000_302, 0);
     assert.ok(changes.next() && !changes.isTombstone && changes.value.start === changes.value.end);
     assert.equal(lastMain(reader), 1_000_000_302);
-    assert.deepEqual(told, [302, 1_000_000_302]);
+    assert.deepEqual(callbacks, [302, 1_000_000_302]);
     const meta = reader.cursor("meta");
     meta.seek(Buffer.from("scheduledCompactRev"));
     assert.ok(meta.next());

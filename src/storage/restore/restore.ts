@@ -56,8 +56,8 @@ export interface Restore {
   /** Accept a file without a digest, and do not check one that is there. */
   readonly skipDigest: boolean;
   /**
-   * Raise the newest revision by this much (≥ 1) and compact everything below, so that no client
-   * takes new revisions for old ones that it knows; null: leave it.
+   * Raise the latest revision by this amount (≥ 1) and compact everything below it, so that clients
+   * never see a revision number reused. Null keeps the revision.
    */
   readonly bumpRevision: number | null;
   /** Each stage ends with a call in which `done` is `total`. */
@@ -67,10 +67,10 @@ export interface Restore {
 }
 
 /**
- * Makes the data directory of a member of a new cluster from a snapshot: keys, leases, users,
- * alarms and the cluster's version are those of the snapshot, the members are new, and the log
- * begins with them. The snapshot is only read. All is durable when it returns. When it throws, what
- * it made may be incomplete: `removeRestored`.
+ * Creates the data directory for a member of a new cluster from a database snapshot. Keys, leases,
+ * users, alarms and the cluster version are kept. The membership is replaced, and a new WAL begins
+ * with it. The snapshot is not modified, and the result is durable on return. After a failure, call
+ * `removeRestored`.
  * @throws SnapshotFileError, BoltError, SchemaError, WalError, DiskError.
  */
 export function restore(restoring: Restore): void {
@@ -92,7 +92,7 @@ export function restore(restoring: Restore): void {
     writeConsistentIndex(backend, { index: commit, term: TERM });
     backend.commit();
     disk.settle();
-    // Otherwise a power loss could leave a log without a database, as a new member has it.
+    // Otherwise a power loss could leave a WAL without a database, which looks like a new member.
     disk.syncDirSync(snapDir);
     writeLog(disk, snapDir, restoring, entriesOf(backend, restoring.cluster));
     assert(backend.isIdle, "restore: a commit is in flight");
@@ -109,8 +109,8 @@ export function removeRestored({ disk, dataDir, walDir }: Restore): void {
 }
 
 /**
- * Copies the image without its digest, and checks it; returns its length. The backend makes the
- * copy durable.
+ * Verifies the snapshot and copies it without its digest. Returns the copy's length. The backend
+ * syncs the copy later.
  */
 function copySnapshot(disk: Disk, path: string, restoring: Restore): number {
   const { source, skipDigest, newDigest } = restoring;
@@ -155,7 +155,7 @@ function openBackend(
   const onFailure = (error: DiskError): never => {
     throw error;
   };
-  // There is only one commit, which so has to write the checksums of all pages.
+  // There is only one commit, so it must write the checksums of all pages.
   const checksums = {
     path: checksumsPathOf(path),
     tuning: { partPages: Number.POSITIVE_INFINITY },
@@ -198,8 +198,8 @@ function entriesOf(backend: Backend, { members }: RestoredCluster): Entry[] {
 }
 
 /**
- * Writes the log and the `.snap` file. The log's record of the snapshot comes last, as it must not
- * be there without the file.
+ * Writes the WAL and the `.snap` file. The WAL's snapshot record comes last, because it must never
+ * exist without the file.
  */
 function writeLog(
   disk: BlockingDisk,
@@ -222,7 +222,7 @@ function writeLog(
   const voters = members.map(({ id }) => id);
   const none = { learners: [], votersOutgoing: [], learnersNext: [] };
   const confState: ConfState = { voters, ...none, autoLeave: false };
-  // As etcdutl writes it: the tree has a member's name only once the member has published it.
+  // As in etcdutl, the v2 tree has no name for a member that has not published itself.
   const unpublished = members.map((member) => ({ ...member, name: "" }));
   const data = encodeV2Tree({ members: unpublished, removed: [], clusterVersion: null });
   new SnapDirectory(disk, snapDir).save({ term: TERM, index: commit, confState, data }, fail);

@@ -44,7 +44,7 @@ test("a sound snapshot, with and without digest; the file is not changed", () =>
   assert.deepEqual([check(rig).problems, check(rig).digest], [[], "absent"]);
 });
 
-test("every flipped byte of a snapshot is told of, and never crashes the check", () => {
+test("every flipped byte of a snapshot is reported without a crash", () => {
   const rig = newRig();
   writeSnapshot(rig.disk, "/snap", CHANGES);
   const { length } = bytesOf(rig.disk, "/snap");
@@ -126,7 +126,7 @@ test("changes may be missing up to the last compaction, and no later ones", () =
   assert.deepEqual(gaps(-1), ["revision 3.0", "revision 7.0", "revision 8.2"]);
 });
 
-test("a member's JSON that is none", () => {
+test("malformed member JSON is reported", () => {
   const rig = newRig();
   const members = [{ key: Buffer.from("a1"), value: Buffer.from("{") }];
   writeFile(

@@ -20,12 +20,12 @@ import {
 } from "./snapshot-file.ts";
 import { ReadOnlyBackend } from "./read-only-backend.ts";
 
-/** Most problems with contents that one check lists; more lines would help nobody. */
+/** Maximum number of content problems reported, to keep the output readable. */
 const CONTENT_PROBLEMS_MAX = 100;
 
 /** What a check found. */
 export interface SnapshotReport {
-  /** One line each, with page and byte where it is about one; empty when the file is sound. */
+  /** One line per problem, with page and offset where known. Empty if the file is intact. */
   readonly problems: readonly string[];
   /** "absent" when the file has no digest, as a database file has none. */
   readonly digest: "absent" | "right" | "wrong";
@@ -50,9 +50,10 @@ export interface SnapshotCheck extends Omit<SnapshotScan, "onProgress"> {
 }
 
 /**
- * Looks at everything in a snapshot or database file: the digest behind it when it has one, every
- * page that is reached, every change of the `key` bucket, and what a member reads at its start.
- * Contents only when the pages are sound. Changes nothing. @throws DiskError.
+ * Verifies a snapshot or database file without modifying it: the trailing digest if present, every
+ * reachable page, every change in the `key` bucket, and the schema. Contents are checked only if
+ * the page structure is intact.
+ * @throws DiskError.
  */
 export function checkSnapshot(check: SnapshotCheck): SnapshotReport {
   const { disk, file, path } = check;
@@ -99,7 +100,7 @@ class Contents {
   changes = 0;
   revision = 0;
   readonly #pages: PageFile;
-  /** The revision of an empty store has no change. */
+  /** An empty store is at revision 1, which has no change. */
   #last: Omit<ChangeId, "isTombstone"> = { main: 1, sub: -1 };
   #compacted = -1;
 
@@ -148,7 +149,7 @@ class Contents {
     const lacksSub = main > this.#compacted && sub !== (main === last.main ? last.sub + 1 : 0);
     if (lacksMain || lacksSub) return `changes are missing before revision ${main}.${sub}`;
     const { bytes, start, end } = tree.value;
-    // A restored snapshot raises the revision by a change without any field.
+    // `--bump-revision` writes a change with an empty value.
     if (start === end) return null;
     try {
       const { key, modRevision } = decodeKeyValue(bytes, start, end);

@@ -2,17 +2,11 @@ import { DiskError } from "../../platform/disk.ts";
 import type { Digest } from "../../platform/crypto.ts";
 import type { Disk, FileId } from "../../platform/disk.ts";
 
-/** Bytes of the SHA-256 that follows the image in a snapshot file. */
+/** Length of the SHA-256 digest that follows the database in a snapshot file. */
 export const DIGEST_BYTES = 32;
-/**
- * Images are whole pages, and no page is smaller than this: what is beyond a multiple of it is the
- * digest.
- */
+/** A database's size is a multiple of this, so any remainder must be the digest. */
 const SNAPSHOT_UNIT_BYTES = 512;
-/**
- * Bytes read or copied at a time: large enough that calls do not count, small enough for any
- * machine.
- */
+/** Bytes per read or write: enough to amortize system calls with little memory. */
 const PIECE_BYTES = 1024 * 1024;
 
 /**
@@ -22,27 +16,22 @@ export type OnProgress = (done: number, total: number) => void;
 
 /** Thrown for a snapshot file that cannot be used; the message is etcd's where etcd has one. */
 export class SnapshotFileError extends Error {
-  override readonly name = "ImageError";
+  override readonly name = "SnapshotFileError";
 }
 
-/**
- * The size of the image in a file, and the digest that it should have; null when the file has none.
- */
+/** The size of the database in a snapshot file, and the stored digest (null if absent). */
 export interface SnapshotShape {
   readonly snapshotBytes: number;
   readonly digest: Uint8Array | null;
 }
 
-/**
- * What is wrong with a file's length, if no program writes files of that length; null when nothing
- * is.
- */
+/** Describes why the file's length is invalid; null if it is valid. */
 export function lengthProblem({ snapshotBytes, digest }: SnapshotShape): string | null {
   if (digest !== null || snapshotBytes % SNAPSHOT_UNIT_BYTES === 0) return null;
   return `${snapshotBytes} bytes are neither whole pages nor pages and a digest`;
 }
 
-/** Options of `scanSnapshot`. */
+/** An open snapshot file to be hashed. */
 export interface SnapshotScan {
   readonly disk: Disk;
   readonly file: FileId;
@@ -52,7 +41,10 @@ export interface SnapshotScan {
   readonly onProgress: OnProgress;
 }
 
-/** Tells image and digest apart by the file's size. @throws DiskError. */
+/**
+ * Uses the file size to locate the database and the digest.
+ * @throws DiskError.
+ */
 export function snapshotShape(disk: Disk, file: FileId): SnapshotShape {
   const sizeBytes = disk.sizeSync(file);
   if (sizeBytes % SNAPSHOT_UNIT_BYTES !== DIGEST_BYTES)
@@ -64,8 +56,8 @@ export function snapshotShape(disk: Disk, file: FileId): SnapshotShape {
 }
 
 /**
- * Reads the image once: computes its SHA-256 and, when `to` is given, writes it there.
- * @throws DiskError; EIO when the file became shorter meanwhile.
+ * Returns the SHA-256 of the database part, and copies that part to `to` if given.
+ * @throws DiskError; EIO if the file shrinks during the read.
  */
 export function scanSnapshot(
   pass: SnapshotScan,
@@ -86,7 +78,7 @@ export function scanSnapshot(
   return digest.finish();
 }
 
-/** What is wrong with the digest of an image, in etcd's words; null when it is right. */
+/** etcd's message for a digest mismatch; null if the digests are equal. */
 export function digestProblem(wanted: Uint8Array, found: Uint8Array): string | null {
   if (wanted.every((byte, at) => byte === found[at])) return null;
   return `expected sha256 [${wanted.join(" ")}], got [${found.join(" ")}]`;

@@ -2,8 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32cUpdate } from "../../base/crc32c.ts";
 import { CountedPages } from "./counted-pages.ts";
-import { readSnapshotStatus } from "./snapshot-status.ts";
-import { LiveKeys } from "./live-keys.ts";
+import { LiveKeys, readSnapshotStatus } from "./snapshot-status.ts";
 import { BoltReader } from "../bolt/tree/reader.ts";
 import { bytesOf, newRig, someChanges, writeSnapshot } from "./testing/rig.ts";
 

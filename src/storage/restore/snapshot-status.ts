@@ -6,9 +6,8 @@ import { readBuckets } from "../bolt/tree/bucket-trees.ts";
 import { KEY_BUCKET, readRevisionKey } from "../bolt/pages/revision-key.ts";
 import { TreeCursor } from "../bolt/tree/tree-cursor.ts";
 import type { PageFile } from "../bolt/pages/page-file.ts";
-import { LiveKeys } from "./live-keys.ts";
 
-/** What etcdutl's `snapshot status` says of a database file. */
+/** The output of `etcdutl snapshot status`. */
 export interface SnapshotStatus {
   /** CRC-32C over the names of all buckets and all their keys and values, in order. */
   readonly hash: number;
@@ -27,8 +26,9 @@ const META_BUCKET = "meta";
 const VERSION_KEY = "storageVersion";
 
 /**
- * Reads all pairs once. The pages must have been checked (`checkDatabase`); values may be anything.
- * @throws BoltError when a key of the `key` bucket is no revision or its value no KeyValue.
+ * Reads every pair once. The caller must have checked the pages with `checkDatabase`.
+ * @throws BoltError if the `key` bucket has a key that is not a revision or a value that is not a
+ *   KeyValue.
  */
 export function readSnapshotStatus(pages: PageFile): SnapshotStatus {
   const keys = new LiveKeys();
@@ -71,5 +71,33 @@ function countKey(pages: PageFile, tree: TreeCursor, keys: LiveKeys): number {
 }
 
 function textOf({ bytes, start, end }: ByteSpan): string {
-  return Buffer.from(bytes.subarray(start, end)).toString("latin1");
+  return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString("latin1");
+}
+
+/** One Set holds at most 2^24 values; this many Sets are enough for all keys that fit on a disk. */
+const SHARDS = 256;
+
+/** Counts live user keys exactly. Each key costs its length plus about 60 bytes of memory. */
+export class LiveKeys {
+  readonly #shards = Array.from({ length: SHARDS }, () => new Set<string>());
+
+  get count(): number {
+    return this.#shards.reduce((sum, { size }) => sum + size, 0);
+  }
+
+  add(key: ByteSpan): void {
+    this.#shardOf(key).add(textOf(key));
+  }
+
+  delete(key: ByteSpan): void {
+    this.#shardOf(key).delete(textOf(key));
+  }
+
+  #shardOf({ bytes, start, end }: ByteSpan): Set<string> {
+    // Keys with a running number differ in their last bytes.
+    const from = Math.max(start, end - 4);
+    let sum = 0;
+    for (let i = from; i < end; i++) sum = (sum * 31 + bytes[i]!) & 0xff;
+    return this.#shards[sum]!;
+  }
 }

@@ -19,15 +19,15 @@ import type { PageSource } from "../bolt/pages/page.ts";
 
 /** Pages are gathered in memory up to this size, and written at once. */
 const PIECE_BYTES = 1024 * 1024;
-/** How full leaves get, the same as in etcd's defragmentation: the first changes find room. */
+/** Leaf fill factor, as in etcd's defragmentation. It leaves space for later updates. */
 const FILL = 0.9;
 
-/** Gives out pages in order and writes them in order, behind the two meta pages. */
+/** Allocates and writes pages sequentially, starting after the two meta pages. */
 export class PageOutput implements PageAllocator {
   readonly pageBytes: number;
   readonly #disk: Disk;
   readonly #file: FileId;
-  /** First page that was not given out. */
+  /** The next page id to allocate. */
   #end = META_PAGES;
   /** First page in `#piece`. */
   #from = META_PAGES;
@@ -45,7 +45,7 @@ export class PageOutput implements PageAllocator {
     return this.#end;
   }
 
-  /** Returns an empty page that has room for `bytes`; it must be filled before the next call. */
+  /** Returns an empty page of at least `bytes`. Fill it before the next call. */
   newPage(bytes: number): { readonly id: number; readonly page: Uint8Array } {
     const count = Math.ceil(bytes / this.pageBytes);
     const length = count * this.pageBytes;
@@ -75,10 +75,9 @@ export class PageOutput implements PageAllocator {
 }
 
 /**
- * Writes the tree at `root`, and the trees of buckets in it, anew: leaves filled in order, no free
- * pages between them. Returns the root page. A small bucket that is stored inside its parent's page
- * stays there.
- * @throws BoltError when a page is damaged; DiskError.
+ * Copies the tree at `root` and its nested buckets into consecutive pages, and returns the new root
+ * page. Inline buckets stay inline.
+ * @throws BoltError if a page is corrupt; DiskError.
  */
 export function copyTree(source: PageSource, root: TreeRoot, to: PageOutput): number {
   const tree = new TreeCursor(source, root);
@@ -98,7 +97,7 @@ export function copyTree(source: PageSource, root: TreeRoot, to: PageOutput): nu
     const keyBytes = key.end - key.start;
     const pair = new Uint8Array(keyBytes + BUCKET_HEADER_BYTES);
     pair.set(copyOfSpan(key));
-    // Behind the root page is the bucket's sequence, which stays.
+    // Preserve the bucket's sequence number, which follows the root page id.
     pair.set(value.bytes.subarray(value.start, value.start + BUCKET_HEADER_BYTES), keyBytes);
     writeU64(pair, keyBytes, copyTree(source, inner, to));
     copy.add(pair, pairAt(0, keyBytes, pair.length, ElementFlag.bucket));

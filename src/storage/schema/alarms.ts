@@ -12,17 +12,16 @@ const TYPE_MAX = 2 ** 31 - 1;
 
 /** An alarm that was raised and not cleared. */
 export interface AlarmRecord {
-  /**
-   * 0 when the alarm is about the whole cluster: a corruption where no majority shows who is wrong.
-   */
+  /** 0 for a cluster-wide alarm: corruption where no majority identifies the faulty member. */
   readonly memberId: bigint;
   /** As on the wire: 1 no space, 2 corrupt; later versions may add. Never 0. */
   readonly type: number;
 }
 
 /**
- * All raised alarms, in the order of the bucket.
- * @throws SchemaError when a key is not exactly what `writeAlarm` writes: it could not be cleared.
+ * All active alarms, in bucket order.
+ * @throws SchemaError if a key is not in the encoding of `writeAlarm`, because such an alarm could
+ *   never be cleared.
  */
 export function readAlarms(reader: BackendReader): AlarmRecord[] {
   return keysOf(reader, "alarm").map((key) => decode(key));

@@ -32,21 +32,24 @@ const AUTH_REVISION: Place = { bucket: "auth", key: "authRevision" };
 const FIRST = 1;
 
 /**
- * Puts the first revision of users and roles into the open batch where there is none, as etcd does
- * at every start; without it the hash of the database (Maintenance.Hash) is not etcd's.
+ * Writes the initial auth revision if none is stored, as etcd does at every start. Without it,
+ * Maintenance.Hash would differ from etcd's.
  */
 export function beginAuthRevision(backend: Backend): void {
   if (readEntry(backend, AUTH_REVISION) !== null) return;
   writeEntry(backend, AUTH_REVISION, numberBytes(FIRST));
 }
 
-/** The revision of users and roles. @throws SchemaError when it is no number. */
+/**
+ * The auth revision.
+ * @throws SchemaError if it is malformed.
+ */
 export function readAuthRevision(reader: BackendReader): number {
   const value = readEntry(reader, AUTH_REVISION);
   return value === null ? FIRST : numberOf(AUTH_REVISION, value);
 }
 
-/** Puts the next revision of users and roles into the open batch. */
+/** Increments the auth revision in the open batch. */
 export function raiseAuthRevision(backend: Backend): void {
   writeEntry(backend, AUTH_REVISION, numberBytes(readAuthRevision(backend) + 1));
 }

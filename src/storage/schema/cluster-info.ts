@@ -9,17 +9,17 @@ import { parseVersion } from "./version.ts";
 const CLUSTER_VERSION: Place = { bucket: "cluster", key: "clusterVersion" };
 const DOWNGRADE: Place = { bucket: "cluster", key: "downgrade" };
 
-/** The downgrade in flight, if any. */
+/** The downgrade in progress, if any. */
 export interface DowngradeRecord {
   readonly isEnabled: boolean;
-  /** As `3.6.0`; empty when there is none in flight. */
+  /** For example `3.6.0`; empty if no downgrade is in progress. */
   readonly targetVersion: string;
 }
 
 /**
- * The cluster version that the members agreed on, as `3.7.0`; null before they did. Authoritative
- * from storage version 3.6 on, as the members are.
- * @throws SchemaError when it is not a version: etcd does not start on that either.
+ * The agreed cluster version, such as `3.7.0`; null if not yet decided. Authoritative from storage
+ * version 3.6 on.
+ * @throws SchemaError if it is malformed. etcd refuses to start in that case too.
  */
 export function readClusterVersion(reader: BackendReader): string | null {
   const value = readEntry(reader, CLUSTER_VERSION);
@@ -31,7 +31,7 @@ export function readClusterVersion(reader: BackendReader): string | null {
 
 /**
  * Puts the cluster version into the open batch.
- * @throws AssertionError when it is not a version as `3.7.0`.
+ * @throws AssertionError unless it has the form `3.7.0`.
  */
 export function writeClusterVersion(backend: Backend, version: string): void {
   assert(parseVersion(version) !== null, "schema: not a cluster version");
@@ -39,8 +39,8 @@ export function writeClusterVersion(backend: Backend, version: string): void {
 }
 
 /**
- * The downgrade; null when there never was one.
- * @throws SchemaError when it is not its JSON, or is enabled without a version to go to.
+ * The downgrade record; null if there has never been a downgrade.
+ * @throws SchemaError if it is malformed, or enabled without a target version.
  */
 export function readDowngrade(reader: BackendReader): DowngradeRecord | null {
   const value = readEntry(reader, DOWNGRADE);
@@ -55,8 +55,8 @@ export function readDowngrade(reader: BackendReader): DowngradeRecord | null {
 }
 
 /**
- * Puts the downgrade into the open batch; a cancelled one is stored with an empty target.
- * @throws AssertionError when it is enabled without a version to go to.
+ * Puts the downgrade record into the open batch. A cancelled one has an empty target.
+ * @throws AssertionError if it is enabled without a target version.
  */
 export function writeDowngrade(backend: Backend, downgrade: DowngradeRecord): void {
   const { isEnabled, targetVersion } = downgrade;

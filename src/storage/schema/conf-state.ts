@@ -7,9 +7,9 @@ import { GoRecord } from "./go-json.ts";
 const CONF_STATE: Place = { bucket: "meta", key: "confState" };
 
 /**
- * The raft configuration of the last change that was applied, from `meta`; null when there is none.
- * No etcd starts from it, and a restore leaves it stale: use it to compare, never as the truth.
- * @throws SchemaError when it is not the JSON of a configuration.
+ * The last applied Raft configuration; null if none is stored. Use it only for comparison: etcd
+ * never starts from it, and a restore leaves it stale.
+ * @throws SchemaError if it is malformed.
  */
 export function readConfState(reader: BackendReader): ConfState | null {
   const value = readEntry(reader, CONF_STATE);
@@ -25,8 +25,8 @@ export function readConfState(reader: BackendReader): ConfState | null {
 }
 
 /**
- * Puts the configuration into the open batch, in the order of ids that it has. As in etcd, empty
- * lists are left out, `auto_leave` never is.
+ * Puts the configuration into the open batch, keeping the order of ids. As in etcd, empty lists are
+ * omitted and `auto_leave` is always written.
  */
 export function writeConfState(backend: Backend, state: ConfState): void {
   const lists: readonly [string, readonly bigint[]][] = [

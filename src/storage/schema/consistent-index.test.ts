@@ -71,7 +71,7 @@ test("what no log can reach is refused, and named", () => {
   }
 });
 
-test("numbers that are none are a bug of the caller", () => {
+test("invalid numbers fail an assertion", () => {
   const backend = openMemoryBackend();
   for (const index of [-1, 0.5, NaN, 2 ** 53]) {
     assert.throws(() => writeConsistentIndex(backend, { index, term: 1 }), /not an index/u);

@@ -4,14 +4,14 @@ import { SchemaError } from "./error.ts";
 import type { Place } from "./error.ts";
 
 const NUMBER_BYTES = 8;
-/** The buckets whose keys are names that etcd has chosen. None of those begins with another. */
+/** Buckets with fixed key names. No such name is a prefix of another. */
 const OF_FIXED_KEYS: ReadonlySet<Place["bucket"]> = new Set(["auth", "cluster", "meta"] as const);
 
 const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /**
- * A copy of the value at `place`; null when there is none.
- * @throws SchemaError when its key is damaged so that it has become longer.
+ * Returns a copy of the value; null if absent.
+ * @throws SchemaError if corruption has lengthened the key.
  */
 export function readEntry(reader: BackendReader, place: Place): Uint8Array | null {
   const found = newSpan();
@@ -21,8 +21,9 @@ export function readEntry(reader: BackendReader, place: Place): Uint8Array | nul
 }
 
 /**
- * When the length of the last key of a page grows, the key takes in the first bytes of its value,
- * and the value some of the zeros behind it. The page is sound then, and the entry seems missing.
+ * Detects a corrupt key length. If the length of a page's last key grows, the key absorbs the start
+ * of its value, and the value absorbs trailing zeros. The page still looks valid, and the entry
+ * appears to be missing.
  */
 function refuseLongerKey(reader: BackendReader, place: Place): void {
   const wanted = keyBytes(place);
@@ -52,7 +53,10 @@ export function keysOf(reader: BackendReader, bucket: Place["bucket"]): Uint8Arr
   return keys;
 }
 
-/** A text in UTF-8. @throws SchemaError when it is not. */
+/**
+ * Decodes UTF-8.
+ * @throws SchemaError if it is invalid.
+ */
 export function textOf(place: Place, value: Uint8Array): string {
   try {
     return UTF8.decode(value);
@@ -62,8 +66,8 @@ export function textOf(place: Place, value: Uint8Array): string {
 }
 
 /**
- * A number of 8 bytes, big endian.
- * @throws SchemaError for another length, and from 2^53 on, where no index of a log gets.
+ * Decodes an 8-byte big-endian number.
+ * @throws SchemaError for any other length, or a value of 2^53 or more.
  */
 export function numberOf(place: Place, value: Uint8Array): number {
   if (value.length !== NUMBER_BYTES) {

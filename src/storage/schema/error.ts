@@ -1,9 +1,6 @@
 import type { PlainBucket } from "../backend/backend.ts";
 
-/**
- * Most bytes of a key that a message shows: keys of etcd are shorter, those of a hostile file may
- * not be.
- */
+/** Keys in messages are truncated to this length. Only a hostile file has longer ones. */
 const KEY_SHOWN_BYTES = 64;
 
 const RESTORE =
@@ -16,9 +13,8 @@ export interface Place {
 }
 
 /**
- * The contents of a bucket must not be used: they are damaged, from a later version, or something
- * that this server does not serve. Says which bucket and key, what is wrong and what the operator
- * can do.
+ * A bucket's contents are corrupt, from a later version, or not supported. The message names the
+ * bucket, the key, the problem and the remedy.
  */
 export class SchemaError extends Error {
   override readonly name = "SchemaError";

@@ -11,8 +11,8 @@ export const ID_MAX = 2n ** 64n - 1n;
 const ID_TEXT = /^(?:0|[1-9]\d{0,19})$/u;
 
 /**
- * A text as Go's JSON encoder writes it: as JSON.stringify does, and `<`, `>`, `&`, U+2028 and
- * U+2029 escaped. Half a surrogate pair, which UTF-8 cannot hold, becomes U+FFFD.
+ * Encodes a string like Go's JSON encoder, which also escapes `<`, `>`, `&`, U+2028 and U+2029. A
+ * lone surrogate becomes U+FFFD.
  */
 export function goText(text: string): string {
   return JSON.stringify(text.toWellFormed()).replace(
@@ -21,15 +21,15 @@ export function goText(text: string): string {
   );
 }
 
-/** A list of texts, written as above. */
+/** Encodes a JSON array of strings with `goText`. */
 export function goTexts(texts: readonly string[]): string {
   return `[${texts.map((text) => goText(text)).join(",")}]`;
 }
 
 /**
- * A JSON object as Go reads one into a struct: names match whatever their case, names that nobody
- * asks for are ignored, null is as if absent, ids keep all their digits. Unlike Go it refuses a
- * name that is there twice: etcd writes none, and which one counts would be a guess.
+ * A JSON object read the way Go unmarshals a struct: names are case-insensitive, unknown names are
+ * ignored, null means absent, and ids are exact. Unlike Go, it rejects duplicate names, which etcd
+ * never writes.
  */
 export class GoRecord {
   readonly #place: Place;
@@ -100,7 +100,7 @@ export class GoRecord {
   #id(name: string, value: JsonValue): bigint {
     if (value instanceof JsonNumber && ID_TEXT.test(value.text)) {
       const id = BigInt(value.text);
-      // In raft, id 0 means nobody.
+      // Raft reserves id 0 for "none".
       if (id > 0n && id <= ID_MAX) return id;
     }
     return this.#fail(`${name} is not an id, which is an integer from 1 to 2^64 - 1`);

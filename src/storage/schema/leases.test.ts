@@ -38,7 +38,7 @@ test("leases of every id come back, in the order of their unsigned ids", () => {
   assert.throws(() => removeLease(backend, 7n), /no such lease/);
 });
 
-test("what is no lease under its own id is refused", () => {
+test("a malformed lease, or one under the wrong key, is refused", () => {
   for (const [key, value] of [
     ["0000000000001234", "08b524103c"],
     ["00001234", "08b424103c"],

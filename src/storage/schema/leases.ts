@@ -21,8 +21,8 @@ export interface LeaseRecord {
 }
 
 /**
- * Passes all stored leases to `onLease`, with pauses.
- * @throws SchemaError when an entry is not a lease under its own id.
+ * Passes each stored lease to `onLease`, yielding periodically.
+ * @throws SchemaError if an entry is malformed or its key differs from its lease id.
  */
 export function* readLeases(
   reader: BackendReader,

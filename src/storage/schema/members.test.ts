@@ -287,7 +287,7 @@ test("an error shows its key, but not all of a long one", () => {
   }
 });
 
-test("ids that are none are a bug of the caller", () => {
+test("invalid ids fail an assertion", () => {
   const backend = openMemoryBackend();
   for (const id of [0n, -1n, 2n ** 64n]) {
     assert.throws(() => writeMember(backend, { ...A, id }), /not a member's id/u);

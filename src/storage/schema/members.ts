@@ -9,8 +9,8 @@ import { GoRecord, goText, goTexts, ID_MAX } from "./go-json.ts";
 /** The value stored for a member that was removed; etcd looks at the key only. */
 const REMOVED = "removed";
 /**
- * The value for a member that `--force-new-cluster` left behind: it may still be running with
- * others.
+ * The value stored for a member removed by `--force-new-cluster`. That member may still be running
+ * in the old cluster.
  */
 const FORCE_REMOVED = "forsaken";
 /** The id of a member in hexadecimal: at most 16 digits, the first of them not 0. */
@@ -30,10 +30,9 @@ export interface MemberRecord {
 }
 
 /**
- * All members, by id ascending (the bucket's own order is that of the texts). Authoritative from
- * storage version 3.6 on; before, a copy of what the `.snap` file says.
- * @throws SchemaError when a key is not an id as etcd writes it, a value is not a member's JSON, or
- * the two name different members.
+ * All members, sorted by numeric id. Authoritative from storage version 3.6 on; in older versions
+ * the `.snap` file is.
+ * @throws SchemaError if a key or value is malformed, or if their ids differ.
  */
 export function readMembers(reader: BackendReader): MemberRecord[] {
   const members: MemberRecord[] = [];
@@ -53,7 +52,7 @@ export function readRemovedMembers(reader: BackendReader): bigint[] {
   return ids.sort((a, b) => (a < b ? -1 : 1));
 }
 
-/** The removed members that `--force-new-cluster` left behind. @throws as `readRemovedMembers`. */
+/** The members removed by `--force-new-cluster`. Throws like `readRemovedMembers`. */
 export function readForceRemovedMembers(reader: BackendReader): ReadonlySet<bigint> {
   const isForceRemoved = (id: bigint): boolean => {
     const value = readEntry(reader, { bucket: "members_removed", key: keyOfId(id) });
@@ -71,9 +70,8 @@ export function writeMember(backend: Backend, member: MemberRecord): void {
 }
 
 /**
- * In the open batch: takes the member away, if it is there, and remembers that it was removed, or
- * left behind by a forced cluster.
- * @throws AssertionError when the id is not in [1, 2^64).
+ * Deletes the member, if present, and records it as removed or force-removed, in the open batch.
+ * @throws AssertionError if the id is not in [1, 2^64).
  */
 export function removeMember(backend: Backend, id: bigint, isForceRemoved = false): void {
   const key = keyOfId(id);
@@ -89,7 +87,7 @@ export function clearMembers(backend: Backend): void {
 }
 
 /**
- * A member as etcd writes it in JSON: what is false or empty is left out, but not the peer URLs.
+ * Encodes a member as etcd's JSON. False and empty fields are omitted, except for the peer URLs.
  */
 export function encodeMember(member: MemberRecord): string {
   const { id, peerUrls, isLearner, name, clientUrls } = member;

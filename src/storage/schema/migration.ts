@@ -8,7 +8,7 @@ import type { Version } from "./version.ts";
 /** The first version that stores `storageVersion`. */
 const FIRST_WRITTEN: Version = { major: 3, minor: 6 };
 
-/** The facts that decide about a migration. */
+/** The inputs of a migration decision. */
 export interface MigrationFacts {
   /** The storage version of the database now (`readStorageVersion`). */
   readonly storage: Version | null;
@@ -37,8 +37,8 @@ export type MigrationDecision =
   | { readonly kind: "migrate"; readonly to: Version; readonly writes: readonly SchemaWrite[] };
 
 /**
- * Decides whether the database follows the cluster version. Each member asks when the cluster
- * version changes, and every few seconds.
+ * Decides whether to migrate the storage version to the cluster version. Each member calls this
+ * when the cluster version changes, and every few seconds.
  */
 export function decideMigration(facts: MigrationFacts): MigrationDecision {
   const { storage, cluster, logNeeds } = facts;

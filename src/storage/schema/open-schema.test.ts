@@ -144,7 +144,7 @@ test("authentication that is on is refused; users and roles are not", () => {
   }
 });
 
-test("what is damaged anywhere is refused by its place", () => {
+test("corruption is reported with its bucket and key", () => {
   const cases: [PlainBucket, string][] = [
     ["meta", "consistent_index"],
     ["meta", "confState"],

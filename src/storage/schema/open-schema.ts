@@ -15,15 +15,15 @@ import type { StorageVersion } from "./storage-version.ts";
 
 /** Everything that a member needs from the small buckets when it starts. */
 export interface SchemaState {
-  /** Entries of the log up to it (inclusive) have had their effect; 0 when none was recorded. */
+  /** Index of the last applied entry; 0 if none was recorded. */
   readonly consistentIndex: number;
   /** Raft term of that entry; 0 when not recorded. */
   readonly term: number;
-  /** Not to start from: see `readConfState`. */
+  /** Not authoritative: see `readConfState`. */
   readonly confState: ConfState | null;
   /**
-   * By id. They and `clusterVersion` are authoritative when `storageVersion` is 3.6 or higher, else
-   * the newest `.snap` file is.
+   * Sorted by id. From storage version 3.6 on, `members` and `clusterVersion` are authoritative.
+   * Before that, the newest `.snap` file is.
    */
   readonly members: readonly MemberRecord[];
   /** Ids, ascending. An id may also be among `members` in files of 3.5. */
@@ -35,14 +35,13 @@ export interface SchemaState {
 }
 
 /**
- * Reads everything a member needs to know of a database before it starts, and checks its users and
- * roles. Buckets that are missing read as empty, and every Backend makes them with its first
- * commit, so nothing has to be prepared.
- * @throws SchemaError when the version is one that Skein must not open, with etcd's text as its
- * `problem`, or when a value is not what it has to be; BoltError, DiskError of the backend.
+ * Reads the metadata that a member needs at startup, and validates users and roles. Missing buckets
+ * read as empty; a Backend creates them in its first commit.
+ * @throws SchemaError for an unsupported storage version (with etcd's text as `problem`) or a
+ *   malformed value; BoltError or DiskError from the backend.
  */
 export function readSchema(reader: BackendReader): SchemaState {
-  // First, as in another version the rest may have another meaning.
+  // Check the version first, because it determines the meaning of everything else.
   const storageVersion = readStorageVersion(reader);
   refuseVersion(storageVersion);
   checkAuthBuckets(reader);

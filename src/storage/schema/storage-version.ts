@@ -20,24 +20,24 @@ const STEPS: readonly Version[] = [
 export interface StorageVersion {
   /** Null when it is unknown, as before the first term is stored. */
   readonly version: Version | null;
-  /** True when the version is stored, false when it was concluded from other entries. */
+  /** True if the version is stored, false if it was inferred from other entries. */
   readonly isWritten: boolean;
 }
 
-/** The versions to go through, in order, without the first; or why there is no way. */
+/** The versions to migrate through, excluding the current one, or why migration is impossible. */
 export type VersionPath =
   | { readonly steps: readonly Version[] }
   /** etcd's text. */
   | { readonly problem: string };
 
 /**
- * What `storageVersion` in `meta` says. Where that is missing or no version, a stored term means
- * 3.5, and without one the version is unknown. Does not judge: see `storageVersionProblem`.
- * @throws SchemaError when consistent index or term are damaged.
+ * Reads `storageVersion` from `meta`. If it is missing or malformed, a stored term implies 3.5;
+ * otherwise the version is unknown. Use `storageVersionProblem` to validate the result.
+ * @throws SchemaError if the consistent index or term is corrupt.
  */
 export function readStorageVersion(reader: BackendReader): StorageVersion {
   const value = readEntry(reader, STORAGE_VERSION);
-  // One character per byte: what is not ASCII is no version either.
+  // Latin-1 decoding cannot fail, and `parseVersion` rejects anything but ASCII.
   const version = value === null ? null : parseVersion(new TextDecoder("latin1").decode(value));
   if (version !== null) return { version, isWritten: true };
   const { term } = readConsistentIndex(reader);
@@ -45,9 +45,8 @@ export function readStorageVersion(reader: BackendReader): StorageVersion {
 }
 
 /**
- * Why Skein must not open a database of this version, in etcd's words: there has to be a way from
- * it to our own version. Null for 3.5, 3.6 and 3.7, and for the unknown one, which etcd only warns
- * about.
+ * Returns etcd's error text if this version cannot be migrated to ours. Returns null for 3.5, 3.6
+ * and 3.7, and for an unknown version, which etcd only warns about.
  */
 export function storageVersionProblem(version: Version | null): string | null {
   if (version === null) return null;
@@ -56,8 +55,8 @@ export function storageVersionProblem(version: Version | null): string | null {
 }
 
 /**
- * The steps from one storage version to another, one minor version at a time. When a step is
- * missing, the problem names the higher version of the two, whether the way goes up or down.
+ * The migration steps between two storage versions, one minor version at a time. For an unsupported
+ * step, the problem names its higher version in either direction.
  */
 export function versionPath(from: Version, to: Version): VersionPath {
   if (from.major !== to.major) {

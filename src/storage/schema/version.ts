@@ -1,4 +1,4 @@
-/** A release of etcd as far as formats depend on it: patch levels change none. */
+/** An etcd version without the patch level, which never affects formats. */
 export interface Version {
   readonly major: number;
   readonly minor: number;
@@ -7,7 +7,7 @@ export interface Version {
 /** The version of etcd that Skein implements. */
 export const OWN_VERSION: Version = { major: 3, minor: 7 };
 
-/** The lowest version of a cluster: it has this one until all its members have told theirs. */
+/** The cluster version until all members have reported their versions. */
 export const OLDEST_VERSION: Version = { major: 3, minor: 0 };
 
 /**
@@ -17,13 +17,13 @@ export const OLDEST_VERSION: Version = { major: 3, minor: 0 };
 const SEMVER =
   /^(\d{1,9})\.(\d{1,9})\.\d{1,9}(?:-[0-9A-Za-z-]+(?:\.[0-9A-Za-z-]+)*)?(?:\+[0-9A-Za-z.-]+)?$/u;
 
-/** Major and minor of a semantic version as `3.7.0`; null when `text` is none. */
+/** Parses a semantic version such as `3.7.0`; null if malformed. */
 export function parseVersion(text: string): Version | null {
   const match = SEMVER.exec(text);
   return match === null ? null : { major: Number(match[1]), minor: Number(match[2]) };
 }
 
-/** As etcd stores versions: patch 0 always. */
+/** Formats a version as etcd stores it, with patch level 0. */
 export function versionText({ major, minor }: Version): string {
   return `${major}.${minor}.0`;
 }

@@ -1,7 +1,7 @@
 /** Names of the files in `member/snap/`. */
 import { assert } from "../../base/assert.ts";
 
-/** A snapshot's name taken apart. Bytewise order of names is order by term, then index. */
+/** A parsed snapshot file name. File names sort by term, then index. */
 export interface SnapName {
   readonly name: string;
   readonly term: number;
@@ -25,9 +25,9 @@ export function snapName(term: number, index: number): string {
 }
 
 /**
- * Takes a name apart; null for other names and for numbers of 2^53 and more. Stricter than etcd,
- * which reads every name that ends in `.snap` but only ever writes these: a copy that an operator
- * keeps under another name is neither taken for a snapshot nor renamed or deleted.
+ * Parses a file name; null for other names and for numbers of 2^53 or more. etcd reads every
+ * `*.snap` file. We accept only the names that it writes, so an operator's renamed copy is never
+ * loaded, moved or deleted.
  */
 export function parseSnapName(name: string): SnapName | null {
   const match = SNAP.exec(name);

@@ -162,7 +162,7 @@ test("a rename that fails is told and does not stop the search", () => {
   assert.ok(broken[0]?.error instanceof SnapError);
 });
 
-test("a bad medium is a bad file; a machine without files to spare is not", () => {
+test("an I/O error marks a file as broken; running out of descriptors does not", () => {
   for (const [code, isBroken] of [
     ["EIO", true],
     ["EMFILE", false],

@@ -18,7 +18,7 @@ import type { SnapFile } from "./snap-file.ts";
 /** How many files of each kind are kept (etcd's --max-snapshots). */
 const SNAP_FILES_MAX = 5;
 
-/** A file that was passed over because it could not be read. */
+/** A file that was skipped because it is unreadable. */
 export interface BrokenSnap {
   /** Its path before it was moved aside. */
   readonly path: string;
@@ -31,7 +31,7 @@ export interface BrokenSnap {
 export interface LoadedSnap {
   /** Null when no file qualifies. */
   readonly snapshot: SnapFile | null;
-  /** Newest first; worth a warning each. */
+  /** Newest first. The caller should log a warning for each. */
   readonly broken: readonly BrokenSnap[];
 }
 
@@ -39,7 +39,7 @@ export interface LoadedSnap {
  * A snapshot file being written. Its `ops`, submitted as one list, make it durable under its name.
  */
 export interface SnapWriting {
-  /** Open on the temporary file; to be closed after the list, however that ended. */
+  /** The open temporary file. Close it after the list completes or fails. */
   readonly file: FileId;
   readonly temporaryPath: string;
   readonly ops: readonly DiskOp[];
@@ -49,17 +49,14 @@ export interface SnapWriting {
 const UNREADABLE_CODES: ReadonlySet<string> = new Set(["EIO", "EISDIR"]);
 
 /**
- * Snapshot files in a directory, as etcd keeps them. One object for a directory while anything is
- * written there. Blocking calls throw DiskError; a directory that is missing is empty.
+ * Manages the snapshot files of a directory in etcd's layout. Only one instance may write to a
+ * directory. Blocking calls throw DiskError. A missing directory counts as empty.
  */
 export class SnapDirectory {
   readonly #disk: Disk;
   /** Without a slash at the end. */
   readonly #dir: string;
-  /**
-   * Number of files begun so far. Two files of one name may be written at once, and each needs a
-   * temporary name of its own.
-   */
+  /** Makes temporary names unique, since two saves of the same snapshot may overlap. */
   #begun = 0;
 
   /** `dir` as `<data>/member/snap`. */
@@ -69,8 +66,8 @@ export class SnapDirectory {
   }
 
   /**
-   * Snapshots, newest (highest term, then index) first. As in etcd a listing also deletes
-   * `db.tmp*`, which only an interrupted defragmentation leaves: not to be called while one runs.
+   * Lists snapshots, newest (highest term, then index) first. Like etcd, it also deletes leftover
+   * `db.tmp*` files, so do not call it during a defragmentation.
    */
   list(): SnapName[] {
     this.#removeAll((name) => name.startsWith(DEFRAGMENTATION_PREFIX));
@@ -78,10 +75,10 @@ export class SnapDirectory {
   }
 
   /**
-   * The newest readable snapshot for which `isValid` holds (etcd: the log has a record of it).
-   * Unreadable ones are renamed to `*.snap.broken` and the next older is tried; a rename that fails
-   * is reported, not thrown. What a file says of itself counts, not its name.
-   * @throws SnapError "too-large" before reading one; DiskError when files cannot be opened.
+   * Loads the newest readable snapshot that satisfies `isValid` (in etcd: has a WAL record). Index
+   * and term come from the file's content, not its name. Unreadable files are renamed to
+   * `*.snap.broken` and skipped; a failed rename is reported in the result.
+   * @throws SnapError "too-large" for an oversized file; DiskError if a file cannot be opened.
    */
   loadNewest(isValid: (index: number, term: number) => boolean): LoadedSnap {
     const broken: BrokenSnap[] = [];
@@ -106,9 +103,9 @@ export class SnapDirectory {
   }
 
   /**
-   * Writes a snapshot; `done` gets null once the file and its name are durable, else the failure
-   * (then there is no file of that name, or a complete one that may not survive a power loss).
-   * `done` is never called inside this call. Record the snapshot in the log only after that.
+   * Writes a snapshot file, and calls `done` asynchronously once the file and its name are durable.
+   * Only then may the snapshot be recorded in the WAL. After an error the file is either absent, or
+   * complete but possibly not durable.
    */
   save(snapshot: SnapFile, done: DiskDone): void {
     let writing: SnapWriting;
@@ -127,10 +124,9 @@ export class SnapDirectory {
   }
 
   /**
-   * The steps of `save`, for a caller that joins them with others; opens the temporary file. etcd
-   * writes under the final name and leaves a torn file after a crash; here the name appears when
-   * the bytes are durable, and replaces an older file of that name whole. The temporary name is
-   * one that etcd deletes at its start, too.
+   * Opens the temporary file and returns the operations of `save`, for a caller that combines them
+   * with others. The file is synced and then renamed, so a crash cannot tear it as it can in etcd.
+   * etcd also deletes the temporary name at startup.
    */
   saveOps(snapshot: SnapFile): SnapWriting {
     const bytes = encodeSnapFile(snapshot);
@@ -149,9 +145,9 @@ export class SnapDirectory {
   }
 
   /**
-   * Deletions, oldest first, that leave the newest `filesMax` `.snap` and as many `.snap.db` files;
-   * 0 keeps all. `inUse`, the snapshot that the log starts from, is kept in any case: newer files
-   * may be orphans of crashes before the log's record.
+   * Returns unlink operations, oldest first, that keep the newest `filesMax` files each of `.snap`
+   * and `.snap.db`; 0 keeps all. The snapshot `inUse` is always kept, because a crash may have left
+   * newer files without a WAL record.
    */
   purgeOps(
     inUse: { readonly term: number; readonly index: number } | null,
@@ -165,23 +161,22 @@ export class SnapDirectory {
   }
 
   /**
-   * Deletions of databases received for an index below `index`, where the log now has a durable
-   * snapshot.
+   * Returns unlink operations for received databases older than the durable snapshot at `index`.
    */
   staleDatabaseOps(index: number): DiskOp[] {
     const isStale = (name: string): boolean => (parseSnapDatabaseName(name) ?? index) < index;
     return this.#unlinks(this.#names().filter(isStale));
   }
 
-  /** Where a database received at `index` lies, or is to lie. */
+  /** The path for a database received with the Raft snapshot at `index`. */
   databasePath(index: number): string {
     return this.#path(snapDatabaseName(index));
   }
 
   /**
-   * Deletes `tmp*` and `db.tmp*`: snapshots and databases that a crash caught half-written. For the
-   * start, before anything is written or received. Returns the errors of those that stay, such as
-   * directories: nothing reads them, and etcd starts beside them, too.
+   * Deletes `tmp*` and `db.tmp*` files left by a crash. Call it at startup, before any write.
+   * Returns the errors for entries that cannot be deleted, such as directories. Those are harmless,
+   * and etcd ignores them too.
    */
   removeTemporaries(): DiskError[] {
     return this.#removeAll(
@@ -203,7 +198,7 @@ export class SnapDirectory {
     return this.#names().flatMap((name) => parseSnapName(name) ?? []);
   }
 
-  /** Tries all of them, and returns the failures. */
+  /** Tries to delete every matching file, and returns the failures. */
   #removeAll(which: (name: string) => boolean): DiskError[] {
     const failures: DiskError[] = [];
     for (const name of this.#names().filter(which)) {
@@ -259,7 +254,7 @@ function tooLarge(file: string, size: number): SnapError {
   });
 }
 
-/** Runs a step whose failure changes nothing; false when the disk refused. */
+/** Runs a best-effort step; returns false on a DiskError. */
 function attempt(step: () => void): boolean {
   try {
     step();

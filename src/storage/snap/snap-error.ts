@@ -4,12 +4,12 @@ export type SnapErrorCode =
   | "empty"
   /** The checksum is not that of the data. */
   | "crc"
-  /** Not the messages or the tree that it should be, or numbers out of range. */
+  /** Malformed protobuf or v2 tree, or a number out of range. */
   | "parse"
-  /** More bytes than any etcd without v2 keys writes; nothing was read. */
+  /** Larger than any file that etcd writes without v2 keys. The file was not read. */
   | "too-large";
 
-/** A snapshot file that must not be used. Says which file, where, what is wrong and what to do. */
+/** An unusable snapshot file. The message gives the file, offset, problem and remedy. */
 export class SnapError extends Error {
   override readonly name = "SnapError";
   readonly code: SnapErrorCode;

@@ -1,4 +1,4 @@
-/** One `.snap` file: {1 crc, 2 data}, the data a raftpb.Snapshot. */
+/** The `.snap` file format: field 1 is a CRC, field 2 an encoded raftpb.Snapshot. */
 import { assert } from "../../base/assert.ts";
 import { crc32c } from "../../base/crc32c.ts";
 import { decodeSnapshot, encodeSnapshotToBytes } from "../../proto/gen/raftpb.ts";
@@ -12,8 +12,8 @@ import type { ConfState } from "../../raft/types.ts";
 import { SnapError } from "./snap-error.ts";
 
 /**
- * Largest file that is read. Without v2 keys a file has less than 2 MiB; the rest is room for
- * clusters of 3.5 that once had some, but not more than a start should hold in memory.
+ * Size limit that bounds memory at startup. Without v2 keys a file is below 2 MiB; the margin is
+ * for 3.5 clusters that once had such keys.
  */
 export const SNAP_FILE_BYTES_MAX = 64 * 1024 * 1024;
 
@@ -21,7 +21,7 @@ export const SNAP_FILE_BYTES_MAX = 64 * 1024 * 1024;
 export interface SnapFile {
   /** Term of the entry at `index`; in [1, 2^53). */
   readonly term: number;
-  /** Index of the last entry that the snapshot stands for; in [1, 2^53). */
+  /** Index of the last entry that the snapshot covers; in [1, 2^53). */
   readonly index: number;
   readonly confState: ConfState;
   readonly data: Uint8Array;

@@ -4,8 +4,8 @@ import { CLUSTER_VERSION } from "./v2-tree.ts";
 import type { V2Member, V2Membership } from "./v2-tree.ts";
 
 /**
- * Largest tree that is read. With its history of 1000 events one without v2 keys has below 2 MiB;
- * the most hostile text of this size costs about a second and a gigabyte to take apart.
+ * Size limit of a v2 tree. Without v2 keys it is below 2 MiB, including 1,000 history events.
+ * Worst-case input of this size takes about a second and a gigabyte to parse.
  */
 export const V2_TREE_BYTES_MAX = 16 * 1024 * 1024;
 
@@ -15,7 +15,10 @@ export interface DecodedV2Tree extends V2Membership {
   readonly members: readonly V2Member[];
   /** There are nodes besides the membership, empty directories included; they were ignored. */
   readonly hasOtherContent: boolean;
-  /** etcd 3.6 refuses to start because of some of them; empty v2-auth directories are no reason. */
+  /**
+   * True if the tree has v2 data that stops etcd 3.6 from starting. Empty v2 auth directories do
+   * not count.
+   */
   readonly hasV2Data: boolean;
 }
 
@@ -178,10 +181,7 @@ class TreeReader {
   }
 }
 
-/**
- * A field as Go finds it: names match in any case, and the last one counts; null when there is
- * none.
- */
+/** Looks up a field as Go does: case-insensitively, last match wins. Null if absent. */
 function field(object: JsonObject, name: string): Json {
   let found: Json = null;
   const wanted = name.toLowerCase();

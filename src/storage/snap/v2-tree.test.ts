@@ -96,7 +96,7 @@ test("etcd's rules: /0 and /1, leaves null, isLearner only when true, Go's escap
   walk(Root, "");
 });
 
-test("programmer errors: ids and versions that are none", () => {
+test("invalid ids and versions fail an assertion", () => {
   for (const wrong of [
     { ...ONE, members: [{ ...A, id: 0n }] },
     { ...ONE, members: [{ ...A, id: 2n ** 64n }] },

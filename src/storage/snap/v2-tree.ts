@@ -4,7 +4,7 @@
  */
 import { assert } from "../../base/assert.ts";
 
-/** One member as the tree names it. */
+/** A member in the v2 tree. */
 export interface V2Member {
   /** In [1, 2^64). */
   readonly id: bigint;
@@ -16,7 +16,7 @@ export interface V2Member {
   readonly isLearner: boolean;
 }
 
-/** What the tree holds of a cluster. */
+/** The cluster state stored in the v2 tree. */
 export interface V2Membership {
   readonly members: readonly V2Member[];
   /** Ids of members that were removed and must not come back. */
@@ -25,18 +25,18 @@ export interface V2Membership {
   readonly clusterVersion: string | null;
 }
 
-/** Three numbers: etcd's reader ends its process on anything that is not a version. */
+/** etcd exits if the stored cluster version is malformed. */
 export const CLUSTER_VERSION = /^\d{1,9}\.\d{1,9}\.\d{1,9}$/;
 
-/** The store's own version; readers compare it with nothing, writers always say 2. */
+/** The v2 store's format version. Always 2; readers ignore it. */
 const STORE_VERSION = 2;
 const NEVER_EXPIRES = "0001-01-01T00:00:00Z";
 
 /**
- * The smallest tree that every etcd to 3.7 loads and goes on writing to, as UTF-8: `/0` with
- * members, removed members and cluster version, and an empty `/1`. Event history and statistics are
- * left out, which readers take for none. Equal memberships give equal bytes, whatever their order.
- * @throws AssertionError for an id out of range or named twice, and for a version that is none.
+ * Encodes the smallest v2 tree that etcd up to 3.7 can load and update: `/0` with members, removed
+ * members and the cluster version, and an empty `/1`. Event history and statistics are omitted. The
+ * output does not depend on the order of the input.
+ * @throws AssertionError for an out-of-range or duplicate id, or a malformed version.
  */
 export function encodeV2Tree(membership: V2Membership): Uint8Array {
   const { clusterVersion } = membership;
@@ -55,7 +55,7 @@ export function encodeV2Tree(membership: V2Membership): Uint8Array {
   }
   if (clusterVersion !== null) own.push(tree.leaf("/0/version", clusterVersion));
   const top = [tree.directory("/0", 0, own), tree.directory("/1", 0, [])];
-  // The root is the one node that is nobody's child: its name goes with the wrapper.
+  // The root has no parent, so strip its empty name.
   const root = tree.directory("/", 0, top).slice('"":'.length);
   const text = `{"Root":${root},"CurrentIndex":${tree.index},"CurrentVersion":${STORE_VERSION}}`;
   return new TextEncoder().encode(text);
@@ -79,7 +79,7 @@ function memberNode(tree: TreeText, name: string, member: V2Member): string {
   return tree.directory(path, created, leaves);
 }
 
-/** By id as text, as Go orders the keys of an object. */
+/** Sorts by hexadecimal id as a string, the way Go sorts map keys. */
 function ordered<T>(items: readonly T[], idOf: (item: T) => bigint): [string, T][] {
   const named = new Map<string, T>();
   for (const item of items) {
@@ -92,9 +92,9 @@ function ordered<T>(items: readonly T[], idOf: (item: T) => bigint): [string, T]
   return [...named].toSorted(([a], [b]) => (a < b ? -1 : 1));
 }
 
-/** Nodes as `"name":{…}`. Built as text: object keys of digits would lose their order. */
+/** Builds `"name":{…}` nodes as text, because a JavaScript object reorders numeric keys. */
 class TreeText {
-  /** Index of the last change; writing a leaf is one. */
+  /** The v2 store index. Each leaf increments it. */
   index = 0;
 
   leaf(path: string, value: string): string {

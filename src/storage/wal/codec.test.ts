@@ -14,7 +14,7 @@ function indexOf(bytes: Uint8Array): number {
   }
 }
 
-test("the index of an entry that is passed over is its own, as any etcd wrote it", () => {
+test("plainEntryIndex reads the entries of every etcd version", () => {
   const entry = fc.record({
     type: fc.nat(2),
     term: fc.integer({ min: 1, max: 2 ** 40 }),
@@ -36,7 +36,7 @@ test("the index of an entry that is passed over is its own, as any etcd wrote it
   );
 });
 
-test("of what is no entry nothing is said", () => {
+test("plainEntryIndex returns 0 for malformed entries", () => {
   for (const type of [0, 1]) {
     const whole = encodeEntryToBytes({ type, term: 3, index: 700, data: new Uint8Array(20) });
     for (let at = 0; at < whole.length; at += 1) {

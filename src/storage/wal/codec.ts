@@ -1,14 +1,14 @@
 /**
- * The payloads of log records: walpb and raftpb messages, by hand because they are few and small.
- * Reading accepts what any etcd wrote (zeros explicit or left out) and nothing else: the checksum
- * does not cover a record's type, so a payload read as the wrong message must be noticed here.
+ * Codecs for WAL record payloads (walpb and raftpb messages). Unlike the generated decoders, these
+ * reject unknown fields. The CRC does not cover a record's type, so a corrupt type can only be
+ * detected here. Zero fields may be explicit or omitted, depending on the etcd version.
  */
 import { assert } from "../../base/assert.ts";
 import { varint64Size, writeVarint64 } from "../../base/varint.ts";
 import type { ConfState, Entry, HardState } from "../../raft/types.ts";
 import type { WalSnapshot } from "./types.ts";
 
-/** A payload that is not the message its record says. */
+/** A payload that does not match its record type. */
 export class PayloadError extends Error {
   override readonly name = "PayloadError";
 }
@@ -27,7 +27,7 @@ class FieldReader {
     this.#bytes = bytes;
   }
 
-  /** The tag (field × 8 + wire type) of the next field, its value read; 0 at the end. */
+  /** Reads the next field and returns its tag (field × 8 + wire type); 0 at the end. */
   next(): number {
     if (this.#at === this.#bytes.length) return 0;
     this.#varint();
@@ -105,9 +105,9 @@ export function decodeEntry(bytes: Uint8Array): Entry {
 const PLAIN_VARINT_BYTES = 7;
 
 /**
- * The index of the raftpb.Entry in `bytes[start, end)`. Much faster than `decodeEntry`, for
- * skipping a million entries. Returns 0 when the bytes are not laid out as etcd writes them (3.7
- * leaves a type of zero out) or are no entry: `decodeEntry` can tell.
+ * Returns the index of the raftpb.Entry in `bytes[start, end)`. Startup skips millions of entries,
+ * so this decodes varints inline and allocates nothing. Returns 0 unless the bytes have etcd's
+ * usual layout; the caller then falls back to `decodeEntry`.
  */
 export function plainEntryIndex(bytes: Uint8Array, start: number, end: number): number {
   const hasType = bytes[start] === 0x08;
@@ -132,7 +132,7 @@ export function plainEntryIndex(bytes: Uint8Array, start: number, end: number): 
   return 0;
 }
 
-/** The term of the entry at `start`, of which `plainEntryIndex` has found the index. */
+/** The term of the entry at `start`, which `plainEntryIndex` must have accepted. */
 export function plainEntryTerm(bytes: Uint8Array, start: number): number {
   let term = 0;
   for (let at = start + (bytes[start] === 0x08 ? 3 : 1), unit = 1; ; at++, unit *= 128) {

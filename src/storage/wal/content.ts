@@ -10,40 +10,33 @@ import {
 } from "./codec.ts";
 import { RecordType } from "./format.ts";
 import type { RecordReader } from "./record-reader.ts";
-import { Terms } from "./terms.ts";
 import type { WalContent, WalError, WalSnapshot, WalStart } from "./types.ts";
 
 /**
- * Entry data is copied into slabs of this size: a buffer of its own for each entry would take
- * longer than reading it. A slab stays in memory as long as one of its entries does.
+ * Entry data is copied into slabs of this size, because allocating a buffer per entry would cost
+ * more than reading it. A slab lives as long as any of its entries.
  */
 const SLAB_BYTES = 256 * 1024;
-/** Bytes of records between two pauses: about half a millisecond. */
+/** Bytes of records to read between yields: about half a millisecond. */
 const PAUSE_BYTES = 256 * 1024;
 
-/** For opening a log whose start is chosen once its snapshot records are known. */
+/** Lets the caller choose the starting snapshot after the WAL's snapshot records are read. */
 export interface StartChoice {
   /**
    * Entries up to this one are in the database already: they are checked, but only the last
    * `tailEntries` of them are kept.
    */
   readonly appliedIndex: number;
-  /**
-   * How many applied entries are kept, for members that are a little behind; fewer when they are
-   * large. Default 0.
-   */
+  /** Applied entries to keep for lagging followers, subject to `tailBytesMax`. Default 0. */
   readonly tailEntries?: number;
   /** The most payload that those entries may have. Default: no limit. */
   readonly tailBytesMax?: number;
   /**
-   * How many entries there usually are between two snapshots. If given, segments that end before
-   * the newest snapshot and the tail may be passed over; see `OpenedWal.unread`.
+   * The usual number of entries between snapshots. If given, segments older than both the newest
+   * snapshot and the kept entries may be skipped; see `OpenedWal.unread`.
    */
   readonly snapshotEntries?: number;
-  /**
-   * Returns where to start; gets the newest snapshot from which that is possible, if any. May
-   * throw.
-   */
+  /** Given the newest usable snapshot, if any, returns where to start. May throw. */
   choose(newest: WalSnapshot | undefined): WalStart;
 }
 
@@ -61,28 +54,28 @@ export interface LogScan {
   /** All snapshot records, in file order. */
   readonly snapshots: readonly WalSnapshot[];
   /**
-   * Those of `snapshots` whose entry the log did not have when they were recorded: states that a
-   * leader sent.
+   * The snapshots received from a leader. They are recognized by the log lacking their entry at the
+   * time they were recorded.
    */
-  readonly sent: ReadonlySet<WalSnapshot>;
+  readonly received: ReadonlySet<WalSnapshot>;
   /**
-   * Those of `sent` that were never taken over: an entry was given their index later, or the log
-   * that they would have replaced went on.
+   * Received snapshots that were never installed: an entry was later written at their index, or the
+   * log that they would have replaced was continued.
    */
-  readonly givenUp: ReadonlySet<WalSnapshot>;
-  /** Entries that are missing before others; null when there are none. */
+  readonly abandoned: ReadonlySet<WalSnapshot>;
+  /** A gap in the entry indexes; null if there is none. */
   readonly gap: EntryGap | null;
   /** The writer has certainly synced the last segment up to this offset. */
   readonly syncedOffset: number;
 }
 
-/** Missing entries, up to `upTo`. They are no loss when the snapshot to start from covers them. */
+/** Entries missing up to `upTo`. Harmless if the starting snapshot covers them. */
 interface EntryGap {
   readonly upTo: number;
   readonly error: WalError;
 }
 
-/** The content of a log from a start on, and where writing can continue. */
+/** A WAL's content after the starting snapshot, plus what the writer needs to resume. */
 export interface Collected extends WalContent {
   /** Index of the last entry or snapshot record that was read; names the next segment. */
   readonly lastIndex: number;
@@ -91,9 +84,10 @@ export interface Collected extends WalContent {
 }
 
 /**
- * Reads the log to its end by etcd's rules: a later entry replaces an earlier one of its index and
- * all after it, the last state wins. Entries up to `appliedIndex` are checked and not kept.
- * @throws WalError for damage.
+ * Reads the WAL to its end with etcd's rules: an entry overwrites earlier entries at the same or a
+ * higher index, and the last hard state wins. Of the entries up to `appliedIndex`, only the last
+ * `tailEntries` are kept.
+ * @throws WalError on corruption.
  */
 export function* scanLog(
   reader: RecordReader,
@@ -142,90 +136,90 @@ export function* scanLog(
   }
   if (metadata === null) throw reader.refuse("corrupt", "no metadata record");
   entries.settle();
-  const { kept, last: lastEntry, gap, sent, givenUp } = entries;
+  const { kept, last: lastEntry, gap, received, abandoned } = entries;
   const lastIndex = Math.max(lastEntry, snapshotIndex);
   const syncedOffset = synced.offset;
-  const content = { metadata, hardState, entries: kept, snapshots, sent, givenUp };
+  const content = { metadata, hardState, entries: kept, snapshots, received, abandoned };
   return { ...content, lastEntry, lastIndex, gap, syncedOffset };
 }
 
 /**
- * Finds out how much of the last segment has certainly been synced. Earlier segments were synced
- * when they ended, and entries before a hard state said that they are committed (`Group` sees to
- * that).
+ * Tracks how much of the last segment is known to be synced. `Group` records a commit index only
+ * after the entries up to it are synced. Earlier segments were synced when they were cut.
  */
 class SyncedPart {
   readonly #reader: RecordReader;
   #segment = 0;
   #offset = 0;
   /**
-   * Indexes of entries in this segment, and the offset where each ends; the first `#over` of both
-   * are known to be committed.
+   * Index and end offset of each entry in this segment. The first `#committedCount` are committed.
    */
   #indexes: number[] = [];
   #ends: number[] = [];
-  #over = 0;
+  #committedCount = 0;
 
   constructor(reader: RecordReader) {
     this.#reader = reader;
   }
 
   get offset(): number {
-    this.#turn();
+    this.#followSegment();
     return this.#offset;
   }
 
   /** To be called when the reader is at entry `index`. */
   entry(index: number): void {
-    this.#turn();
+    this.#followSegment();
     this.#indexes.push(index);
     this.#ends.push(this.#reader.endOffset);
   }
 
   committed(commit: number): void {
-    this.#turn();
-    while (this.#over < this.#indexes.length && this.#indexes[this.#over]! <= commit) {
-      this.#offset = this.#ends[this.#over]!;
-      this.#over += 1;
+    this.#followSegment();
+    while (
+      this.#committedCount < this.#indexes.length &&
+      this.#indexes[this.#committedCount]! <= commit
+    ) {
+      this.#offset = this.#ends[this.#committedCount]!;
+      this.#committedCount += 1;
     }
-    if (this.#over < this.#indexes.length) return;
+    if (this.#committedCount < this.#indexes.length) return;
     this.#indexes = [];
     this.#ends = [];
-    this.#over = 0;
+    this.#committedCount = 0;
   }
 
-  #turn(): void {
+  #followSegment(): void {
     const { segment } = this.#reader;
     if (segment === this.#segment) return;
     this.#segment = segment;
     this.#offset = 0;
     this.#indexes = [];
     this.#ends = [];
-    this.#over = 0;
+    this.#committedCount = 0;
   }
 }
 
-/** The snapshots from which a start is possible: those up to the commit index. */
+/** The snapshots usable as a starting point: those at or below the commit index. */
 export function validOf({ snapshots, hardState }: LogScan): WalSnapshot[] {
   const commit = hardState?.commit ?? 0;
   return snapshots.filter((snapshot) => snapshot.index <= commit);
 }
 
 /**
- * The newest snapshot from which a start is possible; `appliedIndex` is the last entry that is in
- * the database. Leaves out a state that a leader sent, and that never got into the database, once
- * the log has come to have its entries, or others in their place (after a forced new cluster): they
- * are applied instead.
+ * The newest snapshot usable as a starting point. `appliedIndex` is the database's consistent
+ * index. Skips a received snapshot that never reached the database if the log now has entries for
+ * its range, the same ones or others after a forced new cluster. Those entries are applied instead.
  */
 export function newestOf(scan: LogScan, appliedIndex: number): WalSnapshot | undefined {
-  const { entries, sent, givenUp } = scan;
+  const { entries, received, abandoned } = scan;
   const first = entries[0]?.index ?? 0;
-  const isForgone = (snapshot: WalSnapshot): boolean => {
+  const isSuperseded = (snapshot: WalSnapshot): boolean => {
     const { index, term } = snapshot;
-    if (index <= appliedIndex || !sent.has(snapshot)) return false;
-    return givenUp.has(snapshot) || entries[index - first]?.term === term;
+    if (index <= appliedIndex || !received.has(snapshot)) return false;
+    return abandoned.has(snapshot) || entries[index - first]?.term === term;
   };
-  return validOf(scan).findLast((snapshot) => !isForgone(snapshot));
+  return validOf(scan).findLast((snapshot) => !isSuperseded(snapshot));
 }
 
 /** The content that was read, from `start` on. @throws WalError when it contradicts `start`. */
@@ -234,7 +228,7 @@ export function contentFrom(reader: RecordReader, scan: LogScan, start: WalStart
   const same = scan.snapshots.filter(({ index }) => index === start.index);
   for (const snapshot of same) {
     const { term } = snapshot;
-    if (term === start.term || scan.givenUp.has(snapshot)) continue;
+    if (term === start.term || scan.abandoned.has(snapshot)) continue;
     throw reader.refuse(
       "snapshot-mismatch",
       `wal: snapshot mismatch: term ${term} at index ${start.index}, not ${start.term}`,
@@ -294,15 +288,15 @@ class Entries {
   readonly kept: Entry[] = [];
   last = 0;
   gap: EntryGap | null = null;
-  readonly sent = new Set<WalSnapshot>();
-  readonly givenUp = new Set<WalSnapshot>();
-  /** A sent state that the log reaches beyond: what follows tells which of the two counts. */
-  #doubted: WalSnapshot | null = null;
+  readonly received = new Set<WalSnapshot>();
+  readonly abandoned = new Set<WalSnapshot>();
+  /** A received snapshot that conflicts with a longer log. Later records decide which wins. */
+  #undecided: WalSnapshot | null = null;
   readonly #reader: RecordReader;
   readonly #appliedIndex: number;
   /** Index of the entry before the first one in `kept`. */
   #before: number;
-  /** Also of the entries that are not kept. */
+  /** Terms of all entries, including those that are not kept. */
   readonly #terms = new Terms();
   /** Payload bytes of the applied entries in `kept`, roughly. */
   #tailBytes = 0;
@@ -321,19 +315,19 @@ class Entries {
     this.#before = Math.max(appliedIndex - tailEntries, 0);
   }
 
-  /** Takes the entry that the reader is at. */
+  /** Adds the entry at the reader's position. */
   add(): void {
     const reader = this.#reader;
-    if (this.#doubted !== null) {
-      // Behind a state that was taken over, the log goes on with the very next entry.
-      if (decode(reader, decodeEntry).index > this.#doubted.index + 1) this.#giveUp();
+    if (this.#undecided !== null) {
+      // After an installed snapshot, the log continues with the very next index.
+      if (decode(reader, decodeEntry).index > this.#undecided.index + 1) this.#abandon();
       else this.settle();
     }
     const index = plainEntryIndex(reader.window, reader.dataStart, reader.dataEnd);
     if (index === 0 || index >= this.#before) this.#keep(decode(reader, decodeEntry));
     else this.#replaced(index, plainEntryTerm(reader.window, reader.dataStart));
-    if (this.sent.size === 0) return;
-    for (const state of this.sent) if (state.index === this.last) this.givenUp.add(state);
+    if (this.received.size === 0) return;
+    for (const state of this.received) if (state.index === this.last) this.abandoned.add(state);
   }
 
   /** True when the log ends before the entry of a snapshot, or has one of another term there. */
@@ -343,27 +337,27 @@ class Entries {
   }
 
   /**
-   * A state that a leader sent replaces the log before it; the log lacks its entry. A snapshot that
-   * the member made itself changes nothing.
+   * Handles a snapshot record. A received snapshot replaces the preceding log. A local snapshot
+   * changes nothing.
    */
   snapshot(snapshot: WalSnapshot): void {
     if (!this.#lacks(snapshot)) return;
-    this.#giveUp();
-    this.sent.add(snapshot);
-    if (snapshot.index < this.last) this.#doubted = snapshot;
+    this.#abandon();
+    this.received.add(snapshot);
+    if (snapshot.index < this.last) this.#undecided = snapshot;
     else this.#replaceBy(snapshot);
   }
 
-  /** Lets a state that is in doubt count, unless it is beyond `commit`. */
+  /** Treats the undecided snapshot as installed, unless its index is above `commit`. */
   settle(commit = Number.POSITIVE_INFINITY): void {
-    if (this.#doubted === null || this.#doubted.index > commit) return;
-    this.#replaceBy(this.#doubted);
-    this.#doubted = null;
+    if (this.#undecided === null || this.#undecided.index > commit) return;
+    this.#replaceBy(this.#undecided);
+    this.#undecided = null;
   }
 
-  #giveUp(): void {
-    if (this.#doubted !== null) this.givenUp.add(this.#doubted);
-    this.#doubted = null;
+  #abandon(): void {
+    if (this.#undecided !== null) this.abandoned.add(this.#undecided);
+    this.#undecided = null;
   }
 
   #replaceBy({ index, term }: WalSnapshot): void {
@@ -386,15 +380,14 @@ class Entries {
       this.#before = index - 1;
     }
     const position = index - this.#before - 1;
-    // Entries behind a gap are of no use.
+    // Entries after a gap are unusable.
     if (position > this.kept.length) return;
     this.kept.length = position;
     this.kept.push({ type, term, index, data: this.#slabs.keep(data) });
     if (index > this.#appliedIndex) return;
     this.#tailBytes += data.length;
     if (this.#tailBytes <= this.#tailBytesMax) return;
-    // Too much: only the newest entry is kept. A member that is further behind needs the whole
-    // state.
+    // Over the limit: keep only the newest entry. Followers further behind get a Raft snapshot.
     const passed = this.kept.splice(0, this.kept.length - 1);
     this.#before += passed.length;
     this.#tailBytes = data.length;
@@ -403,7 +396,7 @@ class Entries {
   /** Entry `index` is not kept itself, but replaces all entries from there on. */
   #replaced(index: number, term: number): void {
     this.#passed(index, term);
-    // To set a length is a call into the runtime, and a million entries come by here.
+    // Setting `length` is a runtime call, and this runs for millions of entries.
     if (this.kept.length > 0) this.kept.length = 0;
   }
 
@@ -414,5 +407,38 @@ class Entries {
     }
     this.last = index;
     this.#terms.note(index, term);
+  }
+}
+
+/** Maps entry indexes to terms during a scan, by storing the first index of each term. */
+class Terms {
+  readonly #runs: { readonly index: number; readonly term: number }[] = [];
+  #lastIndex = 0;
+  #lastTerm = -1;
+
+  /** Records an entry, overwriting all from `index` on. A gap discards all earlier terms. */
+  note(index: number, term: number): void {
+    const isNext = index === this.#lastIndex + 1;
+    if (!isNext || term !== this.#lastTerm) {
+      const runs = this.#runs;
+      if (index > this.#lastIndex + 1) runs.length = 0;
+      while (runs.length > 0 && runs.at(-1)!.index >= index) runs.pop();
+      runs.push({ index, term });
+    }
+    this.#lastIndex = index;
+    this.#lastTerm = term;
+  }
+
+  /** Restarts the log after a snapshot at this entry. */
+  restart(index: number, term: number): void {
+    this.#runs.length = 0;
+    this.#lastTerm = -1;
+    this.note(index, term);
+  }
+
+  /** The term of entry `index`; undefined when the log does not have it. */
+  at(index: number): number | undefined {
+    if (index > this.#lastIndex) return undefined;
+    return this.#runs.findLast((run) => run.index <= index)?.term;
   }
 }

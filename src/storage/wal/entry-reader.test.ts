@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
 import type { Entry } from "../../raft/types.ts";
 import { entryOf, LogRig } from "../../sim/world/log-rig.ts";
-import type { EntryReader } from "./entry-reader.ts";
+import type { EntryReader } from "./types.ts";
 import { KEPT_FREE_BYTES } from "./types.ts";
 import { WalError } from "./wal.ts";
 
@@ -82,7 +82,7 @@ test("a log is read while it is written: committed entries, each once, as they a
   }
 });
 
-test("segments with entries that others need stay, and go when nobody does", () => {
+test("segments are kept only while followers need them", () => {
   const rig = new LogRig({ wal: { segmentBytes: SEGMENT } });
   fill(rig, 1, 100);
   const before = sequences(rig).length;
@@ -109,7 +109,7 @@ test("segments with entries that others need stay, and go when nobody does", () 
   assert.ok(rig.wal.keepFrom(50) > 80, "what is gone is told");
 });
 
-test("a disk that becomes full keeps nothing for others", () => {
+test("segments kept for followers are deleted when the disk fills up", () => {
   const capacityBytes = 4 * KEPT_FREE_BYTES;
   const rig = new LogRig({ capacityBytes, wal: { segmentBytes: SEGMENT } });
   fill(rig, 1, 100);
@@ -130,7 +130,7 @@ test("a disk that becomes full keeps nothing for others", () => {
   assert.throws(() => readAll(reader, 100), WalError);
 });
 
-test("a damaged record is noticed, and is handed to nobody", () => {
+test("a corrupt record is detected and never returned", () => {
   const rig = new LogRig({ wal: { segmentBytes: SEGMENT } });
   fill(rig, 1, 40);
   const [name] = rig.disk.listSync(rig.dir).filter((each) => each.endsWith(".wal"));

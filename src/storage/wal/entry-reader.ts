@@ -4,10 +4,10 @@ import { decodeEntry, plainEntryIndex } from "./codec.ts";
 import { decode, Slabs } from "./content.ts";
 import { RecordType, type SegmentName } from "./format.ts";
 import { DAMAGED, RecordReader } from "./record-reader.ts";
-import { WalError } from "./types.ts";
+import { type EntryReader, WalError } from "./types.ts";
 
 /** Where an `EntryReader` finds the log. */
-export interface LogPlace {
+export interface SegmentDirectory {
   readonly disk: Disk;
   readonly dir: string;
   /** The segments, oldest first; the writer of the log adds to them and removes some. */
@@ -15,25 +15,25 @@ export interface LogPlace {
 }
 
 /**
- * Reads durable entries in order, a slice at a time, from a log that is still being written.
- * Entries that were replaced are still in the files, so an entry counts only if it has the right
- * term.
+ * Reads durable entries in order, in batches, from a WAL that is still being written. Overwritten
+ * entries remain in the files, so entries with the wrong term are skipped.
  */
-export class EntryReader {
-  readonly #place: LogPlace;
+export class WalEntryReader implements EntryReader {
+  readonly #place: SegmentDirectory;
   readonly #slabs = new Slabs();
   /** Index of the next entry to return. */
   #next: number;
   #segment: SegmentName;
   #file: FileId;
   #reader: RecordReader;
-  /** True once nothing more is written to the segment, and all of it is on the disk. */
+  /** True once the segment is complete and durable. */
   #isWhole = false;
 
   /**
-   * Begins at entry `index`. @throws WalError when the log does not reach so far back; DiskError.
+   * Starts at entry `index`.
+   * @throws WalError if that entry was purged; DiskError.
    */
-  constructor(place: LogPlace, index: number) {
+  constructor(place: SegmentDirectory, index: number) {
     const segment = place.segments.findLast((each) => each.index <= index);
     if (segment === undefined) throw gone(place, `of entry ${index}`);
     this.#place = place;
@@ -43,12 +43,6 @@ export class EntryReader {
     this.#reader = this.#newReader();
   }
 
-  /**
-   * The next entries up to `last`, which must be durable, from about `bytesMax` bytes of the log;
-   * empty when only other records are there. `termOf` returns the right term of an entry.
-   *
-   * @throws WalError for damage, and for a segment that is gone; DiskError.
-   */
   read(last: number, termOf: (index: number) => number, bytesMax: number): readonly Entry[] {
     const entries: Entry[] = [];
     if (!this.#isWhole) {
@@ -58,7 +52,7 @@ export class EntryReader {
     }
     for (let bytes = 0; bytes < bytesMax && this.#next <= last;) {
       if (!this.#step()) {
-        this.#turn();
+        this.#nextSegment();
         continue;
       }
       const reader = this.#reader;
@@ -94,7 +88,7 @@ export class EntryReader {
     try {
       if (reader.next()) return true;
     } catch (error) {
-      // The disk thread may just have ended the segment, and cut off the zeros behind its records.
+      // The disk thread may have just cut the segment and truncated its preallocated zeros.
       if (!(error instanceof WalError) || !reader.refresh()) throw error;
       return reader.next();
     }
@@ -102,8 +96,8 @@ export class EntryReader {
     return false;
   }
 
-  /** Goes on with the next segment; there is one, since it has the entries still to come. */
-  #turn(): void {
+  /** Opens the next segment, which must hold the remaining entries. */
+  #nextSegment(): void {
     const { disk, dir } = this.#place;
     const next = this.#following();
     if (next === undefined) throw gone(this.#place, `behind ${this.#segment.name}`);
@@ -116,7 +110,7 @@ export class EntryReader {
   }
 }
 
-function gone({ dir }: LogPlace, which: string): WalError {
+function gone({ dir }: SegmentDirectory, which: string): WalError {
   return new WalError({
     code: "not-found",
     message: `wal: no segment ${which}`,

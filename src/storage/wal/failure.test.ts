@@ -57,7 +57,7 @@ test("every sync that fails stops the log; what was acknowledged is there", () =
   assert.ok(failed >= SAVES);
 });
 
-test("a sync that finds no room is a failed sync, also behind zeros ahead", () => {
+test("ENOSPC in a sync is fatal, also after preallocation", () => {
   const { failed } = everyCall({ op: "sync", code: "EIO" });
   assert.equal(everyCall({ op: "sync", code: "ENOSPC" }).failed, failed);
 });
@@ -77,7 +77,7 @@ test("a next segment that cannot be opened is tried again at the cut, then stops
   assert.ok(everyCall({ op: "open", path: ".tmp", times: 2, code: "EMFILE" }).failed > 0);
 });
 
-test("no room for zeros ahead is no failure; no room for records is", () => {
+test("ENOSPC is harmless for preallocation and fatal for records", () => {
   const roomy = new LogRig({ wal: { segmentBytes: 4_000_000 }, capacityBytes: 600_000 });
   assert.equal(load(roomy), SAVES);
   for (let i = SAVES + 1; roomy.failures.length === 0; i++) {
@@ -130,8 +130,8 @@ test("what a killed process left in the page cache is durable once it was read",
 });
 
 /**
- * After a failed sync the kernel may count pages as written that are not: the next process reads
- * them, syncs without an error, and a power loss takes them. Found by the siege test, seed 21.
+ * After a failed sync the kernel may mark unwritten pages as clean. The next process reads them and
+ * syncs without an error, but a power loss drops them. Found by the cluster simulation, seed 21.
  */
 test("what a failed sync left in the page cache is durable once it was read", () => {
   for (let run = 0; run < 2 * SAVES; run += 1) {

@@ -1,4 +1,4 @@
-/** Facts of etcd's log files (server/storage/wal, api walpb). */
+/** Constants and file names of etcd's WAL format (server/storage/wal, walpb). */
 
 /** Field `type` of a record. */
 export const RecordType = { metadata: 1, entry: 2, state: 3, crc: 4, snapshot: 5 } as const;
@@ -6,10 +6,10 @@ export const RecordType = { metadata: 1, entry: 2, state: 3, crc: 4, snapshot: 5
 /** Bytes of the length word before each record; the size of a frame is a multiple of this. */
 export const WORD_BYTES = 8;
 
-/** The unit a disk writes whole; the test for torn writes cuts records at its multiples. */
+/** The unit that a disk writes atomically. Torn writes are detected per sector. */
 export const SECTOR_BYTES = 512;
 
-/** A file name of the log, taken apart. */
+/** A parsed segment file name. */
 export interface SegmentName {
   readonly name: string;
   /** Rises by 1 from segment to segment. */

@@ -7,10 +7,10 @@ import type { Entry, HardState } from "../../raft/types.ts";
 import { encodeState } from "./codec.ts";
 import { RecordType, WORD_BYTES } from "./format.ts";
 
-/** Records gather in buffers of this size; a record that is longer gets one of its own. */
+/** Size of the buffers that collect records. A larger record gets its own buffer. */
 const CHUNK_BYTES = 1024 * 1024;
 
-/** Buffers kept for the next records; more are left to the collector after a burst. */
+/** Maximum number of pooled buffers. The rest are garbage-collected after a burst. */
 const IDLE_CHUNKS_MAX = 4;
 
 /** Length word, record fields and padding around a payload, at most. */
@@ -30,10 +30,10 @@ export interface Run {
 }
 
 /**
- * Frames records, with the checksum chain, straight into buffers that the disk thread can see.
+ * Frames records and chains their CRCs directly in buffers shared with the disk thread.
  *
- * Invariant: `offset` is that of the next frame in the segment and a multiple of 8; the bytes of
- * runs that were taken do not change until `recycle`.
+ * Invariant: `offset` is the segment offset of the next frame, and a multiple of 8.
+ * Invariant: the bytes of a run returned by `takeRuns` do not change until `recycle`.
  */
 export class FrameWriter {
   readonly #disk: Disk;
@@ -124,7 +124,7 @@ export class FrameWriter {
     this.#finish(type, body, payload.length);
   }
 
-  /** Appends the Crc record that begins a segment. It holds the running checksum, which goes on. */
+  /** Appends the CRC record that starts a segment and carries over the running checksum. */
   crcRecord(): void {
     this.#reserve(FRAME_OVERHEAD_BYTES);
     let at = this.#at + WORD_BYTES;
@@ -145,14 +145,14 @@ export class FrameWriter {
     return runs;
   }
 
-  /** The run is written: its chunk may be used again. */
+  /** Call after a run is written, so that its chunk can be reused. */
   recycle(run: Run): void {
     if (run.last && run.bytes.length === CHUNK_BYTES && this.#idle.length < IDLE_CHUNKS_MAX) {
       this.#idle.push(run.bytes);
     }
   }
 
-  /** The next frame begins a new segment. Everything before must have been taken. */
+  /** Starts a new segment. All earlier frames must have been taken with `takeRuns`. */
   startSegment(): void {
     assert(this.#from === this.#at && this.#runs.length === 0, "frames of the old segment left");
     this.#offset = 0;
@@ -179,7 +179,7 @@ export class FrameWriter {
     this.#close(at + length);
   }
 
-  /** Length word, and padding of the record that ends at `end`. */
+  /** Writes the length word and padding of the record that ends at `end`. */
   #close(end: number): void {
     const bytes = this.#chunk;
     const begin = this.#at;

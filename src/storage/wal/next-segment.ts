@@ -4,12 +4,12 @@ import { lockSegment } from "./segments.ts";
 import { WalError } from "./types.ts";
 
 /**
- * Segments are filled with zeros ahead of the log, in steps of this size with a sync each: about a
- * millisecond of the disk thread. Later syncs are cheaper where zeros were written (docs/wal.md).
+ * Segments are preallocated with zeros in steps of this size, which makes later syncs cheaper
+ * (docs/wal.md). One step and its sync take the disk thread about a millisecond.
  */
 export const GROW_BYTES = 512 * 1024;
 
-/** How far ahead of the log a segment is kept filled with zeros. */
+/** How far past the end of the log a segment is preallocated. */
 const AHEAD_BYTES = 4 * 1024 * 1024;
 
 /** The segment being written, or the next one while it has a temporary name. */
@@ -18,13 +18,13 @@ export interface GrowingSegment {
   readonly path: string;
   /** The file is filled with zeros up to this offset. */
   allocatedBytes: number;
-  /** True when the disk had no room for zeros ahead. The log goes on until a write itself fails. */
+  /** True if preallocation ran out of disk space. Writing continues until a write fails. */
   full: boolean;
 }
 
 /**
- * Prepares room on the disk thread, between batches: zeros ahead in the current segment, and the
- * next segment's file, so that a cut waits for nothing.
+ * Between batches, preallocates the current segment and creates the next one, so that cutting a
+ * segment does not have to wait.
  */
 export class SegmentPreparer {
   readonly #disk: Disk;
@@ -33,10 +33,7 @@ export class SegmentPreparer {
   readonly #onFailure: (error: DiskError) => void;
   #next: GrowingSegment | null = null;
   #busy = false;
-  /**
-   * Creating the next segment failed. That is tried again when the segment is needed, and only a
-   * failure then is reported.
-   */
+  /** Creating the next segment failed. `take` retries, and only its failure is reported. */
   #cannotCreate = false;
   #count = 0;
 
@@ -52,7 +49,7 @@ export class SegmentPreparer {
     this.#onFailure = options.onFailure;
   }
 
-  /** Does at most one step; to be called after each batch. `offset`: where the log ends by now. */
+  /** Does at most one step; call it after each batch. `offset` is the current end of the log. */
   step(current: GrowingSegment, offset: number): void {
     if (this.#busy) return;
     if (this.#grow(current, offset)) return;
@@ -97,7 +94,7 @@ export class SegmentPreparer {
       else if (error.code === "ENOSPC" || error.code === "EDQUOT") segment.full = true;
       else this.#onFailure(error);
     });
-    // In a list of its own: a lack of room for zeros does no harm, but a failed sync always does.
+    // A separate list, because ENOSPC during preallocation is harmless but a failed sync is fatal.
     this.#disk.submit([{ op: "sync", file }], (error) => {
       this.#busy = false;
       if (error !== null) this.#onFailure(error);

@@ -6,10 +6,10 @@ import { encodeSnapshot } from "./codec.ts";
 import { RecordType, type SegmentName, segmentName } from "./format.ts";
 import { FrameWriter } from "./frame-writer.ts";
 import { GROW_BYTES } from "./next-segment.ts";
-import { commitBehind } from "./behind-end.ts";
+import { commitInTail } from "./tail-scan.ts";
 import { DAMAGED, RecordReader } from "./record-reader.ts";
 import type { Ending } from "./record-reader.ts";
-import { cutTornTail, writeAgain, zeroTail } from "./repair.ts";
+import { cutTornTail, rewriteRange, zeroTail } from "./repair.ts";
 import { chooseSegment, listSegments, lockSegment, requireGapless } from "./segments.ts";
 import { WalError } from "./types.ts";
 import type { OpenedWal, Wal, WalOptions, WalStart } from "./types.ts";
@@ -17,10 +17,10 @@ import { WalWriter } from "./writer.ts";
 import type { HeldSegment } from "./writer.ts";
 
 /**
- * Creates the log (in `<dir>.tmp`, then renamed) with the given metadata record; blocking. An empty
- * directory that stands in its place is replaced. `<dir>.lock` is locked meanwhile and stays: two
- * processes that both found no log would remove each other's.
- * @throws WalError when a log or another file is there, or another process creates one; DiskError.
+ * Creates a WAL with the given metadata record, blocking. It is built in `<dir>.tmp` and renamed,
+ * replacing an empty `dir`. A lock on `<dir>.lock` stops two processes from replacing each other's
+ * WAL; that file is never deleted.
+ * @throws WalError if `dir` is not empty or another process is creating a WAL; DiskError.
  */
 export function createWal(options: WalOptions, metadata: Uint8Array): Wal {
   const { disk, dir } = options;
@@ -28,15 +28,15 @@ export function createWal(options: WalOptions, metadata: Uint8Array): Wal {
   const lock = disk.openSync(path, { write: true, create: true });
   try {
     lockSegment(disk, lock, path);
-    refuseOthersFiles(disk, dir);
-    return createAlone(options, metadata);
+    requireEmptyDirectory(disk, dir);
+    return createLocked(options, metadata);
   } finally {
     disk.closeSync(lock);
   }
 }
 
-/** Refuses a directory that holds files of others, which must not be deleted. */
-function refuseOthersFiles(disk: Disk, dir: string): void {
+/** Refuses a non-empty directory, whose files must not be deleted. */
+function requireEmptyDirectory(disk: Disk, dir: string): void {
   const isLog = listSegments(disk, dir).length > 0;
   const name = disk.existsSync(dir) ? disk.listSync(dir).find((each) => each !== ".touch") : null;
   if (!isLog && (name ?? null) === null) return;
@@ -51,7 +51,7 @@ function refuseOthersFiles(disk: Disk, dir: string): void {
   });
 }
 
-function createAlone(options: WalOptions, metadata: Uint8Array): Wal {
+function createLocked(options: WalOptions, metadata: Uint8Array): Wal {
   const { disk, dir } = options;
   const making = `${dir.replace(/\/+$/, "")}.tmp`;
   disk.removeTreeSync(making);
@@ -100,7 +100,7 @@ export function openWal(options: WalOptions, start: WalStart | StartChoice): Ope
   return inOneGo(openingWal(options, start));
 }
 
-/** `openWal` with pauses; the caller must run it to its end. */
+/** The sliced form of `openWal`. The caller must run it to completion. */
 export function* openingWal(options: WalOptions, start: WalStart | StartChoice): Sliced<OpenedWal> {
   const { disk, dir } = options;
   const names = listSegments(disk, dir);
@@ -127,7 +127,7 @@ function firstToRead(
 ): number {
   if (!("choose" in start)) return chooseSegment(dir, names, start.index);
   if (names.length === 0) return chooseSegment(dir, names, 0);
-  // Not by the index in its name: after entries were overwritten, later names may have lower ones.
+  // Do not select by the index in the name: after an overwrite, later names may have lower ones.
   requireGapless(dir, names);
   return 0;
 }
@@ -148,7 +148,7 @@ function* openLocked(
 ): Sliced<OpenedWal> {
   const { disk } = options;
   let { reader, content, ending } = found;
-  // Not to be taken from a second reading, which begins at a later segment.
+  // Keep these from the first read. A second read starts at a later segment.
   const { start, snapshotFound } = content;
   releaseBefore(disk, chooseSegment(options.dir, segments, start.index), segments);
   const last = segments.at(-1)!;
@@ -183,8 +183,8 @@ function releaseBefore(disk: Disk, chosen: number, segments: HeldSegment[]): voi
 }
 
 /**
- * Refuses a torn log when a record behind the tear says that lost entries were committed. They had
- * been synced then, so this is damage and no interrupted write.
+ * Refuses a WAL if a record after the tear shows that the missing entries were committed. They had
+ * been synced, so this is corruption and not an interrupted write.
  */
 function refuseLoss(
   { disk, dir }: WalOptions,
@@ -193,7 +193,7 @@ function refuseLoss(
   { endOffset }: RecordReader,
   { lastIndex }: Collected,
 ): void {
-  const commit = commitBehind(disk, file, endOffset);
+  const commit = commitInTail(disk, file, endOffset);
   if (commit <= lastIndex) return;
   throw new WalError({
     code: "corrupt",
@@ -204,7 +204,7 @@ function refuseLoss(
   });
 }
 
-/** What reading has found; the reader is at the end of the log. */
+/** The result of reading the WAL. The reader is positioned at its end. */
 interface Reading {
   readonly reader: RecordReader;
   readonly content: Collected;
@@ -231,7 +231,7 @@ function* read(
     0,
     held.findLastIndex(({ index }) => index <= needed),
   );
-  // If the guess does not reach back to the newest snapshot, all is read.
+  // If the guessed segment is later than the newest snapshot, read all segments.
   for (let first = guess; ; first = 0) {
     const reader = new RecordReader(options.disk, held.slice(first));
     const scan = yield* scanLog(reader, appliedIndex, tailEntries, wanted.tailBytesMax);
@@ -244,9 +244,9 @@ function* read(
 }
 
 /**
- * Makes everything durable that was read. It may be in the page cache only: when the last process
- * was killed between a write and its sync, or between a rename and the sync of the directory, or
- * when a failed sync stopped it. (etcd has these gaps.)
+ * Makes everything that was read durable. It may exist only in the OS page cache if the previous
+ * process was killed before a file or directory sync, or stopped after a failed sync. etcd does not
+ * do this.
  */
 function makeDurable(
   { disk, dir, commitIsDurable }: WalOptions,
@@ -255,7 +255,7 @@ function makeDurable(
   endOffset: number,
 ): void {
   // Without `commitIsDurable` a commit index does not prove that anything was synced.
-  writeAgain(disk, file, commitIsDurable === true ? syncedOffset : 0, endOffset);
+  rewriteRange(disk, file, commitIsDurable === true ? syncedOffset : 0, endOffset);
   disk.syncSync(file);
   disk.syncDirSync(dir);
   disk.syncDirSync(parentOf(dir));

@@ -22,10 +22,12 @@ export const DAMAGED =
   "its other files stay untouched.";
 
 /**
- * Reads the records of consecutive segments, verifying frames and the checksum chain; judges as
- * etcd does what is a torn tail and what is damage, and is stricter where that can be proven:
- * a length word that contradicts its record, padding that contradicts the length, and a zero length
- * word with other bytes in its sector (a sector is written whole or not at all) are damage.
+ * Reads the records of consecutive segments, verifying frames and the CRC chain. It tells a torn
+ * tail from corruption as etcd does. It also treats these as corruption, because atomic sector
+ * writes cannot produce them:
+ * - a length word that contradicts its record;
+ * - padding that contradicts the length;
+ * - a zero length word followed by non-zero bytes in the same sector.
  */
 export class RecordReader {
   readonly #disk: Disk;
@@ -97,8 +99,8 @@ export class RecordReader {
   }
 
   /**
-   * To be called before reading on in a segment that may have grown or been ended meanwhile:
-   * forgets all bytes read ahead. Returns true when the file has another size than before.
+   * Drops buffered bytes. Call it before reading more of a segment that may have grown or been cut.
+   * Returns true if the file size changed.
    */
   refresh(): boolean {
     const before = this.#size;
@@ -175,8 +177,8 @@ export class RecordReader {
   }
 
   /**
-   * Decides about a wrong record: if one of its sectors is all zero the write never finished, and
-   * the log is torn; otherwise it is damaged.
+   * Classifies an invalid record: a torn write if one of its sectors is all zeros, otherwise
+   * corruption.
    */
   #badRecord(at: number, bytes: number, reason: string): boolean {
     const begin = this.#offset + WORD_BYTES;
@@ -267,7 +269,7 @@ export class RecordReader {
   }
 }
 
-/** Most bytes before a payload: type, checksum and length, each with its tag. */
+/** Maximum size of a record header: type, CRC and length, each with its tag. */
 export const HEAD_BYTES_MAX = 2 + 6 + 6;
 
 /** The fields of a record before its payload, in the order every version writes. */
@@ -277,12 +279,12 @@ export class RecordHead {
   /** Bytes before the payload, and bytes of the whole record. */
   headBytes = 0;
   recordBytes = 0;
-  /** False when the bytes are no head of a record; the other fields mean nothing then. */
+  /** False if the bytes are not a record header. The other fields are then undefined. */
   valid = false;
   /** Where the varint read last ends. */
   #at = 0;
 
-  /** Reads `bytes[start, end)`, which may be cut off behind the longest head. */
+  /** Parses the header in `bytes[start, end)`. The range need not exceed HEAD_BYTES_MAX. */
   parse(bytes: Uint8Array, start: number, end: number): void {
     this.valid = false;
     if (end - start < 4 || bytes[start] !== 0x08 || bytes[start + 2] !== 0x10) return;
@@ -299,7 +301,10 @@ export class RecordHead {
     this.valid = true;
   }
 
-  /** Reads the varint at `start`; -1 when it is cut short or not below 2^32. */
+  /**
+   * Reads the varint at `start`; -1 if it is truncated or at least 2^32. The shared decoder throws
+   * instead, which does not suit probing arbitrary bytes for frames.
+   */
   #varint32(bytes: Uint8Array, start: number, end: number): number {
     let value = 0;
     const stop = Math.min(end, start + 5);

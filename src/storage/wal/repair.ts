@@ -32,11 +32,11 @@ export function cutTornTail(
 }
 
 /**
- * Writes `[from, end)` of a file once more, unchanged. After a failed sync the kernel may count
- * pages as written that are not: programs can read them, but later syncs skip them, and a power
- * loss takes them.
+ * Rewrites `[from, end)` of a file with the same bytes. After a failed sync the kernel may mark
+ * unwritten pages as clean. They stay readable, but later syncs skip them and a power loss drops
+ * them.
  */
-export function writeAgain(disk: Disk, file: FileId, from: number, end: number): void {
+export function rewriteRange(disk: Disk, file: FileId, from: number, end: number): void {
   const piece = new Uint8Array(Math.min(end - from, PIECE_BYTES));
   for (let offset = from; offset < end; offset += piece.length) {
     const read = disk.readSync(file, piece, offset, 0, Math.min(piece.length, end - offset));
@@ -45,8 +45,8 @@ export function writeAgain(disk: Disk, file: FileId, from: number, end: number):
 }
 
 /**
- * Zeroes what an interrupted write left behind the end of the log, so that it is never taken for
- * records once new ones reach it. Durable when it returns; costs a scan when all is zero.
+ * Durably zeroes whatever an interrupted write left after the end of the log, so it cannot be
+ * mistaken for records later. Writes nothing if the tail is already zero.
  */
 export function zeroTail(disk: Disk, file: FileId, endOffset: number): void {
   const size = disk.sizeSync(file);

@@ -16,8 +16,8 @@ export function listSegments(disk: Disk, dir: string): SegmentName[] {
 }
 
 /**
- * Position of the segment to start reading from: the last one whose index ≤ `index`. All after it
- * must follow one another. @throws WalError.
+ * The position of the last segment whose index is ≤ `index`.
+ * @throws WalError if there is none, or a later segment is missing.
  */
 export function chooseSegment(
   dir: string,
@@ -30,7 +30,10 @@ export function chooseSegment(
   return chosen;
 }
 
-/** Checks that `segments` follow one another. @throws WalError. */
+/**
+ * Checks that the sequence numbers are consecutive.
+ * @throws WalError.
+ */
 export function requireGapless(dir: string, segments: readonly SegmentName[]): void {
   for (let i = 1; i < segments.length; i++) {
     if (segments[i].sequence === segments[i - 1].sequence + 1) continue;
@@ -49,10 +52,10 @@ function missing(dir: string, code: "not-found" | "file-gap", which: string): Wa
 }
 
 /**
- * Takes the lock that etcd takes on a segment: an open-file-description lock, or flock on systems
- * without them. When only the tool for the first kind is missing here, flock is no substitute: the
- * two locks do not see each other, and another member may have the tool.
- * @throws WalError when another process has it, or when no lock can be had at all.
+ * Locks a segment as etcd does: with an open-file-description lock, or flock if the system has
+ * none. If we merely lack the tool for the former, we do not fall back. Another process may have
+ * that tool, and the two kinds of lock do not exclude each other.
+ * @throws WalError if another process holds the lock, or locking is impossible.
  */
 export function lockSegment(disk: Disk, file: FileId, path: string): void {
   for (const kind of ["record", "flock"] as const) {

@@ -69,7 +69,7 @@ function openApplied(rig: LogRig, appliedIndex: number): WalStart {
   return opened.start;
 }
 
-test("where it is chosen: entries between start and what is applied must be there", () => {
+test("start choice: entries between the start and the applied index must exist", () => {
   const rig = new LogRig();
   for (let i = 1; i <= 5; i++) rig.saveNow(null, [entryOf(i, 1, 9)]);
   rig.saveNow({ term: 1, vote: 0n, commit: 9 }, [entryOf(8, 1, 9), entryOf(9, 1, 9)]);
@@ -78,14 +78,14 @@ test("where it is chosen: entries between start and what is applied must be ther
   assert.throws(() => openApplied(rig, 9), isGap);
   const again = new LogRig();
   for (let i = 1; i <= 5; i++) again.saveNow(null, [entryOf(i, 1, 9)]);
-  // A state that a leader sent to a follower that was away.
+  // A Raft snapshot sent to a follower that was offline.
   again.wal.saveSnapshot({ index: 7, term: 1, confState: CONF });
   again.saveNow({ term: 1, vote: 0n, commit: 9 }, [entryOf(8, 1, 9), entryOf(9, 1, 9)]);
   again.close();
   assert.equal(openApplied(again, 9).index, 7);
 });
 
-test("where it is chosen: a state that was not taken over is none once the log caught up", () => {
+test("start choice: an uninstalled snapshot is ignored once the log has caught up", () => {
   const snapshot = { index: 7, term: 2, confState: CONF };
   for (const term of [1, 2]) {
     const rig = new LogRig();
@@ -115,7 +115,7 @@ test("the same where the log went on behind it, with entries that were never com
 });
 
 test("what was replaced does not come back where the log was replaced up to its start", () => {
-  // The log goes on with entries of the next leader, or with its whole state.
+  // The log continues with entries or a Raft snapshot from the next leader.
   for (const isSent of [false, true]) {
     const rig = new LogRig();
     for (let i = 1; i <= 9; i++) rig.saveNow({ term: 1, vote: 0n, commit: 3 }, [entryOf(i, 1, 9)]);
@@ -137,7 +137,7 @@ test("what was replaced does not come back where the log was replaced up to its 
   }
 });
 
-test("where it is chosen: damage is seen also in segments that nobody needs any more", () => {
+test("start choice: corruption is also detected in obsolete segments", () => {
   const rig = new LogRig({ wal: { segmentBytes: SEGMENT_BYTES } });
   for (let i = 1; i <= 60; i++) {
     rig.saveNow({ term: 1, vote: 0n, commit: i - 1 }, [entryOf(i, 1, 300)]);
@@ -164,7 +164,7 @@ test("reading a log pauses now and then", () => {
   assert.ok(pauses >= 12, `${pauses} pauses in 4 MB`);
 });
 
-test("entries that a state replaced are not applied in its place", () => {
+test("entries replaced by a Raft snapshot are not applied", () => {
   const rig = new LogRig();
   for (let i = 1; i <= 9; i++) rig.saveNow(null, [entryOf(i, 1, 9)]);
   rig.wal.saveSnapshot({ index: 7, term: 2, confState: CONF });
@@ -173,7 +173,7 @@ test("entries that a state replaced are not applied in its place", () => {
   assert.equal(openApplied(rig, 4).index, 7);
 });
 
-test("a state replaces an earlier leader's entries however far the database is beyond it", () => {
+test("a Raft snapshot replaces an old leader's entries at any later applied index", () => {
   for (const [own, sent] of [
     [1, 2],
     [300, 200],
@@ -190,7 +190,7 @@ test("a state replaces an earlier leader's entries however far the database is b
   }
 });
 
-test("a state was given up when the log that it would have replaced goes on", () => {
+test("a Raft snapshot counts as abandoned if the old log continues", () => {
   // It may have been sent twice, and a forced start may have cut the log's last entry off.
   for (const { records, next } of [
     { records: 1, next: 10 },
@@ -208,7 +208,7 @@ test("a state was given up when the log that it would have replaced goes on", ()
   }
 });
 
-test("an own snapshot may have the index of a state that was given up, and another term", () => {
+test("a local snapshot may reuse an abandoned one's index with another term", () => {
   const rig = new LogRig();
   for (let i = 1; i <= 5; i++) rig.saveNow(null, [entryOf(i, 1, 9)]);
   rig.wal.saveSnapshot({ index: 7, term: 2, confState: CONF });
@@ -220,7 +220,7 @@ test("an own snapshot may have the index of a state that was given up, and anoth
 });
 
 test("the record of the start may be in an earlier segment than its entry, in a torn log", () => {
-  // A state was recorded and given up; then the entries came, and filled a segment.
+  // A Raft snapshot was recorded and abandoned. Then the entries arrived and filled a segment.
   const rig = new LogRig({ wal: { segmentBytes: SEGMENT_BYTES } });
   rig.wal.saveSnapshot({ index: 20, term: 1, confState: CONF });
   for (let i = 1; i <= 22; i++)

@@ -1,4 +1,3 @@
-import type { EntryReader } from "./entry-reader.ts";
 import type { DiskError } from "../../platform/disk.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Disk } from "../../platform/disk.ts";
@@ -8,12 +7,11 @@ import type { ConfState, Entry, HardState } from "../../raft/types.ts";
 export const SEGMENT_BYTES = 64_000_000;
 
 /**
- * Segments that only other members need are deleted when less than this is free on the disk: four
- * times what a member reserves for its own writes (`DISK_RESERVE_BYTES`), so that no client is
- * refused because of them. Between two checks far less is written.
+ * Segments kept only for followers are deleted when free disk space falls below this. It is four
+ * times `DISK_RESERVE_BYTES`, so these segments never cause client writes to be refused.
  */
 export const KEPT_FREE_BYTES = 512 * 1024 * 1024;
-/** But at most this part of the file system: twice what is reserved there. */
+/** Caps that threshold at the file system's size divided by this: twice the disk reserve's cap. */
 export const KEPT_FREE_PART = 4;
 
 /** etcd warns when one sync of the log takes longer. */
@@ -35,7 +33,7 @@ export interface WalObserver {
   written(bytes: number): void;
 }
 
-/** Options of a log. */
+/** The location, callbacks and limits of a WAL. */
 export interface WalOptions {
   readonly disk: Disk;
   readonly clock: Clock;
@@ -47,8 +45,8 @@ export interface WalOptions {
    */
   readonly onDurable: (ticket: number) => void;
   /**
-   * The log can make nothing durable any more; called once. The caller must stop the member: a sync
-   * that failed may have dropped pages, so retrying would lie.
+   * Called once, when the WAL has failed permanently. The caller must stop the member. A failed
+   * sync may have dropped pages, so a successful retry would prove nothing.
    */
   readonly onFailure: (error: DiskError) => void;
   readonly observer?: WalObserver;
@@ -57,10 +55,9 @@ export interface WalOptions {
   /** `isFull` is true once this many bytes are not durable yet. Default: no limit. */
   readonly pendingBytesMax?: number;
   /**
-   * True when the writer of this log saved a commit index only after the entries up to it were
-   * durable. Skein does; an etcd that catches up saves both at once. Then a commit index after a
-   * tear proves that the torn entries had been durable, and the log is refused instead of cut.
-   * Default false.
+   * True if the last writer recorded a commit index only after the entries up to it were durable.
+   * Skein does; an etcd follower that is catching up saves both at once. If true, a commit index
+   * after a tear proves data loss, and the WAL is refused instead of truncated. Default false.
    */
   readonly commitIsDurable?: boolean;
   /** etcd's --unsafe-no-fsync: tickets become durable when written. */
@@ -77,17 +74,18 @@ export interface WalOptions {
  */
 export interface Wal {
   /**
-   * Appends `entries`, then `hardState` unless it is null, empty or equal to the last saved.
-   * Returns the ticket that covers it: durable once `durableTicket() >= ticket`. Only entries, or
-   * a term or vote that changed, make a new ticket; a commit index alone does not have to be
-   * durable, so the ticket returned may be durable already (etcd: MustSync). Entry data is copied.
-   * Must not be called when `isFull()`, after `close`, or after a failure (save then returns a
-   * ticket that never becomes durable).
+   * Appends a copy of `entries`, then `hardState` unless it is null, empty or unchanged. Returns a
+   * ticket; the save is durable once `durableTicket() >= ticket`.
+   *
+   * Only entries or a changed term or vote create a new ticket (etcd: MustSync). For a new commit
+   * index alone, the returned ticket may already be durable. After a failure the ticket never
+   * becomes durable. Must not be called when `isFull()` or after `close`.
    */
   save(hardState: HardState | null, entries: readonly Entry[]): number;
   /**
-   * As `save`, but a crash leaves all of it or nothing: for entries that overwrite others which
-   * nobody could send again. Begins a segment. @throws DiskError when that cannot be made.
+   * Like `save`, but atomic across a crash. Use it to overwrite entries that no leader could
+   * resend. Starts a new segment.
+   * @throws DiskError if the segment cannot be created.
    */
   saveAtomically(hardState: HardState, entries: readonly Entry[]): number;
   /** Appends `hardState`, whose commit index has to be durable: always makes a new ticket. */
@@ -98,15 +96,15 @@ export interface Wal {
    */
   saveSnapshot(snapshot: WalSnapshot): number;
   /**
-   * Records that entries up to `index`, which are durable here, are committed, unless the log says
-   * so already. Makes no ticket: the record becomes durable with the next one.
+   * Raises the recorded commit index to `index`, which must be durable locally. Creates no ticket:
+   * the record becomes durable with the next sync.
    */
   noteCommit(index: number): void;
-  /** Starts to write what was saved; while a sync runs, as soon as that ends. Cheap. */
+  /** Starts writing the saved records, or does so after the sync in flight. Does not block. */
   flush(): void;
   /** The highest ticket that is durable; 0 before the first. */
   durableTicket(): number;
-  /** The highest ticket that was given; 0 before the first. */
+  /** The highest ticket issued; 0 before the first. */
   lastTicket(): number;
   /** Bytes of all records that were saved since the log was opened. */
   savedBytes(): number;
@@ -125,9 +123,9 @@ export interface Wal {
    */
   purge(segmentsMax: number): void;
   /**
-   * Keeps the entries from `index` on for other members while the disk has KEPT_FREE_BYTES to
-   * spare; `Infinity` keeps none. Returns the first entry that is kept. To be called regularly, as
-   * each call checks the free space.
+   * Retains entries from `index` on for followers while KEPT_FREE_BYTES of disk are free;
+   * `Infinity` retains none. Returns the first retained index. Call it regularly, because each call
+   * checks the free space.
    */
   keepFrom(index: number): number;
   /** Reads durable entries from `index` on. @throws WalError, DiskError. */
@@ -136,6 +134,17 @@ export interface Wal {
   isUnreadable(error: unknown): error is Error;
   /** Writes and syncs everything, unlocks and closes; `done` gets the failure, if any. */
   close(done: (error: Error | null) => void): void;
+}
+
+/** Reads durable entries in index order. */
+export interface EntryReader {
+  /**
+   * Reads about `bytesMax` bytes of the WAL and returns the entries found, possibly none. Stops at
+   * index `last`, which must be durable. `termOf` gives the expected term of an index.
+   * @throws WalError on corruption or a purged segment; DiskError.
+   */
+  read(last: number, termOf: (index: number) => number, bytesMax: number): readonly Entry[];
+  close(): void;
 }
 
 /** Where a log is started from: the entries up to `index` are in a snapshot. */
@@ -152,17 +161,19 @@ export interface WalContent {
   /** The newest; null when none was written. */
   readonly hardState: HardState | null;
   /**
-   * The entries after `start`; with a `StartChoice` those after its `appliedIndex`, and the wanted
-   * tail before. Contiguous, the latest write of each index.
+   * Contiguous entries after `start`, with overwrites applied. With a `StartChoice`: the entries
+   * after its `appliedIndex`, preceded by up to `tailEntries` applied ones.
    */
   readonly entries: readonly Entry[];
   /** Index of the last entry, kept or not; that of the start when there is none. */
   readonly lastEntryIndex: number;
-  /** False when no snapshot record matches the start: tools refuse, the server goes on. */
+  /**
+   * False if no snapshot record matches `start`. Tools treat that as an error; the server does not.
+   */
   readonly snapshotFound: boolean;
 }
 
-/** An open log with what it held. */
+/** An open WAL and the content read from it. */
 export interface OpenedWal extends WalContent {
   readonly wal: Wal;
   /** True when a torn tail was cut off (a copy is in `<segment>.broken`). */

@@ -198,9 +198,9 @@ test("buffers are used again only when written, and leave nothing in the padding
   const rig = new LogRig({ latencyMs: { min: 1, max: 1 } });
   const entries: Entry[] = [];
   // Three batches of 1.6 buffers each are being written or gathered while the first buffers return.
-  for (let turn = 0; turn < 12; turn++) {
+  for (let round = 0; round < 12; round++) {
     for (let i = 0; i < 160; i++) {
-      entries.push(entryOf(entries.length + 1, 1, 10_000 + (turn % 3)));
+      entries.push(entryOf(entries.length + 1, 1, 10_000 + (round % 3)));
       rig.wal.save(null, entries.slice(-1));
     }
     rig.wal.flush();
@@ -410,7 +410,7 @@ test("starting: exists, missing, gaps, locked, foreign metadata, unknown record"
   assert.throws(() => rig.open(), refusal("corrupt"));
 });
 
-test("who creates is alone, and removes nobody's files", () => {
+test("creating a WAL is exclusive and never deletes foreign files", () => {
   const rig = new LogRig();
   rig.close();
   rig.disk.removeTreeSync(rig.dir);

@@ -1,11 +1,11 @@
-/** The write-ahead log in etcd's format: what the rest of the member sees of it. */
+/** The public interface of the write-ahead log, which uses etcd's format. */
 import { PayloadError, decodeMetadataFields } from "./codec.ts";
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import { contentFrom, scanLog, validOf } from "./content.ts";
 import type { SegmentName } from "./format.ts";
 import { RecordReader } from "./record-reader.ts";
 import type { ReadableSegment } from "./record-reader.ts";
-import { writeAgain } from "./repair.ts";
+import { rewriteRange } from "./repair.ts";
 import { chooseSegment, listSegments, requireGapless } from "./segments.ts";
 import { WalError } from "./types.ts";
 import type { WalContent, WalOptions, WalSnapshot, WalStart } from "./types.ts";
@@ -17,10 +17,10 @@ export { SEGMENT_BYTES, SLOW_SYNC_MS, WalError } from "./types.ts";
 export { encodeMetadata } from "./codec.ts";
 export { createWal, openingWal, openWal } from "./open.ts";
 
-type WalPlace = Pick<WalOptions, "disk" | "dir">;
+type WalLocation = Pick<WalOptions, "disk" | "dir">;
 
 /** True when `dir` holds a segment: the member restarts instead of bootstrapping. */
-export function walExists(place: WalPlace): boolean {
+export function walExists(place: WalLocation): boolean {
   return listSegments(place.disk, place.dir).length > 0;
 }
 
@@ -28,7 +28,7 @@ export function walExists(place: WalPlace): boolean {
  * Reads without locks and without changing anything; an incomplete tail is tolerated.
  * @throws WalError for damage; DiskError.
  */
-export function readWal(place: WalPlace, start: WalStart): WalContent {
+export function readWal(place: WalLocation, start: WalStart): WalContent {
   const segments = listSegments(place.disk, place.dir);
   const chosen = chooseSegment(place.dir, segments, start.index);
   return withReader(place, segments.slice(chosen), (reader) => {
@@ -41,21 +41,20 @@ export function readWal(place: WalPlace, start: WalStart): WalContent {
  * Snapshot records that may be started from, in file order: index ≤ commit of the last hard state.
  * `{0, 0}` is among them while the first segment exists. @throws WalError.
  */
-export function validSnapshots(place: WalPlace): WalSnapshot[] {
+export function validSnapshots(place: WalLocation): WalSnapshot[] {
   const segments = gaplessSegments(place);
   return segments.length === 0 ? [] : readSnapshots(place, segments).valid;
 }
 
 /**
- * The last of `validSnapshots`, for callers that act on it before the log is opened: it is durable
- * when this returns. The process before may have been killed between a write and its sync, or
- * stopped by a sync that failed. Segments before its record are not read, so damage in them does
- * not matter.
+ * Returns the last of `validSnapshots` and makes its record durable, for callers that act on it
+ * before opening the WAL. The previous process may not have synced the record. Earlier segments are
+ * not read or checked.
  * @throws WalError, DiskError.
  */
-export function lastDurableSnapshot(place: WalPlace): WalSnapshot | undefined {
+export function lastDurableSnapshot(place: WalLocation): WalSnapshot | undefined {
   const segments = gaplessSegments(place);
-  // Each try reads to the end of the log, where the commit index is that makes a record valid.
+  // Each attempt reads to the end, because the final commit index decides which records are valid.
   for (let first = segments.length - 1; first >= 0; first -= 1) {
     const { valid, endOffset } = readSnapshots(place, segments.slice(first));
     if (valid.length === 0 && first > 0) continue;
@@ -66,7 +65,7 @@ export function lastDurableSnapshot(place: WalPlace): WalSnapshot | undefined {
 }
 
 /** All segments, oldest first. @throws WalError when one is missing between others. */
-function gaplessSegments({ disk, dir }: WalPlace): SegmentName[] {
+function gaplessSegments({ disk, dir }: WalLocation): SegmentName[] {
   const segments = listSegments(disk, dir);
   requireGapless(dir, segments);
   return segments;
@@ -74,7 +73,7 @@ function gaplessSegments({ disk, dir }: WalPlace): SegmentName[] {
 
 /** The valid snapshots in `segments`, and the offset at which the records of the last one end. */
 function readSnapshots(
-  place: WalPlace,
+  place: WalLocation,
   segments: readonly SegmentName[],
 ): { valid: WalSnapshot[]; endOffset: number } {
   return withReader(place, segments, (reader) => {
@@ -83,11 +82,11 @@ function readSnapshots(
   });
 }
 
-/** Makes the `last` segment durable up to `endOffset`, and its name. */
-function syncEnd({ disk, dir }: WalPlace, last: SegmentName, endOffset: number): void {
+/** Syncs the `last` segment up to `endOffset`, and its directory entry. */
+function syncEnd({ disk, dir }: WalLocation, last: SegmentName, endOffset: number): void {
   const file = disk.openSync(`${dir}/${last.name}`, { write: true });
   try {
-    writeAgain(disk, file, 0, endOffset);
+    rewriteRange(disk, file, 0, endOffset);
     disk.syncSync(file);
   } finally {
     disk.closeSync(file);
@@ -96,11 +95,11 @@ function syncEnd({ disk, dir }: WalPlace, last: SegmentName, endOffset: number):
 }
 
 /**
- * Reads a segment that is not the last one, without a lock, and the checksum with which the next
- * one begins. May be ended early by `return`.
- * @throws WalError for damage; DiskError.
+ * Verifies a completed segment without locking it, and checks that the next segment continues its
+ * CRC. Can be cancelled with `return`.
+ * @throws WalError on corruption; DiskError.
  */
-export function* checkingSegment(place: WalPlace, name: string): Sliced<void> {
+export function* checkingSegment(place: WalLocation, name: string): Sliced<void> {
   const { disk, dir } = place;
   const path = `${dir}/${name}`;
   const file = disk.openSync(path, {});
@@ -113,7 +112,7 @@ export function* checkingSegment(place: WalPlace, name: string): Sliced<void> {
     const crc = withReader(place, [segments[at + 1]], (head) => (head.next() ? head.crc : -1));
     if (crc !== reader.crc) throw reader.refuse("corrupt", "the next segment does not go on here");
   } finally {
-    // If it was purged meanwhile, this frees its blocks, which takes too long for the event loop.
+    // Closing a purged file frees its blocks, which is too slow for the event loop.
     disk.submit([{ op: "close", file }], () => {});
   }
 }
@@ -135,7 +134,7 @@ export function decodeMetadata(bytes: Uint8Array): { nodeId: bigint; clusterId: 
 }
 
 function withReader<T>(
-  { disk, dir }: WalPlace,
+  { disk, dir }: WalLocation,
   segments: readonly SegmentName[],
   read: (reader: RecordReader) => T,
 ): T {

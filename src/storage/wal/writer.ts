@@ -3,7 +3,7 @@ import { DiskError } from "../../platform/disk.ts";
 import type { DiskOp, FileId } from "../../platform/disk.ts";
 import type { Entry, HardState } from "../../raft/types.ts";
 import { encodeSnapshot } from "./codec.ts";
-import { EntryReader } from "./entry-reader.ts";
+import { WalEntryReader } from "./entry-reader.ts";
 import { RecordType, segmentName } from "./format.ts";
 import type { SegmentName } from "./format.ts";
 import { FrameWriter } from "./frame-writer.ts";
@@ -38,12 +38,13 @@ export interface WriterStart {
 }
 
 /**
- * Group commit: records are framed when they are saved; one list at a time is with the disk thread,
- * and everything framed meanwhile makes the next.
+ * Implements group commit. Records are framed when they are saved. One list of disk operations is
+ * in flight at a time, and records saved meanwhile form the next list.
  *
- * Invariants: records reach the file in the order of the calls; `#ops` followed by the frames not
- * taken yet is exactly what comes after the list in flight; a ticket is durable only when the list
- * with its last record, the sync after it and, behind a cut, the rename and its directory sync are.
+ * Invariant: records reach the file in call order.
+ * Invariant: the list in flight is followed by exactly `#ops`, then the frames not yet taken.
+ * Invariant: a ticket is durable only after its last record is synced and, after a segment cut, the
+ * rename and the directory sync are done.
  */
 export class WalWriter implements Wal {
   readonly #options: WalOptions;
@@ -63,7 +64,7 @@ export class WalWriter implements Wal {
   #savedBytes = 0;
   /** The first operations of the next list; frames that were not taken yet follow. */
   #ops: DiskOp[] = [];
-  /** True when the last write, in `#ops` or in an earlier list, has no sync behind it yet. */
+  /** True if no sync follows the last write yet, whether that is in `#ops` or an earlier list. */
   #dirty = false;
   /** The runs that `#ops` writes. */
   #runs: Run[] = [];
@@ -115,7 +116,7 @@ export class WalWriter implements Wal {
   saveAtomically(hardState: HardState, entries: readonly Entry[]): number {
     assert(this.#closing === null && this.#failure === null, "save after the end");
     const index = this.#lastIndex + 1;
-    // A segment is no part of the log until it is renamed, which follows its sync.
+    // This is atomic because the segment joins the WAL only when it is renamed, after its sync.
     this.#beginSegment(this.#preparer.take());
     const before = this.#frames.offset;
     this.#frame(hardState, entries);
@@ -199,15 +200,15 @@ export class WalWriter implements Wal {
   keepFrom(index: number): number {
     this.#keptFrom = index;
     this.#purgeUnneeded();
-    // One at a time: a member that needed this segment cannot use the later ones without it, and
-    // the next call takes that into account.
+    // Delete only one. A follower that needed it cannot use the later segments either, and the next
+    // call's `index` reflects that.
     if (this.#surplus() > 0 && this.#isDiskShort()) this.#purgeOldest(1);
     return Math.max(index, this.#segments[0]!.index);
   }
 
-  readerAt(index: number): EntryReader {
+  readerAt(index: number): WalEntryReader {
     const { disk, dir } = this.#options;
-    return new EntryReader({ disk, dir, segments: this.#segments }, index);
+    return new WalEntryReader({ disk, dir, segments: this.#segments }, index);
   }
 
   isUnreadable(error: unknown): error is Error {
@@ -235,8 +236,8 @@ export class WalWriter implements Wal {
     const segments = this.#segments;
     const surplus = segments.splice(0, count);
     this.#isPurging = true;
-    // In a list of its own, as failing to delete a file is no reason to stop. The list ends there,
-    // as a log with a gap could not be opened.
+    // A separate list, because a failed unlink is not fatal. The list stops at the failure, so it
+    // never leaves a gap between segments.
     const ops = surplus.map(({ name }): DiskOp => ({ op: "unlink", path: `${dir}/${name}` }));
     disk.submit(ops, (error) => {
       this.#isPurging = false;
@@ -289,7 +290,7 @@ export class WalWriter implements Wal {
     return this.#ticket;
   }
 
-  /** Ends the segment; what follows goes to the next one, whose first records are framed here. */
+  /** Closes the current segment and frames the header records of the next one. */
   #cut(): void {
     let next: GrowingSegment;
     try {
@@ -314,7 +315,7 @@ export class WalWriter implements Wal {
     if (this.#state.term !== 0) this.#frames.state(this.#state);
   }
 
-  /** Syncs the new segment and names it: entries from `index` on are in no earlier one. */
+  /** Syncs and renames the new segment. Entries from `index` on are in this or later segments. */
   #nameSegment(index: number): void {
     const { dir } = this.#options;
     const next = this.#current;
@@ -407,7 +408,7 @@ export class WalWriter implements Wal {
     if (this.#closing !== null && !this.#inFlight) this.#finishClose();
   }
 
-  /** The log cannot make anything durable any more. Reports the first failure only. */
+  /** Marks the WAL as permanently failed. Only the first failure is reported. */
   #fail(error: Error): void {
     if (this.#failure !== null) {
       this.#finishClose();
@@ -421,7 +422,7 @@ export class WalWriter implements Wal {
     this.#finishClose();
   }
 
-  /** Reports a failure found inside a call as if the disk had reported it. */
+  /** Reports a synchronous failure asynchronously, like a disk error. */
   #failSoon(error: Error): void {
     this.#options.disk.submit([], () => this.#fail(error));
   }

@@ -51,7 +51,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
     );
     const begin = (next: string): void => {
       stage = next;
-      pages.countAnew();
+      pages.resetProgress();
     };
     const { problems } = checkDatabase(pages);
     if (problems.length > 0) throw new SnapshotFileError(`the database is damaged: ${problems[0]}`);

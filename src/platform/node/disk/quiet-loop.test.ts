@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LISTS_PER_PROBE, QuietLoop } from "./quiet-loop.ts";
 
-/** What the loop does from one list to the next, by whether it stood for the last one. */
+/** Event-loop activity between two lists, depending on whether the loop blocked for the first. */
 type Load = (hasStood: boolean) => { iterations: number; requests: number };
 
 const LONE: Load = () => ({ iterations: 3, requests: 1 });
 
-/** Returns a function that sends lists under a load, and says for how many the loop stood. */
+/** Returns a function that submits lists under a load and reports how often the loop blocked. */
 function newLoop(): (count: number, load: Load) => number {
   const loop = new QuietLoop();
   const counts = { loopCount: 0, events: 0 };
@@ -26,11 +26,11 @@ function newLoop(): (count: number, load: Load) => number {
   };
 }
 
-test("the loop stands for most writes of a client that is alone", () => {
+test("the loop blocks for most writes of a single client", () => {
   assert.ok(newLoop()(100, LONE) >= 90);
 });
 
-test("it stops at the first request of another, and beside work that goes on in turns", () => {
+test("blocking stops when another client or background work is active", () => {
   const others = [
     { iterations: 3, requests: 2 },
     { iterations: 9, requests: 1 },
@@ -45,7 +45,7 @@ test("it stops at the first request of another, and beside work that goes on in 
   }
 });
 
-test("requests that gather on one connection while it stands are noticed", () => {
+test("concurrent requests on one connection are detected despite blocking", () => {
   const send = newLoop();
   send(20, LONE);
   const shared: Load = (hasStood) => ({ iterations: 3, requests: hasStood ? 1 : 2 });

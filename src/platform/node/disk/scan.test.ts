@@ -10,15 +10,15 @@ const MIB = 1024 * 1024;
 /** Not a whole number of blocks. */
 const CONTENT = new Uint8Array(24 * MIB + 1000).map((_, at) => at ^ (at >>> 9) ^ (at >>> 17));
 
-/** A scan of a real file, on a clock that says how long the reads on the spot take. */
+/** A scan of a real file, with a fake clock that sets the latency of synchronous reads. */
 class Rig {
   readonly scan: NodeScan;
   readonly path: string;
-  /** Whether the next read on the spot is slow, and how long it and its repetition then take. */
+  /** Whether the next synchronous read is slow, and the latency of it and its repetition. */
   isSlow: () => boolean = () => true;
   slowMs = 0.2;
   repetitionMs = 0;
-  /** Bytes that were read on the spot, and how often the scan had to wait. */
+  /** Bytes read synchronously, and how often the scan had to wait. */
   hereBytes = 0;
   waits = 0;
   #looks = 0;
@@ -52,7 +52,7 @@ class Rig {
     }
   }
 
-  /** Asks until the scan has to wait. */
+  /** Reads until the scan has to wait. */
   makeWait(onReady: () => void): void {
     for (let at = 0; at < CONTENT.length; at += PIECE_BYTES) {
       if (this.scan.bytesAt(at, PIECE_BYTES, onReady) === null) return;
@@ -60,7 +60,7 @@ class Rig {
     assert.fail("it never waits");
   }
 
-  /** A read looks twice. */
+  /** Each read queries the clock twice. */
   #look(): number {
     this.#looks += 1;
     if (this.#looks % 2 === 1) return 0;
@@ -75,27 +75,27 @@ class Rig {
 test("a file that the system has in its cache is read from there", async (t) => {
   const rig = new Rig(t);
   let reads = 0;
-  // Now and then a read loses its core.
+  // Some reads are preempted.
   rig.isSlow = () => (reads += 1) % 5 === 0;
   await rig.readAll();
   assert.equal(rig.waits, 0);
 });
 
-test("so it is on a machine where all reads are slow", async (t) => {
+test("cache hits are recognized on a slow machine", async (t) => {
   const rig = new Rig(t);
   rig.repetitionMs = 0.1;
   await rig.readAll();
   assert.equal(rig.waits, 0);
 });
 
-test("a file system without a cache is read beside the event loop", async (t) => {
+test("a file system without a cache is read asynchronously", async (t) => {
   const rig = new Rig(t);
   [rig.slowMs, rig.repetitionMs] = [1, 1];
   await rig.readAll();
   assert.ok(rig.waits >= 20, `${rig.waits} waits`);
 });
 
-test("a file that is not cached is read beside the event loop, from any offset", async (t) => {
+test("an uncached file is read asynchronously, from any offset", async (t) => {
   const rig = new Rig(t);
   await rig.readAll(1000);
   assert.ok(rig.hereBytes <= 4 * PIECE_BYTES, `${rig.hereBytes} bytes on the spot`);
@@ -108,7 +108,7 @@ test("behind a part that is not cached, the cache is used again", async (t) => {
   assert.ok(rig.waits > 0 && rig.hereBytes >= 16 * MIB, `${rig.hereBytes} bytes on the spot`);
 });
 
-test("a file that cannot be opened once more is read on the spot", async (t) => {
+test("a file that cannot be reopened is read synchronously", async (t) => {
   const rig = new Rig(t);
   fs.unlinkSync(rig.path);
   await rig.readAll();
@@ -137,11 +137,15 @@ function descriptorsOf(path: string): number {
 
 const ON_LINUX = { skip: process.platform !== "linux", timeout: 60_000 };
 
-test("a scan that is closed while it waits says no more, and lets go", ON_LINUX, async (t) => {
-  const rig = new Rig(t);
-  rig.makeWait(() => assert.fail("called after close"));
-  assert.equal(rig.scan.bytesAt(0, PIECE_BYTES, assert.fail), null, "it still waits");
-  rig.scan.close();
-  assert.equal(descriptorsOf(rig.path), 2, "the read may still need its descriptor");
-  while (descriptorsOf(rig.path) > 1 && !t.signal.aborted) await new Promise(setImmediate);
-});
+test(
+  "closing a waiting scan cancels its callback and closes its descriptor",
+  ON_LINUX,
+  async (t) => {
+    const rig = new Rig(t);
+    rig.makeWait(() => assert.fail("called after close"));
+    assert.equal(rig.scan.bytesAt(0, PIECE_BYTES, assert.fail), null, "it still waits");
+    rig.scan.close();
+    assert.equal(descriptorsOf(rig.path), 2, "the read may still need its descriptor");
+    while (descriptorsOf(rig.path) > 1 && !t.signal.aborted) await new Promise(setImmediate);
+  },
+);

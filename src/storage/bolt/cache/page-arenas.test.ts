@@ -28,7 +28,7 @@ test(`pages in use keep their bytes, new ones are zeros, pieces come again (seed
     while (held.length > 200) {
       const [gone] = held.splice(prng.below(20) === 0 ? 199 : prng.below(20), 1);
       assert.ok(isAll(gone!.page, gone!.mark));
-      arenas.give(gone!.page);
+      arenas.release(gone!.page);
     }
   }
   for (const { page, mark } of held) assert.ok(isAll(page, mark));
@@ -36,7 +36,7 @@ test(`pages in use keep their bytes, new ones are zeros, pieces come again (seed
   assert.ok(pieces.size < 100, `${pieces.size} pieces of ${ARENA_BYTES} bytes`);
 });
 
-test("a piece rests before it is used again: what looks at it has some time", () => {
+test("an idle arena is not reused immediately", () => {
   let toldOf = 0;
   const arenas = new PageArenas(() => void (toldOf += 1));
   const fill = (): Uint8Array[] =>
@@ -46,9 +46,9 @@ test("a piece rests before it is used again: what looks at it has some time", ()
   arenas.take(PAGE_BYTES);
   for (const [place, page] of first.entries()) {
     assert.equal(toldOf, 0, `told with page ${place}`);
-    arenas.give(page);
+    arenas.release(page);
   }
   assert.equal(toldOf, 1, "with its last page");
-  for (let pieces = 0; pieces < 3; pieces += 1) for (const page of fill()) arenas.give(page);
+  for (let pieces = 0; pieces < 3; pieces += 1) for (const page of fill()) arenas.release(page);
   assert.equal(first[0]![0], 7);
 });

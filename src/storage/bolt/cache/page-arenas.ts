@@ -1,34 +1,34 @@
-/** New pages are cut from pieces of memory (arenas) of this many bytes. */
+/** New pages are allocated from arenas of this size. */
 export const ARENA_BYTES = 256 * 1024;
-/** Pages larger than this part of an arena get memory of their own. */
+/** A page larger than this fraction of an arena gets its own buffer. */
 const CUT_PART = 1 / 4;
 /**
- * An arena is used again only after this many others became unused, as somebody may still be
- * reading a page in it. Unused arenas beyond the second number are left to the garbage collector.
+ * An idle arena is reused only after this many others have become idle, because a reader may still
+ * hold one of its pages. Idle arenas beyond IDLE_ARENAS_MAX are garbage-collected.
  */
-const RESTING_MIN = 4;
-const RESTING_MAX = 32;
+const IDLE_ARENAS_MIN = 4;
+const IDLE_ARENAS_MAX = 32;
 
 interface Arena {
   readonly bytes: Uint8Array;
-  /** Pages that were cut from it and are in use. */
+  /** Number of live pages in this arena. */
   pages: number;
 }
 
 /**
- * Memory for pages that are not on the disk yet. Arenas are used again: otherwise a load that
- * writes hundreds of megabytes would leave them all to the garbage collector, which takes its time.
+ * Memory for pages that are not yet on disk. Arenas are reused, because heavy writes would
+ * otherwise produce hundreds of megabytes of garbage that V8 is slow to collect.
  */
 export class PageArenas {
   readonly #arenas = new Map<ArrayBufferLike, Arena>();
-  readonly #resting: Arena[] = [];
-  readonly #onRest: () => void;
+  readonly #idle: Arena[] = [];
+  readonly #onIdle: () => void;
   #current: Arena | null = null;
   #at = 0;
 
-  /** `onRest` is called when an arena becomes unused: from then on its bytes may change. */
-  constructor(onRest: () => void) {
-    this.#onRest = onRest;
+  /** `onIdle` is called when an arena becomes unused: from then on its bytes may change. */
+  constructor(onIdle: () => void) {
+    this.#onIdle = onIdle;
   }
 
   /** Returns `bytes` zeros; `bytes` is a multiple of eight. */
@@ -42,26 +42,24 @@ export class PageArenas {
     return page;
   }
 
-  /**
-   * `page` is not needed any more. Its memory is used again once all pages of its arena are unused.
-   */
-  give(page: Uint8Array): void {
+  /** Releases `page`. Its memory is reused once all pages of its arena are released. */
+  release(page: Uint8Array): void {
     const arena = this.#arenas.get(page.buffer);
     if (arena === undefined) return;
     arena.pages -= 1;
-    if (arena.pages === 0 && arena !== this.#current) this.#rest(arena);
+    if (arena.pages === 0 && arena !== this.#current) this.#retire(arena);
   }
 
-  #rest(arena: Arena): void {
-    this.#onRest();
-    if (this.#resting.length < RESTING_MAX) this.#resting.push(arena);
+  #retire(arena: Arena): void {
+    this.#onIdle();
+    if (this.#idle.length < IDLE_ARENAS_MAX) this.#idle.push(arena);
     else this.#arenas.delete(arena.bytes.buffer);
   }
 
   #next(): void {
     const before = this.#current;
-    if (before !== null && before.pages === 0) this.#rest(before);
-    let arena = this.#resting.length > RESTING_MIN ? this.#resting.shift() : undefined;
+    if (before !== null && before.pages === 0) this.#retire(before);
+    let arena = this.#idle.length > IDLE_ARENAS_MIN ? this.#idle.shift() : undefined;
     if (arena === undefined) {
       arena = { bytes: new Uint8Array(ARENA_BYTES), pages: 0 };
       this.#arenas.set(arena.bytes.buffer, arena);

@@ -18,7 +18,7 @@ test("holds no more than its bytes, and the newest page in any case", () => {
   assert.equal(cache.bytes, 10);
 });
 
-test("what was asked for again stays longest", () => {
+test("recently used pages are evicted last", () => {
   const cache = new PageCache(30);
   for (const id of [1, 2, 3]) cache.set(id, page(id));
   cache.get(1);

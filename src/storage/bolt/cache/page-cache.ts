@@ -1,17 +1,14 @@
 /**
- * Pages in memory by number, limited in bytes. Pages that were not asked for again are dropped
- * first (the clock algorithm). Besides them it takes 4 bytes for every page number up to the
- * highest.
+ * A size-limited page cache with CLOCK eviction. Its lookup table takes an extra 4 bytes per page
+ * id, up to the highest id seen.
  */
 export class PageCache {
   readonly #bytesMax: number;
-  /**
-   * By page number: its slot + 1, or 0. With a Map this would take as long as the rest of a lookup.
-   */
+  /** Page id to slot + 1, or 0 if absent. A Map would double the cost of a lookup. */
   #slots = new Int32Array(1024);
   readonly #ids: number[] = [];
   readonly #pages: (Uint8Array | null)[] = [];
-  /** By slot: whether it was asked for since the clock's hand passed it. */
+  /** The CLOCK reference bit of each slot. */
   readonly #isUsed: boolean[] = [];
   readonly #freeSlots: number[] = [];
   #hand = 0;
@@ -39,7 +36,7 @@ export class PageCache {
     return this.#pages[slot]!;
   }
 
-  /** Whether page `id` is in the cache; asking does not count as use. */
+  /** Whether page `id` is cached. Does not set its reference bit. */
   has(id: number): boolean {
     return this.#slotOf(id) >= 0;
   }
@@ -49,7 +46,7 @@ export class PageCache {
     this.delete(id);
     while (this.#bytes > 0 && this.#bytes + page.length > this.#bytesMax) this.#evict();
     const slot = this.#freeSlots.pop() ?? this.#ids.length;
-    if (id >= this.#slots.length) this.#reach(id);
+    if (id >= this.#slots.length) this.#growTo(id);
     this.#slots[id] = slot + 1;
     this.#ids[slot] = id;
     this.#pages[slot] = page;
@@ -66,7 +63,7 @@ export class PageCache {
     return id < this.#slots.length ? this.#slots[id]! - 1 : -1;
   }
 
-  #reach(id: number): void {
+  #growTo(id: number): void {
     const slots = new Int32Array(Math.max(id + 1, this.#slots.length * 2));
     slots.set(this.#slots);
     this.#slots = slots;

@@ -1,26 +1,24 @@
 import type { ByteSpan } from "../../../base/span.ts";
 
 /**
- * The bytes of a page stay the same for at least this many further loads. Code that reads pages
- * relies on it until it is done with them; the largest such piece of work, a batch of lookups,
- * loads 256 or a few more.
+ * A frame's bytes stay valid for at least this many further loads. The largest operation that
+ * relies on this, a batch of lookups, loads slightly more than 256 pages.
  */
 export const FRAME_LOADS_MIN = 1024;
-/** Frames are allocated in pieces of 2^6, so that memory grows only with need. */
+/** Frames are allocated 64 at a time, on demand. */
 const PIECE_SHIFT = 6;
 const FRAMES_PER_PIECE = 1 << PIECE_SHIFT;
 const PIECE_MASK = FRAMES_PER_PIECE - 1;
 const NO_PAGE = -1;
 
 /**
- * A cache of single pages, in memory that is used again (frames). Reading into fresh memory costs
- * three times as much as the read itself (page faults, then garbage). The price is that a page's
- * bytes may change while somebody still has them, but not before FRAME_LOADS_MIN further loads.
- * Pages that were not asked for again are dropped first (the clock algorithm). Frames are indexes
- * into large arrays: with an object for each, every lookup would wait for memory once more.
+ * A buffer pool for single pages, with CLOCK eviction. Frames are reused, because page faults and
+ * garbage make a read into fresh memory three times as expensive. A frame may therefore be
+ * overwritten while a caller still refers to it, but only after FRAME_LOADS_MIN further loads.
+ * Frames are array indexes and not objects, which saves a CPU cache miss per lookup.
  */
 export class PageFrames {
-  /** Pages loaded so far; what FRAME_LOADS_MIN is counted with. */
+  /** Number of loads so far; the clock for FRAME_LOADS_MIN. */
   loads = 0;
   readonly #pageBytes: number;
   readonly #heldMax: number;
@@ -30,30 +28,30 @@ export class PageFrames {
   #frames = new Int32Array(1024);
   /** By frame: its page, or NO_PAGE. */
   #ids = new Int32Array(0);
-  /** By frame: whether it was asked for since the clock's hand passed it. */
+  /** The CLOCK reference bit of each frame. */
   #isUsed = new Uint8Array(0);
   #made = 0;
   #held = 0;
   #hand = 0;
-  /** A ring of frames without a page, in the order in which they lost it, */
+  /** A ring buffer of evicted frames, oldest first. */
   #waiting = new Int32Array(0);
-  /** and the value of `loads` at that moment. */
+  /** The value of `loads` when each frame in `#waiting` was evicted. */
   #lostAt = new Float64Array(0);
   #waitingFrom = 0;
   #waitingCount = 0;
 
-  /** Takes at most `bytesMax`, FRAME_LOADS_MIN pages, and one piece of memory. */
+  /** Uses at most `bytesMax`, plus FRAME_LOADS_MIN pages, plus one allocation of frames. */
   constructor(pageBytes: number, bytesMax: number) {
     this.#pageBytes = pageBytes;
     this.#heldMax = Math.max(1, Math.floor(bytesMax / pageBytes));
   }
 
-  /** Whether page `id` is in the cache; asking does not count as use. */
+  /** Whether page `id` is cached. Does not set its reference bit. */
   has(id: number): boolean {
     return id < this.#frames.length && this.#frames[id] !== 0;
   }
 
-  /** Reads the memory that `find` will need; the result means nothing. */
+  /** Warms the CPU cache for `find`. The return value is meaningless. */
   prefetch(id: number): number {
     return id < this.#frames.length ? this.#frames[id]! : 0;
   }
@@ -63,33 +61,31 @@ export class PageFrames {
     const frame = id < this.#frames.length ? this.#frames[id]! - 1 : -1;
     if (frame < 0) return false;
     this.#isUsed[frame] = 1;
-    this.#show(frame, out);
+    this.#setSpan(frame, out);
     return true;
   }
 
-  /** Makes room for page `id` and sets `out` to it; the caller must fill all of it at once. */
+  /** Assigns a frame to page `id` and points `out` at it. The caller must fill it immediately. */
   load(id: number, out: ByteSpan): void {
     if (this.#ids.length === 0) this.#makeLists();
     this.delete(id);
     this.loads += 1;
     if (this.#held === this.#heldMax) this.#evict();
     const frame = this.#take();
-    if (id >= this.#frames.length) this.#reach(id);
+    if (id >= this.#frames.length) this.#growTo(id);
     this.#frames[id] = frame + 1;
     this.#ids[frame] = id;
     this.#isUsed[frame] = 0;
     this.#held += 1;
-    this.#show(frame, out);
+    this.#setSpan(frame, out);
   }
 
-  /**
-   * The piece of memory with page `id`, as words; `out` of `find` or `load` tells the place in it.
-   */
+  /** A 32-bit view of the buffer that `find` or `load` returned for page `id`. */
   wordsOf(id: number): Int32Array {
     return this.#words[(this.#frames[id]! - 1) >> PIECE_SHIFT]!;
   }
 
-  /** Forgets page `id`, as its contents change. */
+  /** Invalidates page `id`. */
   delete(id: number): void {
     const frame = id < this.#frames.length ? this.#frames[id]! - 1 : -1;
     if (frame >= 0) this.#drop(frame);
@@ -104,14 +100,14 @@ export class PageFrames {
     this.#lostAt = new Float64Array(framesMax);
   }
 
-  #show(frame: number, out: ByteSpan): void {
+  #setSpan(frame: number, out: ByteSpan): void {
     const start = (frame & PIECE_MASK) * this.#pageBytes;
     out.bytes = this.#pieces[frame >> PIECE_SHIFT]!;
     out.start = start;
     out.end = start + this.#pageBytes;
   }
 
-  #reach(id: number): void {
+  #growTo(id: number): void {
     const frames = new Int32Array(Math.max(id + 1, this.#frames.length * 2));
     frames.set(this.#frames);
     this.#frames = frames;

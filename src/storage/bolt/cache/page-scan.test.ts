@@ -55,33 +55,33 @@ class Rig {
   }
 
   /** Reads as a transfer does; `between` is called before each piece. */
-  scanned(image: FileSnapshot, between = (): void => {}): Uint8Array {
-    const all = new Uint8Array(image.totalBytes);
+  scanned(snapshot: FileSnapshot, between = (): void => {}): Uint8Array {
+    const all = new Uint8Array(snapshot.totalBytes);
     for (let at = 0; at < all.length; at += PIECE_BYTES) {
       let isDelivered = false;
-      if (!image.prepare(PIECE_BYTES, () => (isDelivered = true))) {
+      if (!snapshot.prepare(PIECE_BYTES, () => (isDelivered = true))) {
         assert.ok(this.clock.runUntil(() => isDelivered, 10_000));
-        assert.ok(image.prepare(PIECE_BYTES, assert.fail));
+        assert.ok(snapshot.prepare(PIECE_BYTES, assert.fail));
       }
       between();
-      image.read(all.subarray(at, at + PIECE_BYTES));
+      snapshot.read(all.subarray(at, at + PIECE_BYTES));
     }
-    image.close();
+    snapshot.close();
     return all;
   }
 
-  /** Reads a whole image; returns what parts of its length were scanned, and read on the spot. */
+  /** Reads a whole snapshot; returns the fractions that were scanned and read synchronously. */
   readParts(): { readonly scanned: number; readonly here: number } {
     const { disk } = this;
     const readSync = disk.readSync.bind(disk);
-    const image = this.backend.openSnapshot();
+    const snapshot = this.backend.openSnapshot();
     const parts = { scanned: 0, here: 0 };
     disk.readSync = (file, target, ...place) => {
       const bytes = readSync(file, target, ...place);
-      parts[target.length % PIECE_BYTES === 0 ? "scanned" : "here"] += bytes / image.totalBytes;
+      parts[target.length % PIECE_BYTES === 0 ? "scanned" : "here"] += bytes / snapshot.totalBytes;
       return bytes;
     };
-    this.scanned(image);
+    this.scanned(snapshot);
     return parts;
   }
 
@@ -96,14 +96,14 @@ class Rig {
   }
 }
 
-function plainly(image: FileSnapshot): Uint8Array {
-  const all = new Uint8Array(image.totalBytes);
-  image.read(all);
-  image.close();
+function plainly(snapshot: FileSnapshot): Uint8Array {
+  const all = new Uint8Array(snapshot.totalBytes);
+  snapshot.read(all);
+  snapshot.close();
   return all;
 }
 
-test("a scanned image is that of its moment, also of pages that are not written yet", () => {
+test("a scanned snapshot is consistent, including pages not yet written", () => {
   for (let seed = 1; seed <= SEEDS; seed += 1) {
     const rig = new Rig(seed);
     // Each commit leaves old pages behind; they are kept, so that the last two get their places.
@@ -122,7 +122,7 @@ test("a scanned image is that of its moment, also of pages that are not written 
   }
 });
 
-test("who waits for the scan has few pages left to read on the spot", () => {
+test("waiting for the scan leaves few pages to read synchronously", () => {
   const rig = new Rig(1);
   rig.write(3000, () => 1000);
   rig.reopen();
@@ -151,7 +151,7 @@ test("between such pages the others are scanned, and all are sent as they are", 
   assert.ok(scanned > 0.6, String(scanned));
 });
 
-test("a page that was damaged on the disk does not get into a scanned image", () => {
+test("a corrupt page never gets into a scanned snapshot", () => {
   const rig = new Rig(1);
   rig.write(300, () => 1000);
   rig.reopen();

@@ -11,18 +11,17 @@ export interface PageScanOptions {
   readonly checksums: PageChecksums;
   readonly openScan: () => FileScan;
   /**
-   * Pages that the file does not have at the beginning. In their places it may have older ones,
-   * which `checksums` still vouches for.
+   * Pages not yet on disk when the scan starts. The file may hold older pages with these ids that
+   * still match `checksums`.
    */
   readonly unwritten: ReadonlySet<number>;
-  /** Reads a page in the usual way: it waits for the disk, and reports damage. */
-  readonly once: (id: number) => Uint8Array;
+  /** The fallback: a blocking page read that reports corruption. */
+  readonly readUncached: (id: number) => Uint8Array;
 }
 
 /**
- * Reads pages that do not change meanwhile, for somebody who goes through the whole file and would
- * rather pause than hold the event loop. What a scan of the file brings counts only if it has its
- * checksum; all other pages are read in the usual way.
+ * Reads pinned pages sequentially, mostly without blocking the event loop. A page from the FileScan
+ * is used only if its checksum matches. Any other page is read with the blocking fallback.
  */
 export class PageScan {
   readonly pageBytes: number;
@@ -40,8 +39,8 @@ export class PageScan {
   }
 
   /**
-   * Fetches `bytes` from page `id` on, at most SCAN_BYTES_MAX. False when they are not there yet:
-   * `onReady` is called then.
+   * Prefetches `bytes` (at most SCAN_BYTES_MAX) from page `id` on. Returns false if the read is
+   * pending, and calls `onReady` when it completes.
    */
   prepare(id: number, bytes: number, onReady: () => void): boolean {
     if (this.#wasLong) return true;
@@ -53,12 +52,12 @@ export class PageScan {
   }
 
   /**
-   * Page `id` with its overflow pages. A single page is valid until the next call of either method
-   * only; several stay as they are.
-   * @throws BoltError when it is damaged, DiskError.
+   * Returns page `id` with its overflow pages. A page without overflow is valid only until the next
+   * call on this scan; a longer one stays valid.
+   * @throws BoltError if it is corrupt; DiskError.
    */
-  once(id: number): Uint8Array {
-    const page = this.#scanned(id) ?? this.#options.once(id);
+  readUncached(id: number): Uint8Array {
+    const page = this.#scanned(id) ?? this.#options.readUncached(id);
     this.#wasLong = page.length > SCAN_BYTES_MAX;
     return page;
   }

@@ -65,7 +65,7 @@ test(`sums are kept over starts, however often the file is written anew (seed ${
   }
 });
 
-test("whoever else writes the database makes the sums stale", () => {
+test("a write by another program makes the checksums stale", () => {
   const world = new ChecksummedDatabase(SEED);
   const writer = new RandomWriter(SEED);
   writeOn(world, writer, 10);
@@ -75,12 +75,12 @@ test("whoever else writes the database makes the sums stale", () => {
     world.close(other);
     const said = reopen(world, state, `round ${round}`);
     // This happens at each change from etcd, so it is no reason for a warning.
-    assert.match(said.join(), /^info page checksums are made anew: .* written by somebody/);
+    assert.match(said.join(), /^info rebuilding page checksums: .* written by another program/);
     assert.deepEqual(reopen(world, writeOn(world, writer, 2), "again"), []);
   }
 });
 
-test("those of a database that was cut since are longer than it, and count", () => {
+test("checksums stay valid after the database has shrunk", () => {
   const world = new ChecksummedDatabase(SEED);
   const state = writeOn(world, new RandomWriter(SEED), 5);
   const { txid, endPage, pageBytes } = metaOf(world);
@@ -98,7 +98,7 @@ test("those of a database that was cut since are longer than it, and count", () 
   assert.deepEqual(reopen(world, state, "cut"), []);
 });
 
-test("sums of another database, or of a file that is gone, are not taken", () => {
+test("foreign or missing checksums are not used", () => {
   const worlds = [1, 2].map((seed) => {
     const world = new ChecksummedDatabase(SEED);
     return { world, state: writeOn(world, new RandomWriter(seed), 1) };
@@ -112,7 +112,7 @@ test("sums of another database, or of a file that is gone, are not taken", () =>
   assert.match(reopen(second!.world, second!.state, "gone").join(), /there are none/);
 });
 
-test("a copy of the database from before is that commit's, and goes on from there", () => {
+test("an older copy of the database uses the checksums of its commit", () => {
   const world = new ChecksummedDatabase(SEED);
   const writer = new RandomWriter(SEED);
   const before = writeOn(world, writer, 5);
@@ -130,7 +130,7 @@ test("a copy of the database from before is that commit's, and goes on from ther
   assert.deepEqual(reopen(world, state, "went on"), []);
 });
 
-test("every flip and every truncation of the sums: no start is refused, no page called bad", () => {
+test("a corrupt or truncated checksum file never fails a start or a page", () => {
   const world = new ChecksummedDatabase(SEED, { outgrownBytes: 600, outgrownPageBytes: 1 });
   const state = writeOn(world, new RandomWriter(SEED), 5);
   const sound = world.read(CHECKSUMS);
@@ -202,7 +202,7 @@ function assertCovered(world: ChecksummedDatabase, steps: number): void {
   }
 }
 
-test("where sums cannot be written, commits are durable, and sums come back", () => {
+test("commits are durable when checksum writes fail, and checksums recover", () => {
   for (const [op, code] of [
     ["write", "ENOSPC"],
     ["sync", "EIO"],
@@ -212,8 +212,8 @@ test("where sums cannot be written, commits are durable, and sums come back", ()
     ["syncDir", "EIO"],
   ] as const) {
     // Of the other kinds there are few operations; the first syncDir belongs to the opening.
-    const places = { write: [0, 1, 2, 5], sync: [0, 1, 2, 5], syncDir: [1] };
-    for (const after of op in places ? places[op as keyof typeof places] : [0]) {
+    const leafIndex = { write: [0, 1, 2, 5], sync: [0, 1, 2, 5], syncDir: [1] };
+    for (const after of op in leafIndex ? leafIndex[op as keyof typeof leafIndex] : [0]) {
       const world = new ChecksummedDatabase(SEED, { ...OFTEN, retryCommits: 10 });
       const writer = new RandomWriter(SEED);
       writeOn(world, writer, 3);
@@ -239,7 +239,7 @@ test("where sums cannot be written, commits are durable, and sums come back", ()
   }
 });
 
-test("after a failure sums are kept again by the same process", () => {
+test("checksums are persisted again after a failure, without a restart", () => {
   const world = new ChecksummedDatabase(SEED, { retryCommits: 10 });
   const writer = new RandomWriter(SEED);
   world.disk.faults.add({ op: "write", path: "db.sums", code: "ENOSPC", after: 4 });

@@ -14,11 +14,11 @@ import {
   runsOf,
 } from "./checksum-records.ts";
 
-/** When and how the file of checksums is written anew. */
+/** When and how the checksum file is rewritten. */
 export interface ChecksumTuning {
-  /** It is written anew when it has more than this many bytes per page of the database, */
+  /** The file is rewritten when it exceeds this many bytes per database page. */
   readonly outgrownPageBytes: number;
-  /** and more than this many bytes. */
+  /** A file up to this size is never rewritten. */
   readonly outgrownBytes: number;
   /** Pages whose checksums each commit adds to the new file. */
   readonly partPages: number;
@@ -36,13 +36,13 @@ const TUNING: ChecksumTuning = {
   retryCommits: 600,
 };
 
-/** Options of `ChecksumFile`: where it is, and the log for when it cannot be used or written. */
+/** The checksum file's location, and a logger for failures to load or write it. */
 export interface ChecksumFileOptions {
   readonly disk: Disk;
   /** Path of the file. No other program may write it or `<path>.new`. */
   readonly path: string;
   readonly logger?: Logger;
-  /** What differs from the tuning for a running member. */
+  /** Overrides for the default tuning. */
   readonly tuning?: Partial<ChecksumTuning>;
 }
 
@@ -60,17 +60,17 @@ interface Target {
   endBytes: number;
   /** Checksum of the last record. */
   crc: number;
-  /** True when there may be old bytes behind the end. */
+  /** True if the file may have stale bytes after `endBytes`. */
   hasTail: boolean;
 }
 
 /**
- * Keeps checksums of the database's pages in a file beside it. Without that file, pages are
- * accepted as they are, and it is written anew. Each commit appends a record, which is synced
- * before the commit's own meta page is written. The meta page has the same mark as the record,
- * which shows that the two belong together: another program that writes the database leaves no
- * mark, or another one. A failure here never harms the commit; the file then just has no record for
- * it.
+ * Persists page checksums in a file next to the database. If the file is missing, pages are trusted
+ * as found and the file is rebuilt.
+ *
+ * Each commit appends a record, which is synced before the commit's meta page is written. Record
+ * and meta page carry the same 32-bit mark. Any other writer of the database erases or changes the
+ * mark, which invalidates the checksums. A failure here never fails the commit.
  */
 export class ChecksumFile {
   readonly #options: ChecksumFileOptions;
@@ -80,22 +80,20 @@ export class ChecksumFile {
   readonly #directory: string;
   /** The file in use, whose last record is that of the last commit; null when there is none. */
   #current: Target | null = null;
-  /**
-   * The file that is written to replace it, and the first page whose checksum it does not have yet.
-   */
+  /** The replacement file being written, and the first page that it does not cover yet. */
   #next: Target | null = null;
   #nextPage = 0;
   #mark = 0;
   #txid = 0;
-  /** Number of lists of operations that are with the disk. */
+  /** Number of disk lists in flight. */
   #pending = 0;
-  #restCommits = 0;
-  /** Rises with each failure, so that later errors from files given up then are ignored. */
-  #life = 0;
+  #backoffCommits = 0;
+  /** Incremented on each failure, so that late errors from abandoned files are ignored. */
+  #generation = 0;
 
   /**
-   * Loads the checksums for the commit that the database file holds into `checksums`; blocks. From then
-   * on the caller must keep `checksums` right for the newest tree.
+   * Loads the checksums of commit `last` into `checksums`, blocking. From then on the caller must
+   * keep `checksums` up to date.
    */
   constructor(options: ChecksumFileOptions, last: CommitId, checksums: PageChecksums) {
     this.#options = options;
@@ -108,7 +106,7 @@ export class ChecksumFile {
     if (loaded !== null && "reason" in loaded) {
       const { reason, isExpected } = loaded;
       const level = isExpected ? "info" : "warn";
-      logger?.log(level, "page checksums are made anew", { path, reason });
+      logger?.log(level, "rebuilding page checksums", { path, reason });
     } else if (loaded !== null) {
       this.#current = { ...loaded, hasTail: true };
       this.#mark = last.mark;
@@ -116,12 +114,12 @@ export class ChecksumFile {
     }
   }
 
-  /** Names the last commit and all that it holds; null while the file does not vouch for that. */
+  /** Identifies the last commit and its content; null while there is no valid checksum file. */
   get fingerprint(): string | null {
     return this.#current === null ? null : `${this.#txid}.${this.#mark}`;
   }
 
-  /** True when no operation is with the disk. */
+  /** True if no disk operation is in flight. */
   get isIdle(): boolean {
     return this.#pending === 0;
   }
@@ -132,8 +130,8 @@ export class ChecksumFile {
    */
   commit(commit: ChecksummedCommit): number {
     this.#txid = commit.txid;
-    if (this.#restCommits > 0) {
-      this.#restCommits -= 1;
+    if (this.#backoffCommits > 0) {
+      this.#backoffCommits -= 1;
       return 0;
     }
     this.#beginIfDue(commit.endPage);
@@ -171,7 +169,7 @@ export class ChecksumFile {
   }
 
   #beginIfDue(endPage: number): void {
-    // Opening is done at once, while earlier renames and deletions of the file may still wait.
+    // Opening is synchronous, so it must not overtake a pending rename or unlink of the same path.
     if (this.#next !== null || this.#pending > 0 || !this.#isOutgrown(endPage)) return;
     try {
       this.#begin();
@@ -199,8 +197,8 @@ export class ChecksumFile {
   }
 
   /**
-   * Adds the checksums of some more pages to the new file. They count once a commit record follows
-   * the last of them.
+   * Appends the next range of checksums to the new file. They become valid once a commit record
+   * follows the last range.
    */
   #addPart({ txid, endPage }: ChecksummedCommit, ops: DiskOp[]): void {
     const next = this.#next;
@@ -211,10 +209,7 @@ export class ChecksumFile {
     this.#nextPage = end;
   }
 
-  /**
-   * The mark continues that of the last commit, so it depends on everything since the file was
-   * made.
-   */
+  /** Marks are chained, so each depends on every commit since the file was created. */
   #nextMark({ endPage }: ChecksummedCommit, runs: Uint8Array): number {
     if (this.#current === null && this.#nextPage < endPage) return 0;
     const before = this.#current === null ? this.#next!.crc : this.#mark;
@@ -232,8 +227,7 @@ export class ChecksumFile {
     ops.push(...append(next, head, runs));
     if (!isWhole) return;
     ops.push({ op: "sync", file: next.file });
-    // The old file has the record of the last durable commit, so it keeps its name until the new
-    // one is durable.
+    // Only the old file covers the last durable commit, so it is replaced later, in `committed`.
     if (this.#current !== null) return;
     ops.push(...this.#renameOps());
     this.#current = next;
@@ -252,11 +246,11 @@ export class ChecksumFile {
   }
 
   #submit(ops: readonly DiskOp[]): void {
-    const life = this.#life;
+    const generation = this.#generation;
     this.#pending += 1;
     this.#options.disk.submit(ops, (error) => {
       this.#pending -= 1;
-      if (error !== null && life === this.#life) this.#fail(error);
+      if (error !== null && generation === this.#generation) this.#fail(error);
     });
   }
 
@@ -268,12 +262,12 @@ export class ChecksumFile {
     });
   }
 
-  /** Gives up the files: commits have no mark until a new file is made. */
+  /** Abandons both files. Commits carry no mark until a new file is complete. */
   #fail(error: DiskError): void {
     const { path, logger } = this.#options;
     logger?.log("warn", "page checksums cannot be kept", { path, reason: error.message });
-    this.#life += 1;
-    this.#restCommits = this.#tuning.retryCommits;
+    this.#generation += 1;
+    this.#backoffCommits = this.#tuning.retryCommits;
     for (const target of [this.#current, this.#next]) {
       if (target !== null) this.#attempt({ op: "close", file: target.file });
     }
@@ -283,7 +277,7 @@ export class ChecksumFile {
   }
 }
 
-/** The operations that write a record behind the last one. */
+/** Returns the operations that append a record. */
 function append(target: Target, head: RecordHead, runs: Uint8Array): DiskOp[] {
   const { file } = target;
   const bytes = encodeRecord(head, runs, target.crc);

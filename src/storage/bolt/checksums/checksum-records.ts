@@ -6,7 +6,7 @@ import type { PageChecksums } from "./page-checksums.ts";
 
 /** The format of the file of page checksums, docs/bolt.md. All numbers are little-endian. */
 
-/** Bytes of the head: "skeinsum", version, page size, probe, and the CRC-32C of these 20 bytes. */
+/** Header size: "skeinsum", version, page size, byte-order probe, and a CRC-32C of these. */
 export const HEAD_BYTES = 24;
 /** Fields before the runs: kind 4, bytes of runs 4, txid 8, mark 4. */
 const RECORD_HEAD_BYTES = 20;
@@ -19,9 +19,9 @@ const VERSION = 2;
 
 /** Kinds of records. */
 export const RecordKind = {
-  /** Some checksums; they count only when a commit record follows. */
+  /** A partial set of checksums, valid only if a commit record follows. */
   part: 1,
-  /** The last checksums of a commit: from here on the file has those of all its pages. */
+  /** Completes a commit: the records up to here cover all its pages. */
   commit: 2,
 } as const;
 
@@ -40,20 +40,17 @@ export interface ChecksumRecord extends RecordHead {
   readonly runsEnd: number;
   /** Where the next record begins. */
   readonly end: number;
-  /** Checksum of the record; that of the next one continues it. */
+  /** The record's CRC, which seeds the CRC of the next record. */
   readonly crc: number;
 }
 
-/**
- * The first bytes of a file; the last four are a checksum, which that of the first record
- * continues.
- */
+/** Encodes the file header. It ends with a CRC that seeds the first record's CRC. */
 export function encodeHead(pageBytes: number): Uint8Array {
   const head = new Uint8Array(HEAD_BYTES);
   for (let i = 0; i < MAGIC.length; i++) head[i] = MAGIC.charCodeAt(i);
   writeU32(head, 8, VERSION);
   writeU32(head, 12, pageBytes);
-  // This has another value where the machine's byte order is another one.
+  // Page checksums depend on byte order. This probe detects a file from a different architecture.
   writeU32(head, 16, pageChecksum(head.slice(0, 16)));
   writeU32(head, 20, crc32cUpdate(0, head, 0, 20));
   return head;

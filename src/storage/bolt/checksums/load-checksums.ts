@@ -11,9 +11,9 @@ import {
 } from "./checksum-records.ts";
 
 /**
- * A file longer than this many bytes for each page of the database, and CUT_BYTES_MAX, is not one
- * of ours. The second part is for a database that was made shorter: for a while the file still has
- * the checksums of up to 16 GiB (16 bytes per page).
+ * A checksum file is rejected above this many bytes per database page, plus CUT_BYTES_MAX. The
+ * extra allows for a database that has shrunk: the file may still cover 16 GiB at 16 bytes per
+ * page.
  */
 const PAGE_BYTES_MAX = 64;
 const CUT_BYTES_MAX = 64 * 1024 * 1024;
@@ -40,14 +40,11 @@ export interface ChecksumSource {
 /** Why a file of checksums cannot be used. */
 export interface UnusableChecksums {
   readonly reason: string;
-  /**
-   * True when nothing is wrong: another program wrote the database last, as at each change from
-   * etcd.
-   */
+  /** True if another program wrote the database last, which is normal after switching from etcd. */
   readonly isExpected: boolean;
 }
 
-/** A file that has the checksums of the wanted commit. There may be more behind `endBytes`. */
+/** A checksum file that covers the requested commit. Bytes after `endBytes` are stale. */
 export interface LoadedChecksums {
   /** Still open; for writing, unless `isReadOnly`. */
   readonly file: FileId;
@@ -72,10 +69,10 @@ export function loadChecksums(
 ): LoadedChecksums | UnusableChecksums | null {
   const { disk, path } = source;
   try {
-    if (!disk.existsSync(path)) return last.mark === 0 ? null : useless("there are none");
+    if (!disk.existsSync(path)) return last.mark === 0 ? null : unusable("there are none");
     if (last.mark === 0) {
       return {
-        ...useless("the database was written by somebody who keeps none"),
+        ...unusable("the database was written by another program"),
         isExpected: true,
       };
     }
@@ -83,14 +80,14 @@ export function loadChecksums(
     const loaded = loadFrom(file, source, last);
     if (typeof loaded !== "string") return loaded;
     disk.closeSync(file);
-    return useless(loaded);
+    return unusable(loaded);
   } catch (error) {
     if (!(error instanceof DiskError)) throw error;
-    return useless(error.message);
+    return unusable(error.message);
   }
 }
 
-function useless(reason: string): UnusableChecksums {
+function unusable(reason: string): UnusableChecksums {
   return { reason, isExpected: false };
 }
 

@@ -35,7 +35,7 @@ test("it is XXH32 of the XXH32 of the sectors", () => {
   }
 });
 
-test("every change of one or two bits gives another sum", () => {
+test("every change of one or two bits changes the checksum", () => {
   const page = randomPage(new Prng(SEED), 512);
   const sound = pageChecksum(page);
   const flip = (bit: number): number => (page[bit >> 3]! ^= 1 << (bit & 7));
@@ -53,7 +53,7 @@ test("every change of one or two bits gives another sum", () => {
   assert.equal(pageChecksum(page), sound);
 });
 
-test("words in another order, zeros of another length, sectors of before: another sum", () => {
+test("reordered words, extra zeros and stale sectors change the checksum", () => {
   const prng = new Prng(SEED);
   const page = randomPage(prng, 4096);
   const checksums = new Set([pageChecksum(page)]);
@@ -71,7 +71,7 @@ test("words in another order, zeros of another length, sectors of before: anothe
   assert.equal(checksums.size, 1 + 1020 + 8 + 8);
 });
 
-test("a page has one sum wherever it lies in memory, and it is never 0", () => {
+test("a checksum does not depend on alignment and is never 0", () => {
   const prng = new Prng(SEED);
   for (let round = 0; round < 50; round += 1) {
     const page = randomPage(prng, 512);

@@ -9,17 +9,14 @@ const SECTOR_WORDS = SECTOR_BYTES / 4;
 const PRIME_1 = 0x9e37_79b1 | 0;
 const PRIME_2 = 0x85eb_ca77 | 0;
 const PRIME_3 = 0xc2b2_ae3d | 0;
-/**
- * Words that are taken in one step, each into a lane of its own: the processor multiplies them at
- * the same time.
- */
+/** XXH32 processes four independent lanes, which the CPU multiplies in parallel. */
 const LANES = 4;
 
 /**
- * Checksums of the sectors of the page that was summed last, for `copySectorChecksums`; and the words of
- * its buffer, where the next page mostly is, too. All files of a process share this memory.
+ * Process-wide scratch state: the sector checksums of the last page, for `copySectorChecksums`, and
+ * a cached view of that page's buffer, which the next page usually shares.
  */
-const last: Record<"sectors" | "words", Int32Array> = {
+const SCRATCH: Record<"sectors" | "words", Int32Array> = {
   sectors: new Int32Array(8),
   words: new Int32Array(0),
 };
@@ -34,16 +31,17 @@ const last: Record<"sectors" | "words", Int32Array> = {
 export function pageChecksum(page: Uint8Array): number {
   const { buffer, byteOffset, length } = page;
   if (byteOffset % 4 !== 0) return pageChecksum(new Uint8Array(page));
-  if (last.words.buffer !== buffer) last.words = new Int32Array(buffer, 0, buffer.byteLength >>> 2);
-  return wordsChecksum(last.words, byteOffset >>> 2, (byteOffset + length) >>> 2);
+  if (SCRATCH.words.buffer !== buffer)
+    SCRATCH.words = new Int32Array(buffer, 0, buffer.byteLength >>> 2);
+  return wordsChecksum(SCRATCH.words, byteOffset >>> 2, (byteOffset + length) >>> 2);
 }
 
 /** `pageChecksum` of the words [start, end). */
 export function wordsChecksum(words: Int32Array, start: number, end: number): number {
   const count = Math.ceil((end - start) / SECTOR_WORDS);
   const filled = Math.ceil(count / LANES) * LANES;
-  if (filled > last.sectors.length) last.sectors = new Int32Array(filled * 2);
-  const { sectors } = last;
+  if (filled > SCRATCH.sectors.length) SCRATCH.sectors = new Int32Array(filled * 2);
+  const { sectors } = SCRATCH;
   let sector = 0;
   for (let at = start; at < end; at += SECTOR_WORDS, sector += 1) {
     sectors[sector] = sectorChecksum(words, at, Math.min(at + SECTOR_WORDS, end));
@@ -68,27 +66,27 @@ export function sectorChecksum(words: Int32Array, start: number, end: number): n
     c = round(c, words[(i + 2) | 0]!);
     d = round(d, words[(i + 3) | 0]!);
   }
-  const lanes = turned(a, 1) + turned(b, 7) + turned(c, 12) + turned(d, 18);
-  return mixed((lanes + (end - start) * 4) | 0);
+  const lanes = rotateLeft(a, 1) + rotateLeft(b, 7) + rotateLeft(c, 12) + rotateLeft(d, 18);
+  return avalanche((lanes + (end - start) * 4) | 0);
 }
 
-/** Copies the checksums of the first `count` sectors of the page that was summed last. */
+/** Copies the first `count` sector checksums of the most recently checksummed page. */
 export function copySectorChecksums(into: Int32Array, at: number, count: number): void {
-  for (let i = 0; i < count; i++) into[at + i] = last.sectors[i]!;
+  for (let i = 0; i < count; i++) into[at + i] = SCRATCH.sectors[i]!;
 }
 
-/** Takes a word into a lane. */
+/** Mixes one word into a lane. */
 function round(lane: number, word: number): number {
   const sum = (lane + Math.imul(word, PRIME_2)) | 0;
   return Math.imul((sum << 13) | (sum >>> 19), PRIME_1);
 }
 
-function turned(lane: number, bits: number): number {
+function rotateLeft(lane: number, bits: number): number {
   return (lane << bits) | (lane >>> (32 - bits));
 }
 
 /** The last step of XXH32: makes every bit of the sum depend on every bit of the lanes. */
-function mixed(sum: number): number {
+function avalanche(sum: number): number {
   let mix = Math.imul(sum ^ (sum >>> 15), PRIME_2);
   mix = Math.imul(mix ^ (mix >>> 13), PRIME_3);
   return mix ^ (mix >>> 16);

@@ -1,4 +1,4 @@
-/** Stands for a checksum that is not known; no page has it. */
+/** Marks an unknown checksum. `pageChecksum` never returns it. */
 export const UNKNOWN_CHECKSUM = 0;
 
 /** The checksums of a file's pages in memory: 4 bytes per page. */

@@ -24,7 +24,7 @@ import { readFreeList, type PageFile } from "./page-file.ts";
 
 /** Pages that are checked between two pauses: about half a millisecond. */
 const PAUSE_PAGES = 64;
-/** Most problems that one check reports; more lines would help nobody. */
+/** Maximum number of problems reported, to keep the output readable. */
 const PROBLEMS_MAX = 100;
 
 /** What a page is used for. */
@@ -32,14 +32,11 @@ const Use = { none: 0, tree: 1, free: 2, own: 3 } as const;
 
 /** What a check found. */
 export interface CheckReport {
-  /** Empty when the file is sound. */
+  /** Empty if the file is intact. */
   readonly problems: readonly string[];
   /** The page of the first problem; NO_PAGE when there is none. */
   readonly problemPage: number;
-  /**
-   * Pages below the end; those that belong to trees, with overflow pages; and those that can be
-   * reused.
-   */
+  /** Page counts: total, in trees (including overflow pages), and reusable. */
   readonly pages: number;
   readonly treePages: number;
   readonly freePages: number;
@@ -53,9 +50,8 @@ export interface CheckReport {
 export interface LeafVisitor {
   readonly bucket: string;
   /**
-   * Called with the leaf that begins at `start` of `bytes`. It is sound, and its keys are above
-   * those of the leaf before. The bytes may change after the call. Returns what is wrong with the
-   * contents, null when nothing is.
+   * Called in key order with each validated leaf, which begins at `bytes[start]` and is valid only
+   * during the call. Returns a problem with its contents, or null.
    */
   leaf(bytes: Uint8Array, start: number): string | null;
 }
@@ -69,19 +65,16 @@ interface Bounds {
 const NO_BOUNDS: Bounds = { low: null, high: null };
 
 /**
- * Verifies what bbolt's own check does: every page of a tree is sound, is reached once, has its
- * keys between its parent's, and is not free; a stored list of free pages and the trees make up the
- * whole file. Also that the leaves of a tree are equally deep, which lookups and writers rely on.
- * Reads each page once.
+ * Performs bbolt's consistency check, reading each page once. Every tree page must be well-formed,
+ * reachable exactly once, within its parent's key range, and not free. If a freelist is stored, it
+ * and the trees must cover the file. In addition, all leaves of a tree must have the same depth,
+ * which our lookups and writer rely on.
  */
 export function checkDatabase(file: PageFile): CheckReport {
   return inOneGo(checkingDatabase(file, null));
 }
 
-/**
- * As `checkDatabase`, with pauses; `visitor` gets the leaves of its bucket until there is a
- * problem.
- */
+/** The sliced form of `checkDatabase`. `visitor` receives leaves until the first problem. */
 export function checkingDatabase(file: PageFile, visitor: LeafVisitor | null): Sliced<CheckReport> {
   return new Check(file, visitor).run();
 }
@@ -145,7 +138,7 @@ class Check {
     }
   }
 
-  /** Reads page `id` as a part of a tree; null, with a problem reported, when it cannot be one. */
+  /** Reads and validates tree page `id`. Reports a problem and returns null if it is invalid. */
   #enter(id: number): Uint8Array | null {
     if (this.#problems.length >= PROBLEMS_MAX) return null;
     const use = this.#uses[id];
@@ -161,7 +154,7 @@ class Check {
 
   #read(id: number): Uint8Array | null {
     try {
-      const bytes = this.#file.glance(id);
+      const bytes = this.#file.viewRaw(id);
       const problem = this.#file.problem(id, bytes);
       if (problem === null) return isPlainLeaf(bytes) ? bytes : bytes.slice();
       this.#report(id, problem);
@@ -192,8 +185,8 @@ class Check {
 
   *#branch(id: number, bytes: Uint8Array, bounds: Bounds): Sliced<number> {
     const count = pageCount(bytes, 0);
-    const keyAt = (place: number): ByteSpan => {
-      const element = elementAt(0, place);
+    const keyAt = (index: number): ByteSpan => {
+      const element = elementAt(0, index);
       const start = branchKeyStart(bytes, element);
       return { bytes, start, end: start + branchKeyBytes(bytes, element) };
     };
@@ -210,7 +203,7 @@ class Check {
       if (child !== null && isPlainLeaf(child)) this.#leaf(childId, child, 0, within);
       else if (child !== null) height = yield* this.#page(childId, child, within);
       if (i === 0) firstHeight = height;
-      // After another problem heights mean nothing: pages were left out.
+      // After an earlier problem, pages were skipped and heights are unreliable.
       if (height !== firstHeight && this.#problems.length === 0) {
         this.#report(id, "has leaves at different depths");
       }

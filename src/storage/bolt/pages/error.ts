@@ -4,7 +4,7 @@ export type BoltErrorCode =
   | "invalid"
   /** Written in a version of the format that bbolt does not have yet. */
   | "version"
-  /** A page contradicts itself or those that lead to it. */
+  /** A page is malformed, fails its checksum, or contradicts its parent. */
   | "damaged"
   /** The file is shorter than its meta page says. */
   | "truncated"

@@ -1,25 +1,24 @@
 /** The file grows by this many bytes at a time (bbolt's AllocSize). */
 const GROW_BYTES = 16 * 1024 * 1024;
 /**
- * Most bytes that are cut off at once. The log waits meanwhile: a millisecond for these, but 10 to
- * 60 for 64 MiB, whose cached pages are dropped and whose blocks the disk is told to discard.
+ * Maximum bytes truncated at once. WAL writes wait during a truncate: about 1 ms for this size, but
+ * 10 to 60 ms for 64 MiB.
  */
 export const CUT_BYTES_MAX = 4 * 1024 * 1024;
 
 /**
- * Decides how long the database file is. It is never shorter than either meta page on the disk
- * says: if the newer one is torn or lost, the older one still finds all its pages.
+ * Decides when the database file grows and shrinks.
+ *
+ * Invariant: the file covers the pages of both meta pages on disk, so the older one remains usable
+ * if the newer one is torn.
  */
 export class FileLength {
   readonly #pageBytes: number;
   #bytes: number;
-  /**
-   * Where the file ends according to each meta page on the disk, in pages; unknown until it was
-   * written here.
-   */
+  /** The end page of each meta page on disk; Infinity until this instance has written it. */
   readonly #ends = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
   /** True to shorten the file with each commit, as far as that is possible. */
-  isTight = false;
+  isShrinking = false;
 
   constructor(bytes: number, pageBytes: number) {
     this.#bytes = bytes;
@@ -38,7 +37,7 @@ export class FileLength {
       return this.#bytes;
     }
     const needed = Math.max(endPage, ...this.#ends) * this.#pageBytes;
-    if (!this.isTight || needed >= this.#bytes) return null;
+    if (!this.isShrinking || needed >= this.#bytes) return null;
     this.#bytes = Math.max(needed, this.#bytes - CUT_BYTES_MAX);
     return this.#bytes;
   }

@@ -17,18 +17,18 @@ class CountedBytes extends Uint8Array {
   }
 }
 
-test("an image is read in pieces, and a large page is not copied for each of them", () => {
+test("reading a snapshot in chunks does not copy a large page for each", () => {
   const largePages = 100;
   const large = new CountedBytes(largePages * PAGE_BYTES).map((_, at) => at % 251);
   const single = new CountedBytes(PAGE_BYTES).fill(7);
   const endPage = META_PAGES + largePages + 1;
   let isClosed = false;
-  const image = new FileSnapshot({
+  const snapshot = new FileSnapshot({
     source: {
       pageBytes: PAGE_BYTES,
       prepare: () => true,
       close: () => {},
-      once: (id) => (id === META_PAGES ? new CountedBytes(large.buffer) : single),
+      readUncached: (id) => (id === META_PAGES ? new CountedBytes(large.buffer) : single),
     },
     meta: { pageBytes: PAGE_BYTES, rootPage: 2, freeListPage: NO_PAGE, endPage, txid: 9 },
     isUsed: () => true,
@@ -36,10 +36,10 @@ test("an image is read in pieces, and a large page is not copied for each of the
       isClosed = true;
     },
   });
-  const all = new Uint8Array(image.totalBytes);
+  const all = new Uint8Array(snapshot.totalBytes);
   const piece = new Uint8Array(PIECE_BYTES);
   let at = 0;
-  for (let read = image.read(piece); read > 0; read = image.read(piece)) {
+  for (let read = snapshot.read(piece); read > 0; read = snapshot.read(piece)) {
     all.set(piece.subarray(0, read), at);
     at += read;
     // Between two reads the memory of single pages is used by others.
@@ -51,25 +51,25 @@ test("an image is read in pieces, and a large page is not copied for each of the
   const last = all.subarray((endPage - 1) * PAGE_BYTES);
   assert.ok(last.every((byte) => byte === 7));
   assert.ok(CountedBytes.copied < 4 * PAGE_BYTES, `${CountedBytes.copied} bytes copied`);
-  image.close();
+  snapshot.close();
   assert.ok(isClosed);
 });
 
 test("free pages are not fetched", () => {
   const fetched: number[] = [];
-  const image = new FileSnapshot({
+  const snapshot = new FileSnapshot({
     source: {
       pageBytes: PAGE_BYTES,
       prepare: (id) => fetched.push(id) > 0,
       close: () => {},
-      once: () => new Uint8Array(PAGE_BYTES),
+      readUncached: () => new Uint8Array(PAGE_BYTES),
     },
     meta: { pageBytes: PAGE_BYTES, rootPage: 2, freeListPage: NO_PAGE, endPage: 100, txid: 9 },
     isUsed: (id) => id === 2 || id === 59 || id >= 100,
     onClose: () => {},
   });
   const piece = new Uint8Array(10 * PAGE_BYTES);
-  do assert.ok(image.prepare(piece.length, assert.fail));
-  while (image.read(piece) > 0);
+  do assert.ok(snapshot.prepare(piece.length, assert.fail));
+  while (snapshot.read(piece) > 0);
   assert.deepEqual(fetched, [2, 59]);
 });

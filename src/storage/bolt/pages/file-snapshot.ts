@@ -5,9 +5,9 @@ import { META_PAGES } from "./format.ts";
 import { type Meta, writeMeta } from "./meta.ts";
 
 export interface FileSnapshotOptions {
-  /** Gives the pages of trees; the image closes it. */
-  readonly source: Pick<PageScan, "pageBytes" | "prepare" | "once" | "close">;
-  /** The meta page of the commit that the image shows. */
+  /** The source of tree pages. Closed together with the snapshot. */
+  readonly source: Pick<PageScan, "pageBytes" | "prepare" | "readUncached" | "close">;
+  /** The meta page of the snapshot's commit. */
   readonly meta: Meta;
   /** Whether page `id` belongs to a tree of that commit, also as an overflow page. */
   readonly isUsed: (id: number) => boolean;
@@ -16,9 +16,8 @@ export interface FileSnapshotOptions {
 }
 
 /**
- * The database file at one commit as a stream of bytes, as etcd makes a snapshot: two meta pages
- * that differ in their transaction numbers only, then all pages. Pages that belong to no tree are
- * sent as zeros, so that deleted data does not get out.
+ * A database snapshot in etcd's format, as a byte stream: two meta pages that differ only in txid,
+ * then all other pages. Free pages are sent as zeros, so deleted data does not leak.
  */
 export class FileSnapshot {
   readonly totalBytes: number;
@@ -26,7 +25,7 @@ export class FileSnapshot {
   readonly #pageBytes: number;
   /** Page that is read next. */
   #next = 0;
-  /** What the reader has not taken yet of the last page. */
+  /** The unread part of the current page. */
   readonly #rest: ByteSpan = newSpan();
   readonly #zeros: Uint8Array;
   #isClosed = false;
@@ -39,8 +38,8 @@ export class FileSnapshot {
   }
 
   /**
-   * Fetches the next `bytes`, at most SCAN_BYTES_MAX, so that `read` seldom waits for the disk.
-   * False when they are not there yet: `onReady` is called then. Reading works without this, too.
+   * Optionally prefetches the next `bytes` (at most SCAN_BYTES_MAX), so that `read` rarely blocks.
+   * Returns false if the read is pending, and calls `onReady` when it completes.
    */
   prepare(bytes: number, onReady: () => void): boolean {
     const { meta, source, isUsed } = this.#options;
@@ -66,9 +65,9 @@ export class FileSnapshot {
       rest.start += bytes;
       at += bytes;
     }
-    // The memory of a single page is used by others before the next call.
+    // A single page's buffer may be reused before the next call, so copy the unread part.
     const isShared = rest.bytes.length <= this.#pageBytes;
-    if (isShared && rest.start < rest.end) this.#show(rest.bytes.slice(rest.start, rest.end));
+    if (isShared && rest.start < rest.end) this.#setSpan(rest.bytes.slice(rest.start, rest.end));
     return at;
   }
 
@@ -87,15 +86,15 @@ export class FileSnapshot {
     if (id < META_PAGES) {
       const page = new Uint8Array(this.#pageBytes);
       writeMeta(page, id, { ...meta, txid: meta.txid - id });
-      this.#show(page);
+      this.#setSpan(page);
     } else {
-      this.#show(isUsed(id) ? source.once(id) : this.#zeros);
+      this.#setSpan(isUsed(id) ? source.readUncached(id) : this.#zeros);
     }
     this.#next += (this.#rest.end - this.#rest.start) / this.#pageBytes;
     return true;
   }
 
-  #show(bytes: Uint8Array): void {
+  #setSpan(bytes: Uint8Array): void {
     const rest = this.#rest;
     rest.bytes = bytes;
     rest.start = 0;

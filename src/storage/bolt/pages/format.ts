@@ -10,7 +10,7 @@ export const PAGE_HEADER_BYTES = 16;
 export const ELEMENT_BYTES = 16;
 /** A bucket's header: root page 8, sequence 8. When the root page is 0 an inline leaf follows. */
 export const BUCKET_HEADER_BYTES = 16;
-/** Most bytes of a key; the least is one. */
+/** Maximum key length. The minimum is 1. */
 export const KEY_BYTES_MAX = 32_768;
 /** The first pages of a file are its two meta pages. */
 export const META_PAGES = 2;
@@ -62,7 +62,7 @@ export function writeU64(bytes: Uint8Array, at: number, value: number): void {
   writeU32(bytes, at + 4, isNone ? 0xffff_ffff : Math.floor(value / 2 ** 32));
 }
 
-/** Number of the page that the header at `start` claims to be. */
+/** The page id stored in the header at `start`. */
 export function pageId(bytes: Uint8Array, start: number): number {
   return readU64(bytes, start);
 }
@@ -77,14 +77,14 @@ export function pageCount(bytes: Uint8Array, start: number): number {
   return readU16(bytes, start + 10);
 }
 
-/** Further pages that belong to this one, right behind it. */
+/** The number of overflow pages that follow this page. */
 export function pageOverflow(bytes: Uint8Array, start: number): number {
   return readU32(bytes, start + 12);
 }
 
-/** Offset of element `place` of the page that begins at `start`. */
-export function elementAt(start: number, place: number): number {
-  return start + PAGE_HEADER_BYTES + place * ELEMENT_BYTES;
+/** Offset of element `index` of the page that begins at `start`. */
+export function elementAt(start: number, index: number): number {
+  return start + PAGE_HEADER_BYTES + index * ELEMENT_BYTES;
 }
 
 /** Offset of the key of a leaf element. */

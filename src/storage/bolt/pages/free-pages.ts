@@ -2,19 +2,16 @@ import { assert } from "../../../base/assert.ts";
 
 const ALL_FREE = 0xffff_ffff;
 
-/** The pages that can be written, as a bitmap: a quarter of a MiB for a file of 8 GiB. */
+/** The freelist, as a bitmap: 256 KiB for an 8 GiB file. */
 export class FreePages {
   #isFrontFirst = false;
   #words = new Uint32Array(1024);
-  /**
-   * Where the next search begins: pages that are written one after the other get places close to
-   * each other.
-   */
+  /** Start of the next search (next fit), which keeps consecutive allocations close together. */
   #from = 0;
   /** No page below this one is free. */
   #lowest = 0;
   #end = 0;
-  /** The least number of pages side by side that was not found since pages last became free. */
+  /** The shortest run length for which a search has failed since pages were last freed. */
   #missing = Number.POSITIVE_INFINITY;
   /** The same for a search that stopped at page `end`. */
   #missingBelow = { count: Number.POSITIVE_INFINITY, end: 0 };
@@ -29,7 +26,7 @@ export class FreePages {
   /** Makes the pages [first, first + count) free; none of them may be free already. */
   add(first: number, count: number): void {
     const end = first + count;
-    this.#reach(end);
+    this.#growTo(end);
     for (let id = first; id < end; id++) {
       assert(!this.has(id), "bolt: a page is freed twice");
       this.#words[id >>> 5]! |= 1 << (id & 31);
@@ -53,9 +50,7 @@ export class FreePages {
     return id < this.#end && (this.#words[id >>> 5]! & (1 << (id & 31))) !== 0;
   }
 
-  /**
-   * Takes `count` free pages that lie side by side; returns the first, or -1 when there are none.
-   */
+  /** Allocates `count` contiguous pages and returns the first id; -1 if there is no such run. */
   take(count: number): number {
     if (this.count < count || count >= this.#missing) return -1;
     if (this.#isFrontFirst && count === 1) return this.#takeLowest();
@@ -83,8 +78,8 @@ export class FreePages {
   }
 
   /**
-   * Whether there are `count` free pages side by side below `end`. If so, and `count` is above one,
-   * the next `take(count)` takes the first such pages.
+   * Whether `count` contiguous pages are free below `end`. If so, and `count` > 1, the next
+   * `take(count)` returns the first such run.
    */
   aimBelow(count: number, end: number): boolean {
     const missing = this.#missingBelow;
@@ -122,11 +117,11 @@ export class FreePages {
   }
 
   /**
-   * The first of `count` free pages side by side in [from, to), or -1. Looks at 32 pages at a time,
-   * as a large value may need a search of the whole file when free pages lie apart.
+   * Finds `count` contiguous free pages in [from, to); -1 if there are none. Tests 32 pages at a
+   * time, because a large value may require searching all of a fragmented file.
    */
   #search(from: number, to: number, count: number): number {
-    /** Free pages in a row right before the word. */
+    /** Length of the free run that ends just before this word. */
     let run = 0;
     for (let at = from >>> 5; at * 32 < to; at++) {
       let word = this.#words[at]!;
@@ -145,7 +140,7 @@ export class FreePages {
     return -1;
   }
 
-  #reach(end: number): void {
+  #growTo(end: number): void {
     if (end > this.#end) this.#end = end;
     const words = (end + 31) >>> 5;
     if (words <= this.#words.length) return;
@@ -160,7 +155,7 @@ function lowestBit(word: number): number {
   return 31 - Math.clz32(word & -word);
 }
 
-/** A word with a bit set wherever `count` set bits of `word` in a row begin. */
+/** A mask of the positions in `word` where a run of `count` set bits starts. */
 function startsOf(word: number, count: number): number {
   let starts = word;
   for (let bits = 1; bits < count && starts !== 0;) {
@@ -171,39 +166,37 @@ function startsOf(word: number, count: number): number {
   return starts;
 }
 
-/** Pages side by side that the newest trees no longer have. */
+/** Contiguous pages that the current trees no longer reference. */
 export interface FreedRun {
   readonly id: number;
   readonly count: number;
-  /** First version of the trees without them. */
+  /** The first tree version without these pages. */
   readonly version: number;
   /**
-   * Number of the first commit without them; until it is durable a crash brings them back. 0 when
-   * they were never in a commit.
+   * The first batch without these pages. Crash recovery needs them until that batch is durable. 0
+   * if they were never committed.
    */
   readonly batch: number;
 }
 
 /**
- * Pages that are given up but not free yet, because a crash may bring back the tree that has them,
- * or an open root still has them. However long a root stays open, it only holds the pages that
- * existed when it was opened.
+ * Pages that are freed but not yet reusable (bbolt's pending pages), because crash recovery or an
+ * open root may still need them. A root pins only the pages that existed when it was opened.
  */
 export class FreedPages {
   /** Pages in all runs. */
   count = 0;
   /** Runs whose commit is not durable yet, by ascending batch. */
   #pending: FreedRun[] = [];
-  /** Runs that no crash needs any more, but perhaps open roots. */
+  /** Runs that crash recovery no longer needs. Open roots may still pin them. */
   readonly #due: FreedRun[][] = [];
-  /** Runs that an open root has, by the version of that root. */
+  /** Pinned runs, by the version of the root that pins them. */
   readonly #held = new Map<number, FreedRun[]>();
   /** Versions of open roots, ascending, and how many roots have each. */
   readonly #pinned: number[] = [];
   readonly #pinCounts = new Map<number, number>();
   /**
-   * By page number: the first version of the trees that has the page; 0 when it was there at the
-   * opening.
+   * By page id: the tree version that allocated the page; 0 if it existed when the file was opened.
    */
   #born = new Uint32Array(1024);
 
@@ -242,8 +235,8 @@ export class FreedPages {
   }
 
   /**
-   * Looks at up to `runsMax` runs that a crash can no longer need. Calls `free` for those that no
-   * root has either, and `hold` for the others. Returns true when there are more to look at.
+   * Examines up to `runsMax` runs that crash recovery no longer needs. Calls `hold` for those
+   * pinned by a root and `free` for the rest. Returns true if more runs remain.
    */
   release(
     durableBatch: number,
@@ -274,7 +267,7 @@ export class FreedPages {
     return this.#due.length > 0;
   }
 
-  /** Whether any page from `id` on is given up and not free yet. */
+  /** Whether any page at or above `id` is freed but not yet reusable. */
   reaches(id: number): boolean {
     for (const runs of this.#lists()) {
       if (runs.some((run) => run.id + run.count > id)) return true;
@@ -292,7 +285,7 @@ export class FreedPages {
     yield* this.#held.values();
   }
 
-  /** Version of an open root that has the run; -1 when there is none. */
+  /** The version of an open root that pins the run; -1 if there is none. */
   #holderOf({ id, version }: FreedRun): number {
     const pinned = this.#pinned;
     const born = id < this.#born.length ? this.#born[id]! : 0;

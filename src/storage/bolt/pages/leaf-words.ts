@@ -9,15 +9,15 @@ const MAIN_LOW_AT = 4;
 const SUB_LOW_AT = 13;
 
 /**
- * Reads a checked leaf of the `key` bucket four bytes at a time. Opening one in other memory than
- * the last makes an object, so it pays only where several elements are read.
+ * Reads a validated leaf of the `key` bucket through a DataView. Switching to another buffer
+ * allocates, so this pays only when several elements are read.
  */
 export class LeafWords {
   #bytes: Uint8Array | null = null;
   #view: DataView = new DataView(new ArrayBuffer(0));
   #start = 0;
 
-  /** From now on it reads the leaf that begins at `start` of `bytes`. */
+  /** Selects the leaf that begins at `bytes[start]`. */
   open(bytes: Uint8Array, start: number): void {
     this.#start = start;
     if (bytes === this.#bytes) return;
@@ -25,25 +25,25 @@ export class LeafWords {
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   }
 
-  /** Whether the key of element `place`, which must exist, is revision (main, sub). */
-  isAt(place: number, main: number, sub: number): boolean {
+  /** Whether the key of element `index`, which must exist, is revision (main, sub). */
+  isAt(index: number, main: number, sub: number): boolean {
     const view = this.#view;
-    const element = elementAt(this.#start, place);
+    const element = elementAt(this.#start, index);
     const key = element + view.getUint32(element + POSITION_AT, true);
     if (view.getUint32(key + SUB_LOW_AT) !== sub) return false;
     return view.getUint32(key) * 2 ** 32 + view.getUint32(key + MAIN_LOW_AT) === main;
   }
 
-  /** Offset of the value of element `place` in the bytes. */
-  valueStart(place: number): number {
+  /** Offset of the value of element `index` in the bytes. */
+  valueStart(index: number): number {
     const view = this.#view;
-    const element = elementAt(this.#start, place);
+    const element = elementAt(this.#start, index);
     const key = element + view.getUint32(element + POSITION_AT, true);
     return key + view.getUint32(element + KEY_BYTES_AT, true);
   }
 
-  /** Length of the value of element `place`. */
-  valueBytes(place: number): number {
-    return this.#view.getUint32(elementAt(this.#start, place) + VALUE_BYTES_AT, true);
+  /** Length of the value of element `index`. */
+  valueBytes(index: number): number {
+    return this.#view.getUint32(elementAt(this.#start, index) + VALUE_BYTES_AT, true);
   }
 }

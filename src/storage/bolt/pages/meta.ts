@@ -18,20 +18,18 @@ const VERSION = 2;
 export const META_BYTES = 64;
 const CHECKED_BYTES = META_BYTES - 8;
 /**
- * Behind the fields of a meta page, where bbolt writes zeros and reads nothing, we write "skps" and
- * our mark. Any other program that writes the page removes it.
+ * We store "skps" and the checksum mark after the meta fields. bbolt ignores these bytes and writes
+ * zeros there, so any other writer erases the mark.
  */
 const MARK_AT = PAGE_HEADER_BYTES + META_BYTES;
 const MARK_MAGIC = 0x7370_6b73;
 /** Bytes of a meta page that are read, header included. */
 export const META_PAGE_BYTES = MARK_AT + 8;
-/**
- * Limits of a page's size: files have pages of 512 bytes to 64 KiB, and a larger number is damage.
- */
+/** Accepted page sizes. Real files use 512 bytes to 64 KiB. */
 const PAGE_BYTES_MIN = 512;
 const PAGE_BYTES_MAX = 1024 * 1024;
 
-/** What a meta page says. Page numbers count from 0. */
+/** The fields of a meta page. Page ids start at 0. */
 export interface Meta {
   readonly pageBytes: number;
   /** Root page of the top-level bucket. */
@@ -43,7 +41,7 @@ export interface Meta {
   readonly txid: number;
 }
 
-/** Why a meta page is not valid; null when it is. */
+/** Why a meta page is invalid, in bbolt's words. */
 export type MetaProblem = "invalid database" | "version mismatch" | "checksum error";
 
 /** Reads the meta page at `start`; checks in bbolt's order: magic, version, checksum. */
@@ -84,10 +82,7 @@ export function writeMeta(page: Uint8Array, pageNumber: number, meta: Meta): voi
   writeU32(page, at + 60, sum.high);
 }
 
-/**
- * The mark that connects a file of page checksums with the commit (bolt-sums); 0 when there is
- * none.
- */
+/** The mark that ties this commit to a record of the checksum file; 0 if there is none. */
 export function readMark(page: Uint8Array, start: number): number {
   const at = start + MARK_AT;
   return readU32(page, at) === MARK_MAGIC ? readU32(page, at + 4) : 0;

@@ -9,9 +9,9 @@ const ROOT_PAGE = 3;
 const PAGES = 4;
 
 /**
- * Makes an empty database as bbolt does: two meta pages, an empty list of free pages, an empty root
- * leaf. The file is written under another name and then renamed, so that a crash never leaves an
- * incomplete one. If another process is quicker, its file stays, and with it its lock.
+ * Creates an empty database as bbolt does: two meta pages, an empty freelist and an empty root
+ * leaf. It is written under a temporary name, so a crash never leaves a partial file. If another
+ * process wins the race, its file and lock are left intact.
  */
 export function newDatabase(disk: Disk, path: string): void {
   const { temporary, file } = newTemporary(disk, path);
@@ -29,7 +29,7 @@ export function newDatabase(disk: Disk, path: string): void {
   disk.syncDirSync(path.slice(0, path.lastIndexOf("/")) || "/");
 }
 
-/** A file that nobody else writes. Members remove such names when a crash has left them. */
+/** Creates a unique temporary file. Startup removes any that a crash leaves behind. */
 function newTemporary(disk: Disk, path: string): { temporary: string; file: FileId } {
   for (let number = 0; ; number++) {
     const temporary = `${path}.tmp.${number}`;
@@ -43,9 +43,9 @@ function newTemporary(disk: Disk, path: string): { temporary: string; file: File
 }
 
 /**
- * Makes a database of an empty file that the caller has locked. bbolt leaves such a file when it is
- * killed between locking and writing. The file is not replaced by a new one: a process that waits
- * for the lock would get the old file, which has no name any more.
+ * Initializes an empty file that the caller has locked. bbolt leaves such a file if it is killed
+ * between locking and writing. We write in place: after a rename, a process waiting for the lock
+ * would acquire it on the unlinked file.
  */
 export function fillDatabase(disk: Disk, file: FileId): void {
   const bytes = new Uint8Array(PAGES * PAGE_BYTES);

@@ -17,10 +17,10 @@ export interface PageAllocator {
   newPage(bytes: number): { readonly id: number; readonly page: Uint8Array };
 }
 
-/** Reads, allocates and gives up the pages of a tree that is being written. */
+/** Reads, allocates and frees the pages of a tree that is being written. */
 export interface TreePages extends PageAllocator {
   page(id: number): Uint8Array;
-  /** Gives up `count` pages from `id` on, which the newest tree no longer has. */
+  /** Frees `count` pages from `id` on, which the current tree no longer references. */
   free(id: number, count: number): void;
 }
 
@@ -89,7 +89,7 @@ export class LeafBuilder extends PageBuilder {
     this.header(page, PageFlag.leaf);
     const { count, sources, keyStarts, keyEnds } = this;
     let at = elementAt(0, count);
-    // Pairs that were appended together lie side by side, and are copied together.
+    // Pairs that were appended together are contiguous, so one copy moves them all.
     let runStart = 0;
     let runBytes = 0;
     for (let i = 0; i < count; i++) {
@@ -148,8 +148,8 @@ export class BranchBuilder extends PageBuilder {
   }
 
   /**
-   * True when the page has to be made before `next` is added. Its last child then goes to the next
-   * page (`pop`), so that both have two.
+   * True if the page must be finished before `next` is added. The caller then moves the last child
+   * to the next page with `pop`, so that both have at least two children.
    */
   mustSplit(next: BranchChild, pageBytes: number): boolean {
     return this.count > 2 && this.isFull(ELEMENT_BYTES + next.end - next.start, pageBytes);

@@ -3,10 +3,10 @@ import { type ByteSpan, copyOf, copyOfSpan, newSpan } from "../../../base/span.t
 import { DiskError } from "../../../platform/disk.ts";
 import type { Disk, FileId } from "../../../platform/disk.ts";
 import type { MemoryAccount } from "../../../platform/sched/memory-budget.ts";
-import { LeafPlaces } from "../cache/leaf-places.ts";
+import { LeafIndex } from "../cache/leaf-index.ts";
 import { PageCache } from "../cache/page-cache.ts";
 import { FRAME_LOADS_MIN, PageFrames } from "../cache/page-frames.ts";
-import { PartReads } from "../cache/part-reads.ts";
+import { PartialReads } from "../cache/partial-reads.ts";
 import { pageChecksum, wordsChecksum } from "../checksums/page-checksum.ts";
 import { type PageChecksums, UNKNOWN_CHECKSUM } from "../checksums/page-checksums.ts";
 import { BoltError } from "./error.ts";
@@ -30,8 +30,8 @@ import { ReadAhead } from "./read-ahead.ts";
 import { isRevisionKey } from "./revision-key.ts";
 
 /**
- * The first meta page tells where the second begins. When it is damaged, the second is looked for
- * at powers of two from 1 KiB to 16 MiB.
+ * The second meta page's offset is the page size, which is stored in the first. If the first is
+ * corrupt, we try the powers of two from 1 KiB to 16 MiB.
  */
 const SECOND_META_FIRST = 1024;
 const SECOND_META_TRIES = 15;
@@ -66,16 +66,13 @@ const RUN_BYTES_MAX = 64 * 1024;
 type PageSet = Pick<ReadonlySet<number>, "has">;
 const NO_PAGES: PageSet = { has: () => false };
 
-/** The error for a page that is not as it was written. */
+/** The error message for a checksum mismatch. */
 const WRONG_CHECKSUM = "page does not match its checksum";
 
-/**
- * The pages of a database file, read through Disk, checked when they are read, and kept in memory
- * of bounded size.
- */
+/** Reads and verifies the pages of a database file, with bounded caches. */
 export class PageFile implements PageSource {
   readonly pageBytes: number;
-  /** The newer of the two meta pages that is valid, as it was at the opening. */
+  /** The newest valid meta page at the time the file was opened. */
   readonly meta: Meta;
   /** The mark on that meta page; see `readMark`. */
   readonly mark: number;
@@ -89,13 +86,13 @@ export class PageFile implements PageSource {
   readonly #cache: PageCache;
   readonly #walked: PageCache;
   readonly #frames: PageFrames;
-  readonly #places = new LeafPlaces();
-  readonly #parts: PartReads;
+  readonly #leafIndex = new LeafIndex();
+  readonly #parts: PartialReads;
   readonly #framed = newSpan();
   readonly #ahead: ReadAhead;
   #checksums: PageChecksums | null = null;
   #runWords: Int32Array | null = null;
-  /** What was read only to have it in the processor's cache; kept, or it would not be read. */
+  /** Receives prefetch results, so that V8 does not optimize the reads away. */
   touched = 0;
 
   /**
@@ -115,7 +112,7 @@ export class PageFile implements PageSource {
     this.#metaOffset = offset;
     this.pageBytes = this.meta.pageBytes;
     this.#frames = new PageFrames(this.pageBytes, frameBytesMax);
-    this.#parts = new PartReads(this.#places, (target, at) => this.#readAt(target, at));
+    this.#parts = new PartialReads(this.#leafIndex, (target, at) => this.#readAt(target, at));
     this.#ahead = new ReadAhead(this.pageBytes, (target, id) => this.#read(target, id));
     this.endPage = this.meta.endPage;
     const wanted = this.meta.endPage * this.pageBytes;
@@ -142,17 +139,17 @@ export class PageFile implements PageSource {
   page(id: number): Uint8Array {
     const cached = this.#cache.get(id) ?? this.#walked.get(id);
     if (cached !== null) return cached;
-    const bytes = this.#copyOfFrame(id) ?? this.#readSound(id);
+    const bytes = this.#copyOfFrame(id) ?? this.#readVerified(id);
     const isWalked = bytes.length === this.pageBytes && isLeafOfChanges(bytes);
     (isWalked ? this.#walked : this.#cache).set(id, bytes);
     return bytes;
   }
 
-  brief(id: number, out: ByteSpan): void {
+  borrow(id: number, out: ByteSpan): void {
     if (this.#frames.find(id, out)) return;
     const cached = this.#cache.get(id);
     if (cached !== null) {
-      nameAll(cached, out);
+      spanAll(cached, out);
       return;
     }
     if (id >= this.endPage) throw this.damaged(id, "page is behind the end");
@@ -167,12 +164,12 @@ export class PageFile implements PageSource {
       this.#frames.delete(id);
       throw error;
     }
-    // The value is larger than a page, and frames only have room for one.
+    // The page has overflow pages and does not fit in a frame.
     this.#frames.delete(id);
-    nameAll(this.page(id), out);
+    spanAll(this.page(id), out);
   }
 
-  glimpse(id: number, main: number, sub: number, out: ByteSpan): boolean {
+  readPartial(id: number, main: number, sub: number, out: ByteSpan): boolean {
     if (this.#checksums === null) return false;
     if (this.#frames.find(id, this.#framed))
       return this.#parts.pick(this.#framed, id, main, sub, out);
@@ -185,14 +182,14 @@ export class PageFile implements PageSource {
   /** As in `PageSource`. `unwritten`: pages that the file does not have yet. */
   prefetch(leaves: readonly number[], count: number, unwritten: PageSet = NO_PAGES): void {
     let touched = 0;
-    // A run of neighbours that will be read whole, as several values are wanted from each.
+    // A run of adjacent leaves to read whole, because each holds several requested values.
     let first = 0;
     let end = 0;
     for (let i = 0; i < count; i++) {
       const id = leaves[i]!;
       if (id < 0 || (i > 0 && leaves[i - 1] === id)) continue;
       if (i + 1 === count || leaves[i + 1] !== id) {
-        touched |= this.#places.prefetch(id) | this.#frames.prefetch(id);
+        touched |= this.#leafIndex.prefetch(id) | this.#frames.prefetch(id);
       } else if (this.#isOnDiskOnly(id, unwritten)) {
         if (id !== end || (end + 1 - first) * this.pageBytes > RUN_BYTES_MAX) {
           this.#loadRun(first, end);
@@ -201,7 +198,7 @@ export class PageFile implements PageSource {
         end = id + 1;
       }
     }
-    // Only where the file is read anyway: then the next batches need not.
+    // Read ahead for later batches, but only by extending a read that is needed anyway.
     for (let i = count; i < leaves.length && leaves[i] === end && end > first; i++) {
       const isFull = (end + 1 - first) * this.pageBytes > RUN_BYTES_MAX;
       if (isFull || !this.#isOnDiskOnly(end, unwritten)) break;
@@ -215,7 +212,7 @@ export class PageFile implements PageSource {
    * As `page`, but does not put the page into the cache: for pages that are not needed again. A
    * single page is valid until the next call only.
    */
-  once(id: number): Uint8Array {
+  readUncached(id: number): Uint8Array {
     const framed = this.#framed;
     if (this.#frames.find(id, framed)) {
       const at = framed.bytes.byteOffset + framed.start;
@@ -223,15 +220,12 @@ export class PageFile implements PageSource {
     }
     const cached = this.#cache.get(id);
     if (cached !== null) return cached;
-    const bytes = this.glance(id);
+    const bytes = this.viewRaw(id);
     this.#check(bytes, id);
     return bytes;
   }
 
-  /**
-   * Caches a copy of `bytes`, which is page `id` as it is on the disk now. It is a copy because the
-   * bytes are part of a large piece of memory that could not be released otherwise.
-   */
+  /** Caches page `id`, which was just written. It is copied so that its arena can be reused. */
   keep(id: number, bytes: Uint8Array): void {
     this.forget(id);
     if (bytes.length !== this.pageBytes) {
@@ -243,22 +237,21 @@ export class PageFile implements PageSource {
     framed.bytes.set(bytes, framed.start);
   }
 
-  /** Counts bytes that `brief` returned before as changed. */
-  outlive(): void {
+  /** Advances `loads` so that all pages returned by `borrow` count as expired. */
+  expireBorrowed(): void {
     this.#frames.loads += FRAME_LOADS_MIN;
   }
 
   /**
-   * Notes that page `id` is about to be written as it is in `bytes`; `pageChecksum` must have been
-   * called for them last. To be called for every page that is written, before it is read from the
-   * disk.
+   * Updates the leaf index for page `id`. Call it for every written page, right after its
+   * `pageChecksum` and before the page is read from disk.
    */
   note(id: number, bytes: Uint8Array): void {
-    if (bytes.length === this.pageBytes) this.#places.note(id, bytes, 0, this.pageBytes);
-    else this.#places.forget(id);
+    if (bytes.length === this.pageBytes) this.#leafIndex.note(id, bytes, 0, this.pageBytes);
+    else this.#leafIndex.forget(id);
   }
 
-  /** Forgets page `id`, which is about to be written anew. */
+  /** Drops page `id` from all caches, because it is about to be overwritten. */
   forget(id: number): void {
     this.#cache.delete(id);
     this.#walked.delete(id);
@@ -272,12 +265,12 @@ export class PageFile implements PageSource {
    * @throws BoltError when it reaches beyond the last page.
    */
   readRaw(id: number): Uint8Array {
-    const bytes = this.glance(id);
+    const bytes = this.viewRaw(id);
     return bytes.length === this.pageBytes ? copyOf(bytes) : bytes;
   }
 
   /** As `readRaw`, but the next call may change the bytes. Fast for pages in ascending order. */
-  glance(id: number): Uint8Array {
+  viewRaw(id: number): Uint8Array {
     const { pageBytes } = this;
     if (id >= this.endPage) throw this.damaged(id, "page is behind the end");
     const first = this.#ahead.view(id, this.endPage);
@@ -290,14 +283,14 @@ export class PageFile implements PageSource {
   }
 
   /**
-   * From now on every page that is read must have the checksum that `checksums` has for it. For a page
-   * without one, the checksum of what was read is added.
+   * Verifies all later reads against `checksums`. A page with no known checksum is trusted on first
+   * read, and its checksum is recorded.
    */
   verifyWith(checksums: PageChecksums): void {
     this.#checksums = checksums;
   }
 
-  /** What is wrong with page `id`, of which `bytes` were read; null when nothing is. */
+  /** Validates `bytes` as page `id`. Returns the problem, or null. */
   problem(id: number, bytes: Uint8Array): string | null {
     const checksums = this.#checksums;
     const sum = checksums === null ? UNKNOWN_CHECKSUM : pageChecksum(bytes);
@@ -325,7 +318,7 @@ export class PageFile implements PageSource {
     return !this.#frames.has(id) && !this.#cache.has(id) && !unwritten.has(id);
   }
 
-  /** Reads the pages [first, end) with one call, and keeps those that have their checksums. */
+  /** Reads pages [first, end) in one call, and caches those whose checksums match. */
   #loadRun(first: number, end: number): void {
     const { pageBytes } = this;
     if (end - first < 2 || end > this.endPage || this.#checksums === null) return;
@@ -341,14 +334,14 @@ export class PageFile implements PageSource {
     }
   }
 
-  #readSound(id: number): Uint8Array {
+  #readVerified(id: number): Uint8Array {
     const bytes = this.readRaw(id);
     this.#check(bytes, id);
     return bytes;
   }
 
   #check(bytes: Uint8Array, id: number): void {
-    // When the checksum is known and right, the page was checked before.
+    // A matching checksum means that the page's structure was validated earlier.
     if (this.#checksums !== null && this.#checksums.get(id) === pageChecksum(bytes)) return;
     const problem = this.problem(id, bytes);
     if (problem !== null) throw this.damaged(id, problem);
@@ -422,7 +415,7 @@ function isLeafOfChanges(page: Uint8Array): boolean {
   return isRevisionKey(page, key, key + leafKeyBytes(page, first));
 }
 
-function nameAll(bytes: Uint8Array, out: ByteSpan): void {
+function spanAll(bytes: Uint8Array, out: ByteSpan): void {
   out.bytes = bytes;
   out.start = 0;
   out.end = bytes.length;

@@ -55,9 +55,9 @@ export interface PageStoreOptions {
   readonly disk: Disk;
   readonly file: FileId;
   readonly pages: PageFile;
-  /** True for pages below the end that belong to no tree. */
+  /** True for pages below `endPage` that belong to no tree. */
   readonly isFree: (id: number) => boolean;
-  /** Called when page `id` is allocated: it gets other contents. */
+  /** Called when page `id` is allocated, so that caches can drop its old content. */
   readonly onNewPage: (id: number) => void;
   /** Gets the checksums of all pages that are written. */
   readonly checksums: PageChecksums;
@@ -72,10 +72,11 @@ export interface PageStoreOptions {
 }
 
 /**
- * Pages of one file for one writer: new pages are in memory until they are written, old ones are
- * read from the file. A commit writes its new pages, syncs, writes the meta page, and syncs again.
- * While it does, later commits wait, and are joined into one. A page is never overwritten while the
- * last durable tree or an open root has it.
+ * Allocates, frees and commits the pages of one file for a single writer. New pages stay in memory
+ * until they are written. A commit writes its pages, syncs, writes the meta page and syncs again.
+ * Commits that arrive meanwhile are merged into one.
+ *
+ * Invariant: a page is never overwritten while the last durable tree or an open root references it.
  */
 export class PageStore implements TreePages, PageSource {
   readonly pageBytes: number;
@@ -84,10 +85,7 @@ export class PageStore implements TreePages, PageSource {
   readonly #options: PageStoreOptions;
   readonly #file: PageFile;
   readonly #free = new FreePages();
-  /**
-   * All new pages that are not on the disk yet, also those that were given up again and are not
-   * free.
-   */
+  /** New pages not yet on disk, including those that are freed but not yet reusable. */
   readonly #unwritten = new Map<number, Uint8Array>();
   /** New pages that the next commit has to write. */
   #dirty = new Map<number, Uint8Array>();
@@ -99,7 +97,7 @@ export class PageStore implements TreePages, PageSource {
   #inFlight: Commit | null = null;
   #waiting: Commit | null = null;
   #failed = false;
-  readonly #arenas = new PageArenas(() => this.#file.outlive());
+  readonly #arenas = new PageArenas(() => this.#file.expireBorrowed());
   /** Holds the bytes that the disk thread writes; only one commit at a time uses it. */
   #staging: Uint8Array;
 
@@ -124,17 +122,17 @@ export class PageStore implements TreePages, PageSource {
     return this.#file.endPage;
   }
 
-  /** Number of pages that the newest trees have, with the two meta pages. */
+  /** Number of pages in the current trees, plus the two meta pages. */
   get usedPages(): number {
     return this.#file.endPage - this.#free.count - this.#freed.count;
   }
 
-  /** Bytes of the pages that the newest tree has. */
+  /** `usedPages` in bytes. */
   get usedBytes(): number {
     return this.usedPages * this.pageBytes;
   }
 
-  /** Memory that is kept because of pages that are not on the disk, bytes. */
+  /** Bytes of memory held by pages that are not yet on disk. */
   get unwrittenBytes(): number {
     const buffers = new Set([...this.#unwritten.values()].map(({ buffer }) => buffer));
     return [...buffers].reduce((sum, { byteLength }) => sum + byteLength, 0);
@@ -152,14 +150,14 @@ export class PageStore implements TreePages, PageSource {
   page(id: number): Uint8Array {
     const page = this.#unwritten.get(id);
     if (page === undefined) return this.#file.page(id);
-    // Memory that a page shares with others is used again some time after the page was written.
+    // Copy a page that lives in an arena, because the arena is reused after the commit.
     return page.length < page.buffer.byteLength ? copyOf(page) : page;
   }
 
-  brief(id: number, out: ByteSpan): void {
+  borrow(id: number, out: ByteSpan): void {
     const page = this.#unwritten.size === 0 ? undefined : this.#unwritten.get(id);
     if (page === undefined) {
-      this.#file.brief(id, out);
+      this.#file.borrow(id, out);
       return;
     }
     out.bytes = page;
@@ -167,9 +165,9 @@ export class PageStore implements TreePages, PageSource {
     out.end = page.length;
   }
 
-  glimpse(id: number, main: number, sub: number, out: ByteSpan): boolean {
+  readPartial(id: number, main: number, sub: number, out: ByteSpan): boolean {
     if (this.#unwritten.size > 0 && this.#unwritten.has(id)) return false;
-    return this.#file.glimpse(id, main, sub, out);
+    return this.#file.readPartial(id, main, sub, out);
   }
 
   prefetch(leaves: readonly number[], count: number): void {
@@ -180,9 +178,9 @@ export class PageStore implements TreePages, PageSource {
    * As `page`, but does not cache the page: for pages that are not needed again. A single page is
    * valid until the next call only; one with overflow pages stays as it is.
    */
-  once(id: number): Uint8Array {
+  readUncached(id: number): Uint8Array {
     const page = this.#unwritten.get(id);
-    if (page === undefined) return this.#file.once(id);
+    if (page === undefined) return this.#file.readUncached(id);
     return page.length > this.pageBytes ? this.page(id) : page;
   }
 
@@ -209,15 +207,12 @@ export class PageStore implements TreePages, PageSource {
   }
 
   free(id: number, count: number): void {
-    // A page that is in no commit can be used again at once, as no crash brings it back.
+    // Crash recovery never needs an uncommitted page, so it need not wait for a commit.
     const batch = this.#dirty.delete(id) ? 0 : this.#batch + 1;
     this.#freed.add({ id, count, version: this.#version + 1, batch });
   }
 
-  /**
-   * To be called when the trees were written anew: roots that are opened from now on do not need
-   * the pages freed before.
-   */
+  /** Call after the trees change. Roots opened from now on do not pin the pages freed so far. */
   nextVersion(): void {
     this.#version += 1;
   }
@@ -234,8 +229,8 @@ export class PageStore implements TreePages, PageSource {
   }
 
   /**
-   * Makes given-up pages free again once neither a crash nor a root can need them. Returns true
-   * when there are more to look at.
+   * Moves freed pages to the freelist once neither crash recovery nor an open root needs them.
+   * Returns true if more remain to be examined.
    */
   release(runsMax = RELEASE_STEP_RUNS): boolean {
     return this.#freed.release(this.durableBatch, runsMax, this.#onRelease);
@@ -247,14 +242,13 @@ export class PageStore implements TreePages, PageSource {
       this.#written(id);
       this.#file.forget(id);
     },
-    // A page that was never committed exists only in memory. It is copied, so that the large piece
-    // of memory it was cut from can be used again.
+    // A pinned page that was never committed exists only in memory. Copy it to release its arena.
     hold: ({ id }: FreedRun): void => {
       const page = this.#unwritten.get(id);
       const isCut = page !== undefined && page.length < page.buffer.byteLength;
       if (!isCut) return;
       this.#unwritten.set(id, copyOf(page));
-      this.#arenas.give(page);
+      this.#arenas.release(page);
     },
   };
 
@@ -263,7 +257,7 @@ export class PageStore implements TreePages, PageSource {
     const page = this.#unwritten.get(id);
     if (page === undefined) return;
     this.#unwritten.delete(id);
-    this.#arenas.give(page);
+    this.#arenas.release(page);
   }
 
   /** True to allocate single pages near the front of the file, so that its end becomes free. */
@@ -276,23 +270,23 @@ export class PageStore implements TreePages, PageSource {
     return this.#free.countBelow(end, enough);
   }
 
-  /** Whether the next new page that takes `count` pages, more than one, will be below `end`. */
+  /** Tries to place the next allocation of `count` > 1 pages below `end`; false if impossible. */
   aimBelow(count: number, end: number): boolean {
     return this.#free.aimBelow(count, end);
   }
 
-  /** Whether a page from `id` on was given up but cannot be used again yet. */
+  /** Whether any page at or above `id` is freed but not yet reusable. */
   isHeldFrom(id: number): boolean {
     return this.#freed.reaches(id);
   }
 
   /** True to shorten the file to its last page with each commit, a part at a time. */
-  set isTight(value: boolean) {
-    this.#length.isTight = value;
+  set isShrinking(value: boolean) {
+    this.#length.isShrinking = value;
   }
 
-  /** The whole file at the last commit, whose newest tree is at `rootPage`. */
-  image(rootPage: number): FileSnapshot {
+  /** Opens a database snapshot of the last commit, whose root bucket is at `rootPage`. */
+  snapshot(rootPage: number): FileSnapshot {
     const unused = this.#free.copy();
     this.#freed.forEach(({ id, count }) => unused.add(id, count));
     const { endPage } = this.#file;
@@ -302,7 +296,7 @@ export class PageStore implements TreePages, PageSource {
     const unwritten = new Set(this.#unwritten.keys());
     const scan = { pageBytes, checksums, unwritten, openScan: () => disk.scan(file) };
     return new FileSnapshot({
-      source: new PageScan({ ...scan, once: (id) => this.once(id) }),
+      source: new PageScan({ ...scan, readUncached: (id) => this.readUncached(id) }),
       meta: { pageBytes, rootPage, freeListPage: NO_PAGE, endPage, txid: this.#txid },
       isUsed: (id) => !unused.has(id),
       onClose: () => this.unpin(pin),
@@ -324,9 +318,8 @@ export class PageStore implements TreePages, PageSource {
       const txid = this.#txid;
       this.#waiting = { batch, txid, pages, rootPage, endPage, spillMs, beganMs: 0 };
     } else {
-      // The waiting commit has not begun, so this one joins it, and both become durable together.
-      // The transaction number stays: with the next one the commit would overwrite the meta page
-      // that is the last durable one.
+      // Merge into the commit that has not started yet. Keep its txid: the next txid would select
+      // the slot of the last durable meta page and overwrite it.
       for (const [id, page] of pages) this.#waiting.pages.set(id, page);
       Object.assign(this.#waiting, { batch, rootPage, endPage });
       this.#waiting.spillMs += spillMs;
@@ -399,7 +392,7 @@ export class PageStore implements TreePages, PageSource {
       yield;
     }
     this.release(RELEASE_RUNS_MAX);
-    // It may have risen: a batch without changes that came meanwhile belongs to this commit.
+    // `commit.batch` may have grown, because empty batches join the commit in flight.
     this.durableBatch = commit.batch;
     this.#inFlight = null;
     this.#start();
@@ -416,8 +409,7 @@ export class PageStore implements TreePages, PageSource {
     const before = this.#length.bytes;
     const lengthBytes = this.#length.change(commit.endPage);
     if (lengthBytes !== null) ops.push({ op: "truncate", file, lengthBytes });
-    // No sync is needed after cutting off pages: nothing needs them, whenever the cut becomes
-    // durable.
+    // Shrinking needs no sync, because neither meta page references the removed pages.
     if (lengthBytes !== null && lengthBytes > before) ops.push({ op: "sync", file });
     const ids = [...commit.pages.keys()].sort((a, b) => a - b);
     let bytes = pageBytes;
@@ -428,7 +420,7 @@ export class PageStore implements TreePages, PageSource {
     for (let i = 0; i < ids.length;) {
       const start = at;
       const first = ids[i]!;
-      // Pages that lie side by side are written with one operation.
+      // Write contiguous pages with one operation.
       do {
         const page = commit.pages.get(ids[i]!)!;
         staging.set(page, at);

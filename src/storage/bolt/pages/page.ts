@@ -31,22 +31,21 @@ export interface PageSource {
    */
   page(id: number): Uint8Array;
   /**
-   * As `page`, for a short lookup: sets `out` to the page. Its bytes may change once `loads` is
-   * FRAME_LOADS_MIN higher than at the call.
-   * @throws BoltError when it is damaged.
+   * Points `out` at the page without copying it. The bytes are valid until `loads` has grown by
+   * FRAME_LOADS_MIN.
+   * @throws BoltError if the page is corrupt.
    */
-  brief(id: number, out: ByteSpan): void;
+  borrow(id: number, out: ByteSpan): void;
   /**
    * Sets `out` to the value of revision (main, sub) in leaf `id` of the `key` bucket, without
-   * reading the whole page; false when that is not possible: use `brief` then. The bytes stay valid
+   * reading the whole page; false if the caller must use `borrow` instead. The bytes stay valid
    * for CHANGE_READS_MAX further reads of this kind.
    * @throws BoltError when what was read is damaged.
    */
-  glimpse(id: number, main: number, sub: number, out: ByteSpan): boolean;
+  readPartial(id: number, main: number, sub: number, out: ByteSpan): boolean;
   /**
-   * A hint: a value will be read from each of the first `count` of `leaves`, in that order; those
-   * behind them may be wanted next. Numbers below 0 are passed over. It finds no damage; the reads
-   * will.
+   * Hints that values will be read from the first `count` of `leaves`, in order, and perhaps from
+   * the rest later. Negative ids are skipped. Corruption is left for the actual reads to report.
    * @throws DiskError.
    */
   prefetch(leaves: readonly number[], count: number): void;
@@ -65,9 +64,8 @@ export interface PagePlace {
 }
 
 /**
- * What is wrong with the branch or leaf page in `bytes[start, end)`, null when nothing is. Checks
- * the header, that elements are within bounds, that keys ascend strictly, and that children exist.
- * A page that passes can be read without further checks of bounds.
+ * Validates the branch or leaf page in `bytes[start, end)`: header, element bounds, key order and
+ * child ids. Returns the problem, or null. A valid page can be read without bounds checks.
  */
 export function pageProblem(
   bytes: Uint8Array,
@@ -115,8 +113,8 @@ function leafProblem(
 }
 
 /**
- * Whether zeros follow at `at`, as every known writer leaves them behind the last pair of a leaf.
- * Nothing else shows that its count has become 0, or that its last value has become shorter.
+ * Checks for the zeros that every known writer leaves after a leaf's last pair. This is the only
+ * way to detect a count corrupted to 0 or a shortened last value.
  */
 function isBlank(bytes: Uint8Array, at: number, end: number): boolean {
   const stop = Math.min(at + ELEMENT_BYTES, end);

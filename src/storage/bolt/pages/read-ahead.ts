@@ -2,22 +2,21 @@ import { DiskError } from "../../../platform/disk.ts";
 
 /** Most pages of one read: a quarter of a MiB, which takes a fraction of a millisecond. */
 const AHEAD_PAGES_MAX = 64;
-/** A reader may skip this many pages, branches or free ones, and still counts as going on. */
+/** Access still counts as sequential after skipping this many pages (branches or free pages). */
 const GAP_PAGES_MAX = 16;
 
 /** Fills `target` from page `id` on. @throws DiskError, also when the file is too short. */
 type ReadPages = (target: Uint8Array, id: number) => void;
 
 /**
- * Reads pages for somebody who goes through a file mostly in ascending order. As long as that goes
- * on, each read takes twice as many pages as the one before, up to AHEAD_PAGES_MAX; after a jump a
- * single one. When pages are not in memory, these reads are most of the cost.
+ * Adaptive read-ahead. While access is sequential, each read fetches twice as many pages as the
+ * last, up to AHEAD_PAGES_MAX. A jump resets the size to one page.
  */
 export class ReadAhead {
   readonly #read: ReadPages;
   readonly #pageBytes: number;
   #window: Uint8Array;
-  /** The pages of the window, so that a walk through a large file makes no garbage. */
+  /** Cached views of the window's pages, so that a long scan creates no garbage. */
   #views: (Uint8Array | undefined)[] = [];
   /** The window holds the pages [#from, #to). */
   #from = 0;
@@ -36,12 +35,12 @@ export class ReadAhead {
   view(id: number, endPage: number): Uint8Array {
     if (id < this.#from || id >= this.#to) this.#load(id, endPage);
     this.#last = id;
-    const place = id - this.#from;
-    const at = place * this.#pageBytes;
-    return (this.#views[place] ??= this.#window.subarray(at, at + this.#pageBytes));
+    const index = id - this.#from;
+    const at = index * this.#pageBytes;
+    return (this.#views[index] ??= this.#window.subarray(at, at + this.#pageBytes));
   }
 
-  /** Page `id` is about to be written, so the bytes in the window are old. */
+  /** Invalidates the window if it holds page `id`, which is about to be overwritten. */
   forget(id: number): void {
     if (id >= this.#from && id < this.#to) this.#to = this.#from;
   }

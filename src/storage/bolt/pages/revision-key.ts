@@ -21,7 +21,7 @@ export function writeRevisionKey(target: Uint8Array, main: number, sub: number):
   writeU64BigEndian(target, 9, sub);
 }
 
-/** Reads a key of the `key` bucket; null when it is no revision below 2^53. */
+/** Parses a key of the `key` bucket; null unless it is a revision below 2^53. */
 export function readRevisionKey({ bytes, start, end }: ByteSpan): ChangeId | null {
   const isTombstone = end - start === REVISION_BYTES + 1;
   if (!isTombstone && end - start !== REVISION_BYTES) return null;

@@ -153,7 +153,7 @@ test("the two meta pages are those of the last two commits, however fast they fo
   }
 });
 
-test("what is left after deletes all over the place moves together", () => {
+test("leaves are merged after scattered deletes", () => {
   const world = newWorld(SEED);
   const backend = openIn(world);
   const out = newSpan();
@@ -229,7 +229,7 @@ test(`roots opened and closed at any time each keep what they saw (seed ${SEED})
   }
 });
 
-test("an open root holds what it has, and nothing that came and went since", () => {
+test("an open root pins only the pages that existed when it was opened", () => {
   const world = newWorld(SEED);
   const backend = openIn(world);
   const write = (rounds: number): void => {
@@ -270,7 +270,7 @@ test("the stored list of free pages is given up by the first commit, before its 
   }));
   const names = [...PLAIN_BUCKETS, "key"].toSorted();
   const buckets = new Map(names.map((name) => [name, name === "key" ? items : []]));
-  const image = buildDatabase({ pageBytes: 4096, buckets, freePages: 3, withFreeList: true });
+  const snapshot = buildDatabase({ pageBytes: 4096, buckets, freePages: 3, withFreeList: true });
   const clock = new VirtualClock();
   const crashed: VirtualDisk[] = [];
   const disk = new VirtualDisk({
@@ -282,7 +282,7 @@ test("the stored list of free pages is given up by the first commit, before its 
   });
   let isWatched = false;
   const file = disk.openSync(PATH, { write: true, create: true });
-  disk.writeSync(file, image, 0);
+  disk.writeSync(file, snapshot, 0);
   disk.syncSync(file);
   disk.closeSync(file);
   disk.syncDirSync("/");

@@ -42,17 +42,16 @@ import { type Rework, reworkTree, writeTree } from "./tree-writer.ts";
 import type { TreePages } from "../pages/page-builder.ts";
 
 /**
- * How much work is gathered before writes are merged into the trees in memory, counted in small
- * writes: about a millisecond. Merging a whole batch when it is committed would block the event
- * loop for ten.
+ * Buffered writes are merged into the in-memory trees after this much work, measured in small
+ * writes. That takes about 1 ms; merging a whole batch at commit would block for 10 ms.
  */
-const FOLD_WORK = 1000;
+const MERGE_WORK = 1000;
 /** Copying this many bytes counts as one more small write. */
 const WORK_BYTES = 1024;
-/** Deleting a stored change counts as this many small writes, as its leaf is written anew. */
+/** Deleting a stored change counts as this many small writes, because its leaf is rewritten. */
 const DELETE_WORK = 8;
 
-/** Name for the tree that holds the buckets, beside the names of buckets, which are never empty. */
+/** The name used for the root bucket. Real bucket names are never empty. */
 const TOP_TREE = "";
 
 export interface BoltOptions {
@@ -64,12 +63,9 @@ export interface BoltOptions {
    * that failed may have dropped pages.
    */
   readonly onFailure: (error: DiskError) => void;
-  /**
-   * Where the checksums of pages are kept between starts. Without that file they are only known for
-   * pages that were read or written since the opening.
-   */
+  /** The checksum file. Without it, page checksums are not kept across restarts. */
   readonly checksums?: Omit<ChecksumFileOptions, "disk">;
-  /** Gets all stored changes while the opening reads them. */
+  /** Receives every stored change during the consistency check at open. */
   readonly sink?: ChangeSink;
   /** The sink gets nothing if the database has this `fingerprint`. */
   readonly known?: string | null;
@@ -86,27 +82,21 @@ export interface BoltOptions {
 /** A Backend in a file of bbolt's format. */
 export interface BoltBackend extends Backend {
   /**
-   * True when this backend certainly made the last commit before the opening, and not etcd. A
-   * commit without checksums does not tell.
+   * True if Skein, not etcd, made the last commit before the file was opened. Also false if that
+   * commit had no checksums.
    */
   readonly wasOurs: boolean;
-  /**
-   * Names the contents at the last commit, by the checksums of its pages; null without those. Valid
-   * while `isIdle`.
-   */
+  /** Identifies the last commit's content; null without page checksums. Valid while `isIdle`. */
   readonly fingerprint: string | null;
   /** True when nothing waits to become durable. */
   readonly isIdle: boolean;
-  /** Memory that is kept because of pages that are not on the disk, bytes. */
+  /** Bytes of memory held by pages that are not yet on disk. */
   readonly unwrittenBytes: number;
-  /** Length of the file. More than `sizeBytes` where its end is not in use yet, or not any more. */
+  /** The file's length, which includes unused space at its end. */
   readonly fileBytes: number;
-  /** Starts to make the file shorter; only one at a time. */
+  /** Starts an online defragmentation. Only one may run at a time. */
   newDefragmentation(): Defragmentation;
-  /**
-   * The bytes of the whole file at the last commit, to be called right after `commit` (asserted).
-   * The image stays readable until it is closed.
-   */
+  /** Opens a database snapshot, readable until closed. Asserts that all writes are committed. */
   openSnapshot(): FileSnapshot;
   /** Closes the file; what was not committed is lost. Call it only when `isIdle`. */
   close(): void;
@@ -121,7 +111,7 @@ export function openBolt(options: BoltOptions): BoltBackend {
   return inOneGo(openingBolt(options));
 }
 
-/** `openBolt` with pauses; the caller must run it to its end. */
+/** The sliced form of `openBolt`. The caller must run it to completion. */
 export function* openingBolt(options: BoltOptions): Sliced<BoltBackend> {
   const { disk, path, sink } = options;
   if (!disk.existsSync(path)) newDatabase(disk, path);
@@ -152,13 +142,12 @@ export function* openingBolt(options: BoltOptions): Sliced<BoltBackend> {
 }
 
 /**
- * Makes everything durable that was read at the opening. The last process may have been killed
- * between writing its meta page (or renaming a new file) and the sync after it. Later commits would
- * then overwrite pages of an older commit, which a power loss could bring back. (bbolt has this
- * gap.)
+ * Makes the commit found at open durable. The previous process may have been killed before it
+ * synced the meta page or the file's rename. We would then overwrite pages of an older commit that
+ * a power loss could bring back. bbolt does not guard against this.
  *
- * If that sync failed, the kernel may count the meta page as written though it is not, so it is
- * written again. The pages that it refers to are on the disk: they were synced before it.
+ * The meta page is rewritten, because after a failed sync the kernel may consider it clean. The
+ * pages it references were synced before it.
  */
 function makeDurable(disk: Disk, path: string, file: FileId, pages: PageFile): void {
   pages.rewriteMeta();
@@ -198,13 +187,13 @@ class FileBackend implements BoltBackend, BatchView {
   #trees: Map<string, TreeRoot>;
   #topPage: number;
   stored: BucketTrees;
-  /** Rises whenever `stored` is replaced; cursors notice it. */
+  /** Incremented whenever `stored` is replaced, so that cursors reposition. */
   generation = 0;
   #lastMain = -1;
   #lastSub = -1;
   #pendingOps = 0;
   #pendingBytes = 0;
-  #workSinceFold = 0;
+  #workSinceMerge = 0;
   /** True when the trees differ from those of the last commit. */
   #isChanged = false;
 
@@ -225,15 +214,14 @@ class FileBackend implements BoltBackend, BatchView {
     const isFree = (id: number): boolean => id > 1 && !isTreePage(id) && !isList(id);
     const onNewPage = (id: number): void => this.#branches.drop(id);
     this.#clock = clock ?? null;
-    const told = { onNewPage, onFailure, onCommit };
-    this.#store = new PageStore({ ...opened, disk, clock, scheduler, isFree, ...told });
+    const callbacks = { onNewPage, onFailure, onCommit };
+    this.#store = new PageStore({ ...opened, disk, clock, scheduler, isFree, ...callbacks });
     if (listPages > 0) this.#store.free(freeListPage, listPages);
     this.#trees = readBuckets(this.#store, rootPage);
     this.#topPage = rootPage;
     this.stored = new BucketTrees(this.#store, this.#trees, this.#branches);
     for (const name of PLAIN_BUCKETS) this.#overlays.set(name, new PlainOverlay());
-    // The pages of a stored free list are used again, so the first commit has to say that there is
-    // none.
+    // We reuse the pages of a stored freelist, so the first commit must drop the reference to it.
     const hasAll = KNOWN_BUCKETS.every((name) => this.#trees.has(name));
     this.#isChanged = listPages > 0 || !hasAll;
     this.#readLastRevision();
@@ -305,13 +293,13 @@ class FileBackend implements BoltBackend, BatchView {
   }
 
   put(bucket: PlainBucket, key: Uint8Array, value: Uint8Array): void {
-    this.#foldIfDue();
+    this.#mergeIfDue();
     this.overlay(bucket).put(key, value);
     this.#wrote(key.length + value.length);
   }
 
   delete(bucket: PlainBucket, key: Uint8Array): boolean {
-    this.#foldIfDue();
+    this.#mergeIfDue();
     if (!this.get(bucket, key, newSpan())) return false;
     this.overlay(bucket).delete(key);
     this.#wrote(key.length);
@@ -319,8 +307,8 @@ class FileBackend implements BoltBackend, BatchView {
   }
 
   appendChange(change: ChangeId, valueBytes: number, out: ByteSpan): void {
-    // Not after it: the caller fills the value only when this has returned.
-    this.#foldIfDue();
+    // Merge before appending, because the caller fills in the value only after we return.
+    this.#mergeIfDue();
     const { main, sub } = change;
     const isAbove = main > this.#lastMain || (main === this.#lastMain && sub > this.#lastSub);
     assert(isAbove, "backend: revisions must rise");
@@ -331,7 +319,7 @@ class FileBackend implements BoltBackend, BatchView {
   }
 
   deleteChange(main: number, sub: number): boolean {
-    this.#foldIfDue();
+    this.#mergeIfDue();
     if (!this.#removeChange(main, sub)) return false;
     this.#wrote(REVISION_BYTES);
     return true;
@@ -339,7 +327,7 @@ class FileBackend implements BoltBackend, BatchView {
 
   commit(): number {
     const beganMs = this.#clock?.monotonicMs() ?? 0;
-    this.#fold();
+    this.#merge();
     this.#pendingOps = 0;
     this.#pendingBytes = 0;
     if (!this.#isChanged) return this.#store.commitNothing();
@@ -351,28 +339,26 @@ class FileBackend implements BoltBackend, BatchView {
   }
 
   openRoot(): BackendRoot {
-    this.#fold();
+    this.#merge();
     return new FileRoot(this.#store, this.#trees, this.#branches);
   }
 
-  /**
-   * Freed pages can be reused at once, but deleted changes free theirs only when they are merged.
-   */
+  /** Merges pending deletions, which frees their pages, and releases freed pages for reuse. */
   maintain(): boolean {
-    if (this.appended.hasRemoved) this.#fold();
+    if (this.appended.hasRemoved) this.#merge();
     return this.#store.release();
   }
 
   openSnapshot(): FileSnapshot {
-    assert(!this.#isChanged && this.#pendingOps === 0, "bolt: an image of what is not committed");
-    return this.#store.image(this.#topPage);
+    assert(!this.#isChanged && this.#pendingOps === 0, "bolt: snapshot with uncommitted writes");
+    return this.#store.snapshot(this.#topPage);
   }
 
   newDefragmentation(): Defragmentation {
     const trees: MovableTrees = {
       names: [...KNOWN_BUCKETS, TOP_TREE],
       rootPage: (name) => this.#rootPage(name),
-      isRising: (name) => name === KEY_BUCKET,
+      isAppendOnly: (name) => name === KEY_BUCKET,
       rework: (name, rework, pages) => this.#rework(name, rework, pages),
       touch: () => {
         this.#isChanged = true;
@@ -393,13 +379,13 @@ class FileBackend implements BoltBackend, BatchView {
     return overlay;
   }
 
-  #foldIfDue(): void {
-    if (this.#workSinceFold >= FOLD_WORK) this.#fold();
+  #mergeIfDue(): void {
+    if (this.#workSinceMerge >= MERGE_WORK) this.#merge();
   }
 
   /** Merges the open batch into the trees, in memory. */
-  #fold(): void {
-    this.#workSinceFold = 0;
+  #merge(): void {
+    this.#workSinceMerge = 0;
     let isChanged = false;
     for (const [name, overlay] of this.#overlays) {
       if (overlay.count === 0) continue;
@@ -442,12 +428,12 @@ class FileBackend implements BoltBackend, BatchView {
     this.#changed();
   }
 
-  #write(name: string, changes: PlainOverlay | ChangeOverlay, isRising: boolean): void {
+  #write(name: string, changes: PlainOverlay | ChangeOverlay, isAppendOnly: boolean): void {
     if (changes.count === 0) return;
     const root = this.#trees.get(name) ?? NO_TREE;
     // Open roots keep the map that they were given, so it is copied.
     this.#trees = new Map(this.#trees);
-    this.#trees.set(name, { page: writeTree(this.#store, root, changes, isRising) });
+    this.#trees.set(name, { page: writeTree(this.#store, root, changes, isAppendOnly) });
   }
 
   /** The roots of all buckets' trees, also of buckets that did not exist before. */
@@ -455,7 +441,7 @@ class FileBackend implements BoltBackend, BatchView {
     const headers = new PlainOverlay(true);
     for (const name of KNOWN_BUCKETS) {
       const root = this.#trees.get(name) ?? NO_TREE;
-      // A bucket that is stored within its parent's page stays there until it is written to.
+      // An inline bucket stays inline until it is modified.
       if ("page" in root) headers.put(Buffer.from(name), pagedBucket(root.page));
       else if (!this.#trees.has(name)) headers.put(Buffer.from(name), inlineBucket(root.bytes));
     }
@@ -468,7 +454,7 @@ class FileBackend implements BoltBackend, BatchView {
     const found = this.stored.copyChangeKey(main, sub);
     if (found === null) return false;
     this.appended.removeStored(main, sub, found.key);
-    this.#workSinceFold += DELETE_WORK + Math.floor(found.leafBytes / WORK_BYTES);
+    this.#workSinceMerge += DELETE_WORK + Math.floor(found.leafBytes / WORK_BYTES);
     return true;
   }
 
@@ -488,7 +474,7 @@ class FileBackend implements BoltBackend, BatchView {
 
   #wrote(bytes: number): void {
     this.#pendingOps += 1;
-    this.#workSinceFold += 1 + Math.floor(bytes / WORK_BYTES);
+    this.#workSinceMerge += 1 + Math.floor(bytes / WORK_BYTES);
     this.#pendingBytes += bytes;
   }
 }

@@ -35,8 +35,8 @@ export function readBuckets(source: PageSource, root: number): Map<string, TreeR
     const { bytes, start, end } = cursor.key;
     found.set(String.fromCharCode(...bytes.subarray(start, end)), rootOfBucket(cursor.value));
   }
-  // Buckets may be missing, and others may be there. But both at once, with nearly one name, is
-  // what damage looks like: the bucket would read as empty.
+  // Missing and unknown buckets are both legal. But an unknown name one byte away from a missing
+  // one indicates corruption, and the real bucket would silently read as empty.
   const missing = KNOWN_BUCKETS.filter((name) => !found.has(name));
   for (const name of found.keys()) {
     const meant = missing.find((each) => isOneByteOff(each, name));
@@ -118,14 +118,14 @@ export class BucketTrees implements BackendReader {
     const wanted = newSpan(new Uint8Array(REVISION_BYTES));
     const cursor = this.#cursor(KEY_BUCKET);
     writeRevisionKey(wanted.bytes, main, sub);
-    // A tombstone's key is longer, but it is still the first key that is not below the revision.
-    // A compaction deletes in order, so the key is mostly on the page of the one before.
+    // Seeking also finds a tombstone, whose key has the revision as its prefix. Compaction deletes
+    // in order, so the key is usually on the cursor's current page.
     cursor.seekNear(wanted);
     if (!cursor.next() || !startsWith(cursor.key, wanted)) return null;
     return { key: copyOfSpan(cursor.key), leafBytes: cursor.key.bytes.length };
   }
 
-  /** The cursor for single lookups in a bucket; it is kept, so that a lookup makes none. */
+  /** A cached cursor for point lookups in a bucket. */
   #cursor(bucket: string): TreeCursor {
     let cursor = this.#cursors.get(bucket);
     if (cursor === undefined) {
@@ -156,7 +156,7 @@ class PlainCursor implements BucketCursor {
   }
 }
 
-/** `getChanges` by one `getChange` after the other; `found` is scratch space. */
+/** Implements `getChanges` with repeated `getChange` calls. `found` is scratch space. */
 export function getEach(reader: BackendReader, batch: ChangeBatch, found: ByteSpan): number {
   for (let i = 0; i < batch.count; i++) {
     if (!reader.getChange(batch.mains[i]!, batch.subs[i]!, found)) return i;
@@ -188,7 +188,7 @@ export function pagedBucket(page: number): Uint8Array {
   return bytes;
 }
 
-/** The value of a bucket that has its only leaf with it. */
+/** Encodes an inline bucket: the header followed by its only leaf. */
 export function inlineBucket(leaf: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(BUCKET_HEADER_BYTES + leaf.length);
   bytes.set(leaf, BUCKET_HEADER_BYTES);

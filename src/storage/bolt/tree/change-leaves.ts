@@ -11,9 +11,7 @@ import {
 } from "../pages/format.ts";
 import { isRevisionKey, KEY_BUCKET, mainAt, REVISION_BYTES, subAt } from "../pages/revision-key.ts";
 
-/**
- * Passes the changes in the leaves of the `key` bucket on to a sink, without an object for each.
- */
+/** Feeds the changes in the `key` bucket's leaves to a sink, without allocating per change. */
 export class ChangeLeaves implements LeafVisitor {
   readonly bucket = KEY_BUCKET;
   readonly #sink: ChangeSink;

@@ -39,8 +39,8 @@ export class ChangeOverlay implements TreeChanges {
   #chunkBefore = NO_BYTES;
   #at = 0;
   /**
-   * In the order of revisions. Not a Set: V8 makes the tables of one that lives long in its old
-   * generation, and a compaction would fill that every few seconds.
+   * Sorted by revision. Not a Set: V8 allocates the tables of a long-lived Set in the old
+   * generation, which a compaction would fill every few seconds.
    */
   #removed: Removed[] = [];
   /** Positions of live appended changes in order; null after a change, until it is needed. */
@@ -58,25 +58,25 @@ export class ChangeOverlay implements TreeChanges {
 
   append({ main, sub, isTombstone }: ChangeId, valueBytes: number, out: ByteSpan): void {
     const keyBytes = REVISION_BYTES + (isTombstone ? 1 : 0);
-    const start = this.#room(keyBytes + valueBytes);
+    const start = this.#allocate(keyBytes + valueBytes);
     const chunk = this.#chunk;
     writeRevisionKey(start === 0 ? chunk : chunk.subarray(start), main, sub);
     if (isTombstone) chunk[start + REVISION_BYTES] = TOMBSTONE_MARK;
-    const place = this.#appended;
-    if (place === this.#mains.length) this.#grow();
-    this.#mains[place] = main;
-    this.#subs[place] = sub;
-    this.#keyBytes[place] = keyBytes;
-    this.#starts[place] = start;
-    this.#ends[place] = start + keyBytes + valueBytes;
-    this.#chunks[place] = chunk;
-    this.#appended = place + 1;
+    const index = this.#appended;
+    if (index === this.#mains.length) this.#grow();
+    this.#mains[index] = main;
+    this.#subs[index] = sub;
+    this.#keyBytes[index] = keyBytes;
+    this.#starts[index] = start;
+    this.#ends[index] = start + keyBytes + valueBytes;
+    this.#chunks[index] = chunk;
+    this.#appended = index + 1;
     this.#order = null;
     this.liveCount += 1;
     this.liveBytes += ELEMENT_BYTES + keyBytes + valueBytes;
     out.bytes = chunk;
     out.start = start + keyBytes;
-    out.end = this.#ends[place]!;
+    out.end = this.#ends[index]!;
   }
 
   /**
@@ -84,11 +84,11 @@ export class ChangeOverlay implements TreeChanges {
    * there is no such change.
    */
   removeAppended(main: number, sub: number): number {
-    const place = this.#find(main, sub);
-    if (place < 0) return -1;
-    const bytes = this.#ends[place]! - this.#starts[place]!;
-    const valueBytes = bytes - this.#keyBytes[place]!;
-    this.#keyBytes[place] = 0;
+    const index = this.#find(main, sub);
+    if (index < 0) return -1;
+    const bytes = this.#ends[index]! - this.#starts[index]!;
+    const valueBytes = bytes - this.#keyBytes[index]!;
+    this.#keyBytes[index] = 0;
     this.#order = null;
     this.liveCount -= 1;
     this.liveBytes -= ELEMENT_BYTES + bytes;
@@ -103,13 +103,13 @@ export class ChangeOverlay implements TreeChanges {
   }
 
   isRemoved(main: number, sub: number): boolean {
-    const place = this.#removedBelow(main, sub);
-    if (place === this.#removed.length) return false;
-    const there = this.#removed[place]!;
+    const index = this.#removedBelow(main, sub);
+    if (index === this.#removed.length) return false;
+    const there = this.#removed[index]!;
     return there.main === main && there.sub === sub;
   }
 
-  /** False when the tree alone knows about all revisions of `batch`. */
+  /** False if this overlay affects none of the revisions in `batch`. */
   concerns({ mains, subs, count }: ChangeBatch): boolean {
     if (this.isEmpty) return false;
     const appendedFrom = this.#appended === 0 ? Number.POSITIVE_INFINITY : this.#mains[0]!;
@@ -121,35 +121,34 @@ export class ChangeOverlay implements TreeChanges {
 
   /** Sets `out` to the value of an appended change; false when there is none. */
   get(main: number, sub: number, out: ByteSpan): boolean {
-    const place = this.#find(main, sub);
-    if (place < 0) return false;
-    this.#value(place, out);
+    const index = this.#find(main, sub);
+    if (index < 0) return false;
+    this.#value(index, out);
     return true;
   }
 
   /** Position of the first live appended change ≥ (main, sub); -1 when there is none. */
   seek(main: number, sub: number): number {
-    let place = this.#lowerBound(main, sub);
-    while (place < this.#appended && this.#keyBytes[place] === 0) place += 1;
-    return place < this.#appended ? place : -1;
+    let index = this.#lowerBound(main, sub);
+    while (index < this.#appended && this.#keyBytes[index] === 0) index += 1;
+    return index < this.#appended ? index : -1;
   }
 
-  /** Sets `id` and `out` to the revision and the value of the change at `place`. */
+  /** Sets `id` and `out` to the revision and the value of the change at `index`. */
   readAt(
-    place: number,
+    index: number,
     id: { main: number; sub: number; isTombstone: boolean },
     out: ByteSpan,
   ): void {
-    id.main = this.#mains[place]!;
-    id.sub = this.#subs[place]!;
-    id.isTombstone = this.#keyBytes[place]! > REVISION_BYTES;
-    this.#value(place, out);
+    id.main = this.#mains[index]!;
+    id.sub = this.#subs[index]!;
+    id.isTombstone = this.#keyBytes[index]! > REVISION_BYTES;
+    this.#value(index, out);
   }
 
   /**
-   * Forgets all changes; memory is kept. Values that were read before this call stay unchanged
-   * until the next one: an operation may read a value, cause this call, and then write the value
-   * again.
+   * Drops all changes and keeps the memory. Values read earlier stay valid until the next `clear`,
+   * because an operation may read a value, trigger a merge, and then write that value again.
    */
   clear(): void {
     const chunk = this.#chunk;
@@ -176,8 +175,8 @@ export class ChangeOverlay implements TreeChanges {
     return this.#removed.length + this.#order.length;
   }
 
-  read(place: number, into: TreeChange): void {
-    const removed = this.#removed[place];
+  read(index: number, into: TreeChange): void {
+    const removed = this.#removed[index];
     into.flags = ElementFlag.pair;
     into.isDelete = removed !== undefined;
     if (removed !== undefined) {
@@ -187,23 +186,23 @@ export class ChangeOverlay implements TreeChanges {
       into.end = removed.key.length;
       return;
     }
-    const at = this.#order![place - this.#removed.length]!;
+    const at = this.#order![index - this.#removed.length]!;
     into.bytes = this.#chunks[at]!;
     into.keyStart = this.#starts[at]!;
     into.keyEnd = into.keyStart + this.#keyBytes[at]!;
     into.end = this.#ends[at]!;
   }
 
-  #value(place: number, out: ByteSpan): void {
-    out.bytes = this.#chunks[place]!;
-    out.start = this.#starts[place]! + this.#keyBytes[place]!;
-    out.end = this.#ends[place]!;
+  #value(index: number, out: ByteSpan): void {
+    out.bytes = this.#chunks[index]!;
+    out.start = this.#starts[index]! + this.#keyBytes[index]!;
+    out.end = this.#ends[index]!;
   }
 
   #find(main: number, sub: number): number {
-    const place = this.#lowerBound(main, sub);
-    if (place >= this.#appended || this.#keyBytes[place] === 0) return -1;
-    return this.#mains[place] === main && this.#subs[place] === sub ? place : -1;
+    const index = this.#lowerBound(main, sub);
+    if (index >= this.#appended || this.#keyBytes[index] === 0) return -1;
+    return this.#mains[index] === main && this.#subs[index] === sub ? index : -1;
   }
 
   #lowerBound(main: number, sub: number): number {
@@ -231,8 +230,8 @@ export class ChangeOverlay implements TreeChanges {
     return low;
   }
 
-  /** Returns where `bytes` fit into the current chunk; begins a new one if necessary. */
-  #room(bytes: number): number {
+  /** Allocates `bytes` in the current chunk, or in a new one, and returns the offset. */
+  #allocate(bytes: number): number {
     if (this.#at + bytes > this.#chunk.length) {
       this.#chunk = new Uint8Array(Math.max(CHUNK_BYTES, bytes));
       this.#at = 0;

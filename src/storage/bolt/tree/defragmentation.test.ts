@@ -176,7 +176,7 @@ test("the end of the file is cut off 4 MiB at a time, as the log waits meanwhile
   assert.ok(sizesMib.at(-1)! < 2, `${sizesMib.at(-1)} MiB are left`);
 });
 
-test("large values at the end find room among small ones that stay", () => {
+test("large values at the end find free space among small ones", () => {
   const world = newWorld(SEED);
   const backend = openIn(world);
   const out = newSpan();
@@ -217,9 +217,9 @@ test("values of a megabyte go one by one: neither a slice nor a commit has many"
         };
       }
       if (name === "submit") {
-        return (ops: readonly DiskOp[], told: DiskDone) => {
+        return (ops: readonly DiskOp[], callbacks: DiskDone) => {
           for (const op of ops) if (op.op === "write") done.written += op.end - op.start;
-          target.submit(ops, told);
+          target.submit(ops, callbacks);
         };
       }
       const value: unknown = Reflect.get(target, name, target);
@@ -449,7 +449,7 @@ test("a file that has nothing free stays as it is", () => {
   assert.ok(Math.abs(fileBytes(world) - bytes) < 32 * PAGE_BYTES, `${bytes}`);
 });
 
-test("the file shrinks although other writes fill the room at its front meanwhile", () => {
+test("the file shrinks although concurrent writes use its free space", () => {
   const world = newWorld(SEED);
   const backend = openIn(world);
   const out = newSpan();

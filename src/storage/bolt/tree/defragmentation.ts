@@ -7,8 +7,8 @@ import { fillOf, type Rework } from "./tree-writer.ts";
 /** Pages that one commit moves: a MiB, which the disk can write between two syncs of the log. */
 const COMMIT_PAGES_MAX = 256;
 /**
- * Pages that one slice writes anew, and leaves that it looks at: below half a millisecond. A small
- * database gets smaller slices, as the room that they need stays free in the end.
+ * Pages rewritten and leaves visited per slice: under half a millisecond. A small database uses
+ * smaller slices, because a slice's working space remains in the file at the end.
  */
 const SLICE_PAGES = { min: 4, max: 32, part: 8 } as const;
 const SLICE_VISITS_MAX = 256;
@@ -16,29 +16,28 @@ const SLICE_VISITS_MAX = 256;
  * Free pages that a slice does not use: for the branches above its leaves, and for other writes.
  */
 const RESERVE_PAGES = { min: 8, max: 48, part: 4 } as const;
-/** One in this many of the pages in use is left free: the next commits need room. */
+/** One page per this many used pages is left free for later commits. */
 const SPARE_PART = 128;
-/**
- * Commits after the last move: one that frees the end, one for each of the two meta pages, and one
- * that cuts the file.
- */
+/** Commits after the last move: one frees the tail, two update the meta pages, one truncates. */
 const SETTLE_COMMITS = 4;
 /** Some more commits, as other writes may make the file grow meanwhile. */
 const SETTLE_COMMITS_MORE = 4;
 
 /**
- * The passes, in order. The boundary is where the pages should end. Large values are moved first,
- * while there are long runs of free pages. If some find none, single pages in front of the boundary
- * are moved away to make room; values that still do not fit go as near as possible. The last pass
- * moves what other writes have put behind the boundary meanwhile.
+ * The passes, in order. The boundary is the target end of the file.
+ * - "large" moves multi-page leaves below the boundary, while long free runs still exist.
+ * - "loose" moves single pages and merges underfull leaves.
+ * - "vacate" clears the area just below the boundary for large leaves that did not fit.
+ * - "fill" moves those leaves as far forward as possible.
+ * - "single" moves the remaining pages, including those that concurrent writes added.
  */
-const PASSES = ["large", "loose", "large", "room", "fill", "single", "fill", "single"] as const;
+const PASSES = ["large", "loose", "large", "vacate", "fill", "single", "fill", "single"] as const;
 type Pass = (typeof PASSES)[number];
-/** The kind of pages that each pass writes anew. */
+/** The kind of pages that each pass rewrites. */
 const WANTED: Readonly<Record<Pass, PrescanOptions["wanted"]>> = {
   large: "large",
   loose: "loose",
-  room: "single",
+  vacate: "single",
   fill: "large",
   single: "single",
 };
@@ -56,20 +55,19 @@ export type DefragmentationState =
 /** The trees of a database, for moving their pages. */
 export interface MovableTrees {
   readonly names: readonly string[];
-  /** Root page of a tree; null for one that is stored within its parent's page. */
+  /** A tree's root page; null for an inline bucket. */
   rootPage(name: string): number | null;
   /** True for the tree whose new keys are always the highest. */
-  isRising(name: string): boolean;
+  isAppendOnly(name: string): boolean;
   rework(name: string, rework: Rework, pages: TreePages): void;
   /** Makes the next commit write a meta page even when nothing else changes. */
   touch(): void;
 }
 
 /**
- * Makes a database file shorter while it is in use, without a second copy. Pages at its end are
- * written anew to free places nearer to its front. That is a change like any other: it becomes
- * durable with its commit, and the old pages stay until then. Leaves with much free room are
- * joined. In the end the last pages are free, and cut off.
+ * Shrinks the database file online, without a second copy. Pages near the end are copied to free
+ * pages near the front, and underfull leaves are merged. These are ordinary copy-on-write changes
+ * that become durable with a commit. Finally the free tail of the file is truncated.
  */
 export class Defragmentation {
   readonly #store: PageStore;
@@ -79,18 +77,18 @@ export class Defragmentation {
   #tree = 0;
   #from: Uint8Array | null = null;
   #boundary = 0;
-  /** Most pages that were in use during this pass, and where the file ended at its beginning. */
+  /** Peak number of used pages in this pass, and the end page when the pass began. */
   #usedMax = 0;
   #endBefore = 0;
   #slicePages = 0;
   /** Free pages in front of the boundary that a slice needs. */
   #capacityPages = 0;
   readonly #fillBytes: { readonly rising: number; readonly other: number };
-  /** Pages of large values for which the last pass "large" found no room. */
+  /** Pages of large values that did not fit in the last "large" pass. */
   #misfitPages = 0;
   /** Pages moved since the last commit. */
   #moved = 0;
-  /** True after a commit that was to free room for the next slice. */
+  /** True if a commit was already requested to free space for the next slice. */
   #isStuck = false;
   #settled = 0;
   #settleMax = 0;
@@ -100,15 +98,13 @@ export class Defragmentation {
     this.#store = store;
     this.#trees = trees;
     const { pageBytes } = store;
-    const fillBytes = (isRising: boolean): number => Math.floor(pageBytes * fillOf(isRising));
+    const fillBytes = (isAppendOnly: boolean): number =>
+      Math.floor(pageBytes * fillOf(isAppendOnly));
     this.#fillBytes = { rising: fillBytes(true), other: fillBytes(false) };
     store.isFrontFirst = true;
   }
 
-  /**
-   * Does a slice of the work, to be called between entries; it stops when `isOver` returns true.
-   * After "done" there is nothing more to do.
-   */
+  /** Does one slice of work, until `isOver` returns true. Call it between applied entries. */
   step(isOver: () => boolean): DefragmentationState {
     if (this.#isEnded) return "done";
     if (this.#pass < 0 && !this.#nextPass()) return this.#settle();
@@ -121,13 +117,13 @@ export class Defragmentation {
   end(): void {
     this.#isEnded = true;
     this.#store.isFrontFirst = false;
-    this.#store.isTight = false;
+    this.#store.isShrinking = false;
   }
 
   /**
-   * Moves the boundary back by what other writes have added. They take the free pages at the front,
-   * and none would be left for the last pages, which keep the file long. Never beyond the file's
-   * former end, so that a pass ends however fast they come.
+   * Raises the boundary by the pages that concurrent writes have added. Otherwise those writes
+   * would use up the free pages needed to empty the tail. The boundary never passes the file's
+   * former end, so the pass terminates at any write rate.
    */
   #followGrowth(): void {
     const grown = this.#store.usedPages - this.#usedMax;
@@ -140,8 +136,8 @@ export class Defragmentation {
     const trees = this.#trees;
     const name = trees.names[this.#tree];
     if (name === undefined) return this.#endPass();
-    const room = this.#store.freeBelow(this.#boundary, this.#capacityPages);
-    if (room < this.#capacityPages) return this.#awaitCapacity();
+    const freePages = this.#store.freeBelow(this.#boundary, this.#capacityPages);
+    if (freePages < this.#capacityPages) return this.#awaitCapacity();
     this.#isStuck = false;
     const root = trees.rootPage(name);
     if (root === null) {
@@ -169,16 +165,14 @@ export class Defragmentation {
       boundary: this.#boundary,
       wanted: WANTED[PASSES[this.#pass]!],
       isNearEnough: PASSES[this.#pass] === "fill",
-      fillBytes: this.#trees.isRising(name) ? rising : other,
+      fillBytes: this.#trees.isAppendOnly(name) ? rising : other,
       pagesMax: this.#slicePages,
       visitsMax: SLICE_VISITS_MAX,
       isOver,
     };
   }
 
-  /**
-   * The pages for the tree writer. It uses the leaves that the survey has read, and caches none.
-   */
+  /** Page access for the tree writer that reuses the leaves read by the prescan. */
   #pagesOf({ leaves }: PagePrescan): TreePages {
     const store = this.#store;
     return {
@@ -190,8 +184,8 @@ export class Defragmentation {
   }
 
   /**
-   * Moved pages free their old places when the commit is durable, so this asks for one. If that did
-   * not help, a reader still needs them, and the pass ends.
+   * Requests a commit, which makes the old copies of moved pages reusable. If the previous commit
+   * did not help, a reader pins them, and the pass ends.
    */
   #awaitCapacity(): DefragmentationState {
     if (this.#isStuck) {
@@ -211,7 +205,7 @@ export class Defragmentation {
   #endPass(): DefragmentationState {
     this.#moved = 0;
     this.#nextPass();
-    // The pages that this pass has freed are room for the next one.
+    // Commit, so that the next pass can use the pages freed by this one.
     return "commit";
   }
 
@@ -236,9 +230,9 @@ export class Defragmentation {
   #isWanted(pass: Pass): boolean {
     if (pass === "loose") return true;
     if (pass === "large") this.#misfitPages = 0;
-    if ((pass === "room" || pass === "fill") && this.#misfitPages === 0) return false;
-    // There must be room for a slice in front of the part that is to become free.
-    if (pass === "room") this.#boundary += this.#capacityPages - this.#misfitPages;
+    if ((pass === "vacate" || pass === "fill") && this.#misfitPages === 0) return false;
+    // Leave one slice's working space below the area to be vacated.
+    if (pass === "vacate") this.#boundary += this.#capacityPages - this.#misfitPages;
     return this.#store.endPage > this.#boundary;
   }
 
@@ -246,7 +240,7 @@ export class Defragmentation {
   #settle(): DefragmentationState {
     const store = this.#store;
     const excess = store.fileBytes - store.endPage * store.pageBytes;
-    if (this.#settled === 0) store.isTight = true;
+    if (this.#settled === 0) store.isShrinking = true;
     if (this.#settled >= SETTLE_COMMITS) {
       if (store.isHeldFrom(this.#boundary)) return "held";
       this.#settleMax ||= this.#settled + Math.ceil(excess / CUT_BYTES_MAX) + SETTLE_COMMITS_MORE;

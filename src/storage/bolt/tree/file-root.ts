@@ -4,7 +4,7 @@ import { BucketTrees } from "./bucket-trees.ts";
 import type { RevisionBranches } from "./revision-branches.ts";
 import type { TreeRoot } from "./tree-cursor.ts";
 
-/** The trees of one moment; their pages are not used for anything else until it is closed. */
+/** A point-in-time view of the trees. Its pages are pinned until it is closed. */
 export class FileRoot extends BucketTrees implements BackendRoot {
   readonly #store: PageStore;
   #pin: number | null;

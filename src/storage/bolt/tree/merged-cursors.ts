@@ -28,7 +28,7 @@ export class MergedBucketCursor implements BucketCursor {
   readonly value: ByteSpan = newSpan();
   readonly #view: BatchView;
   readonly #bucket: PlainBucket;
-  /** The next key is ≥ this one, or above it. */
+  /** The lower bound of the next key; exclusive if `#isAbove`. */
   #from: Uint8Array = NO_BYTES;
   #isAbove = false;
 
@@ -47,10 +47,10 @@ export class MergedBucketCursor implements BucketCursor {
     const change = newChange();
     for (;;) {
       const stored = this.#nextStored();
-      const place = overlay.seek(this.#from, this.#isAbove);
-      if (place >= 0) overlay.read(place, change);
+      const index = overlay.seek(this.#from, this.#isAbove);
+      if (index >= 0) overlay.read(index, change);
       else if (stored === null) return false;
-      const order = place < 0 ? -1 : stored === null ? 1 : compareKeys(stored, change);
+      const order = index < 0 ? -1 : stored === null ? 1 : compareKeys(stored, change);
       if (order < 0) {
         copySpan(stored!.key, this.key);
         copySpan(stored!.value, this.value);
@@ -112,9 +112,9 @@ export class MergedChangeCursor implements ChangeCursor {
       return this.#moved();
     }
     // The cursor over the tree stays at its end until the trees change.
-    const place = appended.seek(this.#from.main, this.#from.sub);
-    if (place < 0) return false;
-    appended.readAt(place, this, this.value);
+    const index = appended.seek(this.#from.main, this.#from.sub);
+    if (index < 0) return false;
+    appended.readAt(index, this, this.value);
     return this.#moved();
   }
 

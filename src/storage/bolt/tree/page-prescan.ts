@@ -17,14 +17,12 @@ import { LeafBuilder } from "../pages/page-builder.ts";
 import type { PageStore } from "../pages/page-store.ts";
 import type { Rework } from "./tree-writer.ts";
 
-/** Leaves side by side that are checked together for whether they would fit into fewer pages. */
+/** The number of adjacent leaves that are considered together for merging. */
 const GROUP_LEAVES = 16;
-/**
- * Leaves are joined if that saves at least one page in this many; less is not worth the writing.
- */
+/** Leaves are merged only if that saves at least one page in this many. */
 const SAVED_PART = 8;
 
-/** Bytes of leaves that one slice reads, about: a single value may be as large as many others. */
+/** Approximate limit on bytes read per slice. A leaf count alone would not bound large values. */
 const SLICE_BYTES_MAX = 1024 * 1024;
 
 export interface PrescanOptions {
@@ -32,14 +30,11 @@ export interface PrescanOptions {
   /** Pages from this one on should move to the front. */
   readonly boundary: number;
   /**
-   * The pages to look for. "large": those with overflow pages; "single": the others; "loose": the
-   * others, and leaves that can be joined.
+   * The pages to select. "large": pages with overflow. "single": pages without. "loose": single
+   * pages, plus leaves that can be merged.
    */
   readonly wanted: "large" | "single" | "loose";
-  /**
-   * True if a large page may go to any place in front of its own, when there is none in front of
-   * the boundary.
-   */
+  /** If true, a large page may move to any lower position, even one above the boundary. */
   readonly isNearEnough: boolean;
   /** Bytes up to which a leaf is filled. */
   readonly fillBytes: number;
@@ -50,21 +45,18 @@ export interface PrescanOptions {
   readonly isOver: () => boolean;
 }
 
-/**
- * Chooses the pages of one tree that the next slice of a defragmentation writes anew: from a key
- * on, as many as fit into the slice.
- */
+/** Selects the pages of one tree that the next defragmentation slice rewrites, in key order. */
 export class PagePrescan implements Rework {
   readonly opens = new Set<number>();
   readonly moves = new Set<number>();
   /** The leaves that it has read, so that the writer need not read them again. */
   readonly leaves = new Map<number, Uint8Array>();
-  /** The key at which the next survey continues; null when the tree is finished. */
+  /** The key where the next prescan resumes; null when the tree is finished. */
   resume: Uint8Array | null = null;
   /** Number of leaves that are chosen, and of their pages. */
   count = 0;
   pages = 0;
-  /** Pages of large leaves that were left out, as there are not enough free pages side by side. */
+  /** Pages of large leaves that were skipped for lack of contiguous free space. */
   misfitPages = 0;
   readonly #options: PrescanOptions;
   #visits = 0;
@@ -89,28 +81,28 @@ export class PagePrescan implements Rework {
     else if (root >= this.#options.boundary) this.#move(root);
   }
 
-  /** Looks at a branch and all below it; true when the branch has to be written anew. */
+  /** Scans a subtree. Returns true if its root branch must be rewritten. */
   #branch(id: number, height: number, from: Uint8Array | null): boolean {
     const { store, boundary, wanted } = this.#options;
     const page = store.page(id);
     const count = pageCount(page, 0);
     let isOpen = id >= boundary && wanted !== "large";
-    let place = from === null ? 0 : childFor(page, count, from);
+    let index = from === null ? 0 : childFor(page, count, from);
     let inner = from;
-    while (place < count && this.resume === null) {
+    while (index < count && this.resume === null) {
       if (this.#isEnough()) {
-        this.resume = keyAt(page, place);
+        this.resume = keyAt(page, index);
         break;
       }
       if (height > 1) {
-        if (this.#branch(childAt(page, place), height - 1, inner)) isOpen = true;
+        if (this.#branch(childAt(page, index), height - 1, inner)) isOpen = true;
         inner = null;
-        place += 1;
+        index += 1;
         continue;
       }
-      const end = this.#readUpTo(page, place, Math.min(place + GROUP_LEAVES, count));
-      if (this.#group(page, place, end)) isOpen = true;
-      place = end;
+      const end = this.#readUpTo(page, index, Math.min(index + GROUP_LEAVES, count));
+      if (this.#group(page, index, end)) isOpen = true;
+      index = end;
     }
     if (isOpen) this.opens.add(id);
     return isOpen;
@@ -123,13 +115,13 @@ export class PagePrescan implements Rework {
     return this.#isFull || this.count >= pagesMax || this.#visits >= visitsMax || isOver();
   }
 
-  /** Reads those of the leaves [from, to) of a branch that matter; returns where it stopped. */
+  /** Reads the candidates among a branch's leaves [from, to). Returns where it stopped. */
   #readUpTo(branch: Uint8Array, from: number, to: number): number {
     const { boundary, wanted } = this.#options;
-    for (let place = from; place < to; place++) {
-      const id = childAt(branch, place);
+    for (let index = from; index < to; index++) {
+      const id = childAt(branch, index);
       if (wanted === "loose" || id >= boundary) this.#bytes += this.#leaf(id).length;
-      if (this.#bytes >= SLICE_BYTES_MAX) return place + 1;
+      if (this.#bytes >= SLICE_BYTES_MAX) return index + 1;
     }
     return to;
   }
@@ -139,13 +131,13 @@ export class PagePrescan implements Rework {
     const { boundary, wanted } = this.#options;
     this.#visits += to - from;
     const before = this.count;
-    if (wanted === "loose" && this.#closeUp(branch, from, to)) return true;
-    for (let place = from; place < to; place++) {
-      const child = childAt(branch, place);
+    if (wanted === "loose" && this.#selectForMerge(branch, from, to)) return true;
+    for (let index = from; index < to; index++) {
+      const child = childAt(branch, index);
       if (child < boundary) continue;
-      // A large page is the first in its slice, so that no other page takes the room found for it.
+      // A large page gets a slice to itself, so that no other page takes the run found for it.
       if (this.#isFull || (wanted === "large" && this.count > 0)) {
-        this.resume = keyAt(branch, place);
+        this.resume = keyAt(branch, index);
         break;
       }
       this.#move(child);
@@ -170,16 +162,14 @@ export class PagePrescan implements Rework {
     this.pages += pages;
   }
 
-  /**
-   * Whether the leaves [from, to) would fit into fewer pages; if so, all single ones are chosen.
-   */
-  #closeUp(branch: Uint8Array, from: number, to: number): boolean {
+  /** If leaves [from, to) fit in fewer pages, selects those without overflow and returns true. */
+  #selectForMerge(branch: Uint8Array, from: number, to: number): boolean {
     const { fillBytes } = this.#options;
     const single: number[] = [];
     let needed = 0;
     let bytes = fillBytes;
-    for (let place = from; place < to; place++) {
-      const id = childAt(branch, place);
+    for (let index = from; index < to; index++) {
+      const id = childAt(branch, index);
       const leaf = this.#leaf(id);
       if (pageOverflow(leaf, 0) > 0) {
         bytes = fillBytes;
@@ -208,19 +198,19 @@ export class PagePrescan implements Rework {
   #leaf(id: number): Uint8Array {
     let leaf = this.leaves.get(id);
     if (leaf === undefined) {
-      leaf = copyOf(this.#options.store.once(id));
+      leaf = copyOf(this.#options.store.readUncached(id));
       this.leaves.set(id, leaf);
     }
     return leaf;
   }
 }
 
-function childAt(branch: Uint8Array, place: number): number {
-  return branchChild(branch, elementAt(0, place));
+function childAt(branch: Uint8Array, index: number): number {
+  return branchChild(branch, elementAt(0, index));
 }
 
-function keyAt(branch: Uint8Array, place: number): Uint8Array {
-  const element = elementAt(0, place);
+function keyAt(branch: Uint8Array, index: number): Uint8Array {
+  const element = elementAt(0, index);
   const start = branchKeyStart(branch, element);
   return branch.slice(start, start + branchKeyBytes(branch, element));
 }

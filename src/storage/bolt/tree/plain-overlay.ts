@@ -3,7 +3,7 @@ import type { ByteSpan } from "../../../base/span.ts";
 import { ELEMENT_BYTES, ElementFlag } from "../pages/format.ts";
 import type { TreeChange, TreeChanges } from "./tree-writer.ts";
 
-/** A value that was written, behind its key in `bytes`; or a deletion, with the key only. */
+/** `bytes` holds the key followed by the value, or only the key for a deletion. */
 interface Entry {
   readonly bytes: Uint8Array;
   readonly keyBytes: number;
@@ -14,7 +14,7 @@ interface Entry {
 export class PlainOverlay implements TreeChanges {
   /** Bytes that the pairs will take in pages. */
   liveBytes = 0;
-  /** By key, as a text with one character for each byte, so that both have the same order. */
+  /** Keyed by the Latin-1 string of the key, which sorts like its bytes. */
   readonly #entries = new Map<string, Entry>();
   #order: string[] | null = null;
   readonly #flags: number;
@@ -78,8 +78,8 @@ export class PlainOverlay implements TreeChanges {
     return this.#entries.size;
   }
 
-  read(place: number, into: TreeChange): void {
-    const entry = this.#entries.get(this.#sorted()[place]!)!;
+  read(index: number, into: TreeChange): void {
+    const entry = this.#entries.get(this.#sorted()[index]!)!;
     into.bytes = entry.bytes;
     into.keyStart = 0;
     into.keyEnd = entry.keyBytes;

@@ -3,16 +3,13 @@ import type { ChangeBatch } from "../../backend/backend.ts";
 import { branchChild, branchKeyStart, elementAt, pageCount } from "../pages/format.ts";
 import { mainAt, subAt } from "../pages/revision-key.ts";
 
-/**
- * Most children of all branches that are cached: enough for a key bucket of 20 GiB. A child takes
- * 40 bytes.
- */
+/** Limit on the children of all cached branches, 40 bytes each. Covers a 20 GiB `key` bucket. */
 const CHILDREN_MAX = 5_000_000;
 
 /** If the first guess is wrong, the right child is usually next to it. */
 const NEIGHBOUR_TRIES = 3;
 
-/** Numbers for each child: its main, then these. */
+/** Each child takes three numbers: main revision, sub revision and page id. */
 const CHILD_WORDS = 3;
 const SUB = 1;
 const PAGE = 2;
@@ -23,16 +20,16 @@ export class RevisionBranch {
   /** True when its children are leaves; known once one was read. */
   hasLeaves = false;
   /**
-   * Its children, as far as lookups have visited them. It is safe to keep them here: the page of a
-   * child is never used for anything else before this page is.
+   * Child branches that lookups have visited. They cannot go stale, because a child's page is never
+   * reused before its parent's.
    */
   readonly branches: (RevisionBranch | null)[] = [];
-  /** Main, sub and page number of each child, side by side: a lookup waits for memory once. */
+  /** Main, sub and page id of each child, interleaved so that a lookup has one CPU cache miss. */
   readonly #children: Float64Array;
-  /** For `#guess`: the part of a main that a sub counts as, the first child's position, */
+  /** For interpolation: the weight of a sub revision, and the first child's weighted revision. */
   readonly #subWeight: number;
   readonly #first: number;
-  /** and the children for each main. */
+  /** Children per main revision. */
   readonly #density: number;
 
   /** Decodes a branch page that was checked; `start`: where it begins. */
@@ -57,12 +54,12 @@ export class RevisionBranch {
     this.#density = width > 0 ? (count - 1) / width : 0;
   }
 
-  /** Page number of the child at `place`. */
-  pageOf(place: number): number {
-    return this.#children[CHILD_WORDS * place + PAGE]! >>> 0;
+  /** Page number of the child at `index`. */
+  pageOf(index: number): number {
+    return this.#children[CHILD_WORDS * index + PAGE]! >>> 0;
   }
 
-  /** Reads the memory that `placeOf` will probably need; the result means nothing. */
+  /** Warms the CPU cache for `indexOf`. The return value is meaningless. */
   touch(main: number, sub: number): number {
     const at = CHILD_WORDS * this.#guess(main, sub);
     const children = this.#children;
@@ -70,13 +67,13 @@ export class RevisionBranch {
   }
 
   /**
-   * The first revision of `batch`, from `from` on, that does not belong to the child at `place`;
-   * its count when all do. None belongs to the last child, whose end is unknown.
+   * Returns the first position ≥ `from` in the batch whose revision is outside child `index`, or
+   * the batch's count. Returns `from` for the last child, whose upper bound is unknown.
    */
-  endOfRun(place: number, { mains, subs, count }: ChangeBatch, from: number): number {
-    if (place + 1 >= this.count) return from;
+  endOfRun(index: number, { mains, subs, count }: ChangeBatch, from: number): number {
+    if (index + 1 >= this.count) return from;
     const children = this.#children;
-    const at = CHILD_WORDS * place;
+    const at = CHILD_WORDS * index;
     const firstMain = children[at]!;
     const firstSub = children[at + SUB]!;
     const endMain = children[at + CHILD_WORDS]!;
@@ -90,7 +87,7 @@ export class RevisionBranch {
   }
 
   /** Position of the last child that begins at or below (main, sub); 0 when all are above. */
-  placeOf(main: number, sub: number): number {
+  indexOf(main: number, sub: number): number {
     let low = 0;
     let high = this.count;
     let middle = this.#guess(main, sub);
@@ -106,23 +103,23 @@ export class RevisionBranch {
     return low > 0 ? low - 1 : 0;
   }
 
-  #beginsBy(place: number, main: number, sub: number): boolean {
-    const there = this.#children[CHILD_WORDS * place]!;
-    return there < main || (there === main && this.#children[CHILD_WORDS * place + SUB]! <= sub);
+  #beginsBy(index: number, main: number, sub: number): boolean {
+    const there = this.#children[CHILD_WORDS * index]!;
+    return there < main || (there === main && this.#children[CHILD_WORDS * index + SUB]! <= sub);
   }
 
-  #positionOf(place: number): number {
-    const at = CHILD_WORDS * place;
+  #positionOf(index: number): number {
+    const at = CHILD_WORDS * index;
     return this.#children[at]! + this.#children[at + SUB]! * this.#subWeight;
   }
 
   /**
-   * Where the child for (main, sub) probably is. Revisions have few gaps, so the first look is
-   * mostly right, and each look is a wait for memory.
+   * Estimates the child's index by interpolation. Revisions are dense, so the first probe is
+   * usually right, which saves CPU cache misses.
    */
   #guess(main: number, sub: number): number {
-    const place = (main + sub * this.#subWeight - this.#first) * this.#density;
-    return place <= 0 ? 0 : place >= this.count ? this.count - 1 : place | 0;
+    const index = (main + sub * this.#subWeight - this.#first) * this.#density;
+    return index <= 0 ? 0 : index >= this.count ? this.count - 1 : index | 0;
   }
 }
 
@@ -141,7 +138,7 @@ export class RevisionBranches {
   /** Decodes and caches branch page `id`. */
   add(id: number, page: ByteSpan): RevisionBranch {
     const branch = new RevisionBranch(page);
-    // The whole cache is emptied: what is in use comes back with the next lookups.
+    // Evict everything. Later lookups reload the branches that are in use.
     if (this.#children > CHILDREN_MAX) this.#branches.clear();
     if (this.#branches.size === 0) this.#children = 0;
     this.#branches.set(id, branch);
@@ -149,7 +146,7 @@ export class RevisionBranches {
     return branch;
   }
 
-  /** To be called when page `id` gets other contents. */
+  /** Invalidates page `id`. Call it when the page is reused. */
   drop(id: number): void {
     const branch = this.#branches.get(id);
     if (branch === undefined) return;

@@ -14,7 +14,7 @@ export class RevisionCursor implements ChangeCursor {
   readonly #pages: PageSource;
   readonly #wanted = newSpan(new Uint8Array(REVISION_BYTES));
 
-  /** `pages` makes the error for a key that is no revision. */
+  /** `pages` is used only to report corruption. */
   constructor(tree: TreeCursor, pages: PageSource) {
     this.#tree = tree;
     this.#pages = pages;

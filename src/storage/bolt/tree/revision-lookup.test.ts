@@ -86,16 +86,16 @@ test(`a batch in any order is found up to its first missing change (seed ${SEED}
   backend.commit();
   const batch = newChangeBatch(CHANGE_READS_MAX);
   for (let round = 0; round < 1000; round++) {
-    const places = [prng.below(all.length)];
-    while (places.length < CHANGE_READS_MAX) {
+    const leafIndex = [prng.below(all.length)];
+    while (leafIndex.length < CHANGE_READS_MAX) {
       const step = prng.below(4) === 0 ? prng.below(41) - 20 : 1;
-      places.push((places.at(-1)! + step + all.length) % all.length);
+      leafIndex.push((leafIndex.at(-1)! + step + all.length) % all.length);
     }
-    batch.count = places.length;
-    batch.mains.set(places.map((place) => all[place]!.main));
-    batch.subs.set(places.map((place) => all[place]!.sub));
-    const missing = places.findIndex((place) => !all[place]!.isThere);
-    const wanted = missing < 0 ? places : places.slice(0, missing);
+    batch.count = leafIndex.length;
+    batch.mains.set(leafIndex.map((place) => all[place]!.main));
+    batch.subs.set(leafIndex.map((place) => all[place]!.sub));
+    const missing = leafIndex.findIndex((place) => !all[place]!.isThere);
+    const wanted = missing < 0 ? leafIndex : leafIndex.slice(0, missing);
     const values = Array.from({ length: backend.getChanges(batch) }, (_, at) =>
       Buffer.from(batch.bytes[at]!.subarray(batch.starts[at], batch.ends[at])),
     );

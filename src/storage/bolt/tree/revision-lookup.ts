@@ -17,26 +17,20 @@ import { mainAt, subAt } from "../pages/revision-key.ts";
 import { DEPTH_MAX, ENDLESS } from "./tree-cursor.ts";
 import type { TreeRoot } from "./tree-cursor.ts";
 
-/**
- * The last leaf is used again only for this many loads: a value read from it then has to stay valid
- * for as long again.
- */
+/** The last leaf is reused for half of its lifetime. The rest is for the values read from it. */
 const LEAF_LOADS_MAX = FRAME_LOADS_MIN / 2;
-/**
- * Changes whose mains are this close are probably on one page, if values have some hundred bytes.
- */
+/** Main revisions this close probably share a page, given values of a few hundred bytes. */
 const NEIGHBOURS = 8;
-/** A batch of this many neighbours counts as a part of a list; so many leaves are read ahead. */
+/** A sequential batch of this size is treated as a range scan, and AHEAD_LEAVES are read ahead. */
 const LIST_CHANGES_MIN = 32;
 const AHEAD_LEAVES = 15;
-/** In place of a page number: the root is the only leaf. Also ends the leaves to read ahead. */
+/** Sentinel page id: the root is the only leaf. It also terminates the read-ahead list. */
 const ROOT_LEAF = -1;
 
 /**
- * Finds changes in one tree of the `key` bucket that does not change; every read of a value does
- * this. It compares numbers instead of bytes, makes no objects, and begins at the leaf of the last
- * call, since neighbours are often read together. It relies on keys being revisions below 2^53 with
- * subs below 2^32, which is checked when the index is built.
+ * Looks up revisions in an immutable tree of the `key` bucket. Every value read goes through here,
+ * so it compares numbers instead of bytes, does not allocate, and tries the previous leaf first. It
+ * requires main < 2^53 and sub < 2^32, which is checked when the index is built.
  */
 export class RevisionLookup {
   readonly #source: PageSource;
@@ -46,20 +40,20 @@ export class RevisionLookup {
   #leafStart = 0;
   #leafCount = 0;
   /** Position of the element found last. */
-  #place = 0;
+  #index = 0;
   /** `loads` of the source when the leaf was read. */
   #loads = 0;
   readonly #page = newSpan();
   readonly #words = new LeafWords();
   /** The root, unless that is a leaf. */
   #top: RevisionBranch | null = null;
-  /** How far below the root the lowest branches (twigs) are; -1 while that is not known. */
-  #twigDepth = -1;
+  /** Depth of the branches directly above the leaves; -1 until known. */
+  #leafParentDepth = -1;
   readonly #found = newSpan();
-  /** By revision of a batch: its twig, and its leaf. */
-  readonly #twigs: (RevisionBranch | null)[] = [];
+  /** For each revision of a batch: its leaf's parent branch, and its leaf. */
+  readonly #parents: (RevisionBranch | null)[] = [];
   readonly #leaves: number[] = [];
-  /** What was read only to have it in the processor's cache; kept, or it would not be read. */
+  /** Receives prefetch results, so that V8 does not optimize the reads away. */
   touched = 0;
 
   constructor(source: PageSource, root: TreeRoot, branches: RevisionBranches) {
@@ -72,15 +66,15 @@ export class RevisionLookup {
    * Sets `out` to the value of revision (main, sub); false and `out` unchanged when there is none.
    */
   find(main: number, sub: number, out: ByteSpan): boolean {
-    if (this.#findInLastLeaf(main, sub)) return this.#show(out);
-    const twig = this.#twigOf(main, sub);
-    const leaf = twig === null ? ROOT_LEAF : twig.pageOf(twig.placeOf(main, sub));
+    if (this.#findInLastLeaf(main, sub)) return this.#setSpan(out);
+    const parent = this.#leafParentOf(main, sub);
+    const leaf = parent === null ? ROOT_LEAF : parent.pageOf(parent.indexOf(main, sub));
     return this.#findAlone(leaf, main, sub, out);
   }
 
   /**
-   * As `BackendReader.getChanges`. Finds all leaves first. Those that several revisions share, as
-   * in a list, are read whole, and with one call where they lie side by side.
+   * Implements `BackendReader.getChanges`. Locates all leaves first. Leaves with several requested
+   * revisions are read whole, and adjacent ones in a single call.
    */
   findMany(batch: ChangeBatch): number {
     const { mains, subs, count } = batch;
@@ -110,65 +104,65 @@ export class RevisionLookup {
     const leaf = this.#leaf!;
     const words = this.#words;
     words.open(leaf, this.#leafStart);
-    let place = -1;
+    let index = -1;
     for (let i = from; i < to; i++) {
-      place += 1;
-      if (place >= this.#leafCount || !words.isAt(place, mains[i]!, subs[i]!)) {
-        place = this.#placeInLeaf(mains[i]!, subs[i]!);
-        if (!this.#isAt(place, mains[i]!, subs[i]!)) return i;
+      index += 1;
+      if (index >= this.#leafCount || !words.isAt(index, mains[i]!, subs[i]!)) {
+        index = this.#indexInLeaf(mains[i]!, subs[i]!);
+        if (!this.#isAt(index, mains[i]!, subs[i]!)) return i;
       }
-      const start = words.valueStart(place);
+      const start = words.valueStart(index);
       bytes[i] = leaf;
       starts[i] = start;
-      ends[i] = start + words.valueBytes(place);
+      ends[i] = start + words.valueBytes(index);
     }
-    this.#place = place;
+    this.#index = index;
     return to;
   }
 
-  /** Fills `#leaves`. Each step is a loop of its own, so that its waits for memory overlap. */
+  /** Fills `#leaves`. Each step is a separate loop, so that its CPU cache misses overlap. */
   #findLeaves(batch: ChangeBatch): void {
     const { mains, subs, count } = batch;
-    const twigs = this.#twigs;
+    const parents = this.#parents;
     for (let i = 0; i < count; i++) {
       const isNeighbour = i > 0 && Math.abs(mains[i]! - mains[i - 1]!) <= NEIGHBOURS;
-      twigs[i] = isNeighbour ? null : this.#twigOf(mains[i]!, subs[i]!);
+      parents[i] = isNeighbour ? null : this.#leafParentOf(mains[i]!, subs[i]!);
     }
     let touched = 0;
-    for (let i = 0; i < count; i++) touched += twigs[i]?.touch(mains[i]!, subs[i]!) ?? 0;
+    for (let i = 0; i < count; i++) touched += parents[i]?.touch(mains[i]!, subs[i]!) ?? 0;
     this.touched = touched;
-    let twig: RevisionBranch | null = null;
-    let place = 0;
+    let parent: RevisionBranch | null = null;
+    let index = 0;
     for (let i = 0; i < count;) {
-      twig = twigs[i] ?? this.#twigOf(mains[i]!, subs[i]!);
-      place = twig === null ? 0 : twig.placeOf(mains[i]!, subs[i]!);
-      const leaf = twig === null ? ROOT_LEAF : twig.pageOf(place);
-      const end = twig === null ? count : twig.endOfRun(place, batch, i + 1);
+      parent = parents[i] ?? this.#leafParentOf(mains[i]!, subs[i]!);
+      index = parent === null ? 0 : parent.indexOf(mains[i]!, subs[i]!);
+      const leaf = parent === null ? ROOT_LEAF : parent.pageOf(index);
+      const end = parent === null ? count : parent.endOfRun(index, batch, i + 1);
       while (i < end) this.#leaves[i++] = leaf;
     }
-    // A long list that goes through the leaves in order will probably go on so.
+    // A long sequential read will probably continue, so add the following leaves.
     let end = count;
-    if (twig !== null && count >= LIST_CHANGES_MIN && twigs[count - 1] === null) {
-      const last = Math.min(twig.count - 1, place + AHEAD_LEAVES);
-      while (place < last) this.#leaves[end++] = twig.pageOf(++place);
+    if (parent !== null && count >= LIST_CHANGES_MIN && parents[count - 1] === null) {
+      const last = Math.min(parent.count - 1, index + AHEAD_LEAVES);
+      while (index < last) this.#leaves[end++] = parent.pageOf(++index);
     }
     this.#leaves[end] = ROOT_LEAF;
   }
 
-  /** Reads no more of `leaf` than the one value needs, if that can be done. */
+  /** Looks up one value, with a partial read of `leaf` if possible. */
   #findAlone(leaf: number, main: number, sub: number, out: ByteSpan): boolean {
-    if (leaf !== ROOT_LEAF && this.#source.glimpse(leaf, main, sub, out)) return true;
+    if (leaf !== ROOT_LEAF && this.#source.readPartial(leaf, main, sub, out)) return true;
     this.#enter(leaf);
-    this.#place += 1;
-    if (this.#isAt(this.#place, main, sub)) return this.#show(out);
-    this.#place = this.#placeInLeaf(main, sub);
-    return this.#isAt(this.#place, main, sub) && this.#show(out);
+    this.#index += 1;
+    if (this.#isAt(this.#index, main, sub)) return this.#setSpan(out);
+    this.#index = this.#indexInLeaf(main, sub);
+    return this.#isAt(this.#index, main, sub) && this.#setSpan(out);
   }
 
   /** Sets `out` to the value that was found last. */
-  #show(out: ByteSpan): true {
+  #setSpan(out: ByteSpan): true {
     const bytes = this.#leaf!;
-    const element = elementAt(this.#leafStart, this.#place);
+    const element = elementAt(this.#leafStart, this.#index);
     const start = leafKeyStart(bytes, element) + leafKeyBytes(bytes, element);
     out.bytes = bytes;
     out.start = start;
@@ -178,36 +172,36 @@ export class RevisionLookup {
 
   #findInLastLeaf(main: number, sub: number): boolean {
     if (this.#leaf === null || this.#source.loads - this.#loads > LEAF_LOADS_MAX) return false;
-    if (this.#isAt(this.#place + 1, main, sub)) {
-      this.#place += 1;
+    if (this.#isAt(this.#index + 1, main, sub)) {
+      this.#index += 1;
       return true;
     }
-    return this.#isAt(this.#place, main, sub);
+    return this.#isAt(this.#index, main, sub);
   }
 
-  #isAt(place: number, main: number, sub: number): boolean {
-    if (place >= this.#leafCount) return false;
+  #isAt(index: number, main: number, sub: number): boolean {
+    if (index >= this.#leafCount) return false;
     const leaf = this.#leaf!;
-    const key = leafKeyStart(leaf, elementAt(this.#leafStart, place));
+    const key = leafKeyStart(leaf, elementAt(this.#leafStart, index));
     return compareRevision(leaf, key, main, sub) === 0;
   }
 
   /** The branch that has the leaf of (main, sub) as a child; null when the root is a leaf. */
-  #twigOf(main: number, sub: number): RevisionBranch | null {
+  #leafParentOf(main: number, sub: number): RevisionBranch | null {
     const root = this.#root;
     if (!("page" in root)) return null;
     let branch = (this.#top ??= this.#branchAt(root.page));
     if (branch === null) return null;
     for (let depth = 0; depth <= DEPTH_MAX; depth++) {
-      // All leaves are equally deep: to ask the branch would be a wait for memory.
-      if (depth === this.#twigDepth) return branch;
-      const place = branch.placeOf(main, sub);
+      // All leaves have the same depth. Checking `hasLeaves` would cost a CPU cache miss.
+      if (depth === this.#leafParentDepth) return branch;
+      const index = branch.indexOf(main, sub);
       const next: RevisionBranch | null = branch.hasLeaves
         ? null
-        : (branch.branches[place] ??= this.#branchAt(branch.pageOf(place)));
+        : (branch.branches[index] ??= this.#branchAt(branch.pageOf(index)));
       if (next === null) {
         branch.hasLeaves = true;
-        this.#twigDepth = depth;
+        this.#leafParentDepth = depth;
         return branch;
       }
       branch = next;
@@ -220,7 +214,7 @@ export class RevisionLookup {
     const known = this.#branches.get(id);
     if (known !== undefined) return known;
     const page = this.#page;
-    this.#source.brief(id, page);
+    this.#source.borrow(id, page);
     const isBranch = pageFlags(page.bytes, page.start) === PageFlag.branch;
     return isBranch ? this.#branches.add(id, page) : null;
   }
@@ -228,17 +222,17 @@ export class RevisionLookup {
   /** Reads `leaf` whole, and goes before its first element. */
   #enter(leaf: number): void {
     const root = this.#root;
-    if ("page" in root) this.#source.brief(leaf === ROOT_LEAF ? root.page : leaf, this.#page);
+    if ("page" in root) this.#source.borrow(leaf === ROOT_LEAF ? root.page : leaf, this.#page);
     const { bytes, start } = "page" in root ? this.#page : root;
     this.#loads = this.#source.loads;
     this.#leaf = bytes;
     this.#leafStart = start;
     this.#leafCount = pageCount(bytes, start);
-    this.#place = -1;
+    this.#index = -1;
   }
 
   /** Position of the first element ≥ (main, sub). */
-  #placeInLeaf(main: number, sub: number): number {
+  #indexInLeaf(main: number, sub: number): number {
     const leaf = this.#leaf!;
     let low = 0;
     let high = this.#leafCount;

@@ -19,7 +19,7 @@ import {
 } from "../pages/format.ts";
 import type { PageSource } from "../pages/page.ts";
 
-/** Most levels of a tree: four with 100 children each already hold 100 million pages. */
+/** Depth limit that detects cycles. Four levels with 100 children each hold 100 million pages. */
 export const DEPTH_MAX = 32;
 /** The error for a tree that is deeper than that. */
 export const ENDLESS = "the tree is endless";
@@ -29,12 +29,12 @@ export type TreeRoot =
   | { readonly page: number }
   | { readonly bytes: Uint8Array; readonly start: number };
 
-/** One level of the way down: the page that begins at `start` of `bytes`, and an element in it. */
+/** One level of the cursor's path: the page at `bytes[start]` and an element index in it. */
 interface Level {
   bytes: Uint8Array;
   start: number;
   count: number;
-  place: number;
+  index: number;
 }
 
 /**
@@ -66,31 +66,31 @@ export class TreeCursor {
   seek(key: ByteSpan): void {
     this.#descend(key);
     const leaf = this.#top();
-    leaf.place = lowerBound(leaf, key) - 1;
+    leaf.index = lowerBound(leaf, key) - 1;
   }
 
   /** As `seek`. Does not start at the root if the key is on the page where the cursor is. */
   seekNear(key: ByteSpan): void {
     const leaf = this.#depth > 0 ? this.#top() : null;
-    const place = leaf === null ? 0 : lowerBound(leaf, key);
+    const index = leaf === null ? 0 : lowerBound(leaf, key);
     // A key between two keys of a page can be on no other page.
-    if (leaf !== null && place > 0 && place < leaf.count) leaf.place = place - 1;
+    if (leaf !== null && index > 0 && index < leaf.count) leaf.index = index - 1;
     else this.seek(key);
   }
 
   /** Makes `next` go to the first key of all. */
   rewind(): void {
     this.#descend(null);
-    this.#top().place = -1;
+    this.#top().index = -1;
   }
 
   /** Moves to the next key and sets the fields; false at the end. Call `seek` or `rewind` first. */
   next(): boolean {
     assert(this.#depth > 0, "bolt cursor: moved before it was placed");
     const leaf = this.#top();
-    leaf.place += 1;
-    if (leaf.place >= leaf.count && !this.#nextLeaf()) {
-      leaf.place = leaf.count;
+    leaf.index += 1;
+    if (leaf.index >= leaf.count && !this.#nextLeaf()) {
+      leaf.index = leaf.count;
       return false;
     }
     this.#fill();
@@ -101,9 +101,9 @@ export class TreeCursor {
   find(key: ByteSpan): boolean {
     this.#descend(key);
     const leaf = this.#top();
-    leaf.place = lowerBound(leaf, key);
-    if (leaf.place >= leaf.count) return false;
-    const element = elementAt(leaf.start, leaf.place);
+    leaf.index = lowerBound(leaf, key);
+    if (leaf.index >= leaf.count) return false;
+    const element = elementAt(leaf.start, leaf.index);
     const keyStart = leafKeyStart(leaf.bytes, element);
     if (compareAt(leaf.bytes, keyStart, leafKeyBytes(leaf.bytes, element), key) !== 0) return false;
     this.#fill();
@@ -119,7 +119,7 @@ export class TreeCursor {
     for (;;) {
       const level = this.#top();
       if (pageFlags(level.bytes, level.start) === PageFlag.leaf) return;
-      level.place = key === null ? 0 : childFor(level, key);
+      level.index = key === null ? 0 : childFor(level, key);
       this.#pushChild(level);
     }
   }
@@ -128,8 +128,8 @@ export class TreeCursor {
   #nextLeaf(): boolean {
     for (let up = this.#depth - 2; up >= 0; up--) {
       const level = this.#levels[up]!;
-      if (level.place + 1 >= level.count) continue;
-      level.place += 1;
+      if (level.index + 1 >= level.count) continue;
+      level.index += 1;
       this.#depth = up + 1;
       this.#pushChild(level);
       while (pageFlags(this.#top().bytes, 0) === PageFlag.branch) this.#pushChild(this.#top());
@@ -140,17 +140,17 @@ export class TreeCursor {
   }
 
   #pushChild(level: Level): void {
-    const id = branchChild(level.bytes, elementAt(level.start, level.place));
+    const id = branchChild(level.bytes, elementAt(level.start, level.index));
     if (this.#depth === DEPTH_MAX) throw this.#source.damaged(id, ENDLESS);
     this.#push(this.#source.page(id), 0);
   }
 
   #push(bytes: Uint8Array, start: number): void {
-    const level = (this.#levels[this.#depth] ??= { bytes, start, count: 0, place: 0 });
+    const level = (this.#levels[this.#depth] ??= { bytes, start, count: 0, index: 0 });
     level.bytes = bytes;
     level.start = start;
     level.count = pageCount(bytes, start);
-    level.place = 0;
+    level.index = 0;
     this.#depth += 1;
   }
 
@@ -159,8 +159,8 @@ export class TreeCursor {
   }
 
   #fill(): void {
-    const { bytes, start, place } = this.#top();
-    const element = elementAt(start, place);
+    const { bytes, start, index } = this.#top();
+    const element = elementAt(start, index);
     const keyStart = leafKeyStart(bytes, element);
     const keyEnd = keyStart + leafKeyBytes(bytes, element);
     this.key.bytes = bytes;
@@ -184,8 +184,8 @@ export function lastKey(source: PageSource, root: TreeRoot, depth = 0): ByteSpan
   const bytes = "page" in root ? source.page(root.page) : root.bytes;
   const start = "page" in root ? 0 : root.start;
   // If the last leaf is empty the key is in one before it.
-  for (let place = pageCount(bytes, start) - 1; place >= 0; place--) {
-    const element = elementAt(start, place);
+  for (let index = pageCount(bytes, start) - 1; index >= 0; index--) {
+    const element = elementAt(start, index);
     if (pageFlags(bytes, start) === PageFlag.leaf) {
       const keyStart = leafKeyStart(bytes, element);
       return { bytes, start: keyStart, end: keyStart + leafKeyBytes(bytes, element) };

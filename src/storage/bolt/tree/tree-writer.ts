@@ -24,10 +24,10 @@ import type { TreeRoot } from "./tree-cursor.ts";
 export interface TreeChanges {
   readonly count: number;
   /**
-   * Sets `into` to change `place`; its value follows its key. The bytes must not change until the
+   * Sets `into` to change `index`; its value follows its key. The bytes must not change until the
    * tree is written.
    */
-  read(place: number, into: TreeChange): void;
+  read(index: number, into: TreeChange): void;
 }
 
 /** One change; a deletion has a key only. */
@@ -36,9 +36,9 @@ export interface TreeChange extends LeafPair {
   isDelete: boolean;
 }
 
-/** Pages that are written anew though no key in them changes. */
+/** Pages to rewrite although their keys do not change, for defragmentation. */
 export interface Rework {
-  /** Branches, and leaves whose pairs are joined with those of their neighbours in this set. */
+  /** Branches to rewrite, and leaves to merge with their neighbours in this set. */
   readonly opens: ReadonlySet<number>;
   /** Leaves that are copied to another place unchanged. */
   readonly moves: ReadonlySet<number>;
@@ -47,45 +47,39 @@ export interface Rework {
 const NO_REWORK: Rework = { opens: new Set(), moves: new Set() };
 const NO_CHANGES: TreeChanges = { count: 0, read: () => {} };
 
-/**
- * A page filled to less than one part in this many is joined with its right neighbour if there is
- * room, as in bbolt.
- */
+/** As in bbolt, a page under a quarter full is merged with its right sibling if both fit. */
 const SPARSE_PART = 4;
-/**
- * How full a leaf gets in a tree whose new keys are always the highest. Its leaves are written
- * again only when something in them is deleted.
- */
-const FILL_RISING = 0.9;
+/** Leaf fill factor for append-only trees, whose leaves are rewritten only by deletions. */
+const FILL_APPEND_ONLY = 0.9;
 
 /**
- * Writes the tree at `root` anew with `changes` merged in, and returns the new root page. Only the
- * pages on the way to a change are copied; the old ones are given up. Pages that have become nearly
- * empty are joined with their right neighbours. No branch is left with a single child.
+ * Applies `changes` to the tree at `root` by copy-on-write, and returns the new root page. Pages on
+ * the path to a change are copied and the old ones freed. Underfull pages are merged with their
+ * right siblings. No branch is left with a single child.
  */
 export function writeTree(
   pages: TreePages,
   root: TreeRoot,
   changes: TreeChanges,
-  isRising: boolean,
+  isAppendOnly: boolean,
 ): number {
-  return new TreeWriter(pages, changes, fillOf(isRising), NO_REWORK).write(root);
+  return new TreeWriter(pages, changes, fillOf(isAppendOnly), NO_REWORK).write(root);
 }
 
-/** Writes the pages of `rework`, and those on the way to them, anew. Returns the new root page. */
+/** Rewrites the pages of `rework` and their ancestors. Returns the new root page. */
 export function reworkTree(
   pages: TreePages,
   root: number,
   rework: Rework,
-  isRising: boolean,
+  isAppendOnly: boolean,
 ): number {
   if (rework.moves.has(root)) return movePage(pages, root);
-  return new TreeWriter(pages, NO_CHANGES, fillOf(isRising), rework).write({ page: root });
+  return new TreeWriter(pages, NO_CHANGES, fillOf(isAppendOnly), rework).write({ page: root });
 }
 
-/** The part of a page up to which leaves are filled. */
-export function fillOf(isRising: boolean): number {
-  return isRising ? FILL_RISING : 1;
+/** The leaf fill factor. */
+export function fillOf(isAppendOnly: boolean): number {
+  return isAppendOnly ? FILL_APPEND_ONLY : 1;
 }
 
 /** Copies a page to another place; returns its new number. */
@@ -229,8 +223,8 @@ class TreeWriter {
   }
 
   /**
-   * Keeps a node without changes as it is, unless the elements collected before it are too few for
-   * a page of their own: then its content is joined with them.
+   * Reuses an unchanged node, unless the pending elements before it are too few for their own page.
+   * In that case the node is merged with them.
    */
   #keep(page: Uint8Array, kept: KeptNode): void {
     for (let height = 0; height < kept.height; height++) {
@@ -255,12 +249,12 @@ class TreeWriter {
     return this.#isLone(height) || (collected.count > 0 && collected.sizeBytes < this.#sparseBytes);
   }
 
-  /** True when the children collected at `height` would make a branch of one. */
+  /** True if only one child is pending at `height`, which is too few for a branch. */
   #isLone(height: number): boolean {
     return height > 0 && this.#branch(height).count === 1;
   }
 
-  /** Whether the content of `kept` fits behind the elements collected at its height. */
+  /** Whether the elements of `kept` fit in one page with those pending at its height. */
   #fits({ child, height }: KeptNode): boolean {
     const page = this.#pages.page(child);
     const limitBytes = height === 0 ? this.#fillBytes : this.#pages.pageBytes;
@@ -269,8 +263,8 @@ class TreeWriter {
   }
 
   /**
-   * Adds the content of `kept` to the collected elements: as a whole at its own height if
-   * `isJoining`, otherwise child by child at the heights below.
+   * Frees a node and adds its elements to the pending ones. If `isJoining`, children are added
+   * directly. Otherwise each goes through `#keep`, so it can merge at a lower level.
    */
   #open({ child, height }: Pick<KeptNode, "child" | "height">, isJoining: boolean): void {
     const page = this.#pages.page(child);
@@ -309,7 +303,7 @@ class TreeWriter {
     branch.add(child);
   }
 
-  /** Collects the children of the last branch of this height again; nothing is collected there. */
+  /** Reopens the last finished branch at `height`. No children may be pending there. */
   #reopen(height: number): void {
     const above = this.#branch(height + 1);
     if (above.count === 0) this.#reopen(height + 1);
@@ -328,7 +322,7 @@ class TreeWriter {
       if (this.#isLone(height)) {
         const lone = this.#branch(height).pop();
         if (this.#branches.every((each) => (each?.count ?? 0) === 0)) return lone.child;
-        // It has no neighbour on the right, so it joins the one on the left.
+        // A single child with no right sibling joins the branch on its left.
         this.#reopen(height);
         this.#addChild(height, lone);
       }
@@ -362,8 +356,8 @@ function usedBytes(page: Uint8Array): number {
     : branchKeyStart(page, element) + branchKeyBytes(page, element);
 }
 
-function limitAt(page: Uint8Array, place: number): Limit {
-  const element = elementAt(0, place);
+function limitAt(page: Uint8Array, index: number): Limit {
+  const element = elementAt(0, index);
   return {
     page,
     start: branchKeyStart(page, element),

@@ -36,15 +36,15 @@ export function writeFile(disk: VirtualDisk, path: string, bytes: Uint8Array): v
   disk.syncDirSync("/");
 }
 
-/** A snapshot file as a client saves it: the image of a database, and its digest. */
+/** A snapshot file as a client saves it: the database followed by its digest. */
 export function writeSnapshot(disk: VirtualDisk, path: string, changes: readonly Change[]): void {
   makeDatabase(disk, `${path}.db`, changes);
   const file = disk.openSync(`${path}.db`, {});
   const { endPage, pageBytes } = new PageFile(disk, file, path);
   disk.closeSync(file);
-  const image = bytesOf(disk, `${path}.db`).subarray(0, endPage * pageBytes);
-  const digest = createHash("sha256").update(image).digest();
-  writeFile(disk, path, Buffer.concat([image, digest]));
+  const snapshot = bytesOf(disk, `${path}.db`).subarray(0, endPage * pageBytes);
+  const digest = createHash("sha256").update(snapshot).digest();
+  writeFile(disk, path, Buffer.concat([snapshot, digest]));
 }
 
 /** Some keys written over and over, some deleted, the last change a put. */

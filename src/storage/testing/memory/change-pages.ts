@@ -63,7 +63,7 @@ export class ChangePage {
     this.live += 1;
   }
 
-  /** Appends the live entries of another page; there must be room. */
+  /** Appends the live entries of another page, which must fit. */
   appendLive(from: ChangePage): void {
     for (let at = 0; at < from.count; at++) {
       const location = from.location(at);

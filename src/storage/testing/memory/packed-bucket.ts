@@ -264,7 +264,7 @@ function entryBytes(bytes: Uint8Array, offset: number): number {
   return ENTRY_HEADER_BYTES + word(bytes, offset) + word(bytes, offset + 4);
 }
 
-/** Replaces `removed` bytes at `offset` by room for `added` bytes. */
+/** Replaces `removed` bytes at `offset` with space for `added` bytes. */
 function resize(page: PackedPage, offset: number, removed: number, added: number): void {
   const used = page.usedBytes + added - removed;
   if (used > page.bytes.length) {

@@ -11,31 +11,25 @@ import { isRevisionKey, mainAt, REVISION_BYTES, subAt } from "../pages/revision-
 import { copySectorChecksums, SECTOR_BYTES } from "../checksums/page-checksum.ts";
 
 /**
- * Only pages of this size are noted. Nearly all files have it, as it is the page size of memory.
+ * Only pages of this size are indexed. It is the usual OS page size, so nearly all files use it.
  */
 const PAGE_BYTES = 4096;
 const SECTORS = PAGE_BYTES / SECTOR_BYTES;
-/**
- * Only pages with at most this many elements are noted. Where there are more, values are small, and
- * whole pages are worth keeping in memory.
- */
+/** Pages with more elements are not indexed. Their values are small, so caching them whole pays. */
 const ELEMENTS_MAX = 14;
-/** Set in a bound when the key is that of a tombstone, which is a byte longer. */
+/** Set in an element's offset if its key is a tombstone's, which is one byte longer. */
 const TOMBSTONE_BIT = 0x8000;
 
 /**
- * Layout of the note of a page, in words: checksums of its sectors, then bounds of elements (half
- * words), then fingerprints of revisions (bytes), then the clock of `touch`.
+ * Layout of a page's record: sector checksums (32 bits each), element count and offsets (16 bits
+ * each), revision fingerprints (8 bits each), and the time of the last `touch` (32 bits).
  */
 const BOUNDS_WORD = SECTORS;
-const PRINTS_WORD = BOUNDS_WORD + 8;
-const CLOCK_WORD = PRINTS_WORD + 4;
-const NOTE_WORDS = CLOCK_WORD + 1;
-const NOTES_PER_CHUNK = 1024;
-/**
- * Pages beyond the first 2 GiB of a file are not noted, but always read whole. So notes take at
- * most 42 MiB.
- */
+const FINGERPRINTS_WORD = BOUNDS_WORD + 8;
+const CLOCK_WORD = FINGERPRINTS_WORD + 4;
+const RECORD_WORDS = CLOCK_WORD + 1;
+const RECORDS_PER_CHUNK = 1024;
+/** Caps the index at 42 MiB. Pages beyond the first 2 GiB of a file are always read whole. */
 const CHUNKS_MAX = 512;
 
 interface Chunk {
@@ -48,37 +42,36 @@ interface Chunk {
 export interface LeafPlace {
   /** Offset of its key in the page. */
   start: number;
-  /** Length of the key; the value begins behind it. */
+  /** Length of the key. The value follows it. */
   keyBytes: number;
   /** Offset of the end of the value, exclusive. */
   end: number;
 }
 
 /**
- * Remembers where the elements of leaves of the `key` bucket are in their pages, and the checksums
- * of the pages' sectors. With these 84 bytes for a page, one value can be read and checked without
- * the rest of its page. They are about the page on the disk. Pages with many elements, other keys,
- * or gaps are left out.
+ * An in-memory index of the on-disk leaves of the `key` bucket: element offsets and sector
+ * checksums, 84 bytes per page. It allows reading and verifying one value without the rest of its
+ * page. Pages with many elements, gaps or non-revision keys are not indexed.
  */
-export class LeafPlaces {
+export class LeafIndex {
   readonly #chunks: (Chunk | undefined)[] = [];
 
   /**
-   * Notes page `id`; `pageChecksum` must have been called for it last. Forgets it when it cannot be
-   * noted.
+   * Indexes page `id`, or drops its record if it does not qualify. The most recent `pageChecksum`
+   * call must have been for this page.
    */
   note(id: number, bytes: Uint8Array, start: number, pageBytes: number): void {
     if (pageBytes !== PAGE_BYTES) return;
     const count = pageCount(bytes, start);
     const isFit = pageFlags(bytes, start) === PageFlag.leaf && count > 0 && count <= ELEMENTS_MAX;
-    if (!isFit || id >= CHUNKS_MAX * NOTES_PER_CHUNK) {
+    if (!isFit || id >= CHUNKS_MAX * RECORDS_PER_CHUNK) {
       this.forget(id);
       return;
     }
     const chunk = this.#chunkOf(id);
-    const at = (id % NOTES_PER_CHUNK) * NOTE_WORDS;
+    const at = (id % RECORDS_PER_CHUNK) * RECORD_WORDS;
     const bounds = (at + BOUNDS_WORD) * 2;
-    const prints = (at + PRINTS_WORD) * 4;
+    const prints = (at + FINGERPRINTS_WORD) * 4;
     let end = 0;
     for (let i = 0; i < count; i++) {
       const element = elementAt(start, i);
@@ -91,7 +84,7 @@ export class LeafPlaces {
       }
       const mark = keyBytes > REVISION_BYTES ? TOMBSTONE_BIT : 0;
       chunk.halves[bounds + 1 + i] = (key - start) | mark;
-      chunk.bytes[prints + i] = printOf(mainAt(bytes, key), subAt(bytes, key));
+      chunk.bytes[prints + i] = fingerprintOf(mainAt(bytes, key), subAt(bytes, key));
       end = key - start + keyBytes + leafValueBytes(bytes, element);
     }
     chunk.halves[bounds + 1 + count] = end;
@@ -100,25 +93,25 @@ export class LeafPlaces {
     copySectorChecksums(chunk.words, at, SECTORS);
   }
 
-  /** To be called when page `id` gets other contents. */
+  /** Drops the record of page `id`. Call it when the page is overwritten. */
   forget(id: number): void {
-    const chunk = this.#chunks[Math.floor(id / NOTES_PER_CHUNK)];
+    const chunk = this.#chunks[Math.floor(id / RECORDS_PER_CHUNK)];
     if (chunk === undefined) return;
-    chunk.halves[((id % NOTES_PER_CHUNK) * NOTE_WORDS + BOUNDS_WORD) * 2] = 0;
+    chunk.halves[((id % RECORDS_PER_CHUNK) * RECORD_WORDS + BOUNDS_WORD) * 2] = 0;
   }
 
   /**
-   * Sets `place` to that of the first element in page `id` that may have revision (main, sub);
-   * false when there is none, or the page is not noted.
+   * Sets `place` to the first element of page `id` whose fingerprint matches (main, sub). Returns
+   * false if none matches or the page is not indexed.
    */
   find(id: number, main: number, sub: number, place: LeafPlace): boolean {
-    const chunk = this.#chunks[Math.floor(id / NOTES_PER_CHUNK)];
+    const chunk = this.#chunks[Math.floor(id / RECORDS_PER_CHUNK)];
     if (chunk === undefined) return false;
-    const at = (id % NOTES_PER_CHUNK) * NOTE_WORDS;
+    const at = (id % RECORDS_PER_CHUNK) * RECORD_WORDS;
     const bounds = (at + BOUNDS_WORD) * 2;
-    const prints = (at + PRINTS_WORD) * 4;
+    const prints = (at + FINGERPRINTS_WORD) * 4;
     const count = chunk.halves[bounds]!;
-    const print = printOf(main, sub);
+    const print = fingerprintOf(main, sub);
     for (let i = 0; i < count; i++) {
       if (chunk.bytes[prints + i] !== print) continue;
       const bound = chunk.halves[bounds + 1 + i]!;
@@ -130,37 +123,34 @@ export class LeafPlaces {
     return false;
   }
 
-  /** Reads the memory of the note of page `id`; the result means nothing. */
+  /** Pulls the record of page `id` into the CPU cache. The return value is meaningless. */
   prefetch(id: number): number {
-    const words = this.#chunks[Math.floor(id / NOTES_PER_CHUNK)]?.words;
+    const words = this.#chunks[Math.floor(id / RECORDS_PER_CHUNK)]?.words;
     if (words === undefined) return 0;
-    const at = (id % NOTES_PER_CHUNK) * NOTE_WORDS;
+    const at = (id % RECORDS_PER_CHUNK) * RECORD_WORDS;
     return words[at]! | words[at + BOUNDS_WORD]! | words[at + CLOCK_WORD]!;
   }
 
   /** Checksum of a sector of page `id`, for which `find` returned true. */
   sectorChecksum(id: number, sector: number): number {
-    const chunk = this.#chunks[Math.floor(id / NOTES_PER_CHUNK)]!;
-    return chunk.words[(id % NOTES_PER_CHUNK) * NOTE_WORDS + sector]!;
+    const chunk = this.#chunks[Math.floor(id / RECORDS_PER_CHUNK)]!;
+    return chunk.words[(id % RECORDS_PER_CHUNK) * RECORD_WORDS + sector]!;
   }
 
-  /**
-   * Sets when parts of page `id` were last read (`clock` counts reads), and returns the earlier
-   * value.
-   */
+  /** Records `clock` as the time of the page's last partial read, and returns the previous time. */
   touch(id: number, clock: number): number {
-    const { words } = this.#chunks[Math.floor(id / NOTES_PER_CHUNK)]!;
-    const at = (id % NOTES_PER_CHUNK) * NOTE_WORDS + CLOCK_WORD;
+    const { words } = this.#chunks[Math.floor(id / RECORDS_PER_CHUNK)]!;
+    const at = (id % RECORDS_PER_CHUNK) * RECORD_WORDS + CLOCK_WORD;
     const before = words[at]!;
     words[at] = clock;
     return before;
   }
 
   #chunkOf(id: number): Chunk {
-    const place = Math.floor(id / NOTES_PER_CHUNK);
+    const place = Math.floor(id / RECORDS_PER_CHUNK);
     let chunk = this.#chunks[place];
     if (chunk === undefined) {
-      const words = new Int32Array(NOTES_PER_CHUNK * NOTE_WORDS);
+      const words = new Int32Array(RECORDS_PER_CHUNK * RECORD_WORDS);
       const { buffer } = words;
       chunk = { words, halves: new Uint16Array(buffer), bytes: new Uint8Array(buffer) };
       while (this.#chunks.length < place) this.#chunks.push(undefined);
@@ -174,6 +164,6 @@ export class LeafPlaces {
  * A fingerprint of 8 bits of a revision. Neighbours in a leaf mostly have different ones, even when
  * a compaction has left large gaps between them.
  */
-function printOf(main: number, sub: number): number {
+function fingerprintOf(main: number, sub: number): number {
   return (main ^ (main >>> 8) ^ (main >>> 16) ^ (sub * 37)) & 0xff;
 }

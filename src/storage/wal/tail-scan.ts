@@ -5,11 +5,11 @@ import { RecordType, WORD_BYTES } from "./format.ts";
 import { HEAD_BYTES_MAX, RecordHead, u32 } from "./record-reader.ts";
 
 /**
- * The highest commit index in intact records behind `endOffset`, where reading stopped; 0 when
- * there is none. A record counts when the checksum of the one before it leads to its own, so that
- * stale and random bytes do not.
+ * The highest commit index in intact records after `endOffset`, where reading stopped; 0 if none. A
+ * record is intact if its CRC continues that of the preceding record, which rules out stale and
+ * random bytes.
  */
-export function commitBehind(disk: Disk, file: FileId, endOffset: number): number {
+export function commitInTail(disk: Disk, file: FileId, endOffset: number): number {
   const bytes = new Uint8Array(Math.max(0, disk.sizeSync(file) - endOffset));
   const length = disk.readSync(file, bytes, endOffset);
   const words = new Int32Array(bytes.buffer, 0, length >>> 2);
@@ -19,7 +19,7 @@ export function commitBehind(disk: Disk, file: FileId, endOffset: number): numbe
   let chain = -1;
   while (at + WORD_BYTES <= length) {
     if (words[at >>> 2] === 0) {
-      // Most of these bytes are zeros, as segments are filled with them ahead of the log.
+      // Most of these bytes are zeros, because segments are preallocated.
       chain = -1;
       at += WORD_BYTES;
       continue;
@@ -43,9 +43,7 @@ export function commitBehind(disk: Disk, file: FileId, endOffset: number): numbe
   return commit;
 }
 
-/**
- * Bytes of the record whose frame begins at `at`, with its fields in `head`; 0 when no frame does.
- */
+/** Parses the frame at `at` into `head` and returns the record's length; 0 if it is not a frame. */
 function frameAt(bytes: Uint8Array, at: number, end: number, head: RecordHead): number {
   const length = u32(bytes, at);
   const high = u32(bytes, at + 4);
@@ -59,8 +57,8 @@ function frameAt(bytes: Uint8Array, at: number, end: number, head: RecordHead): 
 }
 
 /**
- * The commit index in a hard state; 0 for the hard state of a first start (term 1, no vote), which
- * counts the first entries as committed before anybody has voted.
+ * The commit index of an encoded hard state. Returns 0 for the bootstrap state (term 1, no vote),
+ * which marks the initial entries as committed without an election.
  */
 function commitOf(data: Uint8Array): number {
   try {

@@ -2,29 +2,28 @@ import { type ByteSpan, newSpan } from "../../../base/span.ts";
 import { SECTOR_BYTES, sectorChecksum } from "../checksums/page-checksum.ts";
 import { CHANGE_READS_MAX } from "../../backend/backend.ts";
 import { mainAt, subAt } from "../pages/revision-key.ts";
-import type { LeafPlace, LeafPlaces } from "./leaf-places.ts";
+import type { LeafPlace, LeafIndex } from "./leaf-index.ts";
 
 const PAGE_BYTES = 4096;
-/** Half a page: reading more of it takes as long as reading all. */
+/** Half a page. A longer partial read costs as much as reading the whole page. */
 const PART_BYTES_MAX = 2048;
-/** Results are kept in this many slots in turn: a few times more than CHANGE_READS_MAX asks for. */
+/** Result buffers, used round-robin. Several times the CHANGE_READS_MAX that callers rely on. */
 const SLOTS = 4 * CHANGE_READS_MAX;
 /**
- * If another part of a page is read within this many reads of parts, the page is in demand, and it
- * is better to keep it whole. This also finds the pages of a list, whose values lie side by side.
+ * A page that is hit twice within this many partial reads is hot, and is cached whole. This also
+ * catches range reads, whose values are adjacent.
  */
 const DEMAND_READS = 4096;
 
 /** The result of a read; "unknown": the whole page has to be read. */
-export type PartRead = "found" | "unknown" | "damaged";
+export type PartialRead = "found" | "unknown" | "damaged";
 
 /**
- * Reads single values from leaves that are not in memory: a sector or two instead of a page,
- * checked by the checksums of the sectors. When values all over a large file are read these are
- * most reads, and copying whole pages that nobody else asks for would be half of their cost.
+ * Reads single values from uncached leaves by fetching and verifying only their sectors. For random
+ * reads over a large file, copying whole pages would be half of the cost.
  */
-export class PartReads {
-  readonly #places: LeafPlaces;
+export class PartialReads {
+  readonly #leafIndex: LeafIndex;
   readonly #readAt: (target: ByteSpan, offset: number) => void;
   /** Allocated by the first read. */
   #bytes = new Uint8Array(0);
@@ -35,29 +34,29 @@ export class PartReads {
   #clock = 0;
 
   /** `readAt` fills a span with the bytes at an offset of the file, or throws. */
-  constructor(places: LeafPlaces, readAt: (target: ByteSpan, offset: number) => void) {
-    this.#places = places;
+  constructor(leafIndex: LeafIndex, readAt: (target: ByteSpan, offset: number) => void) {
+    this.#leafIndex = leafIndex;
     this.#readAt = readAt;
   }
 
   /**
-   * Sets `out` to the value of revision (main, sub) in page `id`, if it returns "found".
-   * @throws what `readAt` does.
+   * Reads the value of revision (main, sub) from page `id`. Sets `out` if the result is "found".
+   * Errors of `readAt` propagate.
    */
-  read(id: number, main: number, sub: number, out: ByteSpan): PartRead {
-    if (!this.#places.find(id, main, sub, this.#place)) return "unknown";
-    const before = this.#places.touch(id, this.#nextClock());
+  read(id: number, main: number, sub: number, out: ByteSpan): PartialRead {
+    if (!this.#leafIndex.find(id, main, sub, this.#place)) return "unknown";
+    const before = this.#leafIndex.touch(id, this.#nextClock());
     if (before !== 0 && ((this.#clock - before) | 0) < DEMAND_READS) return "unknown";
     return this.#readPlace(id, main, sub, out);
   }
 
-  /** As `read`, from `page`, which is in memory: this spares the search through it. */
+  /** Like `read` for a cached `page`. The index saves searching the page. */
   pick(page: ByteSpan, id: number, main: number, sub: number, out: ByteSpan): boolean {
-    if (!this.#places.find(id, main, sub, this.#place)) return false;
-    return this.#show(page.bytes, page.start, main, sub, out);
+    if (!this.#leafIndex.find(id, main, sub, this.#place)) return false;
+    return this.#setSpan(page.bytes, page.start, main, sub, out);
   }
 
-  #readPlace(id: number, main: number, sub: number, out: ByteSpan): PartRead {
+  #readPlace(id: number, main: number, sub: number, out: ByteSpan): PartialRead {
     const { start, end } = this.#place;
     const first = Math.floor(start / SECTOR_BYTES);
     const sectors = Math.ceil(end / SECTOR_BYTES) - first;
@@ -71,13 +70,21 @@ export class PartReads {
     for (let i = 0; i < sectors; i++) {
       const word = (at + i * SECTOR_BYTES) >> 2;
       const sum = sectorChecksum(this.#words, word, word + SECTOR_BYTES / 4);
-      if (sum !== this.#places.sectorChecksum(id, first + i)) return "damaged";
+      if (sum !== this.#leafIndex.sectorChecksum(id, first + i)) return "damaged";
     }
-    return this.#show(this.#bytes, at - first * SECTOR_BYTES, main, sub, out) ? "found" : "unknown";
+    return this.#setSpan(this.#bytes, at - first * SECTOR_BYTES, main, sub, out)
+      ? "found"
+      : "unknown";
   }
 
   /** Sets `out` to the value at `#place` of the page at `pageStart`, if it has that revision. */
-  #show(bytes: Uint8Array, pageStart: number, main: number, sub: number, out: ByteSpan): boolean {
+  #setSpan(
+    bytes: Uint8Array,
+    pageStart: number,
+    main: number,
+    sub: number,
+    out: ByteSpan,
+  ): boolean {
     const { start, keyBytes, end } = this.#place;
     const key = pageStart + start;
     if (mainAt(bytes, key) !== main || subAt(bytes, key) !== sub) return false;

@@ -32,7 +32,7 @@ function append(backend: BoltBackend, from: number, bytes: number): number {
   return main;
 }
 
-test("a large commit is prepared and finished in turns, and so is the next", () => {
+test("large commits are prepared and finished in time slices", () => {
   const { clock, backend } = newWorld();
   const next = append(backend, 2, 8 * MIB);
   const large = backend.commit();
@@ -66,7 +66,7 @@ test("a batch without changes is durable with the commit that is being finished"
   assert.equal(backend.durableBatch, empty);
 });
 
-test("an image has a large page whole, whatever is written between its pieces", () => {
+test("a snapshot keeps a large page intact during concurrent writes", () => {
   // Each time the writer goes on at another place within a large page.
   for (const stop of [10, 11, 12]) {
     const { clock, backend } = newWorld();
@@ -77,11 +77,11 @@ test("an image has a large page whole, whatever is written between its pieces", 
       out.bytes.set(value, out.start);
     }
     backend.commit();
-    const image = backend.openSnapshot();
+    const snapshot = backend.openSnapshot();
     const pieces: Uint8Array[] = [];
-    for (let left = image.totalBytes; left > 0;) {
+    for (let left = snapshot.totalBytes; left > 0;) {
       const piece = new Uint8Array(32 * 1024);
-      const bytes = image.read(piece);
+      const bytes = snapshot.read(piece);
       pieces.push(piece.subarray(0, bytes));
       left -= bytes;
       if (pieces.length !== stop) continue;
@@ -90,7 +90,7 @@ test("an image has a large page whole, whatever is written between its pieces", 
       append(backend, 600, 8 * MIB);
       backend.commit();
     }
-    image.close();
+    snapshot.close();
     const all = Buffer.concat(pieces);
     let found = 0;
     for (let at = all.indexOf(value); at >= 0; at = all.indexOf(value, at + 1)) found += 1;
@@ -98,7 +98,7 @@ test("an image has a large page whole, whatever is written between its pieces", 
   }
 });
 
-test("who walks over pages that were not written yet keeps them, whatever is written after", () => {
+test("a cursor over unwritten pages is not affected by later writes", () => {
   const { clock, backend } = newWorld();
   const end = append(backend, 2, MIB);
   const root = backend.openRoot();
