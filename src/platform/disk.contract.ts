@@ -205,7 +205,7 @@ function lists(check: Check): void {
 }
 
 function failures(check: Check): void {
-  check("room is told for what is there, and never fails", async ({ disk, dir }) => {
+  check("free space is reported for existing paths, and never fails", async ({ disk, dir }) => {
     assert.ok(disk.freeBytesSync(dir) > 0);
     assert.ok(disk.freeBytesSync(`${dir}/none`) > 0);
     assert.ok(disk.capacityBytesSync(dir) >= disk.freeBytesSync(dir));

@@ -29,7 +29,7 @@ export interface HttpServer {
   readonly connections: number;
   /**
    * Serves a socket. The caller passes the socket's events to the handler that is returned. Null
-   * when there is no room.
+   * at the connection limit.
    */
   accept(socket: ByteSocket): SocketHandler | null;
   /** Closes every connection. */

@@ -91,7 +91,7 @@ test("a list succeeds although the thread's end is noticed before it", async () 
   const closing = child(`
     const disk = new NodeDisk();
     const run = () => new Promise((done) => disk.submit([{ op: "syncDir", path: "/" }], done));
-    // After these the loop is quiet, and looks for the last one in its next turn only.
+    // After these the loop is quiet, and looks for the last one in its next iteration only.
     for (let i = 0; i < 8; i++) await run();
     await new Promise(setImmediate);
     const last = run();

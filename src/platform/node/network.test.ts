@@ -162,7 +162,7 @@ test("a write that the peer's reset undoes closes the socket, once", async (t) =
   peer.resetAndDestroy();
   await until(() => told.length > 0);
   socket.write(Buffer.from("late"));
-  for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve));
+  for (let round = 0; round < 20; round++) await new Promise((resolve) => setImmediate(resolve));
   assert.equal(told.length, 1);
   assert.match(told[0]!, /^close (EPIPE|ECONNRESET)$/);
 });

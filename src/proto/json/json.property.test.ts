@@ -13,13 +13,13 @@ import { toJson } from "./to-json.ts";
 const schema = parseSchema();
 const library = viaBufbuild(schema);
 const numRuns = Number(process.env["PROTO_RUNS"] ?? 8);
-const served = [...schema.packages.values()]
+const apiMessages = [...schema.packages.values()]
   .flatMap((p) => p.messages)
   .filter((m) => messageDescriptors[m.fullName] !== undefined);
 
 test("every API message: JSON equal to another library's, and back", () => {
-  assert.ok(served.length > 110);
-  for (const model of served) {
+  assert.ok(apiMessages.length > 110);
+  for (const model of apiMessages) {
     const descriptor = messageDescriptors[model.fullName];
     assert.ok(descriptor !== undefined);
     fc.assert(

@@ -93,12 +93,12 @@ class Builder {
   }
 
   #pack<T>(items: readonly T[], size: (item: T) => number): T[][] {
-    const room = Math.floor(this.#options.pageBytes * 0.9) - PAGE_HEADER_BYTES;
+    const space = Math.floor(this.#options.pageBytes * 0.9) - PAGE_HEADER_BYTES;
     const groups: T[][] = [[]];
     let used = 0;
     for (const item of items) {
       const group = groups.at(-1)!;
-      if (group.length >= 2 && used + size(item) > room) {
+      if (group.length >= 2 && used + size(item) > space) {
         groups.push([item]);
         used = size(item);
       } else {

@@ -40,7 +40,7 @@ test(`a start that is chosen is that of the newest valid snapshot (seed ${SEED})
     const newest = validSnapshots(rig).at(-1)!;
     const whole = rig.open(newest);
     rig.close();
-    for (let turn = 0; turn < 4; turn++) {
+    for (let round = 0; round < 4; round++) {
       const appliedIndex = newest.index + prng.below(last - newest.index + 3);
       const opened = openWal(rig.walOptions(), {
         appliedIndex,

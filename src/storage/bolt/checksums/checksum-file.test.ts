@@ -50,7 +50,7 @@ function reopen(world: ChecksummedDatabase, state: string, message: string): str
   return world.said;
 }
 
-test(`sums are kept over starts, however often the file is written anew (seed ${SEED})`, () => {
+test(`checksums survive restarts, however often the file is rewritten (seed ${SEED})`, () => {
   for (const tuning of [{}, OFTEN, { ...OFTEN, partPages: 15 }] as Partial<typeof OFTEN>[]) {
     const world = new ChecksummedDatabase(SEED, tuning);
     const writer = new RandomWriter(SEED);
@@ -155,7 +155,7 @@ test("a corrupt or truncated checksum file never fails a start or a page", () =>
 });
 
 for (const mode of ["kill", "power"] as const) {
-  test(`a crash by ${mode} after any step: the sums are those of the commit found`, () => {
+  test(`a crash by ${mode} after any step: the checksums are those of the commit found`, () => {
     let steps = 0;
     for (let isOver = false; !isOver; steps += 1) {
       const world = new ChecksummedDatabase(SEED + steps, CEASELESS);

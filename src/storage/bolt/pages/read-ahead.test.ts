@@ -39,7 +39,7 @@ test("jumps read one page each", () => {
   );
 });
 
-test("a page that was written anew is read anew", () => {
+test("a page that was rewritten is read again", () => {
   const { ahead, file, view } = newFile();
   for (let id = 100; id < 140; id++) view(id);
   file.shift = 1;

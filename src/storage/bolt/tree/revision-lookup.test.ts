@@ -30,7 +30,7 @@ function assertFinds(reader: BackendReader, live: ReadonlySet<number>, prng: Prn
   }
 }
 
-test(`lookups stay right while pages are given up and written anew (seed ${SEED})`, () => {
+test(`lookups stay right while pages are given up and rewritten (seed ${SEED})`, () => {
   const clock = new VirtualClock();
   const disk = new VirtualDisk({ clock, seed: SEED, latencyMs: { min: 0, max: 3 } });
   const backend = openBolt({ disk, path: "/db", onFailure: (error) => assert.fail(`${error}`) });

@@ -59,7 +59,7 @@ function append(backend: Backend, main: number, { key, value }: Change): void {
     ...(isTombstone ? dead : live),
     lease: 0n,
   });
-  const room = newSpan();
-  backend.appendChange({ main, sub: 0, isTombstone }, stored.length, room);
-  copyBytes(stored, 0, stored.length, room.bytes, room.start);
+  const space = newSpan();
+  backend.appendChange({ main, sub: 0, isTombstone }, stored.length, space);
+  copyBytes(stored, 0, stored.length, space.bytes, space.start);
 }
