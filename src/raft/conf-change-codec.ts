@@ -102,6 +102,7 @@ interface Field {
 function fieldsOf(data: Uint8Array): Field[] {
   const fields: Field[] = [];
   let at = 0;
+  // Not the decoder in proto/read.ts, because raft may import only types from proto.
   const varint = (): bigint => {
     let value = 0n;
     for (let shift = 0n; ; shift += 7n) {

@@ -29,6 +29,7 @@ export class PartWriter {
 
   /** An unsigned varint; `value` is a safe integer and not negative. */
   varint(value: number): void {
+    // Not `writeVarint`, because the window may begin or end inside the varint.
     let rest = value;
     while (rest > 0x7f) {
       this.byte((rest % 128) | 0x80);

@@ -91,6 +91,7 @@ export interface KeyValueFields extends KeyValueNumbers {
 
 /** Fills `out` with the key of a stored KeyValue: its first field; empty when it has none. */
 export function readKeyOf(stored: ByteSpan, out: ByteSpan): void {
+  // The readers in this file decode varints inline: they run per key, and a Cursor would allocate.
   out.bytes = stored.bytes;
   out.start = stored.start;
   out.end = stored.start;

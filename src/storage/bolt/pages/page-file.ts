@@ -41,8 +41,8 @@ const SECOND_META_TRIES = 15;
  */
 const CACHE_PER_FRAME_BYTE = 1 / 3;
 /**
- * The same for leaves of the `key` bucket, of which a compaction or a hash walks over all, once.
- * So few die young. In the larger cache they would grow old, and only full collections free them.
+ * A separate cache for the `key` bucket leaves that a compaction or hash visits once. It is small
+ * so that the pages die in V8's young generation and do not need a full GC.
  */
 const WALKED_BYTES = 512 * 1024;
 /** Memory for frames in offline tools, which have no budget and read most pages only once. */

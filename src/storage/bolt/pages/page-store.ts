@@ -28,11 +28,8 @@ const RELEASE_RUNS_MAX = 16 * 1024;
 /** Freed runs that are looked at in one step of `release`, for those that are left over. */
 const RELEASE_STEP_RUNS = 2048;
 
-/**
- * Bytes of pages whose checksums are computed, and that are copied, in one turn of the event loop:
- * about half a millisecond.
- */
-const TURN_BYTES = 512 * 1024;
+/** Bytes of pages to checksum and copy between yields: about half a millisecond. */
+const STEP_BYTES = 512 * 1024;
 
 /**
  * Called when a commit is durable. `spillMs`: how long merging the batch into the trees took;
@@ -387,7 +384,7 @@ export class PageStore implements TreePages, PageSource {
       this.#file.keep(id, page);
       this.#written(id);
       bytes += page.length;
-      if (bytes < TURN_BYTES) continue;
+      if (bytes < STEP_BYTES) continue;
       bytes = 0;
       yield;
     }
@@ -416,7 +413,7 @@ export class PageStore implements TreePages, PageSource {
     for (const page of commit.pages.values()) bytes += page.length;
     const staging = this.#stage(bytes);
     let at = 0;
-    let turnEnd = TURN_BYTES;
+    let stepEnd = STEP_BYTES;
     for (let i = 0; i < ids.length;) {
       const start = at;
       const first = ids[i]!;
@@ -428,8 +425,8 @@ export class PageStore implements TreePages, PageSource {
         this.#file.note(ids[i]!, page);
         at += page.length;
         i += 1;
-        if (at >= turnEnd) {
-          turnEnd = at + TURN_BYTES;
+        if (at >= stepEnd) {
+          stepEnd = at + STEP_BYTES;
           yield;
         }
       } while (i < ids.length && ids[i] === first + (at - start) / pageBytes);

@@ -36,12 +36,12 @@ test("large commits are prepared and finished in time slices", () => {
   const { clock, backend } = newWorld();
   const next = append(backend, 2, 8 * MIB);
   const large = backend.commit();
-  let turns = 0;
+  let slices = 0;
   while (backend.durableBatch < large) {
     assert.ok(clock.step());
-    turns += 1;
+    slices += 1;
   }
-  assert.ok(turns >= 16, `${turns} turns`);
+  assert.ok(slices >= 16, `${slices} slices`);
   append(backend, next, 1000);
   const small = backend.commit();
   let reached = large;
@@ -49,10 +49,10 @@ test("large commits are prepared and finished in time slices", () => {
     assert.ok(clock.step());
     assert.ok(backend.durableBatch >= reached, "what is durable stays so");
     reached = backend.durableBatch;
-    turns += 1;
+    slices += 1;
   }
   assert.equal(reached, small);
-  assert.ok(turns >= 32, `${turns} turns`);
+  assert.ok(slices >= 32, `${slices} slices`);
 });
 
 test("a batch without changes is durable with the commit that is being finished", () => {
