@@ -54,7 +54,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
 };
 
 /** Folders and files where Node's own modules and the names of the outside world may be used. */
-const NODE_HOMES = [/^src\/platform\/node\//, /^src\/cli\//];
+const NODE_HOMES = [/^src\/platform\/node\//, /^src\/cli\//, /^src\/client\/tls\.ts$/];
 /** The socket adapters, files named `node-…`: of Node's modules only these. */
 const SOCKET_HOMES = [/^src\/(client|edge)\/([\w-]+\/)*node-[\w-]+\.ts$/];
 const SOCKET_MODULES = ["node:net", "node:tls"];

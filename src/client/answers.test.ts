@@ -181,6 +181,16 @@ test("all alarms are cleared one by one, as no server clears them at once", asyn
   client.close();
 });
 
+test("with a client certificate, only an old auth revision is retried", async () => {
+  const { cluster, client } = await rig(1, { tls: { cert: "c", key: "k" } });
+  const errors = ["revision of auth store is old", "user name is empty"];
+  cluster.servers[0]!.behaviour = ({ connection, streamId }) =>
+    connection.fail(streamId, 3, `etcdserver: ${errors.shift()}`);
+  const call = outcome(client.kv.put("k", "v"));
+  await cluster.run();
+  assert.equal(call.state, "UserEmpty: etcdserver: user name is empty");
+});
+
 test("a token of the user's own is never replaced", async () => {
   const { cluster, client } = await rig(1, { token: "mine" });
   cluster.servers[0]!.behaviour = ({ connection, streamId }) =>

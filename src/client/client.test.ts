@@ -173,14 +173,14 @@ test("calls wait for a member to come up; a write that was never sent waits too"
 
 test("no call waits during rolling restarts, however quickly and often", async () => {
   const { cluster, client } = await rig(3);
-  for (let turn = 0; turn < 30; turn += 1) {
-    const server = cluster.servers[turn % 3]!;
+  for (let round = 0; round < 30; round += 1) {
+    const server = cluster.servers[round % 3]!;
     server.up = false;
     for (const connection of server.connections) connection.drop("ECONNRESET");
     await cluster.run();
     const write = outcome(client.kv.put("k", "v"));
     await cluster.run();
-    assert.equal(write.state, "done", `restart ${turn}`);
+    assert.equal(write.state, "done", `restart ${round}`);
     await cluster.advance(900);
     server.up = true;
   }

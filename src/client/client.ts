@@ -1,8 +1,13 @@
+import { Auth } from "./auth.ts";
 import { Channel } from "./transport/channel.ts";
 import type { CallOptions, Credentials, RetryNotice } from "./transport/channel.ts";
 import { Cluster } from "./cluster.ts";
 import type { Keepalive } from "./transport/connection.ts";
-import { fixedToken, PasswordCredentials } from "./transport/credentials.ts";
+import {
+  CERTIFICATE_CREDENTIALS,
+  fixedToken,
+  PasswordCredentials,
+} from "./transport/credentials.ts";
 import { parseEndpoint } from "./transport/endpoint.ts";
 import { within } from "./transport/within.ts";
 import { KeySpace } from "./key-space.ts";
@@ -10,6 +15,7 @@ import type { Kv } from "./kv.ts";
 import { KeepAlives } from "./lease/keep-alives.ts";
 import type { Lease } from "./lease/lease.ts";
 import { Maintenance } from "./maintenance.ts";
+import { loadCertificates } from "./tls.ts";
 import { nodePlatform } from "./node-socket.ts";
 import type { ClientPlatform, TlsOptions } from "./platform.ts";
 import { Pool } from "./transport/pool.ts";
@@ -65,6 +71,7 @@ export class Client implements ClientView {
   readonly lease: Lease;
   readonly maintenance: Maintenance;
   readonly cluster: Cluster;
+  readonly auth: Auth;
   readonly platform: ClientPlatform;
   readonly prefix: Uint8Array;
   #channels: Channel[];
@@ -74,11 +81,12 @@ export class Client implements ClientView {
   #all: Namespace;
   #watches: Watches;
 
-  /** @throws RangeError when there is no endpoint or one cannot be read. */
+  /** @throws RangeError for missing or invalid endpoints; TlsConfigError for bad certificates. */
   constructor(options: ClientOptions) {
     if (options.endpoints.length === 0) throw new RangeError("no endpoints given");
     const tlsByDefault = options.tls !== undefined;
     const endpoints = options.endpoints.map((text) => parseEndpoint(text, tlsByDefault));
+    if (options.tls !== undefined && options.platform === undefined) loadCertificates(options.tls);
     const platform = options.platform ?? nodePlatform();
     this.platform = platform;
     const connectTimeoutMs = options.connectTimeoutMs ?? CONNECT_TIMEOUT_MS;
@@ -110,6 +118,8 @@ export class Client implements ClientView {
       byPassword.bind(new Rpc(plain));
       this.#channels.push(plain);
       credentials = byPassword;
+    } else if ((options.tls?.cert ?? options.tls?.certFile) !== undefined) {
+      credentials = CERTIFICATE_CREDENTIALS;
     }
     const channel = new Channel({ ...shared, credentials });
     this.#channels.push(channel);
@@ -126,6 +136,7 @@ export class Client implements ClientView {
     this.lease = this.#all.lease;
     this.maintenance = new Maintenance(this.#rpc);
     this.cluster = new Cluster(this.#rpc);
+    this.auth = new Auth(this.#rpc);
   }
 
   /**

@@ -2,6 +2,11 @@ import {
   createResponseHeader,
   createWatchResponse,
   encodeAlarmResponseToBytes,
+  encodeAuthEnableResponseToBytes,
+  encodeAuthRoleGetResponseToBytes,
+  encodeAuthRoleListResponseToBytes,
+  encodeAuthStatusResponseToBytes,
+  encodeAuthUserListResponseToBytes,
   encodeDeleteRangeResponseToBytes,
   encodeMemberAddResponseToBytes,
   encodeMemberListResponseToBytes,
@@ -35,6 +40,14 @@ import type {
   ResponseHeader,
   TxnResult,
 } from "./types.ts";
+import { PERMISSION_TYPES } from "./auth.ts";
+import type {
+  AuthResult,
+  AuthStatusResult,
+  PermissionsResult,
+  RolesResult,
+  UsersResult,
+} from "./auth.ts";
 import type { WatchEvent } from "./watch.ts";
 
 function responseOp(op: OpResult): ResponseOp {
@@ -96,4 +109,16 @@ export const encodeResult = {
     encodeMemberAddResponseToBytes(result as MemberAddResponse),
   memberList: (result: MemberListResult): Uint8Array =>
     encodeMemberListResponseToBytes(result as MemberListResponse),
+  authChange: (result: AuthResult): Uint8Array => encodeAuthEnableResponseToBytes(result),
+  authStatus: (result: AuthStatusResult): Uint8Array => encodeAuthStatusResponseToBytes(result),
+  users: ({ header, users }: UsersResult): Uint8Array =>
+    encodeAuthUserListResponseToBytes({ header, users: [...users] }),
+  /** For `roleList` and `userGet`, whose responses have the same wire format. */
+  roles: ({ header, roles }: RolesResult): Uint8Array =>
+    encodeAuthRoleListResponseToBytes({ header, roles: [...roles] }),
+  permissions: ({ header, permissions }: PermissionsResult): Uint8Array =>
+    encodeAuthRoleGetResponseToBytes({
+      header,
+      perm: permissions.map((each) => ({ ...each, permType: PERMISSION_TYPES.indexOf(each.type) })),
+    }),
 } as const;

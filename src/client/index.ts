@@ -1,4 +1,16 @@
 /** The client library: `import { Client } from "skein/client"`. See docs/client.md. */
+export { PERMISSION_TYPES } from "./auth.ts";
+export type {
+  Auth,
+  AuthResult,
+  AuthStatusResult,
+  KeyRange,
+  Permission,
+  PermissionsResult,
+  PermissionType,
+  RolesResult,
+  UsersResult,
+} from "./auth.ts";
 export { Client } from "./client.ts";
 export type { ClientOptions } from "./client.ts";
 export type { CallOptions, RetryNotice } from "./transport/channel.ts";
@@ -21,6 +33,7 @@ export type { Kv, RangeChunk, TxnBuilder } from "./kv.ts";
 export type { KeptLease } from "./lease/kept-lease.ts";
 export type { Lease, LeaseListResult, LeaseResult, TimeToLiveResult } from "./lease/lease.ts";
 export type { Maintenance } from "./maintenance.ts";
+export { loadCertificates, TlsConfigError } from "./tls.ts";
 export { compare, ops } from "./ops.ts";
 export type { Condition, Op, Relation, TxnParts } from "./ops.ts";
 export type {

@@ -20,7 +20,8 @@ export function prefixEnd(prefix: Bytes): Uint8Array {
   for (let at = bytes.length - 1; at >= 0; at--) {
     const byte = bytes[at] as number;
     if (byte === 0xff) continue;
-    const end = bytes.slice(0, at + 1);
+    // Not `slice`: on a Buffer that would share the caller's memory.
+    const end = new Uint8Array(bytes.subarray(0, at + 1));
     end[at] = byte + 1;
     return end;
   }

@@ -1,7 +1,6 @@
-import { connect as netConnect } from "node:net";
-import type { Socket } from "node:net";
+import { connect as netConnect, Socket } from "node:net";
 import { connect as tlsConnect } from "node:tls";
-import type { ConnectionOptions } from "node:tls";
+import { socketErrorText, tlsConnectOptions } from "./tls.ts";
 import type {
   ClientPlatform,
   ClientSocket,
@@ -28,7 +27,7 @@ function wire(socket: Socket, openEvent: string, handler: SocketHandler): Client
   socket.on(openEvent, () => handler.onOpen());
   socket.on("drain", () => handler.onDrain());
   socket.on("error", (error) => {
-    reason = error.message;
+    reason = socketErrorText(error);
   });
   socket.on("close", () => handler.onClose(reason));
   return {
@@ -57,20 +56,15 @@ function connectPlain(target: Target, handler: SocketHandler): ClientSocket {
 }
 
 function connectTls(target: Target, tls: TlsOptions, handler: SocketHandler): ClientSocket {
-  const options: ConnectionOptions = { ...addressOf(target), ALPNProtocols: ["h2"] };
-  const host = target.kind === "tcp" ? target.host : "localhost";
-  const name = tls.serverName ?? host;
-  // Server name indication carries names only, never addresses (RFC 6066 §3).
-  if (!/^[0-9.]+$|:/.test(name)) options.servername = name;
-  else options.host = name;
-  if (target.kind === "tcp") options.host = target.host;
-  if (tls.ca !== undefined) options.ca = tls.ca;
-  if (tls.cert !== undefined) options.cert = tls.cert;
-  if (tls.key !== undefined) options.key = tls.key;
-  if (tls.insecureSkipVerify === true) options.rejectUnauthorized = false;
-  const socket = tlsConnect(options);
+  let socket: Socket;
+  try {
+    socket = tlsConnect({ ...addressOf(target), ...tlsConnectOptions(target, tls) });
+  } catch (error) {
+    // The files may be in the middle of a rotation. Fail this attempt; the pool dials again.
+    socket = new Socket().destroy(error as Error);
+  }
   const wired = wire(socket, "secureConnect", handler);
-  socket.on("data", (chunk) => handler.onData(chunk));
+  socket.on("data", (chunk: Uint8Array) => handler.onData(chunk));
   return wired;
 }
 

@@ -6,12 +6,17 @@ export type Target =
   | { readonly kind: "tcp"; readonly host: string; readonly port: number }
   | { readonly kind: "unix"; readonly path: string };
 
-/** How a TLS connection proves both sides. PEM texts. */
+/** Certificates, each as PEM text or as a file. Files are read again for every new connection. */
 export interface TlsOptions {
-  /** Authorities to trust; the system's when absent. */
+  /** The CA certificates to trust. Default: Node's root certificates. */
   readonly ca?: string;
+  readonly caFile?: string;
+  /** The client certificate, followed by any intermediate certificates. */
   readonly cert?: string;
+  readonly certFile?: string;
+  /** The unencrypted private key of the client certificate. */
   readonly key?: string;
+  readonly keyFile?: string;
   /** Name to check the server's certificate against; the host when absent. */
   readonly serverName?: string;
   /** Accept any certificate. For tests only. */

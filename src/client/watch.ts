@@ -7,7 +7,7 @@ import {
 } from "../proto/gen/etcdserverpb.ts";
 import type { Event } from "../proto/gen/mvccpb.ts";
 import { CODE_NAMES } from "../wire/grpc/status.ts";
-import { EtcdError, GrpcCode, isTokenError } from "./errors.ts";
+import { EtcdError, GrpcCode } from "./errors.ts";
 import type { KeySpace } from "./key-space.ts";
 import { selectKeys } from "./keys.ts";
 import type { ClientPlatform, TimerHandle } from "./platform.ts";
@@ -166,7 +166,7 @@ export class Watches {
   /** Returns if the watch can resume after `error`; otherwise throws. */
   async #recover(error: unknown, signal: AbortSignal | undefined): Promise<void> {
     if (isTransient(error)) return;
-    if (!isTokenError(error) || !this.#rpc.hasRenewableToken) throw error;
+    if (!this.#rpc.canRecover(error)) throw error;
     try {
       await this.#rpc.renewToken(signal);
     } catch (reason) {

@@ -22,8 +22,10 @@ const library = pathToFileURL(path.join(ROOT, "src/client/index.ts")).href;
 
 test("docs/client.md shows the examples as they are", () => {
   const page = readFileSync(path.join(ROOT, "docs/client.md"), "utf8");
-  assert.deepEqual(readdirSync(dir).sort(), Object.keys(OUTPUT));
-  for (const name of Object.keys(OUTPUT)) {
+  // test/compat/ctl/security.test.ts runs users.ts, which needs TLS.
+  const names = [...Object.keys(OUTPUT), "users.ts"];
+  assert.deepEqual(readdirSync(dir).sort(), names);
+  for (const name of names) {
     const program = readFileSync(path.join(dir, name), "utf8");
     assert.ok(page.includes(`\`\`\`ts\n${program}\`\`\`\n`), `${name} is not there, or another`);
   }

@@ -1,3 +1,4 @@
+import { loadCertificates, TlsConfigError } from "../../client/index.ts";
 import type { ClientOptions, TlsOptions } from "../../client/index.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
@@ -5,10 +6,10 @@ import { fromByteString, toByteString } from "../go/go-text.ts";
 import type { Io } from "./io.ts";
 
 /**
- * Reads the files in the flags `cert`, `key` and `cacert`, whose names begin with `prefix`;
- * undefined for a connection without TLS. @throws ToolError when a file cannot be read.
+ * Checks the files in the flags `cert`, `key` and `cacert`, whose names begin with `prefix`;
+ * undefined for a connection without TLS. @throws ToolError when a file cannot be used.
  */
-export function certificates(flags: FlagSet, io: Io, prefix = ""): TlsOptions | undefined {
+export function certificates(flags: FlagSet, prefix = ""): TlsOptions | undefined {
   for (const name of ["cert", "key", "cacert"]) {
     if (flags.text(prefix + name) === "" && flags.changed(prefix + name)) {
       throw new ToolError(Exit.badArgs, `empty string is passed to --${prefix}${name} option`);
@@ -19,37 +20,28 @@ export function certificates(flags: FlagSet, io: Io, prefix = ""): TlsOptions | 
     const given = `[key: ${keyPath}, cert: ${certPath}]`;
     throw new ToolError(Exit.badArgs, `KeyFile and CertFile must both be present${given}`);
   }
-  const read = (name: string): string | undefined => {
-    const path = flags.text(prefix + name);
-    if (path === "") return undefined;
-    try {
-      return io.readFile(fromByteString(path));
-    } catch {
-      throw new ToolError(Exit.badArgs, `open ${path}: no such file or directory`);
-    }
-  };
-  const [cert, key, ca] = [read("cert"), read("key"), read("cacert")];
-  for (const [text, what] of [
-    [cert, "certificate"],
-    [key, "key"],
-  ] as const) {
-    if (text === undefined || text.includes("-----BEGIN ")) continue;
-    throw new ToolError(Exit.badArgs, `tls: failed to find any PEM data in ${what} input`);
-  }
+  const caPath = flags.text(`${prefix}cacert`);
   const skip = prefix === "" && flags.flag("insecure-skip-tls-verify");
   const isPlainAllowed = flags.flag(`${prefix}insecure-transport`);
   // If DNS is not trusted, certificates must be valid for the domain, not the returned hosts.
   const isStrict = prefix === "" && !flags.flag("insecure-discovery");
   const serverName = isStrict ? fromByteString(flags.text("discovery-srv")) : "";
-  const isPlain = cert === undefined && ca === undefined && !skip && serverName === "";
+  const isPlain = certPath === "" && caPath === "" && !skip && serverName === "";
   if (isPlain && isPlainAllowed) return undefined;
-  return {
+  const [certFile, keyFile] = [fromByteString(certPath), fromByteString(keyPath)];
+  const tls = {
     ...(serverName === "" ? {} : { serverName }),
-    ...(ca === undefined ? {} : { ca }),
-    ...(cert === undefined ? {} : { cert }),
-    ...(key === undefined ? {} : { key }),
-    ...(skip ? { insecureSkipVerify: true } : {}),
+    ...(caPath === "" ? {} : { caFile: fromByteString(caPath) }),
+    ...(certFile === "" ? {} : { certFile, keyFile }),
+    insecureSkipVerify: skip,
   };
+  try {
+    loadCertificates(tls);
+  } catch (error) {
+    if (!(error instanceof TlsConfigError)) throw error;
+    throw new ToolError(Exit.badArgs, toByteString(error.message));
+  }
+  return tls;
 }
 
 /**

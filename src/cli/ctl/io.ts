@@ -16,8 +16,6 @@ export interface Io {
   nowMs(): number;
   /** Milliseconds since the epoch. */
   wallMs(): number;
-  /** Reads a file. @throws when that is not possible. */
-  readFile(path: string): string;
   /** Begins to write a file. @throws when that is not possible. */
   newFile(path: string): NewFile;
   /** Asks a question on the terminal without showing the response. */

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { Writable } from "node:stream";
 import { writeOut } from "../common/output.ts";
-import { toByteString } from "../go/go-text.ts";
+import { fromByteString, toByteString } from "../go/go-text.ts";
 import type { Io } from "./io.ts";
 import { newFile } from "./new-file.ts";
 import { interruption, runProgram } from "./processes.ts";
@@ -57,10 +57,21 @@ function rawArguments(): string[] {
   return all.slice(all.length - given.length);
 }
 
-function promptSecret(prompt: string): Promise<string> {
-  process.stdout.write(prompt);
+async function promptSecret(input: StandardInput, prompt: string): Promise<string> {
+  if (!process.stdin.isTTY) {
+    // Consume only one line: a second prompt or the command may need the rest.
+    process.stdout.write(`${prompt}\n`);
+    const line = (await input.readLine()) ?? (await input.readAll());
+    return fromByteString(line).replace(/\r?\n$/, "");
+  }
   const silent = new Writable({ write: (_chunk, _encoding, done) => done() });
   const lines = createInterface({ input: process.stdin, output: silent, terminal: true });
+  // Prompt only now that echo is off.
+  process.stdout.write(prompt);
+  lines.once("SIGINT", () => {
+    lines.close();
+    process.kill(process.pid, "SIGINT");
+  });
   return new Promise((resolve) => {
     lines.once("close", () => {
       process.stdout.write("\n");
@@ -92,8 +103,7 @@ export async function main(): Promise<never> {
     nowMs: () => performance.now(),
     wallMs: () => Date.now(),
     newFile,
-    readFile: (path) => readFileSync(path, "utf8"),
-    promptSecret,
+    promptSecret: (prompt) => promptSecret(input, prompt),
     runProgram,
     interruption,
   };

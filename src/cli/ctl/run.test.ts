@@ -29,10 +29,6 @@ async function ctl(
     sleep: () => Promise.resolve(),
     nowMs: () => 0,
     wallMs: () => 0,
-    readFile: (path) => {
-      if (path === "notes.txt") return "no certificate";
-      throw new Error("no such file");
-    },
     newFile: () => {
       throw new Error("no files here");
     },
@@ -52,7 +48,8 @@ type UsageCase = [string[], number, string];
 async function assertUsage(cases: readonly UsageCase[]): Promise<void> {
   for (const [argv, code, message] of cases) {
     const got = await ctl(argv);
-    assert.deepEqual([got.code, got.err], [code, `Error: ${message}\n`], argv.join(" "));
+    const err = got.err.replace(/^\{.*"cannot connect".*\n/, "");
+    assert.deepEqual([got.code, err], [code, `Error: ${message}\n`], argv.join(" "));
   }
 }
 
@@ -108,11 +105,12 @@ test("wrong usage: etcdctl's words and exit codes", async () => {
     [["get", "a", "--key=x"], 128, "KeyFile and CertFile must both be present[key: x, cert: ]"],
     [["get", "a", "--cert=x", "--key=y"], 128, "open x: no such file or directory"],
     [
-      ["get", "a", "--cert=notes.txt", "--key=notes.txt"],
+      ["get", "a", "--cert=/dev/null", "--key=/dev/null"],
       128,
-      "tls: failed to find any PEM data in certificate input",
+      "tls: failed to find any PEM data in certificate input: " +
+        "/dev/null must contain a PEM certificate",
     ],
-    [["role", "add", "a"], 1, "add: not supported by skeinctl"],
+    [["check", "perf"], 1, "perf: not supported by skeinctl"],
     [["lease", "grant"], 128, "lease grant command needs TTL argument"],
     [["lease", "revoke"], 128, "lease revoke command needs 1 argument"],
     [["lease", "grant", "60", ...NOWHERE], 1, "failed to grant lease (context deadline exceeded)"],

@@ -174,7 +174,7 @@ test("a hung member does not block the next waiter", async () => {
   const locked = outcome(new Mutex(session, "m").lock());
   await cluster.advance(1000);
   assert.deepEqual([locked.state, watches], [undefined, 1]);
-  // Who was asked says nothing of it.
+  // The member that has the watch sends no event.
   isFree = true;
   await cluster.advance(PATIENCE_MS);
   assert.equal(locked.state, "done");

@@ -29,8 +29,8 @@ export interface Credentials {
   readonly ready: boolean;
   /** Undefined before the first `renew`, and when the cluster has no authentication. */
   readonly token: string | undefined;
-  /** False for a token that the user supplied: it cannot be refreshed. */
-  readonly renewable: boolean;
+  /** True if a call that failed with `error` had no effect, and may succeed after `renew`. */
+  canRecover(error: unknown): boolean;
   /**
    * Fetches a new token and calls `done`, with the error on failure. Returns a function that
    * cancels the callback.
@@ -114,6 +114,14 @@ export class Channel {
       { methodBlock, extraFields, message, isOpen, hasBackpressure: how.hasBackpressure },
       handler,
     );
+  }
+
+  /** The error of a call that timed out. Its `cause` says why endpoints are unreachable. */
+  timeoutError(): EtcdError {
+    const error = deadlineExceeded();
+    const reasons = this.options.pool.connectionErrors();
+    if (reasons !== "") error.cause = new Error(reasons);
+    return error;
   }
 
   /** Registers a callback for `close`. Returns a function that unregisters it. */

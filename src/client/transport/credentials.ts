@@ -4,15 +4,26 @@ import {
 } from "../../proto/gen/etcdserverpb.ts";
 import { backoffMs } from "./channel.ts";
 import type { Credentials } from "./channel.ts";
-import { EtcdError, GrpcCode } from "../errors.ts";
+import { EtcdError, GrpcCode, isTokenError } from "../errors.ts";
 import { METHODS } from "./method.ts";
 import type { ClientPlatform } from "../platform.ts";
 import type { Rpc } from "./rpc.ts";
 
 /** Credentials with a user-supplied token that is never refreshed. */
 export function fixedToken(token: string): Credentials {
-  return { token, ready: true, renewable: false, renew: skipRenewal };
+  return { token, ready: true, canRecover: () => false, renew: skipRenewal };
 }
+
+/**
+ * The identity in a client certificate. It needs no token, but the server still rejects a call
+ * that overlaps with a change to users or roles. Such a call is simply retried.
+ */
+export const CERTIFICATE_CREDENTIALS: Credentials = {
+  token: undefined,
+  ready: true,
+  canRecover: (error) => error instanceof EtcdError && error.code === "AuthOldRevision",
+  renew: skipRenewal,
+};
 
 function skipRenewal(done: (error: null) => void): () => void {
   done(null);
@@ -21,7 +32,7 @@ function skipRenewal(done: (error: null) => void): () => void {
 
 /** Logs in with a password: before the first call, and whenever the token is rejected. */
 export class PasswordCredentials implements Credentials {
-  readonly renewable = true;
+  readonly canRecover = isTokenError;
   ready = false;
   token: string | undefined = undefined;
   #platform: ClientPlatform;
@@ -63,6 +74,7 @@ export class PasswordCredentials implements Credentials {
       },
       (error: unknown) => {
         const reason = error instanceof EtcdError ? error : new EtcdError(2, String(error));
+        if (reason.code === "AuthNotEnabled") this.token = undefined;
         const isLate = reason.grpcCode === GrpcCode.deadlineExceeded;
         if (isLate && this.#waiting.size > 0) {
           this.#platform.startTimer(backoffMs(this.#platform), () => this.#login(rpc));

@@ -1,4 +1,4 @@
-import { EtcdError, GrpcCode, isTokenError } from "../errors.ts";
+import { EtcdError, GrpcCode } from "../errors.ts";
 import { closedError, statusError } from "./channel.ts";
 import type { Channel, Credentials } from "./channel.ts";
 import type { CallHandler, CallStatus, LiveCall } from "./live-call.ts";
@@ -63,7 +63,7 @@ export class DuplexCall implements CallHandler {
     this.#live = null;
     const error = code === GrpcCode.ok ? null : statusError(code, message);
     const { credentials } = this.#channel.options;
-    if (credentials?.renewable !== true || !isTokenError(error)) return this.#end(error);
+    if (credentials?.canRecover(error) !== true) return this.#end(error);
     const renewed = new EtcdError(GrpcCode.unavailable, "the auth token was refreshed");
     this.#renew(credentials, (reason) => this.#end(reason ?? renewed));
   }

@@ -30,9 +30,9 @@ export class Rpc {
     return new DuplexCall(this.#channel, method, handler);
   }
 
-  /** Whether a refused token can be replaced: name and password are known. */
-  get hasRenewableToken(): boolean {
-    return this.#channel.options.credentials?.renewable === true;
+  /** True if a call that failed with `error` may succeed after `renewToken`. */
+  canRecover(error: unknown): boolean {
+    return this.#channel.options.credentials?.canRecover(error) === true;
   }
 
   /**

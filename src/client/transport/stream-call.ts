@@ -1,6 +1,6 @@
-import { backoffMs, canceled, closedError, deadlineExceeded, statusError } from "./channel.ts";
+import { backoffMs, canceled, closedError, statusError } from "./channel.ts";
 import type { CallOptions, Channel, Credentials } from "./channel.ts";
-import { GrpcCode, isTokenError } from "../errors.ts";
+import { GrpcCode } from "../errors.ts";
 import type { EtcdError } from "../errors.ts";
 import type { CallHandler, CallStatus, LiveCall } from "./live-call.ts";
 import type { Method } from "./method.ts";
@@ -100,7 +100,7 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     if (status.code === GrpcCode.ok) return this.#end(null);
     const error = statusError(status.code, status.message);
     const { credentials, retriesMax } = this.#channel.options;
-    const renew = credentials?.renewable === true && isTokenError(error);
+    const renew = credentials?.canRecover(error) === true;
     const again = renew || status.unprocessed || status.code === GrpcCode.unavailable;
     if (this.#received || !again || ++this.#attempts >= retriesMax) return this.#end(error);
     if (renew) return this.#renew(credentials);
@@ -114,7 +114,7 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     const timeoutMs = options.timeoutMs ?? defaultMs;
     if (timeoutMs !== undefined) {
       this.#deadlineMs = platform.monotonicMs() + timeoutMs;
-      this.#timer = platform.startTimer(timeoutMs, () => this.#stop(deadlineExceeded()));
+      this.#timer = platform.startTimer(timeoutMs, () => this.#stop(this.#channel.timeoutError()));
     }
     const signal = options.signal;
     if (signal === undefined) return;

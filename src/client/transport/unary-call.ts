@@ -1,6 +1,6 @@
-import { backoffMs, canceled, closedError, deadlineExceeded, statusError } from "./channel.ts";
+import { backoffMs, canceled, closedError, statusError } from "./channel.ts";
 import type { CallOptions, Channel, Credentials } from "./channel.ts";
-import { EtcdError, GrpcCode, isTokenError } from "../errors.ts";
+import { EtcdError, GrpcCode } from "../errors.ts";
 import type { CallHandler, CallStatus, LiveCall } from "./live-call.ts";
 import type { Method } from "./method.ts";
 import type { TimerHandle } from "../platform.ts";
@@ -76,7 +76,7 @@ export class UnaryCall implements CallHandler {
     if (timeoutMs !== undefined) {
       this.#deadlineMs = platform.monotonicMs() + timeoutMs;
       this.#deadlineTimer = platform.startTimer(Math.max(0, timeoutMs), () => {
-        this.#stop(deadlineExceeded());
+        this.#stop(this.#channel.timeoutError());
       });
     }
     const signal = options.signal;
@@ -105,7 +105,7 @@ export class UnaryCall implements CallHandler {
     this.#attempt++;
     const { credentials, retriesMax, onRetry, pool } = this.#channel.options;
     const canRetry = this.#attempt < retriesMax;
-    if (canRetry && credentials?.renewable === true && isTokenError(error)) {
+    if (canRetry && credentials?.canRecover(error) === true) {
       this.#renew(credentials);
       return;
     }

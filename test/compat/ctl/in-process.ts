@@ -1,5 +1,4 @@
 /** Runs skeinctl inside the test's process, which is ten times as fast as starting it. */
-import { readFileSync } from "node:fs";
 import { toByteString } from "../../../src/cli/go/go-text.ts";
 import type { Io } from "../../../src/cli/ctl/io.ts";
 import { newFile } from "../../../src/cli/ctl/new-file.ts";
@@ -30,7 +29,6 @@ function ioOf({ stdin = "", env = {} }: Step, out: Buffer[], err: Buffer[]): Io 
     nowMs: () => performance.now(),
     wallMs: () => Date.now(),
     newFile,
-    readFile: (path) => readFileSync(path, "utf8"),
     promptSecret: needsProcess,
     runProgram: needsProcess,
     interruption: needsProcess,

@@ -137,7 +137,8 @@ export async function launchServer(
     ...["--advertise-client-urls", `http://${endpoint}`],
     ...["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer],
     ...["--initial-cluster", `m1=${peer}`],
-    ...flags,
+    // A flag that adds client listeners repeats the plaintext one as `$ENDPOINT`.
+    ...flags.map((flag) => flag.replace("$ENDPOINT", endpoint)),
   ];
   const child = spawn(program.command, args, {
     stdio: ["ignore", "pipe", "pipe"],

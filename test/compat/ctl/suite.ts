@@ -59,12 +59,14 @@ const RANDOM_STEPS = { ci: 20, full: 200 } as const;
 /** Number of differences that are printed for one comparison. */
 const SHOWN_MAX = 40;
 
-function skeinctl(): Tool {
+/** Runs skeinctl from this clone. */
+export function skeinctl(): Tool {
   const main = path.join(import.meta.dirname, "../../../src/cli/ctl/main.ts");
   return { label: "skeinctl", command: process.execPath, prefix: [main] };
 }
 
-function runTool(tool: Tool, step: Step, identity: Identity, at: number): Promise<Outcome> {
+/** Runs step number `at` of a script. */
+export function runTool(tool: Tool, step: Step, identity: Identity, at: number): Promise<Outcome> {
   const { endpoint, directory } = identity;
   const endpoints = step.ownEndpoints === true ? [] : [`--endpoints=${endpoint}`];
   const own = [...endpoints, ...step.args.map((arg) => arg.replace("DIRECTORY", directory))];
@@ -91,7 +93,8 @@ function runTool(tool: Tool, step: Step, identity: Identity, at: number): Promis
   });
 }
 
-async function identityOf(server: RunningServer, directory: string): Promise<Identity> {
+/** The ids and addresses of a server, for `normalise`. */
+export async function identityOf(server: RunningServer, directory: string): Promise<Identity> {
   const client = new Client({ endpoints: [server.endpoint], timeoutMs: STEP_TIMEOUT_MS });
   try {
     const { header, members } = await client.cluster.memberList();

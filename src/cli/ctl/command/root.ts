@@ -1,6 +1,9 @@
 import { helpText, pathOf, unsupported, usageText } from "../../common/command-tree.ts";
 import type { Command } from "../io.ts";
 import { flagTable } from "../../common/flag-help.ts";
+import { AUTH } from "../auth/auth.ts";
+import { ROLE } from "../auth/role.ts";
+import { USER } from "../auth/user.ts";
 import { ELECT } from "../concurrency/elect.ts";
 import { LOCK } from "../concurrency/lock.ts";
 import { completion } from "../completion/completion.ts";
@@ -21,7 +24,6 @@ import { PUT } from "./put.ts";
 import { TXN } from "./txn.ts";
 
 const MAINTENANCE = "Cluster maintenance commands";
-const AUTHENTICATION = "Authentication commands";
 const UTILITY = "Utility commands";
 
 /** The version of etcd's API that the tool uses. */
@@ -107,18 +109,9 @@ export function rootCommand(version: string): Command {
       ELECT,
       LEASE,
       LOCK,
-      unsupportedGroup("auth", "Commands about authentication", {
-        group: AUTHENTICATION,
-        children: ["disable", "enable", "status"],
-      }),
-      unsupportedGroup("role", "Commands about roles", {
-        group: AUTHENTICATION,
-        children: ["add", "delete", "get", "grant-permission", "list", "revoke-permission"],
-      }),
-      unsupportedGroup("user", "Commands about users", {
-        group: AUTHENTICATION,
-        children: ["add", "delete", "get", "grant-role", "list", "passwd", "revoke-role"],
-      }),
+      AUTH,
+      ROLE,
+      USER,
       unsupportedGroup("check", "Measures a cluster", {
         group: UTILITY,
         children: ["datascale", "perf"],

@@ -62,7 +62,7 @@ export async function withSession(
   const discovered = await discoveredEndpoints(flags, io);
   const endpoints =
     discovered.length > 0 ? discovered : flags.list("endpoints").map((each) => each.trim());
-  const tls = certificates(flags, io);
+  const tls = certificates(flags);
   const token = flags.text("auth-jwt-token");
   const login = token === "" ? await identity(flags, io) : { token: fromByteString(token) };
   const valueOnly = options.valueOnly ?? false;
@@ -94,10 +94,17 @@ export async function withSession(
     return made;
   };
   const timeoutMs = flags.durationMs("command-timeout");
+  let exitCode: number = Exit.error;
   try {
-    return await body({ printer, endpoints, timeoutMs, client });
+    exitCode = await body({ printer, endpoints, timeoutMs, client });
+    return exitCode;
   } finally {
-    for (const each of opened) each.close();
+    for (const each of opened) {
+      // etcdctl's error text for a failed TLS handshake is only "context deadline exceeded".
+      const error = exitCode === Exit.ok ? "" : each.connectionErrors();
+      if (error !== "") log(io, "warn", "cannot connect", { error });
+      each.close();
+    }
   }
 }
 

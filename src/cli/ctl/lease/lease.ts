@@ -35,8 +35,8 @@ async function run(
   onError: (text: string) => ToolError,
   work: (with_: Work) => Promise<void>,
 ): Promise<number> {
-  const printer = newLeasePrinter(invocation);
   return withSession(invocation, async ({ timeoutMs, client }) => {
+    const printer = newLeasePrinter(invocation);
     const connected = await client();
     try {
       await work({ client: connected, timeoutMs, printer });

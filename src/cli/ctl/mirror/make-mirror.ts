@@ -40,7 +40,7 @@ async function destination(
   io: Io,
   timeoutMs: number,
 ): Promise<Client> {
-  const tls = certificates(flags, io, "dest-");
+  const tls = certificates(flags, "dest-");
   const login = await identity(flags, io, "dest-");
   const endpoints = [fromByteString(endpoint)];
   return new Client({ ...login, endpoints, timeoutMs, ...(tls === undefined ? {} : { tls }) });

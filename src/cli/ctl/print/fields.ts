@@ -33,25 +33,25 @@ export class FieldsPrinter implements Printer {
   }
 
   get(result: RangeResult): void {
-    this.#header(result.header);
+    this.header(result.header);
     for (const kv of result.kvs) this.#kv("", kv);
     this.#field("More", result.more);
     this.#field("Count", result.count);
   }
 
   put(result: PutResult): void {
-    this.#header(result.header);
+    this.header(result.header);
     if (result.prevKv !== undefined) this.#kv("Prev", result.prevKv);
   }
 
   del(result: DeleteResult): void {
-    this.#header(result.header);
+    this.header(result.header);
     this.#field("Deleted", result.deleted);
     for (const kv of result.prevKvs) this.#kv("Prev", kv);
   }
 
   txn(result: TxnResult): void {
-    this.#header(result.header);
+    this.header(result.header);
     this.#field("Succeeded", result.succeeded);
     for (const response of result.responses) {
       if (response.kind === "range") this.get(response.result);
@@ -62,7 +62,7 @@ export class FieldsPrinter implements Printer {
   }
 
   watch(answer: WatchAnswer): void {
-    this.#header(answer.header ?? NO_HEADER);
+    this.header(answer.header ?? NO_HEADER);
     for (const { type, kv, prevKv } of answer.events) {
       this.#field("Type", type.toUpperCase());
       if (prevKv !== undefined) this.#kv("Prev", prevKv);
@@ -71,7 +71,7 @@ export class FieldsPrinter implements Printer {
   }
 
   alarm(result: AlarmResult): void {
-    this.#header(result.header ?? NO_HEADER);
+    this.header(result.header ?? NO_HEADER);
     for (const each of result.alarms) {
       this.#field("MemberID", this.#id(each.memberID));
       this.#field("AlarmType", ALARM_NAMES[each.alarm] ?? each.alarm);
@@ -80,7 +80,7 @@ export class FieldsPrinter implements Printer {
   }
 
   memberList(result: MemberListResult): void {
-    this.#header(result.header);
+    this.header(result.header);
     for (const member of result.members) {
       this.#field("ID", this.#id(member.id));
       this.#text("Name", toByteString(member.name));
@@ -103,7 +103,7 @@ export class FieldsPrinter implements Printer {
 
   endpointStatus(list: readonly EndpointStatus[]): void {
     for (const { endpoint, status } of list) {
-      this.#header(status.header);
+      this.header(status.header);
       this.#text("Version", status.version);
       this.#text("StorageVersion", status.storageVersion);
       this.#field("DBSize", status.dbSize);
@@ -124,7 +124,7 @@ export class FieldsPrinter implements Printer {
 
   endpointHashKv(list: readonly EndpointHash[]): void {
     for (const { endpoint, hashKv } of list) {
-      this.#header(hashKv.header);
+      this.header(hashKv.header);
       this.#text("Endpoint", endpoint);
       this.#field("Hash", hashKv.hash);
       this.#field("HashRevision", hashKv.hashRevision);
@@ -132,7 +132,7 @@ export class FieldsPrinter implements Printer {
     }
   }
 
-  #header(header: ResponseHeader): void {
+  header(header: ResponseHeader): void {
     this.#field("ClusterID", this.#id(header.clusterId));
     this.#field("MemberID", this.#id(header.memberId));
     // Answers that are not about keys have no revision.

@@ -40,24 +40,28 @@ function array(values: readonly string[]): string {
 }
 
 /** A list; left out when it is empty. */
-function list(values: readonly string[]): Encoded {
+export function list(values: readonly string[]): Encoded {
   return values.length === 0 ? null : array(values);
 }
 
-function number(value: number | bigint): Encoded {
+/** A number; left out when it is 0. */
+export function number(value: number | bigint): Encoded {
   return value === 0 || value === 0n ? null : String(value);
 }
 
-function bool(value: boolean): Encoded {
+/** A boolean; left out when it is false. */
+export function bool(value: boolean): Encoded {
   return value ? "true" : null;
 }
 
-function bytes(value: Uint8Array): Encoded {
+/** Bytes in base64; left out when they are empty. */
+export function bytes(value: Uint8Array): Encoded {
   if (value.length === 0) return null;
   return `"${Buffer.from(value.buffer, value.byteOffset, value.length).toString("base64")}"`;
 }
 
-function quoted(value: string): string {
+/** A JSON string, escaped as by Go. */
+export function quoted(value: string): string {
   return goJsonString(toByteString(value));
 }
 

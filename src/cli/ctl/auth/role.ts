@@ -1,0 +1,121 @@
+import { PERMISSION_TYPES, prefixEnd } from "../../../client/index.ts";
+import { Exit, ToolError } from "../../common/exit.ts";
+import type { FlagSet, FlagSpec } from "../../common/flags.ts";
+import { fromByteString } from "../../go/go-text.ts";
+import { rawBytes } from "../command/key-args.ts";
+import type { Command, Invocation } from "../io.ts";
+import { byteText } from "../print/simple.ts";
+import { rangeText } from "./auth-print.ts";
+import { AUTH_GROUP, requireArgs, withAuth } from "./auth.ts";
+
+const RANGE_FLAGS: readonly FlagSpec[] = [
+  { name: "prefix", type: "bool", fallback: "false", usage: "all keys that begin with the key" },
+  { name: "from-key", type: "bool", fallback: "false", usage: "all keys from the key on" },
+];
+
+function roleName(invocation: Invocation, command: string): string {
+  requireArgs(invocation, 1, `role ${command} command requires role name as its argument`);
+  return invocation.args[0]!;
+}
+
+/** The range of a permission. Like etcdctl, sends an empty key as `\0` and then ignores `end`. */
+function rangeOf(
+  key: string,
+  end: string | undefined,
+  flags: FlagSet,
+): { key: Uint8Array; rangeEnd: Uint8Array } {
+  const [flag, second] = ["prefix", "from-key"].filter((name) => flags.flag(name));
+  const start = rawBytes(key === "" ? "\0" : key);
+  if (key !== "" && end !== undefined) {
+    if (flag === undefined) return { key: start, rangeEnd: rawBytes(end) };
+    throw new ToolError(Exit.badArgs, `unexpected endkey argument with --${flag} flag`);
+  }
+  if (second !== undefined) {
+    throw new ToolError(Exit.badArgs, "--from-key and --prefix flags are mutually exclusive");
+  }
+  if (flag === "prefix") return { key: start, rangeEnd: prefixEnd(rawBytes(key)) };
+  return { key: start, rangeEnd: rawBytes(flag === "from-key" ? "\0" : "") };
+}
+
+function runAdd(invocation: Invocation): Promise<number> {
+  const name = roleName(invocation, "add");
+  return withAuth(invocation, async (auth, print) => {
+    print.changed(await auth.roleAdd(fromByteString(name)), `Role ${name} created`);
+  });
+}
+
+function runDelete(invocation: Invocation): Promise<number> {
+  const name = roleName(invocation, "delete");
+  return withAuth(invocation, async (auth, print) => {
+    print.changed(await auth.roleDelete(fromByteString(name)), `Role ${name} deleted`);
+  });
+}
+
+function runGet(invocation: Invocation): Promise<number> {
+  const name = roleName(invocation, "get");
+  return withAuth(invocation, async (auth, print) => {
+    print.role(name, await auth.roleGet(fromByteString(name)));
+  });
+}
+
+function runList(invocation: Invocation): Promise<number> {
+  requireArgs(invocation, 0, "role list command requires no arguments");
+  return withAuth(invocation, async (auth, print) => print.roles(await auth.roleList()));
+}
+
+function runGrant(invocation: Invocation): Promise<number> {
+  const [name = "", typeName = "", key, end] = invocation.args;
+  if (key === undefined) {
+    const needed = "role name, permission type, and key [endkey]";
+    throw new ToolError(Exit.badArgs, `role grant command requires ${needed} as its argument`);
+  }
+  const type = PERMISSION_TYPES.find((each) => each === typeName.toLowerCase());
+  if (type === undefined) throw new ToolError(Exit.badArgs, `invalid permission type: ${typeName}`);
+  const range = rangeOf(key, end, invocation.flags);
+  return withAuth(invocation, async (auth, print) => {
+    const result = await auth.roleGrantPermission(fromByteString(name), { type, ...range });
+    print.changed(result, `Role ${name} updated`);
+  });
+}
+
+function runRevoke(invocation: Invocation): Promise<number> {
+  const [name = "", key, end] = invocation.args;
+  if (key === undefined) {
+    const needed = "role name and key [endkey] as its argument";
+    throw new ToolError(Exit.badArgs, `role revoke-permission command requires ${needed}`);
+  }
+  const range = rangeOf(key, end, invocation.flags);
+  const rangeEnd = byteText(range.rangeEnd);
+  const subject = rangeEnd === "" ? `key ${key}` : `range ${rangeText(key, rangeEnd)}`;
+  return withAuth(invocation, async (auth, print) => {
+    const result = await auth.roleRevokePermission(fromByteString(name), range);
+    print.changed(result, `Permission of ${subject} is revoked from role ${name}`);
+  });
+}
+
+/** The `role` commands. */
+export const ROLE: Command = {
+  name: "role",
+  summary: "Commands about roles",
+  group: AUTH_GROUP,
+  children: [
+    { name: "add", args: "<role>", summary: "Creates a role", run: runAdd },
+    { name: "delete", args: "<role>", summary: "Removes a role", run: runDelete },
+    { name: "get", args: "<role>", summary: "Shows a role's permissions", run: runGet },
+    {
+      name: "grant-permission",
+      args: "<role> <read|write|readwrite> <key> [range_end]",
+      summary: "Gives a role access to a key or range",
+      flags: RANGE_FLAGS,
+      run: runGrant,
+    },
+    { name: "list", summary: "Shows all roles", run: runList },
+    {
+      name: "revoke-permission",
+      args: "<role> <key> [range_end]",
+      summary: "Removes a role's permission for exactly this key or range",
+      flags: RANGE_FLAGS,
+      run: runRevoke,
+    },
+  ],
+};

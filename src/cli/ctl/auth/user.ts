@@ -1,0 +1,149 @@
+import { Exit, ToolError } from "../../common/exit.ts";
+import type { FlagSpec } from "../../common/flags.ts";
+import { fromByteString, toByteString } from "../../go/go-text.ts";
+import type { Command, Invocation } from "../io.ts";
+import { AUTH_GROUP, requireArgs, withAuth } from "./auth.ts";
+
+const INTERACTIVE: FlagSpec = {
+  name: "interactive",
+  type: "bool",
+  fallback: "true",
+  usage: "prompt for the password; if false, read one word from standard input",
+};
+
+function userName(invocation: Invocation, command: string): string {
+  requireArgs(invocation, 1, `user ${command} command requires user name as its argument`);
+  return invocation.args[0]!;
+}
+
+function userAndRole(invocation: Invocation, command: string): readonly [string, string] {
+  requireArgs(invocation, 2, `user ${command} requires user name and role name as its argument`);
+  return invocation.args as readonly [string, string];
+}
+
+async function readPassword({ flags, io }: Invocation, name: string): Promise<string> {
+  if (!flags.flag("interactive")) {
+    const line = (await io.readLine()) ?? (await io.readAll());
+    return /\S+/.exec(fromByteString(line))?.[0] ?? "";
+  }
+  const user = fromByteString(name);
+  const password = await io.promptSecret(`Password of ${user}: `);
+  if (password === "") throw new ToolError(Exit.badArgs, "empty password");
+  const repeated = await io.promptSecret(`Type password of ${user} again for confirmation: `);
+  if (repeated !== password) throw new ToolError(Exit.badArgs, "given passwords are different");
+  return password;
+}
+
+/** The name (a byte string) and password for `user add`, in etcdctl's order of precedence. */
+async function newUser(invocation: Invocation): Promise<[name: string, password: string | null]> {
+  const given = userName(invocation, "add");
+  if (invocation.flags.flag("no-password")) return [given, null];
+  const fromFlag = invocation.flags.text("new-user-password");
+  if (fromFlag !== "") return [given, fromByteString(fromFlag)];
+  const colon = given.indexOf(":");
+  if (colon < 0) return [given, await readPassword(invocation, given)];
+  if (colon === 0) throw new ToolError(Exit.badArgs, "empty user name is not allowed");
+  return [given.slice(0, colon), fromByteString(given.slice(colon + 1))];
+}
+
+async function runAdd(invocation: Invocation): Promise<number> {
+  const [name, password] = await newUser(invocation);
+  return withAuth(invocation, async (auth, print) => {
+    print.changed(await auth.userAdd(fromByteString(name), password), `User ${name} created`);
+  });
+}
+
+function runDelete(invocation: Invocation): Promise<number> {
+  const name = userName(invocation, "delete");
+  return withAuth(invocation, async (auth, print) => {
+    print.changed(await auth.userDelete(fromByteString(name)), `User ${name} deleted`);
+  });
+}
+
+function runGet(invocation: Invocation): Promise<number> {
+  const name = userName(invocation, "get");
+  const { flags, io } = invocation;
+  return withAuth(invocation, async (auth, print) => {
+    const user = await auth.userGet(fromByteString(name));
+    if (!flags.flag("detail")) return print.user(name, user);
+    // etcdctl prints these lines in every format.
+    io.out(`User: ${name}\n`);
+    for (const role of user.roles) {
+      io.out("\n");
+      print.role(toByteString(role), await auth.roleGet(role));
+    }
+  });
+}
+
+function runList(invocation: Invocation): Promise<number> {
+  requireArgs(invocation, 0, "user list command requires no arguments");
+  return withAuth(invocation, async (auth, print) => print.users(await auth.userList()));
+}
+
+async function runPasswd(invocation: Invocation): Promise<number> {
+  const name = userName(invocation, "passwd");
+  const password = await readPassword(invocation, name);
+  return withAuth(invocation, async (auth, print) => {
+    const result = await auth.userChangePassword(fromByteString(name), password);
+    print.changed(result, "Password updated");
+  });
+}
+
+function runGrantRole(invocation: Invocation): Promise<number> {
+  const [name, role] = userAndRole(invocation, "grant command");
+  return withAuth(invocation, async (auth, print) => {
+    const result = await auth.userGrantRole(fromByteString(name), fromByteString(role));
+    print.changed(result, `Role ${role} is granted to user ${name}`);
+  });
+}
+
+function runRevokeRole(invocation: Invocation): Promise<number> {
+  const [name, role] = userAndRole(invocation, "revoke-role");
+  return withAuth(invocation, async (auth, print) => {
+    const result = await auth.userRevokeRole(fromByteString(name), fromByteString(role));
+    print.changed(result, `Role ${role} is revoked from user ${name}`);
+  });
+}
+
+/** The `user` commands. */
+export const USER: Command = {
+  name: "user",
+  summary: "Commands about users",
+  group: AUTH_GROUP,
+  children: [
+    {
+      name: "add",
+      args: "<user>[:<password>]",
+      summary: "Creates a user",
+      flags: [
+        INTERACTIVE,
+        { name: "new-user-password", type: "string", fallback: "", usage: "the user's password" },
+        {
+          name: "no-password",
+          type: "bool",
+          fallback: "false",
+          usage: "allow login only by client certificate",
+        },
+      ],
+      run: runAdd,
+    },
+    { name: "delete", args: "<user>", summary: "Removes a user", run: runDelete },
+    {
+      name: "get",
+      args: "<user>",
+      summary: "Shows a user's roles",
+      flags: [{ name: "detail", type: "bool", fallback: "false", usage: "show permissions too" }],
+      run: runGet,
+    },
+    { name: "grant-role", args: "<user> <role>", summary: "Grants a role", run: runGrantRole },
+    { name: "list", summary: "Shows all users", run: runList },
+    {
+      name: "passwd",
+      args: "<user>",
+      summary: "Sets a user's password",
+      flags: [INTERACTIVE],
+      run: runPasswd,
+    },
+    { name: "revoke-role", args: "<user> <role>", summary: "Revokes a role", run: runRevokeRole },
+  ],
+};
