@@ -1,10 +1,25 @@
 import { ByteWriter } from "../base/byte-writer.ts";
-import type { ByteSource } from "./rpc.ts";
+import type { WireError } from "./errors.ts";
+import { type ByteSource, Code } from "./rpc.ts";
 
 /** From this size on bytes are not copied, but sent from where they are. */
 const WHOLE_BYTES_LEAST = 4096;
 /** Copied bytes are collected in parts of about this size, instead of one buffer that grows. */
 const SMALL_PART_BYTES = 64 * 1024;
+
+/** Replies up to this size are copied to the front end. Larger ones are pulled from a source. */
+export const SMALL_REPLY_BYTES = 64 * 1024;
+
+/** The largest message that etcd sends (its MaxSendMsgSize); a gRPC prefix has 32 bits. */
+export const MESSAGE_BYTES_MAX = 2 ** 31 - 1;
+
+/** The error of a reply of `bytes`, null when it can be sent. */
+export function sendError(bytes: number): WireError | null {
+  if (bytes <= MESSAGE_BYTES_MAX) return null;
+  const sizes = `${bytes} vs. ${MESSAGE_BYTES_MAX}`;
+  const message = `grpc: trying to send message larger than max (${sizes})`;
+  return { code: Code.resourceExhausted, message };
+}
 
 /** Builds a large message from parts that stay where they are. */
 export class PartsWriter {

@@ -2,19 +2,20 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../base/span.ts";
 import { collectGarbage } from "../base/testing/collect-garbage.ts";
+import { MemoryBudget } from "../platform/sched/memory-budget.ts";
+import { Scheduler } from "../platform/sched/scheduler.ts";
 import { openStore } from "../state/mvcc/store/kv-store.ts";
 import { createRangeRequest, createTxnRequest } from "../proto/gen/etcdserverpb.ts";
 import type { RangeRequest } from "../proto/gen/etcdserverpb.ts";
 import { BusyClock } from "../sim/world/busy-clock.ts";
 import { openMemoryBackend } from "../storage/testing/memory/memory-backend.ts";
 import { HeaderWriter } from "./header.ts";
-import { JobRunner } from "./jobs.ts";
 import { LargeReplies } from "./kv/large-replies.ts";
 import { ReadTxns } from "./kv/read-txns.ts";
 import { RangeService } from "./range/range-service.ts";
-import { ReplyMemory } from "./reply-memory.ts";
 import type { ReplySink, CallId } from "../rpc/rpc.ts";
 import { SILENT_SINK } from "../rpc/testing/silent-sink.ts";
+import { UnreadReplies } from "./unread-replies.ts";
 
 const MIB = 1024 * 1024;
 const CALLS = 60;
@@ -29,11 +30,11 @@ function newRig() {
   const quiet: Partial<ReplySink> = { reply() {}, send: () => true, finish() {} };
   const sink = { ...quiet, caller: SILENT_SINK.caller } as ReplySink;
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
-  const context = { clock, store, header, jobs: new JobRunner(clock), sink };
-  const memory = new ReplyMemory();
-  const replies = new LargeReplies({ ...context, memory });
+  const context = { clock, store, header, scheduler: new Scheduler(clock), sink };
+  const memory = new MemoryBudget().account("replies");
+  const replies = new LargeReplies({ ...context, memory, unread: new UnreadReplies(memory) });
   const txns = new ReadTxns({ ...context, memory, replies, leases: { has: () => false } });
-  return { clock, ranges: new RangeService(context), txns };
+  return { clock, ranges: new RangeService(context, new MemoryBudget()), txns };
 }
 
 function large(fields: Partial<RangeRequest> = {}): RangeRequest {

@@ -23,7 +23,6 @@ import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
 import { InProcessFrontEnd } from "../rpc/in-process.ts";
 import { HeaderWriter } from "./header.ts";
 import { HealthService } from "./health/health-service.ts";
-import { JobRunner } from "./jobs.ts";
 import { CompactionWaits } from "./kv/compaction-waits.ts";
 import { KvResults } from "./kv/kv-results.ts";
 import { KvService } from "./kv/kv-service.ts";
@@ -43,9 +42,9 @@ import { NoSpaceAlarm } from "./maintenance/no-space-alarm.ts";
 import { Proposer, proposalTimeoutMs } from "./propose/proposer.ts";
 import { timeoutReason } from "./propose/timeout-reason.ts";
 import { RangeService } from "./range/range-service.ts";
-import { ReplyMemory } from "./reply-memory.ts";
 import { PendingReads } from "./reads.ts";
 import { type ReplySink, type CallId, needsLeader } from "../rpc/rpc.ts";
+import { UnreadReplies } from "./unread-replies.ts";
 import { bindHandlers, type HandlerParts } from "./handlers.ts";
 import { WatchService } from "./watch/watch-service.ts";
 
@@ -92,11 +91,9 @@ export interface ServiceOptions {
 }
 
 /** What most parts of the service need. Each part declares the subset that it uses. */
-interface Context extends Omit<ServiceOptions, "memory"> {
+interface Context extends ServiceOptions {
   readonly sink: ReplySink;
   readonly header: HeaderWriter;
-  readonly jobs: JobRunner;
-  readonly memory: ReplyMemory;
   readonly reads: PendingReads;
   readonly rangeTimes: ReadTimes;
   readonly txnTimes: ReadTimes;
@@ -127,13 +124,14 @@ export class Service implements RpcService {
   readonly backendHashes: BackendHashes;
   readonly #context: Context;
   readonly #parts: HandlerParts;
+  readonly #unread: UnreadReplies;
   readonly #leaderAbsence: LeaderAbsence;
   #isStopping = false;
 
   /** Builds the parts in dependency order. */
   constructor(options: ServiceOptions) {
     const context = newContext(options, this);
-    const { clock, store, consensus, compactions, noSpace } = context;
+    const { clock, store, consensus, compactions, noSpace, memory } = context;
     this.#context = context;
     this.proposer = context.proposer;
     this.reads = context.reads;
@@ -142,10 +140,15 @@ export class Service implements RpcService {
     this.txnTimes = context.txnTimes;
     this.#leaderAbsence = new LeaderAbsence(options.electionTimeoutMs, clock.monotonicMs());
 
+    // Transactions, deletions and lease lists share one account for their large replies.
+    const replyMemory = memory.account("replies");
+    this.#unread = new UnreadReplies(replyMemory);
+    const replying = { ...context, memory: replyMemory, unread: this.#unread };
+
     // KV: reads are answered from the store, writes from the results of apply.
-    const replies = new LargeReplies(context);
-    const ranges = new RangeService(context);
-    const readTxns = new ReadTxns({ ...context, leases: options.lessor, replies });
+    const replies = new LargeReplies(replying);
+    const ranges = new RangeService(context, memory);
+    const readTxns = new ReadTxns({ ...replying, leases: options.lessor, replies });
     const onPhysicalCompaction = compactions.expect.bind(compactions);
     const kv = new KvService({ ...context, ranges, readTxns, onPhysicalCompaction });
     const afterNoSpace = noSpace.afterRaise.bind(noSpace);
@@ -154,10 +157,19 @@ export class Service implements RpcService {
     // Locks and elections are built on keys, leases and watches.
     this.watch = new WatchService({
       ...context,
+      memory: memory.account("watchers"),
       progressIntervalMs: options.watchProgressIntervalMs,
     });
-    this.leases = new LeaseCalls({ ...context, keeper: options.leaseKeeper });
-    this.locks = new LockCalls({ ...context, hub: this.watch.hub });
+    this.leases = new LeaseCalls({
+      ...replying,
+      keepAliveMemory: memory.account("keepAlives"),
+      keeper: options.leaseKeeper,
+    });
+    this.locks = new LockCalls({
+      ...context,
+      memory: memory.account("locks"),
+      hub: this.watch.hub,
+    });
 
     // Administration is not on a hot path, so it uses the generated encoders and header objects.
     const header = (revision = store.currentRevision): ResponseHeader =>
@@ -212,7 +224,7 @@ export class Service implements RpcService {
 
   /** Call once per Raft tick. Ends calls that have timed out, and closes idle read views. */
   tick(): void {
-    const { clock, store, electionTimeoutMs, consensus, sink, memory } = this.#context;
+    const { clock, store, electionTimeoutMs, consensus, sink } = this.#context;
     const nowMs = clock.monotonicMs();
     if (this.#leaderAbsence.look(consensus.hasLeader(), nowMs)) {
       // These streams would wait here for events that only other members have.
@@ -222,7 +234,7 @@ export class Service implements RpcService {
     this.reads.expire(nowMs - proposalTimeoutMs(electionTimeoutMs));
     store.expireViews(nowMs);
     this.#parts.snapshots.expire(nowMs);
-    memory.expire(nowMs);
+    this.#unread.expire(nowMs);
     this.#parts.ranges.tick(nowMs);
     this.#parts.kv.tick();
     this.leases.tick();
@@ -252,7 +264,7 @@ export class Service implements RpcService {
     this.backendHashes.stop();
     this.hashes.stop();
     this.watch.stop();
-    this.#context.jobs.stop();
+    this.#context.scheduler.stop();
   }
 
   /** Ends the matching Watch, LeaseKeepAlive and Observe streams that this service handles. */
@@ -292,8 +304,6 @@ function newContext(options: ServiceOptions, service: RpcService): Context {
     compactions,
     proposer,
     header: new HeaderWriter({ clusterId, memberId, term: () => consensus.appliedTerm() }),
-    jobs: new JobRunner(clock),
-    memory: new ReplyMemory(),
     rangeTimes: new ReadTimes(clock, reads),
     txnTimes: new ReadTimes(clock, reads),
     noSpace: new NoSpaceAlarm({ ...options, proposer }),

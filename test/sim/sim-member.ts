@@ -246,7 +246,7 @@ export class SimMember {
     };
     const { walSegmentBytes } = options;
     const tuning = walSegmentBytes === undefined ? {} : { walSegmentBytes };
-    const shared = withResources(platform);
+    const shared = withResources(platform, config.memoryLimitBytes);
     const dispatcher = new Dispatcher(shared);
     this.dispatcher = dispatcher;
     this.replica = inOneGo(openingReplica({ ...shared, dispatcher }, config, events, tuning));

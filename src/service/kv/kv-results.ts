@@ -2,24 +2,19 @@ import { NOBODY } from "../../consensus/group/proposal-table.ts";
 import type { GrantedLease } from "../../state/apply/lease-entries.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import type { ApplyResults, DeletedResult } from "../../state/apply/results.ts";
-import {
-  NO_CHUNKS,
-  writeDeleted,
-  writePrevKv,
-  writeTxnResult,
-  type TxnResult,
-} from "../../state/kv/txn/result.ts";
+import { NO_CHUNKS, writeDeleted, writePrevKv, type TxnResult } from "../../state/kv/txn/result.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { Alarm } from "../../state/membership/alarms.ts";
 import { newLeaseId, splitLeaseId } from "../../state/lease/lease-id.ts";
 import { encodeAlarmMemberToBytes } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
+import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import type { HeaderWriter } from "../header.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "../lease/lease-fields.ts";
 import type { Proposer } from "../propose/proposer.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { CompactionWaits } from "./compaction-waits.ts";
-import { type LargeReplies, SMALL_REPLY_BYTES } from "./large-replies.ts";
+import { type LargeReplies } from "./large-replies.ts";
 
 /** AlarmResponse.alarms. */
 const TAG_ALARMS = 0x12;
@@ -70,12 +65,7 @@ export class KvResults implements ApplyResults {
   txn(requestId: number, revision: number, result: TxnResult): void {
     const callId = this.#take(requestId);
     if (callId === NOBODY) return;
-    const out = this.#begin(revision);
-    if (result.bytes > SMALL_REPLY_BYTES) {
-      return this.#options.replies.txn(callId, out.bytes.slice(0, out.length), result);
-    }
-    writeTxnResult(result, out);
-    this.#reply(callId);
+    this.#options.replies.txn(callId, this.#begin(revision), result);
   }
 
   compacted(requestId: number, revision: number): void {

@@ -1,4 +1,5 @@
 import { copyOf } from "../../base/span.ts";
+import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { hasFilter, SortOrder, SortTarget } from "../../state/kv/range/range-plan.ts";
 import { putCost, txnCost } from "../../state/kv/gate.ts";
 import type { Quota } from "../../state/apply/quota.ts";
@@ -18,7 +19,7 @@ import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
 import { Gets, kindOfGet } from "../range/gets.ts";
 import type { RangeContext, RangeService } from "../range/range-service.ts";
-import { copyRequest } from "../range/reply-parts.ts";
+import { copyRequest } from "../range/range-messages.ts";
 import type { PendingReads } from "../reads.ts";
 import { Code, type CallId } from "../../rpc/rpc.ts";
 import { checkDeleteRange, checkPut, checkRange, checkTxn, isReadOnly } from "./check.ts";
@@ -38,6 +39,7 @@ export interface KvServiceOptions extends RangeContext {
   readonly txnTimes: ReadTimes;
   readonly maxTxnOps: number;
   readonly maxRequestBytes: number;
+  readonly memory: MemoryBudget;
   readonly quota: Quota;
   readonly noSpace: NoSpaceAlarm;
   /** The caller of Compact wants its answer only when the work is done. */
@@ -57,6 +59,7 @@ export class KvService {
     this.#gets = new Gets(options, ranges);
     this.#waitingRanges = new WaitingRanges({
       ...options,
+      memory: options.memory.account("pendingReads"),
       answer: (callId, bytes, start, end) => {
         if (kindOfGet(bytes, start, end) !== null) this.#gets.add(callId, bytes, start);
         else this.#answerRange(callId, decodeRangeRequest(bytes, start, end));
@@ -65,7 +68,7 @@ export class KvService {
       fail: (callId) => this.#timeOut(callId, options.rangeTimes),
     });
     this.#longTxns = new LongTxns({
-      jobs: options.jobs,
+      scheduler: options.scheduler,
       quota: options.quota,
       maxTxnOps: options.maxTxnOps,
       unreadable: (callId, error) => {

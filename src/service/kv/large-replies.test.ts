@@ -7,21 +7,23 @@ import {
   type TxnResult,
 } from "../../state/kv/txn/result.ts";
 import type { Clock } from "../../platform/clock.ts";
+import { type MemoryAccount, MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { decodeTxnResponse } from "../../proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { HeaderWriter } from "../header.ts";
-import { JobRunner } from "../jobs.ts";
 import type { Proposer } from "../propose/proposer.ts";
-import { ReplyMemory } from "../reply-memory.ts";
 import type { ByteSource, ReplySink } from "../../rpc/rpc.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
+import { UnreadReplies } from "../unread-replies.ts";
 import { CompactionWaits } from "./compaction-waits.ts";
 import { KvResults } from "./kv-results.ts";
 import { LargeReplies } from "./large-replies.ts";
 
 interface Rig {
   readonly results: KvResults;
-  readonly memory: ReplyMemory;
+  readonly unread: UnreadReplies;
+  readonly memory: MemoryAccount;
   readonly clock: Clock & { step(): boolean };
   readonly copied: Uint8Array[];
   readonly refused: string[];
@@ -43,18 +45,19 @@ function newRig(bytesMax?: number): Rig {
     isUnderMemoryPressure: () => false,
     metadata: () => undefined,
   };
-  const memory = new ReplyMemory(bytesMax);
-  const jobs = new JobRunner(clock);
+  const memory = new MemoryBudget(Infinity, { replies: bytesMax ?? Infinity }).account("replies");
+  const unread = new UnreadReplies(memory);
+  const scheduler = new Scheduler(clock);
   const results = new KvResults({
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
     // Whoever asks is there.
     proposer: { take: (id: number) => id, wants: () => true } as unknown as Proposer,
     sink,
     compactions: new CompactionWaits(() => false),
-    replies: new LargeReplies({ jobs, memory, sink }),
+    replies: new LargeReplies({ scheduler, memory, unread, sink }),
     afterNoSpace: (answer) => answer(),
   });
-  return { results, memory, clock, copied, refused, pulled };
+  return { results, unread, memory, clock, copied, refused, pulled };
 }
 
 function read({ bytes, source }: Rig["pulled"][number]): Uint8Array {
@@ -86,9 +89,9 @@ test("a large reply of a write is sent from where it is, and counts until it is 
   results.txn(5, 7, large);
   assert.equal(copied.length, 0);
   assert.equal(pulled.length, 1);
-  assert.equal(memory.takenBytes, pulled[0]!.bytes);
+  assert.equal(memory.usedBytes, pulled[0]!.bytes);
   const bytes = read(pulled[0]!);
-  assert.equal(memory.takenBytes, 0);
+  assert.equal(memory.usedBytes, 0);
   const reply = decodeTxnResponse(bytes, 0, bytes.length);
   const cases = reply.responses.map(({ response }) => response?.case);
   assert.deepEqual(cases, ["responseRange", "responsePut", "responseRange"]);
@@ -105,7 +108,7 @@ test("replies that nobody reads take so much together, and no more", () => {
     if (id % 2 === 0) results.txn(id, 7, large());
     else results.deleted(id, 7, { deleted: 3, prevKvs: prevKvs() });
   }
-  assert.ok(memory.takenBytes <= 500_000, `${memory.takenBytes} bytes`);
+  assert.ok(memory.usedBytes <= 500_000, `${memory.usedBytes} bytes`);
   assert.equal(pulled.length, 5);
   assert.equal(refused.length, 15);
   for (const message of refused) assert.match(message, /too large.*its writes are done/);
@@ -115,24 +118,24 @@ test("replies that nobody reads take so much together, and no more", () => {
 });
 
 test("when there is little room, replies that nobody reads for half a minute are given up", () => {
-  const { results, memory, pulled } = newRig(7_000_000);
+  const { results, memory, pulled, unread } = newRig(7_000_000);
   for (let id = 0; id < 3; id += 1) results.txn(id, 7, newTxnResult(true, [range(2_000_000)]));
   const [slow, steady, none] = pulled.map(({ source }) => source);
   const into = new Uint8Array(600_000);
   const take = (source: ByteSource, bytes: number): number => source.read(into, 0, bytes);
-  const held = memory.takenBytes;
+  const held = memory.usedBytes;
   for (let nowMs = 0; nowMs <= 60_000; nowMs += 20_000) {
-    memory.expire(nowMs);
+    unread.expire(nowMs);
     take(slow!, 1);
     take(steady!, 600_000);
   }
-  assert.equal(memory.takenBytes, held / 3, "of one that is read");
+  assert.equal(memory.usedBytes, held / 3, "of one that is read");
   assert.equal(take(slow!, 1), -1);
   assert.match(slow!.failure?.message ?? "", /nobody read it for 30 s/);
   assert.equal(take(none!, 1), -1);
   slow!.release();
   steady!.release();
-  assert.equal(memory.takenBytes, 0);
+  assert.equal(memory.usedBytes, 0);
 });
 
 test("earlier values that a deletion brings are not copied", () => {
@@ -145,7 +148,7 @@ test("earlier values that a deletion brings are not copied", () => {
   const head = copied[0]!.length - 10;
   assert.equal(bytes.length, head + 1_000_000);
   assert.deepEqual(bytes.slice(0, head), copied[0]!.slice(0, head));
-  assert.equal(memory.takenBytes, 0);
+  assert.equal(memory.usedBytes, 0);
 });
 
 test("a reply of very many operations is written in steps", () => {

@@ -1,20 +1,24 @@
 import type { Sliced } from "../../base/sliced.ts";
-import { type Chunks, type TxnResult, writeTxnResultInSteps } from "../../state/kv/txn/result.ts";
+import {
+  type Chunks,
+  type TxnResult,
+  writeTxnResultInSteps,
+  writeTxnResult,
+} from "../../state/kv/txn/result.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
-import type { JobRunner } from "../jobs.ts";
-import { PartsSource, PartsWriter } from "../../rpc/parts.ts";
-import { sendError } from "../range/reply-parts.ts";
-import type { ReplyMemory } from "../reply-memory.ts";
+import { PartsSource, PartsWriter, sendError, SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
-
-/** Replies up to this size are made at once; larger ones are sent from where their parts are. */
-export const SMALL_REPLY_BYTES = 64 * 1024;
+import type { ByteWriter } from "../../base/byte-writer.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { Scheduler } from "../../platform/sched/scheduler.ts";
+import type { UnreadReplies } from "../unread-replies.ts";
 
 export interface LargeRepliesOptions {
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
   readonly sink: ReplySink;
   /** Replies keep their bytes until the reader has taken them, so they count against this limit. */
-  readonly memory: ReplyMemory;
+  readonly memory: MemoryAccount;
+  readonly unread: UnreadReplies;
 }
 
 /**
@@ -28,17 +32,20 @@ export class LargeReplies {
     this.#options = options;
   }
 
-  /**
-   * Replies with `head` and the result of a transaction; with very many operations in later turns.
-   */
-  txn(callId: CallId, head: Uint8Array, result: TxnResult): void {
+  /** Replies with a transaction result of any size. `header` is borrowed, and may be appended to. */
+  txn(callId: CallId, header: ByteWriter, result: TxnResult): void {
+    if (result.bytes <= SMALL_REPLY_BYTES) {
+      writeTxnResult(result, header);
+      return this.#options.sink.reply(callId, header.bytes, 0, header.length);
+    }
+    const head = header.bytes.slice(0, header.length);
     const bytes = head.length + result.bytes;
     if (this.#isRefused(callId, bytes)) return;
     const out = new PartsWriter();
     out.raw(head, 0, head.length);
     const steps = writeTxnResultInSteps(result, out);
     const step = (): boolean => this.#goOn(callId, steps, out, bytes);
-    if (!step()) this.#options.jobs.add({ step });
+    if (!step()) this.#options.scheduler.add({ step });
   }
 
   /** Replies with `head`, which may not change any more, and `tail` behind it. */
@@ -57,14 +64,14 @@ export class LargeReplies {
   /** False: the memory for the reply is taken. */
   #isRefused(callId: CallId, bytes: number): boolean {
     const { memory, sink } = this.#options;
-    const error = sendError(bytes) ?? (memory.take(bytes, 0) ? null : WIRE_ERRORS.replyTooLarge);
+    const error = sendError(bytes) ?? (memory.tryTake(bytes) ? null : WIRE_ERRORS.replyTooLarge);
     if (error !== null) sink.finish(callId, error.code, error.message);
     return error !== null;
   }
 
   #send(callId: CallId, parts: readonly Uint8Array[], bytes: number): void {
-    const { memory, sink } = this.#options;
-    const source = new PartsSource(parts, () => memory.give(bytes));
-    sink.replyFrom(callId, bytes, memory.untilRead(source));
+    const { memory, sink, unread } = this.#options;
+    const source = new PartsSource(parts, () => memory.release(bytes));
+    sink.replyFrom(callId, bytes, unread.track(source));
   }
 }

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { inOneGo } from "../../base/sliced.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
 import fc from "fast-check";
@@ -15,7 +16,6 @@ import {
   type RequestOp,
   type TxnRequest,
 } from "../../proto/gen/etcdserverpb.ts";
-import { JobRunner } from "../jobs.ts";
 import { checkLongTxn, checkTxn } from "./check.ts";
 import { LongTxns } from "./long-txns.ts";
 
@@ -94,7 +94,7 @@ test("long transactions are judged one after the other, and others have their tu
   const clock = new BusyClock(0.1);
   const said: string[] = [];
   const calls = new LongTxns({
-    jobs: new JobRunner(clock),
+    scheduler: new Scheduler(clock),
     quota: new Quota({ sizeBytes: 0, sizeInUseBytes: 0 }, 1_000_000, PLENTY),
     maxTxnOps: 128,
     unreadable: (callId, error) => said.push(`${callId} ${error.message}`),

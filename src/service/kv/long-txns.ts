@@ -1,16 +1,16 @@
 import type { Sliced } from "../../base/sliced.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import type { Quota } from "../../state/apply/quota.ts";
 import { LongTxn } from "../../state/kv/txn/long-txn.ts";
 import { prescanTxn } from "../../state/kv/txn/prescan.ts";
 import { ProtoError } from "../../proto/wire.ts";
-import type { JobRunner } from "../jobs.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import { checkLongTxn, isReadOnly } from "./check.ts";
 
 /** Options of `LongTxns`: what happens to transactions after the check. */
 export interface LongTxnsOptions {
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
   readonly quota: Quota;
   readonly maxTxnOps: number;
   readonly unreadable: (callId: CallId, error: ProtoError) => void;
@@ -33,7 +33,7 @@ export class LongTxns {
   /** In the order in which they came; the first is being checked. */
   readonly #waiting = new Map<CallId, Waiting>();
   #steps: Sliced<void> | null = null;
-  #isScheduled = false;
+  readonly #task: Task = { step: () => this.#step() };
 
   constructor(options: LongTxnsOptions) {
     this.#options = options;
@@ -47,9 +47,7 @@ export class LongTxns {
   /** `bytes`: the request, in memory of its own. */
   start(callId: CallId, bytes: Uint8Array): void {
     this.#waiting.set(callId, { callId, bytes });
-    if (this.#isScheduled) return;
-    this.#isScheduled = true;
-    this.#options.jobs.add({ step: () => this.#step() });
+    this.#options.scheduler.add(this.#task);
   }
 
   /** The call is dead. */
@@ -61,10 +59,7 @@ export class LongTxns {
 
   #step(): boolean {
     const [first] = this.#waiting.values();
-    if (first === undefined) {
-      this.#isScheduled = false;
-      return true;
-    }
+    if (first === undefined) return true;
     this.#steps ??= this.#check(first);
     try {
       if (this.#steps.next().done !== true) return false;

@@ -2,6 +2,8 @@ import assert from "node:assert/strict";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { mock, test } from "node:test";
 import { newSpan } from "../../base/span.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import {
   createCompare,
@@ -15,10 +17,9 @@ import {
 import type { Backend } from "../../storage/backend/backend.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { HeaderWriter } from "../header.ts";
-import { JobRunner } from "../jobs.ts";
-import { ReplyMemory } from "../reply-memory.ts";
 import type { ReplySink } from "../../rpc/rpc.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
+import { UnreadReplies } from "../unread-replies.ts";
 import { LargeReplies } from "./large-replies.ts";
 import { ReadTxns } from "./read-txns.ts";
 
@@ -63,13 +64,13 @@ function newRig(): Rig {
     isUnderMemoryPressure: () => false,
     metadata: () => undefined,
   };
-  const jobs = new JobRunner(clock);
-  const memory = new ReplyMemory();
+  const scheduler = new Scheduler(clock);
+  const memory = new MemoryBudget().account("replies");
   const txns = new ReadTxns({
-    ...{ clock, store, leases: { has: () => false }, jobs, memory },
+    ...{ clock, store, leases: { has: () => false }, scheduler, memory },
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
     sink,
-    replies: new LargeReplies({ jobs, memory, sink }),
+    replies: new LargeReplies({ scheduler, memory, unread: new UnreadReplies(memory), sink }),
   });
   const put = (key: string, value: string): void => {
     store.begin();

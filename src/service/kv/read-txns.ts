@@ -4,24 +4,20 @@ import { RangeReader } from "../../state/kv/range/range-reader.ts";
 import { Comparer } from "../../state/kv/txn/compare.ts";
 import { Executor, type TxnRun } from "../../state/kv/txn/execute.ts";
 import { type Leases, PlanChecker, planTxn, type TxnPlan } from "../../state/kv/txn/plan.ts";
-import { type TxnResult, writeTxnResult } from "../../state/kv/txn/result.ts";
+import type { TxnResult } from "../../state/kv/txn/result.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
 import type { KvStore, ReadView } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { RequestOp, TxnRequest } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
-import type { Job, JobRunner } from "../jobs.ts";
-import type { ReplyMemory } from "../reply-memory.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
-import { TurnBudget } from "../turn-budget.ts";
-import { type LargeReplies, SMALL_REPLY_BYTES } from "./large-replies.ts";
+import { type LargeReplies } from "./large-replies.ts";
 import type { ReadTimes } from "./read-times.ts";
-
-/** Time in one turn of the event loop for transactions that are answered as they come, ms. */
-const AT_ONCE_TURN_MS = 1;
 
 /** A transaction of more single keys waits for its turn: each value may have a megabyte. */
 const AT_ONCE_KEYS = 4;
@@ -36,35 +32,33 @@ export interface ReadTxnsOptions {
   readonly store: KvStore;
   readonly leases: Leases;
   readonly header: HeaderWriter;
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
   readonly sink: ReplySink;
   readonly replies: LargeReplies;
   /** Limits the memory of waiting transactions. */
-  readonly memory: ReplyMemory;
+  readonly memory: MemoryAccount;
   readonly txnTimes?: ReadTimes;
 }
 
 /**
  * Answers transactions that only read, each at one revision: at once as long as the turn has time,
- * the rest as jobs. A hundred ranges of everything are a minute's work.
+ * the rest as tasks. A hundred ranges of everything are a minute's work.
  */
 export class ReadTxns {
   readonly #options: ReadTxnsOptions;
   readonly #comparer: Comparer;
   readonly #checker: PlanChecker;
   readonly #executor: Executor;
-  readonly #turn: TurnBudget;
   readonly #waiting = new Map<CallId, ReadTxn>();
   readonly #out = new ByteWriter();
   readonly #state = newKeyState();
 
   constructor(options: ReadTxnsOptions) {
-    const { store, leases, clock } = options;
+    const { store, leases } = options;
     this.#options = options;
     this.#comparer = new Comparer(store);
     this.#checker = new PlanChecker(store, leases);
     this.#executor = new Executor(store, new RangeReader(store), true);
-    this.#turn = new TurnBudget(clock, AT_ONCE_TURN_MS);
   }
 
   /**
@@ -72,7 +66,7 @@ export class ReadTxns {
    * behind `request` are gone; it is called once at most, before `start` returns.
    */
   start(callId: CallId, request: TxnRequest, requestBytes: number, own: () => TxnRequest): void {
-    const { store, clock, jobs, memory, sink } = this.#options;
+    const { store, clock, scheduler, memory, sink } = this.#options;
     const revision = store.currentRevision;
     const isLong = mayBeLong(request) || this.#namesLargeEntry(request, revision);
     const view = isLong ? store.openView(revision, clock.monotonicMs()) : null;
@@ -95,9 +89,9 @@ export class ReadTxns {
     });
     do {
       if (txn.step()) return;
-    } while (!isLong || !this.#turn.isOver());
+    } while (!isLong || this.#options.scheduler.hasTime("request"));
     this.#waiting.set(callId, txn);
-    jobs.add(txn, sink.caller(callId).address);
+    scheduler.add(txn, "background", sink.caller(callId).address);
   }
 
   /** The call is dead. */
@@ -105,7 +99,7 @@ export class ReadTxns {
     const txn = this.#waiting.get(callId);
     if (txn === undefined) return;
     txn.cancel();
-    this.#options.jobs.drop(txn);
+    this.#options.scheduler.drop(txn);
     this.#waiting.delete(callId);
   }
 
@@ -157,11 +151,7 @@ export class ReadTxns {
     const head = this.#out;
     head.reset();
     this.#options.header.write(head, revision);
-    if (result.bytes > SMALL_REPLY_BYTES) {
-      return this.#options.replies.txn(callId, head.bytes.slice(0, head.length), result);
-    }
-    writeTxnResult(result, head);
-    sink.reply(callId, head.bytes, 0, head.length);
+    this.#options.replies.txn(callId, head, result);
   }
 }
 
@@ -191,7 +181,7 @@ interface ReadTxnOptions {
   readonly clock: Clock;
   /** Protects what it reads from compaction; null when it is done in one turn. */
   readonly view: ReadView | null;
-  readonly memory: ReplyMemory;
+  readonly memory: MemoryAccount;
   /** Bytes that it holds besides its reply. */
   readonly heldBytes: number;
   readonly steps: (txn: ReadTxn) => Sliced<TxnResult | RequestError>;
@@ -200,7 +190,7 @@ interface ReadTxnOptions {
 }
 
 /** One transaction in flight. */
-class ReadTxn implements Job {
+class ReadTxn implements Task {
   view: ReadView | null;
   /** Null until its plan is made. */
   run: TxnRun | null = null;
@@ -227,7 +217,7 @@ class ReadTxn implements Job {
   cancel(): void {
     this.#isOver = true;
     this.view?.close();
-    this.#options.memory.give(this.#takenBytes);
+    this.#options.memory.release(this.#takenBytes);
   }
 
   #finish(result: TxnResult | RequestError): true {
@@ -241,7 +231,7 @@ class ReadTxn implements Job {
     const { memory, heldBytes } = this.#options;
     const more = heldBytes + (this.run?.replyBytes ?? 0) - this.#takenBytes;
     if (more === 0) return true;
-    if (!memory.take(more, this.#takenBytes)) return false;
+    if (!memory.tryTake(more, this.#takenBytes)) return false;
     this.#takenBytes += more;
     return true;
   }

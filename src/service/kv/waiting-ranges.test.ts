@@ -2,10 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import type { Consensus } from "../consensus.ts";
-import { JobRunner } from "../jobs.ts";
 import type { PendingReads } from "../reads.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import { WaitingRanges, type WaitingRangesOptions } from "./waiting-ranges.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 
 const MIB = 1024 * 1024;
 
@@ -21,8 +22,10 @@ interface Surroundings extends Pick<WaitingRangesOptions, "answer" | "fail"> {
 function newRanges({ clock, readIndex, onRead, answer, fail }: Surroundings): WaitingRanges {
   return new WaitingRanges({
     afterAnswers: () => {},
-    ...{ clock, answer, fail },
-    jobs: new JobRunner(clock),
+    answer,
+    fail,
+    memory: new MemoryBudget().account("pendingReads"),
+    scheduler: new Scheduler(clock),
     consensus: { readIndex } as unknown as Consensus,
     reads: { add: onRead } as unknown as PendingReads,
   });

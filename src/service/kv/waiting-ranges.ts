@@ -1,21 +1,13 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
-import type { Clock } from "../../platform/clock.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import type { Consensus } from "../consensus.ts";
-import type { JobRunner } from "../jobs.ts";
 import type { PendingReads } from "../reads.ts";
 import type { CallId } from "../../rpc/rpc.ts";
-import { TurnBudget } from "../turn-budget.ts";
 
-/** Time for answers in one turn of the event loop, ms; what is left goes on as a job. */
-const ANSWER_TURN_MS = 1;
 /** Answers between two looks at the clock: a quarter of a millisecond. */
 const STEP_ANSWERS = 32;
 
-/**
- * What may wait, bytes. Calls count for what they ask, but only while they live: without a leader
- * requests may come for seconds, and be given up at once.
- */
-const WAITING_BYTES_MAX = 64 * 1024 * 1024;
 /** What a range takes beside its request. */
 const RANGE_BYTES = 64;
 
@@ -28,15 +20,16 @@ interface Batch {
   readonly ends: number[];
   /** How many of them are answered. */
   done: number;
-  /** Tokens of cancelled calls, which need not be of this batch. */
+  /** Ids of cancelled calls, which need not be of this batch. */
   dead: Set<CallId> | null;
 }
 
 export interface WaitingRangesOptions {
-  readonly clock: Clock;
+  /** A cancelled range stays charged until its batch ends, because its bytes stay in the batch. */
+  readonly memory: MemoryAccount;
   readonly consensus: Consensus;
   readonly reads: PendingReads;
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
   /** Answers the request `bytes[start, end)`; the bytes are lent. */
   readonly answer: (callId: CallId, bytes: Uint8Array, start: number, end: number) => void;
   /** Follows each run of calls of `answer`, which may leave its work until then. */
@@ -51,22 +44,17 @@ export interface WaitingRangesOptions {
  */
 export class WaitingRanges {
   readonly #options: WaitingRangesOptions;
-  readonly #turn: TurnBudget;
   /** Batches that are not finished; the last one may still grow. */
   readonly #batches = new Set<Batch>();
   #last: Batch | null = null;
-  #waitingBytes = 0;
 
   constructor(options: WaitingRangesOptions) {
     this.#options = options;
-    this.#turn = new TurnBudget(options.clock, ANSWER_TURN_MS);
   }
 
   /** Keeps a copy of the request `bytes[start, end)`, which was checked; false: no room. */
   add(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
-    const heldBytes = RANGE_BYTES + end - start;
-    if (this.#waitingBytes + heldBytes > WAITING_BYTES_MAX) return false;
-    this.#waitingBytes += heldBytes;
+    if (!this.#options.memory.tryTake(RANGE_BYTES + end - start)) return false;
     const round = this.#options.consensus.readIndex();
     const batch = this.#last?.round === round ? this.#last : this.#begin(round);
     batch.callIds.push(callId);
@@ -75,7 +63,7 @@ export class WaitingRanges {
     return true;
   }
 
-  /** The call is dead; it need not be a range. */
+  /** The call is dead. */
   cancel(callId: CallId): void {
     for (const batch of this.#batches) (batch.dead ??= new Set()).add(callId);
   }
@@ -104,8 +92,8 @@ export class WaitingRanges {
   #work(batch: Batch, answer: WaitingRangesOptions["answer"]): void {
     // No more ranges may join: a batch that failed can have a round that is still to begin.
     if (this.#last === batch) this.#last = null;
-    while (!this.#turn.isOver()) if (this.#step(batch, answer)) return;
-    this.#options.jobs.add({ step: () => this.#step(batch, answer) });
+    while (this.#options.scheduler.hasTime("request")) if (this.#step(batch, answer)) return;
+    this.#options.scheduler.add({ step: () => this.#step(batch, answer) }, "request");
   }
 
   /** True when all are answered. */
@@ -121,7 +109,7 @@ export class WaitingRanges {
     }
     this.#options.afterAnswers();
     if (end < callIds.length) return false;
-    this.#waitingBytes -= RANGE_BYTES * callIds.length + requests.length;
+    this.#options.memory.release(RANGE_BYTES * callIds.length + requests.length);
     this.#batches.delete(batch);
     return true;
   }

@@ -2,6 +2,7 @@ import type { RequestError } from "../../state/kv/errors.ts";
 import { AlarmType, type Alarms } from "../../state/membership/alarms.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
 import type { Clock } from "../../platform/clock.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import { encodeLeaseRevokeRequestToBytes } from "../../proto/gen/etcdserverpb.ts";
 import type { Consensus } from "../consensus.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
@@ -24,6 +25,7 @@ const SETTLED: ReadonlySet<RequestError> = new Set(["leaseNotFound", "timeout"] 
 
 export interface ExpiryOptions {
   readonly clock: Clock;
+  readonly scheduler: Scheduler;
   readonly alarms: Alarms;
   readonly lessor: Lessor;
   readonly consensus: Consensus;
@@ -34,7 +36,6 @@ export interface ExpiryOptions {
 export class Expiry {
   readonly #options: ExpiryOptions;
   #revoking = 0;
-  #isDeferred = false;
   #isStopped = false;
   /** Number of leases revoked because their time was over, for metrics. */
   expired = 0;
@@ -87,12 +88,10 @@ export class Expiry {
   }
 
   /**
-   * Goes on in a later turn: not while an entry is applied, and after requests that have arrived.
+   * Continues in a task, because nothing may be proposed while an entry is applied.
    */
   #defer(): void {
-    if (this.#isDeferred) return;
-    this.#isDeferred = true;
-    this.#options.clock.defer(this.#more);
+    this.#options.scheduler.add(this.#more, "request");
   }
 
   #retry(id: bigint): void {
@@ -100,8 +99,10 @@ export class Expiry {
     lessor.retry(id, clock.monotonicMs() + RETRY_MS);
   }
 
-  readonly #more = (): void => {
-    this.#isDeferred = false;
-    this.tick();
+  readonly #more: Task = {
+    step: () => {
+      this.tick();
+      return true;
+    },
   };
 }

@@ -14,21 +14,23 @@ import { SeededRandom } from "../../sim/world/random.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import type { Consensus } from "../consensus.ts";
 import { HeaderWriter } from "../header.ts";
-import { type Job, JobRunner } from "../jobs.ts";
 import { Proposer } from "../propose/proposer.ts";
 import { PendingReads } from "../reads.ts";
 import type { Code, ReplySink, CallId } from "../../rpc/rpc.ts";
-import { ALL_WAITING_MAX, KeepAlives } from "./keep-alives.ts";
+import { KeepAlives } from "./keep-alives.ts";
 import { LeadershipCheck } from "./leadership-check.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
+import { Scheduler, type Task } from "../../platform/sched/scheduler.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 
+const ALL_WAITING_MAX = 1_000_000;
 const CALL = 7;
 const MEMBER = 9n;
 
 /** One call of keep-alives, with everything around it played. */
 class Rig {
   readonly clock = new VirtualClock();
-  readonly jobs = new JobRunner(this.clock);
+  readonly scheduler = new Scheduler(this.clock);
   readonly lessor = new Lessor({ hashSeed: 1, ttlMinSeconds: 2, hasCheckpoints: false });
   readonly said: string[] = [];
   readonly proposed: Uint8Array[] = [];
@@ -86,11 +88,14 @@ class Rig {
     this.keepAlives = new KeepAlives({
       leadership,
       keeper: NOBODY,
+      memory: new MemoryBudget(Infinity, { keepAlives: 16 * ALL_WAITING_MAX }).account(
+        "keepAlives",
+      ),
       clock,
       lessor,
       consensus,
       reads: this.reads,
-      jobs: this.jobs,
+      scheduler: this.scheduler,
       proposer: this.proposer,
       store: openStore({ backend: openMemoryBackend(), hashSeed: 1 }),
       header: new HeaderWriter({ clusterId: 1n, memberId: MEMBER, term: () => 2 }),
@@ -244,8 +249,8 @@ test("a call that went while its lease was to be told of is not answered", () =>
 
 test("what waited for a lease that is gone is answered in steps", () => {
   const rig = new Rig();
-  const steps: Job[] = [];
-  rig.jobs.add = (job) => void steps.push(job);
+  const steps: Task[] = [];
+  rig.scheduler.add = (task) => void steps.push(task);
   rig.lessor.grant(1n, 2, 0);
   rig.lessor.grant(2n, 500, 0);
   rig.clock.runFor(3000);
@@ -255,11 +260,11 @@ test("what waited for a lease that is gone is answered in steps", () => {
   for (const call of calls) rig.askOf(call, ids);
   rig.revoke(1n);
   assert.equal(rig.said.length, 0);
-  assert.equal(steps.length, 1, "one job for all of them");
+  assert.equal(steps.length, 1, "one task for all of them");
   let most = 0;
   for (let isOver = false; !isOver;) {
     const before = rig.said.length;
-    isOver = steps[0]!.step();
+    isOver = steps[0]!.step(0, 0);
     most = Math.max(most, rig.said.length - before);
   }
   assert.equal(rig.said.length, calls.length * ids.length);
@@ -280,4 +285,21 @@ test("a call that is cancelled, or ended, leaves nothing behind with its lease",
   rig.flood(1n, ALL_WAITING_MAX + 2);
   assert.match(rig.said.at(-1)!, /^end 8/);
   assert.equal(rig.keepAlives.awaitingEnd, 0);
+});
+
+test("the next service answers each unanswered request once, in order", () => {
+  for (const isBlocked of [false, true]) {
+    const [old, next] = [new Rig(), new Rig()];
+    // The first request is either answered into a full stream, or waits for a read index.
+    old.isFull = old.isCaughtUp = isBlocked;
+    old.ask(1n, 2n);
+    old.keepAlives.halfClose(CALL);
+    next.keepAlives.resume(CALL, old.keepAlives.suspend(CALL));
+    old.reads.readable(1);
+    if (isBlocked) {
+      assert.equal(next.said.length, 0);
+      next.keepAlives.writable(CALL);
+    }
+    assert.deepEqual([...old.said, ...next.said], ["1:0 at 1", "2:0 at 1", "end 0 "]);
+  }
 });

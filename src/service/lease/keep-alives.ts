@@ -1,4 +1,6 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import { joinLeaseId, type LeaseId, newLeaseId, splitLeaseId } from "../../state/lease/lease-id.ts";
 import { type Lessor, Renewal } from "../../state/lease/lessor.ts";
 import { Cursor, readPair, readTag, skipField } from "../../proto/wire.ts";
@@ -9,21 +11,20 @@ import type { Proposer } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { PendingReads } from "../reads.ts";
 import type { Consensus } from "../consensus.ts";
-import type { Job, JobRunner } from "../jobs.ts";
 import { Code, type CallId, type ReplySink } from "../../rpc/rpc.ts";
 import { clearCheckpoint } from "./checkpoints.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
 import type { LeadershipCheck } from "./leadership-check.ts";
 
-/** Each call may have this many requests waiting, for its reader or for a lease. */
-const WAITING_MAX = 256;
 /**
- * A call may have more requests waiting (clients renew all their leases at once), until all calls
- * together have this many, at 16 bytes each. Then a client may send no more than its window.
+ * A call may always queue this many requests. Clients renew all their leases at once, so it may
+ * queue more while the memory account allows it.
  */
-export const ALL_WAITING_MAX = 1_000_000;
-/** Answers of one call in one step of a job: some 50 µs. */
+const WAITING_MAX = 256;
+/** Memory of a queued request: the two halves of its lease id. */
+const REQUEST_BYTES = 16;
+/** Answers of one call in one step of a task: some 50 µs. */
 const STEP_ANSWERS = 64;
 const TAG_ID = 0x08;
 
@@ -59,15 +60,24 @@ interface KeepAliveCall {
   next: number;
   isHeld: boolean;
   isHalfClosed: boolean;
+  /** The lease of the request in progress; valid while `isUnanswered`. */
+  readonly current: LeaseId;
+  isUnanswered: boolean;
+  /** True from a `send` that returned false until `writable`. */
+  isBlocked: boolean;
 }
+
+/** What a call takes along to the next service. `ids` holds all unanswered requests. */
+type SuspendedCall = Pick<KeepAliveCall, "ids" | "isHalfClosed" | "isBlocked">;
 
 export interface KeepAlivesOptions {
   readonly clock: RangeContext["clock"];
   readonly store: RangeContext["store"];
   readonly header: RangeContext["header"];
   readonly lessor: Lessor;
+  readonly memory: MemoryAccount;
   readonly consensus: Consensus;
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
   readonly reads: PendingReads;
   readonly proposer: Proposer;
   readonly sink: ReplySink;
@@ -87,12 +97,9 @@ export class KeepAlives implements Handler {
   readonly #ended = new Set<Ended>();
   /** Calls with more requests than one step answers. */
   readonly #resumed = new Set<KeepAliveCall>();
-  readonly #job: Job = { step: () => this.#step() };
-  #isAtWork = false;
+  readonly #task: Task = { step: () => this.#step() };
   /** The value of `Lessor.promotions` at the last tick. */
   #promotions = 0;
-  /** Number of waiting requests, of all calls. */
-  #waiting = 0;
   readonly #out = new ByteWriter();
   readonly #cursor = new Cursor(new Uint8Array(0), 0, 0);
   readonly #id = newLeaseId();
@@ -109,8 +116,34 @@ export class KeepAlives implements Handler {
   }
 
   open(callId: CallId): void {
-    const waits = { isWaiting: false, ending: null, revision: 0 };
-    this.#calls.set(callId, { callId, ...waits, ...newQueue(), isHalfClosed: false });
+    this.#calls.set(callId, {
+      callId,
+      isWaiting: false,
+      ending: null,
+      revision: 0,
+      ...newQueue(),
+      isHalfClosed: false,
+      current: newLeaseId(),
+      isUnanswered: false,
+      isBlocked: false,
+    });
+  }
+
+  /** The request in progress is repeated later, which is safe because renewal is idempotent. */
+  suspend(callId: CallId): SuspendedCall {
+    const call = this.#calls.get(callId)!;
+    const ids = call.ids.slice(call.next);
+    if (call.isUnanswered) ids.unshift(call.current.high, call.current.low);
+    this.#forget(call);
+    return { ids, isHalfClosed: call.isHalfClosed, isBlocked: call.isBlocked };
+  }
+
+  resume(callId: CallId, state: SuspendedCall): void {
+    this.open(callId);
+    const call = Object.assign(this.#calls.get(callId)!, state);
+    this.#options.memory.take((REQUEST_BYTES * state.ids.length) / 2);
+    if (call.isBlocked) call.isWaiting = true;
+    else this.#goOn(call);
   }
 
   message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
@@ -124,12 +157,13 @@ export class KeepAlives implements Handler {
 
   #queue(call: KeepAliveCall, high: number, low: number): void {
     const waiting = (call.ids.length - call.next) / 2;
-    if (waiting >= WAITING_MAX && this.#waiting >= ALL_WAITING_MAX) {
+    const { memory } = this.#options;
+    if (waiting < WAITING_MAX) memory.take(REQUEST_BYTES);
+    else if (!memory.tryTake(REQUEST_BYTES)) {
       this.#end(call, Code.resourceExhausted, "skein: too many keep-alives wait for their answers");
       return;
     }
     call.ids.push(high, low);
-    this.#waiting += 1;
     if (waiting >= STEP_ANSWERS) this.#hold(call, true);
   }
 
@@ -153,7 +187,9 @@ export class KeepAlives implements Handler {
 
   writable(callId: CallId): void {
     const call = this.#calls.get(callId);
-    if (call !== undefined) this.#goOn(call);
+    if (call === undefined || !call.isBlocked) return;
+    call.isBlocked = false;
+    this.#goOn(call);
   }
 
   /**
@@ -191,6 +227,9 @@ export class KeepAlives implements Handler {
     const { clock, lessor, store, leadership, reads } = this.#options;
     const revision = store.currentRevision;
     const nowMs = clock.monotonicMs();
+    call.current.high = high;
+    call.current.low = low;
+    call.isUnanswered = true;
     if (lessor.isPrimary && !leadership.isSure(nowMs)) {
       call.isWaiting = true;
       const again = (): void => this.#again(call, high, low);
@@ -266,9 +305,7 @@ export class KeepAlives implements Handler {
   }
 
   #work(): void {
-    if (this.#isAtWork) return;
-    this.#isAtWork = true;
-    this.#options.jobs.add(this.#job);
+    this.#options.scheduler.add(this.#task);
   }
 
   /** Works on one call; true when there is none. */
@@ -279,7 +316,6 @@ export class KeepAlives implements Handler {
       this.#goOn(call);
       return false;
     }
-    this.#isAtWork = false;
     return true;
   }
 
@@ -307,7 +343,7 @@ export class KeepAlives implements Handler {
     for (let left = STEP_ANSWERS; left > 0 && call.next < ids.length && !call.isWaiting; left--) {
       const at = call.next;
       call.next += 2;
-      this.#waiting -= 1;
+      this.#options.memory.release(REQUEST_BYTES);
       this.#renew(call, ids[at]!, ids[at + 1]!);
     }
     // Not each time: it moves all requests that still wait.
@@ -338,7 +374,9 @@ export class KeepAlives implements Handler {
     this.#options.header.write(out, revision);
     writeIdField(out, LeaseTag.id, high, low);
     writeNumberField(out, LeaseTag.ttl, ttl);
-    return this.#options.sink.send(call.callId, out.bytes, 0, out.length);
+    call.isUnanswered = false;
+    call.isBlocked = !this.#options.sink.send(call.callId, out.bytes, 0, out.length);
+    return !call.isBlocked;
   }
 
   #fail(call: KeepAliveCall, error: RequestError): void {
@@ -356,7 +394,7 @@ export class KeepAlives implements Handler {
     this.#calls.delete(call.callId);
     this.#options.reads.cancel(call.callId);
     this.#resumed.delete(call);
-    this.#waiting -= (call.ids.length - call.next) / 2;
+    this.#options.memory.release((REQUEST_BYTES * (call.ids.length - call.next)) / 2);
     Object.assign(call, newQueue());
     const { ending } = call;
     if (ending === null) return;

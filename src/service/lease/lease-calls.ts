@@ -5,7 +5,6 @@ import type { Consensus } from "../consensus.ts";
 import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
 import type { Proposer } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
-import type { ReplyMemory } from "../reply-memory.ts";
 import type { PendingReads } from "../reads.ts";
 import { Checkpoints } from "./checkpoints.ts";
 import { Expiry } from "./expiry.ts";
@@ -15,6 +14,8 @@ import { LeaseLists } from "./lease-lists.ts";
 import { LeaseService } from "./lease-service.ts";
 import { PeerLeases } from "./peer-leases.ts";
 import { LeadershipCheck } from "./leadership-check.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { UnreadReplies } from "../unread-replies.ts";
 
 export interface LeaseCallsOptions extends RangeContext {
   readonly alarms: Alarms;
@@ -22,10 +23,12 @@ export interface LeaseCallsOptions extends RangeContext {
   readonly consensus: Consensus;
   readonly proposer: Proposer;
   readonly reads: PendingReads;
+  readonly keepAliveMemory: MemoryAccount;
   readonly quota: Quota;
   readonly noSpace: NoSpaceAlarm;
   /** For what large replies hold. */
-  readonly memory: ReplyMemory;
+  readonly memory: MemoryAccount;
+  readonly unread: UnreadReplies;
   /** Who keeps the time of leases while this member does not. */
   readonly keeper: LeaseKeeper;
   readonly electionTimeoutMs: number;
@@ -47,7 +50,7 @@ export class LeaseCalls {
     this.#leadership = new LeadershipCheck(options);
     const leadership = this.#leadership;
     this.unary = new LeaseService({ ...options, lists: this.lists });
-    this.keepAlives = new KeepAlives({ ...options, leadership });
+    this.keepAlives = new KeepAlives({ ...options, memory: options.keepAliveMemory, leadership });
     this.expiry = new Expiry(options);
     this.peers = new PeerLeases({ ...options, leadership });
     this.#checkpoints = new Checkpoints(options);

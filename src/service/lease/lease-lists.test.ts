@@ -5,14 +5,15 @@ import { newSpan } from "../../base/span.ts";
 import { Lessor } from "../../state/lease/lessor.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import type { Clock } from "../../platform/clock.ts";
+import { type MemoryAccount, MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 import {
   decodeLeaseLeasesResponse,
   decodeLeaseTimeToLiveResponse,
 } from "../../proto/gen/etcdserverpb.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
-import { JobRunner } from "../jobs.ts";
-import { ReplyMemory } from "../reply-memory.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
+import { UnreadReplies } from "../unread-replies.ts";
 import { LeaseLists, LISTS_MAX } from "./lease-lists.ts";
 
 /** Time that passes with each look at the clock: a turn has room for a step or two. */
@@ -37,7 +38,7 @@ class Rig {
   readonly replies = new Map<CallId, Uint8Array>();
   readonly sources: ByteSource[] = [];
   readonly errors = new Map<CallId, string>();
-  readonly memory: ReplyMemory;
+  readonly memory: MemoryAccount;
   readonly lists: LeaseLists;
   /** Most that was held behind any turn. */
   heldMaxBytes = 0;
@@ -46,7 +47,7 @@ class Rig {
   #nowMs = 0;
 
   constructor(bytesMax?: number) {
-    this.memory = new ReplyMemory(bytesMax);
+    this.memory = new MemoryBudget(Infinity, { replies: bytesMax ?? Infinity }).account("replies");
     const clock = {
       monotonicMs: () => (this.#nowMs += LOOK_MS),
       defer: (callback: () => void) => void this.#deferred.push(callback),
@@ -64,8 +65,16 @@ class Rig {
         void this.errors.set(callId, message),
     } as unknown as ReplySink;
     const { lessor, store, memory } = this;
-    const jobs = new JobRunner(clock);
-    this.lists = new LeaseLists({ clock, store, jobs, lessor, memory, sink });
+    const scheduler = new Scheduler(clock);
+    this.lists = new LeaseLists({
+      clock,
+      store,
+      scheduler,
+      lessor,
+      memory,
+      unread: new UnreadReplies(memory),
+      sink,
+    });
     lessor.promote(0, 0);
   }
 
@@ -87,7 +96,7 @@ class Rig {
     const deferred = this.#deferred.splice(0);
     for (const callback of deferred) callback();
     this.turns += 1;
-    this.heldMaxBytes = Math.max(this.heldMaxBytes, this.memory.takenBytes);
+    this.heldMaxBytes = Math.max(this.heldMaxBytes, this.memory.usedBytes);
     return deferred.length > 0;
   }
 
@@ -133,7 +142,7 @@ test("300 lists of all leases cost one, and what they hold counts until all are 
   for (let id = 1; id <= 3000; id += 1) rig.grant(id);
   const calls = 300;
   for (let call = 0; call < calls; call += 1) rig.lists.leases(call, newHead());
-  assert.equal(rig.memory.takenBytes, 0);
+  assert.equal(rig.memory.usedBytes, 0);
   rig.run();
   assert.equal(rig.replies.size, calls);
   assert.equal(rig.ids(calls - 1).length, 3000);
@@ -141,9 +150,9 @@ test("300 lists of all leases cost one, and what they hold counts until all are 
   assert.ok(rig.turns < 400, `${rig.turns} turns`);
   const last = rig.sources.pop()!;
   rig.release();
-  assert.equal(rig.memory.takenBytes, rig.replies.get(0)!.length - HEAD.length);
+  assert.equal(rig.memory.usedBytes, rig.replies.get(0)!.length - HEAD.length);
   last.release();
-  assert.equal(rig.memory.takenBytes, 0);
+  assert.equal(rig.memory.usedBytes, 0);
 });
 
 test("no more than a few lists are made at a time", () => {
@@ -198,7 +207,7 @@ test("when replies that nobody reads hold too much, further lists are refused", 
     [2, 3].map((call) => [call, refused]),
   );
   rig.release();
-  assert.equal(rig.memory.takenBytes, 0);
+  assert.equal(rig.memory.usedBytes, 0);
   rig.lists.keys(4, newHead(), slots[1]!);
   rig.run();
   assert.equal(rig.keys(4).length, 4000);
@@ -210,14 +219,14 @@ test("a list is not made when all its calls are dead, and goes on when one is no
   for (const call of [1, 2]) rig.lists.keys(call, newHead(), slot);
   rig.turn();
   rig.turn();
-  assert.ok(rig.memory.takenBytes > 0);
+  assert.ok(rig.memory.usedBytes > 0);
   rig.lists.cancel(1);
   rig.turn();
-  assert.ok(rig.memory.takenBytes > 0);
+  assert.ok(rig.memory.usedBytes > 0);
   rig.lists.cancel(2);
   rig.turn();
   rig.turn();
-  assert.equal(rig.memory.takenBytes, 0);
+  assert.equal(rig.memory.usedBytes, 0);
   for (const call of [3, 4]) rig.lists.keys(call, newHead(), slot);
   rig.lists.cancel(3);
   rig.run();

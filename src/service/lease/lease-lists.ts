@@ -1,12 +1,12 @@
 import type { Sliced } from "../../base/sliced.ts";
 import type { ByteWriter } from "../../base/byte-writer.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { Task } from "../../platform/sched/scheduler.ts";
 import { NO_SLOT } from "../../state/lease/lease-table.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
-import type { Job } from "../jobs.ts";
 import type { RangeContext } from "../range/range-service.ts";
-import type { ReplyMemory } from "../reply-memory.ts";
 import type { CallId } from "../../rpc/rpc.ts";
-import { TurnBudget } from "../turn-budget.ts";
+import type { UnreadReplies } from "../unread-replies.ts";
 import { type ListBody, writeKeys, writeLeases } from "./list-bodies.ts";
 import { SharedList } from "./shared-list.ts";
 
@@ -14,18 +14,20 @@ import { SharedList } from "./shared-list.ts";
 const AT_ONCE_LEASES = 100;
 /** The same for keys. */
 const AT_ONCE_KEYS = 500;
-/** Time in one turn of the event loop for lists that are made at once, ms. */
-const AT_ONCE_TURN_MS = 1;
 /**
  * Lists that are made at a time: several, so that a short one can overtake a long one; few, to
  * bound memory.
  */
 export const LISTS_MAX = 4;
 
-export interface LeaseListsOptions extends Pick<RangeContext, "clock" | "store" | "jobs" | "sink"> {
+export interface LeaseListsOptions extends Pick<
+  RangeContext,
+  "clock" | "store" | "scheduler" | "sink"
+> {
   readonly lessor: Lessor;
   /** Limits the memory of lists that are not read yet. */
-  readonly memory: ReplyMemory;
+  readonly memory: MemoryAccount;
+  readonly unread: UnreadReplies;
 }
 
 /**
@@ -34,17 +36,15 @@ export interface LeaseListsOptions extends Pick<RangeContext, "clock" | "store" 
  */
 export class LeaseLists {
   readonly #options: LeaseListsOptions;
-  readonly #turn: TurnBudget;
   /** Lists that are not begun, by their contents, the oldest first. */
   readonly #queue = new Map<string, SharedList>();
   /** The list that each call waits for. */
   readonly #listOf = new Map<CallId, SharedList>();
-  /** Jobs that make lists. */
+  /** Tasks that make lists. */
   #makers = 0;
 
   constructor(options: LeaseListsOptions) {
     this.#options = options;
-    this.#turn = new TurnBudget(options.clock, AT_ONCE_TURN_MS);
   }
 
   /** Answers with `head` and the keys of the lease. */
@@ -72,7 +72,7 @@ export class LeaseLists {
 
   /** Tries to answer at once; false, with `head` unchanged, when one step is not enough. */
   #answer(callId: CallId, head: ByteWriter, write: (body: ListBody) => Sliced<void>): boolean {
-    if (this.#turn.isOver()) return false;
+    if (!this.#options.scheduler.hasTime("request")) return false;
     const headBytes = head.length;
     const isWritten = write({ out: head, workBytes: 0 }).next().done === true;
     if (isWritten) this.#options.sink.reply(callId, head.bytes, 0, head.length);
@@ -88,19 +88,19 @@ export class LeaseLists {
   ): void {
     let list = this.#queue.get(what);
     if (list === undefined) {
-      const { sink, memory } = this.#options;
-      list = new SharedList({ write, sink, memory, onAnswered: this.#onAnswered });
+      const { sink, memory, unread } = this.#options;
+      list = new SharedList({ write, sink, memory, unread, onAnswered: this.#onAnswered });
       this.#queue.set(what, list);
     }
     list.add(callId, head.bytes.slice(0, head.length));
     this.#listOf.set(callId, list);
     if (this.#makers === LISTS_MAX) return;
     this.#makers += 1;
-    this.#options.jobs.add(this.#newMaker());
+    this.#options.scheduler.add(this.#newMaker());
   }
 
-  /** A job that makes one list after the other. */
-  #newMaker(): Job {
+  /** A task that makes one list after the other. */
+  #newMaker(): Task {
     let list: SharedList | undefined;
     const step = (): boolean => {
       list ??= this.#takeOldest();

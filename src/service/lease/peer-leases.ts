@@ -1,8 +1,8 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
+import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import { newLeaseId, splitLeaseId } from "../../state/lease/lease-id.ts";
 import { NO_SLOT } from "../../state/lease/lease-table.ts";
 import { type Lessor, Renewal } from "../../state/lease/lessor.ts";
-import type { JobRunner } from "../jobs.ts";
 import type { Proposer } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { PendingReads } from "../reads.ts";
@@ -21,7 +21,7 @@ export type NoLease = "not found" | "not now";
 
 export interface PeerLeasesOptions extends Pick<RangeContext, "clock" | "store"> {
   readonly lessor: Lessor;
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
   readonly reads: PendingReads;
   readonly proposer: Proposer;
   readonly leadership: LeadershipCheck;
@@ -68,7 +68,7 @@ export class PeerLeases {
   /** `done` gets the bytes of a LeaseTimeToLiveResponse with an empty header. */
   timeToLive(id: bigint, withKeys: boolean, done: (answer: Uint8Array | NoLease) => void): void {
     this.#whenApplied((isApplied) => {
-      const { lessor, clock, jobs } = this.#options;
+      const { lessor, clock, scheduler } = this.#options;
       const slot = lessor.find(id);
       if (!isApplied || !lessor.isPrimary) return done("not now");
       if (slot === NO_SLOT) return done("not found");
@@ -83,7 +83,7 @@ export class PeerLeases {
       if (!withKeys) return done(out.bytes.slice(0, out.length));
       const lease = { slot, life: lessor.lifeOf(slot) };
       const steps = writeKeys(this.#options, lease, { out, workBytes: 0 });
-      jobs.add({
+      scheduler.add({
         step: () => {
           if (steps.next().done !== true) return false;
           done(out.bytes.slice(0, out.length));

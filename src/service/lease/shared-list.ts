@@ -1,11 +1,11 @@
 import type { Sliced } from "../../base/sliced.ts";
 import { ChunkWriter } from "../../base/chunk-writer.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { Task } from "../../platform/sched/scheduler.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
-import type { Job } from "../jobs.ts";
-import { PartsSource } from "../../rpc/parts.ts";
-import { sendError } from "../range/reply-parts.ts";
-import type { ReplyMemory } from "../reply-memory.ts";
+import { PartsSource, sendError } from "../../rpc/parts.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
+import type { UnreadReplies } from "../unread-replies.ts";
 import type { ListBody } from "./list-bodies.ts";
 
 /** Replies that one step sends. */
@@ -14,7 +14,8 @@ const STEP_REPLIES = 16;
 export interface SharedListOptions {
   readonly write: (body: ListBody) => Sliced<void>;
   readonly sink: ReplySink;
-  readonly memory: ReplyMemory;
+  readonly memory: MemoryAccount;
+  readonly unread: UnreadReplies;
   /** The call has its reply or its error; not called for those that were cancelled. */
   readonly onAnswered: (callId: CallId) => void;
 }
@@ -24,7 +25,7 @@ export interface SharedListOptions {
  * body is the same bytes. Nothing is allocated before the first step. The body counts against the
  * memory limit until the last reader has it.
  */
-export class SharedList implements Job {
+export class SharedList implements Task {
   readonly #options: SharedListOptions;
   /** The head of the reply for each waiting call. */
   readonly #waiting = new Map<CallId, Uint8Array>();
@@ -78,8 +79,8 @@ export class SharedList implements Job {
       this.#answered(callId);
       this.#readers += 1;
       const source = new PartsSource([head, ...parts], this.#onRelease);
-      const { sink, memory } = this.#options;
-      sink.replyFrom(callId, bytes, memory.untilRead(source));
+      const { sink, unread } = this.#options;
+      sink.replyFrom(callId, bytes, unread.track(source));
     }
     return this.#end();
   }
@@ -105,8 +106,8 @@ export class SharedList implements Job {
   /** Takes memory; false when others hold too much. */
   #hold(bytes: number): boolean {
     const more = bytes - this.#heldBytes;
-    if (more <= 0) this.#options.memory.give(-more);
-    else if (!this.#options.memory.take(more, this.#heldBytes)) return false;
+    if (more <= 0) this.#options.memory.release(-more);
+    else if (!this.#options.memory.tryTake(more, this.#heldBytes)) return false;
     this.#heldBytes = bytes;
     return true;
   }

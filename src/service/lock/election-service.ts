@@ -165,14 +165,14 @@ export class ElectionService {
   #hold(callId: CallId, prefix: Uint8Array): boolean {
     // The name is stored three times: in the line, as text, and in the watcher.
     const bytes = OBSERVER_BYTES + 4 * prefix.length;
-    const isHeld = this.#options.memory.take(bytes, 0);
+    const isHeld = this.#options.memory.tryTake(bytes);
     if (isHeld) this.#heldBytes.set(callId, bytes);
     else this.#fail(callId, LOCK_ERRORS.tooMany);
     return isHeld;
   }
 
   #letGo(callId: CallId): void {
-    this.#options.memory.give(this.#heldBytes.get(callId) ?? 0);
+    this.#options.memory.release(this.#heldBytes.get(callId) ?? 0);
     this.#heldBytes.delete(callId);
   }
 

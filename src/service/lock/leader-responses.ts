@@ -4,15 +4,10 @@ import { newSpan } from "../../base/span.ts";
 import type { KvStore, ReadView } from "../../state/mvcc/store/store.ts";
 import type { KeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
+import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { StoredKeyValue, TAG_KV } from "./stored-key-value.ts";
-
-/**
- * Responses up to this size are copied; larger ones are read from the store while their reader
- * takes them.
- */
-const COPIED_BYTES_MAX = 64 * 1024;
 
 export interface LeaderResponsesOptions {
   readonly store: KvStore;
@@ -75,7 +70,7 @@ export class LeaderResponses {
     const out = this.#begin(revision);
     out.byte(TAG_KV);
     out.varint(kvBytes);
-    if (kvBytes <= COPIED_BYTES_MAX) {
+    if (kvBytes <= SMALL_REPLY_BYTES) {
       out.raw(span.bytes, span.start, span.end);
       return null;
     }

@@ -1,8 +1,8 @@
 import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { Clock } from "../../platform/clock.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import type { InProcessFrontEnd } from "../../rpc/in-process.ts";
-import type { JobRunner } from "../jobs.ts";
-import { ReplyMemory } from "../reply-memory.ts";
 import { Claims, type WaitersOptions } from "./waiters.ts";
 import { ElectionService } from "./election-service.ts";
 import { Lines } from "./wait-queues.ts";
@@ -10,17 +10,11 @@ import { LockService } from "./lock-service.ts";
 import { InProcessClient } from "./in-process-client.ts";
 import { WaiterKeys } from "./waiter-keys.ts";
 
-/** Memory of all callers that wait or observe: some 60,000 of them. etcd has no limit. */
-export const LOCK_BYTES_MAX = 64 * 1024 * 1024;
-
-export interface LockCallsOptions extends Omit<
-  WaitersOptions,
-  "client" | "lines" | "keys" | "memory"
-> {
+export interface LockCallsOptions extends Omit<WaitersOptions, "client" | "lines" | "keys"> {
   readonly inProcess: InProcessFrontEnd;
   readonly clock: Clock;
   readonly hub: WatchHub;
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
 }
 
 /** The services Lock and Election. They use keys, leases and watches as a client would. */
@@ -30,9 +24,10 @@ export class LockCalls {
   readonly claims: Claims;
   readonly lines: Lines;
   readonly keys: WaiterKeys;
-  readonly memory = new ReplyMemory(LOCK_BYTES_MAX);
+  readonly memory: MemoryAccount;
 
   constructor(options: LockCallsOptions) {
+    this.memory = options.memory;
     const client = new InProcessClient(options.inProcess);
     this.lines = new Lines(options);
     this.keys = new WaiterKeys({ ...options, client, lines: this.lines });

@@ -1,6 +1,6 @@
 import { bytesToKeyText } from "../../base/text.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { RangeCursor } from "../../state/mvcc/store/store.ts";
-import type { Job, JobRunner } from "../jobs.ts";
 import { keysBelow } from "./key-names.ts";
 import { type Asker, Line, type LineContext, type Turn } from "./wait-queue.ts";
 
@@ -9,20 +9,19 @@ const LOOK_KEYS = 16;
 const LOOK_SKIPS = 64;
 
 export interface LinesOptions extends Omit<LineContext, "onWork"> {
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
 }
 
 /**
  * Tells callers when their key is the oldest below a prefix, for locks and elections. Costs nothing
  * while nobody waits. When a key is deleted, one caller is woken, however many there are.
  */
-export class Lines implements Job {
+export class Lines implements Task {
   readonly #options: LinesOptions;
   readonly #context: LineContext;
   readonly #lines = new Map<string, Line>();
   readonly #busy = new Set<Line>();
   readonly #cursor: RangeCursor;
-  #isScheduled = false;
   /** The line whose `step` is running. */
   #atWork: Line | null = null;
   #isStopped = false;
@@ -89,7 +88,6 @@ export class Lines implements Job {
       else if (!isIdle) this.#busy.add(line);
       return false;
     }
-    this.#isScheduled = false;
     return true;
   }
 
@@ -124,8 +122,6 @@ export class Lines implements Job {
   #wake(line: Line): void {
     if (this.#isStopped) return;
     this.#busy.add(line);
-    if (this.#isScheduled) return;
-    this.#isScheduled = true;
-    this.#options.jobs.add(this);
+    this.#options.scheduler.add(this);
   }
 }

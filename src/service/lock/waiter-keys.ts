@@ -1,10 +1,10 @@
 import { Queue } from "../../base/queue.ts";
 import { newSpan } from "../../base/span.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { Caller } from "../../rpc/rpc.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Consensus } from "../consensus.ts";
-import type { Job, JobRunner } from "../jobs.ts";
 import { keyOf } from "./key-names.ts";
 import type { Lines } from "./wait-queues.ts";
 import type { InProcessClient } from "./in-process-client.ts";
@@ -46,7 +46,7 @@ export interface WaiterKeysOptions {
   readonly consensus: Consensus;
   readonly client: InProcessClient;
   readonly lines: Lines;
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
 }
 
 /**
@@ -58,7 +58,7 @@ export interface WaiterKeysOptions {
  * it**: only that member tells a call that it has won, and only that member deletes the key. When a
  * call comes to another member, that one puts the key once more, unchanged.
  */
-export class WaiterKeys implements Job {
+export class WaiterKeys implements Task {
   readonly #options: WaiterKeysOptions;
   /** By key and create revision. */
   readonly #all = new Map<string, WaiterKey>();
@@ -66,7 +66,6 @@ export class WaiterKeys implements Job {
   readonly #waiting = new Queue<WaiterKey>();
   readonly #state = newKeyState();
   #inFlight = 0;
-  #isScheduled = false;
   /** A deletion was refused: the next try is at the next tick. */
   #isPaused = false;
   #isStopped = false;
@@ -172,10 +171,7 @@ export class WaiterKeys implements Job {
   step(): boolean {
     const isReady = !this.#isStopped && !this.#isPaused && this.#inFlight < IN_FLIGHT_MAX;
     const next = isReady ? this.#waiting.shift() : undefined;
-    if (next === undefined) {
-      this.#isScheduled = false;
-      return true;
-    }
+    if (next === undefined) return true;
     if (next.deletion?.isInFlight === false) this.#begin(next, next.deletion);
     return false;
   }
@@ -272,8 +268,7 @@ export class WaiterKeys implements Job {
   }
 
   #schedule(): void {
-    if (this.#isScheduled || this.#isStopped || this.#isPaused || this.#waiting.size === 0) return;
-    this.#isScheduled = true;
-    this.#options.jobs.add(this);
+    if (this.#isStopped || this.#isPaused || this.#waiting.size === 0) return;
+    this.#options.scheduler.add(this);
   }
 }

@@ -9,6 +9,7 @@
  */
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { compareSpans, copyOf, newSpan } from "../../base/span.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import { valueOf } from "../../state/kv/range/key-value.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
@@ -16,7 +17,6 @@ import { encodeLeaderKeyToBytes } from "../../proto/gen/v3electionpb.ts";
 import type { Consensus } from "../consensus.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
-import type { ReplyMemory } from "../reply-memory.ts";
 import type { PendingReads } from "../reads.ts";
 import type { ReplySink, CallId, Caller } from "../../rpc/rpc.ts";
 import type { WaiterKey, WaiterKeys } from "./waiter-keys.ts";
@@ -56,7 +56,7 @@ export interface WaitersOptions {
   readonly lines: Lines;
   readonly keys: WaiterKeys;
   /** Limits the memory of all waiting callers. */
-  readonly memory: ReplyMemory;
+  readonly memory: MemoryAccount;
   readonly maxRequestBytes: number;
 }
 
@@ -107,7 +107,7 @@ export class Claims {
 
   start(callId: CallId, { kind, name, lease, value }: WaiterRequest): void {
     const heldBytes = WAITER_BYTES + 3 * name.length + value.length;
-    if (!this.#options.memory.take(heldBytes, 0)) {
+    if (!this.#options.memory.tryTake(heldBytes)) {
       const { code, message } = LOCK_ERRORS.tooMany;
       this.#options.sink.finish(callId, code, message);
       return;
@@ -259,7 +259,7 @@ export class Claims {
 
   #enter(claim: Claim): void {
     const valueBytes = claim.value?.length ?? 0;
-    this.#options.memory.give(valueBytes);
+    this.#options.memory.release(valueBytes);
     claim.heldBytes -= valueBytes;
     claim.value = null;
     claim.state = "waiting";
@@ -373,7 +373,7 @@ export class Claims {
   /** The claim is over: gives back its key and its memory. */
   #release(claim: Claim): void {
     this.#leave(claim);
-    this.#options.memory.give(claim.heldBytes);
+    this.#options.memory.release(claim.heldBytes);
     claim.heldBytes = 0;
   }
 

@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32cUpdate } from "../../base/crc32c.ts";
 import { newSpan } from "../../base/span.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { createResponseHeader, decodeHashResponse } from "../../proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
-import { JobRunner } from "../jobs.ts";
 import type { ReplySink } from "../../rpc/rpc.ts";
 import { BackendHashes } from "./backend-hashes.ts";
 import { HASHES_MAX } from "./call-queue.ts";
@@ -46,7 +46,7 @@ test("Hash is over all buckets in order, without what depends on when a member c
   const hashes = new BackendHashes({
     // Inside of an entry there is no root.
     openRoot: () => ((asked += 1) < 3 ? null : backend.openRoot()),
-    jobs: new JobRunner(clock),
+    scheduler: new Scheduler(clock),
     sink: {
       reply: (_callId: number, reply: Uint8Array, start: number, end: number) => {
         found = decodeHashResponse(reply, start, end).hash;
@@ -85,7 +85,7 @@ test("of many that ask, a few have their hash made at a time", () => {
       };
       return root;
     },
-    jobs: new JobRunner(clock),
+    scheduler: new Scheduler(clock),
     sink: { reply: (callId: number) => answered.push(callId) } as unknown as ReplySink,
     header: createResponseHeader,
   });

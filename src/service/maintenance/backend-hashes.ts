@@ -1,6 +1,7 @@
 import { crc32cUpdate } from "../../base/crc32c.ts";
 import type { ByteSpan } from "../../base/span.ts";
 import type { Stopwatch } from "../../platform/metrics.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import {
   createHashResponse,
   decodeHashRequest,
@@ -14,7 +15,6 @@ import {
   type ChangeCursor,
   PLAIN_BUCKETS,
 } from "../../storage/backend/backend.ts";
-import type { Job, JobRunner } from "../jobs.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { CallQueue, HASHES_MAX } from "./call-queue.ts";
 
@@ -30,7 +30,7 @@ const IGNORED = ["term", "consistent_index", "storageVersion"];
 export interface BackendHashesOptions {
   /** Opens the present state of the database; null when that is not possible now: ask again. */
   readonly openRoot: () => BackendRoot | null;
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
   readonly sink: ReplySink;
   readonly header: () => ResponseHeader;
 }
@@ -57,7 +57,7 @@ export class BackendHashes {
         timed?.();
         this.#answer(callId, sum);
       });
-      this.#options.jobs.add(hash);
+      this.#options.scheduler.add(hash);
       return () => hash.close();
     });
   }
@@ -82,7 +82,7 @@ export class BackendHashes {
   }
 }
 
-class BackendHash implements Job {
+class BackendHash implements Task {
   readonly #openRoot: () => BackendRoot | null;
   readonly #onDone: (sum: number) => void;
   #root: BackendRoot | null = null;

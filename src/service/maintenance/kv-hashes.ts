@@ -3,7 +3,7 @@ import type { HashJob, KvStore } from "../../state/mvcc/store/store.ts";
 import type { RevisionError } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Histogram } from "../../platform/metrics.ts";
-import type { JobRunner } from "../jobs.ts";
+import type { Scheduler } from "../../platform/sched/scheduler.ts";
 
 /** Changes that one step of a hash reads: a fraction of a millisecond. */
 const STEP_CHANGES = 1000;
@@ -13,7 +13,7 @@ const HASH_OF_NOTHING = 0x40a4756d;
 export interface KvHashesOptions {
   readonly clock: Clock;
   readonly store: KvStore;
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
 }
 
 /** HashKV at a revision. Hashes with different `compactRevision` cannot be compared. */
@@ -22,7 +22,7 @@ export type KvHash = CompactedHash;
 /** HashKV for clients, for other members and for corruption checks, computed in slices. */
 export class KvHashes {
   readonly #options: KvHashesOptions;
-  readonly #jobs = new Set<HashJob>();
+  readonly #running = new Set<HashJob>();
   #isStopped = false;
   /** Takes the seconds of each hash that was computed. */
   durations: Histogram | null = null;
@@ -38,7 +38,7 @@ export class KvHashes {
 
   /** Number of hashes that are being computed. */
   get inFlight(): number {
-    return this.#jobs.size;
+    return this.#running.size;
   }
 
   /** The hashes that finished compactions left, the newest first. */
@@ -64,8 +64,8 @@ export class KvHashes {
   /** Ends all work, as the store is about to be closed. */
   stop(): void {
     this.#isStopped = true;
-    for (const job of this.#jobs) job.close();
-    this.#jobs.clear();
+    for (const job of this.#running) job.close();
+    this.#running.clear();
   }
 
   #beforeAll(revision: number): KvHash | null {
@@ -75,22 +75,22 @@ export class KvHashes {
   }
 
   #compute(job: HashJob, done: (result: KvHash | RevisionError) => void): () => void {
-    const { clock, jobs } = this.#options;
+    const { clock, scheduler } = this.#options;
     const startedMs = clock.monotonicMs();
     const step = (): boolean => {
-      if (!this.#jobs.has(job)) return true;
+      if (!this.#running.has(job)) return true;
       if (!job.isCompacted && !job.step(STEP_CHANGES, clock.monotonicMs())) return false;
-      this.#jobs.delete(job);
+      this.#running.delete(job);
       job.close();
       this.durations?.observe((clock.monotonicMs() - startedMs) / 1000);
       const { hash, hashRevision, compactRevision, hasKeys, isCompacted } = job;
       done(isCompacted ? "compacted" : { hash, hashRevision, compactRevision, hasKeys });
       return true;
     };
-    this.#jobs.add(job);
-    jobs.add({ step });
+    this.#running.add(job);
+    scheduler.add({ step });
     return () => {
-      this.#jobs.delete(job);
+      this.#running.delete(job);
       job.close();
     };
   }

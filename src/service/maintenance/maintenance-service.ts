@@ -18,7 +18,7 @@ import {
 import type { Consensus } from "../consensus.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
-import { revisionError } from "../range/reply-parts.ts";
+import { revisionError } from "../range/range-messages.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { CallQueue, HASHES_MAX } from "./call-queue.ts";
 import type { KvHash, KvHashes } from "./kv-hashes.ts";

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { VIEW_PROGRESS_BYTES } from "../../state/mvcc/store/store.ts";
 import type { DiskError } from "../../platform/disk.ts";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { decodeSnapshotResponse, type SnapshotResponse } from "../../proto/gen/etcdserverpb.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
@@ -66,6 +67,7 @@ function newWorld(options: Partial<SnapshotStreamsOptions> = {}) {
   const reader = new Reader();
   const streams = new SnapshotStreams({
     clock,
+    scheduler: new Scheduler(clock),
     writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     sink: reader,
     openSnapshot: () => {
@@ -135,6 +137,7 @@ function rateBeside(indexAt: (ms: number) => number): number {
   const reader = Object.assign(new Reader(), { send: () => true });
   new SnapshotStreams({
     clock,
+    scheduler: new Scheduler(clock),
     writes: () => {
       const index = indexAt(clock.monotonicMs());
       return { appliedIndex: index, lastIndex: index };
@@ -229,6 +232,7 @@ test("a damaged page ends it with the place, instead of an image that nobody can
   const levels: string[] = [];
   const streams = new SnapshotStreams({
     clock: world.clock,
+    scheduler: new Scheduler(world.clock),
     logger: { log: (level) => void levels.push(level) },
     writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     sink: reader,

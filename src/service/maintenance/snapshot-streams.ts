@@ -1,9 +1,10 @@
-import { TransferThrottle, type Writes } from "../../platform/sched/transfer-throttle.ts";
+import type { Writes } from "../../platform/sched/transfer-throttle.ts";
 import { VIEW_PROGRESS_BYTES } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Digest } from "../../platform/crypto.ts";
 import { DiskError } from "../../platform/disk.ts";
 import type { Logger } from "../../platform/logger.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import {
   createSnapshotResponse,
   decodeSnapshotRequest,
@@ -11,7 +12,6 @@ import {
   sizeSnapshotResponse,
 } from "../../proto/gen/etcdserverpb.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
-import { type Job, JobRunner } from "../jobs.ts";
 import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 
 /** Bytes of the image in one message (etcd's). */
@@ -38,6 +38,7 @@ export interface DatabaseSnapshot {
 
 export interface SnapshotStreamsOptions {
   readonly clock: Clock;
+  readonly scheduler: Scheduler;
   readonly logger?: Pick<Logger, "log">;
   /** The writes of this member, to which snapshots give way. */
   readonly writes: () => Writes;
@@ -61,9 +62,8 @@ export class SnapshotStreams {
   readonly #streams = new Map<CallId, SnapshotStream>();
 
   constructor(options: SnapshotStreamsOptions) {
-    const pace = new TransferThrottle(options);
-    const jobs = new JobRunner(options.clock, (turn) => pace.next(turn));
-    this.#shared = { ...options, jobs, piece: new Piece(), places: new Places() };
+    const scheduler = options.scheduler.throttled(options.writes);
+    this.#shared = { ...options, scheduler, piece: new Piece(), places: new Places() };
   }
 
   request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
@@ -71,7 +71,7 @@ export class SnapshotStreams {
     const onEnd = (): void => void this.#streams.delete(callId);
     const stream = new SnapshotStream(this.#shared, callId, onEnd);
     this.#streams.set(callId, stream);
-    this.#shared.jobs.add(stream);
+    this.#shared.scheduler.add(stream);
   }
 
   /** The reader has taken what was sent. */
@@ -98,7 +98,7 @@ export class SnapshotStreams {
     for (const stream of this.#streams.values()) {
       stream.fail(Code.unavailable, "etcdserver: server stopped");
     }
-    this.#shared.jobs.stop();
+    this.#shared.scheduler.stop();
   }
 }
 
@@ -141,12 +141,11 @@ class Places {
 }
 
 interface SharedByStreams extends SnapshotStreamsOptions {
-  readonly jobs: JobRunner;
   readonly piece: Piece;
   readonly places: Places;
 }
 
-class SnapshotStream implements Job {
+class SnapshotStream implements Task {
   usedAtMs: number;
   hasBegun = false;
   readonly #options: SharedByStreams;
@@ -171,7 +170,7 @@ class SnapshotStream implements Job {
   }
 
   /**
-   * Sends one piece; true when the job is over: at the end, or because the reader has to take
+   * Sends one piece; true when the task is over: at the end, or because the reader has to take
    * something first.
    */
   step(): boolean {
@@ -199,7 +198,7 @@ class SnapshotStream implements Job {
   }
 
   resume(): void {
-    if (!this.#hasEnded) this.#options.jobs.add(this);
+    if (!this.#hasEnded) this.#options.scheduler.add(this);
   }
 
   fail(code: Code, message: string): void {

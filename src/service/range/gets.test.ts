@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 import type { KeySpace } from "../../state/mvcc/store/key-space.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import { decodeRangeRequest } from "../../proto/gen/etcdserverpb.ts";
@@ -8,7 +10,6 @@ import { VirtualClock } from "../../sim/world/clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import { HeaderWriter } from "../header.ts";
-import { JobRunner } from "../jobs.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { Gets, kindOfGet } from "./gets.ts";
 import { RangeService } from "./range-service.ts";
@@ -42,10 +43,10 @@ function newRig() {
     clock,
     store,
     header,
-    jobs: new JobRunner(clock),
+    scheduler: new Scheduler(clock),
     sink: sink as ReplySink,
   };
-  const ranges = new RangeService(context);
+  const ranges = new RangeService(context, new MemoryBudget());
   return { answers, clock, ranges, gets: new Gets(context, ranges) };
 }
 

@@ -10,10 +10,13 @@ import { StateTable } from "../../state/kv/range/state-table.ts";
 import type { KvStore, RangeCursor, RangeMeasure, ReadView } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { Task } from "../../platform/sched/scheduler.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
-import type { Job } from "../jobs.ts";
+import { sendError } from "../../rpc/parts.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
+import type { UnreadReplies } from "../unread-replies.ts";
 import {
   CursorFeed,
   type EntryFeed,
@@ -22,8 +25,7 @@ import {
   TableWalk,
   WrittenFeed,
 } from "./range-source.ts";
-import { endsBytes, rangeTail, sendError } from "./reply-parts.ts";
-import type { ReplyMemory } from "../reply-memory.ts";
+import { endsBytes, rangeTail } from "./range-messages.ts";
 
 /** Keys looked at in one step: a fraction of a millisecond. */
 const STEP_KEYS = 2000;
@@ -53,8 +55,9 @@ export interface LargeRangeOptions {
   readonly head: Uint8Array;
   readonly sink: ReplySink;
   /** `largeRangeBytes` are taken of it already; the range gives them back. */
-  readonly memory: ReplyMemory;
-  readonly keptEntries: ReplyMemory;
+  readonly memory: MemoryAccount;
+  readonly unread: UnreadReplies;
+  readonly keptEntries: MemoryAccount;
   /** The reply is made or on its way; not called after `cancel`. */
   readonly onEnd: () => void;
 }
@@ -63,7 +66,7 @@ export interface LargeRangeOptions {
  * A range that is too large for one turn: counted (and, if it must be, collected and sorted) in
  * slices, then sent through a source. The view keeps what it reads from compaction meanwhile.
  */
-export class LargeRange implements Job {
+export class LargeRange implements Task {
   readonly #options: LargeRangeOptions;
   readonly #plan: RangePlan;
   readonly #measure: RangeMeasure;
@@ -167,7 +170,7 @@ export class LargeRange implements Job {
   #growTable(rowsBytes: number): boolean {
     const more = this.#bytesWith(rowsBytes) - this.#takenBytes;
     if (more <= 0) return false;
-    if (!this.#options.memory.take(more, this.#takenBytes))
+    if (!this.#options.memory.tryTake(more, this.#takenBytes))
       return this.#fail(WIRE_ERRORS.tooManyRequests);
     this.#takenBytes += more;
     return false;
@@ -177,7 +180,7 @@ export class LargeRange implements Job {
   #settleTable(rowsBytes: number): boolean {
     if (this.#growTable(rowsBytes)) return true;
     const bytes = this.#bytesWith(rowsBytes);
-    this.#options.memory.give(this.#takenBytes - bytes);
+    this.#options.memory.release(this.#takenBytes - bytes);
     this.#takenBytes = bytes;
     return false;
   }
@@ -187,7 +190,7 @@ export class LargeRange implements Job {
   }
 
   #giveMemory(): void {
-    this.#options.memory.give(this.#takenBytes);
+    this.#options.memory.release(this.#takenBytes);
     this.#takenBytes = 0;
   }
 
@@ -234,7 +237,7 @@ export class LargeRange implements Job {
       onRelease: () => this.#giveMemory(),
     });
     const bytes = head.length + kvsBytes + tail.length;
-    sink.replyFrom(callId, bytes, this.#options.memory.untilRead(source));
+    sink.replyFrom(callId, bytes, this.#options.unread.track(source));
     return true;
   }
 

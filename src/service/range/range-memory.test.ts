@@ -2,6 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
 import { collectGarbage } from "../../base/testing/collect-garbage.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import { VIEW_IDLE_MAX_MS } from "../../state/mvcc/store/store.ts";
 import { createRangeRequest, type RangeRequest } from "../../proto/gen/etcdserverpb.ts";
@@ -9,8 +11,6 @@ import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import { HeaderWriter } from "../header.ts";
-import { JobRunner } from "../jobs.ts";
-import { ReplyMemory } from "../reply-memory.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { RangeService } from "./range-service.ts";
@@ -37,10 +37,10 @@ function newRig(memoryBytes?: number) {
     finish: (_callId, _code, message) => void errors.push(message),
   };
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
-  const memory = new ReplyMemory(memoryBytes);
+  const memory = new MemoryBudget(Infinity, { ranges: memoryBytes ?? Infinity });
   const sink = parts as ReplySink;
-  const jobs = new JobRunner(clock);
-  const ranges = new RangeService({ clock, store, header, jobs, sink }, memory);
+  const scheduler = new Scheduler(clock);
+  const ranges = new RangeService({ clock, store, header, scheduler, sink }, memory);
   const settle = (): void => {
     while (clock.turn());
   };
@@ -87,7 +87,7 @@ for (const [name, ask] of Object.entries(kinds)) {
     assert.equal(unread.length, 5);
     for (const source of unread) source.release();
     for (let callId = 1; callId <= CALLS; callId += 1) ranges.cancel(callId);
-    assert.equal(memory.takenBytes, 0);
+    assert.equal(memory.usedBytes, 0);
     assert.equal(ranges.inFlight, 0);
   });
 
@@ -100,7 +100,7 @@ for (const [name, ask] of Object.entries(kinds)) {
     ranges.tick(VIEW_IDLE_MAX_MS + 1);
     const heldMib = (bufferBytes() - before) / MIB;
     assert.ok(heldMib < CALLS / 4, `${heldMib.toFixed(0)} MiB for ${CALLS} calls`);
-    assert.equal(memory.takenBytes, 0);
+    assert.equal(memory.usedBytes, 0);
     assert.equal(unread[0]!.read(new Uint8Array(10), 0, 10), -1);
     assert.match(unread[0]!.failure!.message, /given up/);
   });
@@ -129,6 +129,6 @@ test("sorted ranges of few keys are charged for the buffers that they hold", () 
   for (let callId = 1; callId <= 500; callId += 1) ranges.range(callId, few);
   settle();
   const heldBytes = bufferBytes() - before;
-  assert.ok(heldBytes <= memory.takenBytes, `${heldBytes} held, ${memory.takenBytes} charged`);
+  assert.ok(heldBytes <= memory.usedBytes, `${heldBytes} held, ${memory.usedBytes} charged`);
   assert.ok(unread.length > 490);
 });

@@ -2,6 +2,8 @@ import assert from "node:assert/strict";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import {
   createRangeRequest,
@@ -10,7 +12,6 @@ import {
 } from "../../proto/gen/etcdserverpb.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { HeaderWriter } from "../header.ts";
-import { JobRunner } from "../jobs.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { RangeService } from "./range-service.ts";
@@ -56,8 +57,8 @@ function newRig() {
     metadata: () => undefined,
   };
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
-  const jobs = new JobRunner(clock);
-  const service = new RangeService({ clock, store, header, jobs, sink });
+  const scheduler = new Scheduler(clock);
+  const service = new RangeService({ clock, store, header, scheduler, sink }, new MemoryBudget());
   return { clock, ended, replies, service, sink, store };
 }
 

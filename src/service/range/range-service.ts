@@ -17,23 +17,22 @@ import type {
 } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
+import type { MemoryAccount, MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
+import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import type { HeaderWriter } from "../header.ts";
-import type { Job, JobRunner } from "../jobs.ts";
 import type { ReadTimes } from "../kv/read-times.ts";
 import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
-import { TurnBudget } from "../turn-budget.ts";
+import { UnreadReplies } from "../unread-replies.ts";
 import { LargeRange, largeRangeBytes } from "./large-range.ts";
-import { KEPT_ENTRIES_BYTES_MAX, OneWalk, RangeSource, WrittenFeed } from "./range-source.ts";
+import { OneWalk, RangeSource, WrittenFeed } from "./range-source.ts";
 import { FIRST_CHUNK_KEYS, RangeStream, rangeStreamBytes } from "./range-stream.ts";
-import { copyRequest, rangeTail, revisionError } from "./reply-parts.ts";
-import { ReplyMemory } from "../reply-memory.ts";
+import { copyRequest, rangeTail, revisionError } from "./range-messages.ts";
 
 /** Keys or leaves that are counted before a range counts as large; well below a millisecond. */
 const SMALL_RANGE_STEP_KEYS = 2000;
-/** Replies up to this size are made at once; larger ones are made while the reader takes them. */
-const SMALL_REPLY_BYTES = 64 * 1024;
 /**
  * A larger value of a single key is read by and by when memory runs short: a client may ask for
  * thousands at once. Otherwise it is copied, which takes half the time.
@@ -43,11 +42,6 @@ const SMALL_ENTRY_BYTES = 16 * 1024;
 const PULLED_ENTRY_BYTES = 2048;
 /** Replies with more entries are made while the reader takes them. */
 const SMALL_REPLY_KEYS = 2000;
-/**
- * Time in one turn of the event loop for ranges of several keys, or of a large one, that are
- * answered at once, ms: one read of a socket may bring hundreds of them. The others become jobs.
- */
-const AT_ONCE_TURN_MS = 1;
 
 /** Streams that sort are sorted up to this size, bytes: they are made at once. */
 const SORTED_STREAM_BYTES = 1024 * 1024;
@@ -67,7 +61,7 @@ export interface RangeContext {
   readonly clock: Clock;
   readonly store: KvStore;
   readonly header: HeaderWriter;
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
   readonly sink: ReplySink;
   readonly rangeTimes?: ReadTimes;
 }
@@ -95,21 +89,20 @@ export class RangeService {
   /** Large ranges whose reply is not made yet, by token. */
   readonly #large = new Map<CallId, LargeRange>();
   /** Sorted streams and large single entries that wait for a later turn. */
-  readonly #late = new Map<CallId, Job>();
-  readonly #memory: ReplyMemory;
-  readonly #keptEntries = new ReplyMemory(KEPT_ENTRIES_BYTES_MAX);
-  /** For ranges that are answered at once. */
-  readonly #turn: TurnBudget;
+  readonly #late = new Map<CallId, Task>();
+  readonly #memory: MemoryAccount;
+  readonly #keptEntries: MemoryAccount;
+  readonly #unread: UnreadReplies;
 
-  /** `memory`: for large ranges and streams. */
-  constructor(context: RangeContext, memory = new ReplyMemory()) {
+  constructor(context: RangeContext, budget: MemoryBudget) {
     this.#context = context;
-    this.#memory = memory;
+    this.#memory = budget.account("ranges");
+    this.#keptEntries = budget.account("rangeValues");
+    this.#unread = new UnreadReplies(this.#memory);
     this.#store = context.store;
     this.#reader = new RangeReader(context.store);
     this.#cursor = context.store.newCursor();
     this.#measure = context.store.newMeasure();
-    this.#turn = new TurnBudget(context.clock, AT_ONCE_TURN_MS);
   }
 
   /** Answers a Range, now or, when it is large, in steps. Keeps nothing of `request`'s bytes. */
@@ -124,7 +117,7 @@ export class RangeService {
       else this.#replyOne(callId, request, revision);
       return;
     }
-    if (this.#turn.isOver()) {
+    if (!this.#context.scheduler.hasTime("request")) {
       this.#startLarge(callId, request, revision);
       return;
     }
@@ -162,7 +155,7 @@ export class RangeService {
       return;
     }
     if (isSorting(request)) {
-      if (this.#turn.isOver()) {
+      if (!this.#context.scheduler.hasTime("request")) {
         this.#streamLater(callId, request, maxRequestBytes);
         return;
       }
@@ -171,7 +164,7 @@ export class RangeService {
         return;
       }
     }
-    const { clock, store, header, jobs, sink } = this.#context;
+    const { clock, store, header, scheduler, sink } = this.#context;
     const view = this.#admit(callId, revision, rangeStreamBytes(request));
     if (view === null) return;
     const stream = new RangeStream({
@@ -182,10 +175,11 @@ export class RangeService {
       view,
       clock,
       header,
-      jobs,
+      scheduler,
       sink,
       maxRequestBytes,
       memory: this.#memory,
+      unread: this.#unread,
       keptEntries: this.#keptEntries,
       onEnd: () => this.#streams.delete(callId),
     });
@@ -198,9 +192,9 @@ export class RangeService {
   }
 
   cancel(callId: CallId): void {
-    const job = this.#streams.get(callId) ?? this.#large.get(callId) ?? this.#late.get(callId);
-    if (job === undefined) return;
-    this.#context.jobs.drop(job);
+    const task = this.#streams.get(callId) ?? this.#large.get(callId) ?? this.#late.get(callId);
+    if (task === undefined) return;
+    this.#context.scheduler.drop(task);
     this.#streams.get(callId)?.cancel();
     this.#large.get(callId)?.cancel();
     this.#large.delete(callId);
@@ -209,7 +203,7 @@ export class RangeService {
 
   /** Once a tick. */
   tick(nowMs: number): void {
-    this.#memory.expire(nowMs);
+    this.#unread.expire(nowMs);
   }
 
   /** Number of ranges and streams that are not finished. */
@@ -235,7 +229,9 @@ export class RangeService {
   #mustWait({ key }: RangeRequest, revision: number): boolean {
     const state = this.#state;
     const isFound = this.#store.find(newSpan(key), revision, state);
-    return isFound && state.sizeBytes > SMALL_ENTRY_BYTES && this.#turn.isOver();
+    return (
+      isFound && state.sizeBytes > SMALL_ENTRY_BYTES && !this.#context.scheduler.hasTime("request")
+    );
   }
 
   /** Answers in a later turn, with the state as it is then. */
@@ -275,10 +271,10 @@ export class RangeService {
       ...{ store, view, head, tail, kvs: 1, keptEntries: this.#keptEntries },
       feed: new WrittenFeed(new OneWalk(state), reader, keysOnly),
       nowMs: () => clock.monotonicMs(),
-      onRelease: () => memory.give(PULLED_ENTRY_BYTES),
+      onRelease: () => memory.release(PULLED_ENTRY_BYTES),
     });
     const bytes = head.length + 1 + varintSize(size) + size + tail.length;
-    sink.replyFrom(callId, bytes, memory.untilRead(source));
+    sink.replyFrom(callId, bytes, this.#unread.track(source));
   }
 
   #replyAtOnce(callId: CallId, request: RangeRequest, revision: number): void {
@@ -310,17 +306,17 @@ export class RangeService {
     this.#later(callId, () => this.rangeStream(callId, request, maxRequestBytes));
   }
 
-  /** Does `work` as a job of one step, unless the call is cancelled before. */
+  /** Does `work` as a task of one step, unless the call is cancelled before. */
   #later(callId: CallId, work: () => void): void {
     const step = (): boolean => {
       this.#late.delete(callId);
       work();
       return true;
     };
-    const job = { step };
-    this.#late.set(callId, job);
-    const { jobs, sink } = this.#context;
-    jobs.add(job, sink.caller(callId).address);
+    const task = { step };
+    this.#late.set(callId, task);
+    const { scheduler, sink } = this.#context;
+    scheduler.add(task, "background", sink.caller(callId).address);
   }
 
   /** Whether a stream that is to be sorted is a single chunk. */
@@ -347,7 +343,7 @@ export class RangeService {
   }
 
   #startLarge(callId: CallId, request: RangeRequest, revision: number): void {
-    const { clock, store, jobs, sink } = this.#context;
+    const { clock, store, scheduler, sink } = this.#context;
     const view = this.#admit(callId, revision, largeRangeBytes(request));
     if (view === null) return;
     const out = this.#begin();
@@ -362,6 +358,7 @@ export class RangeService {
       head: out.bytes.slice(0, out.length),
       sink,
       memory: this.#memory,
+      unread: this.#unread,
       keptEntries: this.#keptEntries,
       onEnd: () => {
         this.#large.delete(callId);
@@ -369,7 +366,7 @@ export class RangeService {
       },
     });
     this.#large.set(callId, large);
-    jobs.add(large, sink.caller(callId).address);
+    scheduler.add(large, "background", sink.caller(callId).address);
   }
 
   /**
@@ -382,7 +379,7 @@ export class RangeService {
       this.#fail(callId, revisionError(view));
       return null;
     }
-    if (this.#memory.take(bytes, 0)) return view;
+    if (this.#memory.tryTake(bytes)) return view;
     view.close();
     this.#fail(callId, WIRE_ERRORS.tooManyRequests);
     return null;

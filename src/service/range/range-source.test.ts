@@ -2,6 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
 import { collectGarbage } from "../../base/testing/collect-garbage.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import {
   createRangeRequest,
@@ -11,11 +13,9 @@ import {
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { HeaderWriter } from "../header.ts";
-import { JobRunner } from "../jobs.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { RangeService } from "./range-service.ts";
-import { ReplyMemory } from "../reply-memory.ts";
 
 const MIB = 1024 * 1024;
 /** Of the largest entry: its key, and its value. */
@@ -33,7 +33,7 @@ function bufferBytes(): number {
  * Three keys, the second and its value being as large as a request may be. `lookMs`: what each look
  * at the clock takes, so that each step has a turn of its own.
  */
-function newRig(memory?: ReplyMemory, lookMs = 0) {
+function newRig(memory = new MemoryBudget(), lookMs = 0) {
   const store = openStore({ backend: openMemoryBackend(), hashSeed: 7 });
   const large = Buffer.from(`k2${"x".repeat(HALF)}`);
   const values: [Uint8Array, number][] = [
@@ -60,8 +60,8 @@ function newRig(memory?: ReplyMemory, lookMs = 0) {
     metadata: () => undefined,
   };
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
-  const jobs = new JobRunner(clock);
-  const service = new RangeService({ clock, store, header, jobs, sink }, memory);
+  const scheduler = new Scheduler(clock);
+  const service = new RangeService({ clock, store, header, scheduler, sink }, memory);
   const ask = (callId: CallId, fields: Partial<RangeRequest>) => {
     const all = { key: Buffer.from("k"), rangeEnd: Buffer.from("l") };
     service.range(callId, Object.assign(createRangeRequest(), all, fields));
@@ -120,7 +120,7 @@ for (const [name, fields, expected] of kinds) {
 }
 
 test("readers that stand still do not keep others from their ranges for ever", () => {
-  const { ask, refused, service } = newRig(new ReplyMemory(100_000));
+  const { ask, refused, service } = newRig(new MemoryBudget(Infinity, { ranges: 100_000 }));
   const stopped = Array.from({ length: 50 }, (_, i) => ask(i + 1, {})).filter(Boolean);
   assert.ok(stopped.length >= 10 && stopped.length <= 25, `${stopped.length} were taken`);
   assert.equal(refused.length, 50 - stopped.length);

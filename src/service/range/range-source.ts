@@ -9,19 +9,14 @@ import type { FramedCopy, KvStore, RangeCursor, ReadView } from "../../state/mvc
 import { type KeyState, newKeyState } from "../../state/mvcc/types.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { ByteSource } from "../../rpc/rpc.ts";
-import { PartWriter } from "./part-writer.ts";
-import type { ReplyMemory } from "../reply-memory.ts";
+import { WindowWriter } from "./window-writer.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 
 /**
  * Of an entry that is read in parts the rest is kept from here on, as each part has to look for it
  * again, and the backend keeps few values so large.
  */
 const KEPT_ENTRY_BYTES_LEAST = 64 * 1024;
-/**
- * What all replies together keep of such entries. Who stops reading holds on to it, so that others
- * may have to do without: they read more slowly then.
- */
-export const KEPT_ENTRIES_BYTES_MAX = 32 * 1024 * 1024;
 /**
  * How many keys that are absent at the revision a reply passes over before others have their turn:
  * about 50 µs, as a connection may have many such replies.
@@ -170,7 +165,7 @@ export class WrittenFeed implements EntryFeed {
   readonly #walk: EntryWalk;
   readonly #reader: RangeReader;
   readonly #keysOnly: KeysOnly;
-  readonly #part = new PartWriter();
+  readonly #part = new WindowWriter();
   #isLost = false;
   #entry: KeyState | null = null;
   /** The next entry, when there was no room for it. */
@@ -245,7 +240,7 @@ export interface RangeSourceOptions {
   readonly head: Uint8Array;
   readonly tail: Uint8Array;
   /** For large entries, of all replies together. */
-  readonly keptEntries: ReplyMemory;
+  readonly keptEntries: MemoryAccount;
   readonly nowMs: () => number;
   /** Called once, when the source is not needed any more. */
   readonly onRelease: () => void;
@@ -262,7 +257,7 @@ export class RangeSource implements ByteSource {
   #fixedAt = 0;
   /** What of `keptEntries` that takes. */
   #keptBytes = 0;
-  readonly #part = new PartWriter();
+  readonly #part = new WindowWriter();
   /** Bytes that were sent of the entry that goes out in parts; 0: none does. */
   #partAt = 0;
   #tailTaken = false;
@@ -340,7 +335,7 @@ export class RangeSource implements ByteSource {
   #setFixed(bytes: Uint8Array): void {
     this.#fixed = bytes;
     this.#fixedAt = 0;
-    this.#options.keptEntries.give(this.#keptBytes);
+    this.#options.keptEntries.release(this.#keptBytes);
     this.#keptBytes = 0;
   }
 
@@ -380,7 +375,7 @@ export class RangeSource implements ByteSource {
   }
 
   #keepRest(bytes: number): void {
-    if (!this.#options.keptEntries.take(bytes, 0)) return;
+    if (!this.#options.keptEntries.tryTake(bytes)) return;
     const rest = new Uint8Array(bytes);
     this.#part.open(rest, 0, bytes, this.#partAt);
     this.#options.feed.write(this.#part);

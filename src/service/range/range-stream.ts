@@ -9,11 +9,13 @@ import {
 } from "../../state/kv/range/range-reader.ts";
 import type { KvStore, RangeCursor, RangeMeasure, ReadView } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
-import type { Job, JobRunner } from "../jobs.ts";
 import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
+import type { UnreadReplies } from "../unread-replies.ts";
 import {
   CursorFeed,
   CursorWalk,
@@ -22,8 +24,7 @@ import {
   type RangeSourceOptions,
   WrittenFeed,
 } from "./range-source.ts";
-import { endsBytes } from "./reply-parts.ts";
-import type { ReplyMemory } from "../reply-memory.ts";
+import { endsBytes } from "./range-messages.ts";
 
 /** Keys in the first chunk (etcd's). */
 export const FIRST_CHUNK_KEYS = 10;
@@ -49,13 +50,14 @@ export interface RangeStreamOptions {
   readonly view: ReadView;
   readonly clock: Clock;
   readonly header: HeaderWriter;
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
   readonly sink: ReplySink;
   /** Steers the size of chunks. */
   readonly maxRequestBytes: number;
   /** `rangeStreamBytes` are taken of it already; the stream gives them back. */
-  readonly memory: ReplyMemory;
-  readonly keptEntries: ReplyMemory;
+  readonly memory: MemoryAccount;
+  readonly unread: UnreadReplies;
+  readonly keptEntries: MemoryAccount;
   readonly onEnd: () => void;
 }
 
@@ -70,7 +72,7 @@ interface Chunk {
  * A RangeStream in progress: counts once, then sends chunks at one revision, each pulled by the
  * edge as the reader takes it; the next one starts when the last is through.
  */
-export class RangeStream implements Job {
+export class RangeStream implements Task {
   readonly #options: RangeStreamOptions;
   readonly #measure: RangeMeasure;
   /** Runs ahead, to measure the next chunk. */
@@ -108,8 +110,8 @@ export class RangeStream implements Job {
 
   /** Makes the next chunk, in its turn. */
   start(): void {
-    const { jobs, sink, callId } = this.#options;
-    jobs.add(this, sink.caller(callId).address);
+    const { scheduler, sink, callId } = this.#options;
+    scheduler.add(this, "background", sink.caller(callId).address);
   }
 
   /** The reader has taken the last chunk. */
@@ -204,7 +206,7 @@ export class RangeStream implements Job {
   }
 
   #sendChunk(): void {
-    const { callId, sink, store, reader, clock, memory, keptEntries } = this.#options;
+    const { callId, sink, store, reader, clock, unread, keptEntries } = this.#options;
     const { on, keepLease } = this.#keysOnly;
     const chunk = this.#chunk;
     const tail = chunk.isLast ? this.#tail() : NO_BYTES;
@@ -229,8 +231,8 @@ export class RangeStream implements Job {
     this.#left -= chunk.keys;
     this.#hasScouted = false;
     this.#adaptChunk(chunk.framedBytes);
-    const unread = memory.untilRead(source, () => this.#end());
-    sink.sendFrom(callId, head.length + bodyBytes, unread);
+    const tracked = unread.track(source, () => this.#end());
+    sink.sendFrom(callId, head.length + bodyBytes, tracked);
   }
 
   /** Header, more and count: on the last message only. */
@@ -264,7 +266,7 @@ export class RangeStream implements Job {
     this.#ended = true;
     const { view, memory, request, onEnd } = this.#options;
     view.close();
-    memory.give(rangeStreamBytes(request));
+    memory.release(rangeStreamBytes(request));
     onEnd();
   }
 }

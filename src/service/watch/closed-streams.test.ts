@@ -3,6 +3,8 @@ import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import type { Random } from "../../platform/random.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { Scheduler, type Task } from "../../platform/sched/scheduler.ts";
 import {
   createWatchCreateRequest,
   encodeWatchRequestToBytes,
@@ -11,24 +13,27 @@ import {
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { HeaderWriter } from "../header.ts";
-import { type Job, JobRunner } from "../jobs.ts";
-import type { ReplySink } from "../../rpc/rpc.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
-import { WATCHER_MEMORY_MAX_BYTES, WatchService } from "./watch-service.ts";
+import { WatchService } from "./watch-service.ts";
 
 const CALL_ID = 1;
 const WATCH_ID = 7n;
 
-/** Jobs whose turn never comes, as if thousands of others were before them. */
-class WaitingJobs extends JobRunner {
-  readonly waiting = new Set<Job>();
+/** Tasks whose turn never comes, as if thousands of others were before them. */
+class StalledScheduler extends Scheduler {
+  readonly waiting = new Set<Task>();
 
-  override add(job: Job): void {
-    this.waiting.add(job);
+  /** The hub's tasks, which are the first two, do run. */
+  readonly #hubTasks = new Set<Task>();
+
+  override add(task: Task): void {
+    if (this.#hubTasks.size < 2) this.#hubTasks.add(task);
+    if (this.#hubTasks.has(task)) super.add(task);
+    else this.waiting.add(task);
   }
 
-  override drop(job: Job): void {
-    this.waiting.delete(job);
+  override drop(task: Task): void {
+    this.waiting.delete(task);
   }
 }
 
@@ -36,11 +41,11 @@ class WaitingJobs extends JobRunner {
 function newRig() {
   const store = openStore({ backend: openMemoryBackend(), hashSeed: 7 });
   const clock = new BusyClock(0);
-  const jobs = new WaitingJobs(clock);
-  const quiet: Partial<ReplySink> = { send: () => true, caller: SILENT_SINK.caller };
-  const sink = quiet as ReplySink;
+  const scheduler = new StalledScheduler(clock);
+  const sink = SILENT_SINK;
   const watch = new WatchService({
-    ...{ clock, store, jobs, sink, maxRequestBytes: 1024, progressIntervalMs: 1000 },
+    ...{ clock, store, scheduler, sink, maxRequestBytes: 1024, progressIntervalMs: 1000 },
+    memory: new MemoryBudget().account("watchers"),
     random: { uint32: () => 1 } as Random,
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
   });
@@ -59,27 +64,27 @@ function newRig() {
   store.end();
   watch.published();
   while (clock.turn());
-  assert.equal(jobs.waiting.size, 1, "the fragments wait for their turn");
-  return { watch, jobs, ask };
+  assert.equal(scheduler.waiting.size, 1, "the fragments wait for their turn");
+  return { watch, scheduler, ask };
 }
 
-test("a stream that is closed leaves no job behind", () => {
-  const { watch, jobs } = newRig();
+test("a stream that is closed leaves no task behind", () => {
+  const { watch, scheduler } = newRig();
   watch.cancel(CALL_ID);
-  assert.equal(jobs.waiting.size, 0);
+  assert.equal(scheduler.waiting.size, 0);
 });
 
 test("nor does a watcher that is cancelled", () => {
-  const { jobs, ask } = newRig();
+  const { scheduler, ask } = newRig();
   ask({ case: "cancelRequest", value: { watchId: WATCH_ID } });
-  assert.equal(jobs.waiting.size, 0);
+  assert.equal(scheduler.waiting.size, 0);
 });
 
-test("answers for which there is no room make one job, however many they are", () => {
-  const { watch, jobs, ask } = newRig();
-  watch.memoryBytes = WATCHER_MEMORY_MAX_BYTES;
+test("answers for which there is no room make one task, however many they are", () => {
+  const { watch, scheduler, ask } = newRig();
+  watch.memory.set(watch.memory.capBytes);
   for (let i = 0; i < 10; i += 1) ask({ case: "createRequest", value: createWatchCreateRequest() });
-  assert.equal(jobs.waiting.size, 2);
+  assert.equal(scheduler.waiting.size, 2);
   watch.cancel(CALL_ID);
-  assert.equal(jobs.waiting.size, 0);
+  assert.equal(scheduler.waiting.size, 0);
 });

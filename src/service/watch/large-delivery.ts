@@ -2,11 +2,12 @@ import { EventScan } from "../../state/mvcc/watch/event-scan.ts";
 import type { Delivery, Watcher } from "../../state/mvcc/watch/watcher.ts";
 import type { KvStore, ReadView } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
-import type { Job } from "../jobs.ts";
+import type { Task } from "../../platform/sched/scheduler.ts";
+import { drainSource } from "../../rpc/pulled-message.ts";
 import type { ByteSource } from "../../rpc/rpc.ts";
 import { EventSource } from "./event-source.ts";
 
-/** Events sized in one step of a job: 0.2 ms. */
+/** Events sized in one step of a task: 0.2 ms. */
 const EVENTS_PER_STEP = 256;
 
 /** Events of one watcher that are too many to be held in memory. */
@@ -27,10 +28,10 @@ export interface LargeDeliveryOptions {
   readonly onEnd: () => void;
   /** The history cannot be read any more. */
   readonly onLost: () => void;
-  /** Runs this delivery as a job. */
-  readonly run: (job: Job) => void;
-  /** Lets go of that job, if it waits. */
-  readonly drop: (job: Job) => void;
+  /** Runs this delivery as a task. */
+  readonly run: (task: Task) => void;
+  /** Lets go of that task, if it waits. */
+  readonly drop: (task: Task) => void;
 }
 
 /**
@@ -39,9 +40,9 @@ export interface LargeDeliveryOptions {
  *
  * It holds what it reads from being compacted away for as long as the reader goes on.
  */
-export class LargeDelivery implements Job {
+export class LargeDelivery implements Task {
   readonly watcher: Watcher;
-  readonly #options: LargeDeliveryOptions;
+  #options: LargeDeliveryOptions;
   readonly #eventBytes: number;
   /** Stands at the next event to be sent. */
   readonly #reader: EventScan;
@@ -54,7 +55,7 @@ export class LargeDelivery implements Job {
   #pieceBytes = 0;
   /** Size of an event that the scout has seen, and that belongs to the next fragment. */
   #nextBytes = 0;
-  /** True while it is a job: `step` will be called. */
+  /** True while it is a task: `step` will be called. */
   #isRunning = false;
   /** A message is in flight. */
   #isSending = false;
@@ -99,6 +100,27 @@ export class LargeDelivery implements Job {
     if (this.#isStopped) return;
     this.#eventsLeft = 0;
     if (!this.#isSending) this.#end();
+  }
+
+  /** True if the delivery continues only after the next `writable`. */
+  get awaitsWritable(): boolean {
+    return !this.#isRunning;
+  }
+
+  /**
+   * Returns the remaining fragments instead of sending them; null if `reserve` refuses one or the
+   * history is gone. The source of the previous message must have been read to its end.
+   */
+  drain(reserve: (bytes: number) => boolean): Uint8Array[] | null {
+    const fragments: Uint8Array[] = [];
+    const send = (totalBytes: number, source: ByteSource): void => {
+      const fragment = reserve(totalBytes) ? drainSource(source, totalBytes) : null;
+      if (fragment === null) this.stop();
+      else fragments.push(fragment);
+    };
+    this.#options = { ...this.#options, send, onLost: () => {} };
+    while (this.#eventsLeft > 0 && !this.#isStopped) this.step();
+    return this.#isStopped ? null : fragments;
   }
 
   /** Reads and sends nothing any more. */

@@ -2,7 +2,7 @@ import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
-import type { Job, JobRunner } from "../jobs.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { StreamWatcher } from "./stream-watcher.ts";
 import type { WatchStream } from "./watch-stream.ts";
 
@@ -19,7 +19,7 @@ export interface ProgressOptions {
   readonly random: Random;
   readonly store: KvStore;
   readonly hub: WatchHub;
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
   readonly intervalMs: number;
 }
 
@@ -88,7 +88,7 @@ export class WatchProgress {
 }
 
 /** Reports progress to watchers of a stream that had no event for an interval. */
-export class ProgressTimer implements Job {
+export class ProgressTimer implements Task {
   readonly #options: ProgressOptions;
   readonly #stream: WatchStream;
   readonly #intervalMs: number;
@@ -136,7 +136,7 @@ export class ProgressTimer implements Job {
     this.#whenTold(() => {
       if (stream.isClosed || this.#watchers !== null) return;
       this.#watchers = stream.watchers[Symbol.iterator]();
-      this.#options.jobs.add(this);
+      this.#options.scheduler.add(this);
     });
   };
 

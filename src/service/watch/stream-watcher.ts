@@ -20,6 +20,10 @@ export class StreamWatcher extends Watcher implements WatchId {
   readonly progressNotify: boolean;
   /** It has had no event since the last progress report was due. */
   isQuiet = true;
+  /** The last revision covered by a delivery to the stream; 0 before the first. */
+  deliveredRevision = 0;
+  /** True once the compaction error was sent. The id stays in use until the client cancels it. */
+  isCompacted = false;
 
   constructor(owner: WatchOwner, spec: WatchSpec, options: WatcherOptions) {
     super(owner, spec);

@@ -2,30 +2,27 @@ import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { Handler } from "../../rpc/call.ts";
 import type { HeaderWriter } from "../header.ts";
-import type { JobRunner } from "../jobs.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { Outbox } from "./outbox.ts";
 import { type ProgressTimer, WatchProgress } from "./progress.ts";
 import { WatchResponses } from "./responses.ts";
-import { WatchDriver } from "./watch-driver.ts";
-import { WatchStream, type WatchStreamContext } from "./watch-stream.ts";
+import { WatchStream, type WatchStreamContext, type SuspendedStream } from "./watch-stream.ts";
 
 /** What a request may have beyond `--max-request-bytes`: with it the limit of a fragment. */
 const FRAGMENT_EXTRA_BYTES = 512 * 1024;
-/** What a watcher takes beside its range, measured. */
-const WATCHER_BYTES = 700;
-/** Memory of all watchers: some 700,000 of them. etcd has no limit. */
-export const WATCHER_MEMORY_MAX_BYTES = 512 * 1024 * 1024;
 
 export interface WatchServiceOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly store: KvStore;
   readonly header: HeaderWriter;
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
   readonly sink: ReplySink;
+  readonly memory: MemoryAccount;
   readonly maxRequestBytes: number;
   /** --watch-progress-notify-interval. */
   readonly progressIntervalMs: number;
@@ -36,10 +33,8 @@ export class WatchService implements Handler {
   readonly hub: WatchHub;
   /** Events that were sent. */
   eventsSent = 0;
-  /** Memory of all its watchers, limited by `WATCHER_MEMORY_MAX_BYTES`. */
-  memoryBytes = 0;
+  readonly memory: MemoryAccount;
   readonly #options: WatchServiceOptions;
-  readonly #driver: WatchDriver;
   readonly #progress: WatchProgress;
   readonly #context: WatchStreamContext;
   readonly #streams = new Map<CallId, WatchStream>();
@@ -47,31 +42,28 @@ export class WatchService implements Handler {
 
   constructor(options: WatchServiceOptions) {
     this.#options = options;
-    const { clock, random, store, jobs, maxRequestBytes, progressIntervalMs } = options;
-    const { sink } = options;
+    const { clock, random, store, scheduler, maxRequestBytes, progressIntervalMs } = options;
+    const { sink, memory } = options;
+    this.memory = memory;
     this.hub = new WatchHub({
       store,
       hashSeed: random.uint32(),
-      onWork: () => this.#driver.wake(),
+      onWork: () => {
+        scheduler.add(this.#deliverLive, "watch");
+        scheduler.add(this.#catchUp);
+      },
     });
     const { hub } = this;
     this.#progress = new WatchProgress({
-      ...{ clock, random, store, hub, jobs },
+      ...{ clock, random, store, hub, scheduler },
       intervalMs: progressIntervalMs,
     });
     const responses = new WatchResponses(options.header);
     const outbox = new Outbox(sink, responses);
-    this.#driver = new WatchDriver(clock, hub, {
-      onStep: () => this.#progress.advanced(),
-      onTurn: () => outbox.flush(),
-    });
     this.#context = {
-      ...{ clock, store, hub, sink, jobs, responses, outbox },
+      ...{ clock, store, hub, sink, scheduler, responses, outbox },
       fragmentBytes: maxRequestBytes + FRAGMENT_EXTRA_BYTES,
-      takeMemory: (rangeBytes) => this.#takeMemory(rangeBytes),
-      giveMemory: (rangeBytes) => {
-        this.memoryBytes -= WATCHER_BYTES + rangeBytes;
-      },
+      memory,
       onEnd: (callId) => this.cancel(callId),
       onEvents: (count) => {
         this.eventsSent += count;
@@ -102,8 +94,18 @@ export class WatchService implements Handler {
     if (stream.wantsProgress) this.#timers.get(callId)!.start();
   }
 
-  /** A watch goes on without further requests. */
-  halfClose(): void {}
+  suspend(callId: CallId, reserve: (bytes: number) => boolean): SuspendedStream | null {
+    const state = this.#streams.get(callId)!.suspend(reserve);
+    this.cancel(callId);
+    return state;
+  }
+
+  resume(callId: CallId, state: SuspendedStream): void {
+    this.open(callId);
+    const stream = this.#streams.get(callId)!;
+    stream.resume(state);
+    if (stream.wantsProgress) this.#timers.get(callId)!.start();
+  }
 
   writable(callId: CallId): void {
     this.#streams.get(callId)?.writable();
@@ -119,16 +121,39 @@ export class WatchService implements Handler {
     this.#timers.delete(callId);
   }
 
-  /** Stops sending events. */
+  /** Stops the progress timers. Delivery stops with the scheduler. */
   stop(): void {
-    this.#driver.stop();
     for (const timer of this.#timers.values()) timer.stop();
   }
 
-  #takeMemory(rangeBytes: number): boolean {
-    const bytes = WATCHER_BYTES + rangeBytes;
-    if (this.memoryBytes + bytes > WATCHER_MEMORY_MAX_BYTES) return false;
-    this.memoryBytes += bytes;
-    return true;
+  /**
+   * The hub's two kinds of work have separate priorities, so that neither starves the other.
+   * Progress in one can unblock the other, so each task wakes the other after it has done work.
+   */
+  readonly #deliverLive = this.#hubTask(
+    (nowMs) => this.hub.stepLive(nowMs),
+    () => this.#options.scheduler.add(this.#catchUp),
+  );
+  readonly #catchUp: Task = this.#hubTask(
+    (nowMs) => this.hub.stepOthers(nowMs),
+    () => this.#options.scheduler.add(this.#deliverLive, "watch"),
+  );
+
+  /** Returns a task that repeats `work` until it returns false, and flushes after each slice. */
+  #hubTask(work: (nowMs: number) => boolean, afterWork: () => void): Task {
+    const step = (deadlineMs: number, startMs: number): boolean => {
+      let isBusy = work(startMs);
+      if (isBusy) afterWork();
+      this.#progress.advanced();
+      while (isBusy) {
+        const nowMs = this.#options.clock.monotonicMs();
+        if (nowMs >= deadlineMs) break;
+        isBusy = work(nowMs);
+        this.#progress.advanced();
+      }
+      this.#context.outbox.flush();
+      return !isBusy;
+    };
+    return { step };
   }
 }

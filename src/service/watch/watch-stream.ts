@@ -2,15 +2,16 @@ import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { Delivery, Watcher, WatchOwner, WatchSpec } from "../../state/mvcc/watch/watcher.ts";
 import type { Clock } from "../../platform/clock.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import { decodeWatchRequest, type WatchCreateRequest } from "../../proto/gen/etcdserverpb.ts";
-import type { Job, JobRunner } from "../jobs.ts";
 import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 import { LargeDelivery } from "./large-delivery.ts";
 import type { Outbox, OutboxOwner } from "./outbox.ts";
 import { type MissedEvents, missedEvents, readMissed } from "./missed-events.ts";
 import { readSpec } from "./range.ts";
 import { type ControlAnswer, NO_WATCH_ID, type WatchId, type WatchResponses } from "./responses.ts";
-import { StreamWatcher } from "./stream-watcher.ts";
+import { StreamWatcher, type WatcherOptions } from "./stream-watcher.ts";
 
 /** etcd's reason when the history that a watcher needs was compacted. */
 const REASON_COMPACTED = "etcdserver: mvcc: required revision has been compacted";
@@ -20,6 +21,27 @@ const REASON_DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStrea
 const REASON_TOO_MANY = "skein: too many watchers";
 const TOO_MANY_ANSWERS = "skein: too many answers about watchers wait to be read";
 
+/** Memory of a watcher without its keys, measured. A queued answer is charged the same overhead. */
+const WATCHER_BYTES = 700;
+
+/** A watcher between two services. */
+interface SuspendedWatcher extends WatcherOptions {
+  readonly spec: WatchSpec;
+  /** The first revision whose events are neither sent nor in `SuspendedStream.unsent`. */
+  readonly from: number;
+  readonly isCompacted: boolean;
+}
+
+/** What a stream takes along to the next service. */
+export interface SuspendedStream {
+  readonly watchers: readonly SuspendedWatcher[];
+  readonly nextId: bigint;
+  /** Encoded responses that precede all new ones: remaining fragments, then queued answers. */
+  readonly unsent: Uint8Array[];
+  /** True if nothing may be sent before the next `writable`. */
+  readonly isBlocked: boolean;
+}
+
 /** What streams share. */
 export interface WatchStreamContext {
   readonly clock: Clock;
@@ -28,12 +50,10 @@ export interface WatchStreamContext {
   readonly sink: ReplySink;
   readonly responses: WatchResponses;
   readonly outbox: Outbox;
-  readonly jobs: JobRunner;
+  readonly scheduler: Scheduler;
   /** A response of this size is split, if the client asked for fragments. */
   readonly fragmentBytes: number;
-  /** Takes memory for a watcher; false when there is none. `rangeBytes`: length of its keys. */
-  readonly takeMemory: (rangeBytes: number) => boolean;
-  readonly giveMemory: (rangeBytes: number) => void;
+  readonly memory: MemoryAccount;
   readonly onEvents: (count: number) => void;
   /** The stream has ended its call. */
   readonly onEnd: (callId: CallId) => void;
@@ -57,7 +77,9 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   /** Answers that wait until all fragments are sent: nothing comes between them (as in etcd). */
   #answers: Uint8Array[] = [];
   /** Ends the call in a later step, as there was no room for an answer. */
-  #refusal: Job | null = null;
+  #refusal: Task | null = null;
+  /** True after `resume`, until `#answers` is sent. Like a large delivery, it blocks other output. */
+  #isSendingBacklog = false;
   #isClosed = false;
   #wantsProgress = false;
 
@@ -133,18 +155,55 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   }
 
   compacted(watcher: Watcher, compactRevision: number): void {
-    if (this.#isClosed) return;
-    this.#control(0, watcher as StreamWatcher, { canceled: true, compactRevision });
+    const own = watcher as StreamWatcher;
+    if (this.#isClosed || own.isCompacted) return;
+    own.isCompacted = true;
+    this.#control(0, own, { canceled: true, compactRevision });
   }
 
   /** The reader has taken what was sent. */
   writable(): void {
     if (this.#isClosed) return;
-    if (this.#large !== null) {
-      this.#large.writable();
-      return;
+    if (this.#large !== null) this.#large.writable();
+    else if (this.#isSendingBacklog) this.#sendBacklog();
+    else this.#ensureCapacity();
+  }
+
+  /**
+   * Captures the stream for the next service; `close` must follow. Remaining fragments are encoded
+   * now, because the next store may have compacted them. Returns null if they cannot be kept.
+   */
+  suspend(reserve: (bytes: number) => boolean): SuspendedStream | null {
+    const { hub, outbox } = this.#context;
+    outbox.flush();
+    const isBlocked = this.#large?.awaitsWritable ?? !this.#hasCapacity;
+    const fragments = this.#large === null ? [] : this.#large.drain(reserve);
+    if (fragments === null || this.#refusal !== null) return null;
+    const watchers = Array.from(this.#watchers.values(), (watcher) => {
+      const { id, spec, startRevision, fragment, progressNotify, isCompacted } = watcher;
+      // The hub does not advance `from` while a watcher is in a group.
+      const scanned = watcher.state === "live" ? hub.position : 0;
+      const from = Math.max(watcher.from, watcher.deliveredRevision + 1, scanned + 1);
+      return { id, spec, startRevision, fragment, progressNotify, isCompacted, from };
+    });
+    return { watchers, nextId: this.#nextId, unsent: [...fragments, ...this.#answers], isBlocked };
+  }
+
+  /** Continues a suspended stream. Its watchers catch up from history, or learn of a compaction. */
+  resume({ watchers, nextId, unsent, isBlocked }: SuspendedStream): void {
+    const { hub, memory } = this.#context;
+    this.#nextId = nextId;
+    for (const suspended of watchers) {
+      memory.take(watcherBytes(suspended.spec));
+      const watcher = this.#addWatcher(suspended.spec, suspended);
+      watcher.isCompacted = suspended.isCompacted;
+      hub.add(watcher, suspended.from);
     }
-    this.#ensureCapacity();
+    for (const { length } of unsent) memory.take(WATCHER_BYTES + length);
+    this.#answers = unsent;
+    this.#isSendingBacklog = true;
+    this.#fillUp();
+    if (!isBlocked) this.#sendBacklog();
   }
 
   /** The call is over: nothing more is sent. Idempotent. */
@@ -153,7 +212,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     this.#isClosed = true;
     this.#large?.stop();
     this.#large = null;
-    if (this.#refusal !== null) this.#context.jobs.drop(this.#refusal);
+    if (this.#refusal !== null) this.#context.scheduler.drop(this.#refusal);
     this.#takeAnswers();
     this.#parked.clear();
     this.#future.clear();
@@ -170,14 +229,14 @@ export class WatchStream implements WatchOwner, OutboxOwner {
 
   *#forgetting(): Iterator<Watcher> {
     for (const watcher of this.#watchers.values()) {
-      this.#context.giveMemory(rangeBytes(watcher.spec));
+      this.#context.memory.release(watcherBytes(watcher.spec));
       yield watcher;
     }
     this.#watchers.clear();
   }
 
   #create(request: WatchCreateRequest): void {
-    const { store, hub, takeMemory } = this.#context;
+    const { store, hub, memory } = this.#context;
     const revision = store.currentRevision;
     const spec = readSpec(request);
     let reason = "";
@@ -185,7 +244,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     else if (spec === null) reason = REASON_EMPTY_RANGE;
     else if (this.#watchers.has(request.watchId) && request.watchId !== 0n) {
       reason = REASON_DUPLICATE_ID;
-    } else if (!takeMemory(rangeBytes(spec))) reason = REASON_TOO_MANY;
+    } else if (!memory.tryTake(watcherBytes(spec))) reason = REASON_TOO_MANY;
     if (reason !== "" || spec === null) {
       const refusal = { created: true, canceled: true, cancelReason: reason };
       this.#control(revision, NO_WATCH_ID, refusal);
@@ -194,12 +253,28 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     const { startRevision, fragment, progressNotify } = request;
     const id = request.watchId === 0n ? this.#autoId() : request.watchId;
     const options = { id, startRevision, fragment, progressNotify };
-    const watcher = new StreamWatcher(this, spec, options);
-    this.#watchers.set(id, watcher);
-    this.#wantsProgress ||= progressNotify;
-    if (startRevision > revision) this.#future.add(watcher);
+    const watcher = this.#addWatcher(spec, options);
     this.#control(revision, watcher, { created: true });
     hub.add(watcher, startRevision === 0 ? revision + 1 : startRevision);
+  }
+
+  #addWatcher(spec: WatchSpec, options: WatcherOptions): StreamWatcher {
+    const watcher = new StreamWatcher(this, spec, options);
+    this.#watchers.set(watcher.id, watcher);
+    this.#wantsProgress ||= watcher.progressNotify;
+    if (watcher.startRevision > this.#context.store.currentRevision) this.#future.add(watcher);
+    return watcher;
+  }
+
+  #sendBacklog(): void {
+    const { memory, sink } = this.#context;
+    while (this.#answers.length > 0) {
+      const bytes = this.#answers.shift()!;
+      memory.release(WATCHER_BYTES + bytes.length);
+      if (!sink.send(this.callId, bytes, 0, bytes.length)) return;
+    }
+    this.#isSendingBacklog = false;
+    this.#ensureCapacity();
   }
 
   #autoId(): bigint {
@@ -210,13 +285,13 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   }
 
   #cancel(id: bigint): void {
-    const { store, hub, giveMemory } = this.#context;
+    const { store, hub, memory } = this.#context;
     const watcher = this.#watchers.get(id);
     if (watcher === undefined) return;
     this.#watchers.delete(id);
     this.#parked.delete(watcher);
     this.#future.delete(watcher);
-    giveMemory(rangeBytes(watcher.spec));
+    memory.release(watcherBytes(watcher.spec));
     hub.remove(watcher);
     if (this.#large?.watcher === watcher) this.#large.cut();
     this.#control(store.currentRevision, watcher, { canceled: true });
@@ -225,6 +300,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   #tell(watcher: StreamWatcher, delivery: Delivery): void {
     const { store, outbox, onEvents } = this.#context;
     watcher.isQuiet = false;
+    watcher.deliveredRevision = delivery.last;
     onEvents(delivery.events);
     const revision = delivery.isLive ? delivery.last : store.currentRevision;
     if (delivery.body === null) this.#deliverLarge(watcher, delivery, revision);
@@ -232,7 +308,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   }
 
   #deliverLarge(watcher: StreamWatcher, delivery: Delivery, revision: number): void {
-    const { clock, store, sink, responses, outbox, jobs, fragmentBytes } = this.#context;
+    const { clock, store, sink, responses, outbox, scheduler, fragmentBytes } = this.#context;
     outbox.flush();
     this.#fillUp();
     this.#large = new LargeDelivery({
@@ -243,8 +319,8 @@ export class WatchStream implements WatchOwner, OutboxOwner {
         return responses.out.bytes.slice(0, responses.out.length);
       },
       send: (totalBytes, source) => sink.sendFrom(this.callId, totalBytes, source),
-      run: (job) => jobs.add(job, sink.caller(this.callId).address),
-      drop: (job) => jobs.drop(job),
+      run: (task) => scheduler.add(task, "background", sink.caller(this.callId).address),
+      drop: (task) => scheduler.drop(task),
       onEnd: () => this.#largeEnded(),
       onLost: () => this.fail(Code.unavailable, "skein: history was compacted, watch again"),
     });
@@ -260,8 +336,8 @@ export class WatchStream implements WatchOwner, OutboxOwner {
 
   /** The client may send a megabyte of questions before it hears that its input is held. */
   #keepAnswer(answer: Uint8Array): void {
-    const { takeMemory, jobs } = this.#context;
-    if (takeMemory(answer.length)) {
+    const { memory, scheduler } = this.#context;
+    if (memory.tryTake(WATCHER_BYTES + answer.length)) {
       this.#answers.push(answer);
       return;
     }
@@ -271,13 +347,13 @@ export class WatchStream implements WatchOwner, OutboxOwner {
       return true;
     };
     this.#refusal = { step };
-    jobs.add(this.#refusal);
+    scheduler.add(this.#refusal);
   }
 
   #takeAnswers(): readonly Uint8Array[] {
     const answers = this.#answers;
     this.#answers = [];
-    for (const { length } of answers) this.#context.giveMemory(length);
+    for (const { length } of answers) this.#context.memory.release(WATCHER_BYTES + length);
     return answers;
   }
 
@@ -285,7 +361,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     const { responses } = this.#context;
     responses.control(revision, id, answer);
     const { bytes, length } = responses.out;
-    if (this.#large === null) this.#send(bytes, length);
+    if (this.#large === null && !this.#isSendingBacklog) this.#send(bytes, length);
     else this.#keepAnswer(bytes.slice(0, length));
   }
 
@@ -335,6 +411,6 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   }
 }
 
-function rangeBytes({ key, end }: WatchSpec): number {
-  return key.length + (end?.length ?? 0);
+function watcherBytes({ key, end }: WatchSpec): number {
+  return WATCHER_BYTES + key.length + (end?.length ?? 0);
 }

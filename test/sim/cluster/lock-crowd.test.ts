@@ -17,7 +17,7 @@ function run(seed: number, seconds: number, isHasty: boolean): void {
   assert.ok(crowd.given > GIVEN_PER_S * seconds, `only ${crowd.given} were given`);
   for (const { member } of crowd.world.machines) {
     const { memory, lines, claims, keys } = member!.replica.service.locks;
-    assert.equal(lines.size + claims.size + keys.size + memory.takenBytes, 0);
+    assert.equal(lines.size + claims.size + keys.size + memory.usedBytes, 0);
   }
 }
 

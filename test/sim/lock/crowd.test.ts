@@ -14,7 +14,7 @@ for (const seed of SEEDS) {
     assert.deepEqual([...crowd.world.keys().keys()], []);
     assert.ok(crowd.given > STEPS / 10, `only ${crowd.given} were given`);
     const { locks } = crowd.world.member.replica.service;
-    assert.equal(locks.memory.takenBytes, 0);
+    assert.equal(locks.memory.usedBytes, 0);
     assert.equal(locks.lines.size + locks.claims.size + locks.keys.size, 0);
   });
 

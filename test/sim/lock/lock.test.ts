@@ -7,7 +7,6 @@ import {
   encodeLeaderRequestToBytes,
 } from "../../../src/proto/gen/v3electionpb.ts";
 import { encodeUnlockRequestToBytes } from "../../../src/proto/gen/v3lockpb.ts";
-import { LOCK_BYTES_MAX } from "../../../src/service/lock/lock-calls.ts";
 import { utf8 } from "../lease/world.ts";
 import type { Outcome } from "../sim-member.ts";
 import { type Attempt, keyOf, leaderKeyOf, LockWorld, valueOf } from "./world.ts";
@@ -250,13 +249,13 @@ test("a member that stops answers whoever asks or comes", () => {
 test("calls that wait are bounded, and told so", () => {
   const world = worldWith(1);
   const { memory } = world.member.replica.service.locks;
-  const othersBytes = LOCK_BYTES_MAX - 10_000;
-  assert.ok(memory.take(othersBytes, 0));
+  const othersBytes = memory.capBytes - 10_000;
+  assert.ok(memory.tryTake(othersBytes));
   const attempts = Array.from({ length: 20 }, () => world.lock("l", 77n));
   const refused = attempts.filter(({ outcome }) => outcome !== null);
   assert.ok(refused.length > 5 && refused.length < 15, `${refused.length} are refused`);
   assert.throws(() => keyOf(refused[0]!.outcome!), /too many calls wait for locks and elections/);
   world.clock.runFor(1000);
-  assert.equal(memory.takenBytes, othersBytes);
+  assert.equal(memory.usedBytes, othersBytes);
   assert.equal(keyOf(world.settle(world.lock("l", 1n))), "l/1");
 });

@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { WatchResponse } from "../../../src/proto/gen/etcdserverpb.ts";
 import type { CallId } from "../../../src/rpc/rpc.ts";
-import { WATCHER_MEMORY_MAX_BYTES } from "../../../src/service/watch/watch-service.ts";
 import { WatchWorld } from "./world.ts";
 
 const SEED = Number(process.env["SEED"] ?? 20_261_122);
@@ -109,15 +108,15 @@ test("answers that wait for the end of a large delivery take what watchers may t
     const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
     const callId = inFlight(world);
     const { watch } = world.member.replica.service;
-    const before = watch.memoryBytes;
+    const before = watch.memory.usedBytes;
     const freeBytes = 100_000;
-    const taken = WATCHER_MEMORY_MAX_BYTES - freeBytes - before;
-    watch.memoryBytes += taken;
+    const taken = watch.memory.capBytes - freeBytes - before;
+    watch.memory.take(taken);
     // Refused, and so no watchers.
     for (let i = 0; i < (isRead ? 100 : 1000); i += 1) {
       world.watch(callId, "k", { startRevision: -1 });
     }
-    assert.ok(watch.memoryBytes > before + taken + freeBytes / 2);
+    assert.ok(watch.memory.usedBytes > before + taken + freeBytes / 2);
     if (isRead) world.drain(callId);
     world.clock.runFor(100);
     const { end } = world.reader(callId);
@@ -127,7 +126,7 @@ test("answers that wait for the end of a large delivery take what watchers may t
       world.responses(callId).filter(({ canceled }) => canceled).length,
       isRead ? 100 : 0,
     );
-    assert.equal(watch.memoryBytes, isRead ? before + taken : taken);
+    assert.equal(watch.memory.usedBytes, isRead ? before + taken : taken);
   }
 });
 
@@ -271,8 +270,8 @@ test("memory of watchers is given back as it was taken", () => {
     world.watch(callId, "k", { ...range, watchId: 5n });
   }
   for (const range of ranges) world.watch(callId, "k", range);
-  assert.ok(watch.memoryBytes > 5 * 700);
+  assert.ok(watch.memory.usedBytes > 5 * 700);
   world.member.dispatcher.cancel(callId);
   world.clock.runFor(100);
-  assert.equal(watch.memoryBytes, 0);
+  assert.equal(watch.memory.usedBytes, 0);
 });

@@ -2,18 +2,6 @@ import { rangeEndSize, writeRangeEnd } from "../../state/kv/range/range-reader.t
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
-import { Code } from "../../rpc/rpc.ts";
-
-/** The largest message that etcd sends (its MaxSendMsgSize); a gRPC prefix has 32 bits. */
-export const MESSAGE_BYTES_MAX = 2 ** 31 - 1;
-
-/** The error of a reply of `bytes`, null when it can be sent. */
-export function sendError(bytes: number): WireError | null {
-  if (bytes <= MESSAGE_BYTES_MAX) return null;
-  const sizes = `${bytes} vs. ${MESSAGE_BYTES_MAX}`;
-  const message = `grpc: trying to send message larger than max (${sizes})`;
-  return { code: Code.resourceExhausted, message };
-}
 
 /** The wire error of a revision that cannot be read. */
 export function revisionError(error: "compacted" | "future"): WireError {

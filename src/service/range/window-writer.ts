@@ -1,7 +1,7 @@
 import { copyBytes } from "../../base/byte-writer.ts";
 
 /** Takes in a message from its beginning, and keeps of it what lies in a window. */
-export class PartWriter {
+export class WindowWriter {
   /** Bytes of the message so far, kept or not. */
   total = 0;
   /** Where the kept bytes end. */

@@ -1,55 +1,30 @@
 import { VIEW_IDLE_MAX_MS, VIEW_PROGRESS_BYTES } from "../state/mvcc/store/store.ts";
 import { type ByteSource, Code } from "../rpc/rpc.ts";
+import type { MemoryAccount } from "../platform/sched/memory-budget.ts";
 
 /**
- * Bytes that all large ranges together may hold, for their requests and the entries of those that
- * sort or filter: four million entries. One that is alone may be larger.
+ * Large replies that hold memory until the client has read them. Under memory pressure, replies
+ * whose clients have stopped reading are aborted, so that they cannot lock other clients out.
  */
-const HELD_BYTES_MAX = 256 * 1024 * 1024;
-
-/** Counts the memory of large ranges and replies, so that many at once do not use up all of it. */
-export class ReplyMemory {
-  #takenBytes = 0;
-  readonly #bytesMax: number;
+export class UnreadReplies {
+  readonly #memory: MemoryAccount;
   readonly #unread = new Set<HeldReply>();
 
-  constructor(bytesMax = HELD_BYTES_MAX) {
-    this.#bytesMax = bytesMax;
+  /** `memory` is the account that the replies are charged to. */
+  constructor(memory: MemoryAccount) {
+    this.#memory = memory;
   }
 
-  get takenBytes(): number {
-    return this.#takenBytes;
-  }
-
-  /**
-   * Takes `bytes` for a caller that has `heldBytes` already; false, with nothing taken, when others
-   * hold too much.
-   */
-  take(bytes: number, heldBytes: number): boolean {
-    const others = this.#takenBytes - heldBytes;
-    if (others > 0 && this.#takenBytes + bytes > this.#bytesMax) return false;
-    this.#takenBytes += bytes;
-    return true;
-  }
-
-  give(bytes: number): void {
-    this.#takenBytes -= bytes;
-  }
-
-  /**
-   * The reply `source`, which gives back what it took of this memory when it is released. It is
-   * given up when others may need that and its reader stopped for as long as a view would wait;
-   * `onGivenUp` is called then.
-   */
-  untilRead(source: ByteSource, onGivenUp?: () => void): ByteSource {
+  /** Wraps a source that frees its memory on release. `onGivenUp` is called if it is aborted. */
+  track(source: ByteSource, onGivenUp?: () => void): ByteSource {
     const reply = new HeldReply({ source, onGivenUp }, this.#unread);
     this.#unread.add(reply);
     return reply;
   }
 
-  /** Once a tick: when half is taken, replies that nobody reads are given up. */
+  /** Call once per tick. Aborts idle replies while more than half of the account is in use. */
   expire(nowMs: number): void {
-    if (this.#takenBytes <= this.#bytesMax / 2) return;
+    if (this.#memory.usedBytes <= this.#memory.limitBytes / 2) return;
     for (const reply of this.#unread) if (reply.isIdle(nowMs)) reply.giveUp();
   }
 }
@@ -72,7 +47,7 @@ class HeldReply implements ByteSource {
   readonly #unread: Set<HeldReply>;
   /** Why it failed, once it is released. */
   #failure: ByteSource["failure"];
-  /** Since when less was taken than counts; null: since it was looked at last. */
+  /** When the client last made progress; null before the first check. */
   #sinceMs: number | null = null;
   #takenBytes = 0;
 
@@ -101,7 +76,7 @@ class HeldReply implements ByteSource {
     source.release();
   }
 
-  /** Its reader is told when it wants more. */
+  /** The client gets the error when it next reads. */
   giveUp(): void {
     const onGivenUp = this.#held?.onGivenUp;
     this.release();
@@ -109,7 +84,7 @@ class HeldReply implements ByteSource {
     onGivenUp?.();
   }
 
-  /** To be asked again and again. */
+  /** Measures progress between calls, so it must be called regularly. */
   isIdle(nowMs: number): boolean {
     if (this.#sinceMs === null || this.#takenBytes >= VIEW_PROGRESS_BYTES) {
       this.#sinceMs = nowMs;
