@@ -38,7 +38,7 @@ export class InProcessFrontEnd implements FrontEnd {
     else this.#dispatcher.request(callId, request, 0, request.length);
   }
 
-  /** For a call that is about to time out: begins the call that receives its late result, if any. */
+  /** Begins the call that receives the late result of a call that is timing out; or NO_CALL. */
   beginLate(callId: CallId): CallId {
     const late = this.#pending.get(callId)?.late;
     if (late === undefined) return NO_CALL;

@@ -125,7 +125,7 @@ export interface FrontEnd
   abort?(callId: CallId, code: Code, message: string): void;
 }
 
-/** True if the client prefers an error to a member without a leader (etcd's `WithRequireLeader`). */
+/** True if the client prefers an error to a member without a leader (`WithRequireLeader`). */
 export function needsLeader(sink: ReplySink, callId: CallId): boolean {
   return sink.metadata(callId, "hasleader") === "true";
 }

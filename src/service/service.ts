@@ -178,19 +178,12 @@ export class Service implements RpcService {
     this.cluster = new ClusterCalls(admin);
     this.hashes = new KvHashes(admin);
     this.backendHashes = new BackendHashes(admin);
-    const maintenance = new MaintenanceService({
-      ...admin,
-      hashes: this.hashes,
-      isLearner: () => this.cluster.isLearner,
-      clusterVersion: () => options.membership.clusterVersion,
-      quotaBytes: options.quota.configuredBytes,
-    });
 
     this.#parts = {
       kv,
       ranges,
       compactions,
-      maintenance,
+      maintenance: this.#newMaintenance(header),
       reads: this.reads,
       watch: this.watch,
       leases: this.leases,
@@ -265,6 +258,18 @@ export class Service implements RpcService {
     this.hashes.stop();
     this.watch.stop();
     this.#context.scheduler.stop();
+  }
+
+  #newMaintenance(header: (revision: number) => ResponseHeader): MaintenanceService {
+    const { membership, quota } = this.#context;
+    return new MaintenanceService({
+      ...this.#context,
+      header,
+      hashes: this.hashes,
+      isLearner: () => this.cluster.isLearner,
+      clusterVersion: () => membership.clusterVersion,
+      quotaBytes: quota.configuredBytes,
+    });
   }
 
   /** Ends the matching Watch, LeaseKeepAlive and Observe streams that this service handles. */

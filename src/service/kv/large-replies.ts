@@ -32,7 +32,7 @@ export class LargeReplies {
     this.#options = options;
   }
 
-  /** Replies with a transaction result of any size. `header` is borrowed, and may be appended to. */
+  /** Replies with a transaction result of any size. `header` is borrowed and appended to. */
   txn(callId: CallId, header: ByteWriter, result: TxnResult): void {
     if (result.bytes <= SMALL_REPLY_BYTES) {
       writeTxnResult(result, header);

@@ -78,7 +78,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   #answers: Uint8Array[] = [];
   /** Ends the call in a later step, as there was no room for an answer. */
   #refusal: Task | null = null;
-  /** True after `resume`, until `#answers` is sent. Like a large delivery, it blocks other output. */
+  /** True after `resume`, until `#answers` is sent. Other output waits meanwhile. */
   #isSendingBacklog = false;
   #isClosed = false;
   #wantsProgress = false;

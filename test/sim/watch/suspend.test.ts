@@ -49,7 +49,7 @@ for (const { watchers, sizes } of [
   { watchers: 3, sizes: [1, 1, 20_000, 150_000] },
   { watchers: 300, sizes: [1] },
 ]) {
-  test(`${watchers} watchers get each event once, whenever they are suspended (seed ${SEED})`, () => {
+  test(`${watchers} watchers get each event once across suspensions (seed ${SEED})`, () => {
     const world = new WatchWorld({ seed: SEED, lookMs: 1 });
     const random = new SeededRandom(SEED);
     const below = (end: number): number => random.uint32() % end;
