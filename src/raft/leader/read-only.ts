@@ -14,7 +14,7 @@ const POSITION_BYTES = 8;
 
 /**
  * Reads that wait until a quorum has confirmed the leader. They are numbered in the order of
- * arrival; a heartbeat carries the number of the last one, and its response confirms all up to there.
+ * arrival; a heartbeat carries the number of the last one, and its response confirms all up to it.
  */
 export class ReadOnly {
   #queue: ReadRequest[] = [];

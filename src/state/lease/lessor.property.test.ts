@@ -193,7 +193,7 @@ class Run {
   }
 }
 
-test(`the lessor agrees with a reference model, ${STEPS} steps each of seeds ${SEEDS.join()}`, () => {
+test(`the lessor agrees with a model, ${STEPS} steps each of seeds ${SEEDS.join()}`, () => {
   for (const seed of SEEDS) {
     const run = new Run(seed);
     for (let step = 1; step <= STEPS; step += 1) {

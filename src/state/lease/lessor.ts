@@ -320,7 +320,7 @@ export class Lessor {
   }
 
   /**
-   * Adds up to `countMax` checkpoints that are due to `into`. Each one has to end with `checkpoint` or
+   * Adds up to `countMax` due checkpoints to `into`. Each one has to end with `checkpoint` or
    * `dropCheckpoints`.
    */
   takeCheckpoints(nowMs: number, countMax: number, into: DueCheckpoint[]): void {

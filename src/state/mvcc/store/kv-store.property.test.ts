@@ -452,6 +452,6 @@ function run(seed: number, steps: number): void {
 const seeds = (process.env["SEEDS"] ?? "1,2,3,4,5,6").split(",").map(Number);
 const steps = Number(process.env["STEPS"] ?? 700);
 
-test(`the store agrees with a reference model, ${steps} steps each of seeds ${seeds.join()}`, () => {
+test(`the store agrees with a model, ${steps} steps each of seeds ${seeds.join()}`, () => {
   for (const seed of seeds) run(seed, steps);
 });

@@ -190,7 +190,7 @@ export interface PutAgain {
 }
 
 /**
- * Walks a range in key order at one revision. It remembers its position by key, so puts, deletes and
+ * Walks a range in key order at one revision. It keeps its position by key, so puts, deletes and
  * compaction between two calls do not change what it yields. After `next` has returned true, its
  * KeyState fields describe the entry. Pass the cursor itself to `readKeyValue`.
  */
