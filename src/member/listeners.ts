@@ -61,7 +61,7 @@ export class Listeners {
 
   /** Bytes that gRPC calls in flight hold. */
   get callBytes(): number {
-    return this.#grpc.core.memoryUsedBytes;
+    return this.#grpc.memoryUsedBytes;
   }
 
   /**

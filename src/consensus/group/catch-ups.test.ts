@@ -267,11 +267,11 @@ test("a follower gets the duration of the transfer plus 30 s to install a snapsh
 });
 
 test("another snapshot is sent if the log lacks disk space or is unreadable", () => {
-  for (const fault of ["no room", "unreadable"]) {
+  for (const fault of ["no space", "unreadable"]) {
     const rig = new Rig();
     rig.write(50);
     rig.installSnapshot();
-    if (fault === "no room") rig.log.first = 60;
+    if (fault === "no space") rig.log.first = 60;
     else rig.log.isBroken = true;
     assert.ok(
       rig.clock.runUntil(() => rig.snapshots.length === 2, 10_000),

@@ -43,7 +43,7 @@ export class ProposalTable {
 
   /** Gives the next id (low 48 bits) to `callId`, which must not be negative. */
   add(callId: number, nowMs: number, requestBytes = 0): number {
-    assert(callId >= 0, "proposal table: token");
+    assert(callId >= 0, "proposal table: call id");
     const id = this.#lastId + 1;
     this.#lastId = id;
     if (this.#waiting === 0) this.#oldestId = id;

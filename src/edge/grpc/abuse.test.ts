@@ -259,7 +259,7 @@ test("messages announced but not sent cost nothing", () => {
   assert.equal(rig.server.memoryUsedBytes, 0);
 });
 
-test("when the memory of the door is used up calls are refused, and taken again afterwards", () => {
+test("when the memory of the server is used up calls are refused, and taken again afterwards", () => {
   const rig = setUp({ memoryBytes: 1_000_000 });
   const hoarder = rig.client();
   const part = new Uint8Array(
@@ -337,7 +337,7 @@ test("plain requests count from their headers to their answer, which may not be 
   send(halves, false);
   for (let i = 0; i < 200; i++) halves.send(rstStream(id(i), 8));
   rig.settle();
-  assert.equal(rig.server.memoryUsedBytes, 0, "who gives up gives back");
+  assert.equal(rig.server.memoryUsedBytes, 0, "reset streams release their memory");
   const deaf = rig.client([4, 0]);
   send(deaf, true);
   for (const answer of answers.splice(0)) {
@@ -357,7 +357,7 @@ test("plain requests count from their headers to their answer, which may not be 
   assertAlive(rig);
 });
 
-test("those who hold little are served when others have filled the memory", () => {
+test("clients that hold little are served when others have filled the memory", () => {
   const rig = setUp({ memoryBytes: 1_000_000, connectionMemoryBytes: 700_000 });
   const hoarders = [rig.client([4, 0]), rig.client([4, 0])];
   const body = grpcMessage("x".repeat(16_000));

@@ -1,7 +1,7 @@
-import { type ByteSource, type CallId, NO_CALL } from "../../rpc/rpc.ts";
+import { type ByteSource, type Caller, type CallId, type Code, NO_CALL } from "../../rpc/rpc.ts";
 import type { MessageReader } from "../../wire/grpc/message-reader.ts";
 import type { HeaderField } from "../../wire/h2/types.ts";
-import type { GrpcConnection } from "./connection.ts";
+import type { H2Connection } from "../../wire/h2/connection.ts";
 import type { MethodKind } from "../../rpc/methods.ts";
 import { PLAIN_HEADER_BLOCK } from "../../wire/grpc/reply-blocks.ts";
 import { DecodedField } from "../../wire/h2/headers/kind.ts";
@@ -11,6 +11,35 @@ const KEPT_FIELDS_MAX = 16;
 /** Replaces the metadata of calls that have ended, so that their text can be freed. */
 const VACANT_FIELD = new DecodedField("", "", 0);
 
+/** An HTTP/2 request that is not gRPC. */
+export interface PlainRequest {
+  readonly method: string;
+  /** Includes the query. */
+  readonly path: string;
+  readonly authority: string;
+}
+
+/** The answer to a request that does not become a call. */
+export interface Refusal {
+  readonly http: number;
+  readonly code: Code;
+  readonly message: string;
+}
+
+/** What calls use of their connection. `GrpcConnection` implements and documents it. */
+export interface CallConnection {
+  readonly h2: H2Connection;
+  readonly caller: Caller;
+  readonly streams: { add(call: Call): void; remove(call: Call): void };
+  memoryUsedBytes: number;
+  scheduleFlush(): void;
+  chargeQueued(): void;
+  suspendInput(isSuspended: boolean): void;
+  refuse(streamId: number, ended: boolean, refusal: Refusal): void;
+  takePlain(streamId: number, request: PlainRequest, ended: boolean): void;
+  plainAnswered(streamId: number, request: PlainRequest): boolean;
+}
+
 /**
  * The HTTP/2 state of a call. The next call in the same slot of the call table reuses the record.
  *
@@ -18,7 +47,7 @@ const VACANT_FIELD = new DecodedField("", "", 0);
  */
 export class Call {
   callId: CallId = NO_CALL;
-  connection: GrpcConnection | null = null;
+  connection: CallConnection | null = null;
   streamId = 0;
   methodId = 0;
   kind: MethodKind = "unary";
@@ -39,7 +68,7 @@ export class Call {
   fieldCount = 0;
   /** Allocated when a message first comes in pieces; stays with the record. */
   reader: MessageReader | null = null;
-  /** Bytes of memory charged to the door for this call: metadata, and messages that are kept. */
+  /** Bytes of memory charged to the server for this call: metadata, and messages that are kept. */
   chargedBytes = 0;
   /** The complete request message, while the client has not ended the stream yet. */
   request: Uint8Array | null = null;
@@ -47,7 +76,7 @@ export class Call {
   source: ByteSource | null = null;
   /** True when `source` is the whole reply: the call ends successfully after it. */
   lastMessage = false;
-  /** When it began, monotonic ms; only kept while calls are timed. */
+  /** When the call began, monotonic ms. Set only while calls are timed. */
   startedMs = 0;
 
   /** Frees the record. */

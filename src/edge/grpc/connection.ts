@@ -2,9 +2,10 @@ import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
 import { anonymousCaller, type Caller } from "../../rpc/rpc.ts";
 import { H2Connection } from "../../wire/h2/connection.ts";
 import { ErrorCode, type H2Handler, type HeaderList } from "../../wire/h2/types.ts";
-import type { ServerCore, PlainRequest } from "./core.ts";
+import type { CallConnection, PlainRequest, Refusal } from "./call.ts";
+import type { ServerCore } from "./core.ts";
 import type { Flushable } from "./flusher.ts";
-import type { Intaking } from "./intake.ts";
+import type { InputSource } from "./intake.ts";
 import {
   CONNECTION_WINDOW_BYTES,
   FLUSH_SLICE_BYTES,
@@ -15,25 +16,25 @@ import {
 } from "./limits.ts";
 import { answerPlain, plainBytes } from "./plain.ts";
 import type { Replies } from "./replies.ts";
-import type { Refusal, Requests } from "./requests.ts";
+import type { Requests } from "./requests.ts";
 import { StreamIndex } from "./stream-index.ts";
 
-/** What a connection uses of its door. */
+/** What a connection uses of its server. */
 export interface ConnectionOwner {
   readonly core: ServerCore;
   readonly requests: Requests;
   readonly replies: Replies;
   /** To be called when the connection is gone; its calls have been cancelled. */
   forget(connection: GrpcConnection): void;
-  /** More output waits for its readers than there may be. */
+  /** Call when unread output exceeds its limit. */
   shedLoad(): void;
 }
 
 /**
- * One HTTP/2 connection of a door: passes bytes between the socket and the HTTP/2 engine, and
+ * One HTTP/2 connection of a server: passes bytes between the socket and the HTTP/2 engine, and
  * events of the engine on to the calls.
  */
-export class GrpcConnection implements H2Handler, Flushable, Intaking {
+export class GrpcConnection implements CallConnection, H2Handler, Flushable, InputSource {
   readonly h2: H2Connection;
   readonly streams = new StreamIndex();
   readonly caller: Caller;
@@ -48,26 +49,28 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
   #blocked = false;
   /** True while reading is stopped, because too much output or earlier input waits. */
   #paused = false;
+  /** True while admission control keeps the socket paused. */
+  #isSuspended = false;
   /** True when no more output will come: the socket is closed after the last of it. */
   #closing = false;
   #ended = false;
   #settled = false;
   /**
-   * When to close a connection whose handshake, or whose closing by the client, takes too long;
-   * monotonic ms, 0: no limit.
+   * The deadline for the client to finish the handshake, or to close after GOAWAY, monotonic ms; 0
+   * if there is none.
    */
   #giveUpMs: number;
   /** Plain HTTP requests whose body has not ended. */
   readonly #plain = new Map<number, PlainRequest>();
   /** Memory charged for these requests, and for those being answered, bytes. */
   #plainBytes = 0;
-  /** Memory of the door that this connection uses for calls and output, bytes. */
+  /** Memory of the server that this connection uses for calls and output, bytes. */
   memoryUsedBytes = 0;
   /** Memory charged for output that the client has not read, bytes. */
   unreadBytes = 0;
   /** Bytes queued in the socket at the last check. */
   #socketBytes = 0;
-  /** Output that was left when all had been sent that the client would take, bytes. */
+  /** Output that flow control or a full socket held back at the last flush, in bytes. */
   #refusedBytes = 0;
 
   constructor(owner: ConnectionOwner, socket: ByteSocket) {
@@ -118,27 +121,33 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     if (this.#ended || this.#closing) return;
     this.h2.receive(bytes);
     if (this.h2.congested()) this.#pause();
-    this.touch();
+    this.scheduleFlush();
   }
 
   heldChanged(): void {
     if (this.#ended) return;
     if (this.held.length > 0) {
       this.#pause();
-      // The flusher lets the intake go on.
-      this.touch();
     } else if (this.#paused && !this.h2.congested()) this.#resume();
+  }
+
+  /** Stops or resumes reading from the socket, for admission control. */
+  suspendInput(isSuspended: boolean): void {
+    if (this.#ended || this.#isSuspended === isSuspended) return;
+    this.#isSuspended = isSuspended;
+    if (isSuspended) this.#pause();
+    else this.heldChanged();
   }
 
   /** To be called when the socket's queue is empty again. */
   drained(): void {
     this.#blocked = false;
     this.#recycle();
-    this.touch();
+    this.scheduleFlush();
   }
 
-  /** To be called when there may be something to send; it is sent at the end of this turn. */
-  touch(): void {
+  /** Call when there may be output. It is sent at the end of this event-loop iteration. */
+  scheduleFlush(): void {
     if (this.#ended) return;
     this.chargeQueued();
     this.#core.flusher.add(this);
@@ -152,7 +161,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     if (this.#socketBytes > 0) this.#recycle();
     let left = FLUSH_SLICE_BYTES;
     while (left > 0 && !this.#blocked) {
-      // A socket that is behind would only hold more memory.
+      // No burst for a backlogged socket: it would only queue the bytes.
       const bytes = h2.takeOutput(untilMs > 0 && socket.queuedBytes() === 0 ? untilMs : 0);
       if (bytes === null) break;
       left -= bytes.length;
@@ -183,7 +192,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     // here.
     this.#recycle();
     this.#chargeOutput();
-    if (this.h2.hasOutput()) this.touch();
+    if (this.h2.hasOutput()) this.scheduleFlush();
   }
 
   /** Charges the output that has gathered so far: one read can bring hundreds of requests. */
@@ -191,7 +200,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     this.#charge(this.h2.queuedBytes() + this.#socketBytes);
   }
 
-  /** Output that waits for the client, and not for its turn to be sent, bytes. */
+  /** Bytes of output that wait for the client to read, as opposed to waiting for a time slice. */
   refusedBytes(): number {
     this.#chargeOutput();
     return Math.min(this.#refusedBytes, this.unreadBytes);
@@ -200,7 +209,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
   /** Lets current calls end, accepts no new ones, then closes. */
   shutdown(): void {
     this.h2.shutdown();
-    this.touch();
+    this.scheduleFlush();
   }
 
   /** Closes at once; current calls are cancelled. */
@@ -216,7 +225,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     const block = this.#core.blocks.trailersOnly(code, message, http);
     this.h2.sendHeaders(streamId, block, true);
     if (!ended) this.h2.sendReset(streamId, ErrorCode.noError);
-    this.touch();
+    this.scheduleFlush();
   }
 
   /** Keeps a plain HTTP request until its body, which is ignored, has ended. */
@@ -237,7 +246,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     // The client does not read its answers, and they fill the memory.
     this.#core.counters.drop("memory");
     this.h2.sendReset(streamId, ErrorCode.enhanceYourCalm);
-    this.touch();
+    this.scheduleFlush();
     return false;
   }
 
@@ -292,7 +301,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
   }
 
   onPingAck(): void {
-    // The engine itself watches over its pings.
+    // The engine handles its own keepalive pings.
   }
 
   onSettings(): void {
@@ -324,7 +333,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
   #linger(): void {
     this.#closing = true;
     this.#giveUpMs = this.#core.clock.monotonicMs() + this.#core.limits.lingerMs;
-    this.touch();
+    this.scheduleFlush();
   }
 
   #end(): void {
@@ -364,7 +373,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
     this.unreadBytes = bytes;
     core.unreadBytes += more;
     core.hold(this, more);
-    if (core.unreadBytes > core.limits.memoryBytes * UNREAD_FACTOR) this.#owner.shedLoad();
+    if (core.unreadBytes > core.memory.capBytes * UNREAD_FACTOR) this.#owner.shedLoad();
   }
 
   #holdPlain(bytes: number): void {
@@ -379,6 +388,7 @@ export class GrpcConnection implements H2Handler, Flushable, Intaking {
   }
 
   #resume(): void {
+    if (this.#isSuspended) return;
     this.#paused = false;
     this.#socket.resume();
   }

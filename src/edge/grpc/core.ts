@@ -10,27 +10,20 @@ import type { Code, CallId } from "../../rpc/rpc.ts";
 import { StatusBlocks } from "../../wire/grpc/reply-blocks.ts";
 import { CODE_COUNT } from "../../wire/grpc/status.ts";
 import { SlabPool } from "../../wire/h2/output.ts";
-import { Call } from "./call.ts";
+import { Admission } from "./admission.ts";
+import { Call, type CallConnection, type PlainRequest } from "./call.ts";
 import { GrpcCounters } from "./counters.ts";
 import { Flusher } from "./flusher.ts";
 import { Intake } from "./intake.ts";
-import type { GrpcConnection } from "./connection.ts";
 import {
   CALL_RECORD_BYTES,
+  DEFAULT_GRPC_LIMITS,
   type GrpcLimits,
   MODEST_CONNECTION_BYTES,
   RESERVE_FACTOR,
 } from "./limits.ts";
 import { MethodPaths } from "./method-paths.ts";
 import { RequestHead } from "./request-head.ts";
-
-/** A request that is not gRPC. */
-export interface PlainRequest {
-  readonly method: string;
-  /** With the query. */
-  readonly path: string;
-  readonly authority: string;
-}
 
 /** Answers plain HTTP requests that come over HTTP/2; `respond` may be called later, once. */
 export type PlainHandler = (
@@ -48,7 +41,7 @@ export interface GrpcServerOptions extends Resources {
   readonly plain?: PlainHandler;
 }
 
-/** What all connections of a door share. */
+/** What all connections of a server share. */
 export class ServerCore {
   readonly clock: Clock;
   readonly dispatcher: Dispatcher;
@@ -69,15 +62,22 @@ export class ServerCore {
   readonly headerBudget: MemoryAccount;
   readonly scheduler: Scheduler;
   readonly slabs = new SlabPool();
-  /**
-   * Memory used for queued replies, calls, incomplete messages and metadata of all connections,
-   * bytes.
-   */
-  memoryUsedBytes = 0;
-  /** What of that is output which nobody has read. */
+  /** Counts queued replies, calls, requests and metadata of all connections. */
+  readonly memory: MemoryAccount;
+  readonly admission: Admission;
+  /** Added to the memory limits, so that one request of a raised maximum size always fits. */
+  readonly #allowanceBytes: number;
+  /** The part of `memory` that is output which clients have not read. */
   unreadBytes = 0;
 
-  constructor(options: GrpcServerOptions) {
+  /** `onStalled` must end a call whose client has stopped in the middle of its request. */
+  constructor(options: GrpcServerOptions, onStalled: (call: Call) => void) {
+    const { clock, scheduler } = options;
+    const { connectionMemoryBytes, maxMessageBytes } = options.limits;
+    const memory = options.memory.account("connections");
+    this.memory = memory;
+    this.admission = new Admission({ clock, memory, connectionMemoryBytes, onStalled });
+    this.#allowanceBytes = Math.max(0, maxMessageBytes - DEFAULT_GRPC_LIMITS.maxMessageBytes);
     this.clock = options.clock;
     this.dispatcher = options.dispatcher;
     this.limits = options.limits;
@@ -86,12 +86,11 @@ export class ServerCore {
     this.plain = options.plain ?? null;
     this.methods = new MethodPaths(options.dispatcher.methods);
     this.counters = new GrpcCounters(options.dispatcher.methods);
-    const intake = new Intake(options.clock);
+    const intake = new Intake(scheduler);
     this.intake = intake;
-    this.flusher = new Flusher(options.clock, () => {
-      const isMoreInput = intake.nextTurn();
+    this.flusher = new Flusher(clock, scheduler, () => {
+      intake.endIteration();
       options.dispatcher.beforeFlush();
-      return isMoreInput;
     });
     this.head = new RequestHead(this.methods, this.counters);
     this.headerBudget = options.memory.account("headers");
@@ -103,25 +102,27 @@ export class ServerCore {
    * itself, or all connections together do. Connections that use little are refused last, so that
    * those that filled the memory cannot keep the others out.
    */
-  overMemory(connection: GrpcConnection): boolean {
-    const { memoryBytes, connectionMemoryBytes } = this.limits;
+  overMemory(connection: CallConnection): boolean {
+    // The fixed cap: when other accounts use up the total, clients are slowed and not refused.
+    const { capBytes } = this.memory;
+    const usedBytes = this.memory.usedBytes - this.#allowanceBytes;
     const own = connection.memoryUsedBytes;
-    if (own > connectionMemoryBytes) return true;
-    if (this.memoryUsedBytes <= memoryBytes) return false;
-    return own > MODEST_CONNECTION_BYTES || this.memoryUsedBytes > memoryBytes * RESERVE_FACTOR;
+    if (own > this.limits.connectionMemoryBytes + this.#allowanceBytes) return true;
+    if (usedBytes <= capBytes) return false;
+    return own > MODEST_CONNECTION_BYTES || usedBytes > capBytes * RESERVE_FACTOR;
   }
 
-  /** True when `connection`, or all together, use half of what `overMemory` allows. */
-  isUnderMemoryPressure({ memoryUsedBytes: own }: GrpcConnection): boolean {
-    const { memoryBytes, connectionMemoryBytes } = this.limits;
-    return this.memoryUsedBytes > memoryBytes / 2 || own > connectionMemoryBytes / 2;
+  /** True if the connection or the whole account is above half its limit. */
+  isUnderMemoryPressure({ memoryUsedBytes: own }: CallConnection): boolean {
+    const { usedBytes, limitBytes } = this.memory;
+    return usedBytes > limitBytes / 2 || own > this.limits.connectionMemoryBytes / 2;
   }
 
   /** Sets how much memory `call`, which must be live, uses besides its record, bytes. */
   charge(call: Call, bytes: number): void {
     const more = bytes - call.chargedBytes;
-    this.memoryUsedBytes += more;
-    (call.connection as GrpcConnection).memoryUsedBytes += more;
+    this.memory.take(more);
+    (call.connection as CallConnection).memoryUsedBytes += more;
     call.chargedBytes = bytes;
   }
 
@@ -129,8 +130,8 @@ export class ServerCore {
    * Adds `bytes`, which may be negative, to the memory that `connection` uses for output or records
    * of calls.
    */
-  hold(connection: GrpcConnection, bytes: number): void {
-    this.memoryUsedBytes += bytes;
+  hold(connection: CallConnection, bytes: number): void {
+    this.memory.take(bytes);
     connection.memoryUsedBytes += bytes;
   }
 
@@ -162,6 +163,7 @@ export class ServerCore {
     connection.streams.remove(call);
     this.hold(connection, -CALL_RECORD_BYTES);
     if (call.chargedBytes > 0) this.charge(call, 0);
+    this.admission.release(call);
     this.liveCalls--;
     call.reset();
   }

@@ -8,7 +8,7 @@ import { CODE_COUNT, CODE_NAMES } from "../../wire/grpc/status.ts";
  * freely.
  */
 const VERSIONS_MAX = 64;
-/** Longer ones are no versions. */
+/** Longer values are counted as `other`. */
 const VERSION_CHARACTERS_MAX = 64;
 const UNKNOWN_VERSION = "unknown";
 const OTHER_VERSION = "other";
@@ -60,7 +60,9 @@ export class GrpcCounters {
     this.messagesSent = new Float64Array(methods.length);
   }
 
-  /** The number of a client API version; long ones, and beyond the first 64 all, are `other`. */
+  /**
+   * The id of a client API version. Long versions, and all after the first 64, count as `other`.
+   */
   versionId(version: string): number {
     const known = this.#versionIds.get(version);
     if (known !== undefined) return known;
@@ -95,7 +97,9 @@ export class GrpcCounters {
     this.#registerTransport(registry);
   }
 
-  /** Registers the histogram of calls; before the first one. Each looks at the clock twice then. */
+  /**
+   * Registers the histogram of call durations, before the first call. Costs two clock reads a call.
+   */
   timeCalls(registry: MetricsRegistry): void {
     const family = registry.histograms({
       name: "grpc_server_handling_seconds",

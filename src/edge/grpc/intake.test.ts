@@ -1,16 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
-import {
-  INTAKE_SLICE_BYTES,
-  INTAKE_TURN_MS,
-  THROTTLED_SLICE_BYTES,
-  THROTTLED_ITERATIONS,
-} from "./limits.ts";
+import { INTAKE_SLICE_BYTES, THROTTLED_SLICE_BYTES, THROTTLED_ITERATIONS } from "./limits.ts";
 import { Intake } from "./intake.ts";
-import type { Intaking } from "./intake.ts";
+import type { InputSource } from "./intake.ts";
+import { Scheduler, SLICE_MS } from "../../platform/sched/scheduler.ts";
 
-class Source implements Intaking {
+class Source implements InputSource {
   readonly held: Uint8Array[] = [];
   readonly name: string;
   readonly rig: Rig;
@@ -47,22 +43,23 @@ class Source implements Intaking {
 
 class Rig {
   readonly clock = new BusyClock();
-  readonly intake = new Intake(this.clock);
+  readonly intake = new Intake(new Scheduler(this.clock));
   readonly order: string[] = [];
 
   source(name: string, costMs: number): Source {
     return new Source(this, name, costMs);
   }
 
-  /** Runs one turn; returns what happened in it. */
-  turn(): string {
+  /** Runs one iteration; returns what happened in it. */
+  iterate(): string {
     this.order.length = 0;
-    this.intake.nextTurn();
+    this.intake.endIteration();
+    this.clock.step(0);
     return this.order.join("");
   }
 }
 
-test("what fits into the turn is handled as it comes", () => {
+test("what fits into the iteration is handled as it comes", () => {
   const rig = new Rig();
   const a = rig.source("a", 0.1);
   const b = rig.source("b", 0.1);
@@ -72,30 +69,30 @@ test("what fits into the turn is handled as it comes", () => {
   assert.equal(a.isPaused, false);
 });
 
-test("beyond the turn's time all connections go on in turn, and none reads more meanwhile", () => {
+test("beyond the iteration's time all connections go on round robin, and none reads more meanwhile", () => {
   const rig = new Rig();
-  const [a, b, c] = ["a", "b", "c"].map((name) => rig.source(name, INTAKE_TURN_MS / 2));
+  const [a, b, c] = ["a", "b", "c"].map((name) => rig.source(name, SLICE_MS.input / 2));
   a!.send(6);
   assert.equal(rig.order.join(""), "aa");
   b!.send(2);
   assert.deepEqual([a!.isPaused, b!.isPaused], [true, true]);
-  assert.equal(rig.turn(), "ab");
+  assert.equal(rig.iterate(), "ab");
   // A small piece of input waits for one round only.
   c!.send(1);
-  assert.equal(rig.turn(), "ab");
+  assert.equal(rig.iterate(), "ab");
   assert.equal(b!.isPaused, false);
-  assert.equal(rig.turn(), "ca");
-  assert.equal(rig.turn(), "a");
+  assert.equal(rig.iterate(), "ca");
+  assert.equal(rig.iterate(), "a");
   assert.equal(a!.isPaused, false);
-  assert.equal(rig.turn(), "");
+  assert.equal(rig.iterate(), "");
 });
 
 test("bytes stay in order when more arrives while some are held", () => {
   const rig = new Rig();
-  const a = rig.source("a", INTAKE_TURN_MS);
+  const a = rig.source("a", SLICE_MS.input);
   a.send(2, 1);
   a.send(1, 7);
-  while (a.isPaused) assert.notEqual(rig.turn(), "", "input was forgotten");
+  while (a.isPaused) assert.notEqual(rig.iterate(), "", "input was forgotten");
   const chunk = (slices: number, mark: number): number[] =>
     Array.from({ length: slices * INTAKE_SLICE_BYTES }, (_, at) => (at + mark) & 255);
   assert.ok(Buffer.from(a.bytes).equals(Buffer.from([...chunk(2, 1), ...chunk(1, 7)])));
@@ -103,31 +100,31 @@ test("bytes stay in order when more arrives while some are held", () => {
 
 test("a connection that was closed meanwhile is passed over", () => {
   const rig = new Rig();
-  const a = rig.source("a", INTAKE_TURN_MS);
-  const b = rig.source("b", INTAKE_TURN_MS);
+  const a = rig.source("a", SLICE_MS.input);
+  const b = rig.source("b", SLICE_MS.input);
   a.send(3);
   b.send(1);
   a.held.length = 0;
-  assert.equal(rig.turn(), "b");
-  assert.equal(rig.turn(), "");
+  assert.equal(rig.iterate(), "b");
+  assert.equal(rig.iterate(), "");
 });
 
 test("after input that cost far more than its size says, little is handled without a look", () => {
   const rig = new Rig();
   // As much as a few packed messages.
-  const a = rig.source("a", INTAKE_TURN_MS);
+  const a = rig.source("a", SLICE_MS.input);
   const chunk = (bytes: number): void => rig.intake.receive(a, new Uint8Array(bytes));
   chunk(INTAKE_SLICE_BYTES);
   assert.equal(rig.order.join(""), "a", "it was not known");
   rig.intake.throttle();
-  rig.turn();
+  rig.iterate();
   rig.order.length = 0;
   chunk(3 * THROTTLED_SLICE_BYTES);
   assert.equal(rig.order.join(""), "a");
-  assert.equal(rig.turn(), "a");
-  assert.equal(rig.turn(), "a");
+  assert.equal(rig.iterate(), "a");
+  assert.equal(rig.iterate(), "a");
   assert.equal(a.isPaused, false);
-  for (let i = 0; i < THROTTLED_ITERATIONS; i += 1) rig.turn();
+  for (let i = 0; i < THROTTLED_ITERATIONS; i += 1) rig.iterate();
   rig.order.length = 0;
   chunk(INTAKE_SLICE_BYTES);
   assert.equal(rig.order.join(""), "a", "all of it");

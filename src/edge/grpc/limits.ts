@@ -1,16 +1,14 @@
-/** Limits of a gRPC door; every number is inclusive. */
+/** Limits of a gRPC server; every number is inclusive. */
 export interface GrpcLimits {
   /** Largest request message after decompression, bytes: etcd's max-request-bytes + 512 KiB. */
   readonly maxMessageBytes: number;
-  /** Most open connections. */
+  /** The maximum number of open connections. */
   readonly maxConnections: number;
-  /** Most live calls of all connections. */
+  /** The maximum number of calls in flight, over all connections. */
   readonly maxCalls: number;
   /** SETTINGS_MAX_CONCURRENT_STREAMS; undefined: not sent to clients. */
   readonly maxConcurrentStreams: number | undefined;
-  /** Most memory for queued replies and incomplete messages of all connections together, bytes. */
-  readonly memoryBytes: number;
-  /** The same for a single connection, bytes. */
+  /** The most that one connection may hold of the `connections` account, in bytes. */
   readonly connectionMemoryBytes: number;
   /** Largest decoded header list, bytes. */
   readonly maxHeaderListBytes: number;
@@ -40,9 +38,7 @@ export const DEFAULT_GRPC_LIMITS: GrpcLimits = {
   // Calls are numbered with 20 bits; a record with its reader takes about 400 bytes.
   maxCalls: 1_000_000,
   maxConcurrentStreams: undefined,
-  // With memory that the garbage collector has not freed yet this stays below the planned 256 MiB.
-  memoryBytes: 224 * 1024 * 1024,
-  // Sixteen messages of the largest size; a well-behaved client never gets near that.
+  // Sixteen messages of the default maximum size.
   connectionMemoryBytes: 32 * 1024 * 1024,
   // etcd accepts 16 MiB. No client needs that much, and decoding it blocks all others for 0.3 s.
   maxHeaderListBytes: 1024 * 1024,
@@ -54,7 +50,7 @@ export const DEFAULT_GRPC_LIMITS: GrpcLimits = {
   pingTimeoutMs: 20_000,
 };
 
-/** The default limits with `changes`; `MAX_REQUEST_BYTES` is the value of etcd's flag. */
+/** The default limits with `changes`. `maxRequestBytes` is the value of `--max-request-bytes`. */
 export function grpcLimits(
   changes: Partial<GrpcLimits> & { maxRequestBytes?: number },
 ): GrpcLimits {
@@ -65,14 +61,12 @@ export function grpcLimits(
 }
 
 /**
- * Bytes that a connection passes to its socket in the turn in which it got something to say: enough
- * for all small replies. What is left over is sent in later turns, for `FLUSH_TURN_MS` in each.
+ * Bytes that a connection sends at the `output` priority: enough for all small replies. With more
+ * output it counts as backlogged, and continues at the `bulk` priority.
  */
 export const FLUSH_SLICE_BYTES = 64 * 1024;
 
-/**
- * Memory of a live call at least (measured): its record, the stream's, and what a service keeps.
- */
+/** The measured minimum memory of a call: its record, its stream and the service's state. */
 export const CALL_RECORD_BYTES = 1024;
 
 /**
@@ -81,50 +75,34 @@ export const CALL_RECORD_BYTES = 1024;
  */
 export const SMALL_REQUEST_BYTES = 512;
 
-/** When the memory is full, connections that use no more than this many bytes are still served, */
+/** When the account is full, connections that hold at most this many bytes are still served. */
 export const MODEST_CONNECTION_BYTES = 64 * 1024;
-/** as long as all together stay below `memoryBytes` times this. */
+/** Even those are refused once the account holds this multiple of its cap. */
 export const RESERVE_FACTOR = 1.25;
 
 /**
- * Calls already accepted are answered, and events queued for streams, also when the memory is used
- * up. When unread output reaches this multiple of the memory, the connections with most of it are
- * closed until the rest fits.
+ * Replies and events of accepted calls are queued even when the account is full. When unread output
+ * reaches this multiple of the cap, the connections with the most are closed until the rest fits.
  */
 export const UNREAD_FACTOR = 1.5;
 
-/** How long large replies are read and sent in one turn, ms; the rest waits for the next turn. */
-export const FLUSH_TURN_MS = 0.5;
-
 /**
- * How long small replies are written in one turn, ms: those of 50 to 100 connections. One that is
- * put off waits for all else that the next turn does.
- */
-export const SMALL_FLUSH_TURN_MS = 2;
-
-/**
- * How long input is handled in one turn, ms. Everything else waits meanwhile: writes, jobs and
- * timers. All of it together should take at most 10 ms.
- */
-export const INTAKE_TURN_MS = 3;
-
-/**
- * Bytes of input that are handled between two looks at the clock: 400 of the smallest requests,
- * about 2 ms. Larger requests arrive in pieces of about this size anyway.
+ * Bytes of input between two clock reads: 400 of the smallest requests, about 2 ms. Larger requests
+ * arrive in frames of about this size anyway.
  */
 export const INTAKE_SLICE_BYTES = 16 * 1024;
 
 /**
- * A message that grows by this factor when it is unpacked, to `COSTLY_MESSAGE_BYTES` or more, takes
- * milliseconds, and one slice of input has room for eight of them.
+ * A message is costly if decompression grows it by this factor, to `COSTLY_MESSAGE_BYTES` or more.
+ * It takes milliseconds, and one slice of input can hold eight of them.
  */
 export const COSTLY_RATIO = 32;
-/** Smallest message that counts as such, unpacked, bytes. */
+/** The minimum decompressed size of a costly message. */
 export const COSTLY_MESSAGE_BYTES = 128 * 1024;
 
-/** Size of a slice of input after such a message, bytes. */
+/** The size of a slice of input after a costly message. */
 export const THROTTLED_SLICE_BYTES = 1024;
-/** Number of turns for which slices stay so small. */
+/** Event-loop iterations for which slices stay that small. */
 export const THROTTLED_ITERATIONS = 1000;
 
 /** How often connections are checked for pings, handshakes and closing, ms. */
@@ -139,11 +117,11 @@ export const STREAM_HIGH_WATER_BYTES = 64 * 1024;
  */
 export const OUTPUT_HIGH_WATER_BYTES = 64 * 1024;
 
-/**
- * Bytes of a request body that a client may send ahead: the largest message fits into one round
- * trip.
- */
+/** Bytes of a request that a client may send ahead, so that most need no extra round trip. */
 export const STREAM_WINDOW_BYTES = 1024 * 1024;
 
-/** The same for all streams of a connection together, bytes. */
+/** The stream window of a connection whose large requests wait for memory: one frame. */
+export const THROTTLED_WINDOW_BYTES = 16 * 1024;
+
+/** Bytes that a client may send ahead on all streams of a connection together. */
 export const CONNECTION_WINDOW_BYTES = 2 * 1024 * 1024;

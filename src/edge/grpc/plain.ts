@@ -1,7 +1,7 @@
 import { encodeConstantBlock } from "../../wire/h2/hpack/encoder.ts";
 import type { HeaderList } from "../../wire/h2/types.ts";
-import type { GrpcConnection } from "./connection.ts";
-import type { PlainHandler, PlainRequest } from "./core.ts";
+import type { CallConnection, PlainRequest } from "./call.ts";
+import type { PlainHandler } from "./core.ts";
 
 /** Memory of a plain request besides its texts, bytes. */
 const REQUEST_BYTES = 1024;
@@ -28,7 +28,7 @@ export function plainBytes({ method, path, authority }: PlainRequest): number {
 /** Lets the HTTP routes answer a complete request that came over HTTP/2. */
 export function answerPlain(
   handler: PlainHandler,
-  connection: GrpcConnection,
+  connection: CallConnection,
   streamId: number,
   request: PlainRequest,
 ): void {
@@ -42,6 +42,6 @@ export function answerPlain(
     const bare = request.method === "HEAD" || body.length === 0;
     connection.h2.sendHeaders(streamId, block, bare);
     if (!bare) connection.h2.sendData(streamId, body, 0, body.length, true);
-    connection.touch();
+    connection.scheduleFlush();
   });
 }

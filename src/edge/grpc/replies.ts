@@ -9,8 +9,7 @@ import {
   type ReplyParts,
   type SourceParts,
 } from "../../wire/h2/types.ts";
-import type { Call } from "./call.ts";
-import type { GrpcConnection } from "./connection.ts";
+import type { Call, CallConnection } from "./call.ts";
 import type { ServerCore } from "./core.ts";
 
 const NOTHING = new Uint8Array(0);
@@ -43,7 +42,7 @@ export class Replies implements FrontEnd {
   reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const call = this.#core.findCall(callId);
     if (call === null) return;
-    const connection = call.connection as GrpcConnection;
+    const connection = call.connection as CallConnection;
     const parts = this.#parts;
     this.#fill(call, bytes, start, end);
     parts.headerBlock = call.headerBlock;
@@ -53,7 +52,7 @@ export class Replies implements FrontEnd {
     connection.h2.sendReply(streamId, parts);
     parts.bytes = NOTHING;
     if (!clientEnded) connection.h2.sendReset(streamId, ErrorCode.noError);
-    connection.touch();
+    connection.scheduleFlush();
   }
 
   isUnderMemoryPressure(callId: CallId): boolean {
@@ -71,13 +70,13 @@ export class Replies implements FrontEnd {
   send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
     const call = this.#core.findCall(callId);
     if (call === null) return true;
-    const connection = call.connection as GrpcConnection;
+    const connection = call.connection as CallConnection;
     this.#openReply(call);
     this.#fill(call, bytes, start, end);
     this.#countSent(call);
     const more = connection.h2.sendMessage(call.streamId, this.#parts, false);
     this.#parts.bytes = NOTHING;
-    connection.touch();
+    connection.scheduleFlush();
     return more;
   }
 
@@ -91,7 +90,7 @@ export class Replies implements FrontEnd {
     const call = this.#core.findCall(callId);
     if (call === null) return true;
     if (call.gzip) return sendEach(this, callId, bytes.subarray(start, end));
-    const connection = call.connection as GrpcConnection;
+    const connection = call.connection as CallConnection;
     this.#openReply(call);
     this.#countSent(call, messages);
     const framed = this.#framed;
@@ -100,7 +99,7 @@ export class Replies implements FrontEnd {
     framed.end = end;
     const more = connection.h2.sendMessage(call.streamId, framed, false);
     framed.bytes = NOTHING;
-    connection.touch();
+    connection.scheduleFlush();
     return more;
   }
 
@@ -113,9 +112,9 @@ export class Replies implements FrontEnd {
   holdInput(callId: CallId, isHeld: boolean): void {
     const call = this.#core.findCall(callId);
     if (call === null) return;
-    const connection = call.connection as GrpcConnection;
+    const connection = call.connection as CallConnection;
     connection.h2.setAutoCredit(call.streamId, !isHeld);
-    connection.touch();
+    connection.scheduleFlush();
   }
 
   finish(callId: CallId, code: Code, message: string): void {
@@ -136,7 +135,7 @@ export class Replies implements FrontEnd {
 
   /** Ends a live call with a status, in trailers; when nothing was sent, as trailers only. */
   end(call: Call, code: Code, message: string): void {
-    const connection = call.connection as GrpcConnection;
+    const connection = call.connection as CallConnection;
     const { streamId, clientEnded, headersSent } = call;
     this.#core.release(call, code);
     const { blocks } = this.#core;
@@ -145,7 +144,7 @@ export class Replies implements FrontEnd {
     else if (code !== Code.ok) block = blocks.trailers(code, message);
     connection.h2.sendHeaders(streamId, block, true);
     if (!clientEnded) connection.h2.sendReset(streamId, ErrorCode.noError);
-    connection.touch();
+    connection.scheduleFlush();
   }
 
   #openReply(call: Call): void {
@@ -170,7 +169,7 @@ export class Replies implements FrontEnd {
   abort(callId: CallId, code: Code, message: string): void {
     const call = this.#core.findCall(callId);
     if (call === null) return;
-    const connection = call.connection as GrpcConnection;
+    const connection = call.connection as CallConnection;
     const { streamId, source } = call;
     if (source === null && connection.h2.streamQueuedBytes(streamId) === 0) {
       this.end(call, code, message);
@@ -178,11 +177,11 @@ export class Replies implements FrontEnd {
     }
     this.#core.release(call, code);
     connection.h2.sendReset(streamId, ErrorCode.cancel);
-    connection.touch();
+    connection.scheduleFlush();
   }
 
   #sendSource(call: Call, totalBytes: number, source: ByteSource): void {
-    const connection = call.connection as GrpcConnection;
+    const connection = call.connection as CallConnection;
     this.#countSent(call);
     this.#openReply(call);
     // Never compressed: the size has to be sent before the content is made.
@@ -190,7 +189,7 @@ export class Replies implements FrontEnd {
     const parts: SourceParts = { prefix: this.#prefix, totalBytes, source, trailerBlock: null };
     call.source = source;
     connection.h2.sendSource(call.streamId, parts);
-    connection.touch();
+    connection.scheduleFlush();
   }
 
   #fill(call: Call, bytes: Uint8Array, start: number, end: number): void {

@@ -223,7 +223,7 @@ const KEPT_FIELDS_MAX = 128;
  */
 const REPLY_BLOCKS_MAX = 64;
 
-/** Longest content type that is answered with the like, characters. */
+/** The longest content type that is echoed in the reply, in characters. */
 const CONTENT_TYPE_MAX = 256;
 
 function encodingNumber(value: string): number {

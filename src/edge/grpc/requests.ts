@@ -13,14 +13,14 @@ import { badBinaryOffset } from "../../wire/grpc/metadata.ts";
 import { quoteHeader } from "../../wire/grpc/quote.ts";
 import { describeBadTimeout } from "../../wire/grpc/timeout.ts";
 import type { HeaderField, HeaderList } from "../../wire/h2/types.ts";
-import type { Call } from "./call.ts";
-import type { GrpcConnection } from "./connection.ts";
+import type { Call, CallConnection, Refusal } from "./call.ts";
 import type { ServerCore } from "./core.ts";
 import {
   CALL_RECORD_BYTES,
   COSTLY_MESSAGE_BYTES,
   COSTLY_RATIO,
   SMALL_REQUEST_BYTES,
+  THROTTLED_WINDOW_BYTES,
 } from "./limits.ts";
 import { readPlain } from "./plain.ts";
 import type { Replies } from "./replies.ts";
@@ -46,7 +46,7 @@ const OUT_OF_MEMORY = {
   message: "skein: server is out of memory for requests and replies",
 };
 
-/** Makes calls of the service from what arrives on the streams. */
+/** Parses the requests on HTTP/2 streams, and passes them to the dispatcher. */
 export class Requests implements MessageHandler {
   readonly #core: ServerCore;
   readonly #replies: Replies;
@@ -60,7 +60,7 @@ export class Requests implements MessageHandler {
   }
 
   /** To be called when a request begins on a stream. */
-  begin(connection: GrpcConnection, streamId: number, list: HeaderList, ended: boolean): void {
+  begin(connection: CallConnection, streamId: number, list: HeaderList, ended: boolean): void {
     const core = this.#core;
     const { head, counters } = core;
     head.read(list);
@@ -95,8 +95,7 @@ export class Requests implements MessageHandler {
       const text = `grpc: Decompressor is not installed for grpc-encoding ${name}`;
       return this.#fail(call, Code.unimplemented, text);
     }
-    // etcd checks it after gRPC has decoded the message of a unary call, but before a stream
-    // begins.
+    // etcd checks the version after decoding a unary request, but before a stream begins.
     call.badVersion = head.badVersion;
     if (head.badVersion && call.kind !== "unary") return this.#failVersion(call);
     if (head.timeoutMs >= 0) {
@@ -148,6 +147,13 @@ export class Requests implements MessageHandler {
     this.#core.dispatcher.cancel(callId);
   }
 
+  /** Ends a call whose incomplete request holds memory that other requests need. */
+  stalled(call: Call): void {
+    this.#core.counters.drop("stalled");
+    const text = "skein: the request stalled for 5 s while memory was short; send it again";
+    this.#fail(call, Code.resourceExhausted, text);
+  }
+
   /** To be called when the source of a reply fails. */
   sourceFailed(call: Call): void {
     const { source } = call;
@@ -180,7 +186,7 @@ export class Requests implements MessageHandler {
    * grpc-go's.
    */
   #acceptable(
-    connection: GrpcConnection,
+    connection: CallConnection,
     streamId: number,
     list: HeaderList,
     ended: boolean,
@@ -213,7 +219,7 @@ export class Requests implements MessageHandler {
     return true;
   }
 
-  #isOverMemory(connection: GrpcConnection): boolean {
+  #isOverMemory(connection: CallConnection): boolean {
     connection.chargeQueued();
     const isOver = this.#core.overMemory(connection);
     if (isOver) this.#core.counters.drop("memory");
@@ -243,10 +249,14 @@ export class Requests implements MessageHandler {
     reader.feed(bytes, start, end, this);
     this.#current = null;
     if (call.callId !== callId) return;
+    const hasOneRequest = call.kind === "unary" || call.kind === "serverStream";
+    if (hasOneRequest && !call.clientEnded && reader.announcedBytes > THROTTLED_WINDOW_BYTES) {
+      core.admission.received(call, reader.announcedBytes, end - start);
+    }
     const grown = reader.bufferedBytes - before;
     if (grown === 0) return;
     core.charge(call, call.chargedBytes + grown);
-    if (grown > 0 && core.overMemory(call.connection as GrpcConnection)) {
+    if (grown > 0 && core.overMemory(call.connection as CallConnection)) {
       core.counters.drop("memory");
       this.#fail(call, OUT_OF_MEMORY.code, OUT_OF_MEMORY.message);
     }
@@ -279,7 +289,7 @@ export class Requests implements MessageHandler {
     }
     const max = this.#core.limits.maxMessageBytes;
     const unpacked = this.#core.gzip.unpack(bytes, start, end, max);
-    // What is refused may have been as much work.
+    // A failed decompression may have cost as much.
     const isCostly =
       typeof unpacked === "string" ||
       (unpacked.length >= COSTLY_MESSAGE_BYTES && unpacked.length >= COSTLY_RATIO * (end - start));
@@ -312,6 +322,7 @@ export class Requests implements MessageHandler {
     }
     if (request !== null) {
       call.request = null;
+      this.#core.admission.dispatched(call);
       return this.#dispatch(call, request, 0, request.length);
     }
     if (unary) return this.#fail(call, Code.unknown, "EOF");
@@ -350,13 +361,6 @@ export class Requests implements MessageHandler {
     this.#replies.end(call, code, message);
     this.#core.dispatcher.cancel(callId, code, message);
   }
-}
-
-/** The answer to a request that does not become a call. */
-export interface Refusal {
-  readonly http: number;
-  readonly code: Code;
-  readonly message: string;
 }
 
 /** The error for a malformed unary request, which etcd reports before other errors; or null. */

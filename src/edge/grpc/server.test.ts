@@ -33,7 +33,7 @@ test("a unary call in one chunk, and cut into single bytes", () => {
   assert.equal(rig.server.memoryUsedBytes, 0);
 });
 
-test("replies of one turn leave in one write", () => {
+test("replies of one iteration leave in one write", () => {
   const rig = new ServerRig();
   rig.service.onRequest = (_id, callId) => rig.service.reply(callId, "x");
   const client = rig.client();
@@ -232,7 +232,7 @@ test("gzip: requests are unpacked within the limit, replies packed likewise", ()
   assert.match(send(11, grpcMessage(gzipSync(Buffer.alloc(500_000)), 1)), /^\[\] 8 /);
 });
 
-test("several messages at once: in one frame, packed one by one for who wants that", () => {
+test("several messages at once: in one frame, packed one by one for a gzip client", () => {
   const rig = new ServerRig();
   const client = rig.client();
   const accepts = ["grpc-accept-encoding", "gzip"] as const;

@@ -8,8 +8,8 @@ import { Replies } from "./replies.ts";
 import { Requests } from "./requests.ts";
 
 /**
- * Serves an RPC service to HTTP/2 connections that others have accepted. Memory is limited by
- * `limits`; no input makes it throw.
+ * The gRPC front end: serves HTTP/2 connections that a listener has accepted. Its memory is bounded
+ * by the `connections` account. No input makes it throw.
  */
 export class GrpcServer implements ConnectionOwner {
   readonly core: ServerCore;
@@ -22,7 +22,7 @@ export class GrpcServer implements ConnectionOwner {
   #drained: (() => void) | null = null;
 
   constructor(options: GrpcServerOptions) {
-    this.core = new ServerCore(options);
+    this.core = new ServerCore(options, (call) => this.requests.stalled(call));
     this.replies = new Replies(this.core);
     this.requests = new Requests(this.core, this.replies);
   }
@@ -43,12 +43,12 @@ export class GrpcServer implements ConnectionOwner {
 
   /** Bytes held for replies and requests. */
   get memoryUsedBytes(): number {
-    return this.core.memoryUsedBytes;
+    return this.core.memory.heldBytes;
   }
 
   /**
    * Serves a socket whose first bytes are those of HTTP/2. The caller passes these bytes, and all
-   * later events, to the handler that is returned. Null when the door is full or closing; then the
+   * later events, to the handler that is returned. Null when the server is full or closing; then the
    * caller closes the socket.
    */
   accept(socket: ByteSocket): SocketHandler | null {
@@ -60,7 +60,7 @@ export class GrpcServer implements ConnectionOwner {
     const connection = new GrpcConnection(this, socket);
     this.#connections.add(connection);
     this.#ticking ??= this.core.clock.startTimer(TICK_MS, this.#tick);
-    connection.touch();
+    connection.scheduleFlush();
     return new ConnectionSocketSide(connection);
   }
 
@@ -90,17 +90,17 @@ export class GrpcServer implements ConnectionOwner {
   shedLoad(): void {
     if (this.#isShedding) return;
     this.#isShedding = true;
-    // Not now: somebody may be in the midst of answering all of them.
+    // Deferred, because the caller may be iterating over calls that closing would cancel.
     this.core.clock.defer(this.#shedLoad);
   }
 
   /**
-   * Closes those connections that leave most unread. Output that this door has not sent yet does
-   * not count: a large event for thousands of watchers takes many turns.
+   * Closes the connections with the most unread output. Output that only waits for a time slice
+   * does not count: a large event for thousands of watchers takes many event-loop iterations.
    */
   readonly #shedLoad = (): void => {
     const { core } = this;
-    const { memoryBytes } = core.limits;
+    const memoryBytes = core.memory.capBytes;
     const mostBytes = memoryBytes * UNREAD_FACTOR;
     const refused: [bytes: number, connection: GrpcConnection][] = [];
     let leftBytes = 0;
@@ -119,7 +119,7 @@ export class GrpcServer implements ConnectionOwner {
         connection.close();
       }
     }
-    // The rest is offered to its readers in the next turns, and they may not take it.
+    // Check again: clients may also leave unread the output that was not offered to them yet.
     if (core.unreadBytes > mostBytes) this.shedLoad();
   };
 

@@ -1,21 +1,17 @@
 import type { Call } from "./call.ts";
 
-/**
- * Places at the start. The ids of a client's streams rise by two, so neighbours get different
- * places.
- */
+/** The initial number of slots. Stream ids rise by two, so consecutive streams never collide. */
 const PLACES_FIRST = 16;
-/** Most places. When two calls would need the same one, the older call goes into a map. */
-const PLACES_MOST = 4096;
+/** The maximum number of slots. On a collision, the older call moves to a map. */
+const SLOTS_MAX = 4096;
 
 /**
- * The live calls of one connection by stream id. The place of a call is some bits of its id, so a
- * lookup mostly reads the array once.
+ * The calls of one connection by stream id. The low bits of the id select a slot in an array.
  *
- * Invariant: a call is in its place or in `#elsewhere`, never in both.
+ * Invariant: a call is in its slot or in `#elsewhere`, never in both.
  */
 export class StreamIndex {
-  #places: (Call | null)[] = new Array<Call | null>(PLACES_FIRST).fill(null);
+  #slots: (Call | null)[] = new Array<Call | null>(PLACES_FIRST).fill(null);
   #mask = PLACES_FIRST - 1;
   readonly #elsewhere = new Map<number, Call>();
   #size = 0;
@@ -25,21 +21,21 @@ export class StreamIndex {
   }
 
   get(streamId: number): Call | null {
-    const call = this.#places[(streamId >>> 1) & this.#mask] as Call | null;
+    const call = this.#slots[(streamId >>> 1) & this.#mask] as Call | null;
     if (call !== null && call.streamId === streamId) return call;
     return this.#elsewhere.size === 0 ? null : (this.#elsewhere.get(streamId) ?? null);
   }
 
   /** Adds a call under its `streamId`, which must not be in the index. */
   add(call: Call): void {
-    if (++this.#size > this.#mask && this.#mask + 1 < PLACES_MOST) this.#grow();
+    if (++this.#size > this.#mask && this.#mask + 1 < SLOTS_MAX) this.#grow();
     this.#put(call);
   }
 
   /** Removes a call that is in the index; its `streamId` must be the same as when it was added. */
   remove(call: Call): void {
     const place = (call.streamId >>> 1) & this.#mask;
-    if (this.#places[place] === call) this.#places[place] = null;
+    if (this.#slots[place] === call) this.#slots[place] = null;
     else this.#elsewhere.delete(call.streamId);
     this.#size--;
   }
@@ -47,23 +43,23 @@ export class StreamIndex {
   /** All calls, in a new array. */
   all(): Call[] {
     const found = [...this.#elsewhere.values()];
-    for (const call of this.#places) if (call !== null) found.push(call);
+    for (const call of this.#slots) if (call !== null) found.push(call);
     return found;
   }
 
   #put(call: Call): void {
     const place = (call.streamId >>> 1) & this.#mask;
-    const settled = this.#places[place] as Call | null;
+    const settled = this.#slots[place] as Call | null;
     // The newer call is more likely to be looked up soon.
     if (settled !== null) this.#elsewhere.set(settled.streamId, settled);
-    this.#places[place] = call;
+    this.#slots[place] = call;
   }
 
   #grow(): void {
     const calls = this.all();
     const size = 4 * (this.#mask + 1);
     this.#mask = size - 1;
-    this.#places = new Array<Call | null>(size).fill(null);
+    this.#slots = new Array<Call | null>(size).fill(null);
     this.#elsewhere.clear();
     for (const call of calls) this.#put(call);
   }

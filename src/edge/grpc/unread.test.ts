@@ -31,7 +31,7 @@ function clientsOf(rig: ServerRig, path: string): RawClient[] {
 
 const cases: readonly [string, string, (rig: ServerRig, callId: CallId) => void][] = [
   [
-    "replies to calls that were taken while there was room",
+    "replies to calls that were taken while there was space",
     PATHS.range,
     (rig, callId) => rig.service.reply(callId, "x".repeat(REPLY_BYTES)),
   ],
@@ -43,7 +43,7 @@ const cases: readonly [string, string, (rig: ServerRig, callId: CallId) => void]
 ];
 
 for (const [name, path, answer] of cases) {
-  test(`${name}: those who leave most unread are cut off, and nobody else`, () => {
+  test(`${name}: clients that leave most unread are cut off, and nobody else`, () => {
     const rig = new ServerRig({ memoryBytes: MEMORY_BYTES });
     const clients = clientsOf(rig, path);
     const reader = clients.pop()!;
@@ -55,7 +55,7 @@ for (const [name, path, answer] of cases) {
       mostBytes = Math.max(mostBytes, rig.server.memoryUsedBytes);
     }
     rig.settle();
-    // There is room for those of a turn, and for the calls themselves.
+    // There is space for those of an iteration, and for the calls themselves.
     assert.ok(mostBytes < 2.5 * MEMORY_BYTES, `${mostBytes} bytes held`);
     const left = clients.filter((client) => !client.closed).length;
     assert.ok(left > 0 && left < CLIENTS, `${left} of ${CLIENTS} are left`);
@@ -68,7 +68,7 @@ for (const [name, path, answer] of cases) {
   });
 }
 
-test("who reads all is not cut off for what the door itself has not sent yet", () => {
+test("a client that reads is not cut off for what the server itself has not sent yet", () => {
   const rig = new ServerRig({ memoryBytes: MEMORY_BYTES });
   const clients = Array.from({ length: CLIENTS }, () => rig.client([4, WINDOW_BYTES]));
   for (const client of clients) {
@@ -81,7 +81,7 @@ test("who reads all is not cut off for what the door itself has not sent yet", (
   }
   rig.settle();
   const text = "x".repeat(REPLY_BYTES);
-  // More than a turn's slice for each connection.
+  // More than an iteration's slice for each connection.
   for (const callId of [...rig.service.callIds]) rig.service.reply(callId, text);
   rig.settle();
   for (const client of clients) {

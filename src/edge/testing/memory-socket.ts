@@ -1,15 +1,15 @@
 import type { Clock } from "../../platform/clock.ts";
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
 
-/** Most bytes of one delivery, as one read of the operating system has them. */
+/** The maximum size of one delivery, like one read from the operating system. */
 const CHUNK_BYTES = 64 * 1024;
 
-/** Fills bytes that the receiver was lent, once the call is over. */
+/** Overwrites a delivered buffer after the callback, to expose code that keeps it. */
 const SCRUB = 0xdb;
 
 /**
- * One end of a connection in memory. What is written is copied, queued, and delivered to the other
- * end in later turns of the clock. Up to `capacityBytes` count as taken by the kernel.
+ * One end of an in-memory connection. Written bytes are copied and delivered asynchronously. Up to
+ * `capacityBytes` count as accepted by the kernel.
  */
 export class MemorySocket implements ByteSocket {
   readonly remoteAddress: string;
@@ -118,14 +118,14 @@ export class MemorySocket implements ByteSocket {
   /** Takes the next piece from the queue. */
   #take(): Uint8Array {
     const pieces: Uint8Array[] = [];
-    let room = CHUNK_BYTES;
-    while (room > 0 && this.#first < this.#queue.length) {
+    let space = CHUNK_BYTES;
+    while (space > 0 && this.#first < this.#queue.length) {
       const piece = this.#queue[this.#first];
-      const part = piece.subarray(0, room);
-      if (part.length < piece.length) this.#queue[this.#first] = piece.subarray(room);
+      const part = piece.subarray(0, space);
+      if (part.length < piece.length) this.#queue[this.#first] = piece.subarray(space);
       else this.#first++;
       pieces.push(part);
-      room -= part.length;
+      space -= part.length;
     }
     if (this.#first === this.#queue.length) {
       this.#queue = [];

@@ -124,7 +124,7 @@ export class RawClient {
         debug: Buffer.from(payload.slice(8)).toString(),
       };
     }
-    if (streamId === 0) return;
+    if (streamId === 0 || type === FrameType.windowUpdate) return;
     const seen = this.#stream(streamId);
     if (type === FrameType.data) seen.body.push(payload);
     if (type === FrameType.headers) {

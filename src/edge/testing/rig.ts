@@ -6,6 +6,7 @@ import { ClientPort } from "../client-port.ts";
 import type { PlainHandler } from "../grpc/core.ts";
 import { GrpcServer } from "../grpc/server.ts";
 import { type GrpcLimits, grpcLimits } from "../grpc/limits.ts";
+import { socketPair } from "./memory-socket.ts";
 import { RawClient } from "./raw-client.ts";
 import { StubService, dispatcherFor } from "./stub-service.ts";
 import type { ByteSocket } from "../../platform/network.ts";
@@ -19,18 +20,24 @@ export const SILENT_LOGGER: Logger = {
   with: () => SILENT_LOGGER,
 };
 
-/** A gRPC door with a stub service, in memory and in virtual time. */
+/** `memoryBytes` is the cap of the `connections` account. */
+export type RigLimits = Partial<GrpcLimits & { memoryBytes: number }>;
+
+/** A gRPC server with a stub service, in memory and in virtual time. */
 export class ServerRig {
   readonly clock = new VirtualClock();
   readonly service = new StubService();
   readonly server: GrpcServer;
   #accept: (socket: ByteSocket) => void = () => {};
 
-  constructor(limits: Partial<GrpcLimits> = {}, plain?: PlainHandler) {
+  constructor({ memoryBytes, ...limits }: RigLimits = {}, plain?: PlainHandler) {
     const { clock, service } = this;
     this.server = new GrpcServer({
       scheduler: new Scheduler(clock),
-      memory: new MemoryBudget(),
+      memory: new MemoryBudget(
+        Infinity,
+        memoryBytes === undefined ? {} : { connections: memoryBytes },
+      ),
       clock,
       dispatcher: dispatcherFor(service, clock),
       gzip: new NodeGzip(),
@@ -59,6 +66,13 @@ export class ServerRig {
     return client;
   }
 
+  /** The client's socket of a new connection. */
+  connectSocket(): ByteSocket {
+    const [client, server] = socketPair(this.clock);
+    this.#accept(server);
+    return client;
+  }
+
   /** A client after the exchange of SETTINGS. */
   client(...pairs: readonly (readonly [number, number])[]): RawClient {
     const client = this.connect();
@@ -67,7 +81,7 @@ export class ServerRig {
     return client;
   }
 
-  /** The metrics of the door as text. */
+  /** The metrics of the server as text. */
   metrics(): string {
     const registry = new MetricsRegistry();
     this.server.counters.register(registry);

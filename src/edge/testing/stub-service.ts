@@ -110,7 +110,7 @@ export class StubService implements FakeService {
     return this.sink.send(callId, bytes, 0, bytes.length);
   }
 
-  /** Records an event. Tokens are numbered in the order in which they first appear. */
+  /** Records an event. Call ids are numbered in the order in which they first appear. */
   #note(what: string, callId: CallId, detail: string): void {
     let number = this.callIds.indexOf(callId);
     if (number < 0) number = this.callIds.push(callId) - 1;

@@ -14,7 +14,7 @@ import { HttpRoutes } from "../http/routes.ts";
 import { SILENT_LOGGER } from "./rig.ts";
 import { StubService, dispatcherFor, type FakeService } from "./stub-service.ts";
 
-/** A gRPC door with a stub service, and the HTTP routes, on a real port of this machine. */
+/** A gRPC server with a stub service, and the HTTP routes, on a real port of this machine. */
 export interface TestServer {
   readonly address: Address;
   readonly port: number;

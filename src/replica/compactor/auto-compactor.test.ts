@@ -131,7 +131,7 @@ test("compacted already is as good as success", () => {
   assert.match(world.lines[1]!, /^info completed/u);
 });
 
-test("who does not lead samples and does not compact", () => {
+test("a follower samples and does not compact", () => {
   const world = periodic(10 * MINUTE_MS);
   world.isLeader = false;
   world.runTo(25.5);

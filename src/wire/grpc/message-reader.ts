@@ -60,6 +60,11 @@ export class MessageReader {
     return this.#prefixHave === PREFIX_BYTES;
   }
 
+  /** The length of the incomplete message; 0 unless its prefix has arrived. */
+  get announcedBytes(): number {
+    return this.midBody ? readLength(this.#prefix, 1) : 0;
+  }
+
   /** Discards any incomplete message. */
   reset(): void {
     this.#prefixHave = 0;

@@ -227,7 +227,7 @@ describe("fairness", () => {
     }
     const out = rig.connection.takeOutput()!;
     assert.equal(out[3], FrameType.headers);
-    assert.ok(large.readBytes > before, "the large one got its turn");
+    assert.ok(large.readBytes > before, "the large one got a frame");
     assert.ok(out.length < 200_000, "what did not fit waits");
   });
 

@@ -104,7 +104,7 @@ describe("sources that have nothing yet", () => {
     assert.ok(source.asked < 10);
   });
 
-  test("have their turn although others never run dry", () => {
+  test("are polled although others never run dry", () => {
     const rig = serverWith(20);
     const source = send(rig, 1, 10);
     const always = Array.from({ length: 19 }, (_, i) => send(rig, 2 * i + 3, 1e6));
@@ -120,7 +120,7 @@ describe("sources that have nothing yet", () => {
     assert.ok(taken < 10);
   });
 
-  test("a few of many are asked at a time, all in turn", () => {
+  test("a few of many are asked at a time, all round robin", () => {
     const rig = serverWith(102);
     const sources = Array.from({ length: 100 }, (_, i) => send(rig, 2 * i + 1, 1000));
     const asked = (): number => sources.reduce((sum, source) => sum + source.asked, 0);

@@ -4,7 +4,7 @@ import { OutputBuffer, SlabPool } from "./output.ts";
 
 const KIB = 1024;
 
-test("memory that was given back is taken again, by who needs as much", () => {
+test("memory that was given back is taken again, for the same size", () => {
   const pool = new SlabPool();
   for (const bytes of [32 * KIB + 100, 64 * KIB, 150 * KIB]) {
     const first = pool.take(bytes);
@@ -29,8 +29,8 @@ test("a connection whose socket is behind gets its slabs back once all was taken
   const out = new OutputBuffer(new SlabPool());
   const seen = new Set<ArrayBufferLike>();
   for (let round = 0; round < 20; round += 1) {
-    // The socket takes the output of eight turns, and only then says that it was sent.
-    for (let turn = 0; turn < 8; turn += 1) {
+    // The socket takes the output of eight iterations, and only then says that it was sent.
+    for (let iteration = 0; iteration < 8; iteration += 1) {
       out.reserve(40 * KIB);
       out.end += 40 * KIB;
       seen.add(out.take()!.buffer);

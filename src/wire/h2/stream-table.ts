@@ -20,7 +20,7 @@ const SPARE_MAX = 256;
  */
 export class StreamTable {
   live = 0;
-  #places: (H2Stream | undefined)[] = new Array(SLOTS_MIN).fill(undefined);
+  #slots: (H2Stream | undefined)[] = new Array(SLOTS_MIN).fill(undefined);
   #mask = SLOTS_MIN - 1;
   #closedIds = new Int32Array(SLOTS_MIN);
   #closedHow = new Uint8Array(SLOTS_MIN);
@@ -28,7 +28,7 @@ export class StreamTable {
   readonly #spare: H2Stream[] = [];
 
   get(id: number): H2Stream | undefined {
-    const stream = this.#places[(id >>> 1) & this.#mask];
+    const stream = this.#slots[(id >>> 1) & this.#mask];
     if (stream !== undefined && stream.id === id) return stream;
     return this.#elsewhere.size === 0 ? undefined : this.#elsewhere.get(id);
   }
@@ -39,9 +39,9 @@ export class StreamTable {
     stream.begin(id, sendWindow, receiveWindow);
     if (this.live >= this.#mask && this.#mask + 1 < SLOTS_MAX) this.#grow();
     const place = (id >>> 1) & this.#mask;
-    const settled = this.#places[place];
+    const settled = this.#slots[place];
     if (settled !== undefined) this.#elsewhere.set(settled.id, settled);
-    this.#places[place] = stream;
+    this.#slots[place] = stream;
     this.live++;
     return stream;
   }
@@ -50,7 +50,7 @@ export class StreamTable {
   close(stream: H2Stream, how: number): void {
     const { id } = stream;
     const place = (id >>> 1) & this.#mask;
-    if (this.#places[place] === stream) this.#places[place] = undefined;
+    if (this.#slots[place] === stream) this.#slots[place] = undefined;
     else this.#elsewhere.delete(id);
     this.remember(id, how);
     this.live--;
@@ -79,7 +79,7 @@ export class StreamTable {
   /** All live streams in a new array, in no particular order. */
   all(): H2Stream[] {
     const found: H2Stream[] = [...this.#elsewhere.values()];
-    for (const stream of this.#places) if (stream !== undefined) found.push(stream);
+    for (const stream of this.#slots) if (stream !== undefined) found.push(stream);
     return found;
   }
 
@@ -94,16 +94,16 @@ export class StreamTable {
     const how = this.#closedHow;
     const size = 2 * (this.#mask + 1);
     this.#mask = size - 1;
-    this.#places = new Array(size).fill(undefined);
+    this.#slots = new Array(size).fill(undefined);
     this.#closedIds = new Int32Array(size);
     this.#closedHow = new Uint8Array(size);
     for (let i = 0; i < ids.length; i++) if (ids[i] !== 0) this.remember(ids[i], how[i]);
     this.#elsewhere.clear();
     for (const stream of live) {
       const place = (stream.id >>> 1) & this.#mask;
-      const settled = this.#places[place];
+      const settled = this.#slots[place];
       if (settled !== undefined) this.#elsewhere.set(settled.id, settled);
-      this.#places[place] = stream;
+      this.#slots[place] = stream;
     }
   }
 }

@@ -98,7 +98,7 @@ export function takeAll(connection: H2Connection): Uint8Array {
 
 /** Passes output between two connections until both are silent; at most `roundsMax` times. */
 export function converse(a: H2Connection, b: H2Connection, roundsMax = 100_000): void {
-  for (let turn = 0; turn < roundsMax; turn++) {
+  for (let iteration = 0; iteration < roundsMax; iteration++) {
     const fromA = a.takeOutput();
     if (fromA !== null) b.receive(fromA);
     const fromB = b.takeOutput();

@@ -1,0 +1,42 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { Client } from "../../src/client/index.ts";
+import { withTempDir } from "./program.ts";
+import { freePort, ServerProcess } from "./server-process.ts";
+
+function withServer(
+  flag: string,
+  use: (client: Client, server: ServerProcess) => Promise<void>,
+): Promise<void> {
+  return withTempDir(async (dir) => {
+    const server = await ServerProcess.start(dir, await freePort(), [flag]);
+    const client = new Client({ endpoints: [server.endpoint], maxSendBytes: 2 ** 26 });
+    try {
+      await use(client, server);
+    } finally {
+      client.close();
+      await server.end("SIGKILL");
+    }
+  });
+}
+
+test("the example of docs/memory.md serves 32 concurrent puts of 1.4 MB", async () => {
+  const page = readFileSync(new URL("../../docs/memory.md", import.meta.url), "utf8");
+  await withServer(/npm start -- (\S+)/.exec(page)![1]!, async (client, server) => {
+    const metrics = await (await fetch(`http://${server.endpoint}/metrics`)).text();
+    for (const line of page.match(/^skein_memory.*\n/gm)!) assert.ok(metrics.includes(line), line);
+    for (const [, account] of metrics.matchAll(/account="(\w+)"/g)) {
+      assert.ok(page.includes(`| \`${account}\` |`), `${account} is not documented`);
+    }
+    const value = new Uint8Array(1_400_000);
+    await Promise.all(Array.from({ length: 32 }, (_, i) => client.kv.put(`key${i}`, value)));
+  });
+});
+
+test("a put of the allowed size succeeds even if it exceeds the connection's share", async () => {
+  await withServer(`--max-request-bytes=${2 ** 26}`, async (client) => {
+    const { header } = await client.kv.put("large", new Uint8Array(40_000_000));
+    assert.equal(header.revision, 2);
+  });
+});
