@@ -65,13 +65,16 @@ const server = new GrpcServer({
   logger: SILENT,
 });
 const listener = new ClientPort({
-  network: new NodeNetwork(),
   clock,
   http2: (socket) => server.accept(socket),
 });
-listener.listen({ kind: "tcp", host: "127.0.0.1", port }, (result) => {
-  console.log(result instanceof Error ? result.message : JSON.stringify(result));
-});
+new NodeNetwork().listen(
+  { kind: "tcp", host: "127.0.0.1", port },
+  (socket) => listener.accept(socket),
+  (result) => {
+    console.log(result instanceof Error ? result.message : JSON.stringify(result.address));
+  },
+);
 let last = process.cpuUsage();
 let lastCalls = 0;
 process.on("SIGUSR2", () => {

@@ -33,7 +33,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   edge: { values: ["base", "proto", "platform", "wire", "rpc"] },
   // The peer API is not in the method table: its routes call the transport and services directly.
   "edge/peer": { values: [...BELOW_SERVICE, "service"] },
-  replica: { values: [...BELOW_SERVICE, "service", "edge/peer"] },
+  replica: { values: [...BELOW_SERVICE, "service"] },
   member: { values: [...BELOW_MEMBER, "platform/node"] },
   sim: { values: EVERYTHING },
   client: { values: ["base", "proto", "wire"] },

@@ -227,7 +227,7 @@ test("a port that is taken is named", async (t) => {
   });
 });
 
-/** Waits until a condition holds, turn by turn; the runner's time limit is the only other end. */
+/** Polls a condition in each event-loop iteration, until it holds or the test times out. */
 async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise((resolve) => setImmediate(resolve));
 }

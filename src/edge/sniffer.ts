@@ -12,8 +12,7 @@ const REQUEST_LINE_MAX_BYTES = 8192;
 const LINE_FEED = 10;
 
 /**
- * Starts to serve a socket; returns null when there is no room, and then the caller closes the
- * socket.
+ * Starts serving a socket. Returns null if the server is full; the caller then closes the socket.
  */
 export type Takeover = (socket: ByteSocket) => SocketHandler | null;
 
@@ -26,10 +25,7 @@ export interface SnifferOwner {
   decided(sniffer: Sniffer): void;
 }
 
-/**
- * Reads the first bytes of a connection to find out which protocol it speaks, and then hands it
- * over to the part that serves that.
- */
+/** Detects a connection's protocol from its first bytes, and hands it to the matching server. */
 export class Sniffer implements SocketHandler {
   readonly remoteAddress: string;
   readonly #owner: SnifferOwner;
@@ -89,10 +85,7 @@ export class Sniffer implements SocketHandler {
     this.#other(chunk);
   }
 
-  /**
-   * For connections that are not HTTP/2: a first line of HTTP/1 decides, anything else is closed,
-   * as by etcd.
-   */
+  /** Handles input that is not HTTP/2. As in etcd, only an HTTP/1 request line is accepted. */
   #other(chunk: Uint8Array): void {
     this.#line = concat(this.#line ?? HTTP2_PREFACE.subarray(0, this.#matched), chunk);
     const cut = this.#line.indexOf(LINE_FEED);

@@ -5,11 +5,10 @@ import type { Platform } from "../platform/platform.ts";
 import { BoltError } from "../storage/bolt/pages/error.ts";
 
 /**
- * Wraps a platform so that disk faults thrown in its callbacks go to `onFault`, once. Pages are
- * read in the middle of any work, so a page that is damaged or cannot be read makes some timer or
- * socket callback throw. (Apply reports its faults itself, and callbacks of the disk read no
- * pages.) The work is left half done, so the member has to stop and write nothing more; further
- * faults on the way are ignored. Every other error is a bug, and goes on to the process.
+ * Wraps a platform so that the first disk fault thrown in a timer or socket callback goes to
+ * `onFault`. Any such callback may read a database page, and throws if the page is damaged. Its
+ * work is then half done, so the member must stop writing; later errors are ignored. Any other
+ * error is a bug and is rethrown. Disk callbacks need no guard, because they read no pages.
  */
 export function guardedPlatform(platform: Platform, onFault: (error: Error) => void): Platform {
   const guard = new Guard(onFault);

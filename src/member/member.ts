@@ -1,29 +1,26 @@
-import { assert } from "../base/assert.ts";
-import { type PeerMetrics, registerPeerMetrics } from "../consensus/transport/peer-metrics.ts";
+// The composition root: builds the parts of a process, and starts and stops them in order.
+
+import { Transport } from "../consensus/transport/transport.ts";
+import { PeerPort } from "../edge/peer/peer-port.ts";
 import type { Platform } from "../platform/platform.ts";
 import { type ProcessPlatform, withResources } from "../platform/sched/resources.ts";
+import { fetchCluster, firstCluster } from "../replica/bootstrap/first-cluster.ts";
+import { joinCluster } from "../replica/bootstrap/join.ts";
+import { publish } from "../replica/bootstrap/publish.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import { checkBeforeServing } from "../replica/corruption/initial-check.ts";
 import { faultFields } from "../replica/disk-fault.ts";
-import { Listeners } from "./listeners.ts";
-import { guardedPlatform } from "./guarded-platform.ts";
-import { inTurns } from "../replica/in-turns.ts";
-import { fetchCluster, firstCluster } from "../replica/bootstrap/first-cluster.ts";
-import { joinCluster } from "../replica/bootstrap/join.ts";
-import { registerMemberMetrics } from "../replica/metrics/member-metrics.ts";
-import { publish } from "../replica/bootstrap/publish.ts";
-import {
-  openingReplica,
-  type Replica,
-  type ReplicaEvents,
-  type ReplicaTuning,
-} from "../replica/replica.ts";
+import type { ReplicaTuning } from "../replica/replica.ts";
 import { learnersError, type StartError, UnknownClusterError } from "../replica/start-error.ts";
-import { StartWaits } from "./start-waits.ts";
 import { prepareDirectories } from "../replica/storage/directories.ts";
 import { Dispatcher } from "../rpc/dispatcher.ts";
+import { FrontEnds } from "./front-ends.ts";
+import { guardedPlatform } from "./guarded-platform.ts";
+import { Listeners } from "./listeners.ts";
+import { ReplicaHost } from "./replica-host.ts";
+import { StartWaits } from "./start-waits.ts";
 
-/** Time that open calls have to end when the member stops (etcd: 5 s + 2 × election timeout). */
+/** The grace period for calls at shutdown is this plus two election timeouts, as in etcd. */
 const STOP_BASE_MS = 5000;
 
 /** A snapshot of a member's state, for embedding and tools. */
@@ -44,10 +41,10 @@ export interface MemberStatus {
 export interface Member {
   /** Client URLs that it listens on, with the ports that the system chose. */
   readonly clientUrls: readonly string[];
-  /** The log had a torn tail, which was cut off. */
+  /** True if the WAL had a torn tail, which was truncated. */
   readonly repaired: boolean;
   status(): MemberStatus;
-  /** Bytes that gRPC calls in flight hold of the memory budget; 0 while it does not serve. */
+  /** Bytes that gRPC calls in flight hold of the memory budget. */
   callBytes(): number;
   /** Ends calls in flight, makes everything durable and closes. Idempotent. */
   close(): Promise<void>;
@@ -55,15 +52,14 @@ export interface Member {
   readonly closed: Promise<Error | null>;
 }
 
-/** Options of a start. */
+/** Settings that are not part of a member's configuration. */
 export interface StartTuning extends ReplicaTuning {
-  /** Gives up the start; without effect once the member serves. */
+  /** Aborts the start. Has no effect once the member serves. */
   readonly signal?: AbortSignal | undefined;
 }
 
 /**
- * Starts one member and resolves when it serves. Order: directories, log, state, consensus; the
- * doors open last, so that no client sees a member that has not applied its log.
+ * Starts one member and resolves when it serves.
  * @throws StartError, WalError, DiskError, or the reason of `signal`, by rejection; everything is
  * closed then.
  */
@@ -73,10 +69,9 @@ export async function startMember(
   { signal, ...tuning }: StartTuning = {},
 ): Promise<Member> {
   signal?.throwIfAborted();
-  prepareDirectories(platform.disk, config);
   const running = new RunningMember(config, platform, tuning);
-  const giveUp = (): void => running.giveUp(signal!.reason);
-  signal?.addEventListener("abort", giveUp);
+  const abort = (): void => running.abort(signal!.reason);
+  signal?.addEventListener("abort", abort);
   try {
     await running.start();
     signal?.throwIfAborted();
@@ -84,73 +79,112 @@ export async function startMember(
     await running.close();
     throw error;
   } finally {
-    signal?.removeEventListener("abort", giveUp);
+    signal?.removeEventListener("abort", abort);
   }
   return running;
 }
 
-/**
- * A member from the start to the end. It opens a replica and, once the cluster knows of it, the
- * doors; when a leader's state has replaced its own, it closes both and begins again.
- */
+/** Owns everything that exists once per process. */
 class RunningMember implements Member {
   readonly closed: Promise<Error | null>;
   clientUrls: readonly string[] = [];
-  /** As given, or with what the start found out: the initial cluster, the ports. */
-  #config: MemberConfig;
+  readonly #config: MemberConfig;
   readonly #platform: ProcessPlatform;
-  readonly #tuning: ReplicaTuning;
+  readonly #peerPort: PeerPort;
+  readonly #host: ReplicaHost;
+  readonly #frontEnds: FrontEnds;
+  readonly #clientListeners: Listeners;
+  readonly #peerListeners: Listeners;
   readonly #waits: StartWaits;
-  /** They outlast a replica: else nobody would ever see that a state was received. */
-  readonly #peerMetrics: PeerMetrics;
-  /** Forgets the metrics that replica and doors have registered. */
-  readonly #forgetMetrics: () => void;
-  /** Null until log and state were read. */
-  #opened: Replica | null = null;
-  #listeners: Listeners | null = null;
   #closing: Promise<void> | null = null;
-  /** Resolves when log and state are opened, or cannot be. */
-  #opening: Promise<void> = Promise.resolve();
   #resolveClosed: (reason: Error | null) => void = () => {};
   #fatal: Error | null = null;
-  /** A leader's state has replaced the one that was opened. */
-  #isReplaced = false;
-  /** The state of the first start was checked. */
-  #isChecked = false;
 
-  constructor(config: MemberConfig, platform: Platform, tuning: ReplicaTuning) {
+  /** Builds the parts. Touches neither disk nor network. */
+  constructor(config: MemberConfig, world: Platform, tuning: ReplicaTuning) {
+    const onFatal = (error: Error): void => this.#fail(error);
+    // The guard goes below the scheduler, so that it also catches disk faults in scheduled tasks.
+    const platform = withResources(guardedPlatform(world, onFatal), config.memoryLimitBytes);
+    const dispatcher = new Dispatcher(platform);
     this.#config = config;
-    const guarded = guardedPlatform(platform, (error) => this.#fail(error));
-    this.#platform = withResources(guarded, config.memoryLimitBytes);
-    this.#tuning = tuning;
-    this.#waits = new StartWaits(this.#platform);
-    this.#peerMetrics = registerPeerMetrics(platform.metrics);
-    this.#forgetMetrics = platform.metrics.mark();
+    this.#platform = platform;
+    this.#peerPort = new PeerPort(platform);
+    this.#host = new ReplicaHost({
+      ...tuning,
+      platform,
+      dispatcher,
+      transport: new Transport(platform),
+      peerPort: this.#peerPort,
+      onFatal,
+      // Deferred, because the entry is still being applied.
+      onClusterChange: () => platform.clock.defer(() => this.#leaveIfRemoved()),
+    });
+    this.#frontEnds = new FrontEnds(config, platform, dispatcher, this.#host);
+    this.#clientListeners = new Listeners(platform.clientNetwork ?? platform.network);
+    this.#peerListeners = new Listeners(platform.network);
+    this.#waits = new StartWaits(platform);
     this.closed = new Promise((resolve) => {
       this.#resolveClosed = resolve;
     });
   }
 
-  /** Ends a start that is waiting: `start` rejects with `reason`. Only the first call counts. */
-  giveUp(reason: unknown): void {
-    this.#waits.giveUp(reason);
+  /** Resolves when the member serves. After a rejection the caller must call `close`. */
+  async start(): Promise<void> {
+    // Listeners come first: a taken port must leave no files behind, and liveness probes need an
+    // answer during the steps below, which can take any time.
+    await this.#bind();
+    prepareDirectories(this.#platform.disk, this.#config);
+    // A new WAL begins with the member id and the cluster id, so these must be known before it.
+    await this.#openReplica(await this.#findCluster());
+    // A member with bad data must not vote. A forced start has no peers to compare with.
+    if (!this.#config.forceNewCluster) await this.#checkReplica();
+    this.#host.run();
+    // Calls wait until the member has applied an entry of its own, and so has caught up.
+    await this.#publish();
+    this.#host.serve();
+    this.#platform.logger.log("info", "ready to serve client requests", {
+      "member-id": this.#host.replica.start.memberId.toString(16),
+      "listen-client-urls": this.clientUrls,
+    });
   }
 
-  get #replica(): Replica {
-    assert(this.#opened !== null, "member: used before it was opened");
-    return this.#opened;
+  close(): Promise<void> {
+    this.abort(new Error("the member was closed while it started"));
+    this.#closing ??= this.#stop();
+    return this.#closing;
+  }
+
+  async #stop(): Promise<void> {
+    // Clients go first, because their calls in flight need the replica and its peers to finish.
+    this.#clientListeners.close();
+    const graceMs = STOP_BASE_MS + 2 * this.#config.electionTimeoutMs;
+    const hasServed = this.#host.isServing;
+    this.#host.stopServing();
+    await this.#frontEnds.drain(hasServed && this.#fatal === null ? graceMs : 0);
+    // Peers stay connected while the replica closes, because a leader transfers its leadership.
+    const error = await new Promise<Error | null>((resolve) => this.#host.close(resolve));
+    this.#peerListeners.close();
+    this.#peerPort.detach();
+    // The scheduler goes last, because closing the storage uses it.
+    this.#platform.scheduler.stop();
+    this.#resolveClosed(this.#fatal ?? error);
+  }
+
+  /** Ends a start that is waiting: `start` rejects with `reason`. Only the first call counts. */
+  abort(reason: unknown): void {
+    this.#waits.abort(reason);
   }
 
   get repaired(): boolean {
-    return this.#replica.start.repaired;
+    return this.#host.replica.start.repaired;
   }
 
   callBytes(): number {
-    return this.#listeners?.callBytes ?? 0;
+    return this.#frontEnds.callBytes;
   }
 
   status(): MemberStatus {
-    const { group, store, start } = this.#replica;
+    const { group, store, start } = this.#host.replica;
     const { leader, term, commitIndex, appliedIndex } = group;
     return {
       memberId: start.memberId,
@@ -165,68 +199,42 @@ class RunningMember implements Member {
     };
   }
 
-  /** Opens log and state, and serves them when the cluster knows of this member. */
-  async start(): Promise<void> {
-    await this.#findCluster();
-    for (;;) {
-      this.#isReplaced = false;
-      await this.#openReplica();
-      // A forced start leaves behind those that the checks are about.
-      if (!this.#isChecked && !this.#config.forceNewCluster) await this.#checkState();
-      this.#isChecked = true;
-      // The flag is for this start only. When a leader's state is taken over later, it would remove
-      // the members that have joined since, and two clusters would go on.
-      this.#config = { ...this.#config, forceNewCluster: false };
-      this.#replica.run();
-      await this.#until(() => this.#replica.isReady);
-      await this.#publish();
-      if (!this.#isReplaced) break;
-      await this.#closeReplica();
-      this.#forgetMetrics();
-    }
-    await this.#openListeners();
+  async #bind(): Promise<void> {
+    const config = this.#config;
+    const { clientPort, httpPort, metricsPort } = this.#frontEnds;
+    const bound = await this.#clientListeners.bind("client", config.listenClientUrls, clientPort);
+    this.clientUrls = bound.map(({ text }) => text);
+    await this.#clientListeners.bind("client-http", config.listenClientHttpUrls, httpPort);
+    await this.#clientListeners.bind("metrics", config.listenMetricsUrls, metricsPort);
+    await this.#peerListeners.bind("peer", config.listenPeerUrls, this.#peerPort);
+    await this.#waits.check();
   }
 
   /**
-   * Before the first start: finds the other members through DNS if it is so configured, and asks an
-   * existing cluster for this member's id.
+   * For a member without a WAL: discovers the initial cluster through DNS if so configured, and
+   * fetches the member's id from an existing cluster. Resolves with the completed configuration.
    */
-  #findCluster(): Promise<void> {
-    return this.#waits.ask(async (platform) => {
-      this.#config = await firstCluster(platform, this.#config);
+  #findCluster(): Promise<MemberConfig> {
+    return this.#waits.request(async (platform) => {
+      const config = await firstCluster(platform, this.#config);
       const error = await new Promise<StartError | null>((resolve) => {
-        joinCluster(platform, this.#config, resolve);
+        joinCluster(platform, config, resolve);
       });
       if (error !== null) throw error;
+      return config;
     });
   }
 
-  async #openReplica(): Promise<void> {
-    const work = openingReplica(
-      { ...this.#platform, dispatcher: new Dispatcher(this.#platform) },
-      this.#config,
-      this.#events,
-      this.#tuning,
-      this.#peerMetrics,
-    );
-    const opened = inTurns(this.#platform.clock, work).then((replica) => {
-      this.#opened = replica;
-      replica.dispatcher.attach(replica.service);
-    });
-    this.#opening = opened.catch(() => {});
-    try {
-      await opened;
-    } catch (error) {
-      if (!(error instanceof UnknownClusterError)) throw error;
-      // An earlier start was cut off when it had made an empty log, so this one has to find the
-      // cluster, too.
-      await this.#waits.ask(async (platform) => {
-        this.#config = await fetchCluster(platform, this.#config);
-      });
-      this.#forgetMetrics();
-      await this.#openReplica();
+  async #openReplica(config: MemberConfig): Promise<void> {
+    const error = await new Promise<Error | null>((resolve) => this.#host.open(config, resolve));
+    if (error instanceof UnknownClusterError) {
+      // An interrupted first start left an empty WAL, so discovery was skipped but is needed.
+      return this.#openReplica(
+        await this.#waits.request((platform) => fetchCluster(platform, config)),
+      );
     }
-    // Reading cannot be interrupted, so it is checked only now whether the start was given up.
+    if (error !== null) throw error;
+    // Opening cannot be interrupted, so an abort takes effect only now.
     await this.#waits.check();
   }
 
@@ -234,118 +242,53 @@ class RunningMember implements Member {
    * Checks the number of learners, and compares this member's keys with the others' before it
    * serves (etcd's gate InitialCorruptCheck).
    */
-  async #checkState(): Promise<void> {
-    const refusal = learnersError(this.#replica.membership.list(), this.#config.maxLearners);
+  async #checkReplica(): Promise<void> {
+    const refusal = learnersError(this.#host.replica.membership.list(), this.#config.maxLearners);
     if (refusal !== null) throw refusal;
     if (!this.#config.featureGates.InitialCorruptCheck) return;
     const outcomes: (StartError | null)[] = [];
-    checkBeforeServing(this.#platform, this.#config, this.#replica, (error) => {
+    checkBeforeServing(this.#platform, this.#config, this.#host.replica, (error) => {
       outcomes.push(error);
     });
-    await this.#until(() => outcomes.length > 0);
+    await this.#waits.until(() => outcomes.length > 0);
     const [error = null] = outcomes;
     if (error !== null) throw error;
   }
 
-  #publish(): Promise<void> {
-    const until = (condition: () => boolean): Promise<boolean> => this.#until(condition);
-    return publish(this.#replica, this.#config, { clock: this.#platform.clock, until });
+  /** Publishes the member's attributes. Starts over if a Raft snapshot replaces the replica. */
+  async #publish(): Promise<void> {
+    const host = this.#host;
+    for (;;) {
+      await this.#waits.until(() => host.isOpen && host.replica.isReady);
+      const { replica } = host;
+      const until = async (condition: () => boolean): Promise<boolean> => {
+        await this.#waits.until(() => replica.isInstallingSnapshot || condition());
+        return !replica.isInstallingSnapshot;
+      };
+      await publish(replica, this.#config, { clock: this.#platform.clock, until });
+      if (!replica.isInstallingSnapshot) return;
+    }
   }
 
-  /** Waits for a condition; false when a leader's state has replaced this member's meanwhile. */
-  async #until(condition: () => boolean): Promise<boolean> {
-    await this.#waits.until(() => this.#isReplaced || condition());
-    return !this.#isReplaced;
-  }
-
-  async #openListeners(): Promise<void> {
-    registerMemberMetrics(this.#platform.metrics, this.#replica, this.#config);
-    this.#listeners = new Listeners(this.#config, this.#platform, this.#replica);
-    const listenClientUrls = await this.#listeners.listen();
-    this.clientUrls = listenClientUrls.map(({ text }) => text);
-    // When the member is opened anew, it listens on the same ports, also on those that the system
-    // chose.
-    this.#config = { ...this.#config, listenClientUrls };
-    this.#platform.logger.log("info", "ready to serve client requests", {
-      "member-id": this.#replica.start.memberId.toString(16),
-      "listen-client-urls": this.clientUrls,
-    });
-  }
-
-  readonly #events: ReplicaEvents = {
-    onFatal: (error) => this.#fail(error),
-    // Not while the entry is being applied.
-    onClusterChange: () => this.#platform.clock.defer(() => this.#leaveIfRemoved()),
-    onSnapshotInstalled: () => {
-      this.#isReplaced = true;
-      // During a start, its loop takes care of it.
-      if (this.#listeners !== null) this.#reopen(this.#listeners);
-    },
-  };
-
-  /** Once this member is removed from the cluster, it sends its clients away before it stops. */
+  /** A removed member sends its clients to other members at once, although it stops only later. */
   #leaveIfRemoved(): void {
-    const replica = this.#opened;
-    if (this.#listeners === null || replica === null) return;
-    if (!replica.membership.isRemoved(replica.start.memberId)) return;
-    replica.service.endStreams();
-    this.#listeners.shutdown(() => {});
-  }
-
-  /**
-   * A leader's state has replaced this member's, so everything is closed and opened anew. Clients
-   * are cut off and come back, as if the process had been restarted.
-   */
-  #reopen(listeners: Listeners): void {
-    this.#listeners = null;
-    listeners.shutdown(() => {});
-    listeners.close();
-    const again = async (): Promise<void> => {
-      await this.#closeReplica();
-      if (this.#closing !== null) return;
-      this.#forgetMetrics();
-      await this.start();
-    };
-    again().catch((error: unknown) => {
-      if (this.#closing !== null) void this.#closeReplica();
-      else this.#fail(error instanceof Error ? error : new Error(String(error)));
-    });
+    const { membership, start } = this.#host.replica;
+    if (this.#closing !== null || !membership.isRemoved(start.memberId)) return;
+    this.#clientListeners.close();
+    this.#host.stopServing();
+    this.#frontEnds.shutdown(() => {});
   }
 
   #fail(error: Error): void {
     if (this.#fatal !== null) return;
     this.#fatal = error;
-    this.giveUp(error);
-    this.#opened?.failed();
+    this.abort(error);
+    this.#host.fail();
     this.#platform.logger.log("error", "member stops after a fatal fault", {
       error: error.message,
       ...faultFields(error),
     });
-    // Not inside the work that failed.
+    // Deferred, so that the failed operation unwinds first.
     this.#platform.clock.defer(() => void this.close());
-  }
-
-  close(): Promise<void> {
-    this.giveUp(new Error("the member was closed while it started"));
-    this.#closing ??= this.#close();
-    return this.#closing;
-  }
-
-  async #close(): Promise<void> {
-    await this.#opening;
-    if (this.#listeners !== null) {
-      this.#replica.service.endStreams();
-      const graceMs = STOP_BASE_MS + 2 * this.#config.electionTimeoutMs;
-      await this.#listeners.drain(this.#fatal === null ? graceMs : 0);
-    }
-    const error = await this.#closeReplica();
-    this.#resolveClosed(this.#fatal ?? error);
-  }
-
-  #closeReplica(): Promise<Error | null> {
-    return new Promise((resolve) => {
-      if (this.#opened === null) resolve(null);
-      else this.#opened.close(resolve);
-    });
   }
 }

@@ -1,56 +1,56 @@
 import type { Platform } from "../platform/platform.ts";
-import { Inquiry } from "../replica/bootstrap/inquiry.ts";
+import { RequestScope } from "../replica/bootstrap/request-scope.ts";
 
 /** How often a condition is checked. */
 const POLL_MS = 5;
 
-/** What the start of a member waits for. All of it ends when the start is given up. */
+/** The waits of a starting member, which can all be aborted together. */
 export class StartWaits {
   readonly #platform: Platform;
-  readonly #givenUp: Promise<never>;
+  readonly #aborted: Promise<never>;
   #reject: (reason: unknown) => void = () => {};
   #isOver = false;
 
   constructor(platform: Platform) {
     this.#platform = platform;
-    this.#givenUp = new Promise((_, reject) => {
+    this.#aborted = new Promise((_, reject) => {
       this.#reject = reject;
     });
-    // Nobody may be waiting for it: that is no unhandled rejection.
-    this.#givenUp.catch(() => {});
+    // Avoid an unhandled rejection if nothing is waiting.
+    this.#aborted.catch(() => {});
   }
 
   /** Ends all waits, now and later: they reject with `reason`. Only the first call counts. */
-  giveUp(reason: unknown): void {
+  abort(reason: unknown): void {
     this.#isOver = true;
     this.#reject(reason);
   }
 
-  /** Rejects if the start was given up: to be called after work that could not be interrupted. */
+  /** Rejects if the start was aborted. Call it after work that cannot be interrupted. */
   check(): Promise<void> {
-    return Promise.race([this.#givenUp, Promise.resolve()]);
+    return Promise.race([this.#aborted, Promise.resolve()]);
   }
 
   /** Resolves when the condition is met. */
   until(condition: () => boolean): Promise<void> {
     const { clock } = this.#platform;
     const met = new Promise<void>((resolve) => {
-      const look = (): void => {
+      const poll = (): void => {
         if (condition()) resolve();
-        else if (!this.#isOver) clock.startTimer(POLL_MS, look);
+        else if (!this.#isOver) clock.startTimer(POLL_MS, poll);
       };
-      look();
+      poll();
     });
-    return Promise.race([this.#givenUp, met]);
+    return Promise.race([this.#aborted, met]);
   }
 
-  /** Asks other machines questions; what is still open is cancelled at the end. */
-  async ask(questions: (platform: Platform) => Promise<void>): Promise<void> {
-    const inquiry = new Inquiry(this.#platform);
+  /** Runs requests to peers or DNS. Those in flight are cancelled on completion or abort. */
+  async request<T>(send: (platform: Platform) => Promise<T>): Promise<T> {
+    const scope = new RequestScope(this.#platform);
     try {
-      await Promise.race([this.#givenUp, questions(inquiry.platform)]);
+      return await Promise.race([this.#aborted, send(scope.platform)]);
     } finally {
-      inquiry.end();
+      scope.end();
     }
   }
 }

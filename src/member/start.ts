@@ -18,17 +18,17 @@ export interface StartOptions {
   /** Disk, network, clock and the like; the real ones when absent. */
   readonly platform?: Platform;
   /**
-   * Gives up the start, which otherwise waits for the other members of its cluster without limit.
-   * Without effect once the member serves.
+   * Aborts the start, which otherwise waits for a quorum indefinitely. Has no effect once the
+   * member serves.
    */
   readonly signal?: AbortSignal;
 }
 
 /**
- * Starts one member in this process and resolves when it serves. Without `platform` it lives in the
- * real world, on a disk thread of its own that ends with it, and logs nothing.
- * @throws StartError, WalError, DiskError, or the reason of `signal`, by rejection; nothing of the
- * member is left then but its files.
+ * Starts one member in this process and resolves when it serves. Without `platform` it uses the
+ * real disk and network, has its own disk thread, and logs nothing.
+ * @throws StartError, WalError, DiskError, or the reason of `signal`, by rejection. Only the
+ * member's files remain then.
  */
 export async function startMember(
   config: MemberConfig,

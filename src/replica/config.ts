@@ -1,7 +1,7 @@
 import type { Address } from "../platform/network.ts";
 import type { AutoCompaction } from "./compactor/auto-compactor.ts";
 
-/** How a listener speaks: plain or TLS, over TCP or a unix socket. */
+/** Plain or TLS, over TCP or a unix socket. */
 export type UrlScheme = "http" | "https" | "unix" | "unixs";
 
 /** A parsed URL of etcd's flags: scheme and authority, never a path. */
@@ -18,7 +18,7 @@ export interface MemberUrl {
 /** One member of the bootstrap cluster, from `--initial-cluster`. */
 export interface InitialMember {
   readonly name: string;
-  /** In the order of the flag after sorting. */
+  /** Sorted. */
   readonly peerUrls: readonly string[];
 }
 
@@ -49,7 +49,7 @@ export interface MemberConfig {
 
   /** Not used where `discoverySrv` is set. */
   readonly initialCluster: readonly InitialMember[];
-  /** Domain whose SRV records name the first members; empty: `initialCluster` does. */
+  /** The domain whose SRV records list the initial cluster; empty to use `initialCluster`. */
   readonly discoverySrv: string;
   /** Suffix of the service name in those records; empty for none. */
   readonly discoverySrvName: string;
@@ -60,7 +60,7 @@ export interface MemberConfig {
   readonly strictReconfigCheck: boolean;
   readonly forceNewCluster: boolean;
   readonly maxLearners: number;
-  /** How far the cluster's version may rise. Empty: a new cluster gets 3.7, others stay. */
+  /** The highest cluster version. If empty, a new cluster gets 3.7 and others keep theirs. */
   readonly maxClusterVersion: (typeof MAX_CLUSTER_VERSIONS)[number];
 
   readonly listenPeerUrls: readonly MemberUrl[];
@@ -114,11 +114,11 @@ export interface MemberConfig {
   readonly maxRequestBytes: number;
   /** HTTP/2 streams on one connection; at most 4294967295. */
   readonly maxConcurrentStreams: number;
-  /** A client that pings more often is sent away; 0 is no enforcement. */
+  /** A client that pings more often is disconnected; 0 disables the check. */
   readonly grpcKeepaliveMinTimeMs: number;
-  /** The server pings after so much silence; 0 is never. */
+  /** The idle time after which the server pings; 0 is never. */
   readonly grpcKeepaliveIntervalMs: number;
-  /** Without an answer for so long the connection is closed; 0 is gRPC's default. */
+  /** The connection is closed if a ping is unanswered for this long; 0 is gRPC's default. */
   readonly grpcKeepaliveTimeoutMs: number;
   readonly watchProgressNotifyIntervalMs: number;
 
@@ -128,7 +128,7 @@ export interface MemberConfig {
 /** etcd's default quota, meant by `--quota-backend-bytes=0` (2 GiB). */
 export const DEFAULT_QUOTA_BACKEND_BYTES = 2 * 1024 * 1024 * 1024;
 
-/** The gates of etcd 3.7.1 as they are when nobody sets one. */
+/** The default feature gates of etcd 3.7.1. */
 export const DEFAULT_FEATURE_GATES: FeatureGates = {
   CompactHashCheck: false,
   FastLeaseKeepAlive: true,

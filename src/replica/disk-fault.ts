@@ -4,7 +4,7 @@ import { BoltError } from "../storage/bolt/pages/error.ts";
 /** Faults of a disk that an operator handles in different ways. */
 export type DiskFaultKind = "no space" | "read-only" | "I/O error" | "no access" | "other";
 
-/** A fault of the disk in words. */
+/** A disk fault as it is explained to the operator. */
 export interface DiskFault {
   readonly kind: DiskFaultKind;
   /** What the operator can do; empty when the message says it. */
@@ -14,7 +14,7 @@ export interface DiskFault {
 const OTHER: DiskFault = { kind: "other", remedy: "" };
 const NO_SPACE: DiskFault = {
   kind: "no space",
-  remedy: "Make room on that disk and start again: everything acknowledged is there.",
+  remedy: "Free some space on that disk and start again: everything acknowledged is there.",
 };
 const NO_ACCESS: DiskFault = {
   kind: "no access",
@@ -50,7 +50,7 @@ export function diskFault(error: DiskError): DiskFault {
   return FAULTS[error.code] ?? OTHER;
 }
 
-/** Fields for the log about the error that ends a member: the kind of fault, and what to do. */
+/** Log fields for a fatal error: the kind of fault and the remedy. */
 export function faultFields(error: Error): Readonly<Record<string, string>> {
   if (error instanceof BoltError) return { fault: error.code, remedy: error.remedy };
   if (!(error instanceof DiskError)) return {};

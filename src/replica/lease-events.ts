@@ -4,12 +4,12 @@ import type { Metrics } from "../platform/metrics.ts";
 import type { Service } from "../service/service.ts";
 import { compareVersions, parseVersion } from "../storage/schema/version.ts";
 import type { MemberConfig } from "./config.ts";
-import { leaseTtls } from "./metrics/lease-metrics.ts";
+import { exponentialBuckets } from "./metrics/disk-metrics.ts";
 
-/** From this version of a cluster on checkpoints of leases are stored (etcd). */
+/** The first cluster version in which etcd persists lease checkpoints. */
 const CHECKPOINTS_STORED_FROM = { major: 3, minor: 6 };
 
-/** What the events of leases need of a member. */
+/** The parts of a replica that lease events use. */
 export interface LeaseEventsParts {
   readonly metrics: Metrics;
   readonly config: MemberConfig;
@@ -17,14 +17,18 @@ export interface LeaseEventsParts {
   readonly service: Service;
 }
 
-/** What follows from applied entries about leases, beside their results. */
+/** The side effects of applied lease entries. */
 export function leaseEvents({
   metrics,
   config,
   membership,
   service,
 }: LeaseEventsParts): LeaseEvents {
-  const ttls = leaseTtls(metrics);
+  const ttls = metrics.histogram({
+    name: "etcd_debugging_lease_ttl_total",
+    help: "The TTL of each granted lease, in seconds.",
+    buckets: exponentialBuckets(1, 2, 24),
+  });
   return {
     onLeaseGranted: (ttlSeconds) => ttls.observe(ttlSeconds),
     onLeaseRevoked: (id) => service.leases.keepAlives.leaseRevoked(id),

@@ -5,7 +5,8 @@ import type { Sliced } from "../base/sliced.ts";
 import { Alarms } from "../state/membership/alarms.ts";
 import { Membership } from "../state/membership/membership.ts";
 import { Group } from "../consensus/group/group.ts";
-import { type PeerMetrics, registerPeerMetrics } from "../consensus/transport/peer-metrics.ts";
+import type { ReceivedSnapshot } from "../consensus/transport/snapshot-receiver.ts";
+import type { Transport } from "../consensus/transport/transport.ts";
 import type { Lessor } from "../state/lease/lessor.ts";
 import type { KvStore } from "../state/mvcc/store/store.ts";
 import type { Platform } from "../platform/platform.ts";
@@ -27,7 +28,7 @@ import { raftLogger } from "./peers/raft-logger.ts";
 import { SnapshotTransfer } from "./snapshot/snapshot-transfer.ts";
 import type { MemberConfig } from "./config.ts";
 import { leaseEvents } from "./lease-events.ts";
-import { commitMetrics } from "./metrics/disk-metrics.ts";
+import { commitMetrics, walMetrics } from "./metrics/disk-metrics.ts";
 import { requestMetrics } from "./metrics/request-metrics.ts";
 import { ReplicaStorage } from "./storage/replica-storage.ts";
 import type { StartState } from "./storage/open-log.ts";
@@ -37,44 +38,48 @@ import {
   openingLessor,
   openingStorage,
 } from "./storage/open-storage.ts";
-import { walOptions } from "./storage/wal-options.ts";
+import type { WalOptions } from "../storage/wal/wal.ts";
 
-/** What a replica reports to the member around it. */
+/** What a replica reports to its process. */
 export interface ReplicaEvents {
-  /** Nothing can be made durable any more: stop at once. */
+  /** The replica cannot continue, and must be closed. */
   onFatal(error: Error): void;
   onClusterChange(): void;
-  /** A leader's state has taken the place of this member's: close it, and open it anew. */
+  /** The replica begins (true) or ceases (false) to answer requests from peers. */
+  onPeerService(isOn: boolean): void;
+  /** The replica has stopped its Raft group to install a snapshot: send it no more calls. */
+  onSnapshotInstalling(): void;
+  /** The Raft snapshot is durable. Close this replica, and open a new one on the same files. */
   onSnapshotInstalled(): void;
 }
-
-/** The platform, and the dispatcher that the process shares with its replicas. */
-type ReplicaPlatform = ProcessPlatform & { readonly dispatcher: Dispatcher };
 
 /** Settings for tests only: operators cannot change them. */
 export interface ReplicaTuning {
   readonly walSegmentBytes?: number;
 }
 
+/** What the process hands to a replica. */
+export interface ReplicaOptions extends ReplicaTuning {
+  readonly platform: ProcessPlatform;
+  readonly dispatcher: Dispatcher;
+  readonly config: MemberConfig;
+  readonly transport: Transport;
+  readonly events: ReplicaEvents;
+}
+
 /**
- * Opens log and state in steps, and makes a replica of them. Once begun, all steps have to be
- * taken. `peerMetrics` is given where they have to outlast the replica.
+ * Opens the WAL and the database in steps, and builds a replica on them. The caller must run all
+ * steps, or the files stay locked.
  * @throws StartError, BoltError, WalError, DiskError.
  */
-export function* openingReplica(
-  shared: ReplicaPlatform,
-  config: MemberConfig,
-  events: ReplicaEvents,
-  tuning: ReplicaTuning = {},
-  peerMetrics: PeerMetrics = registerPeerMetrics(shared.metrics),
-): Sliced<Replica> {
-  const platform = { ...shared, ...scopeResources(shared) };
+export function* openingReplica(options: ReplicaOptions): Sliced<Replica> {
+  const { config, events, walSegmentBytes } = options;
+  const platform = scopeResources(options.platform);
   let replica: Replica | null = null;
-  const { walSegmentBytes } = tuning;
   const wal = {
     ...walOptions(platform, config),
     ...(walSegmentBytes === undefined ? {} : { segmentBytes: walSegmentBytes }),
-    // Before there is a replica, nobody waits for what the start wrote.
+    // Syncs that complete before the replica exists are noticed by `run`.
     onDurable: () => replica?.durable(),
     onFailure: (error: Error) => {
       replica?.failed();
@@ -86,10 +91,10 @@ export function* openingReplica(
   try {
     opened = yield* openingStorage({ platform, config, wal, onCommit });
     const lessor = yield* openingLessor(platform, config, opened);
-    replica = new Replica({ platform, config, events, opened, lessor, peerMetrics });
+    replica = new Replica({ ...options, platform }, opened, lessor);
     return replica;
   } catch (error) {
-    // Nobody else has them yet, and their locks would refuse the next start in this process.
+    // Release the file locks, or the next start in this process would fail.
     opened?.start.wal.close(() => {});
     opened?.backend.close();
     releaseResources(platform);
@@ -97,22 +102,12 @@ export function* openingReplica(
   }
 }
 
-/** What a replica is made of. */
-interface ReplicaParts {
-  readonly platform: ReplicaPlatform;
-  readonly config: MemberConfig;
-  readonly events: ReplicaEvents;
-  readonly opened: OpenedStorage;
-  readonly lessor: Lessor;
-  readonly peerMetrics: PeerMetrics;
-}
-
 /**
- * One replica of the cluster's state: a member without its client ports. The simulator runs members
- * so. It makes the parts, connects them, and says in which order they start, tick and stop.
+ * One replica of one Raft group. It wires storage, state machine, consensus and service together,
+ * and defines the order in which they start, tick and stop.
  */
 export class Replica {
-  /** What the log said at the start: ids, last entries. */
+  /** The ids and entries that were read from the WAL. */
   readonly start: StartState;
   readonly membership = new Membership();
   readonly alarms = new Alarms();
@@ -121,26 +116,25 @@ export class Replica {
   readonly authStore: AuthStore;
   readonly store: KvStore;
   readonly service: Service;
-  readonly dispatcher: Dispatcher;
   readonly group: Group;
   readonly lateHeartbeats: LateHeartbeats;
-  readonly #platform: ReplicaPlatform;
+  readonly #platform: ProcessPlatform;
   readonly #config: MemberConfig;
   readonly #events: ReplicaEvents;
   readonly #transfer: SnapshotTransfer;
   readonly #peers: Peers;
-  /** Null before the log is applied, and when it is off. */
+  /** Null until the log is applied, or if auto-compaction is off. */
   #autoCompactor: AutoCompactor | null = null;
   #isClosed = false;
-  /** `due`: `run` was called, and waits for the log. */
+  /** `due`: `run` was called and waits for a WAL sync. */
   #phase: "opened" | "due" | "running" = "opened";
-  /** Who waits until everything is closed; null once that is so. */
+  /** The pending callbacks of `close`; null once the replica is closed. */
   #closers: ((error: Error | null) => void)[] | null = [];
 
-  /** Takes what `openingReplica` has opened. Each part reaches later ones through callbacks. */
-  constructor({ platform, config, events, opened, lessor, peerMetrics }: ReplicaParts) {
+  /** Use `openingReplica`. Each part reaches parts created after it through callbacks. */
+  constructor(options: ReplicaOptions, opened: OpenedStorage, lessor: Lessor) {
+    const { platform, config, events, transport } = options;
     this.#platform = platform;
-    this.dispatcher = platform.dispatcher;
     this.#config = config;
     this.#events = events;
     this.start = opened.start;
@@ -156,34 +150,32 @@ export class Replica {
     this.store = this.storage.store;
     this.authStore = new AuthStore(this.storage.backend);
     this.#transfer = this.#newTransfer();
-    this.#peers = this.#newPeers(peerMetrics);
-    this.service = this.#newService();
+    this.#peers = this.#newPeers(transport);
+    this.service = this.#newService(options.dispatcher);
     this.group = this.#newGroup();
   }
 
   /**
-   * Starts the Raft group, which applies the log; not before what the start has added to the log is
-   * durable, or the database could come to have entries that the log has not.
+   * Starts the Raft group once the WAL records written during opening are durable. Otherwise the
+   * database could get ahead of the WAL.
    */
   run(): void {
     const { wal } = this.storage;
     this.#phase = "due";
     if (this.#isClosed || wal.durableTicket() < wal.lastTicket()) return;
     this.#phase = "running";
-    this.#peers.changed();
+    this.#peers.start();
     this.group.start();
     this.storage.resume();
   }
 
-  /** To be called when the log reports durability. */
+  /** Call after each WAL sync. */
   durable(): void {
     if (this.#phase === "due") this.run();
     if (this.#phase === "running") this.group.durable();
   }
 
-  /**
-   * A single member has to lead and to have applied its log; in a cluster there has to be a leader.
-   */
+  /** True once there is a leader. A single member must also have applied its log. */
   get isReady(): boolean {
     const isAlone = this.membership.list().length === 1;
     return isAlone ? this.group.readNow() : this.group.leader !== 0n;
@@ -193,13 +185,18 @@ export class Replica {
     return this.#platform.clock;
   }
 
-  /** True once a leader's state is being taken over, which is the end of this replica. */
+  /** True once a Raft snapshot is being installed. This replica never runs again. */
   get isInstallingSnapshot(): boolean {
-    return this.#transfer.isTaking;
+    return this.#transfer.isInstalling;
+  }
+
+  /** Installs a Raft snapshot from the leader, unless the Raft group no longer needs it. */
+  installSnapshot(snapshot: ReceivedSnapshot): void {
+    if (!this.#isClosed) this.#transfer.install(snapshot);
   }
 
   #tick(): void {
-    // Each tick of a leader sends heartbeats, but nothing leaves while its log is full.
+    // A leader sends heartbeats on each tick, except while its WAL buffer is full.
     if (this.group.isLeader && !this.storage.wal.isFull()) {
       const followers = Math.max(0, this.membership.list().length - 1);
       this.lateHeartbeats.sent(this.#platform.clock.monotonicMs(), followers);
@@ -219,8 +216,8 @@ export class Replica {
   }
 
   /**
-   * Hands over the leadership, leaves the Raft group, answers waiting calls, makes everything
-   * durable, and closes the files. May be called again: `done` always follows the end of that.
+   * Transfers leadership, stops the Raft group, fails waiting calls, syncs and closes the files.
+   * Idempotent: every `done` is called once the files are closed.
    */
   close(done: (error: Error | null) => void): void {
     if (this.#closers === null) done(null);
@@ -228,7 +225,7 @@ export class Replica {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.storage.stopCleaning();
-    // After a fault this member does not lead any more, whatever its Raft core says.
+    // After a fatal fault the group is stopped, so leadership cannot be transferred.
     if (this.storage.committer.isSealed) this.#stop();
     else this.service.cluster.leader.handOver(() => this.#stop());
   }
@@ -271,15 +268,16 @@ export class Replica {
         this.group.stop();
         this.#peers.stop();
         this.storage.toBeReplaced();
+        this.#events.onSnapshotInstalling();
       },
       onReplaced: () => this.#events.onSnapshotInstalled(),
       onFatal: this.#stopFor,
     });
   }
 
-  #newPeers(peerMetrics: PeerMetrics): Peers {
+  #newPeers(transport: Transport): Peers {
     return new Peers({
-      peerMetrics,
+      transport,
       platform: this.#platform,
       config: this.#config,
       start: this.start,
@@ -288,14 +286,12 @@ export class Replica {
       group: () => this.group,
       service: () => this.service,
       openSnapshot: () => this.#transfer.openSnapshot(),
-      onState: (state) => {
-        if (!this.#isClosed) this.#transfer.take(state);
-      },
+      onPeerService: (isOn) => this.#events.onPeerService(isOn),
       onFatal: this.#stopFor,
     });
   }
 
-  #newService(): Service {
+  #newService(dispatcher: Dispatcher): Service {
     const { storage, membership, alarms, lessor } = this;
     const { store, backend, quota } = storage;
     const platform = this.#platform;
@@ -303,7 +299,7 @@ export class Replica {
     const { memberId, clusterId } = this.start;
     const { maxTxnOps, maxRequestBytes, electionTimeoutMs } = this.#config;
     return new Service({
-      dispatcher: platform.dispatcher,
+      dispatcher,
       scheduler: platform.scheduler.scope(),
       memory: platform.memory,
       ...{ clock, random, logger, newSha256: () => platform.crypto.newSha256() },
@@ -365,14 +361,14 @@ export class Replica {
     });
   }
 
-  /** What follows from applied entries, beside their results. */
+  /** The side effects of applied entries. */
   #applyEvents(): ApplyEvents {
     const { storage, membership, service } = this;
     const { metrics } = this.#platform;
     return {
       ...leaseEvents({ metrics, config: this.#config, membership, service }),
       onCompaction: () => storage.compact(),
-      // Not for old entries in the log: there may be room by now.
+      // Not during WAL replay: space may have been freed since.
       onOverQuota: () => {
         if (storage.isReplayed) service.noSpace.raise();
       },
@@ -386,15 +382,14 @@ export class Replica {
   }
 
   /**
-   * The first entry of a term is applied, so everything from earlier terms is: answers proposals
-   * that were lost with a leader, and lets a new leader keep the time of leases. Earlier it may not
-   * know all that were granted.
+   * Called when the first entry of a term is applied, and with it all earlier terms. Fails the
+   * proposals that were lost with the old leader. A new leader promotes its lessor only now, when
+   * it knows every granted lease.
    */
   #termBegun(term: number): void {
     const { clock } = this.#platform;
     clock.defer(() => this.service.proposer.expire());
-    // A refused change of membership is an empty entry, too; then this leader keeps the time
-    // already.
+    // A refused conf change is also an empty entry, so the lessor may be primary already.
     if (this.lessor.isPrimary || !this.group.isLeader || term !== this.group.term) return;
     this.lessor.promote(this.#config.electionTimeoutMs, clock.monotonicMs());
   }
@@ -405,7 +400,7 @@ export class Replica {
     this.lateHeartbeats.ceasedToLead();
   }
 
-  /** Starts when the log is applied: before, the newest revision is not known. */
+  /** Waits until the log is applied, because the newest revision is unknown before. */
   #startAutoCompaction(): void {
     const { autoCompaction } = this.#config;
     if (autoCompaction.mode === "off" || this.#autoCompactor !== null) return;
@@ -417,4 +412,21 @@ export class Replica {
     });
     this.#autoCompactor.start();
   }
+}
+
+/** Options of a member's log, with its metrics. */
+function walOptions(
+  platform: ProcessPlatform,
+  config: MemberConfig,
+): Omit<WalOptions, "onDurable" | "onFailure"> {
+  const { disk, clock, logger, metrics } = platform;
+  return {
+    disk,
+    clock,
+    pendingBytesMax: platform.memory.capBytes("wal"),
+    dir: config.walDir,
+    unsafeNoFsync: config.unsafeNoFsync,
+    commitIsDurable: !config.unsafeNoFsync,
+    observer: walMetrics(metrics, logger),
+  };
 }

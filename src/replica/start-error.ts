@@ -10,16 +10,10 @@ export class StartError extends Error {
   }
 }
 
-/**
- * A member without a log has to know the first members of its cluster, and DNS has not been asked
- * yet.
- */
+/** A member must bootstrap, but its initial cluster has not been discovered yet. */
 export class UnknownClusterError extends StartError {
   constructor() {
-    super(
-      "nobody has said who the first members are",
-      "Give --initial-cluster or --discovery-srv.",
-    );
+    super("the initial cluster is not configured", "Give --initial-cluster or --discovery-srv.");
   }
 }
 
@@ -45,25 +39,5 @@ export function learnersError(
   return new StartError(
     "membership: too many learner members in cluster",
     "Give --max-learners the same value on all members.",
-  );
-}
-
-/**
- * The error for a URL that cannot be listened on. `error` has a POSIX code in its text; `who`
- * decides which flags the remedy names.
- */
-export function listenError(
-  url: string,
-  error: Error,
-  who: "client" | "peer" = "client",
-): StartError {
-  const flags = who === "client" ? "advertise-client-urls" : "initial-advertise-peer-urls";
-  const isTaken = error.message.includes("EADDRINUSE");
-  return new StartError(
-    isTaken ? `${url} is taken by another process` : `cannot listen on ${url}: ${error.message}`,
-    isTaken
-      ? `Stop that process, or choose other ports with --listen-${who}-urls and --${flags}.`
-      : `Choose an address of this machine with --listen-${who}-urls.`,
-    error,
   );
 }

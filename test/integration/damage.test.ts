@@ -60,7 +60,11 @@ test("a page that changed on the disk stops its member, not the process", async 
   let isDamaged = false;
   const start = (): Promise<Member> => {
     const platform = nodePlatform(logger);
-    const config = memberConfig({ dataDir, listenClientUrls: [httpUrl("127.0.0.1", 0)] });
+    const config = memberConfig({
+      dataDir,
+      listenPeerUrls: [httpUrl("127.0.0.1", 0)],
+      listenClientUrls: [httpUrl("127.0.0.1", 0)],
+    });
     const disk = damagedDisk(platform.disk, () => isDamaged);
     t.after(() => platform.close());
     return startMember(config, { ...platform, disk });

@@ -29,8 +29,6 @@ test("connections without end, to both ports, leave a member the files it needs"
     const client = new Client({ endpoints: [url] });
     t.after(() => client.close());
     await client.kv.put("k", "before");
-    // That opens the peer port.
-    await client.cluster.memberAdd(["http://127.0.0.1:1"], { isLearner: true });
     const sockets = [port, peerPort].flatMap((to) =>
       Array.from({ length: DESCRIPTORS }, () => net.connect(to, "127.0.0.1")),
     );

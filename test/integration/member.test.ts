@@ -12,7 +12,12 @@ import { Proposer } from "../../src/service/propose/proposer.ts";
 function testConfig(t: { after(fn: () => void): void }, overrides = {}): MemberConfig {
   const dataDir = mkdtempSync(path.join(os.tmpdir(), "skein-member-"));
   t.after(() => rmSync(dataDir, { recursive: true, force: true }));
-  return memberConfig({ dataDir, listenClientUrls: [httpUrl("127.0.0.1", 0)], ...overrides });
+  return memberConfig({
+    dataDir,
+    listenPeerUrls: [httpUrl("127.0.0.1", 0)],
+    listenClientUrls: [httpUrl("127.0.0.1", 0)],
+    ...overrides,
+  });
 }
 
 async function withClient<T>(member: Member, use: (client: Client) => Promise<T>): Promise<T> {

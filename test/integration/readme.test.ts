@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { needOracle } from "../compat/oracles/oracles.ts";
 import { cleanEnv, Program, ROOT, withTempDir } from "./program.ts";
-import { freePort } from "./server-process.ts";
+import { ANY_PORT_URL, freePort } from "./server-process.ts";
 
 const execute = promisify(execFile);
 
@@ -100,9 +100,10 @@ test("the programs can be run as they are, so that npm changes no file when it l
 function startFrom(command: string, { port, dir }: World): Promise<Program> {
   const dataDir = path.join(dir, "data");
   const url = `http://127.0.0.1:${port}`;
+  const env = { ETCD_LISTEN_PEER_URLS: ANY_PORT_URL };
   if (command.includes(" -- ")) {
     const own = command.replace("/tmp/skein-data", dataDir).replace(/http:\S+/, url);
-    return start(own, cleanEnv());
+    return start(own, cleanEnv(env));
   }
-  return start(command, cleanEnv({ ETCD_DATA_DIR: dataDir, ETCD_LISTEN_CLIENT_URLS: url }));
+  return start(command, cleanEnv({ ...env, ETCD_DATA_DIR: dataDir, ETCD_LISTEN_CLIENT_URLS: url }));
 }

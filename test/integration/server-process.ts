@@ -14,6 +14,9 @@ const READY_LIMIT_MS = 60_000;
 /** The ports that tests use for servers. Linux uses 32768 and above for outgoing connections. */
 const PORTS = { from: 20_000, count: 12_000 } as const;
 
+/** A listen URL whose port the system chooses: the peer URL for a member without peers. */
+export const ANY_PORT_URL = "http://127.0.0.1:0";
+
 /** Reserves one port; see `freePorts`. */
 export async function freePort(): Promise<number> {
   const [port] = await freePorts(1);
@@ -168,5 +171,10 @@ export class ServerProcess {
 
 function flagsOf(dataDir: string, port: number): readonly string[] {
   const url = `http://127.0.0.1:${port}`;
-  return [`--data-dir=${dataDir}`, `--listen-client-urls=${url}`, `--advertise-client-urls=${url}`];
+  return [
+    `--data-dir=${dataDir}`,
+    `--listen-client-urls=${url}`,
+    `--advertise-client-urls=${url}`,
+    `--listen-peer-urls=${ANY_PORT_URL}`,
+  ];
 }

@@ -4,7 +4,7 @@ import { createServer, type Server } from "node:net";
 import path from "node:path";
 import { test } from "node:test";
 import { type Program, spawnServer, withTempDir } from "./program.ts";
-import { freePort } from "./server-process.ts";
+import { ANY_PORT_URL, freePort } from "./server-process.ts";
 
 async function finish(server: Program): Promise<string> {
   const { code, signal } = await server.exited;
@@ -21,7 +21,14 @@ for (const signal of ["SIGTERM", "SIGINT"] as const) {
   test(`${signal} stops it well, and it dies by that signal`, async () => {
     await withTempDir(async (dir) => {
       const url = `http://127.0.0.1:${await freePort()}`;
-      const server = spawnServer(["--data-dir", dir, "--listen-client-urls", url]);
+      const server = spawnServer([
+        "--data-dir",
+        dir,
+        "--listen-client-urls",
+        url,
+        "--listen-peer-urls",
+        ANY_PORT_URL,
+      ]);
       try {
         await server.saw(/Try in another terminal/);
         assert.match(server.stdout, new RegExp(`clients {2}${url}\n`));
@@ -83,7 +90,14 @@ for (const { what, prepare, error, remedy } of FAILURES) {
       try {
         const url = `http://127.0.0.1:${port}`;
         const dataDir = path.join(dir, "data");
-        const server = spawnServer(["--data-dir", dataDir, "--listen-client-urls", url]);
+        const server = spawnServer([
+          "--data-dir",
+          dataDir,
+          "--listen-client-urls",
+          url,
+          "--listen-peer-urls",
+          ANY_PORT_URL,
+        ]);
         assert.equal(await finish(server), "exit 1");
         const words = lastWords(server);
         assert.equal(words["level"], "fatal");
@@ -154,6 +168,7 @@ test("a configuration file starts a member", async () => {
     const url = `http://127.0.0.1:${await freePort()}`;
     const file = path.join(dir, "skein.yml");
     const lines = ["name: from-file", `data-dir: ${dir}/d`, `listen-client-urls: ${url}`];
+    lines.push(`listen-peer-urls: ${ANY_PORT_URL}`);
     writeFileSync(file, `${lines.join("\n")}\nadvertise-client-urls: ${url}\n`);
     const program = spawnServer(["--config-file", file]);
     try {

@@ -85,7 +85,7 @@ async function stage(t: TestContext) {
   const dataDir = mkdtempSync(path.join(os.tmpdir(), "skein-ctl-"));
   t.after(() => rmSync(dataDir, { recursive: true, force: true }));
   const listenClientUrls = [httpUrl("127.0.0.1", 0)];
-  const member = await startMember(memberConfig({ dataDir, listenClientUrls }));
+  const member = await startMember(memberConfig({ dataDir, listenClientUrls, listenPeerUrls: [] }));
   t.after(() => member.close());
   const endpoint = member.clientUrls[0]!;
   const client = new Client({ endpoints: [endpoint] });

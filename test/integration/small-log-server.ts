@@ -38,7 +38,7 @@ function urlOf(flag: string): ReturnType<typeof httpUrl> {
 }
 
 const client = urlOf(values["listen-client-urls"]!);
-const peer = urlOf(values["listen-peer-urls"] ?? "http://localhost:2380");
+const peer = urlOf(values["initial-advertise-peer-urls"] ?? "http://localhost:2380");
 const name = values.name ?? "default";
 const count = values["snapshot-count"];
 const segmentBytes = values["wal-segment-bytes"];
@@ -47,7 +47,7 @@ const config = memberConfig({
   dataDir: values["data-dir"]!,
   listenClientUrls: [client],
   advertiseClientUrls: [client],
-  listenPeerUrls: [peer],
+  listenPeerUrls: [urlOf(values["listen-peer-urls"]!)],
   initialAdvertisePeerUrls: [peer],
   initialCluster: [{ name, peerUrls: [peer.text] }],
   ...(count === undefined ? {} : { snapshotCount: Number(count) }),

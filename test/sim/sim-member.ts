@@ -2,14 +2,14 @@ import { inOneGo } from "../../src/base/sliced.ts";
 import { MetricsRegistry } from "../../src/base/metrics/registry.ts";
 import { type MemberConfig, memberConfig } from "../../src/replica/config.ts";
 import { prepareDirectories } from "../../src/replica/storage/directories.ts";
-import { openingReplica, type Replica } from "../../src/replica/replica.ts";
+import type { Replica } from "../../src/replica/replica.ts";
 import { nodeCrypto } from "../../src/platform/node/crypto.ts";
 import type { Clock, TimerHandle } from "../../src/platform/clock.ts";
 import type { Disk } from "../../src/platform/disk.ts";
 import type { Logger } from "../../src/platform/logger.ts";
 import type { Network } from "../../src/platform/network.ts";
 import type { Platform } from "../../src/platform/platform.ts";
-import { withResources } from "../../src/platform/sched/resources.ts";
+import { type Resources, withResources } from "../../src/platform/sched/resources.ts";
 import type { AutoCompaction } from "../../src/replica/compactor/auto-compactor.ts";
 import { Dispatcher } from "../../src/rpc/dispatcher.ts";
 import { methodIdOf } from "../../src/rpc/methods.ts";
@@ -24,6 +24,9 @@ import type { VirtualClock } from "../../src/sim/world/clock.ts";
 import { ProcessClock } from "../../src/sim/world/process-clock.ts";
 import { SeededRandom } from "../../src/sim/world/random.ts";
 import { VirtualResolver } from "../../src/sim/world/resolver.ts";
+import { ReplicaHost } from "../../src/member/replica-host.ts";
+import { PeerPort } from "../../src/edge/peer/peer-port.ts";
+import { Transport } from "../../src/consensus/transport/transport.ts";
 
 /** The outcome of a call. */
 export type Outcome =
@@ -128,10 +131,9 @@ export interface SimMemberOptions {
   readonly disk: Disk;
   readonly seed: number;
   readonly onFatal?: (error: Error) => void;
-  /**
-   * Is called when the leader's state has replaced the member's own. The member must then be closed
-   * and started again. By default, this throws an error.
-   */
+  /** A scheduler and a budget shared with other replicas. Default: its own. */
+  readonly resources?: Resources;
+  /** Called when a Raft snapshot is durable, before the replica is reopened. */
   readonly onSnapshotInstalled?: () => void;
   readonly walSegmentBytes?: number;
   readonly quotaBackendBytes?: number;
@@ -201,7 +203,7 @@ class BusyClock implements Clock {
 
 /** One process of a member in a simulated world, with methods to call its service. */
 export class SimMember {
-  readonly replica: Replica;
+  readonly host: ReplicaHost;
   readonly dispatcher: Dispatcher;
   readonly #clock: ProcessClock;
   readonly #sink: SimSink;
@@ -231,30 +233,40 @@ export class SimMember {
       ...(autoCompaction === undefined ? {} : { autoCompaction }),
     });
     prepareDirectories(options.disk, config);
-    const events = {
-      onFatal:
-        options.onFatal ??
-        ((error: Error) => {
-          throw error;
-        }),
-      onClusterChange: () => {},
-      onSnapshotInstalled:
-        options.onSnapshotInstalled ??
-        ((): void => {
-          throw new Error("a single member cannot receive a Raft snapshot");
-        }),
-    };
-    const { walSegmentBytes } = options;
-    const tuning = walSegmentBytes === undefined ? {} : { walSegmentBytes };
-    const shared = withResources(platform, config.memoryLimitBytes);
+    const shared = { ...withResources(platform, config.memoryLimitBytes), ...options.resources };
     const dispatcher = new Dispatcher(shared);
     this.dispatcher = dispatcher;
-    this.replica = inOneGo(openingReplica({ ...shared, dispatcher }, config, events, tuning));
-    dispatcher.attach(this.replica.service);
+    const peerPort = new PeerPort(shared);
+    const { beforeRun = (_replica, _surroundings, run) => run(), onFatal = rethrow } = options;
+    this.host = new ReplicaHost({
+      ...options,
+      platform: shared,
+      dispatcher,
+      transport: new Transport(shared),
+      peerPort,
+      onFatal,
+      beforeRun: (replica, run) => beforeRun(replica, { platform, config }, run),
+    });
+    // Unlike a real member it opens at once and serves without publishing, so tests control both.
+    inOneGo(this.host.opening(config));
+    for (const { address } of config.listenPeerUrls) {
+      options.network?.listen(
+        address,
+        (socket) => peerPort.accept(socket),
+        (result) => {
+          if (result instanceof Error) onFatal(result);
+        },
+      );
+    }
     this.#sink.writable = (callId) => dispatcher.writable(callId);
     this.#sink.ended = (callId, code) => dispatcher.cancel(callId, code);
-    const { beforeRun = (_core, _surroundings, run) => run() } = options;
-    beforeRun(this.replica, { platform, config }, () => this.replica.run());
+    this.host.serve();
+    this.host.run();
+  }
+
+  /** The current replica. Installing a Raft snapshot replaces it. */
+  get replica(): Replica {
+    return this.host.replica;
   }
 
   /** The member's metrics in the text format of Prometheus. */
@@ -338,4 +350,8 @@ export class SimMember {
   die(): void {
     this.#clock.die();
   }
+}
+
+function rethrow(error: Error): never {
+  throw error;
 }

@@ -1,11 +1,27 @@
 import { assert } from "../assert.ts";
 import { type Cell, CounterCell, GaugeCell, HistogramCell } from "./cells.ts";
 import { formatSample } from "./number.ts";
-import { escapeHelp, type Family, labelText, sampleLine } from "./series.ts";
+import { escapeHelp, labelText, sampleLine } from "./series.ts";
 
 interface Options {
   readonly name: string;
   readonly help: string;
+}
+
+interface SampledOptions extends Options {
+  readonly type: "gauge" | "counter";
+  /** Continue the count of a released scope. Default: true for counters only. */
+  readonly isCumulative?: boolean;
+}
+
+type MetricType = "counter" | "gauge" | "histogram";
+
+interface Registration {
+  readonly help: string;
+  readonly type: MetricType;
+  readonly series: Cell;
+  /** The scope that registered the metric; null once that scope is released. */
+  owner: MetricsRegistry | null;
 }
 
 /** Takes one sample of a collected family: its value, then its label values in declared order. */
@@ -21,25 +37,42 @@ const KEY_SEPARATOR = "\u{ffff}";
  * are unique; registering one twice throws. A labelled series exists from its first `with` on.
  */
 export class MetricsRegistry {
-  readonly #families = new Map<string, Family>();
+  #families = new Map<string, Registration>();
+
+  /**
+   * A view of this registry for a component that may be replaced while the process runs. After its
+   * `release`, a later scope may register the same names, and continues their counts.
+   */
+  scope(): MetricsRegistry {
+    const scope = new MetricsRegistry();
+    scope.#families = this.#families;
+    return scope;
+  }
+
+  /** Freezes the metrics of this scope at their current values, and drops their callbacks. */
+  release(): void {
+    for (const family of this.#families.values()) {
+      if (family.owner !== this) continue;
+      family.owner = null;
+      if (family.series instanceof Collected) family.series.freeze();
+    }
+  }
 
   counter(options: Options): CounterCell {
-    return this.#single("counter", options, new CounterCell());
+    return this.#register("counter", options, new CounterCell());
   }
 
   gauge(options: Options): GaugeCell {
-    return this.#single("gauge", options, new GaugeCell());
+    return this.#register("gauge", options, new GaugeCell());
   }
 
   histogram(options: Options & { readonly buckets: readonly number[] }): HistogramCell {
-    return this.#single("histogram", options, new HistogramCell(options.buckets));
+    return this.#register("histogram", options, new HistogramCell(options.buckets));
   }
 
   /** A value read when it is scraped. */
-  sampled(options: Options & { readonly type: "gauge" | "counter" }, read: () => number): void {
-    this.#single(options.type, options, {
-      write: (name, labels, lines) => lines.push(sampleLine(name, labels, formatSample(read()))),
-    });
+  sampled(options: SampledOptions, read: () => number): void {
+    this.collected({ ...options, labels: [] }, (emit) => emit(read(), []));
   }
 
   /**
@@ -47,17 +80,11 @@ export class MetricsRegistry {
    * `collect` must emit each label combination at most once.
    */
   collected(
-    options: Options & { readonly type: "gauge" | "counter"; readonly labels: readonly string[] },
+    options: SampledOptions & { readonly labels: readonly string[] },
     collect: (emit: Emit) => void,
   ): void {
-    this.#register(options.type, options, (lines) => {
-      const samples: string[] = [];
-      collect((value, labelValues) => {
-        const labels = labelText(options.labels, labelValues);
-        samples.push(sampleLine(options.name, labels, formatSample(value)));
-      });
-      for (const sample of samples.sort()) lines.push(sample);
-    });
+    const { type, labels, isCumulative = type === "counter" } = options;
+    this.#register(type, options, new Collected(labels)).attach(collect, isCumulative);
   }
 
   counters(options: Options & { readonly labels: readonly string[] }): Children<CounterCell> {
@@ -74,49 +101,75 @@ export class MetricsRegistry {
     return this.#labelled("histogram", options, () => new HistogramCell(options.buckets));
   }
 
-  /** Returns a function that unregisters every metric registered after this call. */
-  mark(): () => void {
-    const known = new Set(this.#families.keys());
-    return () => {
-      for (const name of this.#families.keys()) if (!known.has(name)) this.#families.delete(name);
-    };
-  }
-
   /** Everything registered, families by name, series by label text, in text format 0.0.4. */
   expose(): string {
     const lines: string[] = [];
     const names = [...this.#families.keys()].sort();
     for (const name of names) {
-      const family = this.#families.get(name) as Family;
+      const family = this.#families.get(name)!;
       lines.push(`# HELP ${name} ${escapeHelp(family.help)}`, `# TYPE ${name} ${family.type}`);
       const header = lines.length;
-      family.write(lines);
+      family.series.write(name, "", lines);
       // A labelled family without a series is not shown at all, like the Go client's.
       if (lines.length === header) lines.length -= 2;
     }
     return lines.length === 0 ? "" : `${lines.join("\n")}\n`;
   }
 
-  #single<T extends Cell>(type: Family["type"], options: Options, cell: T): T {
-    this.#register(type, options, (lines) => cell.write(options.name, "", lines));
-    return cell;
-  }
-
   #labelled<T extends Cell>(
-    type: Family["type"],
+    type: MetricType,
     options: Options & { readonly labels: readonly string[] },
     create: () => T,
   ): Children<T> {
-    const children = new Children(options.labels, create);
-    this.#register(type, options, (lines) => children.write(options.name, lines));
-    return children;
+    return this.#register(type, options, new Children(options.labels, create));
   }
 
-  #register(type: Family["type"], options: Options, write: (lines: string[]) => void): void {
-    const { name, help } = options;
+  /** Returns `series`, or the series that a released scope left under this name. */
+  #register<T extends Cell>(type: MetricType, { name, help }: Options, series: T): T {
     assert(NAME_PATTERN.test(name), `metric name ${name}`);
-    assert(!this.#families.has(name), `metric ${name} registered twice`);
-    this.#families.set(name, { name, help, type, write });
+    const family = this.#families.get(name) ?? { help, type, series, owner: null };
+    const isSameKind = family.series.constructor === series.constructor;
+    assert(family.owner === null && isSameKind, `metric ${name} registered twice`);
+    this.#families.set(name, { ...family, owner: this });
+    return family.series as T;
+  }
+}
+
+/** Series whose values a callback reports at each scrape. */
+class Collected implements Cell {
+  readonly #names: readonly string[];
+  #collect: ((emit: Emit) => void) | null = null;
+  /** The last values of earlier callbacks, by label text. Reported values are added to them. */
+  #frozen: ReadonlyMap<string, number> | null = null;
+
+  constructor(names: readonly string[]) {
+    this.#names = names;
+  }
+
+  attach(collect: (emit: Emit) => void, isCumulative: boolean): void {
+    this.#collect = collect;
+    if (!isCumulative) this.#frozen = null;
+  }
+
+  freeze(): void {
+    this.#frozen = this.#values();
+    this.#collect = null;
+  }
+
+  write(name: string, _labels: string, lines: string[]): void {
+    const samples = [...this.#values()].map(([labels, value]) =>
+      sampleLine(name, labels, formatSample(value)),
+    );
+    for (const sample of samples.sort()) lines.push(sample);
+  }
+
+  #values(): Map<string, number> {
+    const values = new Map(this.#frozen);
+    this.#collect?.((value, labelValues) => {
+      const labels = labelText(this.#names, labelValues);
+      values.set(labels, (values.get(labels) ?? 0) + value);
+    });
+    return values;
   }
 }
 
@@ -142,7 +195,7 @@ export class Children<T extends Cell> {
     return cell;
   }
 
-  write(name: string, lines: string[]): void {
+  write(name: string, _labels: string, lines: string[]): void {
     const entries = [...this.#cells.values()];
     entries.sort((a, b) => (a.labels < b.labels ? -1 : 1));
     for (const entry of entries) entry.cell.write(name, entry.labels, lines);

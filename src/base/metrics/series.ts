@@ -1,11 +1,3 @@
-/** Writes the samples of one family into `lines`, each without its line end. */
-export interface Family {
-  readonly name: string;
-  readonly help: string;
-  readonly type: "counter" | "gauge" | "histogram";
-  write(lines: string[]): void;
-}
-
 /** A label value between its quotes: backslash, quote and line feed escaped. */
 function escapeLabelValue(value: string): string {
   if (!/[\\"\n]/.test(value)) return value;

@@ -16,13 +16,10 @@ import {
 /** First byte of a frame. */
 const FrameType = { heartbeat: 0, entries: 1, message: 2 } as const;
 const MESSAGE_TYPE = Uint8Array.of(FrameType.message);
-/** Most entries in one frame: a message of a megabyte cannot hold more. */
+/** The maximum number of entries in a frame. A 1 MiB message cannot hold more. */
 const ENTRIES_MAX = 1024 * 1024;
 
-/**
- * Term and index at which the stream stands: an append that continues from there is sent without
- * them.
- */
+/** The term and index of the last append. An append that continues from there omits both. */
 interface Position {
   term: number;
   index: number;
@@ -82,7 +79,7 @@ export class AppendDecoder implements StreamDecoder {
   #entriesLeft = 0;
   #entries: Entry[] = [];
 
-  /** `from` and `to`: the members at both ends, which short frames do not name. */
+  /** `from` and `to` are the ids of sender and receiver, which short frames omit. */
   constructor(from: bigint, to: bigint) {
     this.#from = from;
     this.#to = to;

@@ -44,7 +44,7 @@ export class PartReader {
     this.#bytes += end - start;
   }
 
-  /** The next `count` bytes, in an array of their own; null until they have come. */
+  /** The next `count` bytes, which the caller may keep; null until all have arrived. */
   take(count: number): Uint8Array | null {
     if (count > this.#bytes) return null;
     const first = this.#chunks[0];

@@ -3,29 +3,29 @@ import type { Clock } from "../../platform/clock.ts";
 import type { Network } from "../../platform/network.ts";
 import { encodeHead, type HeadField } from "../../wire/http1/head.ts";
 import { MessageReader } from "../../wire/http1/message-reader.ts";
-import { type KeptConnections, Line } from "./kept-connections.ts";
-import { hostField, peerAddress } from "./peer-address.ts";
+import { type IdleConnections, ReusableConnection } from "./idle-connections.ts";
+import { dialPeer, hostField } from "./peer-address.ts";
 
-/** Largest answer that is accepted, unless the question names another limit. */
-const ANSWER_BYTES_MAX = 128 * 1024 * 1024;
+/** The default limit for a response body. It must hold the keys of a large lease. */
+const RESPONSE_BYTES_MAX = 128 * 1024 * 1024;
 
 /** A request to another member. */
-export interface Question {
+export interface PeerRequest {
   readonly url: string;
   readonly method: "GET" | "POST";
   readonly path: string;
   readonly fields?: readonly HeadField[];
   readonly body?: Uint8Array;
   readonly timeoutMs: number;
-  readonly answerBytesMax?: number;
-  /** Called when the connection is there and the request leaves. */
+  readonly responseBytesMax?: number;
+  /** Called when the connection is established, just before the request is written. */
   readonly onSent?: () => void;
-  /** Where a connection is taken from and left; without this the request has one of its own. */
-  readonly kept?: KeptConnections;
+  /** The connection pool. Without one, the request opens and closes its own connection. */
+  readonly pool?: IdleConnections;
 }
 
-/** What came back. */
-export interface Answer {
+/** A complete HTTP response. Field names are in lower case. */
+export interface PeerResponse {
   readonly status: number;
   readonly fields: ReadonlyMap<string, string>;
   readonly body: Uint8Array;
@@ -34,64 +34,61 @@ export interface Answer {
 const NO_BODY = new Uint8Array(0);
 
 /**
- * Sends one request; `done` is called once, with null when there was no answer.
- * Returns what gives the request up; then `done` is not called.
+ * Sends one HTTP request to a peer. `done` is called once, with null if there was no valid
+ * response. Returns a function that cancels the request without calling `done`.
  */
-export function ask(
-  { clock, network }: { readonly clock: Clock; readonly network: Network },
-  question: Question,
-  done: (answer: Answer | null) => void,
+export function sendRequest(
+  platform: { readonly clock: Clock; readonly network: Network },
+  request: PeerRequest,
+  done: (answer: PeerResponse | null) => void,
 ): () => void {
-  const { url, kept } = question;
-  const address = peerAddress(url);
-  let line: Line | null = null;
+  const { url, pool } = request;
+  const { clock } = platform;
+  let connection: ReusableConnection | null = null;
   let isOver = false;
   const cancel = (): void => {
     if (isOver) return;
     isOver = true;
     clock.cancelTimer(timer);
-    line?.socket.destroy();
+    connection?.socket.destroy();
   };
-  const finish = (answer: Answer | null, isReusable = false): void => {
+  const finish = (answer: PeerResponse | null, isReusable = false): void => {
     if (isOver) return;
-    if (isReusable && kept !== undefined) {
-      kept.keep(url, line!);
-      line = null;
+    if (isReusable && pool !== undefined) {
+      pool.keep(url, connection!);
+      connection = null;
     }
     cancel();
     done(answer);
   };
-  const timer = clock.startTimer(question.timeoutMs, () => finish(null));
-  if (address === null) {
-    clock.defer(() => finish(null));
-    return cancel;
-  }
-  const connected = (opened: Line): void => {
+  const timer = clock.startTimer(request.timeoutMs, () => finish(null));
+  const connected = (opened: ReusableConnection): void => {
     if (isOver) {
       opened.socket.destroy();
       return;
     }
-    line = opened;
-    question.onSent?.();
-    converse(opened, question, finish);
+    connection = opened;
+    request.onSent?.();
+    exchange(opened, request, finish);
   };
   const failed = (): void => finish(null);
-  const idle = kept?.take(url);
-  if (idle === undefined) network.connect(address, (socket) => connected(new Line(socket)), failed);
+  const idle = pool?.take(url);
+  if (idle === undefined)
+    dialPeer(platform, url, (socket) => connected(new ReusableConnection(socket)), failed);
   else connected(idle);
   return cancel;
 }
 
-function converse(
-  connection: Line,
-  question: Question,
-  finish: (answer: Answer | null, isReusable?: boolean) => void,
+function exchange(
+  connection: ReusableConnection,
+  request: PeerRequest,
+  finish: (answer: PeerResponse | null, isReusable?: boolean) => void,
 ): void {
-  const { answerBytesMax = ANSWER_BYTES_MAX } = question;
+  const { responseBytesMax = RESPONSE_BYTES_MAX } = request;
   let isReusable = false;
   const parts: Uint8Array[] = [];
   let bytes = 0;
-  let head: Pick<Answer, "status" | "fields"> | null = null;
+  let head: Pick<PeerResponse, "status" | "fields"> | null = null;
   const reader = new MessageReader(
     {
       onHead: ({ line, fields: answered }) => {
@@ -100,7 +97,7 @@ function converse(
       },
       onBody: (chunk, start, end) => {
         bytes += end - start;
-        if (bytes > answerBytesMax) finish(null);
+        if (bytes > responseBytesMax) finish(null);
         else parts.push(copyOf(chunk, start, end));
       },
       onEnd: () => finish(head === null ? null : { ...head, body: joinBytes(parts) }, isReusable),
@@ -113,13 +110,13 @@ function converse(
     if (isOrderly) reader.end();
     finish(null);
   };
-  send(connection, question);
+  send(connection, request);
 }
 
-function send({ socket }: Line, question: Question): void {
-  const { url, method, path, fields = [], body = NO_BODY, kept } = question;
+function send({ socket }: ReusableConnection, request: PeerRequest): void {
+  const { url, method, path, fields = [], body = NO_BODY, pool } = request;
   const own: HeadField[] = [hostField(url)];
-  if (kept === undefined) own.push(["Connection", "close"]);
+  if (pool === undefined) own.push(["Connection", "close"]);
   if (method === "POST" || body.length > 0) own.push(["Content-Length", String(body.length)]);
   socket.write(encodeHead(`${method} ${path} HTTP/1.1`, [...own, ...fields]));
   if (body.length > 0) socket.write(body);

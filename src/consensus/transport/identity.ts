@@ -6,7 +6,7 @@ export interface Identity {
   readonly clusterId: bigint;
   /** The version of etcd that this member speaks, as `3.7.1`. */
   readonly serverVersion: string;
-  /** Advertised. */
+  /** The advertised peer URLs. */
   readonly peerUrls: readonly string[];
 }
 
@@ -24,7 +24,7 @@ export function identityFields(identity: Identity): HeadField[] {
   ];
 }
 
-/** Major and minor of a version; null when it is none. A missing one counts as 2.0.0. */
+/** The major and minor version; null if malformed. A missing version counts as 2.0.0. */
 export function versionOf(text: string | undefined): readonly [number, number] | null {
   const match = /^(\d+)\.(\d+)\.\d+/u.exec(text ?? "2.0.0");
   return match === null ? null : [Number(match[1]), Number(match[2])];

@@ -7,7 +7,7 @@ import {
 import { Message, type MessageType } from "../../raft/message.ts";
 import { type Entry, NO_CONF_STATE, type Snapshot } from "../../raft/types.ts";
 
-/** Indexes and terms are below it; no member sends a message with larger ones. */
+/** A message with an index or term at or above this limit is invalid. */
 const INDEX_MAX = Number.MAX_SAFE_INTEGER;
 
 /** The bytes of a message between members: raftpb.Message. */
@@ -26,8 +26,8 @@ export function encodeMessage(message: Message): Uint8Array {
 }
 
 /**
- * A message of another member; null for numbers that none sends. Its data are views of `bytes`.
- * @throws ProtoError for bytes that are no message.
+ * Decodes a peer's message; null if an index or term is out of range. The message keeps views of
+ * `bytes`. @throws ProtoError if it is malformed.
  */
 export function decodeMessage(bytes: Uint8Array, start: number, end: number): Message | null {
   const wire = decode(bytes, start, end);

@@ -9,7 +9,7 @@ export class StreamError extends Error {}
 
 /** Writes one kind of stream between members. */
 export interface StreamEncoder {
-  /** Appends the next message of this stream to `body`; returns its bytes. */
+  /** Appends a message to `body`, and returns its encoded size. */
   encode(message: Message, body: ChunkedBody): number;
   /** Sent when there is nothing else to send, to show that the stream is alive. */
   readonly heartbeat: Uint8Array;
@@ -21,9 +21,9 @@ export interface StreamDecoder {
   push(bytes: Uint8Array, start: number, end: number, onMessage: (message: Message) => void): void;
 }
 
-/** The stream for everything but appends: each message behind its length. */
+/** Writes etcd's "message" stream of length-prefixed messages, used for all but appends. */
 export class MessageEncoder implements StreamEncoder {
-  /** A heartbeat from nobody to nobody. */
+  /** A MsgHeartbeat with neither sender nor receiver. */
   readonly heartbeat = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 2, 0x08, 0x08);
 
   encode(message: Message, body: ChunkedBody): number {
@@ -48,20 +48,20 @@ export class MessageDecoder implements StreamDecoder {
       if (frame === null) return;
       this.#length = -1;
       const message = decodeFrame(frame);
-      // Heartbeats of the stream, in every version of etcd; they are not for the Raft core.
+      // A message without a receiver is a stream heartbeat, which the Raft core must not see.
       if (message !== null && message.to !== 0n) onMessage(message);
     }
   }
 }
 
-/** @throws StreamError beyond the longest frame. */
+/** Reads a frame length. @throws StreamError if it exceeds `FRAME_BYTES_MAX`. */
 export function checkedLength(bytes: Uint8Array): number {
   const length = readUint64(bytes);
   if (length > FRAME_BYTES_MAX) throw new StreamError(`a frame of ${length} bytes`);
   return length;
 }
 
-/** @throws StreamError for bytes that are no message. */
+/** Decodes the message in a frame. @throws StreamError if it is malformed. */
 export function decodeFrame(frame: Uint8Array): Message | null {
   try {
     return decodeMessage(frame, 0, frame.length);

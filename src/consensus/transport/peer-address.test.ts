@@ -10,10 +10,10 @@ test("where peer URLs lead", () => {
     ["https://a:2380", null],
     ["unixs://m1:2380", null],
     ["unix://", null],
-    // As `member update` takes what is behind a comma and a space.
+    // `member update` keeps the space after a comma.
     [" http://a:1", { kind: "tcp", host: "a", port: 1 }],
     ["http://a:65535", { kind: "tcp", host: "a", port: 65_535 }],
-    // etcd takes it for a member's URL; to dial it would end the process.
+    // etcd accepts this as a peer URL, but dialling it would throw.
     ["http://a:65536", null],
   ] as const;
   for (const [url, address] of cases) assert.deepEqual(peerAddress(url), address, url);

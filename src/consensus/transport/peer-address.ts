@@ -1,10 +1,11 @@
-import type { Address } from "../../platform/network.ts";
+import type { Clock } from "../../platform/clock.ts";
+import type { Address, ByteSocket, Network } from "../../platform/network.ts";
 
 const PORT_MAX = 65_535;
 
 /**
- * Where a peer URL leads: `http://host:port`, or the file of `unix://name:port`, as etcd names it.
- * Null for one that cannot be dialled. `url` is as somebody gave it, maybe with spaces around it.
+ * The address of `http://host:port` or `unix://name:port`; null if the URL cannot be dialled.
+ * Surrounding spaces are ignored.
  */
 export function peerAddress(url: string): Address | null {
   const text = url.trim();
@@ -16,7 +17,22 @@ export function peerAddress(url: string): Address | null {
   return { kind: "tcp", host: match[1]!.replace(/^\[|\]$/gu, ""), port };
 }
 
-/** What the `Host` field says in a request to a peer URL. */
+/**
+ * Connects to a peer URL, and later calls either `connected` or `failed`. Every outgoing peer
+ * connection is made here.
+ */
+export function dialPeer(
+  { clock, network }: { readonly clock: Clock; readonly network: Network },
+  url: string,
+  connected: (socket: ByteSocket) => void,
+  failed: (error: Error) => void,
+): void {
+  const address = peerAddress(url);
+  if (address === null) clock.defer(() => failed(new Error(`cannot dial ${url}`)));
+  else network.connect(address, connected, failed);
+}
+
+/** The `Host` header for a request to a peer URL. */
 export function hostField(url: string): readonly ["Host", string] {
   return ["Host", url.trim().replace(/^\w+:\/\//u, "")];
 }

@@ -1,21 +1,20 @@
 import type { Counter, Gauge, Histogram, Metrics } from "../../platform/metrics.ts";
-import { registerSavedStates, type StateSaved } from "./saved-snapshots.ts";
 
-/** Seconds, doubling, as etcd's. */
+/** etcd's bucket bounds, in seconds. */
 const ROUND_TRIP_BUCKETS = Array.from({ length: 16 }, (_, power) => 0.0001 * 2 ** power);
-const STATE_BUCKETS = Array.from({ length: 10 }, (_, power) => 0.1 * 2 ** power);
+const SNAPSHOT_BUCKETS = Array.from({ length: 10 }, (_, power) => 0.1 * 2 ** power);
 
-/** What is counted of one direction between two members. */
+/** The metrics for one direction between two members. */
 export interface Traffic {
   readonly bytes: Counter;
   readonly failures: Counter;
-  /** A whole state is on its way; `stateEnded` has to follow, once. */
-  stateBegan(): void;
-  readonly stateSaved?: StateSaved;
-  stateEnded(hasArrived: boolean, durationMs: number): void;
+  /** A Raft snapshot transfer begins. Exactly one `snapshotEnded` must follow. */
+  snapshotBegan(): void;
+  readonly snapshotSaved?: SnapshotSaved;
+  snapshotEnded(hasArrived: boolean, durationMs: number): void;
 }
 
-/** The series of one other member. They are kept, so that no message needs a look-up by label. */
+/** The series of one peer, cached so that a message needs no lookup by label. */
 export interface PeerSeries {
   readonly sent: Traffic;
   readonly received: Traffic;
@@ -24,14 +23,14 @@ export interface PeerSeries {
   readonly roundTrips: Histogram;
 }
 
-/** Gives the series of member `remote`. They stay for ever, so callers must not choose the id. */
+/** Returns the series of member `remote`. Series are never removed, so pass known members only. */
 export type PeerMetrics = (local: bigint, remote: bigint) => PeerSeries;
 
 /** Registers the metrics of the connections between members, under etcd's names. */
 export function registerPeerMetrics(metrics: Metrics): PeerMetrics {
   const sent = registerTraffic(metrics, "send", "sent", "To");
   const received = registerTraffic(metrics, "receive", "received", "From");
-  const stateSaved = registerSavedStates(metrics);
+  const snapshotSaved = registerSavedSnapshots(metrics);
   const active = metrics.gauges({
     name: "etcd_network_active_peers",
     help: "1 while the other member can be reached, else 0.",
@@ -53,7 +52,7 @@ export function registerPeerMetrics(metrics: Metrics): PeerMetrics {
     const [own, id] = [local.toString(16), remote.toString(16)];
     const series = known.get(remote) ?? {
       sent: sent(id),
-      received: { ...received(id), stateSaved },
+      received: { ...received(id), snapshotSaved },
       active: active.with(own, id),
       disconnects: disconnects.with(own, id),
       roundTrips: roundTrips.with(id),
@@ -69,40 +68,61 @@ function registerTraffic(
   done: "sent" | "received",
   label: "To" | "From",
 ): (id: string) => Traffic {
-  const [peer, state] = [`etcd_network_peer_${done}`, `etcd_network_snapshot_${verb}`];
+  const [peer, snapshot] = [`etcd_network_peer_${done}`, `etcd_network_snapshot_${verb}`];
   const labels = [label];
   const counters = (name: string, help: string) => metrics.counters({ name, help, labels });
-  const bytes = counters(`${peer}_bytes_total`, `Bytes of messages and whole states ${done}.`);
+  const bytes = counters(`${peer}_bytes_total`, `Bytes of messages and Raft snapshots ${done}.`);
   const failures = counters(`${peer}_failures_total`, `Messages that could not be ${done}.`);
-  const arrived = counters(`${state}_success`, `Whole states ${done} to their end.`);
-  const lost = counters(`${state}_failures`, "Whole states that broke off or were refused.");
+  const arrived = counters(`${snapshot}_success`, `Raft snapshots ${done} to their end.`);
+  const lost = counters(`${snapshot}_failures`, "Raft snapshots that broke off or were refused.");
   const inFlight = metrics.gauges({
-    name: `${state}_inflights_total`,
-    help: `Whole states that are being ${done} now.`,
+    name: `${snapshot}_inflights_total`,
+    help: `Raft snapshots that are being ${done} now.`,
     labels,
   });
   const durations = metrics.histograms({
-    name: `${state}_total_duration_seconds`,
-    help: `Time that it took to ${verb} a whole state.`,
+    name: `${snapshot}_total_duration_seconds`,
+    help: `Time that it took to ${verb} a Raft snapshot.`,
     labels,
-    buckets: STATE_BUCKETS,
+    buckets: SNAPSHOT_BUCKETS,
   });
   return (id) => {
-    let states = 0;
+    let snapshots = 0;
     return {
       bytes: bytes.with(id),
       failures: failures.with(id),
-      stateBegan: () => {
-        states += 1;
-        inFlight.with(id).set(states);
+      snapshotBegan: () => {
+        snapshots += 1;
+        inFlight.with(id).set(snapshots);
       },
-      stateEnded: (hasArrived, durationMs) => {
-        states -= 1;
-        inFlight.with(id).set(states);
+      snapshotEnded: (hasArrived, durationMs) => {
+        snapshots -= 1;
+        inFlight.with(id).set(snapshots);
         (hasArrived ? arrived : lost).with(id).add(1);
         if (hasArrived) durations.with(id).observe(durationMs / 1000);
         else failures.with(id).add(1);
       },
     };
+  };
+}
+
+/** Records how long it took to save a received Raft snapshot: in total, and for the last sync. */
+type SnapshotSaved = (wholeMs: number, syncMs: number) => void;
+
+/** Registers the histograms for saving received Raft snapshots. */
+function registerSavedSnapshots(metrics: Metrics): SnapshotSaved {
+  const whole = metrics.histogram({
+    name: "etcd_snap_db_save_total_duration_seconds",
+    help: "Seconds from the first byte of each received Raft snapshot until it was durable.",
+    buckets: Array.from({ length: 10 }, (_, power) => 0.1 * 2 ** power),
+  });
+  const sync = metrics.histogram({
+    name: "etcd_snap_db_fsync_duration_seconds",
+    help: "Seconds that the last sync of each received Raft snapshot took.",
+    buckets: Array.from({ length: 14 }, (_, power) => 0.001 * 2 ** power),
+  });
+  return (wholeMs, syncMs) => {
+    whole.observe(wholeMs / 1000);
+    sync.observe(syncMs / 1000);
   };
 }

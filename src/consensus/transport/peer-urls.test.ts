@@ -3,8 +3,9 @@ import { test } from "node:test";
 import { MetricsRegistry } from "../../base/metrics/registry.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualSwitch } from "../../sim/world/network.ts";
-import { registerPeerMetrics } from "./peer-metrics.ts";
 import { Transport } from "./transport.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 
 const QUIET = { enabled: () => false, log: () => {}, with: () => assert.fail() };
 
@@ -29,7 +30,11 @@ test("a peer is reached by its second URL when the way to the first is cut", () 
     clock,
     network: net.host("a"),
     logger: QUIET,
-    peerMetrics: registerPeerMetrics(new MetricsRegistry()),
+    metrics: new MetricsRegistry(),
+    scheduler: new Scheduler(clock),
+    memory: new MemoryBudget(),
+  });
+  transport.start({
     identity: { memberId: 1n, clusterId: 9n, serverVersion: "3.7.0", peerUrls: [] },
     onMessage: () => {},
     onUnreachable: () => {},

@@ -1,6 +1,6 @@
 import { assert } from "../../base/assert.ts";
 
-/** The URLs of a peer: one is used by all its channels until it fails. */
+/** The URLs of a peer. All connections to it use the current URL until that fails. */
 export class PeerUrls {
   #urls: readonly string[] = [];
   #at = 0;
@@ -15,8 +15,8 @@ export class PeerUrls {
   }
 
   /**
-   * `url` does not work: tries the next one. Not if another channel has said so before: two that
-   * fail at the same time would come back to it for ever.
+   * Moves on to the next URL, if `url` is still current. Without this condition, two connections
+   * that fail together would always skip the same URL.
    */
   failed(url: string): void {
     if (url === this.current) this.#at = (this.#at + 1) % this.#urls.length;

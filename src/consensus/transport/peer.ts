@@ -13,17 +13,10 @@ import { Prober } from "./prober.ts";
 import { SnapshotPost, type OutgoingSnapshot } from "./snapshot-post.ts";
 import { StreamDialer, StreamKind } from "./stream-dialer.ts";
 import type { Writes } from "../../platform/sched/transfer-throttle.ts";
+import type { Scheduler } from "../../platform/sched/scheduler.ts";
 
-/**
- * Time between heartbeats on a stream, ms: three of them fit into the time after which silence
- * counts as death.
- */
+/** The interval of stream heartbeats: a third of the receiver's idle timeout. */
 const HEARTBEAT_MS = 5000 / 3;
-/**
- * Bytes that a stream may have queued. Beyond that, messages to this peer are dropped, and the Raft
- * core sends them again later. So a slow peer costs no more memory.
- */
-const QUEUED_BYTES_MAX = 16 * 1024 * 1024;
 
 /** What a peer reports. */
 export interface PeerEvents {
@@ -33,9 +26,9 @@ export interface PeerEvents {
   onUnreachable(id: bigint): void;
   /** This member was removed from the cluster. */
   onRemoved(): void;
-  /** The state that was sent to `id` has arrived, or not. */
+  /** The transfer of a Raft snapshot to `id` has ended. */
   onSnapshotDone(id: bigint, isDelivered: boolean): void;
-  /** `id` can be reached again, or cannot any more. */
+  /** Peer `id` has become reachable or unreachable. */
   onActive(id: bigint, isActive: boolean, reason: string): void;
 }
 
@@ -46,10 +39,13 @@ export interface PeerOptions {
   readonly identity: Identity;
   readonly id: bigint;
   readonly urls: readonly string[];
+  readonly scheduler: Scheduler;
+  /** The limit for the send queue of each stream. Further messages are dropped; Raft resends them. */
+  readonly queuedBytesMax: number;
   readonly events: PeerEvents;
-  /** The state as it is now; null when it cannot be had in this moment. */
+  /** Opens a Raft snapshot of the applied state; null while an entry is half applied. */
   readonly openSnapshot: () => OutgoingSnapshot | null;
-  /** The writes of this member, to which whole states give way. */
+  /** The progress of local writes, by which snapshot transfers are throttled. */
   readonly writes: () => Writes;
 }
 
@@ -60,8 +56,8 @@ interface Attached {
 }
 
 /**
- * The connection to another member: two streams from it, two to it, and posts until the streams
- * exist.
+ * The connections to one peer: two streams in each direction, and a pipeline of POST requests as a
+ * fallback.
  */
 export class Peer {
   readonly id: bigint;
@@ -76,7 +72,7 @@ export class Peer {
   /** Null while the peer is not known as a member. */
   series: PeerSeries | null = null;
   #timer: TimerHandle;
-  /** Since when the peer has been reachable, monotonic ms; null: it is not. */
+  /** When the peer became reachable, in monotonic ms; null while it is unreachable. */
   activeSinceMs: number | null = null;
   /** False when the last post failed. */
   #takesPosts = true;
@@ -106,7 +102,7 @@ export class Peer {
       onBytes: (count) => this.series?.sent.bytes.add(count),
       onResult: (isTaken, reason) => {
         this.#takesPosts = isTaken;
-        // A peer that has dialled since is reachable, whatever the post says.
+        // A peer with an open stream is reachable, even if an earlier POST failed.
         const hasStream = this.#message !== null || this.#append !== null;
         if (isTaken || !hasStream) this.#noteActive(isTaken, reason);
         if (!isTaken) this.#lost();
@@ -120,12 +116,17 @@ export class Peer {
     return this.#message !== null || this.#takesPosts;
   }
 
-  /** Bytes that wait for the network on the stream for all messages but appends. */
+  /** Bytes in the send queue of the message stream. */
   get queuedBytes(): number {
     return this.#message?.body.queuedBytes() ?? 0;
   }
 
-  /** The peer is a member: from now on it is counted and probed. May be called again. */
+  /** Bytes in the send queue of the append stream. */
+  get queuedAppendBytes(): number {
+    return this.#append?.body.queuedBytes() ?? 0;
+  }
+
+  /** Starts metrics and probing, once the peer is known to be a member. Idempotent. */
   monitor(series: PeerSeries): void {
     const { roundTrips, active } = series;
     this.series = series;
@@ -145,12 +146,12 @@ export class Peer {
     this.#message?.body.end();
   }
 
-  /** Stops sending the whole state, which is of no use any more. */
+  /** Aborts the snapshot transfer in flight, if any. */
   stopSnapshot(): void {
     this.#snapshot?.stop();
   }
 
-  /** The peer dialled one of its streams; one that it had is replaced. */
+  /** Adopts a stream that the peer has dialled, replacing an older one of the same kind. */
   attach(kind: StreamKind, body: ChunkedBody): void {
     const isAppend = kind === StreamKind.append;
     const before = isAppend ? this.#append : this.#message;
@@ -160,7 +161,7 @@ export class Peer {
     else this.#message = attached;
     before?.body.end();
     this.#noteActive(true, "");
-    // Messages behind a lost post would wait until that one times out, so they go to the stream.
+    // Move queued messages to the stream: a lost POST would block them until it times out.
     for (const message of this.#pipeline.takeWaiting()) this.send(message);
     this.flush();
   }
@@ -176,7 +177,7 @@ export class Peer {
     this.#options.events.onUnreachable(this.id);
   }
 
-  /** Takes a message to go out with `flush`. Never waits: what has no room is dropped. */
+  /** Queues a message for `flush`, or drops it if the queue is full. */
   send(message: Message): void {
     if (message.type === MessageType.snap) {
       this.#sendSnapshot(message);
@@ -184,7 +185,7 @@ export class Peer {
     }
     const stream = message.type === MessageType.app ? this.#append : this.#message;
     if (stream !== null) {
-      if (stream.body.queuedBytes() <= QUEUED_BYTES_MAX) {
+      if (stream.body.queuedBytes() <= this.#options.queuedBytesMax) {
         const bytes = stream.encoder.encode(message, stream.body);
         this.series?.sent.bytes.add(bytes);
         return;
@@ -198,34 +199,31 @@ export class Peer {
     this.#options.events.onUnreachable(this.id);
   }
 
-  /**
-   * Sends the whole state, one at a time: the Raft core asks again when it knows whether this one
-   * arrived.
-   */
+  /** Sends a Raft snapshot, one at a time. The Raft core retries after a reported failure. */
   #sendSnapshot(message: Message): void {
     const { clock, events, openSnapshot } = this.#options;
     const { id, urls } = this;
-    const image = this.#snapshot === null ? openSnapshot() : null;
-    if (image === null) {
-      // Not inside the call that sends it.
+    const database = this.#snapshot === null ? openSnapshot() : null;
+    if (database === null) {
+      // Deferred, so that the Raft group is not re-entered.
       clock.defer(() => events.onSnapshotDone(id, false));
       return;
     }
     const url = urls.current;
     const sent = this.series?.sent;
     const beganMs = clock.monotonicMs();
-    sent?.stateBegan();
+    sent?.snapshotBegan();
     const onDone = (isDelivered: boolean): void => {
       this.#snapshot = null;
-      sent?.stateEnded(isDelivered, clock.monotonicMs() - beganMs);
-      if (isDelivered) sent?.bytes.add(image.totalBytes);
+      sent?.snapshotEnded(isDelivered, clock.monotonicMs() - beganMs);
+      if (isDelivered) sent?.bytes.add(database.totalBytes);
       else urls.failed(url);
       events.onSnapshotDone(id, isDelivered);
     };
-    this.#snapshot = new SnapshotPost({ ...this.#options, urls, message, image, onDone });
+    this.#snapshot = new SnapshotPost({ ...this.#options, urls, message, database, onDone });
   }
 
-  /** Writes the frames of this turn, all of a stream at once unless they are large. */
+  /** Writes the queued frames, with one write per stream unless they are large. */
   flush(): void {
     this.#message?.body.flush();
     this.#append?.body.flush();

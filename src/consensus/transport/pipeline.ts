@@ -5,45 +5,44 @@ import { encodeHead, type HeadField } from "../../wire/http1/head.ts";
 import { MessageReader } from "../../wire/http1/message-reader.ts";
 import { type Identity, identityFields } from "./identity.ts";
 import { encodeMessage } from "./message-codec.ts";
-import { hostField, peerAddress } from "./peer-address.ts";
+import { dialPeer, hostField } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
 
-/** Messages that wait; a further one is dropped (etcd: 64). */
+/** The maximum number of queued messages, as in etcd. Further ones are dropped. */
 const QUEUE_MAX = 64;
-/** After this time without an answer a post has failed. */
-const ANSWER_MS = 5000;
+/** A POST without a response after this time has failed. */
+const RESPONSE_TIMEOUT_MS = 5000;
 
 /**
- * Part of etcd's answer to a message for the member that had this address before. It has the same
- * status as the answer to a removed member, which must not be concluded from it: this member would
- * stop for good.
+ * etcd answers 403 both to a removed member and to a message for another member id. This text marks
+ * the second case, in which this member must not shut down.
  */
 const MISDIRECTED = "to mismatch member";
-/** More of an answer is not read. */
-const ANSWER_BYTES_MAX = 1024;
+/** The rest of a response body is ignored. */
+const RESPONSE_BYTES_MAX = 1024;
 
 export interface PipelineOptions {
   readonly clock: Clock;
   readonly network: Network;
   readonly identity: Identity;
   readonly urls: PeerUrls;
-  /** A message of so many bytes was written. */
+  /** Reports the size of each message written. */
   readonly onBytes: (count: number) => void;
-  /** The peer took a message, or could not be reached. */
+  /** Reports whether the peer accepted a message. */
   readonly onResult: (isTaken: boolean, reason: string) => void;
   /** The peer says that this member was removed from the cluster. */
   readonly onRemoved: () => void;
 }
 
 /**
- * Posts messages one by one to a peer that has no stream attached: how a new member gets its first
- * ones.
+ * Sends messages as POST requests, one at a time, to a peer without a stream. A new member receives
+ * its first messages this way.
  */
 export class Pipeline {
   readonly #options: PipelineOptions;
   readonly #queue: Message[] = [];
   #socket: ByteSocket | null = null;
-  /** Where it leads. */
+  /** The URL that the socket is connected to. */
   #url = "";
   /** A message is in flight. */
   #isBusy = false;
@@ -53,7 +52,7 @@ export class Pipeline {
     this.#options = options;
   }
 
-  /** False when there is no room. */
+  /** Queues a message. Returns false if the queue is full. */
   post(message: Message): boolean {
     if (this.#queue.length >= QUEUE_MAX) return false;
     this.#queue.push(message);
@@ -75,19 +74,15 @@ export class Pipeline {
   #next(): void {
     if (this.#isBusy || this.#isStopped || this.#queue.length === 0) return;
     this.#isBusy = true;
-    const { network, urls } = this.#options;
+    const { urls } = this.#options;
     if (this.#socket !== null) {
       this.#write(this.#socket);
       return;
     }
     this.#url = urls.current;
-    const address = peerAddress(this.#url);
-    if (address === null) {
-      this.#finish(false, `cannot dial ${this.#url}`);
-      return;
-    }
-    network.connect(
-      address,
+    dialPeer(
+      this.#options,
+      this.#url,
       (socket) => this.#connected(socket),
       (error) => this.#finish(false, error.message),
     );
@@ -115,7 +110,7 @@ export class Pipeline {
           body = "";
         },
         onBody: (bytes, start, end) => {
-          const last = Math.min(end, start + ANSWER_BYTES_MAX - body.length);
+          const last = Math.min(end, start + RESPONSE_BYTES_MAX - body.length);
           for (let at = start; at < last; at += 1) body += String.fromCharCode(bytes[at]!);
         },
         onEnd: () => {
@@ -151,7 +146,7 @@ export class Pipeline {
     socket.write(body);
     this.#options.onBytes(body.length);
     const message = this.#queue[0];
-    clock.startTimer(ANSWER_MS, () => {
+    clock.startTimer(RESPONSE_TIMEOUT_MS, () => {
       if (this.#isBusy && this.#queue[0] === message && this.#socket === socket) socket.destroy();
     });
   }

@@ -5,8 +5,9 @@ import { utcText, wallMsOf } from "../../base/text.ts";
 import type { ByteSocket } from "../../platform/network.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualSwitch } from "../../sim/world/network.ts";
-import { registerPeerMetrics } from "./peer-metrics.ts";
 import { Transport } from "./transport.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 
 const healthy = (wallMs: number): string => `{"OK":true,"Now":"${utcText(wallMs)}"}`;
 
@@ -41,7 +42,11 @@ function probing(bodyAt: (wallMs: number) => string | null, delayMs = 0, status 
       log: (_, text) => void warnings.push(text),
       with: () => assert.fail(),
     },
-    peerMetrics: registerPeerMetrics(metrics),
+    metrics,
+    scheduler: new Scheduler(clock),
+    memory: new MemoryBudget(),
+  });
+  transport.start({
     identity: { memberId: 1n, clusterId: 9n, serverVersion: "3.7.0", peerUrls: [] },
     onMessage: () => {},
     onUnreachable: () => {},

@@ -3,13 +3,13 @@ import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { LogFields, Logger } from "../../platform/logger.ts";
 import type { Histogram } from "../../platform/metrics.ts";
 import type { Network } from "../../platform/network.ts";
-import { type Answer, ask } from "./http-client.ts";
+import { type PeerResponse, sendRequest } from "./http-client.ts";
 import type { PeerUrls } from "./peer-urls.ts";
 
 /** Pause between two probes (etcd's). */
 const PAUSE_MS = 4000;
-/** It waits as long as a post does; an honest answer has some 60 bytes. */
-const PROBE = { path: "/raft/probing", timeoutMs: 5000, answerBytesMax: 1024 };
+/** The timeout is that of the pipeline. A valid response has about 60 bytes. */
+const PROBE = { path: "/raft/probing", timeoutMs: 5000, responseBytesMax: 1024 };
 /** Clocks may differ by this much without a warning (etcd's). */
 const DIFFERENCE_MS_MAX = 1000;
 /** A warning is not repeated sooner, so that a dead peer does not fill the log. */
@@ -25,8 +25,8 @@ export interface ProberOptions {
 }
 
 /**
- * Asks a peer for its time again and again, one probe at a time. What it finds goes to the log and
- * the metrics only: no decision depends on it.
+ * Periodically requests a peer's time, to measure round trips and clock drift. The results go to
+ * the log and the metrics only.
  */
 export class Prober {
   readonly #options: ProberOptions;
@@ -40,7 +40,7 @@ export class Prober {
     this.#timer = options.clock.startTimer(PAUSE_MS, this.#probe);
   }
 
-  /** Also gives up the probe that is in flight. */
+  /** Stops probing, and cancels the probe in flight. */
   stop(): void {
     this.#options.clock.cancelTimer(this.#timer);
     this.#cancel();
@@ -53,12 +53,16 @@ export class Prober {
     const onSent = (): void => {
       sentMs = clock.monotonicMs();
     };
-    this.#cancel = ask(this.#options, { ...PROBE, method: "GET", url, onSent }, (answer) => {
-      this.#timer = clock.startTimer(PAUSE_MS, this.#probe);
-      const time = timeOf(answer);
-      if (typeof time === "string") this.#warn("peer is unhealthy", { url, reason: time });
-      else this.#answered(time, clock.monotonicMs() - sentMs);
-    });
+    this.#cancel = sendRequest(
+      this.#options,
+      { ...PROBE, method: "GET", url, onSent },
+      (answer) => {
+        this.#timer = clock.startTimer(PAUSE_MS, this.#probe);
+        const time = timeOf(answer);
+        if (typeof time === "string") this.#warn("peer is unhealthy", { url, reason: time });
+        else this.#answered(time, clock.monotonicMs() - sentMs);
+      },
+    );
   };
 
   #answered(peerMs: number, roundTripMs: number): void {
@@ -80,8 +84,8 @@ export class Prober {
   }
 }
 
-/** The time of a healthy peer, ms since the Unix epoch; else what is wrong. */
-function timeOf(answer: Answer | null): number | string {
+/** The time of a healthy peer in Unix ms, or a description of the problem. */
+function timeOf(answer: PeerResponse | null): number | string {
   if (answer === null) return "no answer";
   if (answer.status !== 200) return `answered ${answer.status}`;
   try {

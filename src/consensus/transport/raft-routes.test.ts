@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { PeerConnection } from "../../edge/peer/peer-port.ts";
 import { identityFields } from "./identity.ts";
 import { encodeMessage } from "./message-codec.ts";
 import type { Transport } from "./transport.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import type { Exchange } from "../../wire/http1/server.ts";
 import { RaftRoutes, type RaftRoutesOptions } from "./raft-routes.ts";
+import type { PeerConnection } from "./snapshot-receiver.ts";
 
 const OWN = 1n;
 const PRESENT = 2n;
@@ -34,14 +34,14 @@ function post(caller: bigint, from: bigint): readonly [number, boolean] {
       status = given;
     },
   } as unknown as Exchange;
-  const taker = new RaftRoutes(options).serve(exchange, {} as PeerConnection);
+  const handler = new RaftRoutes(options).serve(exchange, {} as PeerConnection);
   const body = encodeMessage(Object.assign(new Message(MessageType.prop, OWN), { from }));
-  taker.onBody(body, 0, body.length);
-  taker.onEnd();
+  handler.onBody(body, 0, body.length);
+  handler.onEnd();
   return [status, isTaken];
 }
 
-test("only who was removed is told so, not who passes on what that one proposed", () => {
+test("a removed member is refused, but not a member that forwards its proposal", () => {
   assert.deepEqual(post(PRESENT, PRESENT), [204, true]);
   assert.deepEqual(post(REMOVED, REMOVED), [403, false]);
   assert.deepEqual(post(PRESENT, REMOVED), [204, false]);

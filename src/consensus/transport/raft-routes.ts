@@ -3,7 +3,6 @@ import { decodeMessage } from "./message-codec.ts";
 import type { Traffic } from "./peer-metrics.ts";
 import { StreamKind } from "./stream-dialer.ts";
 import type { Transport } from "./transport.ts";
-import type { PeerConnection } from "../../edge/peer/peer-port.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { Logger } from "../../platform/logger.ts";
@@ -13,30 +12,34 @@ import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 import type { Head, HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import { wholeBody } from "../../wire/http1/whole-body.ts";
-import { type ReceivedSnapshot, SnapshotReceiver } from "./snapshot-receiver.ts";
+import {
+  type PeerConnection,
+  type ReceivedSnapshot,
+  SnapshotReceiver,
+} from "./snapshot-receiver.ts";
 
-/** Largest posted message: a few times the largest request that a member takes. */
+/** The limit for a posted message: several times the largest client request. */
 const POST_BYTES_MAX = 64 * 1024 * 1024;
 const STREAM_PATH = "/raft/stream/";
 const SNAPSHOT_PATH = "/raft/snapshot";
 
 export interface RaftRoutesOptions {
   readonly transport: Transport;
-  /** Whether member `id` was removed from the cluster, for ever. */
+  /** Whether member `id` was removed from the cluster. */
   readonly isRemoved: (id: bigint) => boolean;
   readonly clock: Clock;
   readonly disk: Disk;
   readonly logger: Logger;
   /** `<data>/member/snap`. */
   readonly snapDir: string;
-  /** A leader sent its whole state. */
-  readonly onState: (state: ReceivedSnapshot) => void;
+  /** A Raft snapshot has been received and synced to a temporary file. */
+  readonly onSnapshot: (snapshot: ReceivedSnapshot) => void;
 }
 
-type Taker = ReturnType<Serve>;
-const NOBODY: Taker = { onBody: () => {}, onEnd: () => {} };
+type BodyHandler = ReturnType<Serve>;
+const IGNORE_BODY: BodyHandler = { onBody: () => {}, onEnd: () => {} };
 
-/** Go's plain error: a text with a line end that no browser may sniff. */
+/** An error response in the format of Go's `http.Error`. */
 export function plainError(status: number, text: string): [number, HeadField[], string] {
   const fields: HeadField[] = [
     ["Content-Type", "text/plain; charset=utf-8"],
@@ -45,21 +48,21 @@ export function plainError(status: number, text: string): [number, HeadField[], 
   return [status, fields, `${text}\n`];
 }
 
-/** The answer to a request with another method than the `allowed` one. */
+/** The 405 response of a path that supports only the `allowed` method. */
 export function wrongMethod(allowed: string): [number, HeadField[], string] {
   const [status, fields, text] = plainError(405, "Method Not Allowed");
   return [status, [["Allow", allowed], ...fields], text];
 }
 
-/** Serves what members say to each other about the log: `/raft` and the streams. */
+/** The receiving half of the transport: `/raft`, `/raft/stream/…` and `/raft/snapshot`. */
 export class RaftRoutes {
   readonly #transport: Transport;
   readonly #identity: Identity;
   readonly #isRemoved: (id: bigint) => boolean;
   readonly #options: RaftRoutesOptions;
-  /** States that leaders began to send so far; the number goes into the file's name. */
-  #states = 0;
-  /** Why the last state was refused; empty when it was not. */
+  /** Counts incoming Raft snapshots, to give each a unique file name. */
+  #snapshots = 0;
+  /** Why the last Raft snapshot was refused; empty if it was accepted. */
   #refusal = "";
 
   constructor(options: RaftRoutesOptions) {
@@ -70,7 +73,7 @@ export class RaftRoutes {
   }
 
   /** Serves a request whose path begins with `/raft`. */
-  serve(exchange: Exchange, connection: PeerConnection): Taker {
+  serve(exchange: Exchange, connection: PeerConnection): BodyHandler {
     const [method, path] = exchange.head.line;
     const isStream = path.startsWith(STREAM_PATH);
     const allowed = isStream ? "GET" : "POST";
@@ -78,16 +81,16 @@ export class RaftRoutes {
       exchange.reply(...plainError(404, "404 page not found"));
     } else if (method !== allowed) {
       exchange.reply(...wrongMethod(allowed));
-    } else if (this.#greet(exchange)) {
+    } else if (this.#checkCaller(exchange)) {
       if (path === SNAPSHOT_PATH) return this.#snapshot(exchange, connection);
       if (!isStream) return this.#post(exchange);
       this.#stream(exchange, path.slice(STREAM_PATH.length), connection);
     }
-    return NOBODY;
+    return IGNORE_BODY;
   }
 
   /** Refuses callers of another cluster or an incompatible version. */
-  #greet({ head, reply }: Exchange): boolean {
+  #checkCaller({ head, reply }: Exchange): boolean {
     const { fields } = head;
     const { serverVersion, clusterId } = this.#identity;
     const server = fields.get("x-server-version");
@@ -114,14 +117,14 @@ export class RaftRoutes {
     this.#transport.addRemote(from, urls.split(","));
   }
 
-  /** Notes who posts; returns where that is counted, if it is a member. */
+  /** Registers the sender of a POST. Returns its metrics if it is a member. */
   #beginPost(head: Head): Traffic | undefined {
     const from = callerOf(head);
     this.#learnRemote(head, from);
     return from === null ? undefined : this.#transport.trafficFrom(from);
   }
 
-  #post(exchange: Exchange): Taker {
+  #post(exchange: Exchange): BodyHandler {
     const traffic = this.#beginPost(exchange.head);
     return wholeBody(POST_BYTES_MAX, (body) => {
       const message = body === null ? null : messageOf(body);
@@ -132,31 +135,31 @@ export class RaftRoutes {
     });
   }
 
-  #snapshot(exchange: Exchange, connection: PeerConnection): Taker {
+  #snapshot(exchange: Exchange, connection: PeerConnection): BodyHandler {
     const traffic = this.#beginPost(exchange.head);
-    const { clock, disk, snapDir: dir, onState } = this.#options;
+    const { clock, disk, snapDir: dir, onSnapshot } = this.#options;
     const beganMs = clock.monotonicMs();
     let writtenMs = beganMs;
     const onWritten = (): void => void (writtenMs = clock.monotonicMs());
-    traffic?.stateBegan();
+    traffic?.snapshotBegan();
     const onDone = (result: ReceivedSnapshot | string): void => {
       this.#noteRefusal(typeof result === "string" ? result : "");
       const isAccepted = typeof result !== "string" && this.#accepts(exchange, result.message);
       const nowMs = clock.monotonicMs();
-      traffic?.stateEnded(isAccepted, nowMs - beganMs);
-      if (typeof result !== "string") traffic?.stateSaved?.(nowMs - beganMs, nowMs - writtenMs);
+      traffic?.snapshotEnded(isAccepted, nowMs - beganMs);
+      if (typeof result !== "string") traffic?.snapshotSaved?.(nowMs - beganMs, nowMs - writtenMs);
       if (typeof result === "string") {
         this.#refuse(exchange, 400, `failed to decode raft message (${result})`);
       } else if (isAccepted) {
         exchange.reply(204, [this.#clusterField()], "");
-        onState(result);
+        onSnapshot(result);
       } else {
         // If that fails, the next start removes it.
         disk.submit([{ op: "unlink", path: result.path }], () => {});
       }
     };
-    this.#states += 1;
-    const serial = this.#states;
+    this.#snapshots += 1;
+    const serial = this.#snapshots;
     const bodyBytes = Number(exchange.head.fields.get("content-length") ?? 0);
     const flow = { connection, bodyBytes, onWritten, onDone };
     const receiver = new SnapshotReceiver({ disk, dir, serial, ...flow });
@@ -171,12 +174,12 @@ export class RaftRoutes {
   }
 
   /**
-   * Logs why a state was refused, each reason once in a row, since the leader tries again several
-   * times a second.
+   * Logs why a Raft snapshot was refused. Repeats are omitted, because the leader retries several
+   * times per second.
    */
   #noteRefusal(reason: string): void {
     if (reason !== "" && reason !== this.#refusal) {
-      const text = "could not take in the state of the leader, which tries again";
+      const text = "failed to receive a Raft snapshot; the leader will retry";
       this.#options.logger.log("warn", text, { error: reason });
     }
     this.#refusal = reason;
@@ -186,13 +189,13 @@ export class RaftRoutes {
     if (message === null) {
       this.#refuse(exchange, 400, "error unmarshalling raft message");
     } else if (this.#accepts(exchange, message)) {
-      // A member passes on what others have proposed, also those that were removed since.
+      // A member may forward a proposal from a member that has since been removed.
       if (!this.#isRemoved(message.from)) this.#transport.receive(message);
       exchange.reply(204, [this.#clusterField()], "");
     }
   }
 
-  /** Refuses calls of removed members, who stop when they hear it, and messages for others. */
+  /** Refuses messages for another member, and requests of removed members, which then stop. */
   #accepts(exchange: Exchange, message: Message): boolean {
     const caller = callerOf(exchange.head);
     if (this.#isRemoved(caller ?? message.from)) {
@@ -200,7 +203,7 @@ export class RaftRoutes {
       exchange.reply(403, [this.#clusterField(), ["Content-Type", "application/json"]], json);
       return false;
     }
-    // Not 403, as etcd answers: an etcd that is called wrongly would stop for good.
+    // etcd answers 403 here, but an etcd sender would take that as its own removal.
     if (message.to !== this.#identity.memberId) {
       this.#refuse(exchange, 412, "cannot process message to mismatch member");
       return false;

@@ -6,9 +6,10 @@ import { EntryType } from "../../raft/types.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualSwitch } from "../../sim/world/network.ts";
 import { ChunkedBody } from "../../wire/http1/chunked-body.ts";
-import { registerPeerMetrics } from "./peer-metrics.ts";
 import { StreamKind } from "./stream-dialer.ts";
 import { Transport } from "./transport.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 
 const PEER = 2n;
 const MIB = 1024 * 1024;
@@ -21,7 +22,11 @@ function open() {
     clock,
     network: new VirtualSwitch({ clock, seed: 1 }).host("a"),
     logger: { enabled: () => false, log: () => {}, with: () => assert.fail() },
-    peerMetrics: registerPeerMetrics(new MetricsRegistry()),
+    metrics: new MetricsRegistry(),
+    scheduler: new Scheduler(clock),
+    memory: new MemoryBudget(),
+  });
+  transport.start({
     identity: { memberId: 1n, clusterId: 9n, serverVersion: "3.7.0", peerUrls: [] },
     onMessage: () => {},
     onUnreachable: () => void (lost += 1),
@@ -62,7 +67,7 @@ for (const [kind, type] of [
   });
 }
 
-test("64 messages wait for a dead peer, and make room when their posts have failed", () => {
+test("64 messages wait for a dead peer, and free the queue when their posts have failed", () => {
   const { clock, transport, offer } = open();
   assert.equal(offer(200, MessageType.prop, 1), 64);
   clock.runFor(10_000);

@@ -7,11 +7,12 @@ import { NO_CONF_STATE, NO_DATA } from "../../raft/types.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { PeerUrls } from "./peer-urls.ts";
 import { SnapshotPost, type OutgoingSnapshot } from "./snapshot-post.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 
 /** What is queued before a `write` returns false, as by the sockets of the system. */
 const HIGH_WATER_BYTES = 256 * 1024;
 
-/** Takes some writes at once; others wait, as they are, until the network has room. */
+/** Accepts some writes at once, and queues the others without copying them. */
 class SlowSocket implements ByteSocket {
   readonly remoteAddress = "peer";
   readonly copiesOnWrite = true;
@@ -60,14 +61,14 @@ class SlowSocket implements ByteSocket {
   destroy(): void {}
 }
 
-test("a state is sent as it is, though the memory of its pieces is used again", () => {
+test("a snapshot is sent as it is, though the memory of its pieces is used again", () => {
   const clock = new VirtualClock();
   const socket = new SlowSocket(clock);
   const state = new Uint8Array(20 * 1024 * 1024 + 7);
   for (let at = 0; at < state.length; at += 1) state[at] = at ^ (at >>> 11);
   let read = 0;
   let isAtHand = true;
-  const image: OutgoingSnapshot = {
+  const database: OutgoingSnapshot = {
     snapshot: { data: NO_DATA, metadata: { index: 7, term: 2, confState: NO_CONF_STATE } },
     totalBytes: state.length,
     prepare: (_, onReady) => {
@@ -85,13 +86,14 @@ test("a state is sent as it is, though the memory of its pieces is used again", 
     close: () => {},
   };
   const post = new SnapshotPost({
+    scheduler: new Scheduler(clock),
     writes: () => ({ appliedIndex: 0, lastIndex: 0 }),
     clock,
     network: { listen: () => {}, connect: (_, connected) => connected(socket) },
     identity: { memberId: 1n, clusterId: 9n, serverVersion: "3.7.0", peerUrls: [] },
     urls: new PeerUrls(["http://b:2380"]),
     message: new Message(MessageType.snap, 2n),
-    image,
+    database,
     onDone: () => {},
   });
   clock.runFor(10_000);

@@ -7,22 +7,23 @@ import { MessageReader } from "../../wire/http1/message-reader.ts";
 import { lengthFramed } from "./frames.ts";
 import { type Identity, identityFields } from "./identity.ts";
 import { encodeMessage } from "./message-codec.ts";
-import { hostField, peerAddress } from "./peer-address.ts";
+import { dialPeer, hostField } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
-import { TransferThrottle, type Writes } from "../../platform/sched/transfer-throttle.ts";
+import type { Writes } from "../../platform/sched/transfer-throttle.ts";
+import type { Scheduler } from "../../platform/sched/scheduler.ts";
 
-/** Bytes that are sent in one turn of the event loop: half a millisecond. */
-const TURN_BYTES = 256 * 1024;
-/** Buffers that are used again: more than a socket queues before it asks us to wait. */
+/** Bytes sent in one step of the task, which takes about half a millisecond. */
+const CHUNK_BYTES = 256 * 1024;
+/** The number of reusable buffers: more than a socket queues before it signals backpressure. */
 const PIECES_KEPT = 3;
-/** A peer that has taken nothing for this time is given up. */
+/** The transfer is aborted after this long without progress. */
 const IDLE_MS = 30_000;
 
-/** The state of a member at one entry: what a snapshot says, and the bytes of its database. */
+/** A Raft snapshot to send: its metadata, and a reader for the database file. */
 export interface OutgoingSnapshot {
   readonly snapshot: Snapshot;
   readonly totalBytes: number;
-  /** Fetches the next `bytes`. False when they are not there yet: `onReady` is called then. */
+  /** Prefetches the next `bytes`. If it returns false, `onReady` is called when they are ready. */
   prepare(bytes: number, onReady: () => void): boolean;
   /** Fills `into` as far as there are bytes; returns how many. */
   read(into: Uint8Array): number;
@@ -32,44 +33,41 @@ export interface OutgoingSnapshot {
 export interface SnapshotPostOptions {
   readonly clock: Clock;
   readonly network: Network;
+  readonly scheduler: Scheduler;
   readonly identity: Identity;
   readonly urls: PeerUrls;
-  /** The core's message; its snapshot is replaced by that of `image`. */
+  /** The Raft core's MsgSnap. Its snapshot is replaced with `database.snapshot`. */
   readonly message: Message;
-  readonly image: OutgoingSnapshot;
-  /** The writes of this member, to which whole states give way. */
+  readonly database: OutgoingSnapshot;
+  /** The progress of local writes, by which the transfer is throttled. */
   readonly writes: () => Writes;
   /**
-   * Called once. A peer that closes the connection after the last byte, without an answer, counts
-   * as having the state: it may be restarting on it, and its next message will say what it has.
+   * Called once. A connection that closes after the last byte counts as delivered even without a
+   * response: the peer may be installing the snapshot, and its next message reports its index.
    */
   readonly onDone: (isDelivered: boolean) => void;
 }
 
-/** Sends the whole state to a peer that is too far behind for the log. */
+/** Sends a Raft snapshot to a follower that needs compacted log entries. */
 export class SnapshotPost {
   readonly #options: SnapshotPostOptions;
   #socket: ByteSocket | null = null;
   #movedMs: number;
   #isOver = false;
   #isSent = false;
-  readonly #pace: TransferThrottle;
+  readonly #scheduler: Scheduler;
   readonly #pieces: Uint8Array[] = [];
-  /** How many of them, from the first on, the socket may still be sending. */
+  /** The socket may still be using this many buffers at the start of `#pieces`. */
   #lent = 0;
 
   constructor(options: SnapshotPostOptions) {
-    const { clock, network, urls } = options;
+    const { clock, urls } = options;
     this.#options = options;
     this.#movedMs = clock.monotonicMs();
-    this.#pace = new TransferThrottle(options);
-    const address = peerAddress(urls.current);
-    if (address === null) {
-      clock.defer(() => this.#finish(false));
-      return;
-    }
-    network.connect(
-      address,
+    this.#scheduler = options.scheduler.throttled(options.writes);
+    dialPeer(
+      this.#options,
+      urls.current,
       (socket) => this.#begin(socket),
       () => this.#finish(false),
     );
@@ -84,7 +82,7 @@ export class SnapshotPost {
       socket.destroy();
       return;
     }
-    const { identity, urls, message, image } = this.#options;
+    const { identity, urls, message, database } = this.#options;
     this.#socket = socket;
     let status = "";
     const reader = new MessageReader(
@@ -98,64 +96,59 @@ export class SnapshotPost {
     );
     socket.attach({
       onData: (chunk) => reader.push(chunk),
-      onDrain: this.#goOn,
+      onDrain: this.#resume,
       onEnd: () => this.#finish(this.#isSent),
       onClose: () => this.#finish(this.#isSent),
     });
     const whole = Object.assign(new Message(message.type, message.to), message);
-    whole.snapshot = image.snapshot;
+    whole.snapshot = database.snapshot;
     const first = lengthFramed(encodeMessage(whole));
     socket.write(
       encodeHead("POST /raft/snapshot HTTP/1.1", [
         hostField(urls.current),
         ...identityFields(identity),
         ["Content-Type", "application/octet-stream"],
-        ["Content-Length", String(first.length + image.totalBytes)],
+        ["Content-Length", String(first.length + database.totalBytes)],
       ]),
     );
     socket.write(first);
-    this.#write();
+    this.#resume();
     this.#watch();
   }
 
-  readonly #goOn = (): void => this.#pace.next(() => this.#write());
+  readonly #resume = (): void => this.#scheduler.add(this.#task);
 
-  /**
-   * Writes one piece. The next follows when the disk has delivered it, the socket has room, and the
-   * pace allows it.
-   */
-  #write(): void {
+  readonly #task = { step: (): boolean => !this.#write() };
+
+  /** Sends one chunk. False if the next must wait for the disk or the socket, or there is none. */
+  #write(): boolean {
     const socket = this.#socket;
-    if (socket === null || this.#isOver || this.#isSent) return;
-    const { clock, image } = this.#options;
+    if (socket === null || this.#isOver || this.#isSent) return false;
+    const { clock, database } = this.#options;
     this.#movedMs = clock.monotonicMs();
-    if (!image.prepare(TURN_BYTES, this.#goOn)) return;
-    const piece = this.#room(socket);
-    const bytes = this.#read(image, piece);
+    if (!database.prepare(CHUNK_BYTES, this.#resume)) return false;
+    const piece = this.#nextBuffer(socket);
+    const bytes = this.#read(database, piece);
     this.#isSent = bytes < piece.length;
     const hasCapacity = bytes > 0 && socket.write(piece.subarray(0, bytes));
-    if (!hasCapacity || this.#isSent) return;
-    // Already now, so that the disk works during the pause.
-    const isThere = image.prepare(TURN_BYTES, this.#goOn);
-    if (isThere) this.#goOn();
+    if (!hasCapacity || this.#isSent) return false;
+    // Prefetch now, so that the disk works while the task is throttled.
+    return database.prepare(CHUNK_BYTES, this.#resume);
   }
 
-  /**
-   * A buffer for the next bytes. They are used again, as new memory for each piece costs as much as
-   * sending it.
-   */
-  #room(socket: ByteSocket): Uint8Array {
+  /** A buffer for the next chunk. Buffers are reused, since allocating costs as much as sending. */
+  #nextBuffer(socket: ByteSocket): Uint8Array {
     if (socket.copiesOnWrite === true && socket.queuedBytes() === 0) this.#lent = 0;
-    if (this.#lent === PIECES_KEPT) return new Uint8Array(TURN_BYTES);
-    const piece = (this.#pieces[this.#lent] ??= new Uint8Array(TURN_BYTES));
+    if (this.#lent === PIECES_KEPT) return new Uint8Array(CHUNK_BYTES);
+    const piece = (this.#pieces[this.#lent] ??= new Uint8Array(CHUNK_BYTES));
     this.#lent += 1;
     return piece;
   }
 
   /** Reads the next piece; -1 when a page cannot be read, which ends the transfer. */
-  #read(image: OutgoingSnapshot, piece: Uint8Array): number {
+  #read(database: OutgoingSnapshot, piece: Uint8Array): number {
     try {
-      return image.read(piece);
+      return database.read(piece);
     } catch {
       this.#finish(false);
       return -1;
@@ -166,7 +159,7 @@ export class SnapshotPost {
     const { clock } = this.#options;
     clock.startTimer(IDLE_MS / 4, () => {
       if (this.#isOver) return;
-      // Also after the last byte: the peer has the state on its disk soon, or never.
+      // The timeout also covers the wait for the response after the last byte.
       if (clock.monotonicMs() - this.#movedMs < IDLE_MS) this.#watch();
       else this.#finish(false);
     });
@@ -175,7 +168,8 @@ export class SnapshotPost {
   #finish(isDelivered: boolean): void {
     if (this.#isOver) return;
     this.#isOver = true;
-    this.#options.image.close();
+    this.#scheduler.stop();
+    this.#options.database.close();
     this.#socket?.destroy();
     this.#options.onDone(isDelivered);
   }

@@ -1,35 +1,40 @@
 import { decodeMessage } from "./message-codec.ts";
 import { copyBytes } from "../../base/byte-writer.ts";
 import { PartReader, readUint64 } from "./frames.ts";
-import type { PeerConnection } from "../../edge/peer/peer-port.ts";
 import { type Disk, DiskError, type DiskOp, type FileId } from "../../platform/disk.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import { snapDatabaseName, TEMPORARY_PREFIX } from "../../storage/snap/names.ts";
 import { DiskReserve } from "../../platform/disk-reserve.ts";
 
-/** Largest message in front of the database (etcd: 64 MiB). */
+/** The limit for the MsgSnap that precedes the database, as in etcd. */
 const MESSAGE_BYTES_MAX = 64 * 1024 * 1024;
 /** Bytes of one write. */
 const PIECE_BYTES = 512 * 1024;
-/**
- * How many pieces may be on their way to the disk; then the leader has to wait. This bounds the
- * memory that a state takes.
- */
+/** With this many disk writes in flight, reading from the leader pauses. This bounds memory. */
 const PIECES_MAX = 16;
 /**
- * How much is written between two syncs. To sync everything at the end would take seconds, in which
- * nothing else on this disk is synced; this way it is a tenth of a second.
+ * Bytes between two syncs, each of which takes about 0.1 s. A single sync at the end would block
+ * other syncs on the disk for seconds.
  */
 const SYNC_BYTES = 16 * 1024 * 1024;
-const NO_SPACE = "there is no room on the disk for the whole state";
+const NO_SPACE = "not enough disk space for the Raft snapshot";
 
-/** A state that a leader sent, now on the disk. */
+/** Flow control for the incoming connection of a peer request. */
+export interface PeerConnection {
+  /** Stops reading from the peer until `resume`. */
+  pause(): void;
+  resume(): void;
+  /** Called once when the connection has closed. */
+  onClose: () => void;
+}
+
+/** A received Raft snapshot whose database is on disk. */
 export interface ReceivedSnapshot {
   readonly message: Message;
   /**
-   * Where the database is. No other state has this name, and the next start removes the file, so
-   * whoever refuses the state may delete it.
+   * The temporary database file. Its name is unique, so the receiver may delete it. The next start
+   * removes leftovers.
    */
   readonly path: string;
 }
@@ -38,23 +43,20 @@ export interface SnapshotReceiverOptions {
   readonly disk: Disk;
   /** `<data>/member/snap`. */
   readonly dir: string;
-  /**
-   * A different number for each receiver, for the file's name: two leaders may send a state of the
-   * same index at once.
-   */
+  /** Makes the file name unique: two leaders may send snapshots of the same index at once. */
   readonly serial: number;
-  /** Length of the body; 0 when the sender does not say (etcd). */
+  /** The Content-Length; 0 for a chunked body, which etcd sends. */
   readonly bodyBytes: number;
   readonly connection: PeerConnection;
   /** All bytes are written, and the last sync begins. */
   readonly onWritten?: () => void;
-  /** Called once: with the state, or with why there is none. */
+  /** Called once, with the snapshot or the reason for the failure. */
   readonly onDone: (result: ReceivedSnapshot | string) => void;
 }
 
 /**
- * Takes in the body of a posted snapshot: a message behind its length, then the bytes of a
- * database, which go to the disk as they come.
+ * Reads the body of `POST /raft/snapshot`: a length-prefixed MsgSnap, then a database file, which
+ * is streamed to disk.
  */
 export class SnapshotReceiver {
   readonly #options: SnapshotReceiverOptions;
@@ -100,7 +102,7 @@ export class SnapshotReceiver {
     this.#write();
   }
 
-  /** The connection is gone before the end. */
+  /** Call when the connection has closed. Discards an incomplete snapshot. */
   abort(): void {
     if (!this.#hasEnded) this.#finish("the connection was closed");
   }
@@ -128,7 +130,7 @@ export class SnapshotReceiver {
     this.#keep(rest, 0, rest.length);
   }
 
-  /** False when there is no room or no right for a file: the leader will try again. */
+  /** Creates the file. False if space is short or the disk fails; the leader then retries. */
   #open(index: number): boolean {
     const { disk, dir, serial, bodyBytes } = this.#options;
     this.#temporary = `${dir}/${TEMPORARY_PREFIX}-${snapDatabaseName(index)}.${serial}`;
@@ -150,7 +152,7 @@ export class SnapshotReceiver {
   }
 
   #keep(bytes: Uint8Array, start: number, end: number): void {
-    // It may end here, when a piece finds no room.
+    // A write ends the transfer if the disk is too full.
     for (let at = start; at < end && !this.#isOver;) {
       const taken = Math.min(end - at, PIECE_BYTES - this.#filled);
       copyBytes(bytes, at, at + taken, this.#piece, this.#filled);
@@ -173,7 +175,7 @@ export class SnapshotReceiver {
     this.#piece = this.#spare.pop() ?? disk.sharedBuffer(PIECE_BYTES);
     this.#filled = 0;
     this.#writing += 1;
-    // The rest follows when earlier writes are done.
+    // Backpressure: reading resumes when a write completes.
     if (this.#writing >= PIECES_MAX) connection.pause();
     const ops: DiskOp[] = [{ op: "write", file, bytes, start: 0, end, offset }];
     if (this.#offset % SYNC_BYTES === 0) ops.push({ op: "sync", file });
@@ -185,11 +187,11 @@ export class SnapshotReceiver {
 
   #written(error: DiskError | null): void {
     this.#writing -= 1;
-    // Also after the end: a paused connection could not report that it was closed.
+    // Resume even after the transfer has ended: a paused connection never reports its close.
     this.#options.connection.resume();
     if (this.#isOver) return;
     if (error !== null) this.#finish(error.code);
-    // Only now: the disk would try the sync also if a write before it had failed.
+    // Sync only after all writes have succeeded: the sync would not report their failure.
     else if (this.#hasEnded && this.#writing === 0) this.#complete();
   }
 
@@ -208,8 +210,8 @@ export class SnapshotReceiver {
     this.#isOver = true;
     const { disk, onDone } = this.#options;
     if (this.#file !== null) {
-      // After any write that is in flight: otherwise it could end in another file that gets the
-      // same descriptor.
+      // Queue the close behind writes in flight, or they could hit a file that reuses the
+      // descriptor.
       const ops: DiskOp[] = [{ op: "close", file: this.#file }];
       if (typeof result === "string") ops.push({ op: "unlink", path: this.#temporary });
       disk.submit(ops, () => {});

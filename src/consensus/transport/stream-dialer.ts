@@ -6,17 +6,17 @@ import { MessageReader } from "../../wire/http1/message-reader.ts";
 import { AppendDecoder } from "./append-stream.ts";
 import { type Identity, identityFields } from "./identity.ts";
 import { MessageDecoder, type StreamDecoder, StreamError } from "./message-stream.ts";
-import { hostField, peerAddress } from "./peer-address.ts";
+import { dialPeer, hostField } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
 
 /** The two streams on which members receive messages. */
 export const StreamKind = { append: "msgapp", message: "message" } as const;
 export type StreamKind = (typeof StreamKind)[keyof typeof StreamKind];
 
-/** A stream that brings nothing for 5 s is dead, as heartbeats come more often. It is … */
-const LOOK_MS = 1250;
-/** … looked at now and then, and gone after so many looks in a row without anything. */
-const SILENT_LOOKS_MAX = 5;
+/** How often a stream is checked for activity. */
+const IDLE_CHECK_MS = 1250;
+/** A stream is closed after this many idle checks: 5 s, or three missed heartbeats. */
+const IDLE_CHECKS_MAX = 5;
 const REDIAL_MS = 100;
 
 export interface StreamDialerOptions {
@@ -27,9 +27,9 @@ export interface StreamDialerOptions {
   readonly kind: StreamKind;
   readonly urls: PeerUrls;
   readonly onMessage: (message: Message) => void;
-  /** So many bytes of the stream have come. */
+  /** Reports the number of bytes received. */
   readonly onBytes: (count: number) => void;
-  /** What came is no message. */
+  /** A malformed frame has arrived. */
   readonly onUnreadable: () => void;
   /** The stream is up, or it ended with `reason`. */
   readonly onChange: (isUp: boolean, reason: string) => void;
@@ -44,13 +44,13 @@ export interface StreamDialerOptions {
 export class StreamDialer {
   readonly #options: StreamDialerOptions;
   #socket: ByteSocket | null = null;
-  /** Where it leads. */
+  /** The URL that the socket is connected to. */
   #url = "";
   /** The peer has answered with a stream, so its URL works. */
   #isUp = false;
   #timer: TimerHandle | null = null;
-  /** Looks since something came. */
-  #silentLooks = 0;
+  /** The number of checks since data last arrived. */
+  #idleChecks = 0;
   #isStopped = false;
 
   constructor(options: StreamDialerOptions) {
@@ -58,7 +58,7 @@ export class StreamDialer {
     this.#dial();
   }
 
-  /** Closes the stream for good. */
+  /** Closes the stream and stops redialling. */
   stop(): void {
     this.#isStopped = true;
     if (this.#timer !== null) this.#options.clock.cancelTimer(this.#timer);
@@ -66,16 +66,12 @@ export class StreamDialer {
   }
 
   #dial(): void {
-    const { network, urls } = this.#options;
+    const { urls } = this.#options;
     this.#url = urls.current;
     this.#isUp = false;
-    const address = peerAddress(this.#url);
-    if (address === null) {
-      this.#failed(`cannot dial ${this.#url}`);
-      return;
-    }
-    network.connect(
-      address,
+    dialPeer(
+      this.#options,
+      this.#url,
       (socket) => this.#connected(socket),
       (error) => this.#failed(error.message),
     );
@@ -88,7 +84,7 @@ export class StreamDialer {
     }
     const { identity, kind, peerId } = this.#options;
     this.#socket = socket;
-    this.#silentLooks = 0;
+    this.#idleChecks = 0;
     socket.attach(this.#handlerOf(socket));
     const path = `/raft/stream/${kind}/${identity.memberId.toString(16)}`;
     const fields = [...identityFields(identity), ["X-Raft-To", peerId.toString(16)]] as const;
@@ -103,14 +99,14 @@ export class StreamDialer {
         ? new AppendDecoder(peerId, identity.memberId)
         : new MessageDecoder();
     let ending = "the stream ended";
-    const giveUp = (reason: string): void => {
+    const abort = (reason: string): void => {
       ending = reason;
       reader.stop();
       socket.destroy();
     };
     const reader = new MessageReader(
       {
-        onHead: (head) => this.#answered(head, giveUp),
+        onHead: (head) => this.#answered(head, abort),
         onBody: (bytes, start, end) => {
           onBytes(end - start);
           try {
@@ -118,17 +114,17 @@ export class StreamDialer {
           } catch (error) {
             if (!(error instanceof StreamError)) throw error;
             onUnreadable();
-            giveUp(error.message);
+            abort(error.message);
           }
         },
-        onEnd: () => giveUp("the stream ended"),
-        onMalformed: giveUp,
+        onEnd: () => abort("the stream ended"),
+        onMalformed: abort,
       },
       true,
     );
     return {
       onData: (chunk) => {
-        this.#silentLooks = 0;
+        this.#idleChecks = 0;
         reader.push(chunk);
       },
       onDrain: () => {},
@@ -139,24 +135,24 @@ export class StreamDialer {
     };
   }
 
-  #answered({ line, fields }: Head, giveUp: (reason: string) => void): void {
+  #answered({ line, fields }: Head, abort: (reason: string) => void): void {
     const status = line[1];
     if (status === "410") this.#options.onRemoved();
-    if (status !== "200") giveUp(`answered ${status}`);
-    else if (fields.get("x-server-version") === undefined) giveUp("answered by no member");
+    if (status !== "200") abort(`answered ${status}`);
+    else if (fields.get("x-server-version") === undefined) abort("answered by no member");
     else {
       this.#isUp = true;
       this.#options.onChange(true, "");
     }
   }
 
-  /** Checks now and then whether anything has come. */
+  /** Closes the socket when it has been idle for too long. */
   #watch(socket: ByteSocket): void {
     const { clock } = this.#options;
-    this.#timer = clock.startTimer(LOOK_MS, () => {
+    this.#timer = clock.startTimer(IDLE_CHECK_MS, () => {
       if (this.#socket !== socket) return;
-      this.#silentLooks += 1;
-      if (this.#silentLooks < SILENT_LOOKS_MAX) this.#watch(socket);
+      this.#idleChecks += 1;
+      if (this.#idleChecks < IDLE_CHECKS_MAX) this.#watch(socket);
       else socket.destroy();
     });
   }

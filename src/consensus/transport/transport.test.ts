@@ -10,22 +10,29 @@ import { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 import { AppendEncoder } from "./append-stream.ts";
 import { MessageEncoder } from "./message-stream.ts";
 import { StreamKind } from "./stream-dialer.ts";
-import { registerPeerMetrics } from "./peer-metrics.ts";
-import { Transport, type TransportOptions } from "./transport.ts";
+import { Transport, type TransportGroup, type TransportPlatform } from "./transport.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 
 const QUIET = { enabled: () => false, log: () => {}, with: () => assert.fail() };
 
-type Surroundings = Pick<TransportOptions, "clock" | "network" | "onMessage"> &
-  Partial<Pick<TransportOptions, "onRemoved">>;
+type Surroundings = Pick<TransportPlatform, "clock" | "network"> &
+  Pick<TransportGroup, "onMessage"> &
+  Partial<Pick<TransportGroup, "onRemoved">>;
 
 function bodyTo(write: (bytes: Uint8Array) => void): ChunkedBody {
   return new ChunkedBody({ write, end: () => {}, queuedBytes: () => 0 });
 }
 
 function open(options: Surroundings): Transport {
-  return new Transport({
+  const transport = new Transport({
+    ...options,
     logger: QUIET,
-    peerMetrics: registerPeerMetrics(new MetricsRegistry()),
+    metrics: new MetricsRegistry(),
+    scheduler: new Scheduler(options.clock),
+    memory: new MemoryBudget(),
+  });
+  transport.start({
     identity: { memberId: 1n, clusterId: 9n, serverVersion: "3.7.0", peerUrls: [] },
     onUnreachable: () => {},
     onSnapshotDone: () => {},
@@ -34,6 +41,7 @@ function open(options: Surroundings): Transport {
     onRemoved: () => {},
     ...options,
   });
+  return transport;
 }
 
 test("what waits behind a post without an answer goes out once the stream is there", () => {
@@ -69,8 +77,8 @@ test("what waits behind a post without an answer goes out once the stream is the
   transport.stop();
 });
 
-test("who finds another member at an address does not take itself for removed", () => {
-  // As etcd says both.
+test("a member id mismatch is not mistaken for a removal", () => {
+  // The two 403 responses of etcd.
   for (const [reason, removals] of [
     ["to mismatch member", 0],
     ["from removed member", 1],
@@ -119,7 +127,7 @@ test("appends with a gap do not reach the core, which would stop", () => {
   );
 });
 
-test("a state without its database does not reach the core, which would go on behind it", () => {
+test("a snapshot without its database does not reach the core, which would go on behind it", () => {
   const clock = new VirtualClock();
   const received: Message[] = [];
   const transport = open({
@@ -167,7 +175,7 @@ test("a post that was lost says nothing of a peer whose streams have come since"
   transport.stop();
 });
 
-test("the frames of a turn leave in one write, and large ones in order without a copy", () => {
+test("the frames of one batch leave in one write, and large ones in order without a copy", () => {
   const clock = new VirtualClock();
   const network = new VirtualSwitch({ clock, seed: 1 }).host("a");
   const transport = open({ clock, network, onMessage: () => {} });

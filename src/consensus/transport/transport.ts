@@ -1,16 +1,16 @@
-import type { Clock } from "../../platform/clock.ts";
-import type { Logger } from "../../platform/logger.ts";
-import type { Network } from "../../platform/network.ts";
+import { assert } from "../../base/assert.ts";
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { isLocalMessage, type Message, MessageType } from "../../raft/message.ts";
 import type { Identity } from "./identity.ts";
 import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 import { Peer } from "./peer.ts";
-import type { PeerMetrics, Traffic } from "./peer-metrics.ts";
+import { type PeerMetrics, registerPeerMetrics, type Traffic } from "./peer-metrics.ts";
 import type { OutgoingSnapshot } from "./snapshot-post.ts";
 import type { StreamKind } from "./stream-dialer.ts";
 import type { Writes } from "../../platform/sched/transfer-throttle.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 
-/** Most callers that are remembered though they are no members yet; a cluster has few at a time. */
+/** The limit for remotes: senders that are not known as members yet. A cluster has few. */
 const REMOTES_MAX = 16;
 
 /** Another member of the cluster. */
@@ -19,41 +19,60 @@ export interface PeerMember {
   readonly peerUrls: readonly string[];
 }
 
-export interface TransportOptions {
-  readonly clock: Clock;
-  readonly network: Network;
-  readonly logger: Logger;
-  readonly peerMetrics: PeerMetrics;
+/** The parts of the process that the transport uses. */
+export type TransportPlatform = Pick<
+  ProcessPlatform,
+  "clock" | "network" | "logger" | "metrics" | "scheduler" | "memory"
+>;
+
+/** The Raft group whose messages the transport carries. */
+export interface TransportGroup {
   readonly identity: Identity;
   /** A message for this member. */
   readonly onMessage: (message: Message) => void;
   /** A message to member `id` was lost. */
   readonly onUnreachable: (id: bigint) => void;
-  /** The state that was sent to `id` has arrived, or not. */
+  /** The transfer of a Raft snapshot to `id` has ended. */
   readonly onSnapshotDone: (id: bigint, isDelivered: boolean) => void;
-  /** The state as it is now; null when it cannot be had in this moment. */
+  /** Opens a Raft snapshot of the applied state; null while an entry is half applied. */
   readonly openSnapshot: () => OutgoingSnapshot | null;
-  /** The writes of this member, to which whole states give way. */
+  /** The progress of local writes, by which snapshot transfers are throttled. */
   readonly writes: () => Writes;
-  /** Others say that this member was removed from the cluster. */
+  /** A peer reports that this member was removed from the cluster. */
   readonly onRemoved: () => void;
 }
 
-/** Messages to and from the other members, in etcd's peer protocol. */
+/**
+ * Exchanges Raft messages with the other members, in etcd's peer protocol. The process owns it, and
+ * each replica in succession uses it from `start` to `stop`.
+ */
 export class Transport {
-  readonly identity: Identity;
-  readonly #options: TransportOptions;
+  readonly #platform: TransportPlatform;
+  readonly #memory: MemoryAccount;
+  readonly #metrics: PeerMetrics;
   readonly #peers = new Map<bigint, Peer>();
-  /** Ids of peers that are not members as far as this one knows. */
+  /** The ids of peers that are not in the local membership. */
   readonly #remotes = new Set<bigint>();
-  #isStopped = false;
+  #group: TransportGroup | null = null;
 
-  constructor(options: TransportOptions) {
-    this.#options = options;
-    this.identity = options.identity;
+  constructor(platform: TransportPlatform) {
+    this.#platform = platform;
+    this.#memory = platform.memory.account("peerQueues");
+    this.#metrics = registerPeerMetrics(platform.metrics);
   }
 
-  /** Talks to exactly these members from now on, and not to itself. */
+  /** Carries the messages of `group` until `stop`. Nothing is dialled before `setMembers`. */
+  start(group: TransportGroup): void {
+    assert(this.#group === null, "transport: started twice");
+    this.#group = group;
+  }
+
+  /** The identity of the local member. Valid only between `start` and `stop`. */
+  get identity(): Identity {
+    return this.#group!.identity;
+  }
+
+  /** Connects to these members, except the local one, and disconnects from former members. */
   setMembers(members: readonly PeerMember[]): void {
     const ids = new Set(members.map(({ id }) => id));
     for (const [id, peer] of this.#peers) {
@@ -65,14 +84,11 @@ export class Transport {
       if (id === this.identity.memberId || peerUrls.length === 0) continue;
       this.#remotes.delete(id);
       this.#setPeer(id, peerUrls);
-      this.#peers.get(id)!.monitor(this.#options.peerMetrics(this.identity.memberId, id));
+      this.#peers.get(id)!.monitor(this.#metrics(this.identity.memberId, id));
     }
   }
 
-  /**
-   * Remembers a caller that is no member yet, and where it listens, so that messages can be sent to
-   * it.
-   */
+  /** Adds a sender that is not in the local membership yet, so that replies can reach it. */
   addRemote(id: bigint, peerUrls: readonly string[]): void {
     if (this.#peers.has(id) || this.#remotes.size >= REMOTES_MAX) return;
     if (peerUrls.length === 0 || id === this.identity.memberId) return;
@@ -80,27 +96,24 @@ export class Transport {
     this.#setPeer(id, peerUrls);
   }
 
-  /** Sends what it can; the rest is dropped, and reported as unreachable. */
+  /** Sends messages. If a queue is full, drops the message and reports the peer as unreachable. */
   send(messages: readonly Message[]): void {
     for (const message of messages) this.#peers.get(message.to)?.send(message);
     for (const peer of this.#peers.values()) peer.flush();
   }
 
-  /**
-   * This member leads no more. Stops sending whole states: their receivers follow the next leader,
-   * and would refuse them.
-   */
+  /** Aborts snapshot transfers after a loss of leadership: the followers would refuse them. */
   stopSnapshots(): void {
     for (const peer of this.#peers.values()) peer.stopSnapshot();
   }
 
-  /** Takes in a message that another member posted or streamed. */
+  /** Passes a peer's message to the Raft group, unless it is malformed or misdirected. */
   receive(message: Message): void {
-    if (this.#isStopped || !isSound(message)) return;
-    if (message.to === this.identity.memberId) this.#options.onMessage(message);
+    if (this.#group === null || !isWellFormed(message)) return;
+    if (message.to === this.identity.memberId) this.#group.onMessage(message);
   }
 
-  /** Counts what `id` posts; undefined unless it is a member. */
+  /** The receive metrics of `id`; undefined unless it is a member. */
   trafficFrom(id: bigint): Traffic | undefined {
     return this.#peers.get(id)?.series?.received;
   }
@@ -128,15 +141,25 @@ export class Transport {
     return this.#peers.get(id)?.queuedBytes ?? 0;
   }
 
-  /** Since when member `id` is reached without a failure, monotonic ms; null: it is not. */
+  /** When member `id` became reachable, in monotonic ms; null while it is unreachable. */
   activeSinceMs(id: bigint): number | null {
     return this.#peers.get(id)?.activeSinceMs ?? null;
   }
 
+  /** Call once per tick: reports the size of the send queues to the memory budget. */
+  tick(): void {
+    let bytes = 0;
+    for (const peer of this.#peers.values()) bytes += peer.queuedBytes + peer.queuedAppendBytes;
+    this.#memory.set(bytes);
+  }
+
+  /** Disconnects from all peers. `start` may be called again. */
   stop(): void {
-    this.#isStopped = true;
+    this.#group = null;
+    this.#remotes.clear();
     for (const peer of this.#peers.values()) peer.stop();
     this.#peers.clear();
+    this.#memory.set(0);
   }
 
   #setPeer(id: bigint, urls: readonly string[]): void {
@@ -145,7 +168,9 @@ export class Transport {
       present.urls.replace(urls);
       return;
     }
-    const { logger, onUnreachable, onRemoved, onSnapshotDone } = this.#options;
+    const { logger } = this.#platform;
+    const group = this.#group!;
+    const { onUnreachable, onRemoved, onSnapshotDone } = group;
     const events = {
       onMessage: (message: Message) => this.receive(message),
       onUnreachable,
@@ -157,15 +182,18 @@ export class Transport {
         else logger.log("warn", "peer became inactive", fields);
       },
     };
-    this.#peers.set(id, new Peer({ ...this.#options, id, urls, events }));
+    const queuedBytesMax = this.#platform.memory.peerQueueBytesMax;
+    this.#peers.set(
+      id,
+      new Peer({ ...this.#platform, ...group, id, urls, events, queuedBytesMax }),
+    );
   }
 }
 
 /**
- * The Raft core trusts messages of members, and would stop at one that no member sends. So such
- * messages are filtered out here.
+ * Filters out messages that no correct member sends. They would fail assertions in the Raft core.
  */
-function isSound({ type, term, index, entries }: Message): boolean {
+function isWellFormed({ type, term, index, entries }: Message): boolean {
   if (type > MessageType.forgetLeader || isLocalMessage(type)) return false;
   switch (type) {
     case MessageType.forgetLeader:

@@ -8,11 +8,13 @@ export interface HealthSource {
    * the number of another alarm.
    */
   alarms(): readonly string[];
+  /** True while the member opens its storage or installs a Raft snapshot. Reads fail then. */
+  isOpening(): boolean;
   hasLeader(): boolean;
   isLearner(): boolean;
   /**
-   * Reads one key with root's permissions; `done` is called once, with null or with the text of the
-   * error. The source limits how long that takes.
+   * Checks that a read of this kind could be served. Calls `done` once, with null or an error text.
+   * The source enforces the timeout.
    */
   read(kind: ReadKind, done: (error: string | null) => void): void;
 }

@@ -13,6 +13,10 @@ type Check = (source: HealthSource, done: (error: string | null) => void) => voi
 
 const readSerializable: Check = (source, done) => source.read("serializable", done);
 
+/** A member that is opening its storage is alive: a restart would only make it begin again. */
+const liveness: Check = (source, done) =>
+  source.isOpening() ? done(null) : readSerializable(source, done);
+
 const dataCorruption: Check = (source, done) =>
   done(source.alarms().includes("CORRUPT") ? "alarm activated: CORRUPT" : null);
 
@@ -21,7 +25,7 @@ const nonLearner: Check = (source, done) =>
 
 /** The checks of each endpoint, as in etcd. */
 const ENDPOINTS: Readonly<Record<string, ReadonlyMap<string, Check>>> = {
-  livez: new Map([["serializable_read", readSerializable]]),
+  livez: new Map([["serializable_read", liveness]]),
   readyz: new Map<string, Check>([
     ["data_corruption", dataCorruption],
     ["serializable_read", readSerializable],

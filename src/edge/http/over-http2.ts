@@ -2,8 +2,8 @@ import type { HttpHandler } from "../../platform/http.ts";
 import type { PlainHandler } from "../grpc/core.ts";
 
 /**
- * Lets the HTTP routes answer requests over HTTP/2 that are not gRPC. On ports without TLS etcd
- * answers these with 415; that clients get `/version` there, too, does no harm.
+ * Serves the HTTP routes to HTTP/2 requests that are not gRPC. Without TLS, etcd answers such
+ * requests with 415; the difference is harmless.
  */
 export function plainOverHttp2(handler: HttpHandler): PlainHandler {
   return (request, respond) => {

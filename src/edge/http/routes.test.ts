@@ -27,6 +27,7 @@ function setUp(options: Partial<HttpRoutesOptions> = {}): {
 } {
   const state: State = { alarms: [], leader: true, learner: false, readError: {} };
   const source: HealthSource = {
+    isOpening: () => false,
     alarms: () => state.alarms,
     hasLeader: () => state.leader,
     isLearner: () => state.learner,
@@ -104,7 +105,7 @@ test("/version, /health, /livez and /readyz when all is well", () => {
   );
 });
 
-test("/health in every state of need", () => {
+test("/health for each kind of failure", () => {
   const { state, registry, get } = setUp();
   const sick = (reason: string): string =>
     `503\n${error}\n{"health":"false","reason":"${reason}"}\n`;
@@ -180,6 +181,7 @@ test("CORS headers for allowed origins", () => {
   const headersFor = (corsOrigins: string[], origin: string): string => {
     const registry = new MetricsRegistry();
     const source: HealthSource = {
+      isOpening: () => false,
       alarms: () => [],
       hasLeader: () => true,
       isLearner: () => false,

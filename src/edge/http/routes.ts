@@ -13,8 +13,8 @@ export interface HttpRoutesOptions {
   /** Registers the health counters. */
   readonly metrics: Metrics;
   /**
-   * The health checks, when several listeners share them. Without it they are made here, which can
-   * be done only once, as their counters are registered.
+   * Health checks shared by several listeners. By default they are created here, which is possible
+   * only once per metrics registry.
    */
   readonly health?: Health;
   /** All metrics as text. */
@@ -29,10 +29,7 @@ export interface HttpRoutesOptions {
   readonly metricsOnly?: boolean;
 }
 
-/**
- * Answers HTTP requests by path, after etcd's checks of host and origin. Has nothing to do with
- * sockets.
- */
+/** Routes HTTP requests by path, after etcd's host and origin checks. Performs no I/O. */
 export class HttpRoutes {
   readonly #options: HttpRoutesOptions;
   readonly #health: Health;
@@ -158,9 +155,7 @@ function hostName(host: string): string {
   return colon < 0 || host.indexOf(":", colon + 1) >= 0 ? host : host.slice(0, colon);
 }
 
-/**
- * The answer to a request with an unknown `Host`: a web page may have made its name point to us.
- */
+/** The response to an unknown `Host`, which may be a DNS rebinding attack. */
 function misdirected(host: string): HttpReply {
   const lines = [
     "",

@@ -7,10 +7,10 @@ import { plainError, wrongMethod } from "../../consensus/transport/raft-routes.t
 import { encodeHashAnswer, readHashQuestion } from "../../service/maintenance/hash-messages.ts";
 
 /** A request holds one number. */
-const QUESTION_BYTES_MAX = 4096;
+const REQUEST_BYTES_MAX = 4096;
 /**
- * With so many hashes in flight, more than clients can ask for, members are refused: one that gave
- * up waiting asks again, and each walk through all keys would slow the others.
+ * Peers are refused at this many hashes in flight, which clients alone cannot reach. A peer retries
+ * after a timeout, and each further scan would slow the others.
  */
 const IN_FLIGHT_MAX = 2 * HASHES_MAX;
 /** etcd's callers look for these texts. */
@@ -19,7 +19,7 @@ const REFUSALS = {
   future: "mvcc: required revision is a future revision",
 } as const;
 
-/** Answers `/members/hashkv`, which members ask to compare their keys. */
+/** Serves `/members/hashkv`, which members use for corruption checks. */
 export function serveHash(
   exchange: Exchange,
   clusterId: bigint,
@@ -27,7 +27,7 @@ export function serveHash(
 ): ReturnType<Serve> {
   const { line, fields } = exchange.head;
   const cluster = clusterId.toString(16);
-  return wholeBody(QUESTION_BYTES_MAX, (body) => {
+  return wholeBody(REQUEST_BYTES_MAX, (body) => {
     const revision = body === null ? null : readHashQuestion(body);
     if (line[0] !== "GET") {
       exchange.reply(...wrongMethod("GET"));

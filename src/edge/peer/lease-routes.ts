@@ -12,15 +12,14 @@ import { wholeBody } from "../../wire/http1/whole-body.ts";
 import { plainError, wrongMethod } from "../../consensus/transport/raft-routes.ts";
 
 /** etcd's limit for a request. */
-const QUESTION_BYTES_MAX = 64 * 1024;
+const REQUEST_BYTES_MAX = 64 * 1024;
 const PROTOBUF: readonly HeadField[] = [["Content-Type", "application/protobuf"]];
 
 /**
- * Answers `/leases` and `/leases/internal`: other members ask the leader to renew leases, and for
- * their remaining time.
+ * Serves `/leases` and `/leases/internal`: keep-alives and TTL requests forwarded to the leader.
  */
 export function serveLeases(exchange: Exchange, leases: PeerLeases): ReturnType<Serve> {
-  return wholeBody(QUESTION_BYTES_MAX, (body) => {
+  return wholeBody(REQUEST_BYTES_MAX, (body) => {
     if (exchange.head.line[0] !== "POST") {
       exchange.reply(...wrongMethod("POST"));
       return;

@@ -14,22 +14,29 @@ function newPort() {
   const clock = new VirtualClock();
   const hub = new VirtualSwitch({ clock, seed: 1 });
   const seen = { requests: 0, accepted: 0, closed: [] as number[] };
-  const platform = { clock, network: hub.host("member"), peerConnectionsMax: 3 };
-  const port = new PeerPort(platform, (connection) => {
-    const number = seen.accepted++;
-    connection.onClose = () => void seen.closed.push(number);
-    return ({ head, reply, stream }) => {
-      const path = head.line[1];
-      seen.requests += 1;
-      if (path === "/answer") reply(200, [], "x".repeat(10_000));
-      if (path === "/stream") stream([]);
-      if (path === "/pause") connection.pause();
-      return { onBody: () => {}, onEnd: () => {} };
-    };
+  const port = new PeerPort({ clock, peerConnectionsMax: 3 });
+  port.attach(({ head, reply, stream }, connection) => {
+    const path = head.line[1];
+    seen.requests += 1;
+    if (path === "/answer") reply(200, [], "x".repeat(10_000));
+    if (path === "/stream") stream([]);
+    if (path === "/pause") connection.pause();
+    return { onBody: () => {}, onEnd: () => {} };
   });
-  port.listen(ADDRESS, () => {});
+  hub.listen("member", ADDRESS, (socket) => {
+    const number = seen.accepted++;
+    const attach = socket.attach.bind(socket);
+    socket.attach = (handler) => {
+      const onClose = (error: string | null): void => {
+        seen.closed.push(number);
+        handler.onClose(error);
+      };
+      attach({ ...handler, onClose });
+    };
+    port.accept(socket);
+  });
   clock.runFor(10);
-  /** Sends `first` on a new connection; returns what sends more. */
+  /** Sends `first` on a new connection, and returns a function that sends more. */
   const dial = (first: string) => {
     const sockets: ByteSocket[] = [];
     hub.host("caller").connect(ADDRESS, (socket) => sockets.push(socket), assert.ifError);
@@ -80,7 +87,7 @@ test("answers that nobody reads do not pile up", () => {
   assert.ok(seen.closed.includes(0));
 });
 
-test("at the limit the longest idle connection makes room; streams and uploads stay", () => {
+test("at the limit the longest idle connection is closed; streams and uploads stay", () => {
   const { seen, dial } = newPort();
   dial(get("/stream"));
   const upload = dial(post("/wait"));

@@ -1,68 +1,54 @@
 import type { Clock } from "../../platform/clock.ts";
-import type { Address, ByteSocket, Listener, Network } from "../../platform/network.ts";
+import type { ByteSocket } from "../../platform/network.ts";
 import type { Platform } from "../../platform/platform.ts";
-import { type Serve, ServerConnection } from "../../wire/http1/server.ts";
+import { type Exchange, type Serve, ServerConnection } from "../../wire/http1/server.ts";
+import { plainError } from "../../consensus/transport/raft-routes.ts";
+import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
 
 /**
- * A caller whose turn it is, and who is silent from one look to the next, is cut off, ms. etcd
- * allows 5 s; here a leader whose disk stalls for that long need not send its state again.
+ * A connection is closed after a full interval in which we waited for the peer to send. etcd allows
+ * 5 s; with more, a short disk stall on the leader does not abort a snapshot transfer.
  */
-const SILENCE_MS = 15_000;
+const IDLE_CHECK_MS = 15_000;
 
-/** What the handler of a request can do with its connection. */
-export interface PeerConnection {
-  /** Stops reading from the peer until `resume`. */
-  pause(): void;
-  resume(): void;
-  /** Called once when the connection is gone. */
-  onClose: () => void;
-}
+/** Handles one request that arrived on `connection`. */
+export type PeerHandler = (exchange: Exchange, connection: PeerConnection) => ReturnType<Serve>;
 
-/** The listening addresses for other members, which speak HTTP/1.1. */
+/**
+ * Answers at once instead of holding the request: members that bootstrap together query each other
+ * before any of them runs.
+ */
+const UNAVAILABLE: PeerHandler = (exchange) => {
+  exchange.reply(...plainError(503, "this member does not serve peers at the moment"));
+  return { onBody: () => {}, onEnd: () => {} };
+};
+
+/** The HTTP/1.1 server behind the peer listeners. It answers 503 while no handler is attached. */
 export class PeerPort {
-  readonly #network: Network;
   readonly #clock: Clock;
-  readonly #serve: (connection: PeerConnection) => Serve;
   readonly #connectionsMax: number;
-  /** Open connections, the longest silent first; for each, whether it waits for this member. */
+  /** Open connections, longest idle first; for each, whether it is waiting for this member. */
   readonly #sockets = new Map<ByteSocket, () => boolean>();
-  readonly #listeners: Listener[] = [];
-  #isClosed = false;
+  #handler = UNAVAILABLE;
 
-  /** `serve` makes the handler of one connection's requests. */
-  constructor(
-    platform: Pick<Platform, "network" | "clock" | "peerConnectionsMax">,
-    serve: (connection: PeerConnection) => Serve,
-  ) {
-    this.#network = platform.network;
+  constructor(platform: Pick<Platform, "clock" | "peerConnectionsMax">) {
     this.#clock = platform.clock;
     this.#connectionsMax = platform.peerConnectionsMax ?? Infinity;
-    this.#serve = serve;
   }
 
-  /** Calls `ready` once, with the address that is listened on or with the reason why not. */
-  listen(address: Address, ready: (result: Address | Error) => void): void {
-    const accept = (socket: ByteSocket): void => this.#accept(socket);
-    this.#network.listen(address, accept, (result) => {
-      if (!(result instanceof Error)) {
-        if (this.#isClosed) {
-          result.close();
-          return;
-        }
-        this.#listeners.push(result);
-      }
-      ready(result instanceof Error ? result : result.address);
-    });
+  /** Sends all further requests to `handler`. */
+  attach(handler: PeerHandler): void {
+    this.#handler = handler;
   }
 
-  /** Stops listening and cuts every connection. */
-  close(): void {
-    this.#isClosed = true;
-    for (const listener of this.#listeners) listener.close();
+  /** Removes the handler, and closes every connection so that no request in flight reaches it. */
+  detach(): void {
+    this.#handler = UNAVAILABLE;
     for (const socket of this.#sockets.keys()) socket.destroy();
   }
 
-  #accept(socket: ByteSocket): void {
+  /** Serves a newly accepted connection. */
+  accept(socket: ByteSocket): void {
     let wasActive = false;
     let isPaused = false;
     const connection: PeerConnection = {
@@ -77,18 +63,18 @@ export class PeerPort {
       },
       onClose: () => {},
     };
-    const http = new ServerConnection(socket, this.#serve(connection));
-    const isOurTurn = (): boolean => isPaused || http.isAnswering;
-    const look = (): void => {
-      if (wasActive || isOurTurn()) timer = this.#clock.startTimer(SILENCE_MS, look);
+    const http = new ServerConnection(socket, (exchange) => this.#handler(exchange, connection));
+    const awaitsUs = (): boolean => isPaused || http.isAnswering;
+    const poll = (): void => {
+      if (wasActive || awaitsUs()) timer = this.#clock.startTimer(IDLE_CHECK_MS, poll);
       else socket.destroy();
-      wasActive = isOurTurn();
+      wasActive = awaitsUs();
     };
-    let timer = this.#clock.startTimer(SILENCE_MS, look);
+    let timer = this.#clock.startTimer(IDLE_CHECK_MS, poll);
     socket.attach({
       onData: (chunk) => {
         wasActive = true;
-        if (this.#sockets.delete(socket)) this.#sockets.set(socket, isOurTurn);
+        if (this.#sockets.delete(socket)) this.#sockets.set(socket, awaitsUs);
         http.push(chunk);
       },
       onDrain: () => {},
@@ -99,17 +85,17 @@ export class PeerPort {
         connection.onClose();
       },
     });
-    this.#sockets.set(socket, isOurTurn);
+    this.#sockets.set(socket, awaitsUs);
     if (this.#sockets.size > this.#connectionsMax) this.#evict();
   }
 
   /**
-   * Closes the longest silent connection that waits for nothing; at worst the newest. An etcd keeps
-   * a thousand idle ones, which must not lock out other members.
+   * Closes the longest idle connection that is not waiting for a response, which may be the new
+   * one. etcd keeps up to a thousand idle connections, and they must not lock out other members.
    */
   #evict(): void {
-    for (const [socket, isOurTurn] of this.#sockets) {
-      if (isOurTurn()) continue;
+    for (const [socket, awaitsUs] of this.#sockets) {
+      if (awaitsUs()) continue;
       this.#sockets.delete(socket);
       socket.destroy();
       return;

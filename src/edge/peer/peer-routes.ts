@@ -1,6 +1,5 @@
 import { utcText } from "../../base/text.ts";
 import type { Membership } from "../../state/membership/membership.ts";
-import type { PeerConnection } from "./peer-port.ts";
 import type { PeerLeases } from "../../service/lease/peer-leases.ts";
 import { encodeMember } from "../../storage/schema/members.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
@@ -16,32 +15,30 @@ import {
   type RaftRoutesOptions,
   wrongMethod,
 } from "../../consensus/transport/raft-routes.ts";
+import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
+import type { Versions } from "../http/health-source.ts";
 
 export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly clusterId: bigint;
   readonly membership: Membership;
-  readonly leases: () => PeerLeases;
-  readonly changes: () => MemberChanges;
-  readonly hashes: () => KvHashes;
-  readonly versions: () => {
-    readonly server: string;
-    readonly cluster: string;
-    readonly storage: string;
-  };
+  readonly leases: PeerLeases;
+  readonly changes: MemberChanges;
+  readonly hashes: KvHashes;
+  readonly versions: () => Versions;
 }
 
-type Answer = (exchange: Exchange) => void;
+type Route = (exchange: Exchange) => void;
 
 /** Everything that is served on the peer port. */
 export class PeerRoutes {
   readonly #options: PeerRoutesOptions;
   readonly #raft: RaftRoutes;
-  readonly #answers: ReadonlyMap<string, Answer>;
+  readonly #routes: ReadonlyMap<string, Route>;
 
   constructor(options: PeerRoutesOptions) {
     this.#options = options;
     this.#raft = new RaftRoutes(options);
-    this.#answers = new Map<string, Answer>([
+    this.#routes = new Map<string, Route>([
       ["/raft/probing", (exchange) => this.#probing(exchange)],
       ["/members", (exchange) => this.#members(exchange)],
       ["/version", (exchange) => this.#version(exchange)],
@@ -49,24 +46,22 @@ export class PeerRoutes {
     ]);
   }
 
-  /** The handler of one connection's requests. */
-  serve(connection: PeerConnection): Serve {
-    return (exchange) => {
-      const path = exchange.head.line[1].replace(/\?.*$/u, "");
-      const answer = this.#answers.get(path);
-      if (path === "/leases" || path === "/leases/internal") {
-        return serveLeases(exchange, this.#options.leases());
-      }
-      if (path === HASH_PATH) {
-        return serveHash(exchange, this.#options.clusterId, this.#options.hashes());
-      }
-      if (path.startsWith(PROMOTE_PATH)) {
-        const { changes } = this.#options;
-        return { onBody: () => {}, onEnd: () => servePromote(exchange, changes()) };
-      }
-      if (answer === undefined) return this.#raft.serve(exchange, connection);
-      return { onBody: () => {}, onEnd: () => answer(exchange) };
-    };
+  /** Handles one request. */
+  serve(exchange: Exchange, connection: PeerConnection): ReturnType<Serve> {
+    const path = exchange.head.line[1].replace(/\?.*$/u, "");
+    const route = this.#routes.get(path);
+    if (path === "/leases" || path === "/leases/internal") {
+      return serveLeases(exchange, this.#options.leases);
+    }
+    if (path === HASH_PATH) {
+      return serveHash(exchange, this.#options.clusterId, this.#options.hashes);
+    }
+    if (path.startsWith(PROMOTE_PATH)) {
+      const { changes } = this.#options;
+      return { onBody: () => {}, onEnd: () => servePromote(exchange, changes) };
+    }
+    if (route === undefined) return this.#raft.serve(exchange, connection);
+    return { onBody: () => {}, onEnd: () => route(exchange) };
   }
 
   #probing({ reply }: Exchange): void {
@@ -79,7 +74,7 @@ export class PeerRoutes {
     this.#answerGet(exchange, "application/json", `[${members.join(",")}]\n`);
   }
 
-  /** Downgrades are not served yet, so none is ever enabled. */
+  /** Downgrades are not supported, so none is ever enabled. */
   #downgrade(exchange: Exchange): void {
     this.#answerGet(exchange, "text/plain", "false");
   }

@@ -9,7 +9,7 @@ import { plainError, wrongMethod } from "../../consensus/transport/raft-routes.t
 export const PROMOTE_PATH = "/members/promote/";
 const JSON_FIELD: HeadField = ["Content-Type", "application/json"];
 
-/** Answers `/members/promote/ID`: members that do not lead ask the leader to promote a learner. */
+/** Serves `/members/promote/ID`: learner promotions forwarded to the leader. */
 export function servePromote(exchange: Exchange, changes: MemberChanges): void {
   const [method, path] = exchange.head.line;
   if (method !== "POST") {

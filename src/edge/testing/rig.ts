@@ -47,16 +47,9 @@ export class ServerRig {
     });
     const port = new ClientPort({
       clock,
-      network: {
-        listen: (address, accept, ready) => {
-          this.#accept = accept;
-          ready({ address, close: () => {} });
-        },
-        connect: () => {},
-      },
       http2: (socket) => this.server.accept(socket),
     });
-    port.listen({ kind: "unix", path: "memory" }, () => {});
+    this.#accept = (socket) => port.accept(socket);
   }
 
   /** A client whose connection was accepted, and that has not sent anything. */

@@ -45,6 +45,7 @@ export function serveWith(
   const gzip = new NodeGzip();
   const routes = new HttpRoutes({
     source: {
+      isOpening: () => false,
       alarms: () => [],
       hasLeader: () => true,
       isLearner: () => false,
@@ -77,24 +78,28 @@ export function serveWith(
   );
   const port = new ClientPort({
     clock,
-    network: new NodeNetwork(),
     http2: (socket) => server.accept(socket),
     http1: (socket) => http.accept(socket),
   });
   return new Promise((resolve, reject) => {
-    port.listen(address, (result) => {
-      if (result instanceof Error) return reject(result);
-      resolve({
-        address: result,
-        port: result.kind === "tcp" ? result.port : 0,
-        server,
-        close: () => {
-          port.close();
-          server.close();
-          http.close();
-          clock.close();
-        },
-      });
-    });
+    new NodeNetwork().listen(
+      address,
+      (socket) => port.accept(socket),
+      (result) => {
+        if (result instanceof Error) return reject(result);
+        resolve({
+          address: result.address,
+          port: result.address.kind === "tcp" ? result.address.port : 0,
+          server,
+          close: () => {
+            result.close();
+            port.close();
+            server.close();
+            http.close();
+            clock.close();
+          },
+        });
+      },
+    );
   });
 }

@@ -27,8 +27,8 @@ class Rig {
     });
   }
 
-  /** What the member begins with; or why it does not, and after how many seconds. */
-  async ask(config: Partial<MemberConfig> = {}): Promise<string> {
+  /** The initial cluster, or the error and the seconds until it occurred. */
+  async sendRequest(config: Partial<MemberConfig> = {}): Promise<string> {
     const { clock, resolver } = this;
     const full = memberConfig({
       dataDir: "data",
@@ -48,7 +48,7 @@ class Rig {
         outcome = `${Math.round(clock.monotonicMs() / 1000)} s: ${error.message}`;
       },
     );
-    // What was answered goes on in promises.
+    // Let the promises of completed lookups continue.
     while (outcome === undefined) {
       await turn();
       clock.step();
@@ -66,7 +66,7 @@ test("SRV records name the members, and this one is found by its address", async
     { host: "a.example.com", port: 2 },
   ]);
   const expected = "0=http://b.example.com:1,a=http://a.example.com:1,1=http://a.example.com:2";
-  assert.equal(await rig.ask(), expected);
+  assert.equal(await rig.sendRequest(), expected);
   const messages = rig.lines.map(([message]) => message);
   assert.deepEqual(messages, [
     "get cluster for etcd-server-ssl SRV",
@@ -80,7 +80,7 @@ test("the URL in DNS may have a name where the member advertises its address", a
   const rig = new Rig();
   rig.resolver.services.set(PLAIN, [{ host: "a.example.com", port: 1 }]);
   const byAddress = { initialAdvertisePeerUrls: [httpUrl("10.0.0.1", 1)] };
-  assert.equal(await rig.ask(byAddress), "a=http://a.example.com:1");
+  assert.equal(await rig.sendRequest(byAddress), "a=http://a.example.com:1");
   const [message, fields] = rig.lines.at(-1)!;
   assert.equal(message, "resolved URL Host");
   assert.deepEqual(fields, {
@@ -94,7 +94,7 @@ test("--discovery-srv-name asks for a service of that name", async () => {
   const rig = new Rig();
   const name = "_etcd-server-x._tcp.example.com";
   rig.resolver.services.set(name, [{ host: "a.example.com", port: 1 }]);
-  assert.equal(await rig.ask({ discoverySrvName: "x" }), "a=http://a.example.com:1");
+  assert.equal(await rig.sendRequest({ discoverySrvName: "x" }), "a=http://a.example.com:1");
 });
 
 test("a member that is not in DNS does not start, and says what it was told", async () => {
@@ -103,20 +103,23 @@ test("a member that is not in DNS does not start, and says what it was told", as
   const nobody = (name: string): string => `lookup ${name} on 10.0.0.1:53: no such host`;
   const asked = "error setting up initial cluster: ";
   assert.equal(
-    await rig.ask(),
+    await rig.sendRequest(),
     `0 s: ${asked}error querying DNS SRV records for _etcd-server-ssl ${nobody(SECURE)}\n` +
       `error querying DNS SRV records for _etcd-server ${nobody(PLAIN)}`,
   );
   services.set(PLAIN, [{ host: "b.example.com", port: 1 }]);
-  assert.equal(await rig.ask(), `0 s: ${asked}cannot find local etcd member "a" in SRV records`);
+  assert.equal(
+    await rig.sendRequest(),
+    `0 s: ${asked}cannot find local etcd member "a" in SRV records`,
+  );
   services.set(PLAIN, []).set(SECURE, [{ host: "a.example.com", port: 1 }]);
   assert.match(
-    await rig.ask(),
+    await rig.sendRequest(),
     /bootstrap at https:\/\/a.example.com:1 from DNS for etcd-server-ssl has scheme mismatch/u,
   );
   hosts.delete("a.example.com");
   assert.equal(
-    await rig.ask(),
+    await rig.sendRequest(),
     `0 s: ${asked}${nobody("a.example.com")}\n${nobody("a.example.com")}`,
   );
 });
@@ -130,15 +133,15 @@ test("an address that --initial-cluster has by name is waited for, 30 s at most"
     initialAdvertisePeerUrls: [httpUrl("10.0.0.9", 1)],
   });
   clock.startTimer(5500, () => void resolver.hosts.set("late.example.com", "10.0.0.9"));
-  assert.equal(await rig.ask(named("late.example.com")), "a=http://late.example.com:1");
+  assert.equal(await rig.sendRequest(named("late.example.com")), "a=http://late.example.com:1");
   assert.equal(Math.round(clock.monotonicMs() / 1000), 6);
-  const wrong = await rig.ask(named("b.example.com"));
+  const wrong = await rig.sendRequest(named("b.example.com"));
   assert.equal(
     wrong,
     "6 s: --initial-cluster has a=http://b.example.com:1 but missing from " +
       "--initial-advertise-peer-urls=http://10.0.0.9:1 " +
       '(resolved urls: "http://10.0.0.9:1" != "http://10.0.0.2:1")',
   );
-  const never = await rig.ask(named("none.example.com"));
+  const never = await rig.sendRequest(named("none.example.com"));
   assert.match(never, /^3[56] s: .* \(failed to resolve "http:\/\/none.example.com:1" \(lookup /u);
 });

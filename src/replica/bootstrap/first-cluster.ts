@@ -4,7 +4,7 @@ import type { MemberConfig } from "../config.ts";
 import { StartError } from "../start-error.ts";
 import { firstClusterError } from "./own-urls.ts";
 import {
-  type Asking,
+  type DnsPlatform,
   asWritten,
   needsResolving,
   type Resolved,
@@ -13,12 +13,11 @@ import {
 import { srvCluster } from "./srv-cluster.ts";
 
 /**
- * Completes the configuration of a member without a log with the members of its first cluster,
- * which DNS may have to name. A member that has a log asks nobody: its members are in there.
+ * Runs `fetchCluster` for a member without a WAL. A member with a WAL knows its cluster.
  * @throws StartError by rejection.
  */
 export function firstCluster(
-  platform: Asking & Pick<Platform, "disk">,
+  platform: DnsPlatform & Pick<Platform, "disk">,
   config: MemberConfig,
 ): Promise<MemberConfig> {
   const hasLog = walExists({ disk: platform.disk, dir: config.walDir });
@@ -26,24 +25,27 @@ export function firstCluster(
 }
 
 /**
- * Completes the configuration with the members that DNS names, if it is so configured. Also checks
- * what only DNS can tell: whether the URLs of this member lead to where the cluster expects it.
+ * Fills in the initial cluster from SRV records, if so configured. Also checks that the advertised
+ * peer URLs resolve to this member's addresses in that cluster.
  * @throws StartError by rejection.
  */
-export async function fetchCluster(platform: Asking, config: MemberConfig): Promise<MemberConfig> {
-  const isAsked = config.discoverySrv !== "";
-  const initialCluster = isAsked ? await srvCluster(platform, config) : config.initialCluster;
+export async function fetchCluster(
+  platform: DnsPlatform,
+  config: MemberConfig,
+): Promise<MemberConfig> {
+  const usesDiscovery = config.discoverySrv !== "";
+  const initialCluster = usesDiscovery ? await srvCluster(platform, config) : config.initialCluster;
   const known = { ...config, initialCluster };
   // The URLs of a member that joins were given when it was added.
   if (config.initialClusterState === "existing") return known;
   const advertised = config.initialAdvertisePeerUrls.map(({ text }) => text);
   const own = initialCluster.find(({ name }) => name === config.name)?.peerUrls ?? [];
-  const isDoubtful = needsResolving(advertised, own);
+  const needsDns = needsResolving(advertised, own);
   // Everything that needs no DNS was checked when the flags were read.
-  if (!isAsked && !isDoubtful) return known;
+  if (!usesDiscovery && !needsDns) return known;
   const cluster = { name: config.name, advertised, cluster: initialCluster };
   const resolved = await new Promise<Resolved | Error>((resolve) => {
-    if (isDoubtful) resolveUrls(platform, [...advertised, ...own], resolve);
+    if (needsDns) resolveUrls(platform, [...advertised, ...own], resolve);
     else resolve(asWritten);
   });
   const error = firstClusterError(cluster, resolved);

@@ -5,13 +5,13 @@ import { StartError } from "../start-error.ts";
 import { tryUrls } from "./try-urls.ts";
 import { readMemberList } from "./member-list.ts";
 
-/** etcd's time for an answer: members that begin together do not answer each other yet. */
-const ANSWER_MS = 1000;
+/** etcd's timeout. It is short because etcd members that bootstrap together do not respond yet. */
+const RESPONSE_TIMEOUT_MS = 1000;
 
 /**
- * Before a member without a log begins a cluster, asks the others whether it has run before. `done`
- * gets null when it may start, else why not: without its old log it has forgotten how it voted and
- * what it acknowledged, while the others would still rely on both.
+ * Checks with the peers that a member without a WAL has not run before. Such a member would have
+ * forgotten its votes and acknowledgements, on which the peers rely. `done` gets null if the member
+ * may bootstrap.
  */
 export function checkFirstStart(
   platform: Pick<Platform, "clock" | "network" | "crypto">,
@@ -25,18 +25,23 @@ export function checkFirstStart(
     done(null);
     return;
   }
-  const question = { urls, method: "GET", path: "/members", timeoutMs: ANSWER_MS } as const;
+  const request = {
+    urls,
+    method: "GET",
+    path: "/members",
+    timeoutMs: RESPONSE_TIMEOUT_MS,
+  } as const;
   const read = ({ body }: { body: Uint8Array }): ReturnType<typeof readMemberList> =>
     readMemberList(new TextDecoder().decode(body));
-  tryUrls(platform, question, read, (members) => {
+  tryUrls(platform, request, read, (members) => {
     const id = memberId(platform.crypto, own.peerUrls, initialClusterToken);
     const known = members?.find((member) => member.id === id);
-    // A member that has run before has told the others its client URLs.
-    done(known === undefined || known.clientUrls.length === 0 ? null : begunBefore(id));
+    // A member that has run before has published its client URLs.
+    done(known === undefined || known.clientUrls.length === 0 ? null : alreadyBootstrapped(id));
   });
 }
 
-function begunBefore(id: bigint): StartError {
+function alreadyBootstrapped(id: bigint): StartError {
   return new StartError(
     `member ${id.toString(16)} has already been bootstrapped`,
     "Give it the data directory that it had. If that is lost, remove the member from the " +

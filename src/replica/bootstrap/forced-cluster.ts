@@ -18,12 +18,11 @@ import type { StartState } from "../storage/open-log.ts";
 const FIRST_TERM = 1;
 
 /**
- * `--force-new-cluster`: makes a member that has a log the only one of its cluster, whatever became
- * of the others. It keeps its id and all its data: the log counts as committed to its end, and the
- * changes that remove the others follow. (etcd drops entries that it does not know to be committed,
- * though a majority that is lost now may have acknowledged them.)
- * The caller flushes the log.
- * @throws StartError when it was removed from the cluster, or cannot be added to it; DiskError.
+ * `--force-new-cluster`: makes this member the only one of its cluster. It keeps its id and data.
+ * The whole log counts as committed, and removals of the other members are appended. (etcd drops
+ * entries not known to be committed, although the lost majority may have acknowledged them.) The
+ * caller flushes the WAL.
+ * @throws StartError if the member was removed or cannot be added; DiskError.
  */
 export function forcedAlone(
   start: StartState,
@@ -45,8 +44,8 @@ export function forcedAlone(
   ];
   const term = Math.max(hardState.term, FIRST_TERM);
   const keptIndex = start.lastIndex - (start.entries.length - entries.length);
-  // Writes behind its own removal may have been acknowledged. They follow the changes, so that a
-  // start that is cut off leaves a change first, which `refuseHalfForced` knows.
+  // Writes after this member's removal may have been acknowledged, so they are kept. They go after
+  // the conf changes, so that `refuseHalfForced` can recognize an interrupted start.
   const moved = start.entries.slice(entries.length).filter(({ type }) => type === EntryType.normal);
   const added = [...changes.map((change) => encodeConfChange({ ...change, id: 0n })), ...moved].map(
     ({ type, data }, at): Entry => ({ type, term, index: keptIndex + at + 1, data }),
@@ -60,7 +59,7 @@ export function forcedAlone(
     "removed-members": others.map((id) => id.toString(16)),
     "commit-index": lastIndex,
   });
-  const known = [...(start.forceRemoved ?? []), ...everybodyIn(schema, start.entries)];
+  const known = [...(start.forceRemoved ?? []), ...allMemberIds(schema, start.entries)];
   return {
     ...{ ...start, entries: [...entries, ...added], lastIndex, joining: null },
     ...{ hardState: { ...hardState, term, commit: lastIndex } },
@@ -85,9 +84,9 @@ export function forceRemovedBefore(
 }
 
 /**
- * Refuses a log with changes that a forced start wrote and did not get to commit. No leader made
- * them, yet all but the last would count as committed (`impliedCommit`): this member and one other
- * would take themselves for the whole cluster.
+ * Refuses a log with uncommitted conf changes from an interrupted forced start. All but the last
+ * would count as committed (`impliedCommit`), and this member and one other would then act as the
+ * whole cluster.
  * @throws StartError.
  */
 export function refuseHalfForced(
@@ -106,7 +105,7 @@ export function refuseHalfForced(
   );
 }
 
-/** Removals that a client asked for have the id of its request. */
+/** A forced removal has id 0; a removal by a client has the id of its request. */
 function isForcedRemoval(entry: Entry): boolean {
   if (entry.type !== EntryType.confChange) return false;
   const { id, type } = decodeV1(entry.data);
@@ -115,15 +114,15 @@ function isForcedRemoval(entry: Entry): boolean {
 
 /** Whether `entry` is the `votingChange` of a forced start of member `memberId`. */
 function isForcedVoting(entry: Entry, memberId: bigint): boolean {
-  // The entries that begin a cluster have no id either, and one of its first members may join late.
+  // Bootstrap entries also have id 0, and an initial member may join late.
   if (entry.type !== EntryType.confChange || entry.term <= FIRST_TERM) return false;
   const { id, type, nodeId } = decodeV1(entry.data);
   return id === 0n && type === ConfChangeType.addNode && nodeId === memberId;
 }
 
 /**
- * A newcomer may also have forced removals from its leader, where they are committed. Those are
- * older than its joining: they remove no member that it was told of.
+ * A joining member may receive committed forced removals from its leader. Those predate the join,
+ * so they remove no member of the list that it fetched.
  */
 function removesKnown(removal: Entry, { members }: Joining): boolean {
   const { nodeId } = decodeV1(removal.data);
@@ -154,8 +153,8 @@ function keptLog(
 }
 
 /**
- * The change that makes this member a voter, if it is none.
- * @throws StartError when that change would be refused.
+ * The conf change that makes this member a voter, unless it already is one.
+ * @throws StartError if that change would be refused.
  */
 function votingChange(
   id: bigint,
@@ -184,8 +183,8 @@ function changesIn(schema: SchemaState | null, entries: readonly Entry[]): reado
   return entries.filter(({ index, type }) => index > appliedIndex && type === EntryType.confChange);
 }
 
-/** Every id that is or was to be a member, from the database to the end of `entries`. */
-function everybodyIn(schema: SchemaState | null, entries: readonly Entry[]): readonly bigint[] {
+/** The ids of all members in the database and in the conf changes of `entries`. */
+function allMemberIds(schema: SchemaState | null, entries: readonly Entry[]): readonly bigint[] {
   const stored = schema?.members.map(({ id }) => id) ?? [];
   return [...stored, ...changesIn(schema, entries).map(({ data }) => decodeV1(data).nodeId)];
 }

@@ -15,27 +15,26 @@ import { checkFirstStart } from "./first-start.ts";
 import { type Joining, saveJoining } from "./joining.ts";
 import { readMemberList } from "./member-list.ts";
 import {
-  type Asking,
+  type DnsPlatform,
   asWritten,
   needsResolving,
   type Resolved,
   resolveUrls,
 } from "./resolved-urls.ts";
 
-/** etcd's time for an answer. */
+/** etcd's request timeouts. */
 const MEMBERS_MS = 10_000;
 const VERSION_MS = 3000;
 
-type Reach = Asking & Pick<Platform, "network" | "disk" | "crypto">;
+type JoinPlatform = DnsPlatform & Pick<Platform, "network" | "disk" | "crypto">;
 
 /**
- * Runs before the first start of a member. With `--initial-cluster-state existing` it asks the
- * cluster for this member's id, and keeps the answer for the start; otherwise it makes sure that
- * this member did not exist before. `done` gets null (at once when there is nothing to ask), or the
- * reason why this member cannot start.
+ * Prepares the first start of a member. With `--initial-cluster-state existing` it fetches and
+ * saves the member's id; otherwise it checks that the member has not run before. `done` gets null
+ * or the error, and may be called synchronously.
  */
 export function joinCluster(
-  platform: Reach,
+  platform: JoinPlatform,
   config: MemberConfig,
   done: (error: StartError | null) => void,
 ): void {
@@ -50,19 +49,19 @@ export function joinCluster(
   }
   const others = config.initialCluster.filter(({ name }) => name !== config.name);
   const urls = others.flatMap(({ peerUrls }) => peerUrls).sort();
-  const question = { urls, method: "GET", path: "/members", timeoutMs: MEMBERS_MS } as const;
+  const request = { urls, method: "GET", path: "/members", timeoutMs: MEMBERS_MS } as const;
   const read = ({ fields, body }: { fields: ReadonlyMap<string, string>; body: Uint8Array }) => {
     const clusterId = fields.get("x-etcd-cluster-id") ?? "";
     const members = readMemberList(new TextDecoder().decode(body));
     if (members === null || !/^[0-9a-f]{1,16}$/u.test(clusterId)) return null;
     return { clusterId: BigInt(`0x${clusterId}`), members };
   };
-  tryUrls(platform, question, read, (told) => {
-    if (told === null) {
+  tryUrls(platform, request, read, (reported) => {
+    if (reported === null) {
       done(unreached(urls));
       return;
     }
-    identify(platform, { config, told }, (joining) => {
+    identify(platform, { config, reported }, (joining) => {
       if (joining instanceof StartError) {
         done(joining);
         return;
@@ -85,32 +84,32 @@ function unreached(urls: readonly string[]): StartError {
   );
 }
 
-/** This member's configuration, and what the cluster says. */
+/** The local configuration, and the membership that the cluster reports. */
 interface BothSides {
   readonly config: MemberConfig;
-  readonly told: Omit<Joining, "memberId">;
+  readonly reported: Omit<Joining, "memberId">;
 }
 
-/** Finds each member of the cluster among those that the flags name, with the help of DNS. */
+/** Matches the cluster's members to those of --initial-cluster, resolving names if needed. */
 function identify(
-  platform: Asking,
-  { config, told }: BothSides,
+  platform: DnsPlatform,
+  { config, reported }: BothSides,
   done: (joining: Joining | StartError) => void,
 ): void {
   const named = config.initialCluster.flatMap(({ peerUrls }) => peerUrls).sort();
-  const known = told.members.flatMap(({ peerUrls }) => peerUrls).sort();
+  const known = reported.members.flatMap(({ peerUrls }) => peerUrls).sort();
   if (!needsResolving(named, known)) {
-    done(match({ config, told }, asWritten));
+    done(match({ config, reported }, asWritten));
     return;
   }
   resolveUrls(platform, [...named, ...known], (resolved) => {
-    done(match({ config, told }, resolved));
+    done(match({ config, reported }, resolved));
   });
 }
 
-function match({ config, told }: BothSides, resolved: Resolved | Error): Joining | StartError {
+function match({ config, reported }: BothSides, resolved: Resolved | Error): Joining | StartError {
   const { initialCluster, name, maxLearners } = config;
-  const { clusterId, members } = told;
+  const { clusterId, members } = reported;
   const refuse = (why: string): StartError =>
     new StartError(
       `error validating peerURLs: ${why}`,
@@ -119,9 +118,9 @@ function match({ config, told }: BothSides, resolved: Resolved | Error): Joining
     );
   if (members.length !== initialCluster.length) return refuse("member count is unequal");
   const local = ({ peerUrls }: ClusterMember): InitialMember | undefined =>
-    initialCluster.find((each) => placesOf(each.peerUrls) === placesOf(peerUrls));
-  const place = resolved instanceof Error ? asWritten : resolved;
-  const placesOf = (urls: readonly string[]): string => urls.map(place).sort().join(",");
+    initialCluster.find((each) => addressesOf(each.peerUrls) === addressesOf(peerUrls));
+  const resolve = resolved instanceof Error ? asWritten : resolved;
+  const addressesOf = (urls: readonly string[]): string => urls.map(resolve).sort().join(",");
   const unknown = members.find((member) => local(member) === undefined);
   if (unknown !== undefined) {
     const { id, peerUrls } = unknown;
@@ -134,27 +133,27 @@ function match({ config, told }: BothSides, resolved: Resolved | Error): Joining
   return learnersError(members, maxLearners) ?? { memberId: own.id, clusterId, members };
 }
 
-/** Somebody has to know the cluster's version, and nobody may say one that is not understood. */
+/** At least one peer must report a cluster version, and all reported versions must be supported. */
 function checkVersions(
-  platform: Reach,
+  platform: JoinPlatform,
   { members, memberId }: Joining,
   done: (error: StartError | null) => void,
 ): void {
   const others = members.filter(({ id }) => id !== memberId);
   const found: (Version | null)[] = [];
   const newest = parseVersion(EMULATED_VERSION)!;
-  const isServed = (version: Version): boolean =>
+  const isSupported = (version: Version): boolean =>
     compareVersions(version, OLDEST_VERSION) >= 0 && compareVersions(version, newest) <= 0;
   for (const { peerUrls: urls } of others) {
-    const question = { urls, method: "GET", path: "/version", timeoutMs: VERSION_MS } as const;
+    const request = { urls, method: "GET", path: "/version", timeoutMs: VERSION_MS } as const;
     const read = ({ body }: { body: Uint8Array }): { version: Version | null } | null => {
       const text = /"etcdcluster":"([^"]*)"/u.exec(new TextDecoder().decode(body))?.[1];
       return text === undefined ? null : { version: parseVersion(text) };
     };
-    tryUrls(platform, question, read, (answer) => {
+    tryUrls(platform, request, read, (answer) => {
       if (found.push(answer?.version ?? null) < others.length) return;
       const versions = found.filter((version) => version !== null);
-      const isFine = versions.length > 0 && versions.every(isServed);
+      const isFine = versions.length > 0 && versions.every(isSupported);
       done(isFine ? null : incompatible());
     });
   }

@@ -4,17 +4,17 @@ import { encodeMember } from "../../storage/schema/members.ts";
 import { StartError } from "../start-error.ts";
 import { readMemberList } from "./member-list.ts";
 
-/** What a newcomer was told by the cluster that it joins. */
+/** The ids and members that a joining member has fetched from its cluster. */
 export interface Joining {
   readonly memberId: bigint;
   readonly clusterId: bigint;
-  /** All members, itself among them. */
+  /** All members, including the joining one. */
   readonly members: readonly ClusterMember[];
 }
 
 /**
- * Keeps what the newcomer was told, durably, before it has a log: until it has caught up with its
- * own joining neither log nor state say who the others are.
+ * Saves `joining` durably, before the WAL is created. Until the member has applied its own
+ * addition, neither WAL nor database lists its peers.
  */
 export function saveJoining(disk: Disk, dataDir: string, joining: Joining): void {
   const { memberId, clusterId, members } = joining;
@@ -29,9 +29,7 @@ export function saveJoining(disk: Disk, dataDir: string, joining: Joining): void
   disk.syncDirSync(`${dataDir}/member`);
 }
 
-/**
- * Null for a member that has not joined, or that knows its cluster by itself. @throws StartError.
- */
+/** Reads what `saveJoining` wrote; null if there is no file. @throws StartError if damaged. */
 export function readJoining(disk: Disk, dataDir: string): Joining | null {
   const path = pathIn(dataDir);
   if (!disk.existsSync(path)) return null;
@@ -51,7 +49,7 @@ export function readJoining(disk: Disk, dataDir: string): Joining | null {
   return { memberId: BigInt(`0x${head[1]!}`), clusterId: BigInt(`0x${head[2]!}`), members };
 }
 
-/** The state knows this member and the others from now on. Durable when it returns. */
+/** Durably removes the file of `saveJoining`. */
 export function forgetJoining(disk: Disk, dataDir: string): void {
   const path = pathIn(dataDir);
   if (!disk.existsSync(path)) return;

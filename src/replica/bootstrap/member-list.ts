@@ -1,7 +1,7 @@
 import type { ClusterMember } from "../../state/membership/membership.ts";
 
-/** What a member may say of another one; ids are texts by then. */
-interface Told {
+/** An unvalidated element of `/members`, with its id converted to a string. */
+interface MemberJson {
   readonly id?: unknown;
   readonly name?: unknown;
   readonly peerURLs?: unknown;
@@ -9,7 +9,7 @@ interface Told {
   readonly isLearner?: unknown;
 }
 
-/** Reads the JSON that `/members` answers; null for anything else. */
+/** Parses the JSON response of `/members`; null if it is malformed. */
 export function readMemberList(text: string): readonly ClusterMember[] | null {
   let list: unknown;
   try {
@@ -19,20 +19,20 @@ export function readMemberList(text: string): readonly ClusterMember[] | null {
     return null;
   }
   if (!Array.isArray(list)) return null;
-  const members = list.map((each) => memberOf(each as Told | null));
+  const members = list.map((each) => memberOf(each as MemberJson | null));
   return members.includes(null) ? null : (members as ClusterMember[]);
 }
 
-function memberOf(told: Told | null): ClusterMember | null {
-  const id = told?.id;
-  const peerUrls = textsOf(told?.peerURLs);
+function memberOf(reported: MemberJson | null): ClusterMember | null {
+  const id = reported?.id;
+  const peerUrls = textsOf(reported?.peerURLs);
   if (typeof id !== "string" || !/^\d{1,20}$/u.test(id) || peerUrls.length === 0) return null;
   return {
     id: BigInt(id),
-    name: typeof told?.name === "string" ? told.name : "",
+    name: typeof reported?.name === "string" ? reported.name : "",
     peerUrls: peerUrls.sort(),
-    clientUrls: textsOf(told?.clientURLs),
-    isLearner: told?.isLearner === true,
+    clientUrls: textsOf(reported?.clientURLs),
+    isLearner: reported?.isLearner === true,
   };
 }
 

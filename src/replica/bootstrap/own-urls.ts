@@ -1,7 +1,7 @@
 import type { InitialMember } from "../config.ts";
 import { asWritten, type Resolved } from "./resolved-urls.ts";
 
-/** How a new member describes itself, and the cluster that it begins. */
+/** A new member's name and URLs, and its initial cluster. */
 export interface FirstCluster {
   readonly name: string;
   /** The peer URLs that it advertises. */
@@ -10,8 +10,8 @@ export interface FirstCluster {
 }
 
 /**
- * etcd's checks of the cluster that a member without data begins, with etcd's words; null when all
- * is well. `resolved` says what URLs that differ lead to, or why that is not known.
+ * Validates the initial cluster. Returns etcd's error text, or null. `resolved` is the result of
+ * resolving the URLs.
  */
 export function firstClusterError(
   { name, advertised, cluster }: FirstCluster,
@@ -24,7 +24,7 @@ export function firstClusterError(
   return ownUrlsError(name, { advertised, listed: own.peerUrls }, resolved) ?? twice(cluster);
 }
 
-/** Checks that the advertised URLs lead to the same places as those in the cluster's list. */
+/** Checks that the advertised URLs resolve to the same addresses as the listed ones. */
 function ownUrlsError(
   name: string,
   { advertised, listed }: { advertised: readonly string[]; listed: readonly string[] },
@@ -35,11 +35,11 @@ function ownUrlsError(
       ? resolved.message
       : difference(advertised.map(resolved).sort(), listed.map(resolved).sort());
   if (why === null) return null;
-  const told = advertised.join(",");
+  const reported = advertised.join(",");
   const missing = listed.filter((url) => !advertised.includes(url));
   if (missing.length > 0) {
     const which = missing.map((url) => `${name}=${url}`).join(",");
-    const from = `--initial-advertise-peer-urls=${told}`;
+    const from = `--initial-advertise-peer-urls=${reported}`;
     return `--initial-cluster has ${which} but missing from ${from} (${why})`;
   }
   const extra = advertised.filter((url) => !listed.includes(url));
@@ -56,7 +56,7 @@ function twice(cluster: readonly InitialMember[]): string | null {
   return `initial cluster ${shown.sort().join(",")} has duplicate url`;
 }
 
-/** How etcd explains that two sorted lists of URLs are not the same; null when they are. */
+/** etcd's text for the difference between two sorted URL lists; null if they are equal. */
 function difference(a: readonly string[], b: readonly string[]): string | null {
   const quoted = (urls: readonly string[]): string =>
     `[${urls.map((url) => `"${url}"`).join(" ")}]`;

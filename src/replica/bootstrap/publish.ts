@@ -15,11 +15,11 @@ const PROPOSE_AGAIN_MS = 100;
 /** How the start of a member waits. */
 export interface Waiting {
   readonly clock: Clock;
-  /** Resolves when the condition is met; with false when it need not be met any more. */
+  /** Resolves with true when the condition holds, or with false if the replica is replaced. */
   readonly until: (condition: () => boolean) => Promise<boolean>;
 }
 
-/** Tells the cluster who this member is and which version it speaks, as etcd does at each start. */
+/** Publishes the member's name and client URLs through the log, as etcd does at each start. */
 export async function publish(
   { service, membership, start }: Replica,
   config: MemberConfig,
@@ -33,7 +33,7 @@ export async function publish(
   const { proposer } = service;
   const { clusterMemberAttrSet, clusterVersionSet } = RequestField;
   if (!(await propose(proposer, clusterMemberAttrSet, attributes, waiting))) return;
-  // With other members the leader decides the cluster's version, after asking all of them.
+  // In a larger cluster the leader's `VersionMonitor` sets the version.
   const isAlone = membership.list().length === 1;
   if (!isAlone || membership.clusterVersion !== null) return;
   const ver = versionText(versionCeiling(config, null));
@@ -42,7 +42,7 @@ export async function publish(
   service.tick();
 }
 
-/** Proposes until it is applied; false when that is not needed any more. */
+/** Retries a proposal until it is applied. Returns false if the replica is replaced first. */
 async function propose(
   proposer: Proposer,
   field: RequestField,

@@ -4,34 +4,33 @@ import type { Platform } from "../../platform/platform.ts";
 const RESOLVE_MS = 30_000;
 const RETRY_MS = 1000;
 
-/** What is needed to ask DNS. */
-export type Asking = Pick<Platform, "clock" | "resolver" | "logger">;
+/** The parts of the platform that DNS lookups use. */
+export type DnsPlatform = Pick<Platform, "clock" | "resolver" | "logger">;
 
-/** Maps a URL to what it leads to: itself, or the URL with the address of its host. */
+/** Replaces the host name in a URL with its IP address. */
 export type Resolved = (url: string) => string;
 
 /** For URLs that need no DNS. */
 export const asWritten: Resolved = (url) => url;
 
-/** The host of a URL if DNS has to be asked for it, else null; etcd takes localhost as it is. */
+/** The host name of a URL if it needs a lookup, else null. etcd does not resolve localhost. */
 function nameIn(url: string): string | null {
   const host = /^https?:\/\/([^[\]:/]+):\d*$/u.exec(url)?.[1];
   return host === undefined || host === "localhost" || /^[\d.]+$/u.test(host) ? null : host;
 }
 
-/** True when `a` and `b` differ as texts, but could still lead to the same places. */
+/** True if `a` and `b` differ as text but might resolve to the same addresses. */
 export function needsResolving(a: readonly string[], b: readonly string[]): boolean {
   const isSame = a.length === b.length && a.every((url) => b.includes(url));
   return !isSame && a.length === b.length && [...a, ...b].some((url) => nameIn(url) !== null);
 }
 
 /**
- * Asks for every host that `urls` name, again and again for 30 s, as a name may appear just after
- * its machine has started. `done` is called once: when one stays unknown, with the reason in etcd's
- * words.
+ * Resolves the hosts of `urls`. Retries for 30 s, because a name may appear only after its machine
+ * has started. Calls `done` once, with etcd's error text on failure.
  */
 export function resolveUrls(
-  platform: Asking,
+  platform: DnsPlatform,
   urls: readonly string[],
   done: (resolved: Resolved | Error) => void,
 ): void {
@@ -57,14 +56,14 @@ export function resolveUrls(
 }
 
 function resolveUrl(
-  platform: Asking,
+  platform: DnsPlatform,
   { url, untilMs }: { readonly url: string; readonly untilMs: number },
   done: (resolved: string | Error) => void,
 ): void {
   const { clock, logger, resolver } = platform;
   const name = nameIn(url)!;
   const host = url.replace(/^\w+:\/\//u, "");
-  const look = (): void => {
+  const attempt = (): void => {
     resolver.lookupHost(name, (address) => {
       if (typeof address === "string") {
         const authority = `${bracketed(address)}${host.slice(name.length)}`;
@@ -75,17 +74,17 @@ function resolveUrl(
       const fields = { url, host, "retry-interval": "1s", error: address.message };
       if (clock.monotonicMs() + RETRY_MS <= untilMs) {
         logger.log("warn", "failed to resolve URL Host", fields);
-        clock.startTimer(RETRY_MS, look);
+        clock.startTimer(RETRY_MS, attempt);
         return;
       }
       logger.log("warn", "failed to resolve URL Host; returning", fields);
       done(new Error(`failed to resolve "${url}" (${address.message})`));
     });
   };
-  look();
+  attempt();
 }
 
-/** Looks up an address of `host`, which may already be one; or says why there is none. */
+/** Resolves a host name to one address. An IP address is returned unchanged. */
 export function lookupHost(
   { resolver }: Pick<Platform, "resolver">,
   host: string,

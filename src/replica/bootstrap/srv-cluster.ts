@@ -4,7 +4,7 @@ import type { InitialMember, MemberConfig } from "../config.ts";
 import { StartError } from "../start-error.ts";
 import { bracketed, lookupHost } from "./resolved-urls.ts";
 
-type Asking = Pick<Platform, "resolver" | "logger">;
+type DnsPlatform = Pick<Platform, "resolver" | "logger">;
 
 /** One kind of SRV record: members with and without TLS have different service names. */
 interface Kind {
@@ -17,20 +17,19 @@ const KINDS: readonly Kind[] = [
   { scheme: "http", service: "etcd-server" },
 ];
 
-/** One member that DNS names: its name for now, and its peer URL. */
+/** A member from an SRV record: its provisional name and its peer URL. */
 interface Found {
   readonly name: string;
   readonly url: string;
 }
 
 /**
- * The members that the SRV records of `--discovery-srv` name, as etcd reads them: the one that is
- * at an address of this member has its name, the others are called 0, 1 and so on until they say
- * who they are.
- * @throws StartError by rejection when there is none, or this member is not among them.
+ * The initial cluster from the SRV records of `--discovery-srv`. As in etcd, the record with this
+ * member's address gets its name, and the others are named 0, 1 and so on.
+ * @throws StartError by rejection if this member is not among them.
  */
 export async function srvCluster(
-  platform: Asking,
+  platform: DnsPlatform,
   config: MemberConfig,
 ): Promise<readonly InitialMember[]> {
   const { logger } = platform;
@@ -87,11 +86,11 @@ function refusal({ discoverySrv }: MemberConfig, why: string): StartError {
 
 /** The members from records of one kind; an error when there is none. */
 async function membersOf(
-  platform: Asking,
+  platform: DnsPlatform,
   config: MemberConfig,
   kind: Kind,
 ): Promise<readonly Found[] | Error> {
-  const own = await ownPlaces(platform, config);
+  const own = await ownAddresses(platform, config);
   if (own instanceof Error) return own;
   const service = serviceName(kind, config);
   const named = await lookupServices(platform, `_${service}._tcp.${config.discoverySrv}`);
@@ -100,16 +99,16 @@ async function membersOf(
   const found: Found[] = [];
   let unnamed = 0;
   for (const { host, port } of records) {
-    const url = `${kind.scheme}://${placeOf(host, port)}`;
+    const url = `${kind.scheme}://${hostPort(host, port)}`;
     const address = await lookupHost(platform, `${host}.`);
     if (address instanceof Error) {
-      // Left out, as in etcd. If the others know it, they begin a different cluster.
+      // Skipped, as in etcd. Members that can resolve it will bootstrap a different cluster.
       const fields = { url, error: address.message };
       platform.logger.log("warn", "a member that DNS names is left out", fields);
       why = address.message;
       continue;
     }
-    const ownUrl = own.get(placeOf(address, port));
+    const ownUrl = own.get(hostPort(address, port));
     const name = ownUrl === undefined ? String(unnamed++) : config.name;
     if (ownUrl === undefined || ownUrl.startsWith(`${kind.scheme}:`)) found.push({ name, url });
     else {
@@ -122,27 +121,27 @@ async function membersOf(
   return new Error(`error querying DNS SRV records for _${service} ${why}`);
 }
 
-/** This member's advertised URLs, by the address and port that they lead to. */
-async function ownPlaces(
-  platform: Asking,
+/** This member's advertised URLs, keyed by resolved address and port. */
+async function ownAddresses(
+  platform: DnsPlatform,
   { initialAdvertisePeerUrls }: MemberConfig,
 ): Promise<ReadonlyMap<string, string> | Error> {
-  const places = new Map<string, string>();
+  const urls = new Map<string, string>();
   for (const { address: at, text } of initialAdvertisePeerUrls) {
     if (at.kind === "unix") continue;
     const address = await lookupHost(platform, at.host);
     if (address instanceof Error) return address;
-    places.set(placeOf(address, at.port), text);
+    urls.set(hostPort(address, at.port), text);
   }
-  return places;
+  return urls;
 }
 
-function placeOf(host: string, port: number): string {
+function hostPort(host: string, port: number): string {
   return `${bracketed(host)}:${port}`;
 }
 
 function lookupServices(
-  { resolver }: Asking,
+  { resolver }: DnsPlatform,
   name: string,
 ): Promise<readonly ServiceRecord[] | Error> {
   return new Promise((resolve) => resolver.lookupServices(name, resolve));

@@ -1,19 +1,20 @@
-import { type Answer, ask, type Question } from "../../consensus/transport/http-client.ts";
+import {
+  type PeerResponse,
+  sendRequest,
+  type PeerRequest,
+} from "../../consensus/transport/http-client.ts";
 import type { Platform } from "../../platform/platform.ts";
 
 /** A request that can go to several addresses. */
-export interface CommonQuestion extends Omit<Question, "url"> {
+export interface MultiUrlRequest extends Omit<PeerRequest, "url"> {
   readonly urls: readonly string[];
 }
 
-/**
- * Asks one URL after the other until `read` accepts an answer; `done` gets null when it accepted
- * none.
- */
+/** Tries each URL until `read` accepts a response. `done` gets null if it accepts none. */
 export function tryUrls<T>(
   platform: Pick<Platform, "clock" | "network">,
-  { urls, ...question }: CommonQuestion,
-  read: (answer: Answer) => T | null,
+  { urls, ...request }: MultiUrlRequest,
+  read: (answer: PeerResponse) => T | null,
   done: (found: T | null) => void,
 ): void {
   const [url, ...rest] = urls;
@@ -21,9 +22,9 @@ export function tryUrls<T>(
     done(null);
     return;
   }
-  ask(platform, { ...question, url }, (answer) => {
+  sendRequest(platform, { ...request, url }, (answer) => {
     const found = answer === null ? null : read(answer);
-    if (found === null) tryUrls(platform, { ...question, urls: rest }, read, done);
+    if (found === null) tryUrls(platform, { ...request, urls: rest }, read, done);
     else done(found);
   });
 }

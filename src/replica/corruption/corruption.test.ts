@@ -13,7 +13,7 @@ import { judgeCompaction, type Round, suspectOf, WHOLE_CLUSTER } from "./verdict
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-test("questions and answers are byte for byte etcd's", () => {
+test("requests and responses are byte for byte etcd's", () => {
   assert.deepEqual(encodeHashQuestion(5), bytes('{"revision":5}'));
   assert.deepEqual(encodeHashQuestion(0), bytes("{}"));
   const hash = { hash: 2804068566, compactRevision: -1, hashRevision: 5, hasKeys: true };
@@ -27,7 +27,7 @@ test("questions and answers are byte for byte etcd's", () => {
   assert.equal(readHashQuestion(bytes("{}")), 0);
 });
 
-test("what is no question or no answer is taken for none", () => {
+test("malformed requests and responses are rejected", () => {
   for (const text of ["", "5", "[]", "null", '{"revision":"5"}', '{"revision":1.5}', "{"]) {
     assert.equal(readHashQuestion(bytes(text)), null, text);
   }
@@ -46,7 +46,7 @@ test("what is no question or no answer is taken for none", () => {
 const OWN: KvHash = { hash: 7, hashRevision: 10, compactRevision: 4, hasKeys: true };
 const EMPTY: KvHash = { ...OWN, hasKeys: false };
 
-/** A leader with one peer; `change` is what is not as it should be. */
+/** A leader with one peer; `change` introduces the inconsistency. */
 function round(change: Partial<Round>, peer: Partial<HashAnswer> | null): Round {
   const answer = peer === null ? null : { revision: 10, hash: 7, compactRevision: 4, ...peer };
   return { memberId: 1n, first: OWN, second: OWN, peers: [{ id: 2n, answer }], ...change };

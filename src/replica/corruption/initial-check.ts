@@ -7,9 +7,8 @@ import { requestHashes } from "./peer-hashes.ts";
 import { differs } from "./verdicts.ts";
 
 /**
- * Compares the keys of a member with those of the others before it serves (etcd's gate
- * InitialCorruptCheck). `done` gets null when it may run, also when it is new or no other member
- * can be asked; else the reason why not.
+ * Compares this member's key hash with its peers' (etcd's gate InitialCorruptCheck). `done` gets an
+ * error only if a reachable peer has a different hash.
  */
 export function checkBeforeServing(
   platform: Platform,
@@ -23,14 +22,14 @@ export function checkBeforeServing(
   }
   const { memberId, clusterId } = start;
   const timeoutMs = proposalTimeoutMs(electionTimeoutMs);
-  const asker = { platform, memberId, clusterId, membership, timeoutMs };
+  const requester = { platform, memberId, clusterId, membership, timeoutMs };
   service.hashes.at(0, (own) => {
     if (typeof own === "string") {
       const name = memberId.toString(16);
       done(new StartError(`${name} failed to fetch hash (${own})`, "Start it again."));
       return;
     }
-    requestHashes(asker, own.hashRevision, (peers) => {
+    requestHashes(requester, own.hashRevision, (peers) => {
       const differing = peers.filter(({ answer }) => answer !== null && differs(own, answer));
       if (differing.length === 0) {
         done(null);
@@ -40,7 +39,7 @@ export function checkBeforeServing(
       done(
         new StartError(
           `${memberId.toString(16)} found data inconsistency with peers`,
-          `Its keys are not those of ${ids}: find out who is wrong (skeinctl endpoint hashkv), ` +
+          `Its keys are not those of ${ids}: find out which member is wrong (skeinctl endpoint hashkv), ` +
             "remove that member, and add it again with an empty directory.",
         ),
       );

@@ -7,23 +7,23 @@ import type { KvHash } from "../../service/maintenance/kv-hashes.ts";
 import { RequestField } from "../../service/propose/proposer.ts";
 import type { Service } from "../../service/service.ts";
 import type { MemberConfig } from "../config.ts";
-import { type Asker, requestHashes } from "./peer-hashes.ts";
-import { Repeated } from "./repeated.ts";
+import { type Requester, requestHashes } from "./peer-hashes.ts";
 import { judgeCompaction, suspectOf, WHOLE_CLUSTER } from "./verdicts.ts";
+import type { Clock } from "../../platform/clock.ts";
 
-export interface CorruptionMonitorOptions extends Asker {
+export interface CorruptionMonitorOptions extends Requester {
   readonly config: MemberConfig;
   readonly isLeader: () => boolean;
   readonly service: () => Service;
 }
 
 /**
- * The leader's search for members whose keys differ from the others'. Hashes show them; the CORRUPT
- * alarm names them, and stops all writes.
+ * The leader's periodic corruption checks. If a member's key hash differs, the leader raises the
+ * CORRUPT alarm, which stops all writes.
  */
 export class CorruptionMonitor {
   readonly #options: CorruptionMonitorOptions;
-  readonly #checks: Repeated[] = [];
+  readonly #checks: PeriodicTask[] = [];
   /** Revision of the newest compaction after which all members had the same hash. */
   #agreedRevision = 0;
 
@@ -32,17 +32,17 @@ export class CorruptionMonitor {
     const { clock } = options.platform;
     const { corruptCheckTimeMs, compactHashCheckTimeMs, featureGates } = options.config;
     if (corruptCheckTimeMs > 0) {
-      this.#checks.push(new Repeated(clock, corruptCheckTimeMs, (done) => this.#compare(done)));
+      this.#checks.push(new PeriodicTask(clock, corruptCheckTimeMs, (done) => this.#compare(done)));
     }
     if (featureGates.CompactHashCheck) {
       const begin = (done: () => void): void => {
         this.#compareCompactions(this.#options.service().hashes.compacted(), done);
       };
-      this.#checks.push(new Repeated(clock, compactHashCheckTimeMs, begin));
+      this.#checks.push(new PeriodicTask(clock, compactHashCheckTimeMs, begin));
     }
   }
 
-  /** To be called now and then. */
+  /** Call once per tick. */
   tick(): void {
     for (const check of this.#checks) check.tick(this.#options.isLeader());
   }
@@ -72,9 +72,7 @@ export class CorruptionMonitor {
     });
   }
 
-  /**
-   * Compares the hashes that compactions left, the newest first, up to one that all members have.
-   */
+  /** Compares compaction hashes, newest first, until one gives a verdict. */
   #compareCompactions([own, ...older]: readonly KvHash[], done: () => void): void {
     if (own === undefined || own.hashRevision <= this.#agreedRevision) {
       done();
@@ -104,5 +102,33 @@ export class CorruptionMonitor {
     });
     // If the alarm is not raised now, the next check does it.
     service().proposer.proposeInternal(RequestField.alarm, alarm, () => {});
+  }
+}
+
+/** A periodic task whose runs never overlap. */
+class PeriodicTask {
+  readonly #clock: Clock;
+  readonly #intervalMs: number;
+  readonly #begin: (done: () => void) => void;
+  #lastMs: number;
+  #isRunning = false;
+
+  constructor(clock: Clock, intervalMs: number, begin: (done: () => void) => void) {
+    this.#clock = clock;
+    this.#intervalMs = intervalMs;
+    this.#begin = begin;
+    this.#lastMs = clock.monotonicMs();
+  }
+
+  /** Starts a run if one is due. If `isWanted` is false, that run is skipped. */
+  tick(isWanted: boolean): void {
+    const nowMs = this.#clock.monotonicMs();
+    if (this.#isRunning || nowMs - this.#lastMs < this.#intervalMs) return;
+    this.#lastMs = nowMs;
+    if (!isWanted) return;
+    this.#isRunning = true;
+    this.#begin(() => {
+      this.#isRunning = false;
+    });
   }
 }

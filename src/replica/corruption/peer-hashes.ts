@@ -1,5 +1,5 @@
 import type { ClusterMember, Membership } from "../../state/membership/membership.ts";
-import type { Answer } from "../../consensus/transport/http-client.ts";
+import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import { tryUrls } from "../bootstrap/try-urls.ts";
@@ -10,8 +10,8 @@ import {
   readHashAnswer,
 } from "../../service/maintenance/hash-messages.ts";
 
-/** What is needed to ask the other members. */
-export interface Asker {
+/** The local member, as the sender of hash requests. */
+export interface Requester {
   readonly platform: Pick<Platform, "clock" | "network" | "logger">;
   readonly memberId: bigint;
   readonly clusterId: bigint;
@@ -27,19 +27,19 @@ export interface PeerHash {
   readonly answer: HashAnswer | null;
 }
 
-/** Asks all other members for their hash at `revision`; `done` gets what they said, by id. */
+/** Requests the hash at `revision` from every peer. */
 export function requestHashes(
-  asker: Asker,
+  requester: Requester,
   revision: number,
   done: (peers: readonly PeerHash[]) => void,
 ): void {
-  const others = asker.membership
+  const others = requester.membership
     .list()
-    .filter(({ id, peerUrls }) => id !== asker.memberId && peerUrls.length > 0);
+    .filter(({ id, peerUrls }) => id !== requester.memberId && peerUrls.length > 0);
   const answers = new Map<bigint, HashAnswer | null>();
   if (others.length === 0) done([]);
   for (const member of others) {
-    askOne(asker, member, revision, (answer) => {
+    requestHash(requester, member, revision, (answer) => {
       answers.set(member.id, answer);
       if (answers.size < others.length) return;
       done(others.map(({ id }) => ({ id, answer: answers.get(id) ?? null })));
@@ -47,8 +47,8 @@ export function requestHashes(
   }
 }
 
-function askOne(
-  { platform, clusterId, timeoutMs }: Asker,
+function requestHash(
+  { platform, clusterId, timeoutMs }: Requester,
   { id, peerUrls: urls }: ClusterMember,
   revision: number,
   done: (answer: HashAnswer | null) => void,
@@ -59,16 +59,16 @@ function askOne(
   ];
   const body = encodeHashQuestion(revision);
   let error = "no answer";
-  const read = (answer: Answer): HashAnswer | null => {
+  const read = (answer: PeerResponse): HashAnswer | null => {
     if (answer.status === 200) return readHashAnswer(answer.body);
     error = new TextDecoder().decode(answer.body).trimEnd();
     return null;
   };
-  const question = { urls, method: "GET", path: HASH_PATH, fields, body, timeoutMs } as const;
-  tryUrls(platform, question, read, (answer) => {
+  const request = { urls, method: "GET", path: HASH_PATH, fields, body, timeoutMs } as const;
+  tryUrls(platform, request, read, (answer) => {
     if (answer === null) {
       const what = { "peer-id": id.toString(16), "requested-revision": revision, error };
-      platform.logger.log("warn", "a member did not tell its hash", what);
+      platform.logger.log("warn", "failed to fetch the hash of a member", what);
     }
     done(answer);
   });

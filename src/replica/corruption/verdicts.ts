@@ -13,11 +13,9 @@ export interface Suspect {
 /** The hashes that a leader has at the end of a periodic check. */
 export interface Round {
   readonly memberId: bigint;
-  /** Its own hash at its newest revision, before the others were asked. */
+  /** The leader's hash at its newest revision, before the requests to the peers. */
   readonly first: KvHash;
-  /**
-   * The same after the others answered, when the leader had applied everything committed by then.
-   */
+  /** The leader's hash after the responses and a linearizable read. */
   readonly second: KvHash;
   /** The others' hashes, at the revision of `first`. */
   readonly peers: readonly PeerHash[];
@@ -48,8 +46,8 @@ export function suspectOf({ memberId, first, second, peers }: Round): Suspect | 
 }
 
 /**
- * Judges the hashes of one compaction: all members agree; too little can be compared; or who is
- * wrong, by majority of all members, and `WHOLE_CLUSTER` without one.
+ * Compares the hashes of one compaction. On a mismatch, returns the members that differ from the
+ * majority, or `WHOLE_CLUSTER` if there is no majority.
  */
 export function judgeCompaction(
   memberId: bigint,
@@ -57,14 +55,14 @@ export function judgeCompaction(
   peers: readonly PeerHash[],
 ): "agreed" | "incomplete" | readonly bigint[] {
   if (!own.hasKeys) return "incomplete";
-  const told = peers.filter(({ answer }) => answer?.compactRevision === own.compactRevision);
+  const reported = peers.filter(({ answer }) => answer?.compactRevision === own.compactRevision);
   const holders = new Map([[own.hash, [memberId]]]);
-  for (const { id, answer } of told) {
+  for (const { id, answer } of reported) {
     const same = holders.get(answer!.hash);
     if (same === undefined) holders.set(answer!.hash, [id]);
     else same.push(id);
   }
-  if (holders.size === 1) return told.length === peers.length ? "agreed" : "incomplete";
+  if (holders.size === 1) return reported.length === peers.length ? "agreed" : "incomplete";
   const groups = [...holders.values()];
   const majority = groups.find((ids) => ids.length > (peers.length + 1) / 2);
   if (majority === undefined) return [WHOLE_CLUSTER];

@@ -1,23 +1,23 @@
 import type { ApplyObserver } from "../../state/apply/results.ts";
 import type { Clock } from "../../platform/clock.ts";
 
-/** What is reported of entries of one kind and outcome that were applied together. */
+/** Receives the timings of a batch of entries with the same kind and outcome. */
 export interface AppliedEntries {
-  /** Mean time that an entry of the run took, ms, and how many of this kind there were. */
+  /** `count` entries took `eachMs` on average. */
   applied(eachMs: number, count: number): void;
-  /** `count` of them were this member's requests; the first of the run took `oldestMs`. */
+  /** `count` entries were local requests, the oldest of which took `oldestMs`. */
   answered(oldestMs: number, count: number): void;
 }
 
 export interface ApplyTimesOptions {
   readonly clock: Clock;
-  /** When this member proposed a request, monotonic ms; Infinity when nobody waits for it. */
+  /** When a request was proposed, in monotonic ms; Infinity if no call waits for it. */
   readonly proposedMs: (requestId: number) => number;
-  /** Asked once for each kind and outcome. `kind` is the field's name in InternalRaftRequest. */
+  /** Called once per kind and outcome. `kind` is the field name in InternalRaftRequest. */
   readonly observerOf: (kind: string, isSuccess: boolean) => AppliedEntries;
 }
 
-/** Each kind has four slots: others' entries and own ones, then the same for those that failed. */
+/** Each kind has four slots: remote and local entries, each succeeded or failed. */
 const SLOTS_PER_KIND = 4;
 const OWN = 1;
 const FAILED = 2;
@@ -25,8 +25,8 @@ const FAILED = 2;
 const KINDS_MAX = 64;
 
 /**
- * Times apply by runs of entries, for metrics: an entry costs one increment, a slice one look at
- * the clock. A run is a slice, or several when they end inside an entry.
+ * Times apply in batches, so that an entry costs one increment and a time slice one clock read. A
+ * batch is one slice, or several if a slice ends inside an entry.
  */
 export class ApplyTimes implements ApplyObserver {
   readonly #options: ApplyTimesOptions;
@@ -76,7 +76,7 @@ export class ApplyTimes implements ApplyObserver {
     this.#counts[this.#slot] += 1;
   }
 
-  /** False while nobody waits for any entry of the run, as when the log is applied at a start. */
+  /** False while no call waits for an entry of this batch, as during WAL replay. */
   #hasOldest(requestId: number): boolean {
     if (this.#oldestMs !== Number.POSITIVE_INFINITY) return true;
     this.#oldestMs = this.#options.proposedMs(requestId);

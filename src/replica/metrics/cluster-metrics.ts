@@ -15,7 +15,7 @@ export function registerClusterMetrics(metrics: MetricsRegistry, replica: Replic
   );
   counter(
     "etcd_server_slow_read_indexes_total",
-    "Read indexes that were asked for again after half a second without an answer.",
+    "Read indexes that were requested again after half a second without an answer.",
     () => group.troubles.slowRounds,
   );
   counter(
@@ -49,7 +49,7 @@ export function registerClusterMetrics(metrics: MetricsRegistry, replica: Replic
   metrics.sampled(
     {
       name: "etcd_server_snapshot_apply_in_progress_total",
-      help: "1 while a leader's state takes the place of this member's, else 0.",
+      help: "1 while a Raft snapshot is being installed, else 0.",
       type: "gauge",
     },
     () => (replica.isInstallingSnapshot ? 1 : 0),

@@ -2,6 +2,7 @@ import type { Logger } from "../../platform/logger.ts";
 import type { Histogram, Metrics } from "../../platform/metrics.ts";
 import { SLOW_SYNC_MS, type WalOptions } from "../../storage/wal/wal.ts";
 import type { CommitObserver } from "../../storage/bolt/pages/page-store.ts";
+import type { MetricsRegistry } from "../../base/metrics/registry.ts";
 
 /** Watches the log's writes and syncs, for metrics. */
 export type WalObserver = NonNullable<WalOptions["observer"]>;
@@ -10,7 +11,7 @@ export type WalObserver = NonNullable<WalOptions["observer"]>;
 const BUCKETS = exponentialBuckets(0.001, 2, 14);
 
 /** Registers the metrics of the log; slow syncs are also logged. */
-export function walMetrics(metrics: Metrics, logger: Logger): WalObserver {
+export function walMetrics(metrics: MetricsRegistry, logger: Logger): WalObserver {
   const fsync = metrics.histogram({
     name: "etcd_disk_wal_fsync_duration_seconds",
     help: "Seconds that each sync of the log took.",
@@ -26,6 +27,7 @@ export function walMetrics(metrics: Metrics, logger: Logger): WalObserver {
       name: "etcd_disk_wal_write_bytes_total",
       help: "Bytes appended to the log.",
       type: "gauge",
+      isCumulative: true,
     },
     () => writtenBytes,
   );
@@ -46,9 +48,8 @@ export function walMetrics(metrics: Metrics, logger: Logger): WalObserver {
 }
 
 /**
- * Registers etcd's histograms of what a commit of the database takes; they are there before the
- * first one. Merging a batch into the trees is what bbolt calls spill;
- * pages that became sparse join in the same pass, so rebalancing takes no time of its own.
+ * Registers etcd's histograms for backend commits. Merging a batch into the trees counts as bbolt's
+ * spill. Sparse pages are merged in the same step, so rebalance is always 0.
  */
 export function commitMetrics(metrics: Metrics): CommitObserver {
   const histogram = (name: string, help: string): Histogram =>

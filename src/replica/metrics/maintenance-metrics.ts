@@ -4,12 +4,12 @@ import type { Platform } from "../../platform/platform.ts";
 import type { SnapshotTimes } from "../storage/snapshotter.ts";
 import { exponentialBuckets } from "./disk-metrics.ts";
 
-/** What times the work on log and database in the background. */
+/** Timers for the background maintenance of WAL and database. */
 export interface MaintenanceTimes {
   readonly compaction: CompactionObserver;
   readonly defragmentation: Stopwatch;
-  /** From the opening of an image of the database until it is closed. */
-  readonly image: Stopwatch;
+  /** Times how long a database snapshot is open. */
+  readonly database: Stopwatch;
   readonly snapshots: SnapshotTimes;
 }
 
@@ -29,9 +29,9 @@ export function maintenanceMetrics(platform: Platform): MaintenanceTimes {
       0.1,
       13,
     ),
-    image: seconds(
+    database: seconds(
       "etcd_disk_backend_snapshot_duration_seconds",
-      "Seconds that each image of the database was open, for a client or another member.",
+      "Seconds that each database snapshot was open, for a client or another member.",
       0.01,
       17,
     ),

@@ -5,8 +5,6 @@ import { stopwatch } from "../../platform/metrics.ts";
 import { DEFAULT_FEATURE_GATES, type FeatureGates, type MemberConfig } from "../config.ts";
 import type { Replica } from "../replica.ts";
 import { registerClusterMetrics } from "./cluster-metrics.ts";
-import { registerLeaseMetrics } from "./lease-metrics.ts";
-import { watchMetrics } from "./watch-metrics.ts";
 
 type Read = () => number;
 
@@ -26,6 +24,15 @@ export function registerMemberMetrics(
   registerClusterMetrics(metrics, replica);
   registerStore(replica, gauge);
   registerOperations(replica, gauge, counter);
+  metrics.sampled(
+    {
+      name: "etcd_debugging_mvcc_total_put_size_in_bytes",
+      help: "Bytes of keys and values in all puts.",
+      type: "gauge",
+      isCumulative: true,
+    },
+    () => replica.store.counts.putBytes,
+  );
   registerGates(metrics, config.featureGates);
   registerHashes(metrics, replica);
   registerLeaseMetrics(metrics, replica);
@@ -114,11 +121,6 @@ function registerOperations(replica: Replica, gauge: Register, counter: Register
   counter("etcd_mvcc_delete_total", "Deletions of a key or a range.", () => counts.deletes);
   counter("etcd_mvcc_range_total", "Reads of a key or a range, compares too.", () => counts.ranges);
   counter("etcd_mvcc_txn_total", "Reads and writes of several operations.", () => counts.txns);
-  gauge(
-    "etcd_debugging_mvcc_total_put_size_in_bytes",
-    "Bytes of keys and values in all puts.",
-    () => counts.putBytes,
-  );
   counter(
     "etcd_debugging_mvcc_db_compaction_keys_total",
     "Old revisions of keys that compactions have removed.",
@@ -208,5 +210,50 @@ function registerInfo(metrics: MetricsRegistry, replica: Replica): void {
         emit(value, [memberId.toString(16), alarmName(type)]);
       }
     },
+  );
+}
+
+/** Registers the metrics of watchers, under etcd's names. */
+function watchMetrics(metrics: MetricsRegistry, replica: Replica): void {
+  const { watch } = replica.service;
+  const register = (
+    type: "gauge" | "counter",
+    name: string,
+    help: string,
+    read: () => number,
+  ): void => metrics.sampled({ name: `etcd_debugging_mvcc_${name}`, help, type }, read);
+  register("gauge", "watch_stream_total", "Open calls of Watch.", () => watch.streams);
+  register("gauge", "watcher_total", "Watchers on all streams.", () => watch.hub.watchers);
+  register(
+    "gauge",
+    "slow_watcher_total",
+    "Watchers that are behind the current revision.",
+    () => watch.hub.slowWatchers,
+  );
+  register("counter", "events_total", "Events that went out to watchers.", () => watch.eventsSent);
+  register(
+    "gauge",
+    "pending_events_total",
+    "Events that wait to go out to watchers.",
+    () => replica.store.currentRevision - watch.hub.position,
+  );
+}
+
+/** Registers the metrics of leases, under etcd's names. */
+function registerLeaseMetrics(metrics: MetricsRegistry, { lessor, service }: Replica): void {
+  const counter = (name: string, help: string, read: () => number): void =>
+    metrics.sampled({ name, help, type: "counter" }, read);
+  const { expiry } = service.leases;
+  counter("etcd_debugging_lease_granted_total", "Leases that were granted.", () => lessor.granted);
+  counter("etcd_debugging_lease_revoked_total", "Leases that were revoked.", () => lessor.revoked);
+  counter(
+    "etcd_debugging_lease_renewed_total",
+    "Keep-alives that this member served while it led.",
+    () => lessor.renewed,
+  );
+  counter(
+    "etcd_debugging_server_lease_expired_total",
+    "Leases whose time ran out.",
+    () => expiry.expired,
   );
 }

@@ -43,7 +43,7 @@ export function requestMetrics({ metrics, clock }: Platform, service: Service): 
       const name = kind.charAt(0).toUpperCase() + kind.slice(1);
       return {
         applied: fromFirstUse(applies, [name, String(isSuccess), "v3"]),
-        // As in etcd, a request that reached apply is a success here, whatever came of it.
+        // As in etcd, a request that was applied counts as a success even if it returned an error.
         answered: fromFirstUse(requests, ["true", name]),
       };
     },

@@ -1,10 +1,7 @@
 import type { Group } from "../../consensus/group/group.ts";
 import type { Consensus } from "../../service/consensus.ts";
 
-/**
- * The Raft group as the service sees it. `group` is called only when the service is used, since the
- * group is made after it.
- */
+/** The service's view of the Raft group. `group` is a function because it is created later. */
 export function consensusOf(group: () => Group): Consensus {
   return {
     propose: (data) => group().propose(data),

@@ -1,12 +1,11 @@
 import { memberId } from "../../state/membership/identity.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { Group } from "../../consensus/group/group.ts";
-import { ask, type Answer } from "../../consensus/transport/http-client.ts";
+import { sendRequest, type PeerResponse } from "../../consensus/transport/http-client.ts";
 import type { Transport } from "../../consensus/transport/transport.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
 import { readMemberList } from "../bootstrap/member-list.ts";
-import type { StartError } from "../start-error.ts";
 
 /** Pause between two attempts, ms (etcd's). */
 const RETRY_MS = 50;
@@ -19,8 +18,6 @@ export interface ControlOptions {
   readonly transport: Transport;
   /** Peer URLs of the leader; empty while there is none. */
   readonly leaderUrls: () => readonly string[];
-  /** Opens the peer port unless it is open. */
-  readonly openPort: (done: (error: StartError | null) => void) => void;
   readonly timeoutMs: number;
 }
 
@@ -39,7 +36,6 @@ export function newControl(options: ControlOptions): ClusterControl {
       const seconds = Math.floor(platform.clock.wallMs() / 1000);
       return memberId(platform.crypto, urls, String(seconds));
     },
-    openPeerPort: (done) => openPeerPort(options, done),
     proposeChange: (change) => group().proposeConfChange(change),
     afterCore: (index, done) => group().afterCore(index, done),
     matchOf: (id) => group().matchOf(id),
@@ -49,18 +45,7 @@ export function newControl(options: ControlOptions): ClusterControl {
   };
 }
 
-/** Clients know etcd's errors only, so the reason of a failure goes to the log. */
-function openPeerPort(options: ControlOptions, done: (isOpen: boolean) => void): void {
-  options.openPort((error) => {
-    if (error !== null) {
-      const fields = { error: error.message, remedy: error.remedy };
-      options.platform.logger.log("error", "no member can be added without the peer port", fields);
-    }
-    done(error === null);
-  });
-}
-
-/** Asks the leader to promote a learner, until it decides or the time is over. */
+/** Forwards a learner promotion to the leader, and retries until the timeout. */
 function promoteRemotely(options: ControlOptions, id: bigint, done: PromoteDone): void {
   const { platform, leaderUrls, timeoutMs } = options;
   const { clock } = platform;
@@ -80,7 +65,7 @@ function promoteRemotely(options: ControlOptions, id: bigint, done: PromoteDone)
       return;
     }
     const path = `/members/promote/${id}`;
-    ask(platform, { url, method: "POST", path, timeoutMs: leftMs }, (answer) => {
+    sendRequest(platform, { url, method: "POST", path, timeoutMs: leftMs }, (answer) => {
       const result = answer === null ? null : resultOf(answer);
       if (result === null) clock.startTimer(RETRY_MS, attempt);
       else done(result);
@@ -89,8 +74,11 @@ function promoteRemotely(options: ControlOptions, id: bigint, done: PromoteDone)
   attempt();
 }
 
-/** Null: this member does not decide, so ask again. */
-function resultOf({ status, body }: Answer): readonly ClusterMember[] | PromoteRefusal | null {
+/** Returns null if the request should be retried. */
+function resultOf({
+  status,
+  body,
+}: PeerResponse): readonly ClusterMember[] | PromoteRefusal | null {
   const text = new TextDecoder().decode(body);
   if (status === 200) return readMemberList(text);
   if (status === 404) return "memberNotFound";

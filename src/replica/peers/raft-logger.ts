@@ -2,8 +2,8 @@ import type { Logger } from "../../platform/logger.ts";
 import type { RaftLogger } from "../../raft/logger.ts";
 
 /**
- * Part of the line that the Raft core logs when an entry is acknowledged twice. With asynchronous
- * storage writes that is normal, so the line is left out.
+ * The Raft core logs this when an entry is acknowledged twice. That is normal with asynchronous
+ * storage writes, so it is lowered to debug level.
  */
 const ACKNOWLEDGED_AGAIN = "missing from unstable log; ignoring";
 

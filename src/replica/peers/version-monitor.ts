@@ -1,5 +1,5 @@
 import type { Membership } from "../../state/membership/membership.ts";
-import { ask } from "../../consensus/transport/http-client.ts";
+import { sendRequest } from "../../consensus/transport/http-client.ts";
 import type { Platform } from "../../platform/platform.ts";
 import {
   compareVersions,
@@ -11,9 +11,9 @@ import {
 } from "../../storage/schema/version.ts";
 import type { MemberConfig } from "../config.ts";
 
-/** How often the leader asks (etcd: 4 s), and how long members may take. */
+/** How often the leader polls the members' versions, as in etcd. */
 const INTERVAL_MS = 4000;
-const ANSWER_MS = 3000;
+const RESPONSE_TIMEOUT_MS = 3000;
 
 export interface VersionMonitorOptions {
   readonly platform: Platform;
@@ -28,9 +28,8 @@ export interface VersionMonitorOptions {
 }
 
 /**
- * The highest version that a cluster may get: what the operator allows. Without a word of theirs a
- * new cluster (`present` is null, or stands for none) gets Skein's, and any other keeps its own, so
- * that the etcd which made it can take it back.
+ * The highest allowed cluster version: --max-cluster-version if set. Otherwise a new cluster gets
+ * Skein's version, and an existing one keeps its own, so that a rollback to etcd stays possible.
  */
 export function versionCeiling(
   { maxClusterVersion }: VersionMonitorOptions["config"],
@@ -41,48 +40,53 @@ export function versionCeiling(
 }
 
 /**
- * The leader decides which version a cluster speaks: the lowest of its members', and no more than
- * `versionCeiling`. It rises when all are known to be higher, and never falls.
+ * On the leader, raises the cluster version to the lowest version of any member, up to
+ * `versionCeiling`. It never lowers the cluster version.
  */
 export class VersionMonitor {
   readonly #options: VersionMonitorOptions;
-  #askedMs = Number.NEGATIVE_INFINITY;
-  #hasToldOfCeiling = false;
+  #polledMs = Number.NEGATIVE_INFINITY;
+  #hasLoggedCeiling = false;
 
   constructor(options: VersionMonitorOptions) {
     this.#options = options;
   }
 
-  /** To be called now and then. */
+  /** Call once per tick. */
   tick(): void {
     const { platform, membership, isLeader } = this.#options;
     const nowMs = platform.clock.monotonicMs();
-    if (nowMs - this.#askedMs < INTERVAL_MS || !isLeader()) return;
+    if (nowMs - this.#polledMs < INTERVAL_MS || !isLeader()) return;
     const members = membership.list();
     // A single member gives its cluster the first version as it starts.
     if (members.length < 2 && membership.clusterVersion === null) return;
-    this.#askedMs = nowMs;
+    this.#polledMs = nowMs;
     const known: (Version | null)[] = [];
     for (const { id, peerUrls } of members) {
       const found = (version: Version | null): void => {
         if (known.push(version) === members.length) this.#decide(known);
       };
       if (id === this.#options.memberId) found(parseVersion(this.#options.ownVersion));
-      else this.#ask(peerUrls, found);
+      else this.#sendRequest(peerUrls, found);
     }
   }
 
-  /** Asks a member at one URL after the other. */
-  #ask([url, ...rest]: readonly string[], found: (version: Version | null) => void): void {
+  /** Requests a member's version, trying each of its URLs. */
+  #sendRequest([url, ...rest]: readonly string[], found: (version: Version | null) => void): void {
     if (url === undefined) {
       found(null);
       return;
     }
-    const question = { url, method: "GET", path: "/version", timeoutMs: ANSWER_MS } as const;
-    ask(this.#options.platform, question, (answer) => {
+    const request = {
+      url,
+      method: "GET",
+      path: "/version",
+      timeoutMs: RESPONSE_TIMEOUT_MS,
+    } as const;
+    sendRequest(this.#options.platform, request, (answer) => {
       const text = answer?.status === 200 ? new TextDecoder().decode(answer.body) : "";
       const version = parseVersion(/"etcdserver":"([^"]*)"/u.exec(text)?.[1] ?? "");
-      if (version === null) this.#ask(rest, found);
+      if (version === null) this.#sendRequest(rest, found);
       else found(version);
     });
   }
@@ -100,12 +104,12 @@ export class VersionMonitor {
     const possible = lowestOf(versions);
     const next = lowestOf([possible, versionCeiling(config, present)]);
     if (present === null || compareVersions(next, present) > 0) propose(versionText(next));
-    else if (compareVersions(possible, present) > 0) this.#tellOfCeiling(present, possible);
+    else if (compareVersions(possible, present) > 0) this.#logCeiling(present, possible);
   }
 
-  #tellOfCeiling(present: Version, { major, minor }: Version): void {
-    if (this.#hasToldOfCeiling) return;
-    this.#hasToldOfCeiling = true;
+  #logCeiling(present: Version, { major, minor }: Version): void {
+    if (this.#hasLoggedCeiling) return;
+    this.#hasLoggedCeiling = true;
     this.#options.platform.logger.log("info", "the cluster keeps its version", {
       "cluster-version": versionText(present),
       remedy: `To raise it for good, give all members --max-cluster-version ${major}.${minor}.`,

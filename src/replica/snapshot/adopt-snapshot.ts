@@ -4,21 +4,20 @@ import { parseSnapDatabaseName } from "../../storage/snap/names.ts";
 import { lastDurableSnapshot } from "../../storage/wal/wal.ts";
 
 /** The directories of a member. */
-export interface StatePlaces {
+export interface MemberDirectories {
   readonly disk: Disk;
   readonly dataDir: string;
   readonly walDir: string;
 }
 
 /**
- * Puts a database that a leader sent in place of the member's own, before either is opened. This
- * last step of taking over a state is done at the start, so that a crash at any moment ends here as
- * well. A database that the log does not know of was not completed, and is removed. Does nothing
- * while another process has the directory; opening the database will report that.
+ * The last step of installing a Raft snapshot: renames the received database over the old one. It
+ * runs whenever storage is opened, so it also completes an install after a crash. Received
+ * databases without a WAL record are removed. Does nothing if another process holds the lock.
  * @throws DiskError, WalError.
  */
-export function adoptReceivedState(places: StatePlaces): void {
-  const { disk, dataDir } = places;
+export function adoptReceivedSnapshot(directories: MemberDirectories): void {
+  const { disk, dataDir } = directories;
   const dir = `${dataDir}/member/snap`;
   if (!disk.existsSync(dir)) return;
   const received = disk.listSync(dir).filter((name) => parseSnapDatabaseName(name) !== null);
@@ -26,16 +25,20 @@ export function adoptReceivedState(places: StatePlaces): void {
   const own = `${dir}/db`;
   const lock = disk.existsSync(own) ? disk.openSync(own, { write: true }) : null;
   try {
-    if (lock === null || disk.tryLockSync(lock, "flock")) adoptOne(places, dir, received);
+    if (lock === null || disk.tryLockSync(lock, "flock")) adoptOne(directories, dir, received);
   } finally {
     if (lock !== null) disk.closeSync(lock);
   }
 }
 
-function adoptOne({ disk, walDir }: StatePlaces, dir: string, received: readonly string[]): void {
-  // The log has to be durable first: if power is lost now, it must know this database.
+function adoptOne(
+  { disk, walDir }: MemberDirectories,
+  dir: string,
+  received: readonly string[],
+): void {
+  // This syncs the WAL, because the snapshot record must be durable before the rename.
   const index = lastDurableSnapshot({ disk, dir: walDir })?.index;
-  // Not simply the newest file: another state may have arrived while this one was being taken over.
+  // The newest file may be another snapshot that arrived during the install.
   const adopted = received.find((name) => parseSnapDatabaseName(name) === index);
   if (adopted !== undefined) {
     // The checksums belong to the old database.

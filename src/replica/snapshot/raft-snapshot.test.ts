@@ -8,7 +8,7 @@ import { NO_CONF_STATE, NO_DATA } from "../../raft/types.ts";
 import { LogRig } from "../../sim/world/log-rig.ts";
 import { snapDatabaseName } from "../../storage/snap/names.ts";
 import { validSnapshots } from "../../storage/wal/wal.ts";
-import { adoptReceivedState } from "./adopt-snapshot.ts";
+import { adoptReceivedSnapshot } from "./adopt-snapshot.ts";
 import {
   type ReceivedSnapshot,
   SnapshotReceiver,
@@ -20,14 +20,14 @@ const PIECE = new Uint8Array(600_000).fill(1);
 
 const IDLE = { queuedBytes: () => 0, onClose: () => {}, pause: () => {}, resume: () => {} };
 
-/** What a sender may be told, and what it says. */
+/** A fake connection to the sender. */
 interface Sender {
   readonly pause?: () => void;
   readonly resume?: () => void;
   readonly bodyBytes?: number;
 }
 
-/** A machine that receives states: its disk takes time. */
+/** A machine with a slow disk that receives Raft snapshots. */
 class Rig extends LogRig {
   readonly results: (ReceivedSnapshot | string)[] = [];
   #serial = 0;
@@ -37,7 +37,7 @@ class Rig extends LogRig {
     this.disk.mkdirSync(DIR);
   }
 
-  /** Somebody begins to send a state of entry `index`. */
+  /** Begins to receive a snapshot at `index`. */
   begin(index: number, { bodyBytes = 0, ...flow }: Sender = {}): SnapshotReceiver {
     this.#serial += 1;
     const receiver = new SnapshotReceiver({
@@ -56,7 +56,7 @@ class Rig extends LogRig {
     return receiver;
   }
 
-  /** Where the database of the state is that came as number `at`. */
+  /** The database path of the snapshot that arrived as number `at`. */
   received(at = 0): string {
     const result = this.results[at];
     assert.ok(typeof result === "object");
@@ -88,7 +88,7 @@ function textOf(disk: Disk, name: string): string {
   return bytes.toString();
 }
 
-test("a state that breaks off while it is written leaves nothing behind", () => {
+test("a snapshot that breaks off while it is written leaves nothing behind", () => {
   const rig = new Rig();
   const receiver = rig.begin(7);
   receiver.onBody(PIECE, 0, PIECE.length);
@@ -99,7 +99,7 @@ test("a state that breaks off while it is written leaves nothing behind", () => 
   assert.deepEqual(rig.names(), []);
 });
 
-test("two leaders may send a state of the same entry at once: none gets into the other", () => {
+test("two leaders may send a snapshot of the same entry at once: none gets into the other", () => {
   const rig = new Rig();
   const [first, second] = [rig.begin(7), rig.begin(7)];
   first.onBody(PIECE, 0, PIECE.length);
@@ -113,7 +113,7 @@ test("two leaders may send a state of the same entry at once: none gets into the
   assert.equal(rig.disk.sizeSync(file), 1000);
 });
 
-test("who refuses one of two states of the same entry still has the other", () => {
+test("refusing one of two snapshots of the same index keeps the other", () => {
   const rig = new Rig();
   for (const receiver of [rig.begin(7), rig.begin(7)]) {
     receiver.onBody(PIECE, 0, PIECE.length);
@@ -124,7 +124,7 @@ test("who refuses one of two states of the same entry still has the other", () =
   assert.ok(rig.disk.existsSync(rig.received(1)));
 });
 
-test("a state that is no news is removed, and it is no reason to stop if that fails", () => {
+test("an outdated snapshot is removed, and it is no reason to stop if that fails", () => {
   for (const isFailing of [false, true]) {
     const rig = new Rig();
     rig.begin(7).onEnd();
@@ -136,13 +136,13 @@ test("a state that is no news is removed, and it is no reason to stop if that fa
       group: () => ({ wantsSnapshot: () => false }),
     };
     const transfer = new SnapshotTransfer(options as unknown as SnapshotTransferOptions);
-    transfer.take(rig.results[0] as ReceivedSnapshot);
+    transfer.install(rig.results[0] as ReceivedSnapshot);
     rig.clock.runFor(100);
     assert.deepEqual(rig.paths(), isFailing ? [rig.received()] : []);
   }
 });
 
-test("a state of any size takes a few buffers, and comes to the disk as it was sent", () => {
+test("a snapshot of any size takes a few buffers, and comes to the disk as it was sent", () => {
   const rig = new Rig();
   const { disk, clock } = rig;
   let buffers = 0;
@@ -158,7 +158,7 @@ test("a state of any size takes a few buffers, and comes to the disk as it was s
   });
   const sent = new Uint8Array(20 * 1024 * 1024 + 5);
   for (let at = 0; at < sent.length; at += 1) sent[at] = at ^ (at >>> 9);
-  // As it comes from a socket: what is in none of the sizes that the receiver works with.
+  // As from a socket, the chunks are not aligned with the receiver's buffers.
   for (let at = 0; at < sent.length;) {
     const end = Math.min(at + 65_521, sent.length);
     receiver.onBody(sent, at, end);
@@ -167,7 +167,7 @@ test("a state of any size takes a few buffers, and comes to the disk as it was s
   }
   receiver.onEnd();
   clock.runFor(100);
-  // It lies there alone.
+  // It is the only file.
   assert.deepEqual(rig.paths(), [rig.received()]);
   const file = disk.openSync(rig.received(), {});
   const kept = new Uint8Array(sent.length + 1);
@@ -176,7 +176,7 @@ test("a state of any size takes a few buffers, and comes to the disk as it was s
   assert.ok(buffers < 20, `${buffers} buffers`);
 });
 
-test("whoever has sent all of a state is heard again: it may say that it has gone", () => {
+test("the connection is resumed after the last byte, so that its close is noticed", () => {
   const rig = new Rig();
   let isPaused = false;
   const receiver = rig.begin(7, {
@@ -191,7 +191,7 @@ test("whoever has sent all of a state is heard again: it may say that it has gon
   assert.equal(typeof rig.results[0], "object");
 });
 
-test("a state with a hole, where a write or sync failed, is none", () => {
+test("a snapshot with a hole, where a write or sync failed, is refused", () => {
   for (const [op, after] of [
     ["write", 0],
     ["write", 1],
@@ -209,7 +209,7 @@ test("a state with a hole, where a write or sync failed, is none", () => {
   }
 });
 
-test("no room for a state is no reason to stop", () => {
+test("a full disk fails the snapshot and not the member", () => {
   const rig = new Rig();
   rig.disk.faults.add({ op: "open", code: "ENOSPC" });
   rig.begin(7).onEnd();
@@ -217,7 +217,7 @@ test("no room for a state is no reason to stop", () => {
   assert.match(JSON.stringify(rig.results[0]), /ENOSPC/u);
 });
 
-test("a state leaves some room on the disk, whether its length is known or not", () => {
+test("a snapshot leaves free space on the disk, whether its length is known or not", () => {
   for (const bodyBytes of [0, 2 * PIECE.length]) {
     const rig = new Rig();
     rig.disk.freeBytesSync = () => 1_300_000;
@@ -228,22 +228,22 @@ test("a state leaves some room on the disk, whether its length is known or not",
     }
     receiver.onEnd();
     rig.clock.runFor(100);
-    assert.deepEqual(rig.results, ["there is no room on the disk for the whole state"]);
+    assert.deepEqual(rig.results, ["not enough disk space for the Raft snapshot"]);
     assert.deepEqual(rig.names(), []);
   }
 });
 
-test("room for a state that ends amid what came at a time is no reason to stand still", () => {
+test("running out of space within a chunk does not hang the receiver", () => {
   const rig = new Rig();
   rig.disk.freeBytesSync = () => PIECE.length;
   const receiver = rig.begin(7);
   for (let pieces = 0; pieces < 3; pieces += 1) receiver.onBody(PIECE, 0, PIECE.length);
   rig.clock.runFor(100);
-  assert.deepEqual(rig.results, ["there is no room on the disk for the whole state"]);
+  assert.deepEqual(rig.results, ["not enough disk space for the Raft snapshot"]);
   assert.deepEqual(rig.names(), []);
 });
 
-test("the state that the log names is adopted, though a newer one came as well", () => {
+test("the snapshot that the log names is adopted, though a newer one came as well", () => {
   const rig = new Rig();
   rig.wal.saveSnapshot({ index: 7, term: 2, confState: { ...NO_CONF_STATE, voters: [1n] } });
   rig.saveNow({ term: 2, vote: 0n, commit: 7 }, []);
@@ -251,16 +251,16 @@ test("the state that the log names is adopted, though a newer one came as well",
   writeDurably(rig.disk, "db", "old");
   writeDurably(rig.disk, snapDatabaseName(7), "adopted");
   writeDurably(rig.disk, snapDatabaseName(9), "too late");
-  adoptReceivedState({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
+  adoptReceivedSnapshot({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
   assert.deepEqual(rig.names(), ["db"]);
   assert.equal(textOf(rig.disk, "db"), "adopted");
 });
 
-test("a state is adopted whose record is some segments before the end of the log", () => {
+test("a snapshot is adopted whose record is some segments before the end of the log", () => {
   const rig = new LogRig({ wal: { segmentBytes: 1 } });
   rig.disk.mkdirSync(DIR);
   const confState = { ...NO_CONF_STATE, voters: [1n] };
-  // Each record ends a segment. The second state is not committed.
+  // Each record ends a segment. The second snapshot is not committed.
   rig.wal.saveSnapshot({ index: 7, term: 2, confState });
   rig.saveNow({ term: 2, vote: 0n, commit: 7 }, []);
   rig.wal.saveSnapshot({ index: 9, term: 2, confState });
@@ -268,11 +268,11 @@ test("a state is adopted whose record is some segments before the end of the log
   writeDurably(rig.disk, "db", "old");
   writeDurably(rig.disk, snapDatabaseName(7), "adopted");
   writeDurably(rig.disk, snapDatabaseName(9), "not committed");
-  adoptReceivedState({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
+  adoptReceivedSnapshot({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
   assert.equal(textOf(rig.disk, "db"), "adopted");
 });
 
-test("a state is adopted only with a log that keeps saying so when the power goes", () => {
+test("a snapshot is adopted only with a log that keeps saying so when the power goes", () => {
   for (let seed = 1; seed <= 20; seed += 1) {
     const rig = new LogRig({ seed, latencyMs: { min: 1, max: 1 }, writeBackChance: 0 });
     rig.disk.mkdirSync(DIR);
@@ -285,8 +285,8 @@ test("a state is adopted only with a log that keeps saying so when the power goe
     // Written, and not synced yet.
     rig.clock.runFor(1.5);
     rig.crash("kill");
-    const places = { dataDir: "/data", walDir: rig.dir };
-    adoptReceivedState({ disk: rig.disk, ...places });
+    const directories = { dataDir: "/data", walDir: rig.dir };
+    adoptReceivedSnapshot({ disk: rig.disk, ...directories });
     const isAdopted = textOf(rig.disk, "db") === "new";
     rig.crash("power");
     const isNamed = validSnapshots({ disk: rig.disk, dir: rig.dir }).at(-1)?.index === 7;
@@ -294,13 +294,13 @@ test("a state is adopted only with a log that keeps saying so when the power goe
   }
 });
 
-test("a second process on the directory takes no state away from the first", () => {
+test("a second process on the directory takes no snapshot away from the first", () => {
   const rig = new LogRig();
   rig.disk.mkdirSync(DIR);
   writeDurably(rig.disk, "db", "old");
   writeDurably(rig.disk, snapDatabaseName(7), "on its way");
   const owned = rig.disk.openSync(`${DIR}/db`, { write: true });
   assert.ok(rig.disk.tryLockSync(owned, "flock"));
-  adoptReceivedState({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
+  adoptReceivedSnapshot({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
   assert.ok(rig.disk.existsSync(`${DIR}/${snapDatabaseName(7)}`));
 });

@@ -10,7 +10,7 @@ import type { ReplicaStorage } from "../storage/replica-storage.ts";
 import { membershipTree } from "../storage/snapshotter.ts";
 import type { ReceivedSnapshot } from "../../consensus/transport/snapshot-receiver.ts";
 
-/** How often it checks whether the log is durable, ms. */
+/** The interval for polling whether the WAL is durable. */
 const POLL_MS = 1;
 
 export interface SnapshotTransferOptions {
@@ -20,69 +20,63 @@ export interface SnapshotTransferOptions {
   readonly group: () => Group;
   /** True when member `id` is connected. */
   readonly isReached: (id: bigint) => boolean;
-  /** This member's state is about to be replaced: everything that works on it has to stop. */
+  /** An install begins: everything that changes the state must stop. */
   readonly onBegin: () => void;
-  /** The state is replaced, except for what the next start does. */
+  /** The snapshot is durable. Reopening the storage completes the install. */
   readonly onReplaced: () => void;
   readonly onFatal: (error: Error) => void;
 }
 
-/**
- * Sends and takes over whole states, for members that need entries which the log does not have any
- * more.
- */
+/** Creates Raft snapshots on the leader, and installs them on a follower. */
 export class SnapshotTransfer {
   readonly #options: SnapshotTransferOptions;
-  #isTaking = false;
+  #isInstalling = false;
   #isStopped = false;
 
   constructor(options: SnapshotTransferOptions) {
     this.#options = options;
   }
 
-  /** True once a leader's state is being taken over. */
-  get isTaking(): boolean {
-    return this.#isTaking;
+  /** True once an install has begun. */
+  get isInstalling(): boolean {
+    return this.#isInstalling;
   }
 
-  /** Opens an image of the whole state; null when that is not possible at this moment. */
+  /** Opens a Raft snapshot of the applied state; null while an entry is half applied. */
   openSnapshot(): OutgoingSnapshot | null {
     const { membership, storage } = this.#options;
-    const image = storage.openSnapshot();
-    if (image === null) return null;
+    const database = storage.openSnapshot();
+    if (database === null) return null;
     const metadata = { ...storage.committer.applied, confState: membership.confState() };
     return {
       snapshot: { data: membershipTree(membership), metadata },
-      totalBytes: image.totalBytes,
-      prepare: (bytes, onReady) => image.prepare(bytes, onReady),
-      read: (into) => this.#read(image, into),
-      close: () => image.close(),
+      totalBytes: database.totalBytes,
+      prepare: (bytes, onReady) => database.prepare(bytes, onReady),
+      read: (into) => this.#read(database, into),
+      close: () => database.close(),
     };
   }
 
-  /**
-   * Stops, as log and state are about to be closed. A state that was not taken over completely is
-   * left as after a crash.
-   */
+  /** Call before closing the storage. An unfinished install is left as after a crash. */
   stop(): void {
     this.#isStopped = true;
   }
 
-  /** @throws BoltError, DiskError: this member cannot send its state. */
-  #read(image: DatabaseSnapshot, into: Uint8Array): number {
+  /** @throws BoltError, DiskError if the database cannot be read. */
+  #read(database: DatabaseSnapshot, into: Uint8Array): number {
     try {
-      return image.read(into);
+      return database.read(into);
     } catch (error) {
-      if (error instanceof BoltError || error instanceof DiskError) this.#giveWay(error);
+      if (error instanceof BoltError || error instanceof DiskError) this.#transferLeadership(error);
       throw error;
     }
   }
 
   /**
-   * This leader cannot read its own state, so members that need it would wait for ever. Another
-   * member with the whole log becomes the leader, and sends its state instead.
+   * A leader that cannot read its database would leave lagging followers waiting forever. It
+   * transfers leadership to an up-to-date voter, which then sends the snapshot.
    */
-  #giveWay({ message }: Error): void {
+  #transferLeadership({ message }: Error): void {
     const { platform, membership, storage, group: groupOf, isReached } = this.#options;
     const group = groupOf();
     const next = membership
@@ -90,22 +84,22 @@ export class SnapshotTransfer {
       .filter(({ id, isLearner }) => id !== group.id && !isLearner && isReached(id))
       .find(({ id }) => (group.matchOf(id) ?? 0) >= storage.committer.applied.index);
     const fields = next === undefined ? {} : { "next-leader": next.id.toString(16) };
-    const text = "cannot read the state that another member needs";
+    const text = "cannot read the database for a Raft snapshot";
     platform.logger.log("error", text, { error: message, ...fields });
     if (next !== undefined) group.transferLeadership(next.id);
   }
 
   /**
-   * Takes over a state that a leader sent, as far as it goes while the member runs: the log begins
-   * anew behind it. The database itself is changed at the next start (`adoptReceivedState`).
+   * Makes a received snapshot durable: database file, `.snap` file, WAL record, then hard state.
+   * `adoptReceivedSnapshot` replaces the database when the storage is reopened.
    */
-  take({ message, path }: ReceivedSnapshot): void {
+  install({ message, path }: ReceivedSnapshot): void {
     const { platform, storage, group, onBegin, onReplaced, onFatal } = this.#options;
     const { disk, logger } = platform;
     const { wal } = storage;
     const files = new SnapDirectory(disk, storage.snapDir);
-    // Another state that arrives meanwhile is removed by the next start.
-    if (this.#isTaking) return;
+    // The file of a second snapshot is removed when the storage is reopened.
+    if (this.#isInstalling) return;
     const { term } = message;
     const { data, metadata } = message.snapshot!;
     if (!group().wantsSnapshot(message.snapshot!, term)) {
@@ -115,7 +109,7 @@ export class SnapshotTransfer {
     }
     const { index, confState } = metadata;
     const hardState = group().hardStateAt(term, index);
-    this.#isTaking = true;
+    this.#isInstalling = true;
     onBegin();
     const next = (step: () => void) => (error: Error | null) => {
       if (this.#isStopped) return;
@@ -127,7 +121,7 @@ export class SnapshotTransfer {
       wal.flush();
       this.#whenDurable(ticket, () => {
         wal.save(hardState, []);
-        logger.log("info", "took over the state of the leader", { index });
+        logger.log("info", "saved a Raft snapshot from the leader", { index });
         onReplaced();
       });
     });
@@ -139,10 +133,7 @@ export class SnapshotTransfer {
     );
   }
 
-  /**
-   * Calls `done` when the log is durable: it must never say that an entry is committed which it
-   * does not have.
-   */
+  /** Waits for a WAL sync. The commit index must not reach the disk before the snapshot record. */
   #whenDurable(ticket: number, done: () => void): void {
     const { platform, storage } = this.#options;
     if (this.#isStopped) return;

@@ -11,12 +11,10 @@ import { type StartState, termAt } from "./open-log.ts";
 import { membershipTree } from "./snapshotter.ts";
 
 /**
- * Lets the log begin anew behind a database that a leader sent with more entries than its message
- * said, as an etcd does that was just restarted. What was applied is committed, so the database
- * counts as a later snapshot (Raft paper, section 7). For a database without Skein's mark only.
- *
- * Returns `start` in all other cases: a log that ends with an entry may have lost later ones, and
- * with them writes that were acknowledged.
+ * Handles a received database that has more entries than its MsgSnap announced, as a just restarted
+ * etcd leader may send. Applied entries are committed, so the database is recorded as a later
+ * snapshot (Raft paper, section 7). Call it only for a database without Skein's mark.
+ * Returns `start` unchanged if the log ends with an entry: it may have lost acknowledged writes.
  * @throws DiskError.
  */
 export function joinedToDatabase(
@@ -37,7 +35,7 @@ export function joinedToDatabase(
   saveNow(platform.disk, `${config.dataDir}/member/snap`, file);
   const inTerm = term > before.term ? { ...before, term, vote: 0n } : before;
   const hardState = { ...inTerm, commit: index };
-  // In this order any part of it is a sound log.
+  // In this order, every prefix of the records is a valid log.
   wal.save(inTerm, []);
   wal.saveSnapshot(snapshot);
   wal.save(hardState, []);
@@ -50,8 +48,8 @@ export function joinedToDatabase(
 }
 
 /**
- * Refuses a log that lacks the last entry of the database at `path`. `wasOurs`: Skein certainly
- * wrote that last. @throws StartError.
+ * Refuses a log that lacks the database's last entry. `wasOurs` is true if Skein was the last to
+ * write the database. @throws StartError.
  */
 export function refuseDatabaseAhead(
   start: StartState,
@@ -69,7 +67,7 @@ export function refuseDatabaseAhead(
     wasOurs || !isOneOfSeveral(start, schema)
       ? missing
       : "An etcd that crashes while it catches up may leave that: start it, let it catch up, " +
-          `and stop it in order. Otherwise: ${missing}`,
+          `and shut it down gracefully. Otherwise: ${missing}`,
   );
 }
 

@@ -31,8 +31,8 @@ export function prepareDirectories(
 }
 
 /**
- * Creates and removes a file. No lock is held yet, so another server may be doing the same. The
- * name is not etcd's `.touch`, because etcd does not start when somebody else has removed that.
+ * Creates and removes a file. No lock is held yet, so another server may do the same. The name
+ * differs from etcd's `.touch`, because etcd fails if another process removes that file.
  */
 function tryWriting(disk: Disk, dir: string): void {
   const touch = `${dir}/.touch-skein`;
@@ -45,10 +45,9 @@ function tryWriting(disk: Disk, dir: string): void {
 }
 
 /**
- * Creates `dir` and what is missing above it, and makes each entry durable: otherwise a power loss
- * takes the directory with everything synced inside it. An entry that exists may come from a start
- * that was cut off before this sync, so it is synced again, unless this user may not write the
- * directory above.
+ * Creates `dir` and its missing parents, and syncs each parent so that the directory survives a
+ * power loss. An existing directory may come from an interrupted start, so its parent is synced
+ * too, if permissions allow.
  */
 function makeDurableDirectory(disk: Disk, dir: string): void {
   const slash = dir.lastIndexOf("/");

@@ -4,16 +4,16 @@ import type { RestoredIndex } from "../../state/mvcc/store/restore.ts";
 import { type Disk, DiskError, type FileId } from "../../platform/disk.ts";
 import type { Logger } from "../../platform/logger.ts";
 
-/** A smaller index, of some 40,000 keys, is built in less time than a process takes to start. */
+/** A smaller index (under about 40,000 keys) is rebuilt faster than the process starts. */
 const INDEX_BYTES_MIN = 4 * 1024 * 1024;
-/** An index that holds this many times the memory it uses is built anew, which gives that back. */
+/** An index with this ratio of allocated to used memory is rebuilt instead, which shrinks it. */
 const SPARSE_FACTOR = 2;
-/** The file takes no more than one part in this many of the free space. */
+/** The free disk space must be at least this multiple of the file's size. */
 const FREE_PARTS = 4;
 
 /**
- * `member/db.index`: the checkpoint of the index that a clean stop leaves for the next start.
- * Nothing depends on it, so faults of the disk are only logged here.
+ * `member/db.index`: a checkpoint of the key index, written at graceful shutdown to speed up the
+ * next start. It is optional, so disk errors are only logged.
  */
 export class IndexFile {
   readonly #disk: Disk;
@@ -28,7 +28,7 @@ export class IndexFile {
     this.#path = `${dataDir}/member/db.index`;
   }
 
-  /** The fingerprint of the database that the file is for; null when there is no sound one. */
+  /** The fingerprint of the checkpoint's database; null without a valid checkpoint. */
   *fingerprint(): Sliced<string | null> {
     const disk = this.#disk;
     if (!disk.existsSync(this.#path)) return null;
@@ -49,7 +49,7 @@ export class IndexFile {
     return restored;
   }
 
-  /** Leaves `restored` for the next start, if that is worth it. The database must be locked. */
+  /** Writes a checkpoint if that is worthwhile. The database must be locked. */
   *write(restored: RestoredIndex, fingerprint: string): Sliced<void> {
     const disk = this.#disk;
     const { inUseBytes, capacityBytes } = restored.index;

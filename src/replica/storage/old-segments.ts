@@ -8,8 +8,8 @@ const REMEDY =
   "this segment and all older ones.";
 
 /**
- * Checks the segments that the start has passed over (ADR 0015), and logs what is wrong with them.
- * May be ended early by `return`.
+ * Verifies the WAL segments that the start skipped (ADR 0015), and logs damage. May be ended early
+ * with `return`.
  */
 export function* checkingOldSegments(
   { disk, logger }: Pick<Platform, "disk" | "logger">,

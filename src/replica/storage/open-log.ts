@@ -25,13 +25,13 @@ import { StartError, UnknownClusterError } from "../start-error.ts";
 const BOOTSTRAP_TERM = 1;
 const NO_HARD_STATE: HardState = { term: 0, vote: 0n, commit: 0 };
 
-/** What the log says at start, new or not. */
+/** The contents of the WAL when it was opened or created. */
 export interface StartState {
   readonly wal: Wal;
   readonly memberId: bigint;
   readonly clusterId: bigint;
   readonly hardState: HardState;
-  /** Entries behind the snapshot at which the log was opened: those that the state may lack. */
+  /** The entries after the start snapshot, which the database may lack. */
   readonly entries: readonly Entry[];
   readonly snapshotIndex: number;
   readonly snapshotTerm: number;
@@ -42,7 +42,7 @@ export interface StartState {
   /** As `OpenedWal.unread`. */
   readonly unread?: readonly string[];
   readonly isNew: boolean;
-  /** What the cluster told this member when it joined; null once its own state has that. */
+  /** The membership fetched at the join; null once the database includes this member. */
   readonly joining: Joining | null;
   /** Members that were removed when this one was made the only one (`--force-new-cluster`). */
   readonly forceRemoved?: ReadonlySet<bigint>;
@@ -69,10 +69,9 @@ export function* openingLog(
 }
 
 /**
- * The index up to which the log is committed whatever its hard state says, as `impliedCommit`. The
- * entries that begin a cluster are committed together, not one after the other. Until a leader's
- * entry follows they may be a torn part: a first member that joins late would take itself for the
- * only one.
+ * The commit index that the entries imply (see `impliedCommit`). Bootstrap entries imply none: they
+ * commit together, and the log may hold only some of them. An initial member that joins late would
+ * otherwise consider itself the only member.
  */
 export function impliedCommitOf({ entries }: StartState): number {
   return entries.at(-1)?.term === BOOTSTRAP_TERM ? 0 : impliedCommit(entries);
@@ -105,8 +104,7 @@ function stateOf(platform: Platform, config: MemberConfig, opened: OpenedWal): S
   const { nodeId, clusterId: cluster } = decodeMetadata(opened.metadata);
   const ids = { memberId: nodeId, clusterId: cluster };
   const joining = readJoining(platform.disk, config.dataDir);
-  // The first start was cut off before all its entries were durable. The hard state is written
-  // behind them, so it is missing.
+  // An interrupted bootstrap has no hard state, which is written after the entries.
   const isCutOff = joining === null && (lastIndex === 0 || opened.hardState === null);
   if (isCutOff) return bootstrap(wal, ids, firstMembers(platform, config, nodeId));
   const at = { snapshotIndex: opened.start.index, snapshotTerm: opened.start.term, lastIndex };
@@ -115,9 +113,9 @@ function stateOf(platform: Platform, config: MemberConfig, opened: OpenedWal): S
 }
 
 /**
- * A crash may have kept the first entries of a new leader, and torn off the hard state behind them.
- * Then their term is saved now, or a deposed leader would be followed again. No vote was cast in
- * it: that waits for the disk.
+ * A crash may keep a new leader's first entries and lose the hard state after them. Save their term
+ * now, or this member could follow a deposed leader. It cannot have voted in that term, because a
+ * vote is sent only after it is durable.
  */
 function inTermOfLog({ wal, entries }: OpenedWal, hardState: HardState): HardState {
   const term = entries.at(-1)?.term ?? 0;
@@ -134,15 +132,15 @@ function create(platform: Platform, config: MemberConfig, options: WalOptions): 
   const own = members.find(({ name }) => name === config.name)!;
   const ids = { memberId: own.id, clusterId: clusterId(platform.crypto, memberIds) };
   const metadata = encodeMetadata({ nodeId: ids.memberId, clusterId: ids.clusterId });
-  // Left by an attempt to join that was given up: the next start would take it for this cluster's.
+  // Remove the file of an abandoned join, or the next start would apply it to this cluster.
   forgetJoining(platform.disk, config.dataDir);
   return bootstrap(createWal(options, metadata), ids, members);
 }
 
-/** The log of a newcomer: the leader will fill it. */
+/** Creates the empty WAL of a joining member. */
 function createEmpty(platform: Platform, config: MemberConfig, options: WalOptions): StartState {
   const joining = readJoining(platform.disk, config.dataDir);
-  assert(joining !== null, "bootstrap: joins a cluster that was not asked");
+  assert(joining !== null, "bootstrap: the membership was not fetched before the join");
   const ids = { memberId: joining.memberId, clusterId: joining.clusterId };
   const wal = createWal(
     options,
@@ -154,7 +152,7 @@ function createEmpty(platform: Platform, config: MemberConfig, options: WalOptio
   };
 }
 
-/** The first members of a cluster, by id. */
+/** The initial members of a cluster, sorted by id. */
 type FirstMembers = readonly {
   readonly id: bigint;
   readonly name: string;

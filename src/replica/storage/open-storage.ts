@@ -22,7 +22,7 @@ import { readLeases } from "../../storage/schema/leases.ts";
 import { readForceRemovedMembers } from "../../storage/schema/members.ts";
 import { readSchema, type SchemaState } from "../../storage/schema/open-schema.ts";
 import { type StartChoice, walExists, type WalOptions } from "../../storage/wal/wal.ts";
-import { adoptReceivedState } from "../snapshot/adopt-snapshot.ts";
+import { adoptReceivedSnapshot } from "../snapshot/adopt-snapshot.ts";
 import { forcedAlone, forceRemovedBefore, refuseHalfForced } from "../bootstrap/forced-cluster.ts";
 import type { MemberConfig } from "../config.ts";
 import { forgetJoining } from "../bootstrap/joining.ts";
@@ -31,7 +31,7 @@ import { joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
 import { IndexFile } from "./index-file.ts";
 import { openingLog, type StartState, termAt } from "./open-log.ts";
 
-/** Log and state of a member that is about to start. */
+/** The opened WAL and database of a replica. */
 export interface OpenedStorage {
   readonly start: StartState;
   /** The caller closes it. */
@@ -52,9 +52,8 @@ export interface StorageOptions {
 }
 
 /**
- * Opens the log and the state that belongs to it, or creates both. Once begun, all steps have to be
- * taken.
- * @throws StartError when they contradict each other, SchemaError, BoltError, DamagedStoreError,
+ * Opens or creates the WAL and the database. The caller must run all steps.
+ * @throws StartError if they contradict each other; SchemaError, BoltError, DamagedStoreError,
  * WalError, DiskError.
  */
 export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> {
@@ -62,9 +61,9 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
   const { clock, disk, logger, scheduler, memory } = platform;
   const path = databasePath(config);
   refuseHalfRestored(disk, config.dataDir);
-  adoptReceivedState({ disk, dataDir: config.dataDir, walDir: config.walDir });
+  adoptReceivedSnapshot({ disk, dataDir: config.dataDir, walDir: config.walDir });
   const checksums = { path: checksumsPathOf(path), logger };
-  // One walk proves that the database is whole, and builds the index unless a checkpoint has it.
+  // One scan verifies the database and, unless there is a checkpoint, builds the index.
   const sink = new IndexBuilder(platform.random.uint32());
   const indexFile = new IndexFile(platform, config.dataDir);
   const known = yield* indexFile.fingerprint();
@@ -81,7 +80,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     onCommit,
     onFailure: wal.onFailure,
   };
-  // No log is made without the lock on the database: etcd would replace it with its own.
+  // Lock the database before creating a WAL: a concurrently starting etcd would replace the WAL.
   let file = disk.existsSync(path) || !walExists(wal) ? yield* openingBolt(bolt) : null;
   let start: StartState | null = null;
   try {
@@ -106,11 +105,11 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     }
     if (config.forceNewCluster) start = forcedAlone(start, schema, config, logger);
     else refuseHalfForced(start, index);
-    // `Replica.run` waits for it.
+    // `Replica.run` waits for this sync.
     start.wal.flush();
     const { memberId } = start;
     if (schema?.members.some(({ id }) => id === memberId)) forgetJoining(disk, config.dataDir);
-    // A log without a database gets one only now, so that a refused start leaves none.
+    // A missing database is created only now, so that a refused start leaves none.
     file ??= yield* openingBolt(bolt);
     // Before any write: a commit would change the fingerprint for which the sink was left empty.
     let restored: RestoredIndex | null = null;
@@ -147,8 +146,8 @@ export function* openingLessor(
 }
 
 /**
- * Gives an error about what the database contains the file's path and a remedy: those who read
- * buckets do not know the file. Any other error is returned as it is.
+ * Adds the file's path and a remedy to an error about database contents. Returns other errors
+ * unchanged.
  */
 export function namingDatabase(error: unknown, config: MemberConfig): unknown {
   if (!(error instanceof SchemaError || error instanceof DamagedStoreError)) return error;
@@ -218,7 +217,7 @@ function refuseOtherMember(schema: SchemaState, start: StartState, config: Membe
   if (consistentIndex === 0) return;
   if (members.some(({ id }) => id === start.memberId)) return;
   if (schema.removed.includes(start.memberId)) throw new RemovedError();
-  // It has not applied its own joining yet.
+  // A joining member may not have applied its own addition yet.
   if (start.joining !== null) return;
   const ids = members.map(({ id }) => id.toString(16)).join(", ");
   throw new StartError(

@@ -14,7 +14,6 @@ import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
 import type { FileSnapshot } from "../../storage/bolt/pages/file-snapshot.ts";
 import type { Wal } from "../../storage/wal/wal.ts";
 import type { MemberConfig } from "../config.ts";
-import { runInTurns } from "../in-turns.ts";
 import { maintenanceMetrics, type MaintenanceTimes } from "../metrics/maintenance-metrics.ts";
 import { DiskReserve } from "../../platform/disk-reserve.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
@@ -34,14 +33,14 @@ const MAINTAIN_STEPS_PER_TICK = 8;
 /** How often `close` checks whether the last batch is on the disk. */
 const CLOSE_POLL_MS = 1;
 
-/** The database as the bytes of a file, at one moment. */
+/** A database snapshot: the bytes of the file at one moment. */
 export type OpenSnapshot = Pick<FileSnapshot, "totalBytes" | "prepare" | "read" | "close">;
 
 export interface ReplicaStorageOptions {
   readonly platform: ProcessPlatform;
   readonly config: MemberConfig;
   readonly opened: OpenedStorage;
-  /** As the database has it; changed by entries only. */
+  /** The applied membership. */
   readonly membership: Membership;
   readonly onLeaseChange: NonNullable<KvStoreOptions["onLeaseChange"]>;
   /** A new revision can be read. */
@@ -51,9 +50,10 @@ export interface ReplicaStorageOptions {
 }
 
 /**
- * The log and the database of a running member, and all work on them in the background: commits,
- * compaction, defragmentation, snapshots of the log. Entries are applied to `store` and `backend`
- * by others; that work waits while one is half applied.
+ * A replica's WAL and database, with their maintenance: commits, compaction, defragmentation and
+ * log snapshots.
+ *
+ * Invariant: no maintenance runs while an entry is half applied.
  */
 export class ReplicaStorage {
   readonly wal: Wal;
@@ -83,6 +83,7 @@ export class ReplicaStorage {
   readonly #oldSegments: Sliced<void>;
   #isReplaced = false;
   #isCleaningOver = false;
+  #cleaningStepsLeft = 0;
 
   /** Takes over what `openingStorage` has opened, and begins no work yet. */
   constructor(options: ReplicaStorageOptions) {
@@ -110,7 +111,7 @@ export class ReplicaStorage {
     const hashSeed = random.uint32();
     this.store = openStore({ backend, hashSeed, restored, onLeaseChange, onPublish });
     const index = schema?.consistentIndex ?? 0;
-    // etcd before 3.5 does not store the term, nor renew one that a later version has left.
+    // etcd before 3.5 neither stores the term nor updates a stored one, so prefer the WAL's.
     const applied = { index, term: termAt(start, index) || (schema?.term ?? 0) };
     this.committer = new Committer(backend, applied, {
       intervalMs: config.backendBatchIntervalMs,
@@ -142,11 +143,11 @@ export class ReplicaStorage {
     });
   }
 
-  /** Where the Raft core goes on: after the last entry that the database has. */
+  /** The initial state of the Raft core, which resumes after the database's last entry. */
   logStart(): LogStart {
     const { hardState, entries } = this.#start;
     const { applied } = this.committer;
-    // The commit index reaches the disk after the entries, and may be behind what they show.
+    // The stored commit index is written after the entries, so it may lag.
     const commit = Math.max(hardState.commit, applied.index, impliedCommitOf(this.#start));
     return {
       hardState: { ...hardState, commit },
@@ -156,15 +157,15 @@ export class ReplicaStorage {
     };
   }
 
-  /** Everything is applied that was in the log at the start. */
+  /** True once all entries that the WAL had at the start are applied. */
   get isReplayed(): boolean {
     return this.committer.consistentIndex >= this.#start.lastIndex;
   }
 
-  /** Begins the work that the last process left, and what is configured for the start. */
+  /** Resumes an interrupted compaction, and starts the bootstrap defragmentation if configured. */
   resume(): void {
     if (this.store.finishedCompactRevision !== this.store.compactRevision) this.#compaction.wake();
-    // --bootstrap-defrag-threshold-megabytes; nobody waits for it, unlike in etcd.
+    // --bootstrap-defrag-threshold-megabytes. Unlike in etcd, the start does not wait for it.
     const freeBytes = this.backend.sizeBytes - this.backend.sizeInUseBytes;
     if (this.#startDefragBytes === 0 || freeBytes < this.#startDefragBytes) return;
     const { logger } = this.#platform;
@@ -172,7 +173,7 @@ export class ReplicaStorage {
     this.#defragmentation.request(() => {});
   }
 
-  /** To be called once a tick, before anything that writes: asks how much room the disk has. */
+  /** Call once per tick, before anything that writes. */
   measureFreeSpace(): void {
     this.#reserve.refresh();
   }
@@ -187,18 +188,21 @@ export class ReplicaStorage {
     this.#snapshotter.tick();
     this.committer.tick(clock.monotonicMs());
     this.#defragmentation.tick();
-    this.#clean(MAINTAIN_STEPS_PER_TICK);
+    this.#cleaningStepsLeft = MAINTAIN_STEPS_PER_TICK;
+    if (!this.#cleaning.step()) this.#platform.scheduler.add(this.#cleaning);
   }
 
-  /** Does one step of cleaning now, the others in later turns. */
-  #clean(steps: number): void {
-    if (steps === 0 || this.#isCleaningOver || this.store.pendingChanges > 0) return;
-    const isBackendClean = !this.committer.maintain();
-    const isIndexClean = !this.store.maintain(MAINTAIN_BYTES);
-    const isLogChecked = this.#oldSegments.next().done === true;
-    if (isBackendClean && isIndexClean && isLogChecked) return;
-    this.#platform.clock.defer(() => this.#clean(steps - 1));
-  }
+  /** Reclaims memory of the backend and the index, and verifies old WAL segments. */
+  readonly #cleaning = {
+    step: (): boolean => {
+      if (this.#isCleaningOver || this.store.pendingChanges > 0) return true;
+      this.#cleaningStepsLeft -= 1;
+      const isBackendClean = !this.committer.maintain();
+      const isIndexClean = !this.store.maintain(MAINTAIN_BYTES);
+      const isLogChecked = this.#oldSegments.next().done === true;
+      return this.#cleaningStepsLeft <= 0 || (isBackendClean && isIndexClean && isLogChecked);
+    },
+  };
 
   /** To be called when an entry has changed the members or the cluster's version. */
   clusterChanged(): void {
@@ -235,11 +239,11 @@ export class ReplicaStorage {
     return this.store.pendingChanges > 0 ? null : this.backend.openRoot();
   }
 
-  /** Commits, and opens an image of the file; null while an entry is half applied. */
+  /** Commits, and opens a database snapshot; null while an entry is half applied. */
   openSnapshot(): OpenSnapshot | null {
     if (this.store.pendingChanges > 0) return null;
     this.committer.commit();
-    return timedSnapshot(this.backend.openSnapshot(), this.#times.image());
+    return timedSnapshot(this.backend.openSnapshot(), this.#times.database());
   }
 
   /** After a fatal fault: commits nothing more, as an entry may be half applied. */
@@ -253,7 +257,7 @@ export class ReplicaStorage {
     this.#isCleaningOver = true;
   }
 
-  /** A leader's state will take the place of this one: no more snapshots of it are made. */
+  /** Call when a Raft snapshot install begins. Disables log snapshots and the index checkpoint. */
   toBeReplaced(): void {
     this.#isReplaced = true;
     this.#snapshotter.stop();
@@ -272,10 +276,10 @@ export class ReplicaStorage {
     this.wal.close((error) => this.#closeDatabase(error, done));
   }
 
-  /** The log has everything: the last batch only spares the next start some work. */
+  /** The WAL has all entries, so the final commit only shortens the next replay. */
   #closeDatabase(error: Error | null, done: (error: Error | null) => void): void {
     const { backend, committer, store } = this;
-    // Never inside an entry; after a failure nothing is written any more.
+    // Never commit inside an entry or after a failure.
     const isWhole = error === null && !committer.isSealed && store.pendingChanges === 0;
     if (isWhole) committer.commit();
     const wait = (): void => {
@@ -283,7 +287,7 @@ export class ReplicaStorage {
         this.#platform.clock.startTimer(CLOSE_POLL_MS, wait);
         return;
       }
-      runInTurns(this.#platform.clock, this.#leaveIndex(isWhole), () => {
+      this.#platform.scheduler.run(this.#checkpointIndex(isWhole), () => {
         backend.close();
         done(error);
       });
@@ -291,8 +295,8 @@ export class ReplicaStorage {
     wait();
   }
 
-  /** Writes a checkpoint, if the index is just what a start would make of the database. */
-  *#leaveIndex(isWhole: boolean): Sliced<void> {
+  /** Writes an index checkpoint, if the index matches the committed database exactly. */
+  *#checkpointIndex(isWhole: boolean): Sliced<void> {
     const { backend, committer, store } = this;
     const { fingerprint } = backend;
     const isCompacted = store.finishedCompactRevision === store.compactRevision;
@@ -303,17 +307,17 @@ export class ReplicaStorage {
   }
 }
 
-/** `image`, which calls `onClosed` when it is closed for the first time. */
-function timedSnapshot(image: OpenSnapshot, onClosed: () => void): OpenSnapshot {
+/** Wraps `database` so that its first `close` calls `onClosed`. */
+function timedSnapshot(database: OpenSnapshot, onClosed: () => void): OpenSnapshot {
   let isOpen = true;
   return {
-    totalBytes: image.totalBytes,
-    prepare: (bytes, onReady) => image.prepare(bytes, onReady),
-    read: (into) => image.read(into),
+    totalBytes: database.totalBytes,
+    prepare: (bytes, onReady) => database.prepare(bytes, onReady),
+    read: (into) => database.read(into),
     close: () => {
       if (isOpen) onClosed();
       isOpen = false;
-      image.close();
+      database.close();
     },
   };
 }

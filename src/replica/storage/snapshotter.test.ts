@@ -51,7 +51,7 @@ test("the log says that its snapshots are committed, also when its leader fell s
   assert.equal(start.index, 60);
 });
 
-test("the file of the log's snapshot stays, whatever a state left that was not taken over", () => {
+test("the file of the log's snapshot stays, whatever an interrupted install left", () => {
   const rig = new LogRig();
   rig.disk.mkdirSync(SNAP_DIR);
   const left = `${SNAP_DIR}/${snapName(1, 1000)}`;

@@ -9,8 +9,8 @@ import { encodeV2Tree } from "../../storage/snap/v2-tree.ts";
 import type { Wal, WalSnapshot } from "../../storage/wal/wal.ts";
 
 /**
- * Bytes of log between two snapshots, however few entries that is: as many as a member holds in
- * memory. Ten thousand of the largest entries would be 15 GB, kept and read at each start.
+ * A snapshot is also due after this many WAL bytes. By count alone, 10,000 maximum-size entries
+ * would make 15 GB to keep and to read at each start.
  */
 export const SNAPSHOT_BYTES = 128 * 1024 * 1024;
 
@@ -38,10 +38,9 @@ export interface SnapshotterOptions {
 }
 
 /**
- * Lets the log begin later: now and then a `.snap` file and a record of it in the log say that
- * everything up to an index is in the database, and segments before it are removed. The database is
- * the snapshot; the file holds only the members, for etcd 3.5, 3.6 and a downgrade. Only what is
- * durable in the database counts.
+ * Truncates the WAL. It periodically writes a `.snap` file and a WAL record for the database's
+ * durable index, and then purges older segments. The database holds the data; the file holds only
+ * the membership, which etcd 3.5 and 3.6 need.
  */
 export class Snapshotter {
   readonly #options: SnapshotterOptions;
@@ -50,14 +49,11 @@ export class Snapshotter {
   #tried: { readonly index: number; readonly term: number; readonly savedBytes: number };
   /** Index of the last snapshot that the log knows of. */
   #recordedIndex: number;
-  /**
-   * The snapshot before: the log is kept from there, as the newest one may not be valid yet at a
-   * restart.
-   */
+  /** The previous snapshot. The WAL is kept from there, as a restart may not use the newest. */
   #previousIndex: number;
   #isBusy = false;
   #isStopped = false;
-  /** The log's ticket with which the snapshot's record is durable; -1: none is on its way. */
+  /** The WAL ticket of the snapshot record in flight, or -1. */
   #ticket = -1;
   #recordedTerm = 0;
 
@@ -79,7 +75,7 @@ export class Snapshotter {
     this.#previousIndex = options.startIndex;
   }
 
-  /** To be called now and then. */
+  /** Call once per tick. */
   tick(): void {
     const { committer, membership, wal } = this.#options;
     if (this.#ticket >= 0 && wal.durableTicket() >= this.#ticket) this.#recorded();
@@ -124,7 +120,7 @@ export class Snapshotter {
         this.#record(snapshot);
         return;
       }
-      // Nothing is lost, the log only stays longer. The next try comes after as many entries again.
+      // The WAL only stays longer. The next attempt follows after the usual interval.
       logger.log("warn", "failed to write a snapshot of the log", { error: error.message });
       this.#isBusy = false;
     });
@@ -150,7 +146,7 @@ export class Snapshotter {
     this.#isBusy = false;
     wal.release(this.#previousIndex);
     wal.purge(segmentsMax);
-    // States that were not taken over completely leave newer files, from which no start begins.
+    // Interrupted installs leave newer files, which must not displace the one in use.
     const inUse = { term: this.#recordedTerm, index: this.#recordedIndex };
     // What cannot be removed now is tried again with the next snapshot.
     disk.submit(this.#files.purgeOps(inUse, snapshotsMax), () => {});

@@ -8,8 +8,8 @@ import { parseVersion, versionText } from "../../storage/schema/version.ts";
 const INTERVAL_MS = 4000;
 
 /**
- * Writes the cluster's version into the database, as its storage version; each member does so by
- * itself, outside of the log. It never raises the cluster's version itself.
+ * Stores the cluster version as the database's storage version. Each member does this locally,
+ * outside the Raft log.
  */
 export class StorageVersionMark {
   readonly #backend: Backend;
@@ -32,7 +32,7 @@ export class StorageVersionMark {
     this.#nextMs = 0;
   }
 
-  /** To be called now and then, between entries. */
+  /** Call once per tick, between entries. */
   tick(nowMs: number): void {
     if (nowMs < this.#nextMs) return;
     this.#nextMs = nowMs + INTERVAL_MS;

@@ -13,8 +13,6 @@ export interface ClusterControl {
   readonly learnersMax: number;
   /** The id for a member that is added now; it depends on its URLs and the time, as in etcd. */
   newMemberId(peerUrls: readonly string[]): bigint;
-  /** Listens for other members, which a single one does not do yet. May call back at once. */
-  openPeerPort(done: (isOpen: boolean) => void): void;
   /** Proposes a change. If the leader does not allow it now, it has no effect. */
   proposeChange(change: EncodedConfChange): void;
   /** Calls back when entry `index` is applied and the Raft core knows it, maybe at once. */

@@ -15,7 +15,6 @@ test("a change is answered once the core has room for the next one", () => {
   const control = {
     isStrict: false,
     newMemberId: () => 7n,
-    openPeerPort: (done: (isOpen: boolean) => void) => done(true),
     afterCore: (index: number, done: () => void) => {
       steps.push(`wait for ${index}`);
       coreKnows = done;

@@ -80,11 +80,7 @@ export class MemberChanges {
     const added: ChangeDone = (result) => {
       done(typeof result === "string" ? result : [member, result]);
     };
-    // Once the change is in the log, this member cannot run without its peer port.
-    control.openPeerPort((isOpen) => {
-      if (isOpen) this.#propose(change, () => refusalNow() ?? this.#refusalByLimit(change), added);
-      else done("unhealthyCluster");
-    });
+    this.#propose(change, () => refusalNow() ?? this.#refusalByLimit(change), added);
   }
 
   /**

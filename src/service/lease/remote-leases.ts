@@ -1,7 +1,7 @@
 import { Queue } from "../../base/queue.ts";
 import type { Membership } from "../../state/membership/membership.ts";
-import { type Answer, ask } from "../../consensus/transport/http-client.ts";
-import { KeptConnections } from "../../consensus/transport/kept-connections.ts";
+import { type PeerResponse, sendRequest } from "../../consensus/transport/http-client.ts";
+import { IdleConnections } from "../../consensus/transport/idle-connections.ts";
 import type { Platform } from "../../platform/platform.ts";
 import {
   decodeLeaseKeepAliveResponse,
@@ -40,7 +40,7 @@ export interface RemoteLeasesOptions {
 /** Renews leases, and asks how long they have left, at the leader's peer URLs, until it answers. */
 export class RemoteLeases implements LeaseKeeper {
   readonly #options: RemoteLeasesOptions;
-  readonly #kept: KeptConnections;
+  readonly #pool: IdleConnections;
   #tries = 0;
   /** The URL that answered last; empty when it does not any more. */
   #answering = "";
@@ -49,17 +49,17 @@ export class RemoteLeases implements LeaseKeeper {
 
   constructor(options: RemoteLeasesOptions) {
     this.#options = options;
-    this.#kept = new KeptConnections(options.platform.clock);
+    this.#pool = new IdleConnections(options.platform.clock);
   }
 
   /** Closes the connections that wait for a next question. */
   stop(): void {
-    this.#kept.clear();
+    this.#pool.clear();
   }
 
   renew(id: bigint, done: (result: number | KeeperFailure) => void): void {
     const body = encodeLeaseKeepAliveRequestToBytes({ id });
-    this.#ask("/leases", body, done, (bytes) => {
+    this.#sendRequest("/leases", body, done, (bytes) => {
       const answer = decodeLeaseKeepAliveResponse(bytes, 0, bytes.length);
       return answer.id === id ? answer.ttl : null;
     });
@@ -68,13 +68,13 @@ export class RemoteLeases implements LeaseKeeper {
   secondsLeft(id: bigint, done: (result: number | KeeperFailure) => void): void {
     const leaseTimeToLiveRequest = { id, keys: false };
     const body = encodeLeaseInternalRequestToBytes({ leaseTimeToLiveRequest });
-    this.#ask("/leases/internal", body, done, (bytes) => {
+    this.#sendRequest("/leases/internal", body, done, (bytes) => {
       const { leaseTimeToLiveResponse } = decodeLeaseInternalResponse(bytes, 0, bytes.length);
       return leaseTimeToLiveResponse?.id === id ? leaseTimeToLiveResponse.ttl : null;
     });
   }
 
-  #ask(
+  #sendRequest(
     path: string,
     body: Uint8Array,
     done: (result: number | KeeperFailure) => void,
@@ -83,7 +83,7 @@ export class RemoteLeases implements LeaseKeeper {
     const { platform, membership, leader, memberId, isPrimary, timeoutMs } = this.#options;
     const { clock } = platform;
     const endMs = clock.monotonicMs() + timeoutMs;
-    const take = (answer: Answer | null): void => {
+    const take = (answer: PeerResponse | null): void => {
       this.#inFlight -= 1;
       // Before the answer is told: who hears it may ask at once for the next of a thousand leases.
       // Some need no answer any more.
@@ -119,7 +119,7 @@ export class RemoteLeases implements LeaseKeeper {
       this.#inFlight += 1;
       const fields = [["Content-Type", "application/protobuf"]] as const;
       const question = { url, method: "POST", path, fields, body, timeoutMs: ANSWER_MS } as const;
-      ask(platform, { ...question, kept: this.#kept }, (answer) => {
+      sendRequest(platform, { ...question, pool: this.#pool }, (answer) => {
         if (answer !== null) this.#answering = url;
         else if (this.#answering === url) this.#answering = "";
         take(answer);

@@ -34,8 +34,8 @@ async function leaveBehind(world: ThreeMembers, name: string, leader: string): P
 test("a member whose state is replaced while it serves is opened anew", async () => {
   const world = new ThreeMembers();
   const { members, late, name } = await withLate(world);
-  await world.untilTrue(() => world.served(name) === 2);
-  assert.ok(world.lines.get(name)!.includes("took over the state of the leader"));
+  await world.untilTrue(() => world.installs(name) === 1);
+  assert.ok(world.lines.get(name)!.includes("saved a Raft snapshot from the leader"));
   const reader = world.connect(name);
   const { kvs } = await world.until(reader.kv.range("k0"));
   assert.equal(kvs.length, 1);
@@ -50,7 +50,7 @@ test("who closes such a member can start it again at once", async () => {
   const world = new ThreeMembers();
   const { members, late, name } = await withLate(world);
   const lines = world.lines.get(name)!;
-  await world.untilTrue(() => lines.includes("took over the state of the leader"));
+  await world.untilTrue(() => lines.includes("saved a Raft snapshot from the leader"));
   await world.until(late.close());
   assert.equal(await late.closed, null);
   members.push(await world.until(world.start(name)));
@@ -63,7 +63,7 @@ test("a member that listens on two peer URLs is opened anew as well", async () =
   const { members, late, name } = await withLate(world);
   const ends: (Error | null)[] = [];
   void late.closed.then((reason) => ends.push(reason));
-  await world.untilTrue(() => ends.length > 0 || world.served(name) === 2);
+  await world.untilTrue(() => ends.length > 0 || world.installs(name) === 1);
   assert.deepEqual(ends, []);
   await world.until(Promise.all(members.map((member) => member.close())));
 });
@@ -86,7 +86,8 @@ test("a member that was forced to be alone stays with those that joined it since
   await world.until(operator.maintenance.moveLeader(ids[1]!));
   operator.close();
   await leaveBehind(world, "m0", "m1");
-  await world.untilTrue(() => world.served("m0") === 2);
+  await world.untilTrue(() => world.installs("m0") === 1);
+  await world.pass(1000);
   assert.equal(forced.status().leader, ids[1]);
   await world.until(Promise.all(members.map((member) => member.close())));
 });

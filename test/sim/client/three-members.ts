@@ -29,9 +29,12 @@ export class ThreeMembers {
   peerPorts = [2380];
   /** Each member's disk; one without gets an empty one when it starts. */
   readonly disks = new Map<string, VirtualDisk>();
+  /** The latency of all disks; may be changed at any time. */
+  readonly diskMs = { min: 1, max: 1 };
+  readonly metrics = new Map<string, MetricsRegistry>();
 
   #diskOf(name: string): VirtualDisk {
-    const latencyMs = { min: 1, max: 1 };
+    const latencyMs = this.diskMs;
     const disk =
       this.disks.get(name) ??
       new VirtualDisk({ clock: this.clock, seed: this.prng.uint32(), latencyMs });
@@ -58,6 +61,7 @@ export class ThreeMembers {
       logger,
       metrics: new MetricsRegistry(),
     };
+    this.metrics.set(name, platform.metrics);
     const config = memberConfig({
       dataDir: "data",
       name,
@@ -101,10 +105,9 @@ export class ThreeMembers {
     return this.until(new Promise((resolve) => void this.clock.startTimer(ms, resolve)));
   }
 
-  /** How often a member began to serve. */
-  served(name: string): number {
-    const ready = "ready to serve client requests";
-    return this.lines.get(name)!.filter((line) => line === ready).length;
+  /** How many Raft snapshots a member has installed. */
+  installs(name: string): number {
+    return this.lines.get(name)!.filter((line) => line === "installed a Raft snapshot").length;
   }
 }
 

@@ -75,7 +75,7 @@ function withLaterState(world: ClusterWorld): Machine {
   world.kill(late, "kill");
   for (let at = 0; at < 30; at += 1) assert.ok(world.put(leader, "missed", "x").ok);
   world.clock.runFor(SETTLE_MS);
-  world.restart = () => {};
+  world.stopsAtSnapshot = true;
   world.start([late]);
   assert.ok(world.clock.runUntil(() => late.member === null, 10 * SETTLE_MS));
   leaveLogBehind(world, late, () => {

@@ -2,11 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { MetricsRegistry } from "../../../src/base/metrics/registry.ts";
-import { ask } from "../../../src/consensus/transport/http-client.ts";
+import { sendRequest } from "../../../src/consensus/transport/http-client.ts";
 import { identityFields } from "../../../src/consensus/transport/identity.ts";
 import type { MemberConfig } from "../../../src/replica/config.ts";
 import { startMember } from "../../../src/member/member.ts";
-import { registerMemberMetrics } from "../../../src/replica/metrics/member-metrics.ts";
 import type { Platform } from "../../../src/platform/platform.ts";
 import {
   encodeMemberAddRequestToBytes,
@@ -19,9 +18,8 @@ function started() {
   const world = new ClusterWorld(5, 3, { config: { snapshotCatchupEntries: 2 } });
   const surroundings = new Map<string, { platform: Platform; config: MemberConfig }>();
   world.tuning = {
-    beforeRun: (replica, { platform, config }, run) => {
+    beforeRun: (_replica, { platform, config }, run) => {
       surroundings.set(config.name, { platform, config });
-      registerMemberMetrics(platform.metrics, replica, config);
       run();
     },
   };
@@ -81,7 +79,7 @@ test("bad posts count for members, and make no label for strangers", () => {
     });
     const post = { url: peerUrl(leader.name), fields, body: Uint8Array.of(255), timeoutMs: 500 };
     for (const path of ["/raft", "/raft/snapshot"])
-      ask(from, { ...post, method: "POST", path }, () => {});
+      sendRequest(from, { ...post, method: "POST", path }, () => {});
   }
   world.clock.runFor(1000);
   assert.equal(read(leader, "network_peer_received_failures_total", idOf(other)), 2);

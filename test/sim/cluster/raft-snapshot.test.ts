@@ -38,13 +38,11 @@ test("a member may be stopped at any moment in which it installs a Raft snapshot
     world.clock.runFor(steps * 2);
     const { member } = late;
     let isClosed = false;
-    world.restart = () => {};
-    member!.replica.close(() => {
+    member!.host.close(() => {
       isClosed = true;
     });
-    assert.ok(world.clock.runUntil(() => isClosed || late.member !== member, 30_000));
+    assert.ok(world.clock.runUntil(() => isClosed, 30_000));
     world.clock.runFor(1000);
-    world.restart = (machine) => world.start([machine]);
     world.kill(late, "kill");
     world.start([late]);
     const isThere = (): boolean => late.member?.replica.store.currentRevision === 32;
@@ -81,9 +79,11 @@ test("a Raft snapshot in which authentication is on is never served", () => {
   leader.member!.replica.storage.backend.put("auth", Buffer.from("authEnabled"), Uint8Array.of(1));
   assert.ok(world.put(leader, "secret", "1").ok);
   world.clock.runFor(1000);
-  world.restart = () => {};
   world.start([late]);
-  assert.ok(world.clock.runUntil(() => world.replaced > 0 && late.member === null, 30_000));
+  assert.ok(world.clock.runUntil(() => world.fatal.length > 0, 30_000));
+  assert.match(String(world.fatal[0]), /authentication is on/u);
+  assert.equal(late.member!.host.isServing, false);
+  world.kill(late, "kill");
   assert.throws(() => world.start([late]), /authentication is on.*auth disable/u);
 });
 

@@ -55,8 +55,8 @@ export class ClusterWorld {
   readonly fatal: Error[] = [];
   /** Is called when a member cannot go on. By default, the error is added to `fatal`. */
   onFatal = (_machine: Machine, error: Error): void => void this.fatal.push(error);
-  /** Starts a member again whose state was replaced by the leader's. */
-  restart = (machine: Machine): void => this.start([machine]);
+  /** Ends a member that has saved a Raft snapshot, instead of letting it reopen its replica. */
+  stopsAtSnapshot = false;
   /** Number of members that installed a Raft snapshot. */
   replaced = 0;
   /** Options for members from their next start on. */
@@ -160,21 +160,22 @@ export class ClusterWorld {
 
   /** The same in steps, so that a caller can do other things between them. */
   *publishing(machine: Machine): Generator<void, void> {
-    let asked: SimMember | null = null;
+    let asked: SimMember["replica"] | null = null;
     let isDone = false;
     while (!isDone) {
       const { member } = machine;
       // A member whose state was replaced has started anew and must publish its name again.
-      if (member !== asked && member?.replica.isReady === true) {
-        asked = member;
-        const { service, start } = member.replica;
+      if (member?.host.isOpen === true && member.replica !== asked && member.replica.isReady) {
+        const { replica } = member;
+        asked = replica;
+        const { service, start } = replica;
         const attributes = encodeClusterMemberAttrSetRequestToBytes({
           memberID: start.memberId,
           memberAttributes: { name: machine.name, clientUrls: [`http://${machine.name}:2379`] },
         });
         service.proposer.proposeInternal(RequestField.clusterMemberAttrSet, attributes, (error) => {
           if (error === null) isDone = true;
-          else if (asked === member) asked = null;
+          else if (asked === replica) asked = null;
         });
       }
       yield;
@@ -192,7 +193,7 @@ export class ClusterWorld {
         network: this.network.host(machine.name),
         seed: this.#seed * 1000 + this.#lives,
         onFatal: (error) => this.onFatal(machine, error),
-        onSnapshotInstalled: () => this.#reopen(machine),
+        onSnapshotInstalled: () => this.#snapshotInstalled(machine),
         ...(this.#logger === undefined ? {} : { logger: this.#logger.with({ m: machine.name }) }),
         ...this.tuning,
         config: this.#configOf(machine),
@@ -217,14 +218,12 @@ export class ClusterWorld {
     };
   }
 
-  /** Starts the member again after its state was replaced, as the program does. */
-  #reopen(machine: Machine): void {
+  #snapshotInstalled(machine: Machine): void {
     const { member } = machine;
     this.replaced += 1;
-    member!.replica.close(() => {
-      if (machine.member !== member) return;
-      this.kill(machine, "kill");
-      this.restart(machine);
+    if (!this.stopsAtSnapshot) return;
+    member!.host.close(() => {
+      if (machine.member === member) this.kill(machine, "kill");
     });
   }
 

@@ -121,7 +121,6 @@ export class Field implements NemesisTarget<SimMember> {
     this.#tally = tally;
     this.#hosts = world.machines.map((machine) => new Host(world, machine));
     world.onFatal = (machine, error) => this.#ended(machine, error);
-    world.restart = (machine) => this.#hostOf(machine).start();
   }
 
   get clock(): ClusterWorld["clock"] {

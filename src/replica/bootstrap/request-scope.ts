@@ -4,10 +4,10 @@ import type { Platform } from "../../platform/platform.ts";
 import type { Resolver } from "../../platform/resolver.ts";
 
 /**
- * A platform for questions to others that may be given up: after `end` their timers are gone, their
- * connections closed, and no callback is called.
+ * A platform for requests that can be cancelled together. `end` cancels their timers, closes their
+ * connections and suppresses their callbacks.
  */
-export class Inquiry {
+export class RequestScope {
   readonly platform: Platform;
   readonly #timers = new Set<TimerHandle>();
   readonly #sockets = new Set<ByteSocket>();

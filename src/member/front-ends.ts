@@ -1,0 +1,196 @@
+import { alarmName, AlarmType } from "../state/membership/alarms.ts";
+import { ClientPort } from "../edge/client-port.ts";
+import type { PlainHandler } from "../edge/grpc/core.ts";
+import { GrpcServer } from "../edge/grpc/server.ts";
+import { grpcLimits } from "../edge/grpc/limits.ts";
+import type { HealthSource, ReadKind } from "../edge/http/health-source.ts";
+import { Health } from "../edge/http/health.ts";
+import { plainOverHttp2 } from "../edge/http/over-http2.ts";
+import { HttpRoutes } from "../edge/http/routes.ts";
+import type { HttpHandler } from "../platform/http.ts";
+import { NodeGzip } from "../platform/node/gzip.ts";
+import { NodeHttpServer } from "../platform/node/http-server.ts";
+import { WIRE_ERRORS } from "../rpc/errors.ts";
+import type { MetricsRegistry } from "../base/metrics/registry.ts";
+import type { ProcessPlatform } from "../platform/sched/resources.ts";
+import type { MemberConfig } from "../replica/config.ts";
+import type { Dispatcher } from "../rpc/dispatcher.ts";
+import type { ReplicaHost } from "./replica-host.ts";
+
+/** The value of --max-concurrent-streams that means "no limit". */
+const STREAMS_UNLIMITED = 4_294_967_295;
+
+/** The gRPC and HTTP servers for clients. They work whether or not a replica is open. */
+export class FrontEnds {
+  /** Serves --listen-client-urls: gRPC, and HTTP unless that has listeners of its own. */
+  readonly clientPort: ClientPort;
+  /** Serves --listen-client-http-urls. */
+  readonly httpPort: ClientPort;
+  /** Serves --listen-metrics-urls: metrics and health checks only. */
+  readonly metricsPort: ClientPort;
+  readonly #platform: ProcessPlatform;
+  readonly #grpc: GrpcServer;
+  readonly #http: NodeHttpServer;
+  readonly #metricsHttp: NodeHttpServer;
+
+  constructor(
+    config: MemberConfig,
+    platform: ProcessPlatform,
+    dispatcher: Dispatcher,
+    host: ReplicaHost,
+  ) {
+    this.#platform = platform;
+    const { clock, metrics, scheduler } = platform;
+    const handlers = httpHandlers(config, platform, host);
+    this.#grpc = openGrpc(config, platform, dispatcher, plainOverHttp2(handlers.client));
+    this.#grpc.counters.register(metrics);
+    if (config.hasExtensiveMetrics) this.#grpc.counters.timeCalls(metrics);
+    this.#http = new NodeHttpServer(handlers.client, clock, scheduler);
+    this.#metricsHttp = new NodeHttpServer(handlers.metrics, clock, scheduler);
+    const http2 = this.#grpc.accept.bind(this.#grpc);
+    const http1 = this.#http.accept.bind(this.#http);
+    const isSplit = config.listenClientHttpUrls.length > 0;
+    this.clientPort = new ClientPort(isSplit ? { clock, http2 } : { clock, http2, http1 });
+    this.httpPort = new ClientPort({ clock, http2: () => null, http1 });
+    this.metricsPort = new ClientPort({
+      clock,
+      http2: () => null,
+      http1: (socket) => this.#metricsHttp.accept(socket),
+    });
+  }
+
+  /** Bytes that gRPC calls in flight hold. */
+  get callBytes(): number {
+    return this.#grpc.memoryUsedBytes;
+  }
+
+  /** Refuses new calls. Calls `drained` when the last connection has closed. */
+  shutdown(drained: () => void): void {
+    for (const port of [this.clientPort, this.httpPort, this.metricsPort]) port.close();
+    this.#http.close();
+    this.#metricsHttp.close();
+    this.#grpc.shutdown(drained);
+  }
+
+  /** Shuts down gracefully, and closes the remaining connections after `graceMs`. */
+  drain(graceMs: number): Promise<void> {
+    const { clock } = this.#platform;
+    return new Promise((resolve) => {
+      const timer = clock.startTimer(graceMs, () => {
+        this.#grpc.close();
+        resolve();
+      });
+      this.shutdown(() => {
+        clock.cancelTimer(timer);
+        resolve();
+      });
+    });
+  }
+}
+
+function openGrpc(
+  config: MemberConfig,
+  platform: ProcessPlatform,
+  dispatcher: Dispatcher,
+  plain: PlainHandler,
+): GrpcServer {
+  const { clock, logger, scheduler, memory } = platform;
+  const streams = config.maxConcurrentStreams;
+  return new GrpcServer({
+    clock,
+    logger,
+    scheduler,
+    memory,
+    plain,
+    dispatcher,
+    gzip: new NodeGzip(),
+    limits: grpcLimits({
+      maxRequestBytes: config.maxRequestBytes,
+      maxConcurrentStreams: streams === STREAMS_UNLIMITED ? undefined : streams,
+      pingMinIntervalMs: config.grpcKeepaliveMinTimeMs,
+      pingAfterMs: config.grpcKeepaliveIntervalMs,
+      pingTimeoutMs: config.grpcKeepaliveTimeoutMs,
+    }),
+  });
+}
+
+function httpHandlers(
+  config: MemberConfig,
+  { metrics, scheduler }: ProcessPlatform,
+  host: ReplicaHost,
+): Record<"client" | "metrics", HttpHandler> {
+  const gzip = new NodeGzip();
+  const source = healthSource(host);
+  const options = {
+    source,
+    metrics,
+    health: new Health(source, metrics),
+    versions: () => host.versions(),
+    exposeMetrics: countedScrapes(metrics),
+    gzip: (text: string) => {
+      const bytes = new TextEncoder().encode(text);
+      return gzip.pack(bytes, 0, bytes.length);
+    },
+    corsOrigins: config.cors,
+    hostWhitelist: config.hostWhitelist,
+  };
+  // Rendering all metrics takes milliseconds, and a hundred connections may request them at once.
+  const scheduled =
+    (routes: HttpRoutes): HttpHandler =>
+    (request, respond) => {
+      const step = (): boolean => {
+        routes.handle(request, respond);
+        return true;
+      };
+      scheduler.add({ step }, "request", source);
+    };
+  return {
+    client: scheduled(new HttpRoutes(options)),
+    metrics: scheduled(new HttpRoutes({ ...options, metricsOnly: true })),
+  };
+}
+
+function healthSource(host: ReplicaHost): HealthSource {
+  return {
+    isOpening: () => !host.isOpen,
+    alarms: () =>
+      host.isOpen
+        ? host.replica.alarms.list(AlarmType.none).map(({ type }) => alarmName(type))
+        : [],
+    hasLeader: () => host.isOpen && host.replica.group.leader !== 0n,
+    isLearner: () => host.isOpen && host.replica.service.cluster.isLearner,
+    read: (kind: ReadKind, done) => {
+      if (!host.isOpen) return done("the member is opening its storage");
+      if (kind === "serializable") return done(null);
+      if (!host.isServing) return done("the member is waiting for its cluster");
+      const { group, service } = host.replica;
+      if (group.readNow()) return done(null);
+      service.reads.add(
+        () => done(null),
+        () => done(WIRE_ERRORS.timeout.message),
+      );
+    },
+  };
+}
+
+/** Registers the metrics of `/metrics` itself. Returns a function that performs one scrape. */
+function countedScrapes(metrics: MetricsRegistry): () => string {
+  const scrapes = metrics
+    .counters({
+      name: "promhttp_metric_handler_requests_total",
+      help: "Requests for /metrics that were answered before this one, by status.",
+      labels: ["code"],
+    })
+    .with("200");
+  const inFlight = metrics.gauge({
+    name: "promhttp_metric_handler_requests_in_flight",
+    help: "Answers to /metrics that are being made; they are made one at a time.",
+  });
+  return () => {
+    inFlight.set(1);
+    const text = metrics.expose();
+    inFlight.set(0);
+    scrapes.add(1);
+    return text;
+  };
+}

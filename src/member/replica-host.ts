@@ -1,0 +1,207 @@
+// Connects a replica to the parts that the process owns, and replaces it when it has installed a
+// Raft snapshot. It uses callbacks only, so that the simulator can run it step by step.
+
+import { assert } from "../base/assert.ts";
+import type { MetricsRegistry } from "../base/metrics/registry.ts";
+import type { Sliced } from "../base/sliced.ts";
+import type { Transport } from "../consensus/transport/transport.ts";
+import type { Versions } from "../edge/http/health-source.ts";
+import type { PeerPort } from "../edge/peer/peer-port.ts";
+import { PeerRoutes } from "../edge/peer/peer-routes.ts";
+import type { ProcessPlatform } from "../platform/sched/resources.ts";
+import type { MemberConfig } from "../replica/config.ts";
+import { registerMemberMetrics } from "../replica/metrics/member-metrics.ts";
+import {
+  openingReplica,
+  type Replica,
+  type ReplicaEvents,
+  type ReplicaTuning,
+} from "../replica/replica.ts";
+import type { Dispatcher } from "../rpc/dispatcher.ts";
+import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/emulated-version.ts";
+
+/** The parts of the process, all of which outlive a replica. */
+export interface ReplicaHostOptions extends ReplicaTuning {
+  readonly platform: ProcessPlatform;
+  readonly dispatcher: Dispatcher;
+  readonly transport: Transport;
+  readonly peerPort: PeerPort;
+  /** The replica cannot continue, or could not be reopened. The owner must call `close`. */
+  readonly onFatal: (error: Error) => void;
+  /** An applied entry has changed the membership or the cluster version. */
+  readonly onClusterChange?: () => void;
+  /** A Raft snapshot is durable, and the replica is about to be replaced. */
+  readonly onSnapshotInstalled?: () => void;
+  /** Intercepts the start of each replica's Raft group, for tests. */
+  readonly beforeRun?: (replica: Replica, run: () => void) => void;
+}
+
+/**
+ * The life cycle of a replica: `open`, `run`, `serve`, `stopServing`, `close`.
+ *
+ * Invariant: the dispatcher and the peer port are never attached to a replica that is being replaced.
+ */
+export class ReplicaHost {
+  readonly #options: ReplicaHostOptions;
+  #replica: Replica | null = null;
+  #phase: "empty" | "opening" | "open" | "installing" = "empty";
+  #isServing = false;
+  /** No replica may be opened or started any more. */
+  #isStopping = false;
+  /** Calls of `close` that wait for `open`, which cannot be interrupted. */
+  readonly #afterOpen: (() => void)[] = [];
+
+  constructor(options: ReplicaHostOptions) {
+    this.#options = options;
+  }
+
+  /** The replica that was opened last. Unless `isOpen`, only its in-memory state may be read. */
+  get replica(): Replica {
+    assert(this.#replica !== null, "member: the replica is used before it was opened");
+    return this.#replica;
+  }
+
+  /** False before the first replica is open, and while a Raft snapshot is installed. */
+  get isOpen(): boolean {
+    return this.#phase === "open";
+  }
+
+  /** Whether client calls reach the replica now. */
+  get isServing(): boolean {
+    return this.#isServing && this.isOpen;
+  }
+
+  /** What `/version` reports to clients and peers. */
+  versions(): Versions {
+    const cluster = this.#replica?.membership.clusterVersion ?? null;
+    const storage = reportedStorageVersion(cluster);
+    return { server: EMULATED_VERSION, cluster: cluster ?? "not_decided", storage };
+  }
+
+  /** Opens the replica in the background. After an error it may be called again. */
+  open(config: MemberConfig, done: (error: Error | null) => void): void {
+    const finish = (error: Error | null): void => {
+      done(error);
+      for (const close of this.#afterOpen.splice(0)) close();
+    };
+    this.#phase = "opening";
+    this.#options.platform.scheduler.run(
+      this.opening(config),
+      () => finish(null),
+      (error) => finish(error instanceof Error ? error : new Error(String(error))),
+    );
+  }
+
+  /** The steps of `open`. @throws StartError, BoltError, WalError, DiskError. */
+  *opening(config: MemberConfig): Sliced<void> {
+    const metrics = this.#options.platform.metrics.scope();
+    const platform = { ...this.#options.platform, metrics };
+    const events = this.#events(config, metrics);
+    try {
+      this.#replica = yield* openingReplica({ ...this.#options, platform, config, events });
+    } catch (error) {
+      this.#phase = "empty";
+      metrics.release();
+      throw error;
+    }
+    registerMemberMetrics(metrics, this.#replica, config);
+    this.#phase = "open";
+  }
+
+  /** Starts the Raft group of the open replica, which then answers its peers. */
+  run(): void {
+    const { replica } = this;
+    const { beforeRun = (_replica, run) => run() } = this.#options;
+    if (!this.#isStopping) beforeRun(replica, () => replica.run());
+  }
+
+  /** Sends client calls to this replica and its successors, beginning with the calls that wait. */
+  serve(): void {
+    this.#isServing = true;
+    if (this.isOpen) this.#options.dispatcher.attach(this.replica.service);
+  }
+
+  /** Ends long-lived calls and calls that wait for a replica. Other calls in flight may finish. */
+  stopServing(): void {
+    this.#isServing = false;
+    this.#options.dispatcher.close();
+    if (this.isOpen) this.replica.service.endStreams();
+  }
+
+  /** Call after a fatal fault: nothing more is committed, sent or applied. */
+  fail(): void {
+    this.#isStopping = true;
+    this.#replica?.failed();
+  }
+
+  /** Closes the replica in any phase. `done` gets the error of the last WAL write, if any. */
+  close(done: (error: Error | null) => void): void {
+    this.#isStopping = true;
+    if (this.#phase === "opening") this.#afterOpen.push(() => this.close(done));
+    else if (this.#replica === null) done(null);
+    else this.#replica.close(done);
+  }
+
+  #events(config: MemberConfig, metrics: MetricsRegistry): ReplicaEvents {
+    const { dispatcher, peerPort, onClusterChange, onSnapshotInstalled } = this.#options;
+    return {
+      onFatal: (error) => this.#fatal(error),
+      onClusterChange: () => onClusterChange?.(),
+      onPeerService: (isOn) => (isOn ? this.#servePeers() : peerPort.detach()),
+      onSnapshotInstalling: () => {
+        this.#phase = "installing";
+        // Watch streams record their positions now, while the old store is still readable.
+        dispatcher.detach();
+        // Health checks are not calls, and the stopped group would never answer their reads.
+        this.replica.service.reads.expire(Infinity);
+      },
+      onSnapshotInstalled: () => {
+        onSnapshotInstalled?.();
+        this.replica.close((error) => {
+          metrics.release();
+          if (error === null) this.#reopen(config);
+          else this.#fatal(error);
+        });
+      },
+    };
+  }
+
+  #reopen(config: MemberConfig): void {
+    if (this.#isStopping) return;
+    // Forcing again would remove the members that have joined since, and split the cluster.
+    this.open({ ...config, forceNewCluster: false }, (error) => {
+      if (error !== null) this.#fatal(error);
+      if (this.#isStopping) return;
+      this.run();
+      // Do not wait for a leader: the quorum may be gone, and serializable reads need none.
+      if (this.#isServing) this.serve();
+      const index = this.replica.group.appliedIndex;
+      this.#options.platform.logger.log("info", "installed a Raft snapshot", { index });
+    });
+  }
+
+  #fatal(error: Error): void {
+    this.#isStopping = true;
+    this.#options.onFatal(error);
+  }
+
+  #servePeers(): void {
+    const { platform, transport, peerPort } = this.#options;
+    const { replica } = this;
+    const { service, membership } = replica;
+    const routes = new PeerRoutes({
+      ...platform,
+      transport,
+      membership,
+      clusterId: replica.start.clusterId,
+      snapDir: replica.storage.snapDir,
+      leases: service.leases.peers,
+      changes: service.cluster.changes,
+      hashes: service.hashes,
+      versions: () => this.versions(),
+      isRemoved: (id) => membership.isRemoved(id),
+      onSnapshot: (snapshot) => replica.installSnapshot(snapshot),
+    });
+    peerPort.attach((exchange, connection) => routes.serve(exchange, connection));
+  }
+}
