@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FloodCollection, IdleCollection } from "./garbage-collection.ts";
+import { FloodCollection, LimitCollection, IdleCollection } from "./garbage-collection.ts";
 
 const MIB = 1024 * 1024;
 
@@ -63,4 +63,20 @@ test("garbage is collected once after each flood of calls, and not after a usual
     return collections;
   });
   assert.deepEqual(counts, [0, 0, 0, 0, 0, 1, 1, 1, 2]);
+});
+
+test("near the memory limit garbage is collected, but live data does not cause a loop", () => {
+  let [garbage, collections] = [50 * MIB, 0];
+  const limit = new LimitCollection(400 * MIB, {
+    bytes: () => 200 * MIB + garbage,
+    collect: () => {
+      garbage = 0;
+      collections += 1;
+    },
+  });
+  const counts = [299, 300, 390].map((mib) => {
+    limit.check(mib * MIB);
+    return collections;
+  });
+  assert.deepEqual(counts, [0, 1, 1]);
 });

@@ -1,6 +1,7 @@
 import { performance } from "node:perf_hooks";
 import v8 from "node:v8";
 import vm from "node:vm";
+import { budgetBytesOf } from "../../platform/sched/memory-budget.ts";
 
 /** Interval of the idle check, in ms. */
 const IDLE_CHECK_MS = 1000;
@@ -18,6 +19,9 @@ const FLOOD_BYTES_MIN = 16 * 1024 * 1024;
 const FLOOD_END_FRACTION = 1 / 8;
 /** Interval of the flood check, in ms. A new flood takes several intervals to build up. */
 const FLOOD_CHECK_MS = 100;
+
+/** Above this part of the memory limit, garbage is collected even under load. */
+const NEAR_LIMIT_FRACTION = 3 / 4;
 
 /** The process statistics and controls that `IdleCollection` needs. */
 export interface ProcessMemory {
@@ -79,13 +83,48 @@ export class FloodCollection {
   }
 }
 
-/** Starts the timers that collect garbage when the process is idle and after a flood. */
-export function startCollections(budgetBytes: number, callBytes: () => number): void {
+/** Collects garbage near the memory limit, which V8 does not apply to buffers. */
+export class LimitCollection {
+  readonly #limitBytes: number;
+  readonly #memory: Pick<ProcessMemory, "bytes" | "collect">;
+  #baselineBytes = 0;
+
+  constructor(limitBytes: number, memory: Pick<ProcessMemory, "bytes" | "collect">) {
+    this.#limitBytes = limitBytes;
+    this.#memory = memory;
+  }
+
+  /** Call periodically with the resident size of the process. */
+  check(residentBytes: number): void {
+    if (residentBytes < this.#limitBytes * NEAR_LIMIT_FRACTION) return;
+    const bytes = this.#memory.bytes();
+    this.#baselineBytes = Math.min(this.#baselineBytes, bytes);
+    if (bytes < this.#baselineBytes + GARBAGE_MIN) return;
+    this.#memory.collect();
+    this.#baselineBytes = this.#memory.bytes();
+  }
+}
+
+/** Starts the timers that collect garbage when idle, after a flood, and near `limitBytes`. */
+export function startCollections(limitBytes: number, callBytes: () => number): void {
   const memory = memoryOfProcess();
   const idle = new IdleCollection(memory);
   setInterval(() => idle.check(), IDLE_CHECK_MS).unref();
-  const flood = new FloodCollection(budgetBytes, () => memory.collect());
-  setInterval(() => flood.check(callBytes()), FLOOD_CHECK_MS).unref();
+  const flood = new FloodCollection(budgetBytesOf(limitBytes), () => memory.collect());
+  const limit = new LimitCollection(limitBytes, memory);
+  setInterval(() => {
+    flood.check(callBytes());
+    limit.check(residentBytes());
+  }, FLOOD_CHECK_MS).unref();
+}
+
+function residentBytes(): number {
+  try {
+    return process.memoryUsage.rss();
+  } catch {
+    // It opens a file on Linux, which fails while the process is out of file descriptors.
+    return 0;
+  }
 }
 
 function memoryOfProcess(): ProcessMemory {

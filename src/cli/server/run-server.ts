@@ -82,7 +82,8 @@ export async function runServer(
     "advertise-client-urls": config.advertiseClientUrls.map((url) => url.text),
   });
   const platform = newPlatform(logger);
-  const budgetBytes = logMemoryBudget(config, platform);
+  const limitBytes = config.memoryLimitBytes || platform.memoryLimitBytes;
+  logMemoryBudget(logger, limitBytes);
   const signal = nextStopSignal();
   const starting = startMember(config, platform);
   const started = starting.catch((error: unknown) => failToStart(error, logger));
@@ -100,7 +101,7 @@ export async function runServer(
     const { clientUrls } = member;
     process.stdout.write(bannerText({ version: ownVersion(), config, clientUrls, fromNpm }));
   }
-  startCollections(budgetBytes, () => member.callBytes());
+  startCollections(limitBytes, () => member.callBytes());
   const end = await Promise.race([signal, member.closed]);
   if (typeof end !== "string") {
     restoreDefaultSignals();
@@ -121,17 +122,15 @@ export async function runServer(
   exitWithSignal(end);
 }
 
-/** Logs the size of the memory budget and returns it. Warns if the limit is too low. */
-function logMemoryBudget(config: MemberConfig, platform: NodePlatform): number {
-  const limitBytes = config.memoryLimitBytes || platform.memoryLimitBytes;
+/** Logs the size of the memory budget. Warns if the limit is too low. */
+function logMemoryBudget(logger: NodeLogger, limitBytes: number): void {
   const budgetBytes = budgetBytesOf(limitBytes);
   const fields = { "memory-limit-bytes": limitBytes, "budget-bytes": budgetBytes };
-  platform.logger.log("info", "sized the memory budget", fields);
+  logger.log("info", "sized the memory budget", fields);
   if (limitBytes < MEMORY_LIMIT_ADVISED_BYTES) {
     const remedy = `Allow the member at least ${MEMORY_LIMIT_ADVISED_BYTES / 2 ** 20} MiB.`;
-    platform.logger.log("warn", "the process may exceed its memory limit under load", { remedy });
+    logger.log("warn", "the process may exceed its memory limit under load", { remedy });
   }
-  return budgetBytes;
 }
 
 /** Go's name of a signal, as etcd logs it. */

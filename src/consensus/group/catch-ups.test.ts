@@ -220,7 +220,7 @@ class Rig {
   }
 }
 
-test("more is written during a Raft snapshot than memory holds: its receiver needs no other one", () => {
+test("one Raft snapshot suffices even if the writes during it exceed memory", () => {
   const rig = new Rig();
   rig.write(200);
   rig.installSnapshot();

@@ -259,7 +259,7 @@ test("messages announced but not sent cost nothing", () => {
   assert.equal(rig.server.memoryUsedBytes, 0);
 });
 
-test("when the memory of the server is used up calls are refused, and taken again afterwards", () => {
+test("when the account is full calls are refused, and taken again afterwards", () => {
   const rig = setUp({ memoryBytes: 1_000_000 });
   const hoarder = rig.client();
   const part = new Uint8Array(

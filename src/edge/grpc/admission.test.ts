@@ -80,10 +80,10 @@ test("large requests beyond the budget wait, and small ones overtake them", () =
 
 test("a burst from many connections is not refused", () => {
   const { rig, answerAll } = newRig();
-  const clients = Array.from({ length: 30 }, () => connect(rig));
-  for (const client of clients) client.send(LARGE);
+  const clients = Array.from({ length: 16 }, () => connect(rig));
+  for (const client of clients) client.send(LARGE, 2);
   answerAll();
-  assert.equal(clients.filter((client) => client.succeeded() === 1).length, 30);
+  assert.equal(clients.filter((client) => client.succeeded() === 2).length, 16);
 });
 
 test("an open stream keeps flowing when the windows of its connection shrink", () => {

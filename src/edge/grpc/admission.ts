@@ -119,6 +119,12 @@ export class Admission {
     if (sender.waiting.size === 0) {
       this.#queue.delete(sender);
       sender.connection.suspendInput(false);
+    } else if (this.#isMemoryShort && upload.call.clientEnded) {
+      // The next request may have used its initial window meanwhile. Finish it first: round robin
+      // would leave such a buffer behind on every connection.
+      const next = firstOf(sender.waiting);
+      if (next.call.chargedBytes > 2 * THROTTLED_WINDOW_BYTES && sender.reservedBytes === 0)
+        this.#admit(next);
     }
     this.#admitWaiting();
   }

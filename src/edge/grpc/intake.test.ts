@@ -69,7 +69,7 @@ test("what fits into the iteration is handled as it comes", () => {
   assert.equal(a.isPaused, false);
 });
 
-test("beyond the iteration's time all connections go on round robin, and none reads more meanwhile", () => {
+test("after the slice, connections continue round robin, and none reads more meanwhile", () => {
   const rig = new Rig();
   const [a, b, c] = ["a", "b", "c"].map((name) => rig.source(name, SLICE_MS.input / 2));
   a!.send(6);

@@ -70,8 +70,8 @@ export const FLUSH_SLICE_BYTES = 64 * 1024;
 export const CALL_RECORD_BYTES = 1024;
 
 /**
- * A request message up to this size is included in `CALL_RECORD_BYTES`; a larger one is charged until
- * its call ends.
+ * A request message up to this size is included in `CALL_RECORD_BYTES`; a larger one is charged
+ * until its call ends.
  */
 export const SMALL_REQUEST_BYTES = 512;
 

@@ -10,7 +10,7 @@ import { PATHS } from "../testing/stub-service.ts";
 const PACK_MS = 0.4;
 const CALLS = 100;
 
-test("replies are packed while the iteration has time for it; later ones go out as they are", () => {
+test("replies are packed while the iteration has time; later ones go out as they are", () => {
   const rig = new ServerRig();
   const { clock, service, server } = rig;
   let spentMs = 0;

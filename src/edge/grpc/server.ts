@@ -48,8 +48,8 @@ export class GrpcServer implements ConnectionOwner {
 
   /**
    * Serves a socket whose first bytes are those of HTTP/2. The caller passes these bytes, and all
-   * later events, to the handler that is returned. Null when the server is full or closing; then the
-   * caller closes the socket.
+   * later events, to the handler that is returned. Null when the server is full or closing; then
+   * the caller closes the socket.
    */
   accept(socket: ByteSocket): SocketHandler | null {
     if (this.#stopping) return null;

@@ -156,7 +156,7 @@ function judgeHost(rawHeaders: readonly string[]): string | null {
 
 /**
  * A socket as a stream of Node. Its requests are served one after the other, each in its own step
- * of the scheduler, round robin over connections. While a request waits nothing is read. So a client
+ * of a task, round robin over connections. While a request waits nothing is read. So a client
  * that sends many requests without reading the answers only delays itself.
  */
 class SocketStream extends Duplex implements Task {

@@ -16,7 +16,7 @@ const GUARANTEED_FRACTION = 1 / 8;
 
 /**
  * The cap of each account in MiB: `max` with the largest budget, proportionally less with a smaller
- * one, and at least `min`. The caps add up to more than the total, as few accounts are full at once.
+ * one, and at least `min`. The caps add up to more than the total, as few are full at once.
  */
 const ACCOUNTS = {
   /** Client connections: calls, their requests, and replies that are not sent yet. */

@@ -1,31 +1,15 @@
 import type { RequestError } from "../../state/kv/errors.ts";
 import { durationText } from "../../base/units.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
-import type { LogFields, Logger } from "../../platform/logger.ts";
+import type { Logger } from "../../platform/logger.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
-import { PeriodicPlan } from "./periodic-plan.ts";
-import { RevisionPlan } from "./revision-plan.ts";
+import { type CompactionPlan, PeriodicPlan, RevisionPlan } from "./plans.ts";
 
 /** Automatic compaction (etcd: --auto-compaction-mode and -retention). Amounts are above 0. */
 export type AutoCompaction =
   | { readonly mode: "off" }
   | { readonly mode: "periodic"; readonly retentionMs: number }
   | { readonly mode: "revision"; readonly retentionRevisions: number };
-
-/** Decides when to compact, and up to which revision. */
-export interface CompactionPlan {
-  /** Time between two checks, in ms. */
-  readonly intervalMs: number;
-  /** The name of the mode in the log, as etcd has it. */
-  readonly name: string;
-  readonly fields: LogFields;
-  /** Called at startup and after each check, with the store's current revision. */
-  sample?(revision: number): void;
-  /** The revision to compact to now; 0 for none. */
-  due(nowMs: number, revision: number): number;
-  /** A compaction to `revision` took place. */
-  compacted(nowMs: number, revision: number): void;
-}
 
 export interface AutoCompactorOptions {
   readonly clock: Clock;

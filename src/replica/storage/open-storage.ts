@@ -12,7 +12,11 @@ import type { Disk } from "../../platform/disk.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { Random } from "../../platform/random.ts";
 import { reservePageCache } from "../../storage/bolt/pages/page-file.ts";
-import { type BoltBackend, openingBolt } from "../../storage/bolt/tree/bolt-backend.ts";
+import {
+  type BoltBackend,
+  type BoltOptions,
+  openingBolt,
+} from "../../storage/bolt/tree/bolt-backend.ts";
 import type { CommitObserver } from "../../storage/bolt/pages/page-store.ts";
 import { checksumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
 import { isHalfRestored } from "../../storage/restore/half-restored.ts";
@@ -57,29 +61,16 @@ export interface StorageOptions {
  * WalError, DiskError.
  */
 export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> {
-  const { platform, config, wal, onCommit } = options;
-  const { clock, disk, logger, scheduler, memory } = platform;
+  const { platform, config, wal } = options;
+  const { disk, logger, memory } = platform;
   const path = databasePath(config);
   refuseHalfRestored(disk, config.dataDir);
   adoptReceivedSnapshot({ disk, dataDir: config.dataDir, walDir: config.walDir });
-  const checksums = { path: checksumsPathOf(path), logger };
   // One scan verifies the database and, unless there is a checkpoint, builds the index.
   const sink = new IndexBuilder(platform.random.uint32());
   const indexFile = new IndexFile(platform, config.dataDir);
   const known = yield* indexFile.fingerprint();
-  const frameBytesMax = reservePageCache(memory.account("pageCache"));
-  const bolt = {
-    disk,
-    clock,
-    scheduler,
-    frameBytesMax,
-    path,
-    checksums,
-    sink,
-    known,
-    onCommit,
-    onFailure: wal.onFailure,
-  };
+  const bolt = { ...boltOptions(options), sink, known };
   // Lock the database before creating a WAL: a concurrently starting etcd would replace the WAL.
   let file = disk.existsSync(path) || !walExists(wal) ? yield* openingBolt(bolt) : null;
   let start: StartState | null = null;
@@ -156,6 +147,16 @@ export function namingDatabase(error: unknown, config: MemberConfig): unknown {
       ? error.remedy
       : "Restore the member from a snapshot, or remove it from the cluster and add it again.";
   return new StartError(`${databasePath(config)}: ${error.message}`, remedy, error);
+}
+
+/** Also reserves the page cache. */
+function boltOptions({ platform, config, wal, onCommit }: StorageOptions): BoltOptions {
+  const { disk, clock, scheduler, logger, memory } = platform;
+  const { onFailure } = wal;
+  const path = databasePath(config);
+  const checksums = { path: checksumsPathOf(path), logger };
+  const frameBytesMax = reservePageCache(memory.account("pageCache"));
+  return { disk, clock, scheduler, path, checksums, frameBytesMax, onCommit, onFailure };
 }
 
 function databasePath({ dataDir }: MemberConfig): string {

@@ -1,5 +1,4 @@
 import { copyBytes } from "../../base/byte-writer.ts";
-import type { ErrorCode } from "./types.ts";
 import { Flag, FRAME_HEADER_BYTES, FrameType, writeUint32 } from "./frames.ts";
 
 const NOTHING = new Uint8Array(0);
@@ -173,7 +172,7 @@ export class OutputBuffer {
     this.end += 8;
   }
 
-  rstStream(streamId: number, code: ErrorCode): void {
+  rstStream(streamId: number, code: number): void {
     this.#control(4, FrameType.rstStream, 0, streamId);
     writeUint32(this.bytes, this.end, code);
     this.end += 4;
@@ -186,7 +185,7 @@ export class OutputBuffer {
   }
 
   /** Writes GOAWAY. `debug` must be latin1. */
-  goaway(lastStreamId: number, code: ErrorCode, debug: string): void {
+  goaway(lastStreamId: number, code: number, debug: string): void {
     this.#control(8 + debug.length, FrameType.goaway, 0, 0);
     writeUint32(this.bytes, this.end, lastStreamId);
     writeUint32(this.bytes, this.end + 4, code);

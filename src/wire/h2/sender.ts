@@ -36,6 +36,7 @@ export interface SenderOwner {
   sourceFailed(streamId: number): void;
 }
 
+/** The part of the connection's configuration that the sender uses. */
 export interface SenderLimits {
   readonly nowMs: () => number;
   readonly outputHighWaterBytes: number;

@@ -50,7 +50,7 @@ export const MEMBER_FLAGS = section("Member", [
     "memory-limit",
     "size",
     "0",
-    "Memory that caches and queues are sized for, such as 512MiB; 0 is the cgroup or machine limit.",
+    "Memory to size caches and queues for, such as 512MiB; 0 is the cgroup or machine limit.",
   ],
   ["memory-mlock", "bool", "false", "Keeps all memory in RAM.", IGNORED],
   [

@@ -1,6 +1,20 @@
 import { durationText } from "../../base/units.ts";
 import type { LogFields } from "../../platform/logger.ts";
-import type { CompactionPlan } from "./auto-compactor.ts";
+
+/** Decides when to compact, and up to which revision. */
+export interface CompactionPlan {
+  /** Time between two checks, in ms. */
+  readonly intervalMs: number;
+  /** The name of the mode in the log, as etcd has it. */
+  readonly name: string;
+  readonly fields: LogFields;
+  /** Called at startup and after each check, with the store's current revision. */
+  sample?(revision: number): void;
+  /** The revision to compact to now; 0 for none. */
+  due(nowMs: number, revision: number): number;
+  /** A compaction to `revision` took place. */
+  compacted(nowMs: number, revision: number): void;
+}
 
 /** The longest time between two compactions, even if the retention period is longer. */
 const INTERVAL_MS_MAX = 3_600_000;
@@ -56,6 +70,32 @@ export class PeriodicPlan implements CompactionPlan {
 
   compacted(nowMs: number, revision: number): void {
     this.#lastMs = nowMs;
+    this.#lastRevision = revision;
+  }
+}
+
+/** Fixed, as in etcd. */
+const REVISION_INTERVAL_MS = 300_000;
+
+/** Keeps the newest revisions: every five minutes compacts to `retention` below the newest. */
+export class RevisionPlan implements CompactionPlan {
+  readonly name = "revision";
+  readonly intervalMs = REVISION_INTERVAL_MS;
+  readonly fields: LogFields;
+  readonly #retention: number;
+  #lastRevision = 0;
+
+  constructor(retention: number) {
+    this.#retention = retention;
+    this.fields = { "revision-compaction-retention": retention };
+  }
+
+  due(_nowMs: number, revision: number): number {
+    const wanted = revision - this.#retention;
+    return wanted <= 0 || wanted === this.#lastRevision ? 0 : wanted;
+  }
+
+  compacted(_nowMs: number, revision: number): void {
     this.#lastRevision = revision;
   }
 }
