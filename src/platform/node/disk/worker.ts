@@ -4,18 +4,22 @@
  */
 import * as fs from "node:fs";
 import { flushCompileCache } from "node:module";
+import { runInNewContext } from "node:vm";
 import { parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";
 import { allocate, posixCode, syncDirectory, writeAll } from "./posix.ts";
 import { Code, Control, RING_WORDS } from "./ring.ts";
 import type { BufferMessage, FailureMessage, WorkerInput } from "./ring.ts";
 
 const MASK = RING_WORDS - 1;
+/** Size of the forgotten buffers that is worth a collection of this thread's small heap. */
+const FORGOTTEN_BYTES_MAX = 16 * 1024 * 1024;
 
 class DiskThread {
   readonly #control: Int32Array;
   readonly #ring: Float64Array;
   readonly #errors: WorkerInput["errors"];
   readonly #buffers = new Map<number, Uint8Array>();
+  #forgottenBytes = 0;
   #head = 0;
   #messages = 0;
   /** Operations of the current list that are done. */
@@ -32,6 +36,7 @@ class DiskThread {
     for (;;) {
       const tail = Atomics.load(this.#control, Control.tail);
       if (tail === (this.#head | 0)) {
+        if (this.#forgottenBytes >= FORGOTTEN_BYTES_MAX) this.#collectGarbage();
         Atomics.wait(this.#control, Control.tail, tail);
         continue;
       }
@@ -62,9 +67,23 @@ class DiskThread {
     for (; this.#messages !== sent; this.#messages = (this.#messages + 1) | 0) {
       const received = receiveMessageOnPort(parentPort!) as { message: BufferMessage };
       const { id, buffer } = received.message;
-      if (buffer === null) this.#buffers.delete(id);
+      if (buffer === null) this.#forget(id);
       else this.#buffers.set(id, new Uint8Array(buffer));
     }
+  }
+
+  #forget(id: number): void {
+    this.#forgottenBytes += this.#buffers.get(id)?.length ?? 0;
+    this.#buffers.delete(id);
+  }
+
+  /**
+   * A shared buffer is freed only after both threads have collected it, and this thread allocates
+   * too little for V8 to do so soon. The server exposes `gc`; an embedding process may not.
+   */
+  #collectGarbage(): void {
+    this.#forgottenBytes = 0;
+    runInNewContext("globalThis.gc?.()");
   }
 
   /** Runs one operation, or skips it if an earlier one of the list has failed. */
