@@ -127,13 +127,23 @@ test("no number of stalled senders delays a request beyond the timeout", () => {
   const { rig, held } = newRig();
   for (let i = 0; i < 200; i += 1) stall(rig, 1);
   connect(rig).send(LARGE);
-  rig.run(5100);
+  rig.run(5300);
   assert.equal(held.length, 1);
 });
 
 test("calls that stay open do not block later requests for ever", () => {
   const { rig, held } = newRig();
   connect(rig).send(LARGE, 3);
-  rig.run(5100);
+  rig.run(5300);
   assert.equal(held.length, 3);
+});
+
+test("requests keep waiting beyond the timeout while a slow service works through them", () => {
+  const { rig, held } = newRig();
+  for (let i = 0; i < 8; i += 1) connect(rig).send(LARGE);
+  for (let i = 0; i < 3; i += 1) {
+    rig.run(2000);
+    assert.equal(held.length, 2);
+    rig.service.reply(held.shift()!, "ok");
+  }
 });

@@ -46,7 +46,7 @@ class Sender {
   /** Bytes received since `slowChecks` was reset. */
   progressBytes = 0;
   slowChecks = 0;
-  /** Consecutive checks at which all its uploads were waiting. */
+  /** Checks at which all its uploads were waiting while another sender was slow. */
   starvedChecks = 0;
   /** True while its stream windows are THROTTLED_WINDOW_BYTES. */
   isThrottled = false;
@@ -71,7 +71,7 @@ export interface AdmissionOptions {
  *
  * Invariant: an admitted request gets credit until it is complete, so partly received requests
  * cannot deadlock.
- * Invariant: other connections delay a connection's next request by at most the timeout.
+ * Invariant: slow senders delay a connection's next request by at most the timeout.
  */
 export class Admission {
   readonly #options: AdmissionOptions;
@@ -182,8 +182,12 @@ export class Admission {
   }
 
   readonly #check = (): void => {
+    let isAnySlow = false;
     for (const sender of this.#senders.values()) {
       this.#checkProgress(sender);
+      isAnySlow ||= sender.slowChecks > 1;
+    }
+    for (const sender of this.#senders.values()) {
       // A call that stays open, such as a campaign, must not block later requests.
       for (const upload of sender.dispatched) {
         if (++upload.ageChecks >= TIMEOUT_CHECKS) this.release(upload.call);
@@ -191,7 +195,8 @@ export class Admission {
       if (sender.waiting.size === 0) setThrottled(sender, false);
       if (sender.reservedBytes > 0) continue;
       if (sender.waiting.size === 0) this.#senders.delete(sender.connection);
-      else if (++sender.starvedChecks >= TIMEOUT_CHECKS) this.#admit(firstOf(sender.waiting));
+      else if (isAnySlow && ++sender.starvedChecks >= TIMEOUT_CHECKS)
+        this.#admit(firstOf(sender.waiting));
     }
     this.#admitWaiting();
     const { clock } = this.#options;
