@@ -39,7 +39,7 @@ export interface ReplicaHostOptions extends ReplicaTuning {
 /**
  * The life cycle of a replica: `open`, `run`, `serve`, `stopServing`, `close`.
  *
- * Invariant: the dispatcher and the peer port are never attached to a replica that is being replaced.
+ * Invariant: dispatcher and peer port are never attached to a replica that is being replaced.
  */
 export class ReplicaHost {
   readonly #options: ReplicaHostOptions;

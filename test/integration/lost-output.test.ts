@@ -25,7 +25,7 @@ async function start(
   const gone = once(child, "exit");
   prepare(child);
   const untilMs = performance.now() + LIMIT_MS;
-  while (!(await accepts(port))) {
+  while (!(await accepts(port)) || !(await fetch(`${url}/health`)).ok) {
     const isOver = child.exitCode !== null || performance.now() > untilMs;
     if (isOver) child.kill("SIGKILL");
     assert.ok(!isOver, `it does not serve; exit code ${child.exitCode}`);

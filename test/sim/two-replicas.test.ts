@@ -12,7 +12,7 @@ import { VirtualDisk } from "../../src/sim/world/disk.ts";
 import { putBytes } from "./cluster/world.ts";
 import { SimMember } from "./sim-member.ts";
 
-/** Two independent Raft groups on one scheduler and one budget, which holds a few dozen watchers. */
+/** Two Raft groups on one scheduler and one budget, which holds a few dozen watchers. */
 function twoReplicas() {
   const clock = new VirtualClock();
   const resources = {
@@ -22,7 +22,7 @@ function twoReplicas() {
   const start = (seed: number): SimMember =>
     new SimMember({ clock, seed, resources, disk: new VirtualDisk({ clock, seed }) });
   const [a, b] = [start(1), start(2)];
-  const settle = (): void => void clock.runFor(2000);
+  const settle = (): void => clock.runFor(2000);
   settle();
   return { ...resources, a, b, settle };
 }

@@ -40,7 +40,7 @@ export interface PeerOptions {
   readonly id: bigint;
   readonly urls: readonly string[];
   readonly scheduler: Scheduler;
-  /** The limit for the send queue of each stream. Further messages are dropped; Raft resends them. */
+  /** The send queue limit of each stream. Further messages are dropped; Raft resends them. */
   readonly queuedBytesMax: number;
   readonly events: PeerEvents;
   /** Opens a Raft snapshot of the applied state; null while an entry is half applied. */

@@ -138,7 +138,7 @@ test("a member without quorum answers /livez and /metrics, and holds gRPC calls"
   assert.match(raw.outcome(RANGE_STREAM), /\] 0 ?$/u);
 });
 
-test("a member that is still looking for its cluster is alive, and refuses peers at once", async () => {
+test("a member looking for its cluster is alive, and refuses peers at once", async () => {
   const world = new ThreeMembers();
   world.net.partition(["m0"], ["m1", "m2"]);
   void world.start("m0");
@@ -147,7 +147,7 @@ test("a member that is still looking for its cluster is alive, and refuses peers
   assert.equal((await get(world, "m0", "/members", 2380)).status, 503);
 });
 
-test("a taken port leaves no data directory and no listener; a lone member has a peer port", async () => {
+test("a taken port leaves no files or listeners; a lone member has a peer port", async () => {
   for (const [port, remedy] of [
     [2379, /--listen-client-urls/u],
     [2380, /--listen-peer-urls/u],
