@@ -207,8 +207,9 @@ test("probes are answered during an install, and no metric vanishes or is reset"
   };
   const before = scrape();
   await heal();
-  world.diskMs.min = world.diskMs.max = 50;
+  world.diskMs.min = world.diskMs.max = 20;
   await assertAliveButNotReady(world, name);
+  world.diskMs.min = world.diskMs.max = 1;
   await world.untilTrue(() => {
     const now = scrape();
     for (const [series, value] of before) {
