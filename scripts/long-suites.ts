@@ -22,6 +22,81 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     inCi: true,
     isLoadSensitive: true,
   },
+  clients: {
+    module: "test/compat/clients/suite.ts",
+    what: "every method of third-party clients: Go, Node, Python, Java; full: against etcd too",
+    inCi: true,
+    isLoadSensitive: true,
+  },
+  "cluster-sim": {
+    module: "test/sim/cluster/simulation/suite.ts",
+    what: "clusters of whole members in virtual time, with all kinds of faults; --from N --to M",
+    inCi: true,
+  },
+  campaign: {
+    module: "test/integration/campaign/suite.ts",
+    what: "clusters under load: leaders killed, members restarted and replaced; --members N",
+    inCi: true,
+  },
+  fairness: {
+    module: "test/integration/fairness/suite.ts",
+    what: "huge lists, stalled readers and compaction do not delay other clients",
+    inCi: true,
+    isLoadSensitive: true,
+  },
+  handover: {
+    module: "test/compat/handover/suite.ts",
+    what: "one data directory that etcd and Skein use in turn, stopped or killed",
+    inCi: true,
+  },
+  crash: {
+    module: "test/sim/crash/suite.ts",
+    what: "a member crashes at every step of its disk, then at random ones; bbolt checks each file",
+    inCi: true,
+  },
+  cluster: {
+    module: "test/compat/cluster/suite.ts",
+    what: "clusters of Skein and of Skein with etcd, whose leaders are killed under load",
+    inCi: true,
+  },
+  ctl: {
+    module: "test/compat/ctl/suite.ts",
+    what: "one script of commands by skeinctl and etcdctl, the same output",
+    inCi: true,
+    isLoadSensitive: true,
+  },
+  differential: {
+    module: "test/compat/differential/suite.ts",
+    what: "the same random requests to etcd 3.7.1 and to Skein, the same answers; --members 3",
+    inCi: true,
+  },
+  sim: {
+    module: "test/sim/raft/suite.ts",
+    what: "a Raft group in one process, with all kinds of faults; --from N --to M: these seeds",
+    inCi: true,
+  },
+  "differential-cluster": {
+    module: "test/compat/differential/cluster-suite.ts",
+    what: "the same to clusters of three members, each request to any of them",
+    inCi: true,
+    isLoadSensitive: true,
+  },
+  snapshot: {
+    module: "test/compat/snapshot/suite.ts",
+    what: "snapshots of a member under load, restored by both tools and served by both servers",
+    inCi: true,
+    isLoadSensitive: true,
+  },
+  bolt: {
+    module: "test/compat/bolt/suite.ts",
+    what: "database files of etcd 3.4 to 3.7 read, our own checked by bbolt",
+    inCi: true,
+  },
+  model: {
+    module: "test/raft/model-suite.ts",
+    what: "model check of the Raft core: every state of small, bounded clusters",
+    inCi: true,
+  },
   golden: {
     module: "test/raft/golden/suite.ts",
     what: "replays recorded Raft scenarios and compares the output; --dir D",
@@ -32,20 +107,10 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "our Raft core beside etcd's library: scenario files, and random ones line by line",
     inCi: true,
   },
-  sim: {
-    module: "test/sim/raft/suite.ts",
-    what: "a Raft group in one process, with all kinds of faults; --from N --to M: these seeds",
-    inCi: true,
-  },
   "mutation-raft": {
     module: "test/raft/mutation/suite.ts",
     what: "mutants of the Raft core: which seed finds each; --only PATTERN",
     inCi: false,
-  },
-  model: {
-    module: "test/raft/model-suite.ts",
-    what: "model check of the Raft core: every state of small, bounded clusters",
-    inCi: true,
   },
   "mutation-model": {
     module: "test/raft/mutation/model-suite.ts",
@@ -64,33 +129,10 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     inCi: true,
     isLoadSensitive: true,
   },
-  differential: {
-    module: "test/compat/differential/suite.ts",
-    what: "the same random requests to etcd 3.7.1 and to Skein, the same answers; --members 3",
-    inCi: true,
-  },
-  "differential-cluster": {
-    module: "test/compat/differential/cluster-suite.ts",
-    what: "the same to clusters of three members, each request to any of them",
-    inCi: true,
-    isLoadSensitive: true,
-  },
   "mutation-differential": {
     module: "test/compat/differential/mutation/suite.ts",
     what: "mutants of the server, one at a time, until differential sees each",
     inCi: false,
-  },
-  clients: {
-    module: "test/compat/clients/suite.ts",
-    what: "every method of third-party clients: Go, Node, Python, Java; full: against etcd too",
-    inCi: true,
-    isLoadSensitive: true,
-  },
-  ctl: {
-    module: "test/compat/ctl/suite.ts",
-    what: "one script of commands by skeinctl and etcdctl, the same output",
-    inCi: true,
-    isLoadSensitive: true,
   },
   errors: {
     module: "test/compat/errors/suite.ts",
@@ -108,16 +150,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "locks and elections beside etcd: the same answers, holders, waiters and observers",
     inCi: true,
   },
-  cluster: {
-    module: "test/compat/cluster/suite.ts",
-    what: "clusters of Skein and of Skein with etcd, whose leaders are killed under load",
-    inCi: true,
-  },
-  campaign: {
-    module: "test/integration/campaign/suite.ts",
-    what: "clusters under load: leaders killed, members restarted and replaced; --members N",
-    inCi: true,
-  },
   kill: {
     module: "test/integration/kill/suite.ts",
     what: "load, kill -9, restart: every acknowledged write is there",
@@ -131,16 +163,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   power: {
     module: "test/sim/power/suite.ts",
     what: "kill in the simulator, with writes lost or torn at power loss",
-    inCi: true,
-  },
-  crash: {
-    module: "test/sim/crash/suite.ts",
-    what: "a member crashes at every step of its disk, then at random ones; bbolt checks each file",
-    inCi: true,
-  },
-  bolt: {
-    module: "test/compat/bolt/suite.ts",
-    what: "database files of etcd 3.4 to 3.7 read, our own checked by bbolt",
     inCi: true,
   },
   snap: {
@@ -159,11 +181,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "watches under load, kills and compactions: ordered, complete, resumable",
     inCi: true,
   },
-  handover: {
-    module: "test/compat/handover/suite.ts",
-    what: "one data directory that etcd and Skein use in turn, stopped or killed",
-    inCi: true,
-  },
   utl: {
     module: "test/compat/utl/suite.ts",
     what: "skeinutl beside etcdutl: status, hashes, damage, and both servers on what both restore",
@@ -172,11 +189,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   flip: {
     module: "test/sim/flip/suite.ts",
     what: "every byte of a small log and a small database changed, every length cut",
-    inCi: true,
-  },
-  "cluster-sim": {
-    module: "test/sim/cluster/simulation/suite.ts",
-    what: "clusters of whole members in virtual time, with all kinds of faults; --from N --to M",
     inCi: true,
   },
   "mutation-cluster": {
@@ -188,18 +200,6 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     module: "test/sim/faults/suite.ts",
     what: "no space, I/O errors and read-only at every call of a disk; slow syncs",
     inCi: true,
-  },
-  snapshot: {
-    module: "test/compat/snapshot/suite.ts",
-    what: "snapshots of a member under load, restored by both tools and served by both servers",
-    inCi: true,
-    isLoadSensitive: true,
-  },
-  fairness: {
-    module: "test/integration/fairness/suite.ts",
-    what: "huge lists, stalled readers and compaction do not delay other clients",
-    inCi: true,
-    isLoadSensitive: true,
   },
   bench: {
     module: "bench/suite.ts",

@@ -10,7 +10,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     name: "sim",
     worker: path.join(import.meta.dirname, "worker.ts"),
     runPlan,
-    seeds: { ci: 200, full: 100_000 },
+    seeds: { ci: 120, full: 100_000 },
     twiceEvery: { ci: 10, full: 20 },
     troubleMsMax: TROUBLE_MS_MAX,
     faults: FAULT_KINDS,

@@ -15,6 +15,8 @@ const SEED_MAX = 2 ** 32;
 const TOLD_EVERY = 1000;
 /** The run ends after this many failures. */
 const FAILURES_MAX = 5;
+/** A small sample can miss a rare event by chance. Up to this many more seeds then look for it. */
+const EXTRA_SEEDS_MAX = 200;
 
 /** A suite that runs a simulation for many seeds. */
 export interface SeedSuite {
@@ -80,10 +82,17 @@ export async function runSeeds(suite: SeedSuite, options: LongOptions): Promise<
     return failures.length >= FAILURES_MAX;
   };
   await workOff(suite.worker, range, isDone);
+  const needsCoverage = range.to - range.from >= suite.seeds.ci;
+  const isCovered = (): boolean => missingIn(suite, tally).length === 0;
+  if (needsCoverage && failures.length === 0 && !isCovered()) {
+    const extra = { ...range, from: range.to, to: range.to + EXTRA_SEEDS_MAX };
+    await workOff(suite.worker, extra, (done) => isDone(done) || isCovered());
+  }
   for (const failure of failures) tell(suite, failure);
+  const total = passed + failures.length;
   const seconds = ((performance.now() - startMs) / 1000).toFixed(0);
-  console.log(`${suite.name}: seeds ${range.from} to ${range.to - 1}, ${seconds} s: ${tally}`);
-  const missing = range.to - range.from < suite.seeds.ci ? [] : missingIn(suite, tally);
+  console.log(`${suite.name}: ${total} seeds from ${range.from}, ${seconds} s: ${tally}`);
+  const missing = needsCoverage ? missingIn(suite, tally) : [];
   if (missing.length > 0) console.log(`FAILED: never happened: ${missing.join(", ")}`);
   const wrong: Wrong | undefined = failures[0]?.outcome.wrong ?? undefined;
   const failed = failures.length + missing.length;
