@@ -7,6 +7,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { variantsFor } from "../../sample.ts";
 import { type ServerProgram, skeinProgram, startServer } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { runNodeClients } from "./node/main.ts";
@@ -100,10 +101,15 @@ function surviving(name: string, program: () => ClientProgram): Judge {
   };
 }
 
-/** Runs every client that can be built here against Skein; with `--size full` against etcd, too. */
-export async function run({ size, args }: LongOptions): Promise<LongResult> {
+/**
+ * Runs every client that can be built here against Skein and etcd. At CI size, runs only against
+ * Skein: the Go client, and the clients of one other language, chosen by the seed.
+ */
+export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
+  const languages = ["Go", ...variantsFor(["Node", "Python", "Java"], { seed, size })];
   const ready = JUDGES.flatMap((each) => {
-    if (each.isLong === true && size !== "full") return [];
+    const isSampled = each.isLong !== true && languages.some((name) => each.title.startsWith(name));
+    if (size === "ci" && !isSampled) return [];
     try {
       return [{ ...each, judge: each.prepare() }];
     } catch (error) {
