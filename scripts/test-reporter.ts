@@ -1,3 +1,4 @@
+/* oxlint-disable import/no-default-export -- Node loads a reporter by its default export. */
 /**
  * The `node:test` reporter of `npm test`. It runs inside the process of each test file, prints
  * failed and skipped tests, and ends with `N passed, N failed`. Suites are not counted as passed.
