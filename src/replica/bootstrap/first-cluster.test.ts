@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { setImmediate as turn } from "node:timers/promises";
+import { setImmediate } from "node:timers/promises";
 import { test } from "node:test";
 import type { LogFields, Logger } from "../../platform/logger.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
@@ -50,7 +50,7 @@ class Rig {
     );
     // Let the promises of completed lookups continue.
     while (outcome === undefined) {
-      await turn();
+      await setImmediate();
       clock.step();
     }
     return outcome;
@@ -101,16 +101,16 @@ test("a member that is not in DNS does not start, and says what it was told", as
   const rig = new Rig();
   const { services, hosts } = rig.resolver;
   const nobody = (name: string): string => `lookup ${name} on 10.0.0.1:53: no such host`;
-  const asked = "error setting up initial cluster: ";
+  const setup = "error setting up initial cluster: ";
   assert.equal(
     await rig.sendRequest(),
-    `0 s: ${asked}error querying DNS SRV records for _etcd-server-ssl ${nobody(SECURE)}\n` +
+    `0 s: ${setup}error querying DNS SRV records for _etcd-server-ssl ${nobody(SECURE)}\n` +
       `error querying DNS SRV records for _etcd-server ${nobody(PLAIN)}`,
   );
   services.set(PLAIN, [{ host: "b.example.com", port: 1 }]);
   assert.equal(
     await rig.sendRequest(),
-    `0 s: ${asked}cannot find local etcd member "a" in SRV records`,
+    `0 s: ${setup}cannot find local etcd member "a" in SRV records`,
   );
   services.set(PLAIN, []).set(SECURE, [{ host: "a.example.com", port: 1 }]);
   assert.match(
@@ -120,7 +120,7 @@ test("a member that is not in DNS does not start, and says what it was told", as
   hosts.delete("a.example.com");
   assert.equal(
     await rig.sendRequest(),
-    `0 s: ${asked}${nobody("a.example.com")}\n${nobody("a.example.com")}`,
+    `0 s: ${setup}${nobody("a.example.com")}\n${nobody("a.example.com")}`,
   );
 });
 

@@ -39,7 +39,7 @@ export function checkBeforeServing(
       done(
         new StartError(
           `${memberId.toString(16)} found data inconsistency with peers`,
-          `Its keys differ from those of ${ids}: find the damaged one (skeinctl endpoint hashkv), ` +
+          `Its keys differ from those of ${ids}: find the bad one (skeinctl endpoint hashkv), ` +
             "remove that member, and add it again with an empty directory.",
         ),
       );
