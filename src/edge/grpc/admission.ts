@@ -140,7 +140,7 @@ export class Admission {
     const upload = { call, sender, bytes, sharedBytes: 0, ageChecks: 0 };
     this.#senders.set(connection, sender);
     this.#uploads.set(call, upload);
-    this.#timer ??= this.#options.clock.startTimer(CHECK_MS, this.#check);
+    if (this.#timer === null) this.#timer = this.#options.clock.startTimer(CHECK_MS, this.#check);
     connection.h2.setAutoCredit(call.streamId, false);
     sender.waiting.add(upload);
     this.#queue.add(sender);
