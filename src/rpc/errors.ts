@@ -10,7 +10,7 @@ export interface WireError {
 /** The same as `unreadableRequest`, for a message of a stream. */
 export const UNREADABLE_MESSAGE = "grpc: failed to unmarshal the received message: ";
 
-/** gRPC's own words for a unary call whose bytes are no message. */
+/** gRPC's error text for a unary request that cannot be decoded. */
 export function unreadableRequest(error: ProtoError): string {
   return `grpc: error unmarshalling request: ${error.message}`;
 }
@@ -41,7 +41,7 @@ export const WIRE_ERRORS = {
   requestTooLarge: failure(Code.invalidArgument, "etcdserver: request is too large"),
   // Declared ResourceExhausted; 3.7.1 sends Unknown, since gRPC does not know the error's type.
   tooManyRequests: failure(Code.unknown, "etcdserver: too many requests"),
-  // An error of ours: etcd makes such a reply, whatever memory it takes.
+  // Specific to Skein: etcd builds such a reply regardless of the memory it needs.
   replyTooLarge: failure(
     Code.resourceExhausted,
     "skein: the reply of this transaction is too large, ask for fewer keys; its writes are done",
@@ -58,7 +58,7 @@ export const WIRE_ERRORS = {
     Code.unavailable,
     "etcdserver: request timed out, possibly due to connection lost",
   ),
-  // No leader was seen: etcd's own deadline ends the wait, in Go's words. The write is in doubt.
+  // No leader was seen, so etcd reports Go's context deadline. The write may still be applied.
   leaderless: failure(Code.deadlineExceeded, "context deadline exceeded"),
   appliedTimeout: failure(
     Code.unavailable,

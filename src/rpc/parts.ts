@@ -2,7 +2,7 @@ import { ByteWriter } from "../base/byte-writer.ts";
 import type { WireError } from "./errors.ts";
 import { type ByteSource, Code } from "./rpc.ts";
 
-/** From this size on bytes are not copied, but sent from where they are. */
+/** Byte ranges of at least this size are referenced instead of copied. */
 const WHOLE_BYTES_LEAST = 4096;
 /** Copied bytes are collected in parts of about this size, instead of one buffer that grows. */
 const SMALL_PART_BYTES = 64 * 1024;
@@ -21,10 +21,10 @@ export function sendError(bytes: number): WireError | null {
   return { code: Code.resourceExhausted, message };
 }
 
-/** Builds a large message from parts that stay where they are. */
+/** Builds a message as a list of parts, without copying the large ones. */
 export class PartsWriter {
   readonly parts: Uint8Array[] = [];
-  /** Between two large parts. */
+  /** Collects small writes between two large parts. */
   readonly #small = new ByteWriter();
 
   byte(value: number): void {

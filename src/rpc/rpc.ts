@@ -65,8 +65,8 @@ export interface ReplySink {
    */
   reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void;
   /**
-   * True when unread replies have used up half of the memory that there is for them: large ones
-   * should then be pulled, as copies of them might leave no memory for new calls.
+   * True when unread replies use half of their memory limit. Large replies should then be pulled,
+   * because copies could leave no memory for new calls.
    */
   isUnderMemoryPressure(callId: CallId): boolean;
   /** Ends a unary call with a message of exactly `totalBytes`, pulled from `source`. */
@@ -76,10 +76,7 @@ export interface ReplySink {
    * mark: the producer should wait for `Handler.writable`. The message is queued all the same.
    */
   send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean;
-  /**
-   * The same with several messages at once, each in `bytes[start, end)` behind its gRPC prefix, for
-   * many small ones.
-   */
+  /** Like `send`, for many small messages. Each one in `bytes[start, end)` has its gRPC prefix. */
   sendFramed(
     callId: CallId,
     bytes: Uint8Array,
@@ -88,8 +85,7 @@ export interface ReplySink {
     messages: number,
   ): boolean;
   /**
-   * The same with a pulled message, for large ones; one at a time, `writable` follows when it is
-   * through.
+   * Like `send`, for a large message that is pulled. Wait for `writable` before sending the next.
    */
   sendFrom(callId: CallId, totalBytes: number, source: ByteSource): void;
   /**

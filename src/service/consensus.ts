@@ -1,10 +1,10 @@
-/** What the service needs of consensus; `member` puts a consensus Group behind it. */
+/** The service's interface to the Raft group. */
 export interface Consensus {
-  /** Null when taken; the data must not change afterwards. Without a leader it waits for one. */
+  /** Returns null if accepted; `data` must not change afterwards. Waits for a leader if needed. */
   propose(data: Uint8Array): "uncommitted limit" | "too many requests" | null;
   /**
-   * The same for what only the leader may decide: false, and nothing is proposed, where this member
-   * does not lead. It is never passed on to another leader, who may have decided otherwise.
+   * Proposes only if this member leads, and returns false otherwise. The proposal is never
+   * forwarded, because another leader may have decided differently.
    */
   proposeAsLeader(data: Uint8Array): boolean;
   /** The entries of this member's log that are not wholly applied, committed or not. */
@@ -17,14 +17,13 @@ export interface Consensus {
   /** True when the applied state answers a linearizable read at once. */
   readNow(): boolean;
   /**
-   * Takes part in the next round of reads and returns its number: the service's `readable` follows
+   * Joins the next ReadIndex round and returns its number. `PendingReads.readable` is later called
    * with that number or a higher one.
    */
   readIndex(): number;
   /**
-   * The other members have confirmed that this one led at this time, monotonic ms, or later. Each
-   * round of reads renews it, whether its index is applied or not; −Infinity when another one
-   * leads.
+   * The latest time (monotonic ms) at which this member is confirmed to have led. Each ReadIndex
+   * round updates it, even before its index is applied. −Infinity if another member leads.
    */
   ledMs(): number;
   /** True while a leader is known. */

@@ -25,7 +25,7 @@ function newRig() {
   store.begin();
   store.put(newSpan(Buffer.from("k")), newSpan(Buffer.from("v")), 0n);
   store.end();
-  // Each look at the clock uses up the time of a turn, so that calls have to wait.
+  // Each clock read uses up a time slice, so calls have to wait.
   const clock = new BusyClock(5);
   const quiet: Partial<ReplySink> = { reply() {}, send: () => true, finish() {} };
   const sink = { ...quiet, caller: SILENT_SINK.caller } as ReplySink;
@@ -42,7 +42,7 @@ function large(fields: Partial<RangeRequest> = {}): RangeRequest {
   return { ...createRangeRequest(), key: Buffer.from("k"), rangeEnd, ...fields };
 }
 
-const kinds: Record<string, (rig: ReturnType<typeof newRig>, callId: CallId) => void> = {
+const KINDS: Record<string, (rig: ReturnType<typeof newRig>, callId: CallId) => void> = {
   ranges: ({ ranges }, callId) => ranges.range(callId, large()),
   streams: ({ ranges }, callId) => ranges.rangeStream(callId, large(), MIB),
   "sorted streams": ({ ranges }, callId) =>
@@ -61,11 +61,11 @@ function bufferBytes(): number {
   return process.memoryUsage().arrayBuffers;
 }
 
-for (const [name, ask] of Object.entries(kinds)) {
-  test(`${name} that are cancelled while they wait for a turn hold no memory`, () => {
+for (const [name, sendRequest] of Object.entries(KINDS)) {
+  test(`${name} that are cancelled while they wait for a time slice hold no memory`, () => {
     const rig = newRig();
     const before = bufferBytes();
-    for (let callId = 1; callId <= CALLS; callId += 1) ask(rig, callId);
+    for (let callId = 1; callId <= CALLS; callId += 1) sendRequest(rig, callId);
     assert.ok(rig.ranges.inFlight + rig.txns.inFlight >= CALLS - 1, "they wait");
     for (let callId = 1; callId <= CALLS; callId += 1) {
       rig.ranges.cancel(callId);
@@ -73,6 +73,6 @@ for (const [name, ask] of Object.entries(kinds)) {
     }
     const heldMib = (bufferBytes() - before) / MIB;
     assert.ok(heldMib < CALLS / 4, `${heldMib.toFixed(0)} MiB for ${CALLS} dead calls`);
-    while (rig.clock.turn());
+    while (rig.clock.runIteration());
   });
 }

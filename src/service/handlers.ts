@@ -47,7 +47,7 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
   const { kv, ranges, reads, maintenance, health } = parts;
   const { unary: lease, keepAlives, lists } = parts.leases;
   const { unary: cluster, leader } = parts.cluster;
-  const { locks, elections, claims } = parts.locks;
+  const { locks, elections, waiters } = parts.locks;
   /** For a call that may wait for a read index, and also holds state in `owner`. */
   const afterRead = (request: Request, owner: Cancellable): Handler => ({
     request,
@@ -92,7 +92,7 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
     "grpc.health.v1.Health/Check": { request: health.check.bind(health) },
     "grpc.health.v1.Health/List": { request: health.list.bind(health) },
     "grpc.health.v1.Health/Watch": health,
-    "v3electionpb.Election/Campaign": afterRead(elections.campaign.bind(elections), claims),
+    "v3electionpb.Election/Campaign": afterRead(elections.campaign.bind(elections), waiters),
     "v3electionpb.Election/Proclaim": { request: elections.proclaim.bind(elections) },
     "v3electionpb.Election/Leader": afterRead(elections.leader.bind(elections), elections),
     "v3electionpb.Election/Observe": {
@@ -100,7 +100,7 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
       writable: elections.writable.bind(elections),
     },
     "v3electionpb.Election/Resign": { request: elections.resign.bind(elections) },
-    "v3lockpb.Lock/Lock": afterRead(locks.lock.bind(locks), claims),
+    "v3lockpb.Lock/Lock": afterRead(locks.lock.bind(locks), waiters),
     "v3lockpb.Lock/Unlock": { request: locks.unlock.bind(locks) },
   };
   return METHODS.map(({ path }) => handlers[path as MethodPath]);

@@ -1,27 +1,26 @@
-/** So many looks in a row without a leader make a long absence (etcd). */
-const LOOKS_MAX = 3;
+/** Consecutive checks without a leader after which streams are ended (as in etcd). */
+const MISSES_MAX = 3;
 
 /**
- * Tells an election from a member that is cut off: looks once in an election timeout whether there
- * is a leader. A client has to find another member for each stream that is ended, so that is not
- * done for a short absence.
+ * Distinguishes an election from a partition by checking for a leader once per election timeout. A
+ * short absence does not end streams, because their clients would all have to reconnect.
  */
 export class LeaderAbsence {
   readonly #electionTimeoutMs: number;
-  #lookedMs: number;
+  #checkedMs: number;
   #misses = 0;
 
   /** `nowMs`: the time at the start, monotonic. */
   constructor(electionTimeoutMs: number, nowMs: number) {
     this.#electionTimeoutMs = electionTimeoutMs;
-    this.#lookedMs = nowMs;
+    this.#checkedMs = nowMs;
   }
 
-  /** To be called once a tick. True, with each further look, while the absence is a long one. */
-  look(hasLeader: boolean, nowMs: number): boolean {
-    if (nowMs - this.#lookedMs < this.#electionTimeoutMs) return false;
-    this.#lookedMs = nowMs;
+  /** Call once per tick. Returns true at each check while the leader has been absent too long. */
+  check(hasLeader: boolean, nowMs: number): boolean {
+    if (nowMs - this.#checkedMs < this.#electionTimeoutMs) return false;
+    this.#checkedMs = nowMs;
     this.#misses = hasLeader ? 0 : this.#misses + 1;
-    return this.#misses >= LOOKS_MAX;
+    return this.#misses >= MISSES_MAX;
   }
 }

@@ -8,7 +8,7 @@ interface PendingRead {
   readonly run: () => void;
   readonly fail: () => void;
   readonly startedMs: number;
-  /** The round of reads that answers it; a later one does, too. */
+  /** The read is ready when this ReadIndex round, or a later one, completes. */
   readonly round: number;
 }
 
@@ -56,7 +56,7 @@ export class PendingReads {
     }
   }
 
-  /** The call is dead: its read is not run any more. */
+  /** Drops the read of a cancelled call. */
   cancel(callId: CallId): void {
     const number = this.#numbers.get(callId);
     if (number !== undefined) this.#remove(number, this.#reads.get(number)!);

@@ -77,13 +77,10 @@ export interface ServiceOptions {
   readonly defragment: (done: () => void) => void;
   /** Opens the present state of the database; null when that is not possible at this moment. */
   readonly openRoot: () => BackendRoot | null;
-  /**
-   * Commits, and opens an image of the database as it is then; null when that is not possible at
-   * this moment.
-   */
+  /** Commits and opens a database snapshot. Null means: retry later. */
   readonly openSnapshot: () => DatabaseSnapshot | null;
   readonly newSha256: () => Digest;
-  /** Asks the leader about leases, while this member does not keep their time. */
+  /** Forwards lease requests to the leader while this member is not the primary lessor. */
   readonly leaseKeeper: LeaseKeeper;
   readonly control: ClusterControl;
   /** The storage version of the database; empty when it has none. */
@@ -219,7 +216,7 @@ export class Service implements RpcService {
   tick(): void {
     const { clock, store, electionTimeoutMs, consensus, sink } = this.#context;
     const nowMs = clock.monotonicMs();
-    if (this.#leaderAbsence.look(consensus.hasLeader(), nowMs)) {
+    if (this.#leaderAbsence.check(consensus.hasLeader(), nowMs)) {
       // These streams would wait here for events that only other members have.
       this.#abortStreams(WIRE_ERRORS.noLeader, (callId) => needsLeader(sink, callId));
     }

@@ -42,7 +42,7 @@ interface Held {
 
 /** A reply that holds memory. */
 class HeldReply implements ByteSource {
-  /** Null once it is released: the call of a reply that was given up may stay for ever. */
+  /** Null once released, because the call of an aborted reply may stay open indefinitely. */
   #held: Held | null;
   readonly #unread: Set<HeldReply>;
   /** Why it failed, once it is released. */

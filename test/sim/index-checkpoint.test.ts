@@ -39,7 +39,14 @@ class World {
     const { clock, disk } = this;
     const said: string[] = [];
     const logger: Logger = { ...SILENT, log: (_level, text) => void said.push(text) };
-    this.member = new SimMember({ clock, disk, logger, seed: SEED, lookMs: 1, onFatal: () => {} });
+    this.member = new SimMember({
+      clock,
+      disk,
+      logger,
+      seed: SEED,
+      msPerRead: 1,
+      onFatal: () => {},
+    });
     assert.ok(clock.runUntil(() => this.member.replica.isReady, LIMIT_MS));
     assert.equal(disk.existsSync(INDEX), false);
     return said.includes("read the index from its checkpoint") ? "read" : "built";

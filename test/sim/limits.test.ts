@@ -33,7 +33,7 @@ interface World {
   readonly fatal: Error[];
 }
 
-function readyMember(options: { readonly lookMs?: number } = {}): World {
+function readyMember(options: { readonly msPerRead?: number } = {}): World {
   const clock = new VirtualClock();
   const latencyMs = { min: 0, max: 0 };
   const disk = new VirtualDisk({ clock, seed: 7, latencyMs });
@@ -122,7 +122,7 @@ test("after a failed sync nothing is acknowledged and the member stops", () => {
 });
 
 test("a long deletion is seen whole or not at all by reads in between", () => {
-  const world = readyMember({ lookMs: 0.5 });
+  const world = readyMember({ msPerRead: 0.5 });
   const { clock, member } = world;
   const keys = 20_000;
   for (let from = 0; from < keys; from += 100) {

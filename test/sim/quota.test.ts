@@ -60,13 +60,13 @@ class World {
   /** Duration of a disk operation in ms; may be changed at any time. */
   readonly latencyMs = { min: 0, max: 0 };
   member: SimMember;
-  readonly #lookMs: number;
+  readonly #msPerRead: number;
   #disk: VirtualDisk;
 
-  /** With `lookMs` above 0, entries are applied in slices, as in a busy process. */
-  constructor(lookMs = 0) {
+  /** With `msPerRead` above 0, entries are applied in slices, as in a busy process. */
+  constructor(msPerRead = 0) {
     const { clock, latencyMs } = this;
-    this.#lookMs = lookMs;
+    this.#msPerRead = msPerRead;
     this.#disk = new VirtualDisk({ clock, seed: 5, latencyMs });
     this.member = this.#start();
   }
@@ -92,7 +92,7 @@ class World {
       disk: this.#disk,
       seed: 5,
       quotaBackendBytes: QUOTA_BYTES,
-      lookMs: this.#lookMs,
+      msPerRead: this.#msPerRead,
     });
     assert.ok(clock.runUntil(() => member.replica.isReady, READY_LIMIT_MS));
     return member;

@@ -75,7 +75,7 @@ class World {
       disk,
       seed: 3,
       quotaBackendBytes: QUOTA_BYTES,
-      lookMs: 2,
+      msPerRead: 2,
     });
     assert.ok(clock.runUntil(() => member.replica.isReady, READY_LIMIT_MS));
     return member;

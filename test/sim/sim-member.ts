@@ -148,10 +148,10 @@ export interface SimMemberOptions {
   /** Other settings of the member. */
   readonly config?: Partial<MemberConfig>;
   /**
-   * Time in ms that passes with each look at the clock; default 0. Virtual time stands still while
+   * Time in ms that passes with each clock read; default 0. Virtual time stands still while
    * code runs, so with 0, long work is never done in slices.
    */
-  readonly lookMs?: number;
+  readonly msPerRead?: number;
   /**
    * Is called when the member is opened but does not run yet. It must call `run`, or the member
    * never runs.
@@ -163,22 +163,22 @@ export interface SimMemberOptions {
   ) => void;
 }
 
-/** The time as a busy process sees it: it advances with each look and never goes back. */
+/** The time as a busy process sees it: it advances with each read and never goes back. */
 class BusyClock implements Clock {
   readonly #clock: Clock;
-  readonly #lookMs: number;
+  readonly #msPerRead: number;
   #worldMs = 0;
   #aheadMs = 0;
   #lastMs = 0;
 
-  constructor(clock: Clock, lookMs: number) {
+  constructor(clock: Clock, msPerRead: number) {
     this.#clock = clock;
-    this.#lookMs = lookMs;
+    this.#msPerRead = msPerRead;
   }
 
   monotonicMs(): number {
     const worldMs = this.#clock.monotonicMs();
-    this.#aheadMs = worldMs === this.#worldMs ? this.#aheadMs + this.#lookMs : 0;
+    this.#aheadMs = worldMs === this.#worldMs ? this.#aheadMs + this.#msPerRead : 0;
     this.#worldMs = worldMs;
     this.#lastMs = Math.max(this.#lastMs, worldMs + this.#aheadMs);
     return this.#lastMs;
@@ -213,9 +213,9 @@ export class SimMember {
   constructor(options: SimMemberOptions) {
     this.#clock = new ProcessClock(options.clock);
     this.#sink = new SimSink(this.#clock);
-    const { lookMs } = options;
+    const { msPerRead } = options;
     const platform = {
-      clock: lookMs === undefined ? this.#clock : new BusyClock(this.#clock, lookMs),
+      clock: msPerRead === undefined ? this.#clock : new BusyClock(this.#clock, msPerRead),
       disk: options.disk,
       network: options.network ?? NO_NETWORK,
       resolver: new VirtualResolver(options.clock),

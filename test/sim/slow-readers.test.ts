@@ -101,10 +101,10 @@ class World {
   readonly sink = new PullSink();
   readonly member: SimMember;
 
-  constructor(lookMs: number) {
+  constructor(msPerRead: number) {
     const { clock, sink } = this;
     const disk = new VirtualDisk({ clock, seed: 1 });
-    this.member = new SimMember({ clock, disk, seed: 1, lookMs });
+    this.member = new SimMember({ clock, disk, seed: 1, msPerRead });
     const { dispatcher } = this.member;
     sink.writable = (callId) => dispatcher.writable(callId);
     sink.cancel = (callId) => dispatcher.cancel(callId);

@@ -4,7 +4,7 @@ import type { HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import { wholeBody } from "../../wire/http1/whole-body.ts";
 import { plainError, wrongMethod } from "../../consensus/transport/raft-routes.ts";
-import { encodeHashAnswer, readHashQuestion } from "../../service/maintenance/hash-messages.ts";
+import { encodeHashAnswer, readPeerHashRequest } from "../../service/maintenance/hash-messages.ts";
 
 /** A request holds one number. */
 const REQUEST_BYTES_MAX = 4096;
@@ -28,7 +28,7 @@ export function serveHash(
   const { line, fields } = exchange.head;
   const cluster = clusterId.toString(16);
   return wholeBody(REQUEST_BYTES_MAX, (body) => {
-    const revision = body === null ? null : readHashQuestion(body);
+    const revision = body === null ? null : readPeerHashRequest(body);
     if (line[0] !== "GET") {
       exchange.reply(...wrongMethod("GET"));
     } else if ((fields.get("x-etcd-cluster-id") || cluster) !== cluster) {

@@ -3,10 +3,10 @@ import { test } from "node:test";
 import type { KvHash } from "../../service/maintenance/kv-hashes.ts";
 import {
   encodeHashAnswer,
-  encodeHashQuestion,
+  encodePeerHashRequest,
   type HashAnswer,
   readHashAnswer,
-  readHashQuestion,
+  readPeerHashRequest,
 } from "../../service/maintenance/hash-messages.ts";
 import type { PeerHash } from "./peer-hashes.ts";
 import { judgeCompaction, type Round, suspectOf, WHOLE_CLUSTER } from "./verdicts.ts";
@@ -14,8 +14,8 @@ import { judgeCompaction, type Round, suspectOf, WHOLE_CLUSTER } from "./verdict
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 
 test("requests and responses are byte for byte etcd's", () => {
-  assert.deepEqual(encodeHashQuestion(5), bytes('{"revision":5}'));
-  assert.deepEqual(encodeHashQuestion(0), bytes("{}"));
+  assert.deepEqual(encodePeerHashRequest(5), bytes('{"revision":5}'));
+  assert.deepEqual(encodePeerHashRequest(0), bytes("{}"));
   const hash = { hash: 2804068566, compactRevision: -1, hashRevision: 5, hasKeys: true };
   const text =
     '{"header":{"revision":6},"hash":2804068566,"compact_revision":-1,"hash_revision":5}';
@@ -23,13 +23,13 @@ test("requests and responses are byte for byte etcd's", () => {
   assert.deepEqual(readHashAnswer(bytes(text)), {
     ...{ revision: 6, hash: 2804068566, compactRevision: -1 },
   });
-  assert.equal(readHashQuestion(bytes('{"revision":5}')), 5);
-  assert.equal(readHashQuestion(bytes("{}")), 0);
+  assert.equal(readPeerHashRequest(bytes('{"revision":5}')), 5);
+  assert.equal(readPeerHashRequest(bytes("{}")), 0);
 });
 
 test("malformed requests and responses are rejected", () => {
   for (const text of ["", "5", "[]", "null", '{"revision":"5"}', '{"revision":1.5}', "{"]) {
-    assert.equal(readHashQuestion(bytes(text)), null, text);
+    assert.equal(readPeerHashRequest(bytes(text)), null, text);
   }
   for (const text of [
     "",

@@ -4,7 +4,7 @@ import type { Platform } from "../../platform/platform.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import { tryUrls } from "../bootstrap/try-urls.ts";
 import {
-  encodeHashQuestion,
+  encodePeerHashRequest,
   HASH_PATH,
   type HashAnswer,
   readHashAnswer,
@@ -57,7 +57,7 @@ function requestHash(
     ["Content-Type", "application/json"],
     ["X-Etcd-Cluster-ID", clusterId.toString(16)],
   ];
-  const body = encodeHashQuestion(revision);
+  const body = encodePeerHashRequest(revision);
   let error = "no answer";
   const read = (answer: PeerResponse): HashAnswer | null => {
     if (answer.status === 200) return readHashAnswer(answer.body);

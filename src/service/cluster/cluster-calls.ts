@@ -23,10 +23,7 @@ export interface ClusterCallsOptions {
   readonly header: (revision: number) => ResponseHeader;
 }
 
-/**
- * Everything that clients and other members ask about the cluster: its members, changes of them,
- * its leader.
- */
+/** Composes the handlers for membership and leadership requests from clients and peers. */
 export class ClusterCalls {
   readonly unary: ClusterService;
   readonly changes: MemberChanges;
@@ -41,7 +38,7 @@ export class ClusterCalls {
     this.unary = new ClusterService({ ...options, changes: this.changes });
   }
 
-  /** This member is no voter yet. */
+  /** True while this member is a learner. */
   get isLearner(): boolean {
     const { membership, memberId } = this.#options;
     return membership.hasLearners && membership.get(memberId)?.isLearner === true;

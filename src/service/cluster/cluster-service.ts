@@ -62,7 +62,7 @@ export class ClusterService {
     );
   }
 
-  /** The answer names the new member, which has no name yet, and then all. */
+  /** The response has the new member, still without a name, and the full member list. */
   memberAdd(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { peerURLs, isLearner } = decodeMemberAddRequest(bytes, start, end);
     const { changes, header } = this.#options;

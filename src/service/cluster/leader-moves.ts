@@ -10,12 +10,12 @@ import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { ClusterControl } from "./cluster-control.ts";
 
-/** How often it checks whether the other member leads, ms. */
-const LOOK_MS = 10;
+/** Interval between checks whether the transferee has become leader, in ms. */
+const POLL_MS = 10;
 /**
- * How long a member that has handed over goes on before it stops, ms. Others may not have heard of
- * the next leader yet, and still send their proposals here, from where they are passed on. That is
- * more than a message takes between most data centers.
+ * How long a member keeps running after a leadership transfer, in ms. Peers that do not know the
+ * new leader yet still send proposals here, and this member forwards them. The time exceeds the
+ * latency between most data centers.
  */
 const LINGER_MS = 100;
 const NEVER = Number.POSITIVE_INFINITY;
@@ -26,7 +26,7 @@ export interface LeaderMovesOptions {
   readonly membership: Membership;
   readonly consensus: Consensus;
   readonly control: ClusterControl;
-  /** Time limit for a hand-over, ms. */
+  /** Timeout of a leadership transfer, in ms. */
   readonly timeoutMs: number;
   readonly electionTimeoutMs: number;
   readonly sink: ReplySink;
@@ -36,18 +36,18 @@ export interface LeaderMovesOptions {
 interface Transfer {
   readonly to: bigint;
   readonly endMs: number;
-  /** Called again and again with the present leader (0n: none); true ends the attempt. */
+  /** Polled with the current leader (0n if none). Returning true ends the attempt. */
   readonly isOver: (leader: bigint) => boolean;
 }
 
-/** What this member does to hand over before it stops. */
+/** The state of the leadership transfer at shutdown. */
 interface HandOver {
   readonly endMs: number;
-  /** Who was asked to lead, the last one at the end. */
+  /** The transferees tried so far, in order. */
   readonly tried: readonly bigint[];
 }
 
-/** Hands leadership to another member: when a client asks for it, and when this member stops. */
+/** Transfers leadership: on MoveLeader, at shutdown, and before the leader is removed. */
 export class LeaderMoves {
   readonly #options: LeaderMovesOptions;
 
@@ -98,9 +98,9 @@ export class LeaderMoves {
       return;
     }
     const again = { endMs, tried: [...tried, next] };
-    // The Raft core gives up a hand-over after that time.
+    // The Raft core aborts a transfer after one election timeout.
     const givenUpMs = clock.monotonicMs() + electionTimeoutMs;
-    // The successor may be stopping as well, or stand still: then another member is tried.
+    // The transferee may be stopping too, or paused. Another member is then tried.
     const isOver = (leader: bigint): boolean => {
       if (leader === memberId && clock.monotonicMs() >= givenUpMs) return true;
       return (leader !== 0n && leader !== memberId) || control.activeSinceMs(next) === null;
@@ -113,8 +113,8 @@ export class LeaderMoves {
   }
 
   /**
-   * Member `id` is about to be removed. If it leads, leadership is handed to another member first.
-   * Where that one does not take over, the next is asked, each one once. `done` is always called.
+   * Transfers leadership away from member `id`, if it leads, before its removal. Tries each
+   * candidate once. Always calls `done`.
    */
   transferAwayFrom(id: bigint, done: () => void): void {
     this.#transferAwayFrom(id, [], done);
@@ -127,7 +127,7 @@ export class LeaderMoves {
       done();
       return;
     }
-    // The Raft core gives up a hand-over after that time.
+    // The Raft core aborts a transfer after one election timeout.
     const endMs = clock.monotonicMs() + electionTimeoutMs;
     const isOver = (leader: bigint): boolean => leader !== 0n && leader !== id;
     this.#transfer({ to: next, endMs, isOver }, () =>
@@ -146,9 +146,8 @@ export class LeaderMoves {
   }
 
   /**
-   * The best next leader other than `id`: this member, or the one connected to it for the longest
-   * time. Members that lack committed entries would have to get them first, so they come last, but
-   * before those that were `tried`.
+   * Chooses a transferee other than `id`. Prefers this member; then untried members, then those
+   * with all committed entries, then the one connected longest.
    */
   #successorOf(id: bigint, tried: readonly bigint[]): bigint | undefined {
     const { memberId, control, consensus } = this.#options;
@@ -170,11 +169,11 @@ export class LeaderMoves {
   #transfer({ to, endMs, isOver }: Transfer, done: (error: RequestError | null) => void): void {
     const { clock, consensus, control } = this.#options;
     control.transferLeadership(to);
-    const look = (): void => {
+    const check = (): void => {
       if (isOver(consensus.status().leader)) done(null);
       else if (clock.monotonicMs() >= endMs) done("leaderTransferTimeout");
-      else clock.startTimer(LOOK_MS, look);
+      else clock.startTimer(POLL_MS, check);
     };
-    look();
+    check();
   }
 }

@@ -8,7 +8,7 @@ import type { ClusterControl } from "./cluster-control.ts";
 import type { PendingReads } from "../reads.ts";
 import { MemberChanges } from "./member-changes.ts";
 
-test("a change is answered once the core has room for the next one", () => {
+test("a change is answered once the Raft core can accept the next one", () => {
   const membership = new Membership();
   const steps: string[] = [];
   let coreKnows = (): void => {};

@@ -46,7 +46,7 @@ export interface MemberChangesOptions {
 /** Checks and proposes changes of the membership. */
 export class MemberChanges {
   readonly #options: MemberChangesOptions;
-  /** Learners that this member has promoted as the leader, and how often it has not, by reason. */
+  /** Promotions by this member as leader: successes, and failures by reason. */
   promotions = 0;
   readonly failedPromotions = new Map<RequestError, number>();
 
@@ -54,7 +54,7 @@ export class MemberChanges {
     this.#options = options;
   }
 
-  /** Adds a member. `done` gets the new member first, and then all others. */
+  /** Adds a member. `done` receives the new member and the full member list. */
   add(
     given: readonly string[],
     isLearner: boolean,
@@ -84,8 +84,8 @@ export class MemberChanges {
   }
 
   /**
-   * Keeps a learner too many out of the log: a member that reads the log later, with a higher
-   * limit, would take it.
+   * Enforces the learner limit before proposing. Otherwise a member that replays the log with a
+   * higher limit would accept the change.
    */
   #refusalByLimit(change: Omit<ConfChange, "id">): RequestError | null {
     const { membership, control } = this.#options;
@@ -114,10 +114,7 @@ export class MemberChanges {
     return refusalOfRemoval(this.#voters(), id, isDown);
   }
 
-  /**
-   * Changes a member's peer URLs. Invalid ones are refused here: each etcd that heard of them would
-   * stop.
-   */
+  /** Changes a member's peer URLs. Refuses invalid ones, because they would crash etcd peers. */
   update(id: bigint, given: readonly string[], done: ChangeDone): void {
     if (readPeerUrls(given) === null) {
       done("memberBadUrls");
@@ -187,8 +184,8 @@ export class MemberChanges {
   }
 
   /**
-   * Proposes a change once a read is possible: before that, a new leader allows none, and it would
-   * be lost. Then it is checked again, as others may have been made meanwhile.
+   * Proposes a change after a read index, because a new leader drops changes before that. Validates
+   * the change again, because the membership may have changed meanwhile.
    */
   #propose(
     change: Omit<ConfChange, "id">,

@@ -15,7 +15,7 @@ import { hasOverlap, hasOverlapInSteps } from "./overlap.ts";
 const SORT_ORDER_MAX = 2;
 const SORT_TARGET_MAX = 4;
 
-/** What is wrong with a range before it runs, in etcd's order; null when nothing is. */
+/** Validates a range in etcd's order. Returns the first error, or null. */
 export function checkRange(request: RangeRequest): RequestError | null {
   if (request.key.length === 0) return "emptyKey";
   const { sortOrder, sortTarget } = request;
@@ -24,7 +24,7 @@ export function checkRange(request: RangeRequest): RequestError | null {
   return null;
 }
 
-/** What is wrong with a put before it is proposed. */
+/** Validates a put. Returns the first error, or null. */
 export function checkPut(request: PutRequest): RequestError | null {
   if (request.key.length === 0) return "emptyKey";
   if (request.ignoreValue && request.value.length > 0) return "valueProvided";
@@ -32,14 +32,13 @@ export function checkPut(request: PutRequest): RequestError | null {
   return null;
 }
 
-/** What is wrong with a delete before it is proposed. */
+/** Validates a delete. Returns the error, or null. */
 export function checkDeleteRange(request: DeleteRangeRequest): RequestError | null {
   return request.key.length === 0 ? "emptyKey" : null;
 }
 
 /**
- * What is wrong with a transaction before it runs: operation counts, then keys, then overlaps.
- * `opsMax` is `--max-txn-ops`.
+ * Validates a transaction: operation counts, then keys, then overlaps. `opsMax` is `--max-txn-ops`.
  */
 export function checkTxn(request: TxnRequest, opsMax: number): RequestError | null {
   return (
@@ -98,16 +97,13 @@ function isRange({ request }: RequestOp): boolean {
   return request?.case === "requestRange";
 }
 
-/** What a level of nesting is still allowed. */
+/** The limits that remain at one nesting level. */
 interface Allowance {
   readonly opsMax: number;
   readonly levels: number;
 }
 
-/**
- * What a nested transaction may have is what its parent was allowed, less the parent's longest
- * list.
- */
+/** A nested transaction's operation limit is its parent's limit minus the parent's longest list. */
 function checkTxnOps(request: TxnRequest, allowance: Allowance): RequestError | null {
   const { compare, success, failure } = request;
   const ops = Math.max(compare.length, success.length, failure.length);

@@ -36,7 +36,7 @@ export class CompactionWaits {
     for (const answer of answers) answer();
   }
 
-  /** The call is over without an answer from here. */
+  /** Forgets a call that has ended elsewhere. */
   cancel(callId: CallId): void {
     this.#physical.delete(callId);
     this.#waiting.delete(callId);

@@ -100,7 +100,7 @@ export class KvService {
     this.#options.txnTimes.flush();
   }
 
-  /** Answers the gets that have gathered, without waiting for the end of the turn. */
+  /** Answers the batched gets before the end of the event-loop iteration. */
   answerGets(): void {
     this.#gets.answer();
   }

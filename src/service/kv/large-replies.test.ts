@@ -50,7 +50,7 @@ function newRig(bytesMax?: number): Rig {
   const scheduler = new Scheduler(clock);
   const results = new KvResults({
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
-    // Whoever asks is there.
+    // Every request has a waiting call.
     proposer: { take: (id: number) => id, wants: () => true } as unknown as Proposer,
     sink,
     compactions: new CompactionWaits(() => false),
@@ -100,7 +100,7 @@ test("a large reply of a write is sent from where it is, and counts until it is 
   assert.equal(copied.length, 1);
 });
 
-test("replies that nobody reads take so much together, and no more", () => {
+test("unread replies share one memory limit", () => {
   const { results, memory, pulled, refused } = newRig(500_000);
   const large = (): TxnResult => newTxnResult(true, [put(7), range(90_000)]);
   const prevKvs = (): Chunks => ({ parts: [new Uint8Array(90_000)], bytes: 90_000 });
@@ -114,10 +114,10 @@ test("replies that nobody reads take so much together, and no more", () => {
   for (const message of refused) assert.match(message, /too large.*its writes are done/);
   read(pulled[0]!);
   results.txn(20, 7, large());
-  assert.equal(pulled.length, 6, "there is room again");
+  assert.equal(pulled.length, 6, "there is capacity again");
 });
 
-test("when there is little room, replies that nobody reads for half a minute are given up", () => {
+test("under memory pressure, replies that are unread for 30 s are aborted", () => {
   const { results, memory, pulled, unread } = newRig(7_000_000);
   for (let id = 0; id < 3; id += 1) results.txn(id, 7, newTxnResult(true, [range(2_000_000)]));
   const [slow, steady, none] = pulled.map(({ source }) => source);
@@ -162,7 +162,7 @@ test("a reply of very many operations is written in steps", () => {
   });
   const all = newTxnResult(false, Array.from({ length: 200 }, leaf));
   results.txn(5, 7, all);
-  assert.equal(pulled.length, 0, "not in the turn in which it was applied");
+  assert.equal(pulled.length, 0, "not in the time slice in which it was applied");
   while (clock.step());
   const bytes = read(pulled[0]!);
   const reply = decodeTxnResponse(bytes, 0, bytes.length);

@@ -44,7 +44,7 @@ export class LargeReplies {
     const out = new PartsWriter();
     out.raw(head, 0, head.length);
     const steps = writeTxnResultInSteps(result, out);
-    const step = (): boolean => this.#goOn(callId, steps, out, bytes);
+    const step = (): boolean => this.#proceed(callId, steps, out, bytes);
     if (!step()) this.#options.scheduler.add({ step });
   }
 
@@ -54,14 +54,14 @@ export class LargeReplies {
     if (!this.#isRefused(callId, bytes)) this.#send(callId, [head, ...tail.parts], bytes);
   }
 
-  #goOn(callId: CallId, steps: Sliced<void>, out: PartsWriter, bytes: number): boolean {
+  #proceed(callId: CallId, steps: Sliced<void>, out: PartsWriter, bytes: number): boolean {
     if (steps.next().done !== true) return false;
     out.flush();
     this.#send(callId, out.parts, bytes);
     return true;
   }
 
-  /** False: the memory for the reply is taken. */
+  /** Reserves memory for the reply. If that fails, ends the call and returns true. */
   #isRefused(callId: CallId, bytes: number): boolean {
     const { memory, sink } = this.#options;
     const error = sendError(bytes) ?? (memory.tryTake(bytes) ? null : WIRE_ERRORS.replyTooLarge);

@@ -54,7 +54,7 @@ const { txn } = fc.letrec<{ txn: TxnRequest; ops: RequestOp[] }>((tie) => ({
   ),
 }));
 
-test("checked in steps, a transaction is judged as when it is checked at once", () => {
+test("incremental and one-step validation of a transaction agree", () => {
   const seen = new Map<string, number>();
   fc.assert(
     fc.property(txn, fc.integer({ min: 3, max: 9 }), (request, opsMax) => {
@@ -90,7 +90,7 @@ const large = (again: boolean): Uint8Array =>
     ),
   });
 
-test("long transactions are judged one after the other, and others have their turns", () => {
+test("long transactions are validated one at a time, without blocking other work", () => {
   const clock = new BusyClock(0.1);
   const said: string[] = [];
   const calls = new LongTxns({
@@ -116,14 +116,14 @@ test("long transactions are judged one after the other, and others have their tu
   calls.start(7, encodeTxnRequestToBytes({ ...createTxnRequest(), success: gets }));
   calls.start(8, large(false));
   calls.cancel(6);
-  assert.deepEqual(said, [], "not in the turn in which they came");
-  let turns = 0;
-  for (let before = clock.looks; clock.turn(); before = clock.looks) {
-    turns += 1;
-    assert.ok(clock.looks - before <= 8, "a turn holds a few steps");
+  assert.deepEqual(said, [], "not in the time slice in which they came");
+  let iterations = 0;
+  for (let before = clock.readCount; clock.runIteration(); before = clock.readCount) {
+    iterations += 1;
+    assert.ok(clock.readCount - before <= 8, "a time slice holds a few steps");
     if (said.length === 6) calls.cancel(8);
   }
-  assert.ok(turns > 50, `${turns} turns`);
+  assert.ok(iterations > 50, `${iterations} iterations`);
   assert.deepEqual(said, [
     "1 true false",
     "2 duplicateKey",

@@ -8,7 +8,7 @@ import { ProtoError } from "../../proto/wire.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import { checkLongTxn, isReadOnly } from "./check.ts";
 
-/** Options of `LongTxns`: what happens to transactions after the check. */
+/** Dependencies, and one callback for each outcome of validation. */
 export interface LongTxnsOptions {
   readonly scheduler: Scheduler;
   readonly quota: Quota;
@@ -25,8 +25,8 @@ interface Waiting {
 }
 
 /**
- * Checks transactions of very many operations, in the order and with the errors of all others, but
- * in steps between other calls; one at a time, as the keys of one may take some megabytes.
+ * Validates very large transactions in time slices, with the same errors as `checkTxn`. It handles
+ * one at a time, because the keys of a transaction can take several megabytes.
  */
 export class LongTxns {
   readonly #options: LongTxnsOptions;
@@ -44,13 +44,13 @@ export class LongTxns {
     return this.#waiting.size;
   }
 
-  /** `bytes`: the request, in memory of its own. */
+  /** Queues a request for validation. Takes ownership of `bytes`. */
   start(callId: CallId, bytes: Uint8Array): void {
     this.#waiting.set(callId, { callId, bytes });
     this.#options.scheduler.add(this.#task);
   }
 
-  /** The call is dead. */
+  /** Frees the state of a cancelled call. */
   cancel(callId: CallId): void {
     const [first] = this.#waiting.keys();
     if (first === callId) this.#steps = null;

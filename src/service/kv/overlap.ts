@@ -166,8 +166,8 @@ function* touchedKeys(ops: readonly RequestOp[], counter: StepCounter): Sliced<T
 }
 
 /**
- * The two branches of one nested txn exclude each other, so they may put the same key. Always the
- * smaller set goes into the larger one: a key may come from many levels below.
+ * The two branches of a nested txn exclude each other, so they may put the same key. The smaller
+ * set is merged into the larger, so that deep nesting does not copy each key at every level.
  */
 function* mergeNested(
   touched: Touched,

@@ -16,7 +16,7 @@ function rig() {
   return { clock, reads, times, worked, answered };
 }
 
-test("all short reads are counted, and one in sixteen looks at the clock", () => {
+test("all short reads are counted, and one in sixteen is timed", () => {
   const { clock, times, worked } = rig();
   for (let read = 1; read <= 20; read += 1) {
     const startMs = times.begin();
@@ -25,7 +25,7 @@ test("all short reads are counted, and one in sixteen looks at the clock", () =>
   }
   times.flush();
   assert.deepEqual(worked, ["1 × 1", "15 × 1", "1 × 17", "3 × 17"]);
-  assert.equal(clock.looks, 4);
+  assert.equal(clock.readCount, 4);
 });
 
 test("a batch shares its work, and each of its reads has the whole wait", () => {

@@ -1,7 +1,7 @@
 import type { Clock } from "../../platform/clock.ts";
 import type { PendingReads } from "../reads.ts";
 
-/** Takes the times of reads of one kind, ms, each for `count` reads. */
+/** Receives read latencies in ms. Each sample stands for `count` reads. */
 export interface ReadObserver {
   /** The work on the store. */
   worked(isSuccess: boolean, durationMs: number, count: number): void;
@@ -9,15 +9,15 @@ export interface ReadObserver {
   answered(isSuccess: boolean, durationMs: number, count: number): void;
 }
 
-/** Most short reads that take their time from the one before them that was timed. */
+/** Maximum number of short reads that reuse the latency of the last timed read. */
 const UNTIMED_MAX = 15;
 /** The start of a read that is not timed. */
 const UNTIMED = -1;
 
 /**
- * Times reads of one kind, for metrics. All are counted. Batches, long reads and failures are
- * timed; of short reads only one in sixteen and the first after each tick, as two looks at the
- * clock would show in what they cost.
+ * Measures read latency for metrics. Every read is counted. Batches, long reads and failures are
+ * always timed. Short reads are sampled (one in sixteen, and the first after each tick), because
+ * reading the clock twice would add noticeably to their cost.
  */
 export class ReadTimes {
   observer: ReadObserver | null = null;
@@ -62,7 +62,7 @@ export class ReadTimes {
     return this.long();
   }
 
-  /** A read of several turns begins; returns what to call at its end. */
+  /** Starts timing a read that spans time slices. Returns the function that stops the timing. */
   long(): (isSuccess: boolean) => void {
     const startMs = this.#clock.monotonicMs();
     const cameMs = Math.min(startMs, this.#reads.runningSinceMs);

@@ -33,7 +33,7 @@ interface Rig {
   readonly replies: Map<number, TxnResponse>;
   readonly failures: Map<number, string>;
   put(key: string, value: string): void;
-  /** All of it that no view keeps. */
+  /** Compacts everything that no view protects. */
   compact(revision: number): void;
 }
 
@@ -112,7 +112,7 @@ const LONG = rangesOf(
   { key: utf8("k10000") },
 );
 
-test("a long transaction is done in slices, at one revision, and others have their turn", () => {
+test("a long transaction runs in time slices at one revision, without blocking other work", () => {
   const rig = newRig();
   const { clock, txns, replies } = rig;
   const every = { ...createCompare(), ...ALL, target: 0, result: 0 };
@@ -125,16 +125,16 @@ test("a long transaction is done in slices, at one revision, and others have the
     ],
   };
   txns.start(1, request, 100, () => request);
-  assert.equal(replies.size, 0, "not in the turn in which it came");
-  for (let turns = 0; replies.size + rig.failures.size === 0; turns += 1) {
-    assert.ok(turns < 1000, "it comes to an end");
-    // What it has read and what it has not yet read changes, and so does what is compacted.
-    rig.put(`k${10_000 + turns}`, "new");
-    rig.put(`k${10_000 + KEYS - 1 - turns}`, "new");
-    if (turns >= 10) rig.compact(KEYS);
-    const before = clock.looks;
-    clock.turn();
-    assert.ok(clock.looks - before <= 8, "a turn holds a few steps");
+  assert.equal(replies.size, 0, "not in the time slice in which it came");
+  for (let iterations = 0; replies.size + rig.failures.size === 0; iterations += 1) {
+    assert.ok(iterations < 1000, "it comes to an end");
+    // Change keys both behind and ahead of the transaction, and compact.
+    rig.put(`k${10_000 + iterations}`, "new");
+    rig.put(`k${10_000 + KEYS - 1 - iterations}`, "new");
+    if (iterations >= 10) rig.compact(KEYS);
+    const before = clock.readCount;
+    clock.runIteration();
+    assert.ok(clock.readCount - before <= 8, "a time slice holds a few steps");
   }
   assert.deepEqual([...rig.failures], []);
   const reply = replies.get(1)!;
@@ -151,36 +151,36 @@ test("a long transaction is done in slices, at one revision, and others have the
   assert.equal(txns.inFlight, 0);
 });
 
-test("many share the turns; a cancelled one is not answered; single keys need no turn", () => {
+test("transactions share time slices; cancelled ones get no reply; single keys do not wait", () => {
   const { clock, txns, replies, failures } = newRig();
   for (let callId = 1; callId <= 9; callId += 1) txns.start(callId, LONG, 100, () => LONG);
   txns.cancel(7);
   const single = rangesOf({ key: utf8("k10003") });
   txns.start(30, single, 10, () => assert.fail("needs no copy"));
   assert.ok(replies.has(30));
-  while (clock.turn());
+  while (clock.runIteration());
   assert.equal(replies.size, 9);
   assert.ok(!replies.has(7));
   assert.equal(failures.size, 0);
   assert.equal(txns.inFlight, 0);
 });
 
-test("many single keys wait for turns as ranges do", () => {
+test("many single keys wait for a time slice, as ranges do", () => {
   const { clock, txns, replies, put } = newRig();
   put("large", "x".repeat(1_000_000));
   const many = rangesOf(...Array.from({ length: 100 }, () => ({ key: utf8("large") })));
   txns.start(1, many, 2000, () => many);
   assert.equal(txns.inFlight, 1, "100 MB are not read at once");
-  for (let turns = 1; txns.inFlight > 0; turns += 1) {
-    assert.ok(turns < 1000, "it comes to an end");
-    const before = clock.looks;
-    clock.turn();
-    assert.ok(clock.looks - before <= 8, "a turn holds a few steps");
+  for (let iterations = 1; txns.inFlight > 0; iterations += 1) {
+    assert.ok(iterations < 1000, "it comes to an end");
+    const before = clock.readCount;
+    clock.runIteration();
+    assert.ok(clock.readCount - before <= 8, "a time slice holds a few steps");
   }
   assert.equal(replies.get(1)?.responses.length, 100);
 });
 
-test("so do many compares", () => {
+test("many compares wait for a time slice", () => {
   const { clock, txns, replies, put } = newRig();
   put("large", "x".repeat(1_000_000));
   const isLess = { ...createCompare(), key: utf8("large"), result: 2, target: 3 };
@@ -189,11 +189,11 @@ test("so do many compares", () => {
   const many = { ...rangesOf({ key: utf8("k10000") }), compare };
   txns.start(1, many, 2000, () => many);
   assert.equal(txns.inFlight, 1, "100 MB are not read at once");
-  while (clock.turn());
+  while (clock.runIteration());
   assert.equal(replies.get(1)?.succeeded, true);
 });
 
-test("transactions that each read one large value share the turns, too", () => {
+test("transactions that each read one large value share time slices", () => {
   const key = utf8("large");
   const targetUnion = { case: "value" as const, value: utf8("y") };
   const compare = [{ ...createCompare(), key, result: 2, target: 3, targetUnion }];
@@ -212,19 +212,19 @@ test("transactions that each read one large value share the turns, too", () => {
     for (let callId = 1; callId <= 50; callId += 1) txns.start(callId, request, 20, () => request);
     const atOnce = reads.reduce((sum, { mock }) => sum + mock.callCount(), 0);
     assert.ok(atOnce <= 3, `${atOnce} values read at once`);
-    while (clock.turn());
+    while (clock.runIteration());
     assert.equal(replies.size, 50);
   }
 });
 
-test("what is wrong on the state is found out", () => {
+test("errors that depend on the store's state are reported", () => {
   const { clock, txns, failures, compact } = newRig();
   txns.start(1, rangesOf({ ...ALL, revision: KEYS + 2 }), 10, () =>
     rangesOf({ ...ALL, revision: KEYS + 2 }),
   );
   compact(KEYS);
   txns.start(2, rangesOf({ ...ALL, revision: 5 }), 10, () => rangesOf({ ...ALL, revision: 5 }));
-  while (clock.turn());
+  while (clock.runIteration());
   assert.match(failures.get(1) ?? "", /future revision/);
   assert.match(failures.get(2) ?? "", /compacted/);
 });

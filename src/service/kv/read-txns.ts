@@ -19,9 +19,9 @@ import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { type LargeReplies } from "./large-replies.ts";
 import type { ReadTimes } from "./read-times.ts";
 
-/** A transaction of more single keys waits for its turn: each value may have a megabyte. */
+/** A transaction with more keys than this is time-sliced, because each value can be a megabyte. */
 const AT_ONCE_KEYS = 4;
-/** So does one that names a larger entry: one read of a socket may bring hundreds of them. */
+/** A larger entry also causes time slicing: one socket read can hold hundreds of requests. */
 const AT_ONCE_ENTRY_BYTES = 16 * 1024;
 
 /** Memory of a waiting transaction, besides its request and reply, bytes. */
@@ -41,8 +41,8 @@ export interface ReadTxnsOptions {
 }
 
 /**
- * Answers transactions that only read, each at one revision: at once as long as the turn has time,
- * the rest as tasks. A hundred ranges of everything are a minute's work.
+ * Runs read-only transactions, each at one revision. A transaction runs inline while the time slice
+ * lasts and then continues as a task, because a hundred full scans can take a minute.
  */
 export class ReadTxns {
   readonly #options: ReadTxnsOptions;
@@ -94,7 +94,7 @@ export class ReadTxns {
     scheduler.add(txn, "background", sink.caller(callId).address);
   }
 
-  /** The call is dead. */
+  /** Frees the state of a cancelled call. */
   cancel(callId: CallId): void {
     const txn = this.#waiting.get(callId);
     if (txn === undefined) return;
@@ -123,7 +123,7 @@ export class ReadTxns {
   }
 
   *#steps(request: TxnRequest, revision: number, txn: ReadTxn): Sliced<TxnResult | RequestError> {
-    // The first step is taken even in a turn that has no time left, so it reads nothing.
+    // The first step runs even if the time slice is used up, so it must not read anything.
     if (txn.view !== null) yield;
     const plan = yield* planTxn(request, this.#comparer, revision);
     const error = this.#checker.check(plan, revision);
@@ -155,7 +155,7 @@ export class ReadTxns {
   }
 }
 
-/** True when it reads ranges or more than a few single keys, be it to compare them. */
+/** True if the transaction reads or compares a range, or more than a few single keys. */
 function mayBeLong({ compare, success, failure }: TxnRequest): boolean {
   if (Math.max(compare.length, success.length, failure.length) > AT_ONCE_KEYS) return true;
   if (compare.some((one) => one.rangeEnd.length > 0)) return true;
@@ -179,7 +179,7 @@ function oldestRevision(plan: TxnPlan, revision: number): number {
 
 interface ReadTxnOptions {
   readonly clock: Clock;
-  /** Protects what it reads from compaction; null when it is done in one turn. */
+  /** Protects the revision from compaction. Null if the transaction runs synchronously. */
   readonly view: ReadView | null;
   readonly memory: MemoryAccount;
   /** Bytes that it holds besides its reply. */
@@ -213,7 +213,7 @@ class ReadTxn implements Task {
     return step.done === true && this.#finish(step.value);
   }
 
-  /** The call is dead: the work ends. */
+  /** Stops the work of a cancelled call. */
   cancel(): void {
     this.#isOver = true;
     this.view?.close();

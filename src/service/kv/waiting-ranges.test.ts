@@ -10,12 +10,12 @@ import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 
 const MIB = 1024 * 1024;
 
-/** What a test decides: how reads are asked for, and what becomes of the ranges. */
+/** Lets a test control ReadIndex rounds and observe the results of ranges. */
 interface Surroundings extends Pick<WaitingRangesOptions, "answer" | "fail"> {
   readonly clock: VirtualClock;
-  /** The round that answers a read that is asked for now. */
+  /** The round that a new read joins. */
   readonly readIndex: () => number;
-  /** Gets what is to be called when a round is over: the first if it went well. */
+  /** Receives the success and failure callbacks of a round. */
   readonly onRead: (run: () => void, fail: () => void) => void;
 }
 
@@ -31,7 +31,7 @@ function newRanges({ clock, readIndex, onRead, answer, fail }: Surroundings): Wa
   });
 }
 
-test("what was asked by calls that are dead takes no more than there is for it", () => {
+test("the requests of cancelled calls stay within the memory limit", () => {
   const clock = new VirtualClock();
   const answered: CallId[] = [];
   const rounds: (() => void)[] = [];
@@ -44,16 +44,16 @@ test("what was asked by calls that are dead takes no more than there is for it",
   });
   const request = new Uint8Array(2 * MIB);
   // As with a time-out of a millisecond while there is no leader.
-  const ask = (callId: CallId): boolean => {
+  const sendRequest = (callId: CallId): boolean => {
     const isTaken = waiting.add(callId, request, 0, request.length);
     waiting.cancel(callId);
     return isTaken;
   };
-  const taken = Array.from({ length: 60 }, (_, i) => ask(i + 1)).filter(Boolean).length;
+  const taken = Array.from({ length: 60 }, (_, i) => sendRequest(i + 1)).filter(Boolean).length;
   assert.equal(taken, 31, "of 2 MiB each, in 64 MiB");
   for (const run of rounds) run();
   while (clock.step());
-  assert.equal(waiting.add(99, request, 0, 10), true, "there is room again");
+  assert.equal(waiting.add(99, request, 0, 10), true, "there is capacity again");
   rounds.at(-1)!();
   assert.deepEqual(answered, [99]);
 });

@@ -5,17 +5,17 @@ import type { Consensus } from "../consensus.ts";
 import type { PendingReads } from "../reads.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 
-/** Answers between two looks at the clock: a quarter of a millisecond. */
+/** Replies between two clock reads: about 0.25 ms of work. */
 const STEP_ANSWERS = 32;
 
-/** What a range takes beside its request. */
+/** Memory of a waiting range, excluding its request. */
 const RANGE_BYTES = 64;
 
-/** Ranges that wait for the same round of reads. */
+/** Ranges that wait for the same ReadIndex round. */
 interface Batch {
   readonly round: number;
   readonly callIds: CallId[];
-  /** Their requests one behind the other, and where each ends. */
+  /** The concatenated requests. `ends` has the end offset of each. */
   readonly requests: ByteWriter;
   readonly ends: number[];
   /** How many of them are answered. */
@@ -32,15 +32,15 @@ export interface WaitingRangesOptions {
   readonly scheduler: Scheduler;
   /** Answers the request `bytes[start, end)`; the bytes are lent. */
   readonly answer: (callId: CallId, bytes: Uint8Array, start: number, end: number) => void;
-  /** Follows each run of calls of `answer`, which may leave its work until then. */
+  /** Called after each series of `answer` calls, so that `answer` can batch its work. */
   readonly afterAnswers: () => void;
   /** The read was not confirmed in time. */
   readonly fail: (callId: CallId) => void;
 }
 
 /**
- * Ranges that wait for their read index, as nearly all do in a cluster. They wait as bytes: a round
- * of reads may have hundreds, and objects for each would cost more than its answer.
+ * Ranges that wait for a read index, as nearly all do in a cluster. They stay encoded: a round may
+ * have hundreds, and allocating objects for each would cost more than answering it.
  */
 export class WaitingRanges {
   readonly #options: WaitingRangesOptions;
@@ -52,7 +52,7 @@ export class WaitingRanges {
     this.#options = options;
   }
 
-  /** Keeps a copy of the request `bytes[start, end)`, which was checked; false: no room. */
+  /** Queues a copy of the validated request `bytes[start, end)`. False if memory is short. */
   add(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
     if (!this.#options.memory.tryTake(RANGE_BYTES + end - start)) return false;
     const round = this.#options.consensus.readIndex();
@@ -63,14 +63,14 @@ export class WaitingRanges {
     return true;
   }
 
-  /** The call is dead. */
+  /** Frees the state of a cancelled call. */
   cancel(callId: CallId): void {
     for (const batch of this.#batches) (batch.dead ??= new Set()).add(callId);
   }
 
   /**
-   * To be called once a tick: further ranges get a batch of their own. Without a leader no round
-   * begins, and all ranges of a batch time out with its first.
+   * Call once per tick to start a new batch. Without a leader the round does not advance, and new
+   * ranges would otherwise time out together with the oldest one.
    */
   tick(): void {
     this.#last = null;

@@ -8,7 +8,7 @@ import { pendingRevocations } from "./pending-revocations.ts";
 
 /** Leases in one entry (etcd). */
 const ENTRY_LEASES_MAX = 1000;
-/** Entries proposed at a time: so a hundred thousand leases take a second of ticks. */
+/** Entries proposed per tick, so that 100,000 leases take about a second. */
 const ENTRIES_MAX = 16;
 
 export interface CheckpointsOptions {

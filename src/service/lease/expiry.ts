@@ -9,17 +9,16 @@ import { type Proposer, RequestField } from "../propose/proposer.ts";
 import { pendingRevocations } from "./pending-revocations.ts";
 
 /**
- * Revocations in flight at a time: enough that the disk decides how many leases end in a second
- * (etcd: 1000), and few enough that a request among them waits only about a millisecond longer.
+ * Maximum revocations in flight. Enough that the disk limits the expiry rate (etcd: 1000 a second),
+ * yet few enough to delay other requests by only about a millisecond.
  */
 const REVOKING_MAX = 128;
 /** Time after which a failed revocation is proposed again, ms. */
 const RETRY_MS = 500;
 /**
- * After these errors a revocation is not repeated. Either somebody else has revoked the lease; or
- * the term is over, and if this member leads the next one, all leases have begun anew. A second
- * revocation behind one that is still in the log would end a lease that was granted in between
- * under the same id.
+ * A revocation is not retried after these errors. Either the lease is already revoked, or the term
+ * has ended and the next leader restarts all TTLs. If the first revocation is still in the log, a
+ * second one could revoke a lease that was granted in between with the same id.
  */
 const SETTLED: ReadonlySet<RequestError> = new Set(["leaseNotFound", "timeout"] as const);
 
@@ -45,8 +44,8 @@ export class Expiry {
   }
 
   /**
-   * To be called often: looks only at the lease that expires first. After a promotion it also gives
-   * all leases their time, in steps.
+   * Call often; it checks only the earliest expiry. After a promotion it also restarts the TTLs of
+   * all leases, in steps.
    */
   tick(): void {
     const { lessor, clock, alarms, consensus } = this.#options;

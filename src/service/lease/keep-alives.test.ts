@@ -27,7 +27,7 @@ const ALL_WAITING_MAX = 1_000_000;
 const CALL = 7;
 const MEMBER = 9n;
 
-/** One call of keep-alives, with everything around it played. */
+/** One keep-alive stream with fake dependencies. */
 class Rig {
   readonly clock = new VirtualClock();
   readonly scheduler = new Scheduler(this.clock);
@@ -104,7 +104,7 @@ class Rig {
     this.keepAlives.open(CALL);
   }
 
-  ask(...ids: bigint[]): void {
+  sendRequest(...ids: bigint[]): void {
     this.askOf(CALL, ids);
   }
 
@@ -115,7 +115,7 @@ class Rig {
     }
   }
 
-  /** Asks for one lease again and again. */
+  /** Renews one lease repeatedly. */
   flood(id: bigint, count: number): void {
     const bytes = encodeLeaseKeepAliveRequestToBytes({ id });
     for (let i = 0; i < count; i += 1) this.keepAlives.message(CALL, bytes, 0, bytes.length);
@@ -128,44 +128,44 @@ class Rig {
     this.keepAlives.leaseRevoked(id);
   }
 
-  /** What the member does by itself in one turn of its loop. */
-  turn(): void {
+  /** Runs one event-loop iteration. */
+  runIteration(): void {
     this.clock.runFor(0);
   }
 }
 
-/** This member keeps the time itself. */
+/** This member is the primary lessor. */
 const NOBODY: LeaseKeeper = {
   renew: () => assert.fail("nobody is asked"),
   secondsLeft: () => assert.fail("nobody is asked"),
 };
 
-test("what has expired is answered with 0 when it is gone, what was asked later after that", () => {
+test("an expired lease gets TTL 0 once it is revoked, and later requests wait for that", () => {
   const rig = new Rig();
   rig.lessor.grant(1n, 2, 0);
   rig.lessor.grant(-(2n ** 63n), 50, 0);
   rig.clock.runFor(2000);
-  rig.ask(1n, -(2n ** 63n), 1n);
+  rig.sendRequest(1n, -(2n ** 63n), 1n);
   rig.keepAlives.halfClose(CALL);
   assert.deepEqual(rig.said, []);
   rig.revoke(1n);
   assert.deepEqual(rig.said, [], "not while an entry is applied");
-  rig.turn();
+  rig.runIteration();
   assert.deepEqual(rig.said, ["1:0 at 1", `${-(2n ** 63n)}:50 at 1`, "1:0 at 1", "end 0 "]);
 });
 
 test("an unknown lease waits until all that is committed is applied", () => {
   const rig = new Rig();
   rig.isCaughtUp = false;
-  rig.ask(1n);
+  rig.sendRequest(1n);
   assert.deepEqual(rig.said, []);
   rig.lessor.grant(1n, 5, 0);
   rig.reads.readable(1);
   assert.deepEqual(rig.said, ["1:5 at 1"]);
-  rig.ask(2n, 1n);
+  rig.sendRequest(2n, 1n);
   rig.reads.readable(1);
   assert.deepEqual(rig.said.splice(1), ["2:0 at 1", "1:5 at 1"], "it is not there after all");
-  rig.ask(2n);
+  rig.sendRequest(2n);
   rig.reads.expire(Number.POSITIVE_INFINITY);
   assert.equal(
     rig.said[1],
@@ -177,7 +177,7 @@ test("a checkpoint is cleared through the log before a renewal", () => {
   const rig = new Rig();
   rig.lessor.grant(1n, 500, 0);
   rig.lessor.checkpoint(1n, 100, 0);
-  rig.ask(1n, 1n);
+  rig.sendRequest(1n, 1n);
   assert.deepEqual(rig.said, []);
   assert.equal(rig.proposed.length, 1);
   rig.lessor.checkpoint(1n, 0, 0);
@@ -188,11 +188,11 @@ test("a checkpoint is cleared through the log before a renewal", () => {
   assert.deepEqual(rig.said, ["1:500 at 1", "1:500 at 1", "end 0 "]);
 });
 
-test("who does not read is not answered further, and ended when he asks for too much", () => {
+test("a client that does not read gets no more responses, and fails if it queues too much", () => {
   const rig = new Rig();
   rig.lessor.grant(1n, 500, 0);
   rig.isFull = true;
-  rig.ask(1n, 1n, 1n);
+  rig.sendRequest(1n, 1n, 1n);
   assert.equal(rig.said.length, 1);
   rig.isFull = false;
   rig.keepAlives.writable(CALL);
@@ -201,11 +201,11 @@ test("who does not read is not answered further, and ended when he asks for too 
   rig.flood(1n, ALL_WAITING_MAX + 2);
   assert.equal(rig.said.length, 5);
   assert.match(rig.said[4]!, /^end 8 skein: too many keep-alives/);
-  rig.ask(1n);
+  rig.sendRequest(1n);
   assert.equal(rig.said.length, 5, "the call is over");
 });
 
-test("who renews all leases at once is answered, and sends no more until then", () => {
+test("a client that renews all its leases at once gets backpressure and all responses", () => {
   const rig = new Rig();
   const count = 20_000;
   rig.lessor.grant(1n, 500, 0);
@@ -227,27 +227,27 @@ test("a malformed request is rejected, and a cancelled call is not answered", ()
   rig.lessor.grant(1n, 2, 0);
   assert.throws(() => rig.keepAlives.message(CALL, Uint8Array.of(0x08), 0, 1), ProtoError);
   rig.clock.runFor(3000);
-  rig.ask(1n);
+  rig.sendRequest(1n);
   rig.keepAlives.cancel(CALL);
   rig.revoke(1n);
-  rig.turn();
+  rig.runIteration();
   assert.deepEqual(rig.said, []);
 });
 
-test("a call that went while its lease was to be told of is not answered", () => {
+test("a call that is cancelled before it learns of a revocation gets no response", () => {
   const rig = new Rig();
   rig.lessor.grant(1n, 2, 0);
   rig.clock.runFor(3000);
-  rig.ask(1n);
+  rig.sendRequest(1n);
   rig.keepAlives.halfClose(CALL);
   assert.deepEqual(rig.said, [], "closed on one side, it still waits");
   rig.revoke(1n);
   rig.keepAlives.cancel(CALL);
-  rig.turn();
+  rig.runIteration();
   assert.deepEqual(rig.said, []);
 });
 
-test("what waited for a lease that is gone is answered in steps", () => {
+test("calls that waited for a revocation are answered in steps", () => {
   const rig = new Rig();
   const steps: Task[] = [];
   rig.scheduler.add = (task) => void steps.push(task);
@@ -275,7 +275,7 @@ test("a call that is cancelled, or ended, leaves nothing behind with its lease",
   const rig = new Rig();
   rig.lessor.grant(1n, 2, 0);
   rig.clock.runFor(3000);
-  rig.ask(1n);
+  rig.sendRequest(1n);
   assert.equal(rig.keepAlives.awaitingEnd, 1);
   rig.keepAlives.halfClose(CALL);
   assert.equal(rig.keepAlives.awaitingEnd, 1);
@@ -292,7 +292,7 @@ test("the next service answers each unanswered request once, in order", () => {
     const [old, next] = [new Rig(), new Rig()];
     // The first request is either answered into a full stream, or waits for a read index.
     old.isFull = old.isCaughtUp = isBlocked;
-    old.ask(1n, 2n);
+    old.sendRequest(1n, 2n);
     old.keepAlives.halfClose(CALL);
     next.keepAlives.resume(CALL, old.keepAlives.suspend(CALL));
     old.reads.readable(1);

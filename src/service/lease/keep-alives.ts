@@ -34,10 +34,7 @@ interface Ending {
   readonly calls: Set<KeepAliveCall>;
 }
 
-/**
- * A lease that is gone, or whose time another leader keeps now, and the calls that have to hear of
- * it.
- */
+/** A lease that was revoked or whose leader changed, and the calls to notify. */
 interface Ended {
   readonly id: bigint;
   readonly isGone: boolean;
@@ -48,11 +45,10 @@ interface Ended {
 interface KeepAliveCall {
   readonly callId: CallId;
   /**
-   * True while it waits for a lease, for its reader or for its turn. Requests that come meanwhile
-   * are in `ids`.
+   * True while the call waits for a lease, the client or a time slice. New requests queue in `ids`.
    */
   isWaiting: boolean;
-  /** The lease whose end it waits for, or null. `revision` is for the header of the answer then. */
+  /** The revocation that the call waits for, or null. `revision` goes in that response's header. */
   ending: Ending | null;
   revision: number;
   /** Lease ids, as two halves each, and where the next one is. */
@@ -143,7 +139,7 @@ export class KeepAlives implements Handler {
     const call = Object.assign(this.#calls.get(callId)!, state);
     this.#options.memory.take((REQUEST_BYTES * state.ids.length) / 2);
     if (call.isBlocked) call.isWaiting = true;
-    else this.#goOn(call);
+    else this.#proceed(call);
   }
 
   message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
@@ -189,13 +185,12 @@ export class KeepAlives implements Handler {
     const call = this.#calls.get(callId);
     if (call === undefined || !call.isBlocked) return;
     call.isBlocked = false;
-    this.#goOn(call);
+    this.#proceed(call);
   }
 
   /**
-   * To be called once a tick. An expired lease lives on if another leader keeps its time, or this
-   * one begins it anew, before the revocation is committed; the calls that wait for its end then
-   * ask again.
+   * Call once per tick. An expired lease survives if leadership changes before its revocation
+   * commits. Calls that wait for the revocation then retry their renewal.
    */
   tick(): void {
     const { isPrimary, promotions } = this.#options.lessor;
@@ -248,11 +243,11 @@ export class KeepAlives implements Handler {
     if (ttl === Renewal.unknown) this.#answerUnknown(call, high, low, isCurrent);
     else if (ttl === Renewal.ending) this.#awaitEnd(call, joinLeaseId(high, low), revision);
     else if (ttl === Renewal.checkpointed) this.#clearCheckpoint(call, high, low);
-    else this.#askLeader(call, high, low);
+    else this.#forwardToLeader(call, high, low);
   }
 
-  /** Another member keeps the time, so it is asked. */
-  #askLeader(call: KeepAliveCall, high: number, low: number): void {
+  /** Forwards the renewal to the leader. */
+  #forwardToLeader(call: KeepAliveCall, high: number, low: number): void {
     this.#options.keeper.renew(joinLeaseId(high, low), (result) => {
       if (!this.#isLive(call)) return;
       if (result === "again") this.#again(call, high, low);
@@ -260,7 +255,7 @@ export class KeepAlives implements Handler {
       else {
         const ttl = result === "not found" ? 0 : result;
         const revision = this.#options.store.currentRevision;
-        if (this.#answer(call, { high, low }, ttl, revision)) this.#goOn(call);
+        if (this.#answer(call, { high, low }, ttl, revision)) this.#proceed(call);
       }
     });
   }
@@ -301,7 +296,7 @@ export class KeepAlives implements Handler {
     if (!this.#isLive(call)) return;
     call.isWaiting = false;
     this.#renew(call, high, low, isCurrent);
-    if (!call.isWaiting) this.#goOn(call);
+    if (!call.isWaiting) this.#proceed(call);
   }
 
   #work(): void {
@@ -310,17 +305,17 @@ export class KeepAlives implements Handler {
 
   /** Works on one call; true when there is none. */
   #step(): boolean {
-    if (this.#tellNext()) return false;
+    if (this.#notifyNext()) return false;
     for (const call of this.#resumed) {
       this.#resumed.delete(call);
-      this.#goOn(call);
+      this.#proceed(call);
       return false;
     }
     return true;
   }
 
   /** Tells one call what happened to its lease; false when there is none. */
-  #tellNext(): boolean {
+  #notifyNext(): boolean {
     for (const ended of this.#ended) {
       const next = ended.calls.next();
       if (next.done !== true) {
@@ -328,7 +323,7 @@ export class KeepAlives implements Handler {
         call.ending = null;
         splitLeaseId(ended.id, this.#id);
         if (!ended.isGone) this.#again(call, this.#id.high, this.#id.low);
-        else if (this.#answer(call, this.#id, 0, call.revision)) this.#goOn(call);
+        else if (this.#answer(call, this.#id, 0, call.revision)) this.#proceed(call);
         return true;
       }
       this.#ended.delete(ended);
@@ -337,7 +332,7 @@ export class KeepAlives implements Handler {
   }
 
   /** Answers requests that came while the call waited: some now, and the rest in steps. */
-  #goOn(call: KeepAliveCall): void {
+  #proceed(call: KeepAliveCall): void {
     call.isWaiting = false;
     const { ids } = call;
     for (let left = STEP_ANSWERS; left > 0 && call.next < ids.length && !call.isWaiting; left--) {
@@ -346,7 +341,7 @@ export class KeepAlives implements Handler {
       this.#options.memory.release(REQUEST_BYTES);
       this.#renew(call, ids[at]!, ids[at + 1]!);
     }
-    // Not each time: it moves all requests that still wait.
+    // Compact only occasionally, because it moves all queued requests.
     if (2 * call.next >= ids.length) {
       ids.splice(0, call.next);
       call.next = 0;

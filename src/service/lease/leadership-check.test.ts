@@ -28,7 +28,7 @@ class Leader {
     this.#leadership = new LeadershipCheck({ clock, lessor, consensus, electionTimeoutMs: 1000 });
   }
 
-  /** A tick; returns what the others are asked with, null when they are not. */
+  /** Runs a tick. Returns the context sent to followers, or null if none was sent. */
   tick(): Uint8Array | null {
     this.#leadership.tick();
     return this.rounds.begin(this.clock.monotonicMs());
@@ -39,7 +39,7 @@ class Leader {
   }
 }
 
-test("an answer from before it stood still does not tell that it leads", () => {
+test("a confirmation from before a process pause does not prove leadership", () => {
   for (const isTickFirst of [false, true]) {
     const leader = new Leader();
     const { clock, rounds } = leader;
@@ -53,7 +53,7 @@ test("an answer from before it stood still does not tell that it leads", () => {
   }
 });
 
-test("it is sure for as long as the others answer, however far apply is behind", () => {
+test("leadership stays confirmed while followers respond, however far apply lags", () => {
   const leader = new Leader();
   const { clock, rounds } = leader;
   for (let ms = 0; ms < 10_000; ms += TICK_MS) {

@@ -10,17 +10,18 @@ export interface LeadershipCheckOptions {
 }
 
 /**
- * Makes sure that this member still leads before it promises anything about the time of leases: a
- * leader that was replaced cannot keep such a promise. Counting ticks is not enough: a process that
- * stands still, or is slow and cut off, has few of them, and takes itself for the leader for long.
- * So it asks the others, with a read index, and counts from when it asked: their answer may be held
- * up by anything.
+ * Confirms that this member still leads before it renews a lease, because a deposed leader cannot
+ * honor a renewal.
+ *
+ * Counting ticks is not enough: a paused process, or a slow and partitioned one, sees few ticks and
+ * steps down late. So the check requests a read index. The confirmation counts from the time of the
+ * request, because the responses can be delayed arbitrarily.
  */
 export class LeadershipCheck {
   readonly #options: LeadershipCheckOptions;
   /**
-   * How long after a confirmation this member may rely on it: a leader elected since then gives
-   * each lease its full time, and this on top (`Lessor.promote`).
+   * How long a confirmation is valid. A newer leader extends every lease by this time beyond its
+   * full TTL (`Lessor.promote`).
    */
   readonly #sureMs: number;
 
@@ -31,14 +32,14 @@ export class LeadershipCheck {
 
   /**
    * True when a lease may be renewed here at once; otherwise only after a pending read, when it is
-   * certain who leads. `nowMs` is monotonic.
+   * certain which member leads. `nowMs` is monotonic.
    */
   isSure(nowMs: number): boolean {
     const { consensus } = this.#options;
     return nowMs - consensus.ledMs() <= this.#sureMs || consensus.readNow();
   }
 
-  /** To be called once a tick: asks in time, so that renewals need not wait for it. */
+  /** Call once per tick. Refreshes the confirmation early, so that renewals need not wait. */
   tick(): void {
     const { lessor, clock, consensus } = this.#options;
     if (!lessor.isPrimary || consensus.readNow()) return;

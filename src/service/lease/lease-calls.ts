@@ -26,10 +26,10 @@ export interface LeaseCallsOptions extends RangeContext {
   readonly keepAliveMemory: MemoryAccount;
   readonly quota: Quota;
   readonly noSpace: NoSpaceAlarm;
-  /** For what large replies hold. */
+  /** The account for large replies. */
   readonly memory: MemoryAccount;
   readonly unread: UnreadReplies;
-  /** Who keeps the time of leases while this member does not. */
+  /** Forwards lease requests to the leader while this member is not the primary lessor. */
   readonly keeper: LeaseKeeper;
   readonly electionTimeoutMs: number;
 }

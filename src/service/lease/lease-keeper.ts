@@ -1,10 +1,12 @@
 /**
- * "not found": no such lease; "again": this member keeps the time; "timeout": no answer;
- * "noLeader": nobody to ask, to the end.
+ * - "not found": the lease does not exist.
+ * - "again": this member has become the primary lessor; retry locally.
+ * - "timeout": the leader did not respond.
+ * - "noLeader": no leader was known at the deadline.
  */
 export type KeeperFailure = "not found" | "again" | "timeout" | "noLeader";
 
-/** Asks the leader about leases, for members that do not keep their time. */
+/** Forwards lease requests to the leader while this member is not the primary lessor. */
 export interface LeaseKeeper {
   /** Keeps lease `id` alive; `done` is called once, with its TTL in seconds or with why not. */
   renew(id: bigint, done: (result: number | KeeperFailure) => void): void;

@@ -16,8 +16,8 @@ import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { UnreadReplies } from "../unread-replies.ts";
 import { LeaseLists, LISTS_MAX } from "./lease-lists.ts";
 
-/** Time that passes with each look at the clock: a turn has room for a step or two. */
-const LOOK_MS = 0.3;
+/** Time that passes at each clock read, so that a time slice fits one or two steps. */
+const MS_PER_READ = 0.3;
 const KEY_BYTES = 40;
 const HEAD = [0x0a, 0];
 
@@ -40,16 +40,16 @@ class Rig {
   readonly errors = new Map<CallId, string>();
   readonly memory: MemoryAccount;
   readonly lists: LeaseLists;
-  /** Most that was held behind any turn. */
+  /** Peak memory use after any event-loop iteration. */
   heldMaxBytes = 0;
-  turns = 0;
+  iterations = 0;
   readonly #deferred: (() => void)[] = [];
   #nowMs = 0;
 
   constructor(bytesMax?: number) {
     this.memory = new MemoryBudget(Infinity, { replies: bytesMax ?? Infinity }).account("replies");
     const clock = {
-      monotonicMs: () => (this.#nowMs += LOOK_MS),
+      monotonicMs: () => (this.#nowMs += MS_PER_READ),
       defer: (callback: () => void) => void this.#deferred.push(callback),
     } as unknown as Clock;
     const sink = {
@@ -92,16 +92,16 @@ class Rig {
     this.store.end();
   }
 
-  turn(): boolean {
+  runIteration(): boolean {
     const deferred = this.#deferred.splice(0);
     for (const callback of deferred) callback();
-    this.turns += 1;
+    this.iterations += 1;
     this.heldMaxBytes = Math.max(this.heldMaxBytes, this.memory.usedBytes);
     return deferred.length > 0;
   }
 
   run(): void {
-    while (this.turn());
+    while (this.runIteration());
   }
 
   ids(callId: CallId): bigint[] {
@@ -147,7 +147,7 @@ test("300 lists of all leases cost one, and what they hold counts until all are 
   assert.equal(rig.replies.size, calls);
   assert.equal(rig.ids(calls - 1).length, 3000);
   assert.ok(rig.heldMaxBytes < 3000 * 50, `${rig.heldMaxBytes} bytes`);
-  assert.ok(rig.turns < 400, `${rig.turns} turns`);
+  assert.ok(rig.iterations < 400, `${rig.iterations} iterations`);
   const last = rig.sources.pop()!;
   rig.release();
   assert.equal(rig.memory.usedBytes, rig.replies.get(0)!.length - HEAD.length);
@@ -161,19 +161,19 @@ test("no more than a few lists are made at a time", () => {
   for (let id = 1; id <= leases; id += 1) {
     rig.lists.keys(id, newHead(), rig.grant(id, keys));
   }
-  while (rig.turn()) rig.release();
+  while (rig.runIteration()) rig.release();
   for (let id = 1; id <= leases; id += 1) assert.equal(rig.keys(id).length, keys);
   assert.ok(rig.heldMaxBytes > 0);
   assert.ok(rig.heldMaxBytes < (LISTS_MAX + 1) * keys * (KEY_BYTES + 2), `${rig.heldMaxBytes}`);
 });
 
-test("keys of very many: those that stay are there, those of other leases not", () => {
+test("a long key list has the keys that stay attached, and none of other leases", () => {
   const rig = new Rig();
   const slot = rig.grant(1, 6000);
   rig.grant(2, 10);
   rig.lists.keys(1, newHead(), slot);
-  rig.turn();
-  rig.turn();
+  rig.runIteration();
+  rig.runIteration();
   rig.put("1/5999", 2);
   rig.put("new", 2);
   rig.run();
@@ -181,7 +181,7 @@ test("keys of very many: those that stay are there, those of other leases not", 
   assert.deepEqual(rig.keys(1), expected);
 });
 
-test("keys of a lease that went before its turn: none, whoever has its slot now", () => {
+test("a lease revoked before its list is built has no keys, even if its slot is reused", () => {
   const rig = new Rig();
   const slot = rig.grant(1, 1000);
   rig.lists.keys(1, newHead(), slot);
@@ -217,15 +217,15 @@ test("a list is not made when all its calls are dead, and goes on when one is no
   const rig = new Rig();
   const slot = rig.grant(1, 6000);
   for (const call of [1, 2]) rig.lists.keys(call, newHead(), slot);
-  rig.turn();
-  rig.turn();
+  rig.runIteration();
+  rig.runIteration();
   assert.ok(rig.memory.usedBytes > 0);
   rig.lists.cancel(1);
-  rig.turn();
+  rig.runIteration();
   assert.ok(rig.memory.usedBytes > 0);
   rig.lists.cancel(2);
-  rig.turn();
-  rig.turn();
+  rig.runIteration();
+  rig.runIteration();
   assert.equal(rig.memory.usedBytes, 0);
   for (const call of [3, 4]) rig.lists.keys(call, newHead(), slot);
   rig.lists.cancel(3);

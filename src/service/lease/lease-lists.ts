@@ -10,7 +10,7 @@ import type { UnreadReplies } from "../unread-replies.ts";
 import { type ListBody, writeKeys, writeLeases } from "./list-bodies.ts";
 import { SharedList } from "./shared-list.ts";
 
-/** Lists up to so many leases are made at once, if there is time. */
+/** Lists of up to this many leases are built inline if the time slice allows. */
 const AT_ONCE_LEASES = 100;
 /** The same for keys. */
 const AT_ONCE_KEYS = 500;
@@ -31,12 +31,12 @@ export interface LeaseListsOptions extends Pick<
 }
 
 /**
- * Answers with lists that may be long: the keys of a lease, all leases. Long ones wait for their
- * turn, and calls that wait for the same one share it.
+ * Sends lists that may be long: the keys of a lease, or all leases. Long lists are queued, and
+ * calls that wait for the same list share it.
  */
 export class LeaseLists {
   readonly #options: LeaseListsOptions;
-  /** Lists that are not begun, by their contents, the oldest first. */
+  /** Lists not yet started, keyed by their subject, oldest first. */
   readonly #queue = new Map<string, SharedList>();
   /** The list that each call waits for. */
   readonly #listOf = new Map<CallId, SharedList>();
@@ -64,7 +64,7 @@ export class LeaseLists {
     this.#wait(callId, head, `${NO_SLOT}`, write);
   }
 
-  /** The call is dead: a list that nobody waits for is not made. */
+  /** Removes a cancelled call. A list without waiting calls is not built. */
   cancel(callId: CallId): void {
     this.#listOf.get(callId)?.cancel(callId);
     this.#listOf.delete(callId);

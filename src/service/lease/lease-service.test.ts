@@ -13,7 +13,7 @@ import { HeaderWriter } from "../header.ts";
 import type { ReplySink } from "../../rpc/rpc.ts";
 import { LeaseService, type LeaseServiceOptions } from "./lease-service.ts";
 
-test("a member that is behind asks once about a lease that the leader has no longer", () => {
+test("a lagging member forwards one request for a lease that the leader has revoked", () => {
   const clock = new VirtualClock();
   const lessor = new Lessor({ hashSeed: 1, ttlMinSeconds: 2, hasCheckpoints: false });
   lessor.grant(5n, 10, 0);

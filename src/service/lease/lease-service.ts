@@ -27,7 +27,7 @@ import type { LeaseLists } from "./lease-lists.ts";
 const MS_PER_S = 1000;
 /** The TTL that is answered for a lease that does not exist. */
 const TTL_UNKNOWN = -1;
-/** What etcd answers while no leader keeps the time: 2^63 ns. */
+/** The TTL that etcd reports while there is no primary lessor: 2^63 ns. */
 const TTL_FOREVER_S = 9_223_372_036;
 
 export interface LeaseServiceOptions extends RangeContext {
@@ -103,7 +103,7 @@ export class LeaseService {
       // This member has everything except the remaining time.
       keeper.secondsLeft(id, (result) => {
         if (result === "timeout" || result === "noLeader") this.#fail(callId, result);
-        // This member may have it for as long as it is behind.
+        // A lagging member may still have the lease.
         else if (result === "not found") this.#answerUnknown(callId, id);
         else if (result === "again") this.#timeToLive(callId, request);
         else if (lessor.find(id) === slot) this.#answerTimeToLive(callId, request, slot, result);

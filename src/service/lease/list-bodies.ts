@@ -19,9 +19,9 @@ const COLLECTED_KEYS_MAX = 5000;
 /** LeaseLeasesResponse.leases, and LeaseStatus.ID in it. */
 const TAG_LEASES = 0x12;
 const TAG_STATUS_ID = 0x08;
-/** Room for one: both tags, the length, ten bytes of id, and what a writer reserves beyond. */
+/** Maximum size of a LeaseStatus: two tags, the length, a ten-byte id and the writer's slack. */
 const STATUS_BYTES_MAX = 32;
-/** What a lease takes while leases are sorted: expiry, id, and two places in the sort. */
+/** Memory per lease during the sort: expiry, id and two sort indexes. */
 const SORTED_LEASE_BYTES = 8 + 8 + 8;
 
 /** Where the body of a list is written. */
@@ -61,8 +61,8 @@ export function* writeLeases(lessor: Lessor, body: ListBody): Sliced<void> {
 }
 
 /**
- * Writes the keys of the lease (its slot and that slot's `lifeOf`) as LeaseTimeToLiveResponse has
- * them, in no order: each key that is the lease's from the first step to the last.
+ * Encodes a lease's keys for LeaseTimeToLiveResponse, unordered. Includes every key that stays
+ * attached from the first step to the last. `life` detects reuse of the slot.
  */
 export function* writeKeys(
   { lessor, store }: { readonly lessor: Lessor; readonly store: KvStore },

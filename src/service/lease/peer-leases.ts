@@ -13,10 +13,7 @@ import type { LeadershipCheck } from "./leadership-check.ts";
 
 const MS_PER_S = 1000;
 
-/**
- * Why another member gets no answer about a lease: it does not exist; or not now, and it has to ask
- * again.
- */
+/** Why a forwarded request failed. After "not now" the peer should retry. */
 export type NoLease = "not found" | "not now";
 
 export interface PeerLeasesOptions extends Pick<RangeContext, "clock" | "store"> {
@@ -27,7 +24,7 @@ export interface PeerLeasesOptions extends Pick<RangeContext, "clock" | "store">
   readonly leadership: LeadershipCheck;
 }
 
-/** Answers other members that ask about leases, as only the leader keeps their time. */
+/** Handles lease requests that followers forward, because only the leader tracks expiry. */
 export class PeerLeases {
   readonly #options: PeerLeasesOptions;
   readonly #id = newLeaseId();

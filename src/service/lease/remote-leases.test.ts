@@ -4,16 +4,13 @@ import type { Membership } from "../../state/membership/membership.ts";
 import type { ByteSocket, Network, SocketHandler } from "../../platform/network.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
-import { QUESTIONS_MAX, RemoteLeases } from "./remote-leases.ts";
+import { FORWARDED_MAX, RemoteLeases } from "./remote-leases.ts";
 
 const RENEWALS = 1000;
 const TIMEOUT_MS = 7000;
 const NO_LEASE = Buffer.from("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n");
 
-/**
- * A member that asks a leader, who answers after `answerMs`, or never; at the ports in `deaf`
- * always never.
- */
+/** A follower whose leader responds after `answerMs`, or never. Ports in `deaf` never respond. */
 function newRig(answerMs: number, ports = [1], deaf: readonly number[] = []) {
   const clock = new VirtualClock();
   let open = 0;
@@ -59,24 +56,24 @@ function newRig(answerMs: number, ports = [1], deaf: readonly number[] = []) {
   return { results, most, open, dials, leases, clock };
 }
 
-test("of a thousand renewals at once a part is asked at a time, and all are answered", () => {
+test("a thousand renewals are forwarded with bounded concurrency, and all are answered", () => {
   const { results, most, open, dials } = newRig(10);
   assert.deepEqual(results, new Array(RENEWALS).fill("not found"));
-  assert.equal(most, QUESTIONS_MAX);
-  assert.equal(dials, QUESTIONS_MAX, "connections are used again");
+  assert.equal(most, FORWARDED_MAX);
+  assert.equal(dials, FORWARDED_MAX, "connections are used again");
   assert.equal(open, 0);
 });
 
-test("who waits for a leader that does not answer is told so in time", () => {
+test("a renewal times out if the leader does not respond", () => {
   const { results, most } = newRig(Infinity);
   assert.deepEqual(results, new Array(RENEWALS).fill("timeout"));
-  assert.equal(most, QUESTIONS_MAX);
+  assert.equal(most, FORWARDED_MAX);
 });
 
-test("who asks again at each answer does not keep others waiting", () => {
+test("a client that renews after each response does not starve others", () => {
   const { leases, clock } = newRig(10);
   const again = (): void => leases.renew(1n, again);
-  for (let i = 0; i < QUESTIONS_MAX; i += 1) again();
+  for (let i = 0; i < FORWARDED_MAX; i += 1) again();
   let isAnswered = false;
   leases.renew(2n, () => {
     isAnswered = true;
@@ -85,7 +82,7 @@ test("who asks again at each answer does not keep others waiting", () => {
   assert.ok(isAnswered);
 });
 
-test("a URL of the leader that leads nowhere holds up the first renewals only", () => {
+test("an unreachable leader URL delays only the first renewals", () => {
   for (const ports of [
     [1, 2],
     [2, 1],

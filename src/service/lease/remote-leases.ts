@@ -18,10 +18,10 @@ import type { KeeperFailure, LeaseKeeper } from "./lease-keeper.ts";
 const RETRY_MS = 50;
 const ANSWER_MS = 2000;
 /**
- * Questions on their way at a time, each of which has a connection of its own: of ten thousand
- * clients that renew at once others wait a few milliseconds. Clients leave 256 files and sockets.
+ * Maximum forwarded requests in flight; further ones are queued. Each needs its own connection, and
+ * only 256 file descriptors are reserved for uses other than clients.
  */
-export const QUESTIONS_MAX = 128;
+export const FORWARDED_MAX = 128;
 
 export interface RemoteLeasesOptions {
   readonly platform: Platform;
@@ -29,15 +29,12 @@ export interface RemoteLeasesOptions {
   /** 0n while unknown. */
   readonly leader: () => bigint;
   readonly memberId: bigint;
-  /**
-   * True when this member keeps the time of leases itself, which begins some time after it became
-   * the leader.
-   */
+  /** True if this member is the primary lessor, which it becomes some time after its election. */
   readonly isPrimary: () => boolean;
   readonly timeoutMs: number;
 }
 
-/** Renews leases, and asks how long they have left, at the leader's peer URLs, until it answers. */
+/** Forwards renewals and TTL queries to the leader's peer URLs, retrying until the timeout. */
 export class RemoteLeases implements LeaseKeeper {
   readonly #options: RemoteLeasesOptions;
   readonly #pool: IdleConnections;
@@ -52,7 +49,7 @@ export class RemoteLeases implements LeaseKeeper {
     this.#pool = new IdleConnections(options.platform.clock);
   }
 
-  /** Closes the connections that wait for a next question. */
+  /** Closes the idle connections. */
   stop(): void {
     this.#pool.clear();
   }
@@ -85,9 +82,9 @@ export class RemoteLeases implements LeaseKeeper {
     const endMs = clock.monotonicMs() + timeoutMs;
     const take = (answer: PeerResponse | null): void => {
       this.#inFlight -= 1;
-      // Before the answer is told: who hears it may ask at once for the next of a thousand leases.
-      // Some need no answer any more.
-      while (this.#inFlight < QUESTIONS_MAX && this.#waiting.size > 0) this.#waiting.shift()!();
+      // Start queued requests before calling `done`, which may send another request and starve
+      // them. This is a loop because a queued request can finish without being sent.
+      while (this.#inFlight < FORWARDED_MAX && this.#waiting.size > 0) this.#waiting.shift()!();
       const result = answer?.status === 200 ? numberIn(answer.body, read) : null;
       if (result !== null) done(result);
       else if (answer?.status === 404) done("not found");
@@ -102,13 +99,13 @@ export class RemoteLeases implements LeaseKeeper {
         done(leader() === 0n ? "noLeader" : "timeout");
         return;
       }
-      if (this.#inFlight === QUESTIONS_MAX) {
+      if (this.#inFlight === FORWARDED_MAX) {
         this.#waiting.push(attempt);
         return;
       }
-      const asked = leader();
-      const urls = asked === memberId ? [] : (membership.get(asked)?.peerUrls ?? []);
-      // One that leads nowhere would hold up every other question, until leases end.
+      const leaderId = leader();
+      const urls = leaderId === memberId ? [] : (membership.get(leaderId)?.peerUrls ?? []);
+      // Prefer the URL that responded last. An unreachable one could delay renewals past expiry.
       const isKnown = urls.includes(this.#answering);
       const url = isKnown ? this.#answering : urls[this.#tries % Math.max(urls.length, 1)];
       this.#tries += 1;
@@ -118,8 +115,8 @@ export class RemoteLeases implements LeaseKeeper {
       }
       this.#inFlight += 1;
       const fields = [["Content-Type", "application/protobuf"]] as const;
-      const question = { url, method: "POST", path, fields, body, timeoutMs: ANSWER_MS } as const;
-      sendRequest(platform, { ...question, pool: this.#pool }, (answer) => {
+      const request = { url, method: "POST", path, fields, body, timeoutMs: ANSWER_MS } as const;
+      sendRequest(platform, { ...request, pool: this.#pool }, (answer) => {
         if (answer !== null) this.#answering = url;
         else if (this.#answering === url) this.#answering = "";
         take(answer);

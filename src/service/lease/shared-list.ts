@@ -21,9 +21,9 @@ export interface SharedListOptions {
 }
 
 /**
- * One list, made in slices, and all calls that it answers: each reply has a head of its own, the
- * body is the same bytes. Nothing is allocated before the first step. The body counts against the
- * memory limit until the last reader has it.
+ * A list that is built in time slices and sent to several calls. Each reply has its own head and
+ * shares the body. Nothing is allocated before the first step. The body counts against the memory
+ * limit until the last client has read it.
  */
 export class SharedList implements Task {
   readonly #options: SharedListOptions;
@@ -45,7 +45,7 @@ export class SharedList implements Task {
     this.#waiting.set(callId, head);
   }
 
-  /** The call is dead. */
+  /** Frees the state of a cancelled call. */
   cancel(callId: CallId): void {
     this.#waiting.delete(callId);
   }

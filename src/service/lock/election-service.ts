@@ -10,11 +10,11 @@ import {
 } from "../../proto/gen/v3electionpb.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { CallId } from "../../rpc/rpc.ts";
-import type { Claims, WaitersOptions } from "./waiters.ts";
+import type { Waiters, WaitersOptions } from "./waiters.ts";
 import { LOCK_ERRORS, withoutCode } from "./errors.ts";
 import { prefixOf } from "./key-names.ts";
 import { LeaderResponses, type LeaderResponsesOptions } from "./leader-responses.ts";
-import type { Asker, Line } from "./wait-queue.ts";
+import type { OldestKeyQuery, WaitQueue } from "./wait-queue.ts";
 import { Observer, type ObserverContext } from "./observer.ts";
 import { deleteTxn, type OwnedKey, putTxn } from "./transactions.ts";
 
@@ -22,7 +22,7 @@ import { deleteTxn, type OwnedKey, putTxn } from "./transactions.ts";
 const OBSERVER_BYTES = 1024;
 
 export interface ElectionServiceOptions extends WaitersOptions {
-  readonly claims: Claims;
+  readonly waiters: Waiters;
   readonly clock: LeaderResponsesOptions["clock"];
   readonly hub: ObserverContext["hub"];
 }
@@ -30,10 +30,13 @@ export interface ElectionServiceOptions extends WaitersOptions {
 /** The Election service. */
 export class ElectionService {
   readonly #options: ElectionServiceOptions;
-  /** Null while it is not yet certain that this member has the newest state. */
+  /** The value is null while the call waits for its read index. */
   readonly #observers = new Map<CallId, Observer | null>();
-  readonly #questions = new Map<CallId, { readonly line: Line; readonly asker: Asker }>();
-  /** What calls of Observe and Leader hold. */
+  readonly #leaderQueries = new Map<
+    CallId,
+    { readonly queue: WaitQueue; readonly query: OldestKeyQuery }
+  >();
+  /** Memory reserved by each Observe and Leader call. */
   readonly #heldBytes = new Map<CallId, number>();
   readonly #responses: LeaderResponses;
   readonly #observerContext: ObserverContext;
@@ -52,7 +55,7 @@ export class ElectionService {
 
   campaign(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const request = decodeCampaignRequest(bytes, start, end);
-    this.#options.claims.start(callId, { kind: "campaign", ...request });
+    this.#options.waiters.start(callId, { kind: "campaign", ...request });
   }
 
   proclaim(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
@@ -72,14 +75,14 @@ export class ElectionService {
   leader(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const prefix = prefixOf(decodeLeaderRequest(bytes, start, end).name);
     if (!this.#hold(callId, prefix)) return;
-    const { consensus, reads, lines } = this.#options;
-    const asker = { oldest: (key: OwnedKey | null) => this.#answerLeader(callId, key) };
-    const ask = (): void => {
-      this.#questions.set(callId, { line: lines.ask(prefix, asker), asker });
+    const { consensus, reads, queues } = this.#options;
+    const query = { oldest: (key: OwnedKey | null) => this.#answerLeader(callId, key) };
+    const queryOldest = (): void => {
+      this.#leaderQueries.set(callId, { queue: queues.queryOldest(prefix, query), query });
     };
     const failed = (): void => this.#end(callId, withoutCode(WIRE_ERRORS.timeout));
-    if (consensus.readNow()) ask();
-    else reads.add(ask, failed, callId);
+    if (consensus.readNow()) queryOldest();
+    else reads.add(queryOldest, failed, callId);
   }
 
   observe(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
@@ -91,25 +94,25 @@ export class ElectionService {
       this.#observers.set(callId, new Observer(this.#observerContext, callId, prefix));
     };
     this.#observers.set(callId, null);
-    // Everything after the first leader is newer anyway.
+    // Only the first response needs a read index. Later ones come from a watch.
     if (consensus.readNow()) begin();
     else reads.add(begin, () => this.#end(callId, LOCK_ERRORS.observeEnded), callId);
   }
 
-  /** The reader has taken what was sent. */
+  /** The client has caught up, so sending can continue. */
   writable(callId: CallId): void {
     this.#observers.get(callId)?.writable();
   }
 
-  /** The call is dead. */
+  /** Frees the state of a cancelled call. */
   cancel(callId: CallId): void {
-    this.#letGo(callId);
+    this.#releaseMemory(callId);
     this.#observers.get(callId)?.close();
     this.#observers.delete(callId);
-    const question = this.#questions.get(callId);
-    if (question === undefined) return;
-    this.#questions.delete(callId);
-    this.#options.lines.forget(question.line, question.asker);
+    const pending = this.#leaderQueries.get(callId);
+    if (pending === undefined) return;
+    this.#leaderQueries.delete(callId);
+    this.#options.queues.forget(pending.queue, pending.query);
   }
 
   /** Ends calls of Observe and Leader. */
@@ -150,8 +153,8 @@ export class ElectionService {
   }
 
   #answerLeader(callId: CallId, key: OwnedKey | null): void {
-    this.#questions.delete(callId);
-    this.#letGo(callId);
+    this.#leaderQueries.delete(callId);
+    this.#releaseMemory(callId);
     if (key === null) {
       this.#fail(callId, LOCK_ERRORS.noLeader);
       return;
@@ -163,7 +166,7 @@ export class ElectionService {
 
   /** Takes memory for a call; false, and the call is refused, when too many wait. */
   #hold(callId: CallId, prefix: Uint8Array): boolean {
-    // The name is stored three times: in the line, as text, and in the watcher.
+    // The name is stored three times: in the wait queue, as a string, and in the watcher.
     const bytes = OBSERVER_BYTES + 4 * prefix.length;
     const isHeld = this.#options.memory.tryTake(bytes);
     if (isHeld) this.#heldBytes.set(callId, bytes);
@@ -171,7 +174,7 @@ export class ElectionService {
     return isHeld;
   }
 
-  #letGo(callId: CallId): void {
+  #releaseMemory(callId: CallId): void {
     this.#options.memory.release(this.#heldBytes.get(callId) ?? 0);
     this.#heldBytes.delete(callId);
   }

@@ -2,7 +2,7 @@ import type { KeyRange } from "../../state/mvcc/types.ts";
 import { newSpan } from "../../base/span.ts";
 
 const SLASH = 0x2f;
-/** The byte after `/`: where keys that go on with a slash end. */
+/** The byte after `/`, used as the range end of a prefix. */
 const AFTER_SLASH = 0x30;
 
 /** The prefix of all keys of the lock or election `name`: `NAME/`. */

@@ -3,14 +3,14 @@ import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import type { InProcessFrontEnd } from "../../rpc/in-process.ts";
-import { Claims, type WaitersOptions } from "./waiters.ts";
+import { Waiters, type WaitersOptions } from "./waiters.ts";
 import { ElectionService } from "./election-service.ts";
-import { Lines } from "./wait-queues.ts";
+import { WaitQueues } from "./wait-queues.ts";
 import { LockService } from "./lock-service.ts";
 import { InProcessClient } from "./in-process-client.ts";
 import { WaiterKeys } from "./waiter-keys.ts";
 
-export interface LockCallsOptions extends Omit<WaitersOptions, "client" | "lines" | "keys"> {
+export interface LockCallsOptions extends Omit<WaitersOptions, "client" | "queues" | "keys"> {
   readonly inProcess: InProcessFrontEnd;
   readonly clock: Clock;
   readonly hub: WatchHub;
@@ -21,20 +21,20 @@ export interface LockCallsOptions extends Omit<WaitersOptions, "client" | "lines
 export class LockCalls {
   readonly locks: LockService;
   readonly elections: ElectionService;
-  readonly claims: Claims;
-  readonly lines: Lines;
+  readonly waiters: Waiters;
+  readonly queues: WaitQueues;
   readonly keys: WaiterKeys;
   readonly memory: MemoryAccount;
 
   constructor(options: LockCallsOptions) {
     this.memory = options.memory;
     const client = new InProcessClient(options.inProcess);
-    this.lines = new Lines(options);
-    this.keys = new WaiterKeys({ ...options, client, lines: this.lines });
-    const { lines, keys, memory } = this;
-    const parts = { ...options, client, lines, keys, memory };
-    this.claims = new Claims(parts);
-    const shared = { ...parts, claims: this.claims };
+    this.queues = new WaitQueues(options);
+    this.keys = new WaiterKeys({ ...options, client, queues: this.queues });
+    const { queues, keys, memory } = this;
+    const parts = { ...options, client, queues, keys, memory };
+    this.waiters = new Waiters(parts);
+    const shared = { ...parts, waiters: this.waiters };
     this.locks = new LockService(shared);
     this.elections = new ElectionService(shared);
   }
@@ -44,11 +44,11 @@ export class LockCalls {
     this.keys.tick();
   }
 
-  /** Answers all who wait: the member stops. */
+  /** Ends all waiting calls at shutdown. */
   stop(): void {
     this.keys.stop();
-    this.claims.stop();
+    this.waiters.stop();
     this.elections.stop();
-    this.lines.stop();
+    this.queues.stop();
   }
 }

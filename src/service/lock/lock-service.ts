@@ -2,13 +2,13 @@ import { ByteWriter } from "../../base/byte-writer.ts";
 import { decodeLockRequest, decodeUnlockRequest } from "../../proto/gen/v3lockpb.ts";
 import type { WireError } from "../../rpc/errors.ts";
 import type { CallId } from "../../rpc/rpc.ts";
-import type { Claims, WaitersOptions } from "./waiters.ts";
+import type { Waiters, WaitersOptions } from "./waiters.ts";
 import { withoutCode } from "./errors.ts";
 
 const NO_VALUE = new Uint8Array(0);
 
 export interface LockServiceOptions extends WaitersOptions {
-  readonly claims: Claims;
+  readonly waiters: Waiters;
 }
 
 /** The Lock service. */
@@ -22,7 +22,7 @@ export class LockService {
 
   lock(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const request = decodeLockRequest(bytes, start, end);
-    this.#options.claims.start(callId, { kind: "lock", ...request, value: NO_VALUE });
+    this.#options.waiters.start(callId, { kind: "lock", ...request, value: NO_VALUE });
   }
 
   /** Deletes the key, whoever put it. */

@@ -16,8 +16,8 @@ import { Cursor, readLength, readTag } from "../../proto/wire.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import { endOf } from "./key-names.ts";
 import type { LeaderResponses } from "./leader-responses.ts";
-import type { Asker, Line } from "./wait-queue.ts";
-import type { Lines } from "./wait-queues.ts";
+import type { OldestKeyQuery, WaitQueue } from "./wait-queue.ts";
+import type { WaitQueues } from "./wait-queues.ts";
 import { TAG_KV } from "./stored-key-value.ts";
 import type { OwnedKey } from "./transactions.ts";
 
@@ -25,7 +25,7 @@ import type { OwnedKey } from "./transactions.ts";
 export interface ObserverContext {
   readonly store: KvStore;
   readonly hub: WatchHub;
-  readonly lines: Lines;
+  readonly queues: WaitQueues;
   readonly responses: LeaderResponses;
   /** The call has missed events and must be ended. */
   readonly onLost: (callId: CallId) => void;
@@ -34,7 +34,7 @@ export interface ObserverContext {
 /**
  * One Observe call: it is sent the leader, all that the leader proclaims, and then the next leader.
  */
-export class Observer implements Asker, WatchOwner {
+export class Observer implements OldestKeyQuery, WatchOwner {
   liveWatchers = 0;
   readonly callId: CallId;
   readonly prefix: Uint8Array;
@@ -42,24 +42,24 @@ export class Observer implements Asker, WatchOwner {
   /** Watches the leader's key; or all keys, while there is no leader. */
   #watcher: Watcher | null = null;
   #hasCapacity = true;
-  /** True when there was no room for an event. */
+  /** True if an event was refused because the stream was full. */
   #isParked = false;
-  /** The line that it has asked for the leader, without an answer yet. */
-  #asked: Line | null = null;
-  /** True when it has to ask as soon as there is room for the answer. */
-  #isAskingLater = false;
+  /** The wait queue that has this observer's pending leader query. */
+  #queriedQueue: WaitQueue | null = null;
+  /** True if the leader query must be repeated once the stream is writable. */
+  #isQueryDeferred = false;
 
   constructor(context: ObserverContext, callId: CallId, prefix: Uint8Array) {
     this.#context = context;
     this.callId = callId;
     this.prefix = prefix;
-    this.#ask();
+    this.#queryOldest();
   }
 
   oldest(key: OwnedKey | null, revision: number): void {
-    this.#asked = null;
+    this.#queriedQueue = null;
     if (!this.#hasCapacity) {
-      this.#isAskingLater = true;
+      this.#isQueryDeferred = true;
       return;
     }
     if (key === null) {
@@ -94,7 +94,7 @@ export class Observer implements Asker, WatchOwner {
 
   writable(): void {
     this.#hasCapacity = true;
-    if (this.#isAskingLater) this.#ask();
+    if (this.#isQueryDeferred) this.#queryOldest();
     if (!this.#isParked || this.#watcher === null) return;
     this.#isParked = false;
     this.#context.hub.resumeAll([this.#watcher].values());
@@ -102,7 +102,7 @@ export class Observer implements Asker, WatchOwner {
 
   /** The call is over. */
   close(): void {
-    if (this.#asked !== null) this.#context.lines.forget(this.#asked, this);
+    if (this.#queriedQueue !== null) this.#context.queues.forget(this.#queriedQueue, this);
     this.#unwatch();
   }
 
@@ -121,7 +121,7 @@ export class Observer implements Asker, WatchOwner {
    */
   #takeEvent({ spec }: Watcher, { bytes, pos, end }: Cursor, revision: number): void {
     if (bytes[pos] !== TAG_KV) {
-      this.#ask();
+      this.#queryOldest();
       return;
     }
     const first = spec.end === null ? undefined : decodeEvent(bytes, pos, end).kv;
@@ -132,10 +132,7 @@ export class Observer implements Asker, WatchOwner {
     if (first !== undefined) this.#watch(watchOf(copyOf(first.key)), first.modRevision + 1);
   }
 
-  /**
-   * Of events that are too many to be held in memory it takes the first; the others come again
-   * later.
-   */
+  /** Handles only the first event of a delivery too large for memory. The rest is redelivered. */
   #takeLarge({ spec }: Watcher, { first, last, view }: Delivery, headRevision: number): void {
     const { store, responses } = this.#context;
     const scan = new EventScan(store, spec, { first, last, prevFrom: view.revision });
@@ -147,7 +144,7 @@ export class Observer implements Asker, WatchOwner {
     }
     const { revision, sub, isDelete } = scan;
     if (isDelete) {
-      this.#ask();
+      this.#queryOldest();
       return;
     }
     const state = { ...newKeyState(), modRevision: revision, sub };
@@ -165,10 +162,10 @@ export class Observer implements Asker, WatchOwner {
     return copyOfSpan(key);
   }
 
-  #ask(): void {
+  #queryOldest(): void {
     this.#unwatch();
-    this.#isAskingLater = false;
-    this.#asked = this.#context.lines.ask(this.prefix, this);
+    this.#isQueryDeferred = false;
+    this.#queriedQueue = this.#context.queues.queryOldest(this.prefix, this);
   }
 
   #watch(spec: WatchSpec, from: number): void {

@@ -6,7 +6,7 @@ import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { prefixOf } from "./key-names.ts";
-import { Prescan } from "./queue-scan.ts";
+import { QueueScan } from "./queue-scan.ts";
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 const SEED = 5;
@@ -29,7 +29,7 @@ function randomKeys(store: KvStore, prng: Prng, writes: number): [string, number
   return [...created].sort((a, b) => a[1] - b[1]);
 }
 
-test("a survey finds the oldest keys, all up to the last one it has, whatever is written", () => {
+test("a scan finds the oldest keys without gaps, despite concurrent writes", () => {
   const prng = new Prng(SEED);
   for (const writes of [0, 1, 50, 600, 3000]) {
     const store = openStore({ backend: openMemoryBackend(), hashSeed: SEED });
@@ -37,11 +37,10 @@ test("a survey finds the oldest keys, all up to the last one it has, whatever is
     for (const other of ["l", "l.", "l0", "k/1"]) store.put(newSpan(utf8(other)), newSpan(), 0n);
     store.end();
     const wanted = randomKeys(store, prng, writes);
-    const prescan = new Prescan(store, prefixOf(utf8("l")), 0);
-    for (let end = prescan.step(0); end === false; end = prescan.step(0))
-      randomKeys(store, prng, 20);
-    const found = prescan.take();
-    prescan.close();
+    const scan = new QueueScan(store, prefixOf(utf8("l")), 0);
+    for (let end = scan.step(0); end === false; end = scan.step(0)) randomKeys(store, prng, 20);
+    const found = scan.take();
+    scan.close();
     assert.deepEqual(
       found.map(({ key, createRevision }) => [new TextDecoder().decode(key), createRevision]),
       wanted.slice(0, found.length),

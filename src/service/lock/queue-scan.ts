@@ -6,11 +6,11 @@ import { keysBelow } from "./key-names.ts";
 import type { OwnedKey } from "./transactions.ts";
 
 /**
- * How many keys one survey finds. The next one is due when these are gone, so of n keys that are
- * deleted one by one, each is visited n / 256 times.
+ * Maximum keys that one scan returns. The next scan starts when they are all deleted, so draining a
+ * queue of n keys visits each up to n / 256 times.
  */
 const FOUND_MAX = 256;
-/** Bytes of the keys that one survey finds; a single one may be larger. */
+/** Maximum bytes of the keys that one scan returns. A single key may exceed it. */
 const FOUND_BYTES_MAX = 64 * 1024;
 /** Keys looked at in one step: a fraction of a millisecond. */
 const STEP_KEYS = 1000;
@@ -19,8 +19,8 @@ interface Found extends OwnedKey {
   readonly order: number;
 }
 
-/** Finds the oldest keys below a prefix at the revision at which it was made, in steps. */
-export class Prescan {
+/** Finds the oldest keys under a prefix, in steps, at the revision at which the scan began. */
+export class QueueScan {
   readonly #cursor: RangeCursor;
   readonly #view: ReadView;
   /** The newest key on top; of several from one revision, the last in key order. */
@@ -35,7 +35,7 @@ export class Prescan {
 
   constructor(store: KvStore, prefix: Uint8Array, nowMs: number) {
     const view = store.openView(store.currentRevision, nowMs);
-    assert(typeof view !== "string", "survey: the present cannot be read");
+    assert(typeof view !== "string", "queue scan: the current revision cannot be read");
     this.#view = view;
     this.#cursor = store.newCursor();
     this.#cursor.open(keysBelow(prefix), view.revision);

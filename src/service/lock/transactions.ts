@@ -18,7 +18,7 @@ const TARGET_MOD = 2;
 const SORT_ASCEND = 1;
 const SORT_BY_CREATE = 2;
 
-/** A key and its create revision, which tells it from an earlier or later key of the same name. */
+/** A key and its create revision, which distinguishes it from other keys of the same name. */
 export interface OwnedKey {
   readonly key: Uint8Array;
   readonly createRevision: number;
@@ -62,8 +62,9 @@ export function deleteTxn(owned: OwnedKey): Uint8Array {
 }
 
 /**
- * Size of the transaction with which etcd would claim `key` below `prefix`. It is larger than ours,
- * since it also asks for the first key. A claim that is too large for etcd is refused here, too.
+ * Size of the transaction with which etcd would create the waiter's key. It is larger than ours,
+ * because for a lock it also reads the oldest key. We refuse the requests that are too large for
+ * etcd.
  */
 export function etcdWaiterBytes(kind: "lock" | "campaign", prefix: Uint8Array, put: Put): number {
   const { key, value, lease } = put;

@@ -7,11 +7,11 @@ import type { Delivery, Watcher } from "../../state/mvcc/watch/watcher.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { prefixOf } from "./key-names.ts";
-import { Line } from "./wait-queue.ts";
+import { WaitQueue } from "./wait-queue.ts";
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-test("who waits is told also when the watcher of the first key lost its history", () => {
+test("a waiter is notified even if the watcher of the oldest key was compacted", () => {
   const store = openStore({ backend: openMemoryBackend(), hashSeed: 1 });
   const change = (key: string, isPut: boolean): void => {
     store.begin();
@@ -33,9 +33,12 @@ test("who waits is told also when the watcher of the first key lost its history"
   const onWork = (): void => {
     isAwake = true;
   };
-  const line = new Line({ store, hub, clock: new VirtualClock(), onWork }, prefixOf(utf8("l")));
+  const queue = new WaitQueue(
+    { store, hub, clock: new VirtualClock(), onWork },
+    prefixOf(utf8("l")),
+  );
   const work = (): void => {
-    while (isAwake) isAwake = !line.step();
+    while (isAwake) isAwake = !queue.step();
   };
   change("l/1", true);
   change("l/2", true);
@@ -43,7 +46,7 @@ test("who waits is told also when the watcher of the first key lost its history"
   const first = (): void => {
     isFirst = true;
   };
-  line.wait({ from: store.currentRevision, place: -1, line: null, first });
+  queue.wait({ from: store.currentRevision, place: -1, queue: null, first });
   work();
   const lost = watcher as Watcher | null;
   watcher = null;

@@ -6,97 +6,91 @@ import { WatchFlag, Watcher, type WatchOwner } from "../../state/mvcc/watch/watc
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { OwnedKey } from "./transactions.ts";
-import { Prescan } from "./queue-scan.ts";
+import { QueueScan } from "./queue-scan.ts";
 
-/** Callers that are told in one step. */
-const TOLD_PER_STEP = 16;
+/** Waiters and queries notified in one step. */
+const NOTIFIED_PER_STEP = 16;
 
-/**
- * A caller that waits until no key in the line is older than its own; `from` is its own key's
- * create revision.
- */
-export interface Turn extends Starter {
-  /** Set by the lines. */
-  line: Line | null;
-  /** Called when no older key is left. `behindRevision` is what `Line.leave` returns. */
+/** Waits until no key in the queue is older than its own, whose create revision is `from`. */
+export interface QueuedWaiter extends Starter {
+  /** Set by the wait queue. */
+  queue: WaitQueue | null;
+  /** Called when no older key is left. `behindRevision` is what `WaitQueue.leave` returns. */
   first(behindRevision: number): void;
 }
 
-/** A caller that asks for the oldest key. */
-export interface Asker {
+/** A one-time query for the oldest key. */
+export interface OldestKeyQuery {
   /** `key` is the oldest at `revision`; null: there was none. */
   oldest(key: OwnedKey | null, revision: number): void;
 }
 
-/** What lines work with. */
-export interface LineContext {
+/** Dependencies that all wait queues share. */
+export interface WaitQueueContext {
   readonly store: KvStore;
   readonly hub: WatchHub;
   readonly clock: Clock;
   /** `step` has to be called. */
-  readonly onWork: (line: Line) => void;
+  readonly onWork: (queue: WaitQueue) => void;
 }
 
 /**
- * The keys below one prefix in the order of their creation, and the callers that wait for them. It
- * watches only the oldest key: when that is deleted, it finds the next one, and tells nobody else.
+ * The keys under one prefix in creation order, and their waiters. The queue watches only the oldest
+ * key, so a deletion wakes only the waiters of the next key.
  *
- * A new key is younger than all others, so the first one stays first until it is deleted.
+ * Invariant: the oldest key stays the oldest until it is deleted.
  */
-export class Line implements WatchOwner {
+export class WaitQueue implements WatchOwner {
   liveWatchers = 0;
   readonly prefix: Uint8Array;
-  readonly #context: LineContext;
-  readonly #turns = new StartHeap<Turn>();
-  /** Callers that ask for the oldest key, with the revision at which they asked. */
-  readonly #askers = new Map<Asker, number>();
+  readonly #context: WaitQueueContext;
+  readonly #waiters = new StartHeap<QueuedWaiter>();
+  /** Pending queries, each with the revision at which it was made. */
+  readonly #queries = new Map<OldestKeyQuery, number>();
   /** The oldest keys as they were found, oldest first; those before `#at` are deleted. */
   #keys: readonly OwnedKey[] = [];
   #at = 0;
-  /** The last revision at which there was found to be no key. */
+  /** The last revision at which a scan found no key. */
   #emptyRevision = 0;
-  #prescan: Prescan | null = null;
+  #scan: QueueScan | null = null;
   #watcher: Watcher | null = null;
   #watchedKey: OwnedKey | null = null;
   /** The revision at which the watched key was found to be the oldest. */
   #watchedRevision = 0;
   readonly #state = newKeyState();
 
-  constructor(context: LineContext, prefix: Uint8Array) {
+  constructor(context: WaitQueueContext, prefix: Uint8Array) {
     this.#context = context;
     this.prefix = prefix;
   }
 
   /** Nobody waits. */
   get isEmpty(): boolean {
-    return this.#turns.size === 0 && this.#askers.size === 0;
+    return this.#waiters.size === 0 && this.#queries.size === 0;
   }
 
-  wait(turn: Turn): void {
-    turn.line = this;
-    this.#turns.push(turn);
+  wait(waiter: QueuedWaiter): void {
+    waiter.queue = this;
+    this.#waiters.push(waiter);
     this.#context.onWork(this);
   }
 
-  /**
-   * Ends the wait of `turn`. Returns the last revision at which its key was seen behind another
-   * one; 0: none.
-   */
-  leave(turn: Turn): number {
-    turn.line = null;
-    this.#turns.remove(turn);
-    const oldest = this.#watchedKey?.createRevision ?? turn.from;
-    const wasBehind = oldest < turn.from && turn.from <= this.#watchedRevision;
+  /** Removes `waiter`. Returns the last revision at which its key was seen behind another, or 0. */
+  leave(waiter: QueuedWaiter): number {
+    waiter.queue = null;
+    this.#waiters.remove(waiter);
+    const oldest = this.#watchedKey?.createRevision ?? waiter.from;
+    const wasBehind = oldest < waiter.from && waiter.from <= this.#watchedRevision;
     return wasBehind ? this.#watchedRevision : 0;
   }
 
-  ask(asker: Asker): void {
-    this.#askers.set(asker, this.#context.store.currentRevision);
+  queryOldest(query: OldestKeyQuery): void {
+    this.#queries.set(query, this.#context.store.currentRevision);
     this.#context.onWork(this);
   }
 
-  forget(asker: Asker): void {
-    this.#askers.delete(asker);
+  forget(query: OldestKeyQuery): void {
+    this.#queries.delete(query);
   }
 
   /** The watched key has changed. */
@@ -111,13 +105,13 @@ export class Line implements WatchOwner {
     this.#context.onWork(this);
   }
 
-  /** A piece of work below a millisecond; true when there is no more until something happens. */
+  /** Works for less than a millisecond. Returns true when the queue is idle. */
   step(): boolean {
     if (this.isEmpty) return true;
     const oldest = this.#findOldest();
     if (oldest === undefined) return false;
-    for (let left = TOLD_PER_STEP; left > 0; left -= 1) {
-      if (this.#tellOne(oldest)) continue;
+    for (let left = NOTIFIED_PER_STEP; left > 0; left -= 1) {
+      if (this.#notifyOne(oldest)) continue;
       // The remaining callers came after the last key was deleted.
       if (oldest === null) return this.isEmpty;
       this.#watch(oldest);
@@ -129,23 +123,23 @@ export class Line implements WatchOwner {
 
   /** Nobody waits any more. */
   close(): void {
-    this.#prescan?.close();
-    this.#prescan = null;
+    this.#scan?.close();
+    this.#scan = null;
     this.#watch(null);
   }
 
-  /** Tells one caller; false when none can be told. */
-  #tellOne(oldest: OwnedKey | null): boolean {
-    const turn = this.#turns.peek();
-    if (turn !== undefined && turn.from <= (oldest?.createRevision ?? this.#emptyRevision)) {
-      turn.first(this.leave(turn));
+  /** Notifies one waiter or query. Returns false if none is ready. */
+  #notifyOne(oldest: OwnedKey | null): boolean {
+    const waiter = this.#waiters.peek();
+    if (waiter !== undefined && waiter.from <= (oldest?.createRevision ?? this.#emptyRevision)) {
+      waiter.first(this.leave(waiter));
       return true;
     }
     const revision = oldest === null ? this.#emptyRevision : this.#context.store.currentRevision;
-    for (const [asker, askedRevision] of this.#askers) {
-      if (askedRevision > revision) return false;
-      this.#askers.delete(asker);
-      asker.oldest(oldest, revision);
+    for (const [query, queryRevision] of this.#queries) {
+      if (queryRevision > revision) return false;
+      this.#queries.delete(query);
+      query.oldest(oldest, revision);
       return true;
     }
     return false;
@@ -153,41 +147,41 @@ export class Line implements WatchOwner {
 
   /** The oldest key now; null: there was none at `#emptyRevision`; undefined: not known yet. */
   #findOldest(): OwnedKey | null | undefined {
-    if (this.#prescan === null) {
-      while (this.#at < this.#keys.length && !this.#isThere(this.#keys[this.#at]!)) this.#at += 1;
+    if (this.#scan === null) {
+      while (this.#at < this.#keys.length && !this.#exists(this.#keys[this.#at]!)) this.#at += 1;
       if (this.#at < this.#keys.length) return this.#keys[this.#at]!;
       if (this.#isAwaited(this.#emptyRevision)) return null;
       const { store, clock } = this.#context;
-      this.#prescan = new Prescan(store, this.prefix, clock.monotonicMs());
+      this.#scan = new QueueScan(store, this.prefix, clock.monotonicMs());
     }
-    return this.#goOn(this.#prescan);
+    return this.#continueScan(this.#scan);
   }
 
-  #goOn(prescan: Prescan): OwnedKey | null | undefined {
-    const end = prescan.step(this.#context.clock.monotonicMs());
+  #continueScan(scan: QueueScan): OwnedKey | null | undefined {
+    const end = scan.step(this.#context.clock.monotonicMs());
     if (end === false) return undefined;
-    this.#prescan = null;
-    prescan.close();
+    this.#scan = null;
+    scan.close();
     if (end === "lost") return undefined;
-    this.#keys = prescan.take();
+    this.#keys = scan.take();
     this.#at = 0;
     if (this.#keys.length > 0) return undefined;
-    this.#emptyRevision = prescan.revision;
+    this.#emptyRevision = scan.revision;
     return null;
   }
 
-  /** True when a caller waits for which it matters that there was no key at `revision`. */
+  /** True if the queue being empty at `revision` resolves a waiter or a query. */
   #isAwaited(revision: number): boolean {
-    const turn = this.#turns.peek();
-    if (turn !== undefined && turn.from <= revision) return true;
-    for (const askedRevision of this.#askers.values()) return askedRevision <= revision;
+    const waiter = this.#waiters.peek();
+    if (waiter !== undefined && waiter.from <= revision) return true;
+    for (const queryRevision of this.#queries.values()) return queryRevision <= revision;
     return false;
   }
 
-  #isThere({ key, createRevision }: OwnedKey): boolean {
+  #exists({ key, createRevision }: OwnedKey): boolean {
     const { store } = this.#context;
-    const isThere = store.find(newSpan(key), store.currentRevision, this.#state);
-    return isThere && this.#state.createRevision === createRevision;
+    const exists = store.find(newSpan(key), store.currentRevision, this.#state);
+    return exists && this.#state.createRevision === createRevision;
   }
 
   #watch(key: OwnedKey | null): void {

@@ -2,13 +2,18 @@ import { bytesToKeyText } from "../../base/text.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { RangeCursor } from "../../state/mvcc/store/store.ts";
 import { keysBelow } from "./key-names.ts";
-import { type Asker, Line, type LineContext, type Turn } from "./wait-queue.ts";
+import {
+  type OldestKeyQuery,
+  WaitQueue,
+  type WaitQueueContext,
+  type QueuedWaiter,
+} from "./wait-queue.ts";
 
-/** Keys that are checked before a line is made; most locks have one. */
-const LOOK_KEYS = 16;
-const LOOK_SKIPS = 64;
+/** Keys checked inline before a wait queue is created. Most locks have one key. */
+const INLINE_SCAN_KEYS = 16;
+const INLINE_SCAN_SKIPS = 64;
 
-export interface LinesOptions extends Omit<LineContext, "onWork"> {
+export interface WaitQueuesOptions extends Omit<WaitQueueContext, "onWork"> {
   readonly scheduler: Scheduler;
 }
 
@@ -16,76 +21,76 @@ export interface LinesOptions extends Omit<LineContext, "onWork"> {
  * Tells callers when their key is the oldest below a prefix, for locks and elections. Costs nothing
  * while nobody waits. When a key is deleted, one caller is woken, however many there are.
  */
-export class Lines implements Task {
-  readonly #options: LinesOptions;
-  readonly #context: LineContext;
-  readonly #lines = new Map<string, Line>();
-  readonly #busy = new Set<Line>();
+export class WaitQueues implements Task {
+  readonly #options: WaitQueuesOptions;
+  readonly #context: WaitQueueContext;
+  readonly #queues = new Map<string, WaitQueue>();
+  readonly #busy = new Set<WaitQueue>();
   readonly #cursor: RangeCursor;
-  /** The line whose `step` is running. */
-  #atWork: Line | null = null;
+  /** The queue whose `step` is running. */
+  #running: WaitQueue | null = null;
   #isStopped = false;
 
-  constructor(options: LinesOptions) {
+  constructor(options: WaitQueuesOptions) {
     this.#options = options;
     this.#cursor = options.store.newCursor();
-    this.#context = { ...options, onWork: (line) => this.#wake(line) };
+    this.#context = { ...options, onWork: (queue) => this.#wake(queue) };
   }
 
   /** Number of prefixes for which callers wait. */
   get size(): number {
-    return this.#lines.size;
+    return this.#queues.size;
   }
 
   /**
-   * True when no key is older than `turn.from`. Otherwise `turn.first` is called when that becomes
-   * true, but never while an entry is applied.
+   * Returns true if no key is older than `waiter.from`. Otherwise calls `waiter.first` once that is
+   * the case, but never during apply.
    */
-  enter(prefix: Uint8Array, turn: Turn): boolean {
-    if (this.#isFirst(prefix, turn.from)) return true;
-    this.#line(prefix).wait(turn);
+  enter(prefix: Uint8Array, waiter: QueuedWaiter): boolean {
+    if (this.#isFirst(prefix, waiter.from)) return true;
+    this.#queueFor(prefix).wait(waiter);
     return false;
   }
 
-  /** Ends the wait of `turn`, if it waits. Returns what `Line.leave` does. */
-  leave(turn: Turn): number {
-    const { line } = turn;
-    if (line === null) return 0;
-    const behindRevision = line.leave(turn);
-    if (line.isEmpty && line !== this.#atWork) this.#drop(line);
+  /** Removes `waiter` if it is queued. Returns the result of `WaitQueue.leave`. */
+  leave(waiter: QueuedWaiter): number {
+    const { queue } = waiter;
+    if (queue === null) return 0;
+    const behindRevision = queue.leave(waiter);
+    if (queue.isEmpty && queue !== this.#running) this.#drop(queue);
     return behindRevision;
   }
 
-  /** Calls `asker.oldest` later. Returns the line, for `forget`. */
-  ask(prefix: Uint8Array, asker: Asker): Line {
-    const line = this.#line(prefix);
-    line.ask(asker);
-    return line;
+  /** Calls `query.oldest` later. Returns the queue, for `forget`. */
+  queryOldest(prefix: Uint8Array, query: OldestKeyQuery): WaitQueue {
+    const queue = this.#queueFor(prefix);
+    queue.queryOldest(query);
+    return queue;
   }
 
-  /** Takes back an `ask` that has no answer yet. */
-  forget(line: Line, asker: Asker): void {
-    line.forget(asker);
-    if (line.isEmpty && line !== this.#atWork) this.#drop(line);
+  /** Cancels a pending query. */
+  forget(queue: WaitQueue, query: OldestKeyQuery): void {
+    queue.forget(query);
+    if (queue.isEmpty && queue !== this.#running) this.#drop(queue);
   }
 
-  /** Nobody is told any more. */
+  /** Stops all notifications. */
   stop(): void {
     this.#isStopped = true;
-    for (const line of this.#lines.values()) line.close();
-    this.#lines.clear();
+    for (const queue of this.#queues.values()) queue.close();
+    this.#queues.clear();
     this.#busy.clear();
   }
 
   step(): boolean {
-    for (const line of this.#busy) {
-      this.#busy.delete(line);
-      this.#atWork = line;
-      const isIdle = line.step();
-      this.#atWork = null;
-      if (line.isEmpty) this.#drop(line);
-      // Behind the others.
-      else if (!isIdle) this.#busy.add(line);
+    for (const queue of this.#busy) {
+      this.#busy.delete(queue);
+      this.#running = queue;
+      const isIdle = queue.step();
+      this.#running = null;
+      if (queue.isEmpty) this.#drop(queue);
+      // Round robin: move it to the back.
+      else if (!isIdle) this.#busy.add(queue);
       return false;
     }
     return true;
@@ -95,33 +100,33 @@ export class Lines implements Task {
   #isFirst(prefix: Uint8Array, createRevision: number): boolean {
     const cursor = this.#cursor;
     cursor.open(keysBelow(prefix), this.#options.store.currentRevision);
-    cursor.skipsLeft = LOOK_SKIPS;
-    for (let left = LOOK_KEYS; left > 0; left -= 1) {
+    cursor.skipsLeft = INLINE_SCAN_SKIPS;
+    for (let left = INLINE_SCAN_KEYS; left > 0; left -= 1) {
       if (!cursor.next()) return !cursor.isPaused;
       if (cursor.createRevision < createRevision) return false;
     }
     return false;
   }
 
-  #line(prefix: Uint8Array): Line {
+  #queueFor(prefix: Uint8Array): WaitQueue {
     const text = bytesToKeyText(prefix);
-    let line = this.#lines.get(text);
-    if (line === undefined) {
-      line = new Line(this.#context, prefix);
-      this.#lines.set(text, line);
+    let queue = this.#queues.get(text);
+    if (queue === undefined) {
+      queue = new WaitQueue(this.#context, prefix);
+      this.#queues.set(text, queue);
     }
-    return line;
+    return queue;
   }
 
-  #drop(line: Line): void {
-    line.close();
-    this.#busy.delete(line);
-    this.#lines.delete(bytesToKeyText(line.prefix));
+  #drop(queue: WaitQueue): void {
+    queue.close();
+    this.#busy.delete(queue);
+    this.#queues.delete(bytesToKeyText(queue.prefix));
   }
 
-  #wake(line: Line): void {
+  #wake(queue: WaitQueue): void {
     if (this.#isStopped) return;
-    this.#busy.add(line);
+    this.#busy.add(queue);
     this.#options.scheduler.add(this);
   }
 }

@@ -6,7 +6,7 @@ import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Consensus } from "../consensus.ts";
 import { keyOf } from "./key-names.ts";
-import type { Lines } from "./wait-queues.ts";
+import type { WaitQueues } from "./wait-queues.ts";
 import type { InProcessClient } from "./in-process-client.ts";
 import { deleteUntouchedTxn, idOf, type OwnedKey } from "./transactions.ts";
 
@@ -14,8 +14,8 @@ import { deleteUntouchedTxn, idOf, type OwnedKey } from "./transactions.ts";
 const IN_FLIGHT_MAX = 64;
 
 /**
- * A key that calls on this member want, and everything that this member knows of it.
- * `createRevision` tells it from an earlier key of the same name.
+ * A key shared by waiters on this member. `createRevision` distinguishes it from an earlier key of
+ * the same name.
  */
 export interface WaiterKey extends OwnedKey {
   readonly id: string;
@@ -25,11 +25,11 @@ export interface WaiterKey extends OwnedKey {
   readonly prefix: Uint8Array;
   /** Number of calls on this member that want it and have no answer yet. */
   calls: number;
-  /** True when one of them was told that it has the lock or leads. */
+  /** True once one of those calls was granted ownership. */
   isHeld: boolean;
   /** Revision of the last put of the key by this member; 0: there was none. */
   modRevision: number;
-  /** The last revision at which nobody had the lock or led, as far as was seen; 0: never. */
+  /** The last revision at which this key was known not to have ownership; 0 if none. */
   freeRevision: number;
   /** Null: the key is not to be deleted. */
   deletion: Deletion | null;
@@ -45,18 +45,19 @@ export interface WaiterKeysOptions {
   readonly store: KvStore;
   readonly consensus: Consensus;
   readonly client: InProcessClient;
-  readonly lines: Lines;
+  readonly queues: WaitQueues;
   readonly scheduler: Scheduler;
 }
 
 /**
- * The keys that calls on this member want. Calls with the same lease and name want the same key,
- * for example those of a client that heard nothing and asked again. The key stays when one of them
- * has won. Otherwise it is deleted when the last of them gives up, so that nobody waits behind it.
+ * The keys of this member's waiters. Calls with the same lease and name share a key, for example
+ * when a client retries. The key stays if one of them is granted ownership. Otherwise it is deleted
+ * when the last call is cancelled, so that it does not block the queue.
  *
- * Members do not know each other's calls. So **the member that last put a key is responsible for
- * it**: only that member tells a call that it has won, and only that member deletes the key. When a
- * call comes to another member, that one puts the key once more, unchanged.
+ * Members do not know each other's calls. When a retry arrives at another member, that member puts
+ * the key again, unchanged.
+ *
+ * Invariant: only the member that last put a key grants ownership for it or cleans it up.
  */
 export class WaiterKeys implements Task {
   readonly #options: WaiterKeysOptions;
@@ -96,14 +97,14 @@ export class WaiterKeys implements Task {
     return one;
   }
 
-  /** Notes that nobody had the lock or led at `revision`. */
+  /** Records that the key did not have ownership at `revision`. */
   sawFree(one: WaiterKey, revision: number): void {
     one.freeRevision = Math.max(one.freeRevision, revision);
   }
 
   /** True when this member is responsible for the key, which was found with this modRevision. */
   isOurs(one: WaiterKey, modRevision: number): boolean {
-    // A single member has all calls there are.
+    // In a single-member cluster, all calls are local.
     return modRevision === one.modRevision || this.#options.consensus.readNow();
   }
 
@@ -111,7 +112,7 @@ export class WaiterKeys implements Task {
   adopt(one: WaiterKey, modRevision: number): void {
     if (modRevision === one.modRevision) return;
     one.modRevision = modRevision;
-    // The member that put it may have told a call since that it has won.
+    // The member that put the key may have granted ownership since then.
     one.freeRevision = 0;
   }
 
@@ -122,8 +123,8 @@ export class WaiterKeys implements Task {
   }
 
   /**
-   * One of its calls is dead, and the key must not hold up others. `end` is called when the key is
-   * gone, wanted by another call, or may be held.
+   * Removes a cancelled call, and deletes the key if it is unused. Calls `end` when the key is
+   * deleted, is used by another call, or may have ownership.
    */
   giveUp(one: WaiterKey, end: () => void): void {
     this.leave(one);
@@ -142,8 +143,8 @@ export class WaiterKeys implements Task {
   }
 
   /**
-   * Somebody has found the key, and wants to keep it. False when it is too late for that: `settled`
-   * follows, mostly when it is gone.
+   * Cancels a queued deletion of the key. Returns false if the deletion is already in flight;
+   * `settled` is then called when it ends.
    */
   keep(owned: OwnedKey, settled: () => void): boolean {
     const one = this.#all.get(idOf(owned));
@@ -188,7 +189,7 @@ export class WaiterKeys implements Task {
   }
 
   #begin(one: WaiterKey, deletion: Deletion): void {
-    if (!this.#isThere(one)) {
+    if (!this.#exists(one)) {
       this.#end(one);
       return;
     }
@@ -196,11 +197,14 @@ export class WaiterKeys implements Task {
     deletion.isInFlight = true;
     const { freeRevision, modRevision } = one;
     if (freeRevision > 0 && freeRevision >= modRevision) this.#send(one);
-    else this.#options.lines.ask(one.prefix, { oldest: (...found) => this.#judge(one, ...found) });
+    else
+      this.#options.queues.queryOldest(one.prefix, {
+        oldest: (...found) => this.#deleteUnlessOldest(one, ...found),
+      });
   }
 
-  /** Decides whether a key may be held: the oldest one may, those behind it are not. */
-  #judge(one: WaiterKey, oldest: OwnedKey | null, revision: number): void {
+  /** Deletes the key unless it is the oldest, which may have ownership. */
+  #deleteUnlessOldest(one: WaiterKey, oldest: OwnedKey | null, revision: number): void {
     if (oldest === null || oldest.createRevision >= one.createRevision) {
       this.#settled(one);
       return;
@@ -211,7 +215,7 @@ export class WaiterKeys implements Task {
 
   #send(one: WaiterKey): void {
     const done = (isDeleted: boolean): void => {
-      if (isDeleted || !this.#isThere(one)) this.#settled(one);
+      if (isDeleted || !this.#exists(one)) this.#settled(one);
       else this.#putByAnother(one, this.#state.modRevision);
     };
     const failed = (): void => {
@@ -227,8 +231,8 @@ export class WaiterKeys implements Task {
   }
 
   /**
-   * Another member is responsible for the key now. If that member is gone, all calls are here; but
-   * one may have won there before, so it is checked once more whether the key may be held.
+   * Another member has put the key and is responsible for it. If this is now the only member, it
+   * adopts the key and checks it again, because the other member may have granted ownership.
    */
   #putByAnother(one: WaiterKey, modRevision: number): void {
     if (this.#options.consensus.readNow()) {
@@ -261,10 +265,10 @@ export class WaiterKeys implements Task {
     if (calls === 0 && deletion === null) this.#all.delete(id);
   }
 
-  #isThere({ key, createRevision }: OwnedKey): boolean {
+  #exists({ key, createRevision }: OwnedKey): boolean {
     const { store } = this.#options;
-    const isThere = store.find(newSpan(key), store.currentRevision, this.#state);
-    return isThere && this.#state.createRevision === createRevision;
+    const exists = store.find(newSpan(key), store.currentRevision, this.#state);
+    return exists && this.#state.createRevision === createRevision;
   }
 
   #schedule(): void {

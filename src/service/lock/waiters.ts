@@ -1,11 +1,14 @@
 /**
- * The life of a claim. Whoever calls Lock or Campaign claims the key `name/lease`: it is put as a
- * client would do that. While older keys of that name are there, the claim waits in a line
- * (`lines/`). When none is left it has what it wants, and is answered, after a look whether its key
- * is still there. A client that hears nothing asks again with the same lease, here or at another
- * member, and gives up its first call, maybe just as that wins. So all claims here that want one
- * key share one record of it (`claimed-keys.ts`): the key goes with the last of them that gives up,
- * unless one of them has won, or a call at another member may have.
+ * The life cycle of a waiter: one call of Lock or Campaign.
+ *
+ * The waiter puts the key `name/lease`, as a client would. While older keys of that name exist, it
+ * stays in a wait queue (`wait-queue.ts`). When its key is the oldest, it confirms that the key
+ * still exists, and the call is granted ownership.
+ *
+ * A client may retry with the same lease, on any member, and cancel its first call just as that
+ * call gains ownership. Local waiters for one key therefore share a record (`waiter-keys.ts`). The
+ * key is deleted when the last of them is cancelled, unless a call on some member may have been
+ * granted ownership.
  */
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { compareSpans, copyOf, newSpan } from "../../base/span.ts";
@@ -22,8 +25,8 @@ import type { ReplySink, CallId, Caller } from "../../rpc/rpc.ts";
 import type { WaiterKey, WaiterKeys } from "./waiter-keys.ts";
 import { LOCK_ERRORS, withoutCode } from "./errors.ts";
 import { keyOf, prefixOf } from "./key-names.ts";
-import type { Turn } from "./wait-queue.ts";
-import type { Lines } from "./wait-queues.ts";
+import type { QueuedWaiter } from "./wait-queue.ts";
+import type { WaitQueues } from "./wait-queues.ts";
 import type { InProcessClient } from "./in-process-client.ts";
 import { etcdWaiterBytes, putTxn, touchTxn } from "./transactions.ts";
 
@@ -39,7 +42,7 @@ const ENTRY_BYTES = 18;
 /** What a caller wants to hold: a lock, or the leadership of an election. */
 export interface WaiterRequest {
   readonly kind: "lock" | "campaign";
-  /** Valid during the call only, as `value`. */
+  /** Borrowed for the duration of `start`, like `value`. */
   readonly name: Uint8Array;
   /** 0n: a new lease is granted. */
   readonly lease: bigint;
@@ -53,7 +56,7 @@ export interface WaitersOptions {
   readonly reads: PendingReads;
   readonly sink: ReplySink;
   readonly client: InProcessClient;
-  readonly lines: Lines;
+  readonly queues: WaitQueues;
   readonly keys: WaiterKeys;
   /** Limits the memory of all waiting callers. */
   readonly memory: MemoryAccount;
@@ -61,18 +64,18 @@ export interface WaitersOptions {
 }
 
 /**
- * One caller.
- *   claiming    its key is being put, or its value
- *   waiting     others are before it
- *   confirming  it is first, and looks whether its key is still there
- *   over        answered, or gone
+ * One call of Lock or Campaign. Its states:
+ * - writing: its key or value is being put.
+ * - waiting: older keys exist.
+ * - confirming: it is first in the queue, and checks that its key still exists.
+ * - over: the call was answered or cancelled.
  */
-interface Claim extends Turn {
+interface Waiter extends QueuedWaiter {
   readonly callId: CallId;
   readonly caller: Caller;
   readonly kind: WaiterRequest["kind"];
   prefix: Uint8Array;
-  state: "claiming" | "waiting" | "confirming" | "over";
+  state: "writing" | "waiting" | "confirming" | "over";
   lease: bigint;
   /** The value to write; null when that is done. */
   value: Uint8Array | null;
@@ -89,9 +92,9 @@ interface Claim extends Turn {
  * Callers of Lock and Campaign. Each has a key, and owns the lock or election when its key is the
  * oldest.
  */
-export class Claims {
+export class Waiters {
   readonly #options: WaitersOptions;
-  readonly #claims = new Map<CallId, Claim>();
+  readonly #waiters = new Map<CallId, Waiter>();
   readonly #state = newKeyState();
   readonly #span = newSpan();
   readonly #out = new ByteWriter();
@@ -102,7 +105,7 @@ export class Claims {
 
   /** Number of callers without an answer yet. */
   get size(): number {
-    return this.#claims.size;
+    return this.#waiters.size;
   }
 
   start(callId: CallId, { kind, name, lease, value }: WaiterRequest): void {
@@ -112,119 +115,116 @@ export class Claims {
       this.#options.sink.finish(callId, code, message);
       return;
     }
-    const claim: Claim = {
-      ...{ callId, kind, lease, heldBytes, state: "claiming", prefix: prefixOf(name) },
-      ...{ value: copyOf(value), from: 0, place: -1, line: null },
+    const waiter: Waiter = {
+      ...{ callId, kind, lease, heldBytes, state: "writing", prefix: prefixOf(name) },
+      ...{ value: copyOf(value), from: 0, place: -1, queue: null },
       revision: 0,
       key: null,
       caller: this.#options.sink.caller(callId),
-      first: (behindRevision) => this.#first(claim, behindRevision),
+      first: (behindRevision) => this.#first(waiter, behindRevision),
     };
-    this.#claims.set(callId, claim);
-    const failed = (error: WireError): void => this.#fail(claim, error);
-    this.#options.client.session(claim.caller, lease, (id) => this.#claim(claim, id), failed);
+    this.#waiters.set(callId, waiter);
+    const failed = (error: WireError): void => this.#fail(waiter, error);
+    this.#options.client.session(waiter.caller, lease, (id) => this.#createKey(waiter, id), failed);
   }
 
-  /** The call is dead. */
+  /** Frees the state of a cancelled call. */
   cancel(callId: CallId): void {
-    const claim = this.#claims.get(callId);
-    if (claim === undefined) return;
-    this.#claims.delete(callId);
-    const { state } = claim;
-    claim.state = "over";
-    // Requests that are in flight are taken care of when they are answered.
-    if (state === "claiming") return;
-    this.#giveUp(claim);
+    const waiter = this.#waiters.get(callId);
+    if (waiter === undefined) return;
+    this.#waiters.delete(callId);
+    const { state } = waiter;
+    waiter.state = "over";
+    // A write is in flight. Its callback cleans up.
+    if (state === "writing") return;
+    this.#giveUp(waiter);
   }
 
-  /**
-   * Answers all waiting callers. Their keys, and so their places in the line, stay until their
-   * leases end.
-   */
+  /** Ends all waiting calls. Their keys keep their queue positions until the leases expire. */
   stop(): void {
-    for (const claim of [...this.#claims.values()]) {
-      this.#options.lines.leave(claim);
-      this.#finish(claim, WIRE_ERRORS.stopped);
+    for (const waiter of [...this.#waiters.values()]) {
+      this.#options.queues.leave(waiter);
+      this.#finish(waiter, WIRE_ERRORS.stopped);
     }
   }
 
-  #claim(claim: Claim, lease: bigint): void {
-    if (claim.state === "over") {
-      this.#giveUp(claim);
+  #createKey(waiter: Waiter, lease: bigint): void {
+    if (waiter.state === "over") {
+      this.#giveUp(waiter);
       return;
     }
-    claim.lease = lease;
-    const { kind, prefix, value } = claim;
+    waiter.lease = lease;
+    const { kind, prefix, value } = waiter;
     const put = { key: keyOf(prefix, lease), value: value ?? NO_VALUE, lease };
     const { maxRequestBytes, client } = this.#options;
     if (
       put.key.length + put.value.length > LARGE_BYTES &&
       etcdWaiterBytes(kind, prefix, put) + ENTRY_BYTES > maxRequestBytes
     ) {
-      this.#fail(claim, WIRE_ERRORS.requestTooLarge);
+      this.#fail(waiter, WIRE_ERRORS.requestTooLarge);
       return;
     }
-    const claimed = (isNew: boolean): void => this.#claimed(claim, isNew);
-    const failed = (error: WireError): void => this.#fail(claim, error);
-    // The key may be put after its caller was told that it took too long: then it is deleted again.
+    const onKeyPut = (isNew: boolean): void => this.#onKeyPut(waiter, isNew);
+    const failed = (error: WireError): void => this.#fail(waiter, error);
+    // If the put is applied after the call has timed out, the key is deleted again.
     const txn = putTxn({ key: put.key, createRevision: 0 }, put.value, lease);
-    client.txn(claim.caller, txn, claimed, failed, claimed);
+    client.txn(waiter.caller, txn, onKeyPut, failed, onKeyPut);
   }
 
-  #claimed(claim: Claim, isNew: boolean): void {
-    const isOver = claim.state === "over";
+  #onKeyPut(waiter: Waiter, isNew: boolean): void {
+    const isOver = waiter.state === "over";
     // A key that existed before may be held by an earlier call.
     if (isOver && !isNew) {
-      this.#giveUp(claim);
+      this.#giveUp(waiter);
       return;
     }
-    this.#find(keyOf(claim.prefix, claim.lease));
-    claim.revision = this.#options.store.currentRevision;
+    this.#find(keyOf(waiter.prefix, waiter.lease));
+    waiter.revision = this.#options.store.currentRevision;
     if (!isNew) {
-      this.#take(claim, () => this.#claim(claim, claim.lease));
+      this.#take(waiter, () => this.#createKey(waiter, waiter.lease));
       return;
     }
-    const key = this.#join(claim);
+    const key = this.#join(waiter);
     key.modRevision = key.createRevision;
-    // Nobody has it yet.
+    // A new key has not been granted ownership yet.
     key.freeRevision = key.createRevision;
-    if (isOver) this.#giveUp(claim);
-    else this.#enter(claim);
+    if (isOver) this.#giveUp(waiter);
+    else this.#enter(waiter);
   }
 
   /**
-   * The key exists already, put for another call: this member has to become responsible for it
-   * (`claimed-keys.ts`). `again` is called when the key is gone meanwhile.
+   * Makes this member responsible for a key that another call created (see `waiter-keys.ts`). Calls
+   * `again` if the key is deleted meanwhile.
    */
-  #take(claim: Claim, again: () => void): void {
+  #take(waiter: Waiter, again: () => void): void {
     const { keys } = this.#options;
     const { createRevision, modRevision } = this.#state;
-    claim.state = "claiming";
+    waiter.state = "writing";
     // An earlier call with this lease may just have been given up.
-    const owned = { key: keyOf(claim.prefix, claim.lease), createRevision };
+    const owned = { key: keyOf(waiter.prefix, waiter.lease), createRevision };
     if (!keys.keep(owned, again)) return;
-    const key = this.#join(claim);
-    const { kind, value, lease } = claim;
+    const key = this.#join(waiter);
+    const { kind, value, lease } = waiter;
     if (kind === "campaign" && value !== null && !this.#isValue(value)) {
       // As in etcd, a candidate that cannot write its new value resigns.
       const failed = (error: WireError): void =>
-        keys.resign(key, modRevision, () => this.#fail(claim, error));
-      this.#putAgain(claim, putTxn(owned, value, lease), again, failed);
+        keys.resign(key, modRevision, () => this.#fail(waiter, error));
+      this.#putAgain(waiter, putTxn(owned, value, lease), again, failed);
     } else if (keys.isOurs(key, modRevision)) {
-      // That stays true when this member is not alone any more.
+      // Record it, so that the key stays ours if the cluster grows.
       keys.adopt(key, modRevision);
-      this.#enter(claim);
-    } else this.#putAgain(claim, touchTxn(owned), again, (error) => this.#fail(claim, error));
+      this.#enter(waiter);
+    } else this.#putAgain(waiter, touchTxn(owned), again, (error) => this.#fail(waiter, error));
   }
 
   /** Joins the key whose state was just read. */
-  #join(claim: Claim): WaiterKey {
+  #join(waiter: Waiter): WaiterKey {
     const { keys } = this.#options;
-    const key = keys.join(claim.caller, claim.prefix, claim.lease, this.#state.createRevision);
-    if (claim.key !== null) keys.leave(claim.key);
-    claim.key = key;
-    // The same bytes, which are kept once.
-    claim.prefix = key.prefix;
+    const key = keys.join(waiter.caller, waiter.prefix, waiter.lease, this.#state.createRevision);
+    if (waiter.key !== null) keys.leave(waiter.key);
+    waiter.key = key;
+    // Share the bytes to save memory.
+    waiter.prefix = key.prefix;
     return key;
   }
 
@@ -236,150 +236,150 @@ export class Claims {
 
   /** Puts an existing key again: from then on this member is responsible for it. */
   #putAgain(
-    claim: Claim,
+    waiter: Waiter,
     txn: Uint8Array,
     gone: () => void,
     failed: (error: WireError) => void,
   ): void {
     const done = (succeeded: boolean): void => {
       if (succeeded) {
-        this.#find(keyOf(claim.prefix, claim.lease));
-        this.#join(claim).modRevision = this.#state.modRevision;
+        this.#find(keyOf(waiter.prefix, waiter.lease));
+        this.#join(waiter).modRevision = this.#state.modRevision;
       }
-      if (claim.state === "over") this.#giveUp(claim);
-      else if (succeeded) this.#enter(claim);
+      if (waiter.state === "over") this.#giveUp(waiter);
+      else if (succeeded) this.#enter(waiter);
       else gone();
     };
-    // As in `#claim`: a key that is put too late is deleted again, unless it may be held.
+    // As in `#createKey`: a key that is put too late is deleted again, unless it may be held.
     const late = (succeeded: boolean): void => {
-      if (claim.state === "over") done(succeeded);
+      if (waiter.state === "over") done(succeeded);
     };
-    this.#options.client.txn(claim.caller, txn, done, failed, late);
+    this.#options.client.txn(waiter.caller, txn, done, failed, late);
   }
 
-  #enter(claim: Claim): void {
-    const valueBytes = claim.value?.length ?? 0;
+  #enter(waiter: Waiter): void {
+    const valueBytes = waiter.value?.length ?? 0;
     this.#options.memory.release(valueBytes);
-    claim.heldBytes -= valueBytes;
-    claim.value = null;
-    claim.state = "waiting";
-    claim.from = claim.key!.createRevision;
-    if (this.#options.lines.enter(claim.prefix, claim)) this.#succeed(claim);
+    waiter.heldBytes -= valueBytes;
+    waiter.value = null;
+    waiter.state = "waiting";
+    waiter.from = waiter.key!.createRevision;
+    if (this.#options.queues.enter(waiter.prefix, waiter)) this.#succeed(waiter);
   }
 
-  #first(claim: Claim, behindRevision: number): void {
+  #first(waiter: Waiter, behindRevision: number): void {
     const { keys, consensus } = this.#options;
-    keys.sawFree(claim.key!, behindRevision);
-    const look = (): void => this.#look(claim);
+    keys.sawFree(waiter.key!, behindRevision);
+    const startConfirm = (): void => this.#startConfirm(waiter);
     // Another call with this lease may just have been given up, and the key with it.
-    if (!keys.keep(claim.key!, look)) return;
-    // As in etcd, it is not checked for a leader whether its key still exists. With several members
-    // it is: a call with its lease that was given up elsewhere may have deleted the key.
-    if (claim.kind === "campaign" && consensus.readNow()) this.#succeed(claim);
-    else look();
+    if (!keys.keep(waiter.key!, startConfirm)) return;
+    // etcd does not check that a new leader's key still exists. With several members we do: a call
+    // with the same lease, cancelled on another member, may have deleted the key.
+    if (waiter.kind === "campaign" && consensus.readNow()) this.#succeed(waiter);
+    else startConfirm();
   }
 
-  #look(claim: Claim): void {
-    if (claim.state === "over") {
-      this.#giveUp(claim);
+  #startConfirm(waiter: Waiter): void {
+    if (waiter.state === "over") {
+      this.#giveUp(waiter);
       return;
     }
-    claim.state = "confirming";
+    waiter.state = "confirming";
     const { consensus, reads } = this.#options;
-    // It may have its answer meanwhile, as the member is stopping.
+    // A shutdown may have ended the call meanwhile.
     const whileWanted = (next: () => void) => (): void => {
-      if (claim.state === "confirming") next();
+      if (waiter.state === "confirming") next();
     };
-    const confirm = whileWanted(() => this.#confirm(claim));
-    const lose = whileWanted(() => this.#lose(claim));
+    const confirm = whileWanted(() => this.#confirm(waiter));
+    const lose = whileWanted(() => this.#lose(waiter));
     if (consensus.readNow()) confirm();
-    else reads.add(confirm, lose, claim.callId);
+    else reads.add(confirm, lose, waiter.callId);
   }
 
   /**
    * Checks that the key still exists: it may have been deleted while the caller waited, with its
    * lease or by somebody.
    */
-  #confirm(claim: Claim): void {
+  #confirm(waiter: Waiter): void {
     const { keys, store } = this.#options;
-    const key = claim.key!;
-    if (claim.kind === "lock") claim.revision = store.currentRevision;
+    const key = waiter.key!;
+    if (waiter.kind === "lock") waiter.revision = store.currentRevision;
     if (!this.#find(key.key)) {
-      this.#finish(claim, LOCK_ERRORS[claim.kind === "lock" ? "sessionExpired" : "notLeader"]);
+      this.#finish(waiter, LOCK_ERRORS[waiter.kind === "lock" ? "sessionExpired" : "notLeader"]);
       return;
     }
     const { createRevision, modRevision } = this.#state;
     // Otherwise the key was created again, behind others (etcd would then have two holders); or
     // another member is responsible for it.
-    if (createRevision === claim.from && keys.isOurs(key, modRevision)) this.#succeed(claim);
-    else this.#take(claim, () => this.#look(claim));
+    if (createRevision === waiter.from && keys.isOurs(key, modRevision)) this.#succeed(waiter);
+    else this.#take(waiter, () => this.#startConfirm(waiter));
   }
 
-  /** It could not be confirmed that it is first. */
-  #lose(claim: Claim): void {
-    this.cancel(claim.callId);
+  /** Fails a waiter whose confirming read has timed out. */
+  #lose(waiter: Waiter): void {
+    this.cancel(waiter.callId);
     const { code, message } = withoutCode(WIRE_ERRORS.timeout);
-    this.#options.sink.finish(claim.callId, code, message);
+    this.#options.sink.finish(waiter.callId, code, message);
   }
 
-  #succeed(claim: Claim): void {
+  #succeed(waiter: Waiter): void {
     const { header, sink } = this.#options;
-    const { prefix, lease, from, callId, revision } = claim;
-    claim.key!.isHeld = true;
-    const { key } = claim.key!;
+    const { prefix, lease, from, callId, revision } = waiter;
+    waiter.key!.isHeld = true;
+    const { key } = waiter.key!;
     const name = prefix.subarray(0, -1);
     const result =
-      claim.kind === "lock" ? key : encodeLeaderKeyToBytes({ name, key, rev: from, lease });
+      waiter.kind === "lock" ? key : encodeLeaderKeyToBytes({ name, key, rev: from, lease });
     const out = this.#out;
     out.reset();
     header.write(out, revision);
     out.byte(TAG_RESULT);
     out.varint(result.length);
     out.raw(result, 0, result.length);
-    this.#end(claim);
+    this.#end(waiter);
     sink.reply(callId, out.bytes, 0, out.length);
   }
 
-  #fail(claim: Claim, error: WireError): void {
-    if (claim.state === "over") this.#release(claim);
-    else this.#finish(claim, withoutCode(error));
+  #fail(waiter: Waiter, error: WireError): void {
+    if (waiter.state === "over") this.#release(waiter);
+    else this.#finish(waiter, withoutCode(error));
   }
 
-  #finish(claim: Claim, { code, message }: WireError): void {
-    this.#end(claim);
-    this.#options.sink.finish(claim.callId, code, message);
+  #finish(waiter: Waiter, { code, message }: WireError): void {
+    this.#end(waiter);
+    this.#options.sink.finish(waiter.callId, code, message);
   }
 
-  #end(claim: Claim): void {
-    claim.state = "over";
-    this.#claims.delete(claim.callId);
-    this.#release(claim);
+  #end(waiter: Waiter): void {
+    waiter.state = "over";
+    this.#waiters.delete(waiter.callId);
+    this.#release(waiter);
   }
 
-  /** The call is dead: its key must not hold up others. */
-  #giveUp(claim: Claim): void {
-    const { key } = claim;
-    const { lines, keys } = this.#options;
-    const behindRevision = lines.leave(claim);
+  /** Cleans up after a cancelled call, so that its key does not block the queue. */
+  #giveUp(waiter: Waiter): void {
+    const { key } = waiter;
+    const { queues, keys } = this.#options;
+    const behindRevision = queues.leave(waiter);
     if (key === null) {
-      this.#release(claim);
+      this.#release(waiter);
       return;
     }
     keys.sawFree(key, behindRevision);
-    claim.key = null;
-    keys.giveUp(key, () => this.#release(claim));
+    waiter.key = null;
+    keys.giveUp(key, () => this.#release(waiter));
   }
 
-  /** The claim is over: gives back its key and its memory. */
-  #release(claim: Claim): void {
-    this.#leave(claim);
-    this.#options.memory.release(claim.heldBytes);
-    claim.heldBytes = 0;
+  /** Releases the key record and the memory of a finished waiter. */
+  #release(waiter: Waiter): void {
+    this.#leave(waiter);
+    this.#options.memory.release(waiter.heldBytes);
+    waiter.heldBytes = 0;
   }
 
-  #leave(claim: Claim): void {
-    if (claim.key !== null) this.#options.keys.leave(claim.key);
-    claim.key = null;
+  #leave(waiter: Waiter): void {
+    if (waiter.key !== null) this.#options.keys.leave(waiter.key);
+    waiter.key = null;
   }
 
   /** Reads the key's present state; false when it does not exist. */

@@ -12,7 +12,7 @@ import { HASHES_MAX } from "./call-queue.ts";
 
 const EMPTY = new Uint8Array(0);
 
-test("Hash is over all buckets in order, without what depends on when a member committed", () => {
+test("Hash covers all buckets in order, except keys that depend on commit timing", () => {
   const clock = new VirtualClock();
   const backend = openMemoryBackend();
   const put = (bucket: "meta" | "lease" | "members", key: string, value: string): void =>
@@ -44,7 +44,7 @@ test("Hash is over all buckets in order, without what depends on when a member c
   let found: number | null = null;
   let asked = 0;
   const hashes = new BackendHashes({
-    // Inside of an entry there is no root.
+    // No root can be opened while an entry is being applied.
     openRoot: () => ((asked += 1) < 3 ? null : backend.openRoot()),
     scheduler: new Scheduler(clock),
     sink: {
@@ -57,7 +57,7 @@ test("Hash is over all buckets in order, without what depends on when a member c
   hashes.request(1, EMPTY, 0, 0);
   clock.runFor(10);
   assert.equal(found, crc32cUpdate(0, bytes, 0, bytes.length));
-  // Who has gone is not answered.
+  // A cancelled call gets no reply.
   found = null;
   hashes.request(2, EMPTY, 0, 0);
   hashes.cancel(2);
@@ -65,7 +65,7 @@ test("Hash is over all buckets in order, without what depends on when a member c
   assert.equal(found, null);
 });
 
-test("of many that ask, a few have their hash made at a time", () => {
+test("only a few hashes are computed concurrently", () => {
   const clock = new VirtualClock();
   const backend = openMemoryBackend();
   // More than one step's work.

@@ -28,7 +28,7 @@ const BUCKETS = ([...PLAIN_BUCKETS, "key"] as const).toSorted();
 const IGNORED = ["term", "consistent_index", "storageVersion"];
 
 export interface BackendHashesOptions {
-  /** Opens the present state of the database; null when that is not possible now: ask again. */
+  /** Opens the current state of the database. Null means: retry later. */
   readonly openRoot: () => BackendRoot | null;
   readonly scheduler: Scheduler;
   readonly sink: ReplySink;
@@ -62,7 +62,7 @@ export class BackendHashes {
     });
   }
 
-  /** The call is dead: its work ends. */
+  /** Stops the work of a cancelled call. */
   cancel(callId: CallId): void {
     this.#calls.cancel(callId);
   }

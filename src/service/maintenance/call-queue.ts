@@ -1,15 +1,15 @@
 import type { CallId } from "../../rpc/rpc.ts";
 
 /**
- * Hashes that clients have made at a time, of each kind: each reads all there is, keeps that from
- * being compacted or used again, and has as much of a turn as a large range.
+ * Maximum concurrent client hashes of each kind. Each reads the whole database, delays compaction
+ * or page reuse, and gets as much CPU time as a large range.
  */
 export const HASHES_MAX = 4;
 
-/** What a call wants to have done; returns how that is ended early, null when it is done. */
+/** Starts a call's work. Returns a function that cancels it, or null if it is already done. */
 type Begin = () => (() => void) | null;
 
-/** Calls whose work is long: a few have theirs done at a time, the others wait. */
+/** Limits the concurrency of long-running calls. The others wait in order. */
 export class CallQueue {
   readonly #atOnceMax: number;
   /** The oldest first. */
@@ -21,18 +21,18 @@ export class CallQueue {
     this.#atOnceMax = atOnceMax;
   }
 
-  /** Calls `begin`, now or when others are through. `finished` or `cancel` have to follow. */
+  /** Calls `begin` once there is capacity. `finished` or `cancel` must follow. */
   add(callId: CallId, begin: Begin): void {
     this.#waiting.set(callId, begin);
     this.#next();
   }
 
-  /** What `begin` began is done; it may say so itself. */
+  /** Reports that the work is done. May be called from within `begin`. */
   finished(callId: CallId): void {
     if (this.#inFlight.delete(callId)) this.#next();
   }
 
-  /** The call, if it is one of these, is dead: its work ends. */
+  /** Stops the work of a cancelled call. */
   cancel(callId: CallId): void {
     this.#waiting.delete(callId);
     this.#inFlight.get(callId)?.();

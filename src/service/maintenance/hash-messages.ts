@@ -1,6 +1,6 @@
 import type { KvHash } from "./kv-hashes.ts";
 
-/** Where members ask each other for hashes. */
+/** The peer HTTP path for hash requests. */
 export const HASH_PATH = "/members/hashkv";
 
 /** The hash of a member's keys, as it answers it. */
@@ -12,15 +12,15 @@ export interface HashAnswer {
 }
 
 /** The body of a request for the hash at `revision`. */
-export function encodeHashQuestion(revision: number): Uint8Array {
+export function encodePeerHashRequest(revision: number): Uint8Array {
   return new TextEncoder().encode(revision === 0 ? "{}" : `{"revision":${revision}}`);
 }
 
 /** The revision that a request asks for; null when it is malformed. */
-export function readHashQuestion(body: Uint8Array): number | null {
-  const question = objectIn(body);
-  const revision = question?.["revision"] ?? 0;
-  return question !== null && Number.isInteger(revision) ? Number(revision) : null;
+export function readPeerHashRequest(body: Uint8Array): number | null {
+  const request = objectIn(body);
+  const revision = request?.["revision"] ?? 0;
+  return request !== null && Number.isInteger(revision) ? Number(revision) : null;
 }
 
 /** The answer as etcd writes it: zeros are left out. */
@@ -33,7 +33,7 @@ export function encodeHashAnswer(revision: number, answer: KvHash): string {
   });
 }
 
-/** Null for anything else. */
+/** Decodes a hash response. Returns null if it is malformed. */
 export function readHashAnswer(body: Uint8Array): HashAnswer | null {
   const answer = objectIn(body);
   const header = answer?.["header"];

@@ -1,5 +1,5 @@
 import type { CompactedHash } from "../../state/mvcc/store/compaction-hash.ts";
-import type { HashJob, KvStore } from "../../state/mvcc/store/store.ts";
+import type { HashTask, KvStore } from "../../state/mvcc/store/store.ts";
 import type { RevisionError } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Histogram } from "../../platform/metrics.ts";
@@ -22,7 +22,7 @@ export type KvHash = CompactedHash;
 /** HashKV for clients, for other members and for corruption checks, computed in slices. */
 export class KvHashes {
   readonly #options: KvHashesOptions;
-  readonly #running = new Set<HashJob>();
+  readonly #running = new Set<HashTask>();
   #isStopped = false;
   /** Takes the seconds of each hash that was computed. */
   durations: Histogram | null = null;
@@ -64,7 +64,7 @@ export class KvHashes {
   /** Ends all work, as the store is about to be closed. */
   stop(): void {
     this.#isStopped = true;
-    for (const job of this.#running) job.close();
+    for (const task of this.#running) task.close();
     this.#running.clear();
   }
 
@@ -74,24 +74,24 @@ export class KvHashes {
     return { hash: HASH_OF_NOTHING, hashRevision: revision, compactRevision, hasKeys: false };
   }
 
-  #compute(job: HashJob, done: (result: KvHash | RevisionError) => void): () => void {
+  #compute(task: HashTask, done: (result: KvHash | RevisionError) => void): () => void {
     const { clock, scheduler } = this.#options;
     const startedMs = clock.monotonicMs();
     const step = (): boolean => {
-      if (!this.#running.has(job)) return true;
-      if (!job.isCompacted && !job.step(STEP_CHANGES, clock.monotonicMs())) return false;
-      this.#running.delete(job);
-      job.close();
+      if (!this.#running.has(task)) return true;
+      if (!task.isCompacted && !task.step(STEP_CHANGES, clock.monotonicMs())) return false;
+      this.#running.delete(task);
+      task.close();
       this.durations?.observe((clock.monotonicMs() - startedMs) / 1000);
-      const { hash, hashRevision, compactRevision, hasKeys, isCompacted } = job;
+      const { hash, hashRevision, compactRevision, hasKeys, isCompacted } = task;
       done(isCompacted ? "compacted" : { hash, hashRevision, compactRevision, hasKeys });
       return true;
     };
-    this.#running.add(job);
+    this.#running.add(task);
     scheduler.add({ step });
     return () => {
-      this.#running.delete(job);
-      job.close();
+      this.#running.delete(task);
+      task.close();
     };
   }
 }

@@ -46,7 +46,7 @@ export interface MaintenanceOptions {
  */
 export class MaintenanceService {
   readonly #options: MaintenanceOptions;
-  /** Those that wait for a hash. */
+  /** HashKV calls. */
   readonly #calls = new CallQueue(HASHES_MAX);
 
   constructor(options: MaintenanceOptions) {
@@ -91,7 +91,7 @@ export class MaintenanceService {
     this.#calls.add(callId, () => this.#options.hashes.at(revision, done));
   }
 
-  /** The call is dead: its work ends. */
+  /** Stops the work of a cancelled call. */
   cancel(callId: CallId): void {
     this.#calls.cancel(callId);
   }

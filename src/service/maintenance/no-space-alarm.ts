@@ -19,9 +19,9 @@ export interface NoSpaceAlarmOptions {
 }
 
 /**
- * Raises this member's NOSPACE alarm through the log. Calls that are refused for want of room are
- * answered after that, so that their clients find the alarm. etcd proposes the alarm again for
- * every request that it refuses; here one proposal serves them all.
+ * Raises this member's NOSPACE alarm through the log. Calls that exceed the quota are refused only
+ * afterwards, so that their clients can see the alarm. etcd proposes the alarm for every refused
+ * request; here they share one proposal.
  */
 export class NoSpaceAlarm {
   readonly #options: NoSpaceAlarmOptions;
@@ -67,10 +67,7 @@ export class NoSpaceAlarm {
     }
   }
 
-  /**
-   * To be called at the end of a proposal. If it failed, the next request without room proposes the
-   * alarm again.
-   */
+  /** Runs when the proposal ends. If it failed, the next request over quota proposes it again. */
   readonly #settled = (): void => {
     this.#isProposed = false;
     for (const answer of this.#refused.splice(0)) answer();

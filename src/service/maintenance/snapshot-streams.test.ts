@@ -86,23 +86,23 @@ function newWorld(options: Partial<SnapshotStreamsOptions> = {}) {
   return { clock, disk, backend, reader, streams, write };
 }
 
-/** What the messages are, put into a file: checked, read, and its content. */
+/** Writes the messages to a file, verifies it and returns its content. */
 function received({ disk, reader }: ReturnType<typeof newWorld>): string {
   const blobs = reader.messages.slice(0, -1).map(({ blob }) => blob);
-  const image = Buffer.concat(blobs);
+  const snapshot = Buffer.concat(blobs);
   const sum = nodeCrypto.newSha256();
-  sum.update(image);
+  sum.update(snapshot);
   assert.deepEqual(Buffer.from(reader.messages.at(-1)!.blob), Buffer.from(sum.finish()));
   const path = "/received";
   const file = disk.openSync(path, { write: true, create: true });
-  disk.writeSync(file, image, 0);
+  disk.writeSync(file, snapshot, 0);
   const pages = new PageFile(disk, file, path);
-  assert.equal(pages.endPage * pages.pageBytes, image.length);
+  assert.equal(pages.endPage * pages.pageBytes, snapshot.length);
   assert.deepEqual(checkDatabase(pages).problems, []);
   return contentOf(new BoltReader(disk, file, path));
 }
 
-test("pieces of 32 KiB count down to nothing, the last message is their SHA-256", () => {
+test("32 KiB chunks count down to zero, and the last message is their SHA-256", () => {
   const world = newWorld();
   const before = contentOf(world.backend);
   world.streams.request(CALL_ID, EMPTY, 0, 0);
@@ -125,7 +125,7 @@ test("pieces of 32 KiB count down to nothing, the last message is their SHA-256"
   assert.equal(metas[1]!.txid, metas[0]!.txid - 1);
 });
 
-/** MB that a snapshot without end sends in a second in which `indexAt` tells what is applied. */
+/** MB that an endless snapshot sends in one second. `indexAt` gives the applied index. */
 function rateBeside(indexAt: (ms: number) => number): number {
   const clock = new BusyClock();
   let sentBytes = 0;
@@ -151,7 +151,7 @@ function rateBeside(indexAt: (ms: number) => number): number {
   return Math.round(sentBytes / 1e6);
 }
 
-test("beside writes it takes less than a third of the time, and all of it without them", () => {
+test("a snapshot uses under a third of the time during writes, and all of it otherwise", () => {
   const rates = [1, 2000].map((gapMs) => rateBeside((ms) => Math.floor(ms / gapMs)));
   assert.deepEqual(rates, [99, 328]);
 });
@@ -165,33 +165,33 @@ function defragmentABit({ backend, clock }: ReturnType<typeof newWorld>): void {
   work.end();
 }
 
-test("it is of the moment of the call, however slowly it is read and whatever is written", () => {
+test("a snapshot shows the state at the call, despite slow reads and later writes", () => {
   const world = newWorld();
   const { reader, clock, streams } = world;
   const before = contentOf(world.backend);
   reader.window = 0;
   streams.request(CALL_ID, EMPTY, 0, 0);
-  for (let turn = 1; ; turn += 1) {
+  for (let runIteration = 1; ; runIteration += 1) {
     clock.runFor(10);
-    assert.equal(reader.messages.length, turn, "no more than the reader takes");
+    assert.equal(reader.messages.length, runIteration, "no more than the reader takes");
     if (reader.ended !== null) break;
     world.write();
-    if (turn % 4 === 0) defragmentABit(world);
+    if (runIteration % 4 === 0) defragmentABit(world);
     streams.writable(CALL_ID);
   }
   assert.equal(reader.ended?.code, Code.ok);
   assert.equal(received(world), before);
 });
 
-test("a reader who takes less than a megabyte in half a minute loses it", () => {
-  const image: DatabaseSnapshot = {
+test("a snapshot is aborted if the client reads less than a megabyte in 30 s", () => {
+  const snapshot: DatabaseSnapshot = {
     totalBytes: 10 * VIEW_PROGRESS_BYTES,
     read: (into) => into.length,
     close: () => {},
   };
-  const world = newWorld({ openSnapshot: () => image });
+  const world = newWorld({ openSnapshot: () => snapshot });
   const { reader, clock, streams } = world;
-  /** Lets it take so many pieces at once, and then nothing for nearly as long as it may. */
+  /** Reads this many chunks at once, then pauses for almost the idle timeout. */
   const take = (pieces: number): void => {
     reader.window = reader.messages.length + pieces;
     streams.writable(CALL_ID);
@@ -212,7 +212,7 @@ test("a reader who takes less than a megabyte in half a minute loses it", () => 
   assert.equal(reader.messages.length, length);
 });
 
-test("a damaged page ends it with the place, instead of an image that nobody can use", () => {
+test("a damaged page fails the snapshot with an error that gives its location", () => {
   const world = newWorld();
   const { disk, reader } = world;
   world.clock.runFor(1000);
@@ -240,7 +240,7 @@ test("a damaged page ends it with the place, instead of an image that nobody can
     newSha256: nodeCrypto.newSha256,
     storageVersion: () => "",
   });
-  // Some are in memory since the opening, and stay sound there.
+  // Some pages were cached when the database was opened, and those copies are intact.
   for (const id of heads.slice(0, 10)) disk.flip(PATH, id * pages.pageBytes, 0xff);
   streams.request(CALL_ID, EMPTY, 0, 0);
   world.clock.runFor(100);
@@ -252,7 +252,7 @@ test("a damaged page ends it with the place, instead of an image that nobody can
   );
 });
 
-test("there may be no image in this moment", () => {
+test("opening the snapshot is retried until it is possible", () => {
   let asked = 0;
   const later = newWorld({
     openSnapshot: () => {
@@ -266,9 +266,9 @@ test("there may be no image in this moment", () => {
   assert.equal(later.reader.ended!.code, Code.ok);
 });
 
-test("so many at a time have an image; the others wait for the end of one, in order", () => {
+test("concurrent snapshots are limited, and further calls wait in order", () => {
   let open = 0;
-  const image = (): DatabaseSnapshot => {
+  const snapshot = (): DatabaseSnapshot => {
     open += 1;
     return { totalBytes: 1 << 20, read: (into) => into.length, close: () => void (open -= 1) };
   };
@@ -277,14 +277,14 @@ test("so many at a time have an image; the others wait for the end of one, in or
     send: () => false,
     finish: (callId: CallId, code: Code) => ended.set(callId, code),
   };
-  const world = newWorld({ openSnapshot: image, sink: sink as unknown as ReplySink });
+  const world = newWorld({ openSnapshot: snapshot, sink: sink as unknown as ReplySink });
   const { clock, streams } = world;
   const begun = (): number => open + ended.size;
   for (let callId = 0; callId < SNAPSHOTS_MAX + 3; callId += 1)
     streams.request(callId, EMPTY, 0, 0);
   clock.runFor(50);
   assert.equal(begun(), SNAPSHOTS_MAX);
-  // One that waits goes, one that has begun goes, and both again.
+  // Cancel one waiting and one running call, twice each.
   streams.cancel(SNAPSHOTS_MAX);
   clock.runFor(50);
   assert.equal(open, SNAPSHOTS_MAX);
@@ -293,7 +293,7 @@ test("so many at a time have an image; the others wait for the end of one, in or
   assert.equal(open, SNAPSHOTS_MAX);
   streams.cancel(SNAPSHOTS_MAX);
   streams.cancel(0);
-  // Who waits is not taken for somebody who does not read.
+  // A queued call does not count as idle.
   clock.runFor(SNAPSHOT_IDLE_MAX_MS / 2);
   streams.request(SNAPSHOTS_MAX + 3, EMPTY, 0, 0);
   clock.runFor(SNAPSHOT_IDLE_MAX_MS / 2 + 10);
@@ -305,14 +305,14 @@ test("so many at a time have an image; the others wait for the end of one, in or
   assert.equal(open, 0);
 });
 
-test("who has gone, or a member that stops, gives the pages free", () => {
+test("cancellation and shutdown release the snapshot's pages", () => {
   const world = newWorld();
   const { reader, clock, streams } = world;
   const closed: string[] = [];
   for (const how of ["cancel", "stop"] as const) {
     reader.window = 1;
-    const image = { totalBytes: 10 ** 6, read: () => 4096, close: () => closed.push(how) };
-    const other = newWorld({ openSnapshot: () => image });
+    const snapshot = { totalBytes: 10 ** 6, read: () => 4096, close: () => closed.push(how) };
+    const other = newWorld({ openSnapshot: () => snapshot });
     other.reader.window = 1;
     other.streams.request(CALL_ID, EMPTY, 0, 0);
     other.clock.runFor(10);

@@ -14,7 +14,7 @@ import {
 import { BoltError } from "../../storage/bolt/pages/error.ts";
 import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 
-/** Bytes of the image in one message (etcd's). */
+/** Snapshot bytes per message, as in etcd. */
 export const SNAPSHOT_CHUNK_BYTES = 32 * 1024;
 /**
  * A reader that takes less than VIEW_PROGRESS_BYTES in this time loses its snapshot: until a
@@ -23,8 +23,8 @@ export const SNAPSHOT_CHUNK_BYTES = 32 * 1024;
 export const SNAPSHOT_IDLE_MAX_MS = 30_000;
 
 /**
- * Snapshots that are sent at a time; further ones wait for one of them to end. Each keeps the pages
- * of its moment, and some 70 kB of memory if nobody reads it.
+ * Maximum concurrent snapshots; further calls wait. Each pins the pages of its commit, and holds
+ * about 70 kB of memory while the client does not read.
  */
 export const SNAPSHOTS_MAX = 64;
 
@@ -40,13 +40,10 @@ export interface SnapshotStreamsOptions {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
   readonly logger?: Pick<Logger, "log">;
-  /** The writes of this member, to which snapshots give way. */
+  /** This member's write activity, which throttles snapshots. */
   readonly writes: () => Writes;
   readonly sink: ReplySink;
-  /**
-   * Commits, and opens an image of the database as it is then; null when that is not possible now:
-   * ask again.
-   */
+  /** Commits and opens a database snapshot. Null means: retry later. */
   readonly openSnapshot: () => DatabaseSnapshot | null;
   readonly newSha256: () => Digest;
   /** The storage version of the database; empty when it has none. */
@@ -63,7 +60,7 @@ export class SnapshotStreams {
 
   constructor(options: SnapshotStreamsOptions) {
     const scheduler = options.scheduler.throttled(options.writes);
-    this.#shared = { ...options, scheduler, piece: new Piece(), places: new Places() };
+    this.#shared = { ...options, scheduler, piece: new Piece(), slots: new SnapshotSlots() };
   }
 
   request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
@@ -74,12 +71,12 @@ export class SnapshotStreams {
     this.#shared.scheduler.add(stream);
   }
 
-  /** The reader has taken what was sent. */
+  /** The client has caught up, so sending can continue. */
   writable(callId: CallId): void {
     this.#streams.get(callId)?.resume();
   }
 
-  /** The call is dead. */
+  /** Frees the state of a cancelled call. */
   cancel(callId: CallId): void {
     this.#streams.get(callId)?.end();
   }
@@ -109,15 +106,12 @@ class Piece {
   encoded = new Uint8Array(0);
 }
 
-/**
- * Decides which streams may open an image: SNAPSHOTS_MAX at a time, in the order in which they
- * came.
- */
-class Places {
+/** A FIFO semaphore that lets SNAPSHOTS_MAX streams have a snapshot open. */
+class SnapshotSlots {
   #taken = 0;
   readonly #waiting = new Set<SnapshotStream>();
 
-  /** True when `stream` may begin now; otherwise its `begin` is called when there is a place. */
+  /** True if `stream` may begin now. Otherwise its `begin` is called when a slot is free. */
   take(stream: SnapshotStream): boolean {
     if (this.#taken >= SNAPSHOTS_MAX) {
       this.#waiting.add(stream);
@@ -142,7 +136,7 @@ class Places {
 
 interface SharedByStreams extends SnapshotStreamsOptions {
   readonly piece: Piece;
-  readonly places: Places;
+  readonly slots: SnapshotSlots;
 }
 
 class SnapshotStream implements Task {
@@ -154,7 +148,7 @@ class SnapshotStream implements Task {
   readonly #digest: Digest;
   readonly #piece: Piece;
   #version = "";
-  #image: DatabaseSnapshot | null = null;
+  #snapshot: DatabaseSnapshot | null = null;
   #leftBytes = 0;
   /** Bytes sent since `usedAtMs`. */
   #progressBytes = 0;
@@ -169,16 +163,13 @@ class SnapshotStream implements Task {
     this.usedAtMs = options.clock.monotonicMs();
   }
 
-  /**
-   * Sends one piece; true when the task is over: at the end, or because the reader has to take
-   * something first.
-   */
+  /** Sends one chunk. Returns true at the end, or when the client has to catch up. */
   step(): boolean {
     if (this.#hasEnded) return true;
-    this.hasBegun ||= this.#options.places.take(this);
+    this.hasBegun ||= this.#options.slots.take(this);
     if (!this.hasBegun) return true;
     try {
-      if (this.#image === null && !this.#open()) return false;
+      if (this.#snapshot === null && !this.#open()) return false;
       return this.#leftBytes > 0 ? !this.#sendPiece() : this.#sendDigest();
     } catch (error) {
       // Damage of the database is reported to the client; any other error is a bug.
@@ -190,7 +181,7 @@ class SnapshotStream implements Task {
     }
   }
 
-  /** It may open its image now. */
+  /** Called when the stream gets a slot. */
   begin(): void {
     this.hasBegun = true;
     this.usedAtMs = this.#options.clock.monotonicMs();
@@ -206,21 +197,21 @@ class SnapshotStream implements Task {
     this.end();
   }
 
-  /** Gives up the image. Idempotent. */
+  /** Closes the snapshot. Idempotent. */
   end(): void {
     if (this.#hasEnded) return;
     this.#hasEnded = true;
-    this.#image?.close();
-    this.#image = null;
-    this.#options.places.leave(this);
+    this.#snapshot?.close();
+    this.#snapshot = null;
+    this.#options.slots.leave(this);
     this.#onEnd();
   }
 
   #open(): boolean {
-    const image = this.#options.openSnapshot();
-    if (image === null) return false;
-    this.#image = image;
-    this.#leftBytes = image.totalBytes;
+    const snapshot = this.#options.openSnapshot();
+    if (snapshot === null) return false;
+    this.#snapshot = snapshot;
+    this.#leftBytes = snapshot.totalBytes;
     this.#version = this.#options.storageVersion();
     return true;
   }
@@ -228,7 +219,7 @@ class SnapshotStream implements Task {
   /** False when the reader has to take something first. */
   #sendPiece(): boolean {
     const { blob } = this.#piece;
-    const bytes = this.#image!.read(blob);
+    const bytes = this.#snapshot!.read(blob);
     this.#progressBytes += bytes;
     if (this.#progressBytes >= VIEW_PROGRESS_BYTES) {
       this.#progressBytes = 0;

@@ -11,7 +11,7 @@ import { type ReplySink, type CallId, NO_CALL } from "../../rpc/rpc.ts";
 import { EntryEncoder } from "./entry-encoder.ts";
 import { firstRequestId, requestIdHigh, requestIdLow } from "./request-id.ts";
 
-/** The time that etcd gives a request, beside two election timeouts. */
+/** etcd's request timeout is this plus two election timeouts. */
 const PROPOSAL_BASE_MS = 5000;
 
 /** Time that a proposal has before it is given up, ms: `electionTimeoutMs` counts twice. */
@@ -44,7 +44,7 @@ type InternalDone = (error: RequestError | null) => void;
 
 interface InternalProposal {
   readonly startedMs: number;
-  /** It does not time out during this term; null: it times out as others. */
+  /** The term during which the proposal cannot time out; null for the normal timeout. */
   readonly term: number | null;
   readonly done: InternalDone;
 }
@@ -126,16 +126,16 @@ export class Proposer {
   }
 
   /**
-   * Proposes for the member itself. Returns why it was refused; or null, and `done` follows, with
-   * null when it was applied, or with why it was not (what timed out may be applied later).
+   * Proposes on behalf of the member itself. Returns the error if the proposal is refused.
+   * Otherwise returns null and calls `done` later. A proposal that timed out may still be applied.
    */
   proposeInternal(field: RequestField, bytes: Uint8Array, done: InternalDone): RequestError | null {
     return this.#proposeInternal(field, bytes, done, null);
   }
 
   /**
-   * The same for what only the leader decides: refused where this member does not lead. It does not
-   * time out while the term lasts, for it is in the log then, and will be applied.
+   * Like `proposeInternal`, but refused unless this member leads. The proposal does not time out
+   * within the term, because it is already in the leader's log.
    */
   proposeAsLeader(field: RequestField, bytes: Uint8Array, done: InternalDone): RequestError | null {
     const { term } = this.#options.consensus.status();
@@ -169,8 +169,8 @@ export class Proposer {
   }
 
   /**
-   * Ends the wait for `requestId`: returns the token of the call that waited, or NOBODY. `error`:
-   * why it failed, for the member's own proposals.
+   * Ends the wait for `requestId`. Returns the id of the waiting call, or NOBODY. `error` is passed
+   * to the callback of an internal proposal.
    */
   take(requestId: number, error: RequestError | null = null): CallId {
     const callId = this.#table.take(requestId);
@@ -183,8 +183,8 @@ export class Proposer {
   }
 
   /**
-   * Answers proposals that have waited too long (etcd: 5 s + 2 × election timeout), and at once
-   * those that were lost with a leader, where etcd also waits.
+   * Fails proposals that have timed out (etcd: 5 s + 2 × election timeout). Unlike etcd, it does
+   * not wait for the timeout if a proposal was lost in a leader change.
    */
   expire(): void {
     const { clock, consensus, timeoutReason } = this.#options;

@@ -3,9 +3,8 @@ import type { Random } from "../../platform/random.ts";
 const TWO_32 = 4294967296;
 
 /**
- * The low 48 bits before the first request id of this process; as many again may follow. etcd takes
- * the wall clock. If that was set back, a new request could get the id of one that the previous
- * process wrote to the log and that is applied only now; so here the number is random.
+ * A random 47-bit start for this process's 48-bit request counter. etcd uses the wall clock, but if
+ * that is set back, a new request can get the id of an unapplied entry of the previous process.
  */
 export function firstRequestId(random: Random): number {
   return (random.uint32() >>> 1) * 2 ** 16 + (random.uint32() >>> 16);

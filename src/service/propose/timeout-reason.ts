@@ -12,8 +12,8 @@ export interface Surroundings {
 }
 
 /**
- * What etcd tells of a proposal that has timed out. `startedMs`: when it was made; `ledMs`: when a
- * leader was last known; both monotonic.
+ * Returns etcd's error for a timed-out proposal. `startedMs` is when it was proposed and `ledMs`
+ * when a leader was last known, both monotonic.
  */
 export function timeoutReason(
   { memberId, membership, consensus, control }: Surroundings,

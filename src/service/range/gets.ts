@@ -34,9 +34,9 @@ export function kindOfGet(
 }
 
 /**
- * Answers the gets of one turn of the event loop together, at its end; see `KeyLookup` for why. A
- * get that could be answered when it came may be answered from any later state as well.
- * The sink must not call `add` from within a reply.
+ * Batches the gets of one event-loop iteration and answers them at its end; see `KeyLookup` for
+ * why. This is linearizable, because a get that is ready may also read any later state. The sink
+ * must not call `add` from within a reply.
  */
 export class Gets {
   readonly #context: RangeContext;
@@ -67,7 +67,7 @@ export class Gets {
     if (lookup.count === LOOKUP_KEYS_MAX) this.answer();
     else if (!this.#isScheduled) {
       this.#isScheduled = true;
-      this.#context.clock.defer(this.#endOfTurn);
+      this.#context.clock.defer(this.#endOfIteration);
     }
   }
 
@@ -77,7 +77,7 @@ export class Gets {
     if (lookup.count === 0) return;
     const startMs = this.#context.clock.monotonicMs();
     try {
-      // All are written before any is sent: what a sink sets off may use the store.
+      // Encode all replies before sending any, because the sink's callbacks may use the store.
       this.#writeReplies();
       this.#sendReplies();
       this.#context.store.counts.ranges += lookup.count;
@@ -96,7 +96,7 @@ export class Gets {
     this.#lookup.clear();
   }
 
-  readonly #endOfTurn = (): void => {
+  readonly #endOfIteration = (): void => {
     this.#isScheduled = false;
     this.answer();
   };

@@ -34,7 +34,7 @@ const STEP_KEYS = 2000;
 const RANGE_BYTES = 4096;
 /** Memory of a table besides its rows: it grows by pages of 10 KiB, and its sort has some more. */
 const TABLE_BYTES = 12 * 1024;
-/** What a row of a table is expected to take, before there is one that can be asked. */
+/** Estimated memory per row, used before the table exists. */
 const EXPECTED_ROW_BYTES = 56;
 
 /** Memory of a large range for `request`, without its table. */
@@ -45,7 +45,7 @@ export function largeRangeBytes(request: RangeRequest): number {
 /** One large range and where its reply goes. */
 export interface LargeRangeOptions {
   readonly callId: CallId;
-  /** The request, with bytes of its own. */
+  /** A copy that does not refer to the socket's buffer. */
   readonly request: RangeRequest;
   readonly store: KvStore;
   readonly reader: RangeReader;
@@ -54,7 +54,7 @@ export interface LargeRangeOptions {
   /** The encoded response header. */
   readonly head: Uint8Array;
   readonly sink: ReplySink;
-  /** `largeRangeBytes` are taken of it already; the range gives them back. */
+  /** Already charged with `largeRangeBytes`, which the range releases. */
   readonly memory: MemoryAccount;
   readonly unread: UnreadReplies;
   readonly keptEntries: MemoryAccount;
@@ -63,8 +63,8 @@ export interface LargeRangeOptions {
 }
 
 /**
- * A range that is too large for one turn: counted (and, if it must be, collected and sorted) in
- * slices, then sent through a source. The view keeps what it reads from compaction meanwhile.
+ * A range too large for one time slice. It is counted, and if needed collected and sorted, in
+ * steps, then sent through a `ByteSource`. The view protects its revision from compaction.
  */
 export class LargeRange implements Task {
   readonly #options: LargeRangeOptions;
@@ -77,7 +77,7 @@ export class LargeRange implements Task {
   #phase: "measure" | "collect" | "sort" | "size" = "measure";
   #isOver = false;
   #takenBytes: number;
-  #sizedPlace = 0;
+  #sizedRows = 0;
   #sizeBytes = 0;
   readonly #state = newKeyState();
 
@@ -92,7 +92,7 @@ export class LargeRange implements Task {
     this.#measure.open(keyRangeOf(request), view.revision, kvsMax);
   }
 
-  /** The call is dead: the work ends. */
+  /** Stops the work of a cancelled call. */
   cancel(): void {
     if (this.#isOver) return;
     this.#isOver = true;
@@ -137,8 +137,8 @@ export class LargeRange implements Task {
   }
 
   /**
-   * Taken before the table is made: thousands of tables that are begun and then refused are garbage
-   * faster than it is collected. Of a range that filters only the first step can be foreseen.
+   * Reserved before the table is built: thousands of abandoned tables would outpace the garbage
+   * collector. For a filtered range, only the first step can be estimated.
    */
   #expectedTableBytes(): number {
     const rows = Math.min(this.#measure.count, this.#plan.readMax);
@@ -164,8 +164,7 @@ export class LargeRange implements Task {
   }
 
   /**
-   * Takes what is missing for a table with `rowsBytes`. True when there is no room: the call has
-   * then failed.
+   * Grows the reservation to fit `rowsBytes`. If memory is short, fails the call and returns true.
    */
   #growTable(rowsBytes: number): boolean {
     const more = this.#bytesWith(rowsBytes) - this.#takenBytes;
@@ -196,11 +195,11 @@ export class LargeRange implements Task {
 
   #stepSize(): boolean {
     const table = this.#table!;
-    const end = Math.min(table.length, this.#sizedPlace + STEP_KEYS);
+    const end = Math.min(table.length, this.#sizedRows + STEP_KEYS);
     let leftOutBytes = 0;
-    for (; this.#sizedPlace < end; this.#sizedPlace += 1) {
+    for (; this.#sizedRows < end; this.#sizedRows += 1) {
       if (leftOutBytes >= LEFT_OUT_BYTES_MAX) return false;
-      table.read(this.#sizedPlace, this.#state);
+      table.read(this.#sizedRows, this.#state);
       if (this.#keysOnly.on) leftOutBytes += this.#state.sizeBytes;
       const size = this.#options.reader.entryBytes(this.#state, this.#keysOnly);
       this.#sizeBytes += 1 + varintSize(size) + size;

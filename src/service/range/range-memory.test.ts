@@ -27,7 +27,7 @@ function newRig(memoryBytes?: number) {
     store.put(newSpan(Buffer.from(`k${1000 + i}`)), newSpan(new Uint8Array(100)), 0n);
   }
   store.end();
-  // Each look at the clock uses up the time of a turn, so that calls have to wait.
+  // Each clock read uses up a time slice, so calls have to wait.
   const clock = new BusyClock(5);
   const unread: ByteSource[] = [];
   const errors: string[] = [];
@@ -42,7 +42,7 @@ function newRig(memoryBytes?: number) {
   const scheduler = new Scheduler(clock);
   const ranges = new RangeService({ clock, store, header, scheduler, sink }, memory);
   const settle = (): void => {
-    while (clock.turn());
+    while (clock.runIteration());
   };
   return { ranges, memory, store, unread, errors, settle };
 }
@@ -60,17 +60,17 @@ function bufferBytes(): number {
   return process.memoryUsage().arrayBuffers;
 }
 
-const kinds: Record<string, (ranges: RangeService, callId: CallId, request: RangeRequest) => void> =
+const KINDS: Record<string, (ranges: RangeService, callId: CallId, request: RangeRequest) => void> =
   {
     ranges: (ranges, callId, request) => ranges.range(callId, request),
     streams: (ranges, callId, request) => ranges.rangeStream(callId, request, MIB),
   };
 
-for (const [name, ask] of Object.entries(kinds)) {
+for (const [name, sendRequest] of Object.entries(KINDS)) {
   test(`stalled ${name} hold their range end once`, () => {
     const { ranges, unread, settle } = newRig();
     const before = bufferBytes();
-    for (let callId = 1; callId <= CALLS; callId += 1) ask(ranges, callId, list(MIB));
+    for (let callId = 1; callId <= CALLS; callId += 1) sendRequest(ranges, callId, list(MIB));
     settle();
     const heldMib = (bufferBytes() - before) / MIB;
     assert.ok(heldMib < 1.5 * CALLS, `${heldMib.toFixed(0)} MiB for ${CALLS} calls`);
@@ -78,10 +78,10 @@ for (const [name, ask] of Object.entries(kinds)) {
   });
 }
 
-for (const [name, ask] of Object.entries(kinds)) {
-  test(`${name} are charged as they come, and refused when there is no room`, () => {
+for (const [name, sendRequest] of Object.entries(KINDS)) {
+  test(`${name} are charged as they come, and refused when memory is short`, () => {
     const { ranges, memory, unread, errors, settle } = newRig(5.5 * MIB);
-    for (let callId = 1; callId <= CALLS; callId += 1) ask(ranges, callId, list(MIB));
+    for (let callId = 1; callId <= CALLS; callId += 1) sendRequest(ranges, callId, list(MIB));
     assert.deepEqual(errors, Array(CALLS - 5).fill(WIRE_ERRORS.tooManyRequests.message));
     settle();
     assert.equal(unread.length, 5);
@@ -94,7 +94,7 @@ for (const [name, ask] of Object.entries(kinds)) {
   test(`${name} that nobody reads are given up with all that they hold`, () => {
     const { ranges, memory, unread, settle } = newRig((CALLS + 1) * MIB);
     const before = bufferBytes();
-    for (let callId = 1; callId <= CALLS; callId += 1) ask(ranges, callId, list(MIB));
+    for (let callId = 1; callId <= CALLS; callId += 1) sendRequest(ranges, callId, list(MIB));
     settle();
     ranges.tick(0);
     ranges.tick(VIEW_IDLE_MAX_MS + 1);
@@ -108,7 +108,7 @@ for (const [name, ask] of Object.entries(kinds)) {
 
 const BY_VALUE = { sortTarget: 4, sortOrder: 2 };
 
-test("a sorted range for whose table there is no room is refused before it reads a key", () => {
+test("a sorted range whose table exceeds the memory limit is refused before it reads a key", () => {
   const { ranges, store, unread, errors, settle } = newRig(MIB / 2);
   const newCursor = store.newCursor.bind(store);
   let cursors = 0;

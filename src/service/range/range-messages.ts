@@ -8,7 +8,7 @@ export function revisionError(error: "compacted" | "future"): WireError {
   return error === "future" ? WIRE_ERRORS.futureRevision : WIRE_ERRORS.compacted;
 }
 
-/** The request with bytes of its own: views of a socket's buffer do not live beyond the call. */
+/** Copies a request, whose views of the socket's buffer are valid only during the call. */
 export function copyRequest(request: RangeRequest): RangeRequest {
   return { ...request, key: request.key.slice(), rangeEnd: request.rangeEnd.slice() };
 }

@@ -16,8 +16,8 @@ import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { RangeService } from "./range-service.ts";
 
-/** What each look at the clock takes: as if between two looks half a millisecond of work lay. */
-const LOOK_MS = 0.5;
+/** Simulated work between two clock reads, in ms. */
+const MS_PER_READ = 0.5;
 const REQUESTS = 50;
 const LARGE = { key: Buffer.from("large") };
 
@@ -33,7 +33,7 @@ function newRig() {
   store.begin();
   store.put(newSpan(LARGE.key), newSpan(new Uint8Array(100_000)), 0n);
   store.end();
-  const clock = new BusyClock(LOOK_MS);
+  const clock = new BusyClock(MS_PER_READ);
   const ended: CallId[] = [];
   const replies: Uint8Array[] = [];
   const sink: ReplySink = {
@@ -79,15 +79,15 @@ function request(fields: Partial<RangeRequest>): RangeRequest {
 const FEW = { key: Buffer.from("k1"), rangeEnd: Buffer.from("k2") };
 const SORTED = { ...FEW, sortTarget: 1, sortOrder: 1 };
 
-const callIds = Array.from({ length: REQUESTS }, (_, i) => i + 1);
+const CALL_IDS = Array.from({ length: REQUESTS }, (_, i) => i + 1);
 
 test("single keys are answered as they come", () => {
   const { ended, service } = newRig();
-  for (const callId of callIds) service.range(callId, request({ key: Buffer.from("k11") }));
-  assert.deepEqual(ended, callIds);
+  for (const callId of CALL_IDS) service.range(callId, request({ key: Buffer.from("k11") }));
+  assert.deepEqual(ended, CALL_IDS);
 });
 
-const kinds: readonly [string, (service: RangeService, callId: CallId) => void][] = [
+const KINDS: readonly [string, (service: RangeService, callId: CallId) => void][] = [
   ["ranges", (service, callId) => service.range(callId, request(FEW))],
   ["large values", (service, callId) => service.range(callId, request(LARGE))],
   ["counts", (service, callId) => service.range(callId, request({ ...FEW, countOnly: true }))],
@@ -95,24 +95,24 @@ const kinds: readonly [string, (service: RangeService, callId: CallId) => void][
   ["sorted streams", (service, callId) => service.rangeStream(callId, request(SORTED), 1 << 20)],
 ];
 
-for (const [name, ask] of kinds) {
-  test(`${name}: a turn answers for about a millisecond, later turns the rest`, () => {
+for (const [name, sendRequest] of KINDS) {
+  test(`${name}: a time slice answers for about a millisecond, later time slices the rest`, () => {
     const { clock, ended, service } = newRig();
-    for (const callId of callIds) ask(service, callId);
+    for (const callId of CALL_IDS) sendRequest(service, callId);
     assert.ok(ended.length >= 1 && ended.length <= 3, `${ended.length} at once`);
     let before = ended.length;
-    for (let turns = 0; clock.turn(); turns++) {
-      assert.ok(turns < 10 * REQUESTS, "it comes to an end");
-      assert.ok(ended.length - before <= 5, `${ended.length - before} in one turn`);
+    for (let iterations = 0; clock.runIteration(); iterations++) {
+      assert.ok(iterations < 10 * REQUESTS, "it comes to an end");
+      assert.ok(ended.length - before <= 5, `${ended.length - before} in one time slice`);
       before = ended.length;
     }
     assert.deepEqual(
       ended.sort((a, b) => a - b),
-      callIds,
+      CALL_IDS,
     );
     assert.equal(service.inFlight, 0);
-    ask(service, 99);
-    assert.equal(ended.at(-1), 99, "the next turn has time again");
+    sendRequest(service, 99);
+    assert.equal(ended.at(-1), 99, "the next time slice has time again");
   });
 }
 
@@ -145,21 +145,22 @@ test("a large entry is the same whether it is copied or pulled", () => {
 
 test("a sorted stream that was cancelled while it waited is not answered", () => {
   const { clock, ended, service } = newRig();
-  for (const callId of callIds) service.rangeStream(callId, request(SORTED), 1 << 20);
-  const waiting = callIds.filter((callId) => !ended.includes(callId));
+  for (const callId of CALL_IDS) service.rangeStream(callId, request(SORTED), 1 << 20);
+  const waiting = CALL_IDS.filter((callId) => !ended.includes(callId));
   const [cancelled] = waiting;
   service.cancel(cancelled!);
-  for (let turns = 0; clock.turn(); turns++) assert.ok(turns < 10 * REQUESTS, "it comes to an end");
+  for (let iterations = 0; clock.runIteration(); iterations++)
+    assert.ok(iterations < 10 * REQUESTS, "it comes to an end");
   assert.deepEqual(ended.includes(cancelled!), false);
   assert.equal(ended.length, REQUESTS - 1);
   assert.equal(service.inFlight, 0);
 });
 
-test("a large value that waits for a turn is read from the state as it is then", () => {
+test("a large value that waits for a time slice is read from the later state", () => {
   const { clock, ended, replies, service, sink, store } = newRig();
   const refused: string[] = [];
   sink.finish = (_callId, _code, message) => void refused.push(message);
-  for (const callId of callIds) service.range(callId, request(LARGE));
+  for (const callId of CALL_IDS) service.range(callId, request(LARGE));
   service.range(98, request({ ...LARGE, revision: store.currentRevision }));
   service.range(99, request(LARGE));
   service.cancel(REQUESTS);
@@ -167,8 +168,8 @@ test("a large value that waits for a turn is read from the state as it is then",
   store.delete(newSpan(LARGE.key));
   store.compact(store.end());
   while (store.compactStep(1000) === "working");
-  while (clock.turn());
-  assert.deepEqual(ended, [...callIds.slice(0, -1), 99]);
+  while (clock.runIteration());
+  assert.deepEqual(ended, [...CALL_IDS.slice(0, -1), 99]);
   assert.equal(decodeRangeResponse(replies.at(-1)!, 0, replies.at(-1)!.length).count, 0);
   assert.deepEqual(refused, ["etcdserver: mvcc: required revision has been compacted"]);
 });

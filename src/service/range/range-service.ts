@@ -34,16 +34,16 @@ import { copyRequest, rangeTail, revisionError } from "./range-messages.ts";
 /** Keys or leaves that are counted before a range counts as large; well below a millisecond. */
 const SMALL_RANGE_STEP_KEYS = 2000;
 /**
- * A larger value of a single key is read by and by when memory runs short: a client may ask for
+ * Under memory pressure a larger value is pulled from the store, because a client may request
  * thousands at once. Otherwise it is copied, which takes half the time.
  */
 const SMALL_ENTRY_BYTES = 16 * 1024;
-/** Memory of such a reply besides its call: where it stands, and the view that it reads. */
+/** Memory of a pulled single-entry reply: its position and its view. */
 const PULLED_ENTRY_BYTES = 2048;
 /** Replies with more entries are made while the reader takes them. */
 const SMALL_REPLY_KEYS = 2000;
 
-/** Streams that sort are sorted up to this size, bytes: they are made at once. */
+/** Maximum bytes of a sorted stream, which is built in one step. */
 const SORTED_STREAM_BYTES = 1024 * 1024;
 /** RangeStreamResponse.range_response, field 1. */
 const TAG_RANGE_RESPONSE = 0x0a;
@@ -84,11 +84,11 @@ export class RangeService {
     kvs: 0,
     isAtEnd: false,
   };
-  /** Streams by token, for `writable` and `cancel`. */
+  /** Streams by call id, for `writable` and `cancel`. */
   readonly #streams = new Map<CallId, RangeStream>();
-  /** Large ranges whose reply is not made yet, by token. */
+  /** Large ranges whose reply is not ready, by call id. */
   readonly #large = new Map<CallId, LargeRange>();
-  /** Sorted streams and large single entries that wait for a later turn. */
+  /** Sorted streams and large single entries that wait for a time slice. */
   readonly #late = new Map<CallId, Task>();
   readonly #memory: MemoryAccount;
   readonly #keptEntries: MemoryAccount;
@@ -225,7 +225,7 @@ export class RangeService {
     return out;
   }
 
-  /** True for a large entry in a turn that has no time left: to copy one takes up to a ms. */
+  /** True if the entry is large and the time slice is used up. A copy takes up to 1 ms. */
   #mustWait({ key }: RangeRequest, revision: number): boolean {
     const state = this.#state;
     const isFound = this.#store.find(newSpan(key), revision, state);
@@ -234,7 +234,7 @@ export class RangeService {
     );
   }
 
-  /** Answers in a later turn, with the state as it is then. */
+  /** Replies in a later time slice, from the state at that time. */
   #replyOneLater(callId: CallId, borrowed: RangeRequest): void {
     const request = copyRequest(borrowed);
     this.#later(callId, () => {
@@ -300,7 +300,7 @@ export class RangeService {
     this.#context.sink.reply(callId, out.bytes, 0, out.length);
   }
 
-  /** Begins the stream in a later turn that has time for it, with the state as it is then. */
+  /** Starts the stream in a later time slice, from the state at that time. */
   #streamLater(callId: CallId, borrowed: RangeRequest, maxRequestBytes: number): void {
     const request = copyRequest(borrowed);
     this.#later(callId, () => this.rangeStream(callId, request, maxRequestBytes));
@@ -370,8 +370,8 @@ export class RangeService {
   }
 
   /**
-   * Opens a view and takes `bytes` for a call that outlasts the turn. Null when one of them cannot
-   * be had: the call has then failed.
+   * Opens a view and reserves `bytes` for an asynchronous reply. On failure, ends the call and
+   * returns null.
    */
   #admit(callId: CallId, revision: number, bytes: number): ReadView | null {
     const view = this.#store.openView(revision, this.#context.clock.monotonicMs());

@@ -20,7 +20,7 @@ import { RangeService } from "./range-service.ts";
 const MIB = 1024 * 1024;
 /** Of the largest entry: its key, and its value. */
 const HALF = 0.75 * MIB;
-/** What a reader takes who has read the first of an entry, and stops. */
+/** Bytes read by a client that stalls at the start of an entry. */
 const FIRST_BYTES = 100;
 const READERS = 80;
 
@@ -30,10 +30,10 @@ function bufferBytes(): number {
 }
 
 /**
- * Three keys, the second and its value being as large as a request may be. `lookMs`: what each look
- * at the clock takes, so that each step has a turn of its own.
+ * Three keys; the second key and its value are as large as a request allows. `msPerRead` passes at
+ * each clock read, so that each step can get its own time slice.
  */
-function newRig(memory = new MemoryBudget(), lookMs = 0) {
+function newRig(memory = new MemoryBudget(), msPerRead = 0) {
   const store = openStore({ backend: openMemoryBackend(), hashSeed: 7 });
   const large = Buffer.from(`k2${"x".repeat(HALF)}`);
   const values: [Uint8Array, number][] = [
@@ -46,7 +46,7 @@ function newRig(memory = new MemoryBudget(), lookMs = 0) {
     store.put(newSpan(key), newSpan(new Uint8Array(valueBytes).fill(valueBytes % 251)), 9n);
     store.end();
   }
-  const clock = new BusyClock(lookMs);
+  const clock = new BusyClock(msPerRead);
   const replies = new Map<CallId, { readonly totalBytes: number; readonly source: ByteSource }>();
   const refused: string[] = [];
   const sink: ReplySink = {
@@ -62,34 +62,34 @@ function newRig(memory = new MemoryBudget(), lookMs = 0) {
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
   const scheduler = new Scheduler(clock);
   const service = new RangeService({ clock, store, header, scheduler, sink }, memory);
-  const ask = (callId: CallId, fields: Partial<RangeRequest>) => {
+  const sendRequest = (callId: CallId, fields: Partial<RangeRequest>) => {
     const all = { key: Buffer.from("k"), rangeEnd: Buffer.from("l") };
     service.range(callId, Object.assign(createRangeRequest(), all, fields));
-    while (clock.turn()) onTurn();
+    while (clock.runIteration()) onIteration();
     return replies.get(callId)!;
   };
-  let onTurn = (): void => undefined;
-  const afterTurns = (callback: () => void): void => void (onTurn = callback);
-  return { ask, refused, service, store, afterTurns };
+  let onIteration = (): void => undefined;
+  const afterEachIteration = (callback: () => void): void => void (onIteration = callback);
+  return { sendRequest, refused, service, store, afterEachIteration };
 }
 
 const WITH_VALUES = ["k1 2 30 9", `k2 ${HALF + 2} ${HALF} 9`, "k3 2 300 9"];
 const keysWith = (lease: number): string[] =>
   [`k1 2 0`, `k2 ${HALF + 2} 0`, `k3 2 0`].map((text) => `${text} ${lease}`);
-/** What is asked, and then the keys, their lengths, those of their values, and their leases. */
-const kinds: readonly [string, Partial<RangeRequest>, readonly string[]][] = [
+/** Each row: the request, then the expected keys, key lengths, value lengths and leases. */
+const KINDS: readonly [string, Partial<RangeRequest>, readonly string[]][] = [
   ["plain", {}, WITH_VALUES],
   ["keys only", { keysOnly: true }, keysWith(0)],
   ["sorted", { sortTarget: 1, sortOrder: 2 }, WITH_VALUES],
   ["keys only, sorted by value", { keysOnly: true, sortTarget: 4, sortOrder: 1 }, keysWith(9)],
 ];
 
-for (const [name, fields, expected] of kinds) {
-  test(`${name}: who stops amid a large entry holds none of it, and may go on`, () => {
-    const { ask } = newRig();
+for (const [name, fields, expected] of KINDS) {
+  test(`${name}: a client that stalls in a large entry holds none of it, and may go on`, () => {
+    const { sendRequest } = newRig();
     const before = bufferBytes();
     const pieces = new Uint8Array(FIRST_BYTES);
-    const readers = Array.from({ length: READERS }, (_, i) => ask(i + 1, fields));
+    const readers = Array.from({ length: READERS }, (_, i) => sendRequest(i + 1, fields));
     for (const { source } of readers) {
       assert.equal(source.read(pieces, 0, FIRST_BYTES), FIRST_BYTES);
     }
@@ -119,9 +119,9 @@ for (const [name, fields, expected] of kinds) {
   });
 }
 
-test("readers that stand still do not keep others from their ranges for ever", () => {
-  const { ask, refused, service } = newRig(new MemoryBudget(Infinity, { ranges: 100_000 }));
-  const stopped = Array.from({ length: 50 }, (_, i) => ask(i + 1, {})).filter(Boolean);
+test("stalled clients do not block the ranges of others indefinitely", () => {
+  const { sendRequest, refused, service } = newRig(new MemoryBudget(Infinity, { ranges: 100_000 }));
+  const stopped = Array.from({ length: 50 }, (_, i) => sendRequest(i + 1, {})).filter(Boolean);
   assert.ok(stopped.length >= 10 && stopped.length <= 25, `${stopped.length} were taken`);
   assert.equal(refused.length, 50 - stopped.length);
   assert.match(refused[0]!, /too many requests/);
@@ -134,12 +134,12 @@ test("readers that stand still do not keep others from their ranges for ever", (
     assert.equal(source.read(into, 0, 1), -1);
     assert.match(source.failure?.message ?? "", /nobody read it for 30 s/);
   }
-  assert.ok(ask(99, {}) !== undefined, "there is room");
+  assert.ok(sendRequest(99, {}) !== undefined, "there is capacity");
 });
 
-for (const [name, fields] of kinds.slice(2)) {
+for (const [name, fields] of KINDS.slice(2)) {
   test(`${name}, without values: large ones are read a few at a time`, () => {
-    const { ask, store, afterTurns } = newRig(undefined, 1);
+    const { sendRequest, store, afterEachIteration } = newRig(undefined, 1);
     for (let key = 0; key < 100; key += 1) {
       store.begin();
       store.put(newSpan(Buffer.from(`k${10 + key}`)), newSpan(new Uint8Array(100_000)), 0n);
@@ -149,25 +149,25 @@ for (const [name, fields] of kinds.slice(2)) {
     let mostBytes = 0;
     const readKeyValue = store.readKeyValue.bind(store);
     store.readKeyValue = (state, out) => {
-      // One that does not fit into a frame is a matter of its own.
+      // An entry larger than a frame takes a different code path.
       if (state.sizeBytes < MIB) readBytes += state.sizeBytes;
       return readKeyValue(state, out);
     };
-    const look = (): void => {
+    const measure = (): void => {
       mostBytes = Math.max(mostBytes, readBytes);
       readBytes = 0;
     };
-    afterTurns(look);
-    const { totalBytes, source } = ask(1, { ...fields, keysOnly: true, sortOrder: 1 });
+    afterEachIteration(measure);
+    const { totalBytes, source } = sendRequest(1, { ...fields, keysOnly: true, sortOrder: 1 });
     const bytes = new Uint8Array(totalBytes);
     for (let to = 0; to < totalBytes;) {
       const count = source.read(bytes, to, Math.min(16_384, totalBytes - to));
       assert.ok(count >= 0, "the source has what was promised");
       to += count;
-      look();
+      measure();
     }
     source.release();
     assert.equal(decodeRangeResponse(bytes, 0, totalBytes).kvs.length, 103);
-    assert.ok(mostBytes < 4 * MIB, `${mostBytes} bytes in one turn`);
+    assert.ok(mostBytes < 4 * MIB, `${mostBytes} bytes in one time slice`);
   });
 }

@@ -13,18 +13,18 @@ import { WindowWriter } from "./window-writer.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 
 /**
- * Of an entry that is read in parts the rest is kept from here on, as each part has to look for it
- * again, and the backend keeps few values so large.
+ * The unsent rest of an entry is buffered if it is at least this large. Otherwise each part would
+ * look the entry up again, and the backend caches few values of this size.
  */
 const KEPT_ENTRY_BYTES_LEAST = 64 * 1024;
 /**
- * How many keys that are absent at the revision a reply passes over before others have their turn:
- * about 50 µs, as a connection may have many such replies.
+ * Keys absent at the revision that a reply skips before it yields. Only about 50 µs of work,
+ * because a connection may have many such replies.
  */
 const SKIPS_MAX = 1000;
 /**
- * What a reply without values reads of them, as they are stored with their keys, before others have
- * their turn: about a millisecond.
+ * Value bytes that a keys-only reply reads before it yields: about 1 ms of work. Values are stored
+ * with their keys, so they are read although they are not sent.
  */
 export const LEFT_OUT_BYTES_MAX = 512 * 1024;
 
@@ -34,14 +34,14 @@ export interface EntryFeed {
   copyFramed(copy: FramedCopy): void;
   readonly isCompacted: boolean;
   /**
-   * The copy ended early, as it passed over too many keys, or read too much that the reply leaves
-   * out: call `refill` and go on in a later turn.
+   * The copy reached `SKIPS_MAX` or `LEFT_OUT_BYTES_MAX`. Call `refill` and continue in a later
+   * event-loop iteration.
    */
   readonly isPaused: boolean;
   refill(): void;
   /** Goes to the next entry, to be written by `write`; false when there is none, or it pauses. */
   next(): boolean;
-  /** Writes that entry, as often as is asked; false when it is gone. */
+  /** Writes the current entry; may be called repeatedly. False if it was compacted. */
   write(out: EntryWriter): boolean;
 }
 
@@ -99,16 +99,16 @@ export class TableWalk implements EntryWalk {
   readonly isPaused = false;
   readonly #table: StateTable;
   readonly #state = newKeyState();
-  #place = 0;
+  #row = 0;
 
   constructor(table: StateTable) {
     this.#table = table;
   }
 
   next(): KeyState | null {
-    if (this.#place >= this.#table.length) return null;
-    this.#table.read(this.#place, this.#state);
-    this.#place += 1;
+    if (this.#row >= this.#table.length) return null;
+    this.#table.read(this.#row, this.#state);
+    this.#row += 1;
     return this.#state;
   }
 
@@ -168,9 +168,9 @@ export class WrittenFeed implements EntryFeed {
   readonly #part = new WindowWriter();
   #isLost = false;
   #entry: KeyState | null = null;
-  /** The next entry, when there was no room for it. */
+  /** The next entry, if it did not fit in the buffer. */
   #left: KeyState | null = null;
-  /** What it may still read of values that the reply leaves out. */
+  /** Remaining budget for reading values that the reply omits. */
   #leftOutBytes = LEFT_OUT_BYTES_MAX;
   #isPaused = false;
 
@@ -255,7 +255,7 @@ export class RangeSource implements ByteSource {
   /** Bytes that go out before anything else: the head, the rest of a large entry, the tail. */
   #fixed: Uint8Array;
   #fixedAt = 0;
-  /** What of `keptEntries` that takes. */
+  /** Bytes of `#fixed` that are charged to `keptEntries`. */
   #keptBytes = 0;
   readonly #part = new WindowWriter();
   /** Bytes that were sent of the entry that goes out in parts; 0: none does. */
@@ -288,7 +288,7 @@ export class RangeSource implements ByteSource {
     }
     // The reader asked for more bytes than there are.
     if (!feed.isPaused) return -1;
-    // Only in a later turn: the limit holds for all reads of a turn together.
+    // Returning 0 yields, so the limit covers all reads of one event-loop iteration.
     feed.refill();
     return 0;
   }
@@ -316,7 +316,7 @@ export class RangeSource implements ByteSource {
       to += copied;
       if (feed.isPaused) return to;
       if (copied > 0 || this.#left === 0) continue;
-      // The next one does not fit into the room: it goes out in parts.
+      // The next entry does not fit in the buffer, so it is sent in parts.
       if (!feed.next()) return feed.isPaused ? to : -1;
       this.#left -= 1;
       to = this.#copyPart(into, to, limit);
@@ -361,7 +361,7 @@ export class RangeSource implements ByteSource {
     return copy.offset - to;
   }
 
-  /** Goes on with the entry that does not fit; where its bytes end, -1 when it is gone. */
+  /** Copies the next part of an oversized entry. Returns the end offset, or -1 if compacted. */
   #copyPart(into: Uint8Array, to: number, limit: number): number {
     const part = this.#part;
     part.open(into, to, limit, this.#partAt);

@@ -76,7 +76,7 @@ function stream(fields: Partial<RangeRequest>): (readonly [key: string, lease: n
   const service = new RangeService({ clock, store, header, scheduler, sink }, new MemoryBudget());
   service.rangeStream(1, Object.assign(createRangeRequest(), fields), 1 << 20);
   while (!isOver) {
-    clock.turn();
+    clock.runIteration();
     if (isTaken) service.writable(1);
     isTaken = false;
   }
@@ -85,20 +85,20 @@ function stream(fields: Partial<RangeRequest>): (readonly [key: string, lease: n
 
 const ALL = { key: Buffer.from("k"), rangeEnd: Buffer.from("l"), keysOnly: true };
 const ONE = { key: Buffer.from("k10"), keysOnly: true };
-const numbers = Array.from({ length: KEYS }, (_, i) => 10 + i);
+const NUMBERS = Array.from({ length: KEYS }, (_, i) => 10 + i);
 
 test("keys without their values have no leases", () => {
   assert.deepEqual(stream(ONE), [["k10", 0]]);
   assert.deepEqual(
     stream(ALL),
-    numbers.map((number) => [`k${number}`, 0]),
+    NUMBERS.map((number) => [`k${number}`, 0]),
   );
 });
 
-test("but when they are to be sorted by value, whatever their number", () => {
+test("keys without values keep their leases when sorted by value, whatever their number", () => {
   assert.deepEqual(stream({ ...ONE, sortTarget: SORT_BY_VALUE }), [["k10", 10]]);
   assert.deepEqual(
     stream({ ...ALL, sortTarget: SORT_BY_VALUE }),
-    numbers.map((number) => [`k${number}`, number]),
+    NUMBERS.map((number) => [`k${number}`, number]),
   );
 });

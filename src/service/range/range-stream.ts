@@ -43,7 +43,7 @@ export function rangeStreamBytes(request: RangeRequest): number {
 /** One stream and where it goes. */
 export interface RangeStreamOptions {
   readonly callId: CallId;
-  /** With bytes of its own. */
+  /** A copy that does not refer to the socket's buffer. */
   readonly request: RangeRequest;
   readonly store: KvStore;
   readonly reader: RangeReader;
@@ -54,7 +54,7 @@ export interface RangeStreamOptions {
   readonly sink: ReplySink;
   /** Steers the size of chunks. */
   readonly maxRequestBytes: number;
-  /** `rangeStreamBytes` are taken of it already; the stream gives them back. */
+  /** Already charged with `rangeStreamBytes`, which the stream releases. */
   readonly memory: MemoryAccount;
   readonly unread: UnreadReplies;
   readonly keptEntries: MemoryAccount;
@@ -76,7 +76,7 @@ export class RangeStream implements Task {
   readonly #options: RangeStreamOptions;
   readonly #measure: RangeMeasure;
   /** Runs ahead, to measure the next chunk. */
-  readonly #scout: RangeCursor;
+  readonly #lookahead: RangeCursor;
   /** Stands at the chunk, to copy it. */
   readonly #cursor: RangeCursor;
   /** The view for its chunks: their bytes are counted together, and only the stream closes it. */
@@ -89,14 +89,14 @@ export class RangeStream implements Task {
   #isCounted = false;
   #ended = false;
   readonly #key = newSpan();
-  #hasScouted = false;
+  #isSizing = false;
 
   constructor(options: RangeStreamOptions) {
     const { request, store, view } = options;
     this.#options = options;
     this.#chunkView = { taken: (bytes, nowMs) => view.taken(bytes, nowMs), close() {} };
     this.#measure = store.newMeasure();
-    this.#scout = store.newCursor();
+    this.#lookahead = store.newCursor();
     this.#cursor = store.newCursor();
     this.#headRevision = store.currentRevision;
     this.#keysOnly = keysOnlyOf(request);
@@ -104,11 +104,11 @@ export class RangeStream implements Task {
     this.#left = request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
     const range = keyRangeOf(request);
     this.#measure.open(range, view.revision, 0);
-    this.#scout.open(range, view.revision);
+    this.#lookahead.open(range, view.revision);
     this.#cursor.open(range, view.revision);
   }
 
-  /** Makes the next chunk, in its turn. */
+  /** Schedules the next chunk. */
   start(): void {
     const { scheduler, sink, callId } = this.#options;
     scheduler.add(this, "background", sink.caller(callId).address);
@@ -146,7 +146,7 @@ export class RangeStream implements Task {
       this.#touch();
       return false;
     }
-    if (this.#scout.isCompacted) return this.#fail();
+    if (this.#lookahead.isCompacted) return this.#fail();
     this.#sendChunk();
     return true;
   }
@@ -159,18 +159,18 @@ export class RangeStream implements Task {
   /** Measures a part of the next chunk; true when it is complete. */
   #sizeChunk(): boolean {
     const chunk = this.#chunk;
-    if (!this.#hasScouted) {
+    if (!this.#isSizing) {
       chunk.keys = 0;
       chunk.framedBytes = 0;
-      this.#hasScouted = true;
+      this.#isSizing = true;
     }
     const keysMax = Math.min(this.#chunkKeysMax, this.#left);
-    this.#scout.skipsLeft = STEP_KEYS;
+    this.#lookahead.skipsLeft = STEP_KEYS;
     const stepKeys = Math.min(STEP_KEYS, keysMax - chunk.keys);
     const isGoingOn = this.#keysOnly.on
       ? this.#passKeys(stepKeys)
-      : this.#scout.pass(stepKeys, chunk);
-    if (isGoingOn ? chunk.keys < keysMax : this.#scout.isPaused) return false;
+      : this.#lookahead.pass(stepKeys, chunk);
+    if (isGoingOn ? chunk.keys < keysMax : this.#lookahead.isPaused) return false;
     chunk.isLast = !isGoingOn || chunk.keys === this.#left;
     return true;
   }
@@ -180,10 +180,10 @@ export class RangeStream implements Task {
     const chunk = this.#chunk;
     let leftOutBytes = 0;
     for (let i = 0; i < kvsMax && leftOutBytes < LEFT_OUT_BYTES_MAX; i += 1) {
-      if (!this.#scout.next()) return false;
+      if (!this.#lookahead.next()) return false;
       chunk.keys += 1;
       const size = this.#bareBytes();
-      if (this.#keysOnly.keepLease) leftOutBytes += this.#scout.sizeBytes;
+      if (this.#keysOnly.keepLease) leftOutBytes += this.#lookahead.sizeBytes;
       chunk.framedBytes += 1 + varintSize(size) + size;
     }
     return true;
@@ -191,9 +191,9 @@ export class RangeStream implements Task {
 
   #bareBytes(): number {
     if (this.#keysOnly.keepLease)
-      return this.#options.reader.entryBytes(this.#scout, this.#keysOnly);
-    const { createRevision, modRevision, version } = this.#scout;
-    this.#scout.readKey(this.#key);
+      return this.#options.reader.entryBytes(this.#lookahead, this.#keysOnly);
+    const { createRevision, modRevision, version } = this.#lookahead;
+    this.#lookahead.readKey(this.#key);
     const keyBytes = this.#key.end - this.#key.start;
     return (
       4 +
@@ -229,7 +229,7 @@ export class RangeStream implements Task {
       onRelease: () => {},
     });
     this.#left -= chunk.keys;
-    this.#hasScouted = false;
+    this.#isSizing = false;
     this.#adaptChunk(chunk.framedBytes);
     const tracked = unread.track(source, () => this.#end());
     sink.sendFrom(callId, head.length + bodyBytes, tracked);

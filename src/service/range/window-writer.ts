@@ -1,6 +1,6 @@
 import { copyBytes } from "../../base/byte-writer.ts";
 
-/** Takes in a message from its beginning, and keeps of it what lies in a window. */
+/** Receives a whole message and keeps only the bytes that fall inside a window. */
 export class WindowWriter {
   /** Bytes of the message so far, kept or not. */
   total = 0;

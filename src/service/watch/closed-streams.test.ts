@@ -19,7 +19,7 @@ import { WatchService } from "./watch-service.ts";
 const CALL_ID = 1;
 const WATCH_ID = 7n;
 
-/** Tasks whose turn never comes, as if thousands of others were before them. */
+/** Tasks that never run, as if thousands of others were queued before them. */
 class StalledScheduler extends Scheduler {
   readonly waiting = new Set<Task>();
 
@@ -49,23 +49,23 @@ function newRig() {
     random: { uint32: () => 1 } as Random,
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
   });
-  const ask = (requestUnion: WatchRequest["requestUnion"]): void => {
+  const sendRequest = (requestUnion: WatchRequest["requestUnion"]): void => {
     const bytes = encodeWatchRequestToBytes({ requestUnion });
     watch.message(CALL_ID, bytes, 0, bytes.length);
   };
   const range = { key: Buffer.from("k"), rangeEnd: Buffer.from("l") };
   const value = { ...createWatchCreateRequest(), ...range, fragment: true, watchId: WATCH_ID };
   watch.open(CALL_ID);
-  ask({ case: "createRequest", value });
+  sendRequest({ case: "createRequest", value });
   store.begin();
   for (let i = 0; i < 20; i += 1) {
     store.put(newSpan(Buffer.from(`k${i}`)), newSpan(new Uint8Array(100_000)), 0n);
   }
   store.end();
   watch.published();
-  while (clock.turn());
-  assert.equal(scheduler.waiting.size, 1, "the fragments wait for their turn");
-  return { watch, scheduler, ask };
+  while (clock.runIteration());
+  assert.equal(scheduler.waiting.size, 1, "the fragments wait for a time slice");
+  return { watch, scheduler, sendRequest };
 }
 
 test("a stream that is closed leaves no task behind", () => {
@@ -74,16 +74,17 @@ test("a stream that is closed leaves no task behind", () => {
   assert.equal(scheduler.waiting.size, 0);
 });
 
-test("nor does a watcher that is cancelled", () => {
-  const { scheduler, ask } = newRig();
-  ask({ case: "cancelRequest", value: { watchId: WATCH_ID } });
+test("a cancelled watcher leaves no task behind", () => {
+  const { scheduler, sendRequest } = newRig();
+  sendRequest({ case: "cancelRequest", value: { watchId: WATCH_ID } });
   assert.equal(scheduler.waiting.size, 0);
 });
 
-test("answers for which there is no room make one task, however many they are", () => {
-  const { watch, scheduler, ask } = newRig();
+test("responses over the memory limit create one task, however many there are", () => {
+  const { watch, scheduler, sendRequest } = newRig();
   watch.memory.set(watch.memory.capBytes);
-  for (let i = 0; i < 10; i += 1) ask({ case: "createRequest", value: createWatchCreateRequest() });
+  for (let i = 0; i < 10; i += 1)
+    sendRequest({ case: "createRequest", value: createWatchCreateRequest() });
   assert.equal(scheduler.waiting.size, 2);
   watch.cancel(CALL_ID);
   assert.equal(scheduler.waiting.size, 0);

@@ -4,7 +4,7 @@ import { type ByteSource, Code } from "../../rpc/rpc.ts";
 export interface EventSourceOptions {
   /** What comes before the events. */
   readonly head: Uint8Array;
-  /** Stands before the first event. */
+  /** Positioned before the first event. */
   readonly scan: EventScan;
   readonly events: number;
   readonly eventBytes: number;
@@ -19,7 +19,7 @@ export interface EventSourceOptions {
  * fails if the events turn out to have another size.
  */
 export class EventSource implements ByteSource {
-  // The client will watch again from where it was, and then hear that the history is compacted.
+  // The client will resume its watch, and then receive the compaction error.
   readonly failure = {
     code: Code.unavailable,
     message: "skein: the events were compacted before they were read, watch again",
@@ -49,14 +49,14 @@ export class EventSource implements ByteSource {
     if (this.#eventAt < this.#eventBytes && !this.#again()) return -1;
     while (done < maxBytes) {
       if (this.#eventAt === this.#eventBytes) {
-        // Asked for more than there is.
+        // The front end read past the end of the message.
         if (this.#eventsLeft === 0) return done === 0 ? -1 : done;
         const state = scan.next();
         if (state === "paused") break;
         if (state === "end" || !this.#beginEvent()) return -1;
       }
-      const room = { into, at: at + done, maxBytes: maxBytes - done };
-      const copied = scan.copyPart(this.#eventAt, room);
+      const target = { into, at: at + done, maxBytes: maxBytes - done };
+      const copied = scan.copyPart(this.#eventAt, target);
       if (copied === 0) return -1;
       this.#eventAt += copied;
       done += copied;
@@ -69,7 +69,7 @@ export class EventSource implements ByteSource {
     this.#options.onRelease();
   }
 
-  /** In a later turn, finds the event again that was begun. */
+  /** Finds the partly copied event again in a later event-loop iteration. */
   #again(): boolean {
     const { scan } = this.#options;
     return scan.again() && scan.size() === this.#eventBytes;

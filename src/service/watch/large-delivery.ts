@@ -30,15 +30,14 @@ export interface LargeDeliveryOptions {
   readonly onLost: () => void;
   /** Runs this delivery as a task. */
   readonly run: (task: Task) => void;
-  /** Lets go of that task, if it waits. */
+  /** Removes that task from the scheduler. */
   readonly drop: (task: Task) => void;
 }
 
 /**
- * Sends events that are read from the store while their reader takes them, in one message or in
- * fragments: each has as many events as keep it below the limit, and one at least.
- *
- * It holds what it reads from being compacted away for as long as the reader goes on.
+ * Streams events from the store as the client reads them, in one message or in fragments. A
+ * fragment has as many events as fit below the limit, and at least one. A view protects the events
+ * from compaction while the client makes progress.
  */
 export class LargeDelivery implements Task {
   readonly watcher: Watcher;
@@ -47,13 +46,13 @@ export class LargeDelivery implements Task {
   /** Stands at the next event to be sent. */
   readonly #reader: EventScan;
   /** Runs ahead, to find where a fragment ends; null without fragments. */
-  readonly #scout: EventScan | null;
+  readonly #lookahead: EventScan | null;
   readonly #fragmentHead: Uint8Array;
   #view: ReadView;
   #eventsLeft: number;
   #pieceEvents = 0;
   #pieceBytes = 0;
-  /** Size of an event that the scout has seen, and that belongs to the next fragment. */
+  /** Size of the event that the lookahead has read but not yet added to a fragment. */
   #nextBytes = 0;
   /** True while it is a task: `step` will be called. */
   #isRunning = false;
@@ -74,12 +73,12 @@ export class LargeDelivery implements Task {
     this.#eventsLeft = events;
     const isCut =
       fragmentBytes !== null && events > 1 && head(false).length + eventBytes >= fragmentBytes;
-    this.#scout = isCut ? new EventScan(store, watcher.spec, revisions) : null;
+    this.#lookahead = isCut ? new EventScan(store, watcher.spec, revisions) : null;
     this.#fragmentHead = isCut ? head(true) : new Uint8Array(0);
   }
 
   start(): void {
-    if (this.#scout !== null) {
+    if (this.#lookahead !== null) {
       this.#run();
       return;
     }
@@ -132,32 +131,32 @@ export class LargeDelivery implements Task {
 
   step(): boolean {
     if (this.#isStopped) return true;
-    const isOver = this.#isHeld() ? this.#scoutAhead() : this.#lost();
+    const isOver = this.#isHeld() ? this.#scanAhead() : this.#lost();
     if (isOver) this.#isRunning = false;
     return isOver;
   }
 
   /** Finds where a fragment ends, and sends it; false when it needs another step. */
-  #scoutAhead(): boolean {
-    const scout = this.#scout!;
-    // This ends by itself.
+  #scanAhead(): boolean {
+    const lookahead = this.#lookahead!;
+    // This scan does not depend on the client, so it may keep the view alive.
     this.#view.touch(this.#options.clock.monotonicMs());
     for (let left = EVENTS_PER_STEP; left > 0; left -= 1) {
       if (this.#pieceEvents + (this.#nextBytes > 0 ? 1 : 0) === this.#eventsLeft) {
         this.#take();
         return this.#sendPiece();
       }
-      const state = scout.next();
+      const state = lookahead.next();
       if (state === "paused") return false;
       if (state === "end") return this.#lost();
       this.#take();
-      this.#nextBytes = scout.size();
+      this.#nextBytes = lookahead.size();
       if (this.#pieceEvents > 0 && this.#isFull()) return this.#sendPiece();
     }
     return false;
   }
 
-  /** Adds the event that the scout has seen to this fragment. */
+  /** Adds the lookahead's event to the current fragment. */
   #take(): void {
     if (this.#nextBytes === 0) return;
     this.#pieceEvents += 1;

@@ -4,19 +4,19 @@ import type { Delivery, WatchSpec } from "../../state/mvcc/watch/watcher.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 
 /**
- * From this average size on, events are remembered when there is no room for them. Few such events
- * fit into a stream's queue; if the watcher went on from history each time there is room, all would
- * be searched again to send a few.
+ * When a full stream refuses events of at least this average size, their position is remembered.
+ * Few of them fit in the send queue, so catching up from history would rescan all of them each time
+ * to send only a few.
  */
 const LARGE_EVENT_BYTES = 4 * 1024;
 
-/** Events for which there was no room, and how to find them. */
+/** The position of events that a full stream refused. */
 export type MissedEvents = Pick<
   Delivery,
   "eventMain" | "eventSub" | "last" | "events" | "eventBytes"
 >;
 
-/** What to remember of a delivery for which there is no room; null: nothing, as history will do. */
+/** Returns the position of a refused delivery, or null if catching up from history is cheap. */
 export function missedEvents(delivery: Delivery): MissedEvents | null {
   const { eventMain, eventSub, last, events, eventBytes } = delivery;
   if (eventBytes < events * LARGE_EVENT_BYTES) return null;

@@ -25,9 +25,9 @@ const IDS = [
   -1n,
   7n,
 ];
-const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 3 });
+const HEADER = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 3 });
 
-/** Events as the pass gives them: elements of field 11. */
+/** Events as a watcher group encodes them: elements of field 11. */
 function bodyOf(modRevision: number, valueBytes: number): Uint8Array {
   const kv = { key: Uint8Array.of(107), value: new Uint8Array(valueBytes), modRevision };
   const rest = { createRevision: 2, version: 1, lease: 0n };
@@ -54,7 +54,7 @@ test("each watcher gets its events under its id, in order, whatever is sent toge
         return sendEach(sink, callId, bytes.subarray(start, end));
       },
     },
-    new WatchResponses(header),
+    new WatchResponses(HEADER),
   );
   const owners = [1, 2].map((callId) => ({ callId, noCapacity: () => assert.fail() }));
   const wanted: string[] = [];
@@ -78,10 +78,10 @@ test("each watcher gets its events under its id, in order, whatever is sent toge
   assert.ok(batches.length < wanted.length, "some went together");
 });
 
-test("a stream without room is told so", () => {
+test("a full stream is notified of backpressure", () => {
   let refusals = 0;
   const sink = { sendFramed: () => false } as unknown as ReplySink;
-  const outbox = new Outbox(sink, new WatchResponses(header));
+  const outbox = new Outbox(sink, new WatchResponses(HEADER));
   const owner = { callId: 1, noCapacity: () => (refusals += 1) };
   outbox.events(owner, 5, watchIdOf(1n), bodyOf(5, 10));
   assert.equal(refusals, 0);

@@ -10,7 +10,7 @@ import type { WatchId, WatchResponses } from "./responses.ts";
  */
 const BATCH_BYTES = 8 * 1024;
 
-const nothing: Uint8Array = new Uint8Array(0);
+const NO_BYTES: Uint8Array = new Uint8Array(0);
 
 /** The stream whose messages are gathered. */
 export interface OutboxOwner {
@@ -20,8 +20,8 @@ export interface OutboxOwner {
 }
 
 /**
- * Gathers small responses of one stream. Many watchers of a stream get the same change one after
- * the other, and to hand over each response costs more than to make it.
+ * Batches the small responses of one stream. Many watchers of a stream often get the same change,
+ * and passing each response to the front end costs more than encoding it.
  */
 export class Outbox {
   readonly #sink: ReplySink;
@@ -30,8 +30,8 @@ export class Outbox {
   #owner: OutboxOwner | null = null;
   #messages = 0;
   /** The last message that was made. The next one may differ only in its watch id. */
-  #last = nothing;
-  #lastBody = nothing;
+  #last = NO_BYTES;
+  #lastBody = NO_BYTES;
   #lastRevision = 0;
   #idAt = 0;
   #idBytes = 0;
@@ -74,7 +74,7 @@ export class Outbox {
     const owner = this.#owner;
     if (owner === null) return;
     this.#owner = null;
-    this.#last = this.#lastBody = nothing;
+    this.#last = this.#lastBody = NO_BYTES;
     const { callId } = owner;
     const { bytes, length } = this.#batch;
     const messages = this.#messages;

@@ -6,14 +6,14 @@ import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { StreamWatcher } from "./stream-watcher.ts";
 import type { WatchStream } from "./watch-stream.ts";
 
-/** What a stream adds to the interval at most, so that not all report at once. */
+/** Maximum jitter as a fraction of the interval, so that streams do not all report at once. */
 const JITTER_SHARE = 0.1;
 /** A timer with no more than this share of its interval left counts as over. */
 const EARLY_SHARE = 0.01;
-/** Watchers that are told in one step: 0.1 ms. */
+/** Watchers notified in one step: 0.1 ms. */
 const WATCHERS_PER_STEP = 64;
 
-/** What progress works with. */
+/** Dependencies of progress notifications. */
 export interface ProgressOptions {
   readonly clock: Clock;
   readonly random: Random;
@@ -29,9 +29,7 @@ interface Due {
   readonly run: () => void;
 }
 
-/**
- * Tells clients up to which revision they have had all events: on request, and from time to time.
- */
+/** Sends progress notifications, on request and periodically. */
 export class WatchProgress {
   readonly #options: ProgressOptions;
   readonly #due: Due[] = [];
@@ -40,14 +38,12 @@ export class WatchProgress {
     this.#options = options;
   }
 
-  /**
-   * The client asks: it is answered if all its watchers are caught up, or not at all (as in etcd).
-   */
-  asked(stream: WatchStream): void {
+  /** Handles a progress request. As in etcd, it is ignored unless all watchers are caught up. */
+  requested(stream: WatchStream): void {
     // The reader does not keep up: answers that it does not read could pile up without limit.
     if (!stream.hasCapacity) return;
     const { hub } = this.#options;
-    this.#whenTold(() => {
+    this.#whenDelivered(() => {
       if (stream.isClosed || !stream.hasCapacity || !stream.isCaughtUp(hub.position)) return;
       stream.sendProgress(hub.position, null);
     });
@@ -69,17 +65,17 @@ export class WatchProgress {
   timer(stream: WatchStream): ProgressTimer {
     const { random, intervalMs } = this.#options;
     const share = random.uint32() / 0x1_0000_0000;
-    const whenTold = (run: () => void): void => this.#whenTold(run);
+    const whenDelivered = (run: () => void): void => this.#whenDelivered(run);
     return new ProgressTimer(
       this.#options,
       stream,
       intervalMs * (1 + JITTER_SHARE * share),
-      whenTold,
+      whenDelivered,
     );
   }
 
   /** Calls `run` when all events up to the present revision have been sent. */
-  #whenTold(run: () => void): void {
+  #whenDelivered(run: () => void): void {
     const { hub, store } = this.#options;
     const revision = store.currentRevision;
     if (hub.position >= revision) run();
@@ -92,7 +88,7 @@ export class ProgressTimer implements Task {
   readonly #options: ProgressOptions;
   readonly #stream: WatchStream;
   readonly #intervalMs: number;
-  readonly #whenTold: (run: () => void) => void;
+  readonly #whenDelivered: (run: () => void) => void;
   readonly #startMs: number;
   #timer: TimerHandle = 0;
   #watchers: Iterator<StreamWatcher> | null = null;
@@ -101,12 +97,12 @@ export class ProgressTimer implements Task {
     options: ProgressOptions,
     stream: WatchStream,
     intervalMs: number,
-    whenTold: (run: () => void) => void,
+    whenDelivered: (run: () => void) => void,
   ) {
     this.#options = options;
     this.#stream = stream;
     this.#intervalMs = intervalMs;
-    this.#whenTold = whenTold;
+    this.#whenDelivered = whenDelivered;
     this.#startMs = options.clock.monotonicMs();
   }
 
@@ -115,7 +111,7 @@ export class ProgressTimer implements Task {
     if (this.#timer !== 0) return;
     const { clock } = this.#options;
     const passedMs = clock.monotonicMs() - this.#startMs;
-    // A timer that is early by a hair does not run twice.
+    // A timer that fires slightly early must not fire twice for one interval.
     const intervals = Math.floor(passedMs / this.#intervalMs + EARLY_SHARE) + 1;
     const leftMs = Math.max(0, intervals * this.#intervalMs - passedMs);
     this.#timer = clock.startTimer(leftMs, this.#tick);
@@ -133,7 +129,7 @@ export class ProgressTimer implements Task {
     this.start();
     // The last reports are still being sent: a reader that slow needs no more of them.
     if (this.#watchers !== null) return;
-    this.#whenTold(() => {
+    this.#whenDelivered(() => {
       if (stream.isClosed || this.#watchers !== null) return;
       this.#watchers = stream.watchers[Symbol.iterator]();
       this.#options.scheduler.add(this);

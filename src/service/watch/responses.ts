@@ -35,7 +35,7 @@ export interface ControlAnswer {
   readonly cancelReason?: string;
 }
 
-/** Writes WatchResponses: answers one at a time, `bytes[0, length)` of `out` until the next. */
+/** Encodes WatchResponses. The bytes in `out` are valid until the next call. */
 export class WatchResponses {
   readonly out = new ByteWriter();
   readonly #header: HeaderWriter;

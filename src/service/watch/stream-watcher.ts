@@ -1,10 +1,10 @@
 import { Watcher, type WatchOwner, type WatchSpec } from "../../state/mvcc/watch/watcher.ts";
 import { type WatchId, watchIdOf } from "./responses.ts";
 
-/** What a client asked for beside the range. */
+/** The fields of a create request other than its range and filters. */
 export interface WatcherOptions {
   readonly id: bigint;
-  /** The revision that the client asked for; 0: what comes next. */
+  /** The requested start revision; 0 means the next revision. */
   readonly startRevision: number;
   readonly fragment: boolean;
   readonly progressNotify: boolean;

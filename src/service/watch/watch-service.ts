@@ -12,7 +12,7 @@ import { type ProgressTimer, WatchProgress } from "./progress.ts";
 import { WatchResponses } from "./responses.ts";
 import { WatchStream, type WatchStreamContext, type SuspendedStream } from "./watch-stream.ts";
 
-/** What a request may have beyond `--max-request-bytes`: with it the limit of a fragment. */
+/** Added to `--max-request-bytes` to get the size limit of a fragment. */
 const FRAGMENT_EXTRA_BYTES = 512 * 1024;
 
 export interface WatchServiceOptions {
@@ -28,7 +28,7 @@ export interface WatchServiceOptions {
   readonly progressIntervalMs: number;
 }
 
-/** The Watch API without transport: calls and what they send, events and where they go. */
+/** The Watch service: connects the clients' streams to the watch hub. */
 export class WatchService implements Handler {
   readonly hub: WatchHub;
   /** Events that were sent. */
@@ -90,7 +90,7 @@ export class WatchService implements Handler {
   message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const stream = this.#streams.get(callId);
     if (stream === undefined) return;
-    if (stream.message(bytes, start, end) === "progress") this.#progress.asked(stream);
+    if (stream.message(bytes, start, end) === "progress") this.#progress.requested(stream);
     if (stream.wantsProgress) this.#timers.get(callId)!.start();
   }
 
@@ -111,7 +111,7 @@ export class WatchService implements Handler {
     this.#streams.get(callId)?.writable();
   }
 
-  /** The call is dead. */
+  /** Frees the state of a cancelled call. */
   cancel(callId: CallId): void {
     const stream = this.#streams.get(callId);
     if (stream === undefined) return;

@@ -59,15 +59,15 @@ export interface WatchStreamContext {
   readonly onEnd: (callId: CallId) => void;
 }
 
-/** One Watch call: its watchers, its answers, and what waits for its reader. */
+/** One Watch call: its watchers and its unsent responses. */
 export class WatchStream implements WatchOwner, OutboxOwner {
   liveWatchers = 0;
   readonly callId: CallId;
   readonly #context: WatchStreamContext;
   readonly #watchers = new Map<bigint, StreamWatcher>();
-  /** Watchers that had events for which there was no room, the longest waiting first. */
+  /** Watchers whose events were refused because the stream was full, oldest first. */
   readonly #parked = new Map<StreamWatcher, MissedEvents | null>();
-  /** True while the hub lets them go on. */
+  /** True while the hub resumes the parked watchers. */
   #isResuming = false;
   /** Watchers whose start revision did not exist yet. */
   readonly #future = new Set<StreamWatcher>();
@@ -76,7 +76,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   #large: LargeDelivery | null = null;
   /** Answers that wait until all fragments are sent: nothing comes between them (as in etcd). */
   #answers: Uint8Array[] = [];
-  /** Ends the call in a later step, as there was no room for an answer. */
+  /** Ends the call in a later step, after a response exceeded the memory limit. */
   #refusal: Task | null = null;
   /** True after `resume`, until `#answers` is sent. Other output waits meanwhile. */
   #isSendingBacklog = false;
@@ -146,7 +146,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
       this.#parked.set(watcher as StreamWatcher, missedEvents(delivery));
       return false;
     }
-    this.#tell(watcher as StreamWatcher, delivery);
+    this.#sendEvents(watcher as StreamWatcher, delivery);
     return true;
   }
 
@@ -161,7 +161,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     this.#control(0, own, { canceled: true, compactRevision });
   }
 
-  /** The reader has taken what was sent. */
+  /** The client has caught up, so sending can continue. */
   writable(): void {
     if (this.#isClosed) return;
     if (this.#large !== null) this.#large.writable();
@@ -297,7 +297,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     this.#control(store.currentRevision, watcher, { canceled: true });
   }
 
-  #tell(watcher: StreamWatcher, delivery: Delivery): void {
+  #sendEvents(watcher: StreamWatcher, delivery: Delivery): void {
     const { store, outbox, onEvents } = this.#context;
     watcher.isQuiet = false;
     watcher.deliveredRevision = delivery.last;
@@ -334,7 +334,10 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     for (const bytes of answers) this.#send(bytes, bytes.length);
   }
 
-  /** The client may send a megabyte of questions before it hears that its input is held. */
+  /**
+   * Queues a response within the memory limit. The client can send a megabyte of requests before
+   * backpressure reaches it.
+   */
   #keepAnswer(answer: Uint8Array): void {
     const { memory, scheduler } = this.#context;
     if (memory.tryTake(WATCHER_BYTES + answer.length)) {
@@ -388,25 +391,25 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     hub.resumeAll(this.#resuming());
   }
 
-  /** The parked watchers for which there is room; the others would only be refused again. */
+  /** Yields parked watchers while the stream has capacity. The rest would be refused again. */
   *#resuming(): Iterator<Watcher> {
     for (const [watcher, missed] of this.#parked) {
       if (!this.#hasCapacity) break;
       this.#parked.delete(watcher);
-      if (missed !== null) this.#tellMissed(watcher, missed);
+      if (missed !== null) this.#sendMissed(watcher, missed);
       yield watcher;
     }
     this.#isResuming = false;
   }
 
-  #tellMissed(watcher: StreamWatcher, missed: MissedEvents): void {
+  #sendMissed(watcher: StreamWatcher, missed: MissedEvents): void {
     const { clock, store, hub } = this.#context;
     const view = store.openView(missed.eventMain - 1, clock.monotonicMs());
     // The events are compacted: the hub will notice that, and report it.
     if (typeof view === "string") return;
     const body = readMissed(store, watcher.spec, missed);
     hub.advanceParked(watcher, missed.last);
-    this.#tell(watcher, { ...missed, first: missed.eventMain, body, view, isLive: false });
+    this.#sendEvents(watcher, { ...missed, first: missed.eventMain, body, view, isLive: false });
     view.close();
   }
 }

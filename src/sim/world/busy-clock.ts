@@ -7,7 +7,7 @@ import { VirtualClock } from "./clock.ts";
 export class BusyClock extends VirtualClock {
   spentMs = 0;
   /** How often the clock was read. */
-  looks = 0;
+  readCount = 0;
   readonly #msPerRead: number;
   readonly #deferred: (() => void)[] = [];
 
@@ -17,8 +17,8 @@ export class BusyClock extends VirtualClock {
   }
 
   override monotonicMs(): number {
-    this.looks += 1;
-    return super.monotonicMs() + this.spentMs + this.looks * this.#msPerRead;
+    this.readCount += 1;
+    return super.monotonicMs() + this.spentMs + this.readCount * this.#msPerRead;
   }
 
   override defer(callback: () => void): void {
@@ -27,7 +27,7 @@ export class BusyClock extends VirtualClock {
   }
 
   /** Runs the callbacks that have been deferred so far; false when there were none. */
-  turn(): boolean {
+  runIteration(): boolean {
     const due = this.#deferred.length;
     for (let left = due; left > 0; left -= 1) this.step(super.monotonicMs());
     return due > 0;

@@ -16,8 +16,8 @@ function run(seed: number, seconds: number, isHasty: boolean): void {
   assert.deepEqual(crowd.world.fatal, []);
   assert.ok(crowd.given > GIVEN_PER_S * seconds, `only ${crowd.given} were given`);
   for (const { member } of crowd.world.machines) {
-    const { memory, lines, claims, keys } = member!.replica.service.locks;
-    assert.equal(lines.size + claims.size + keys.size + memory.usedBytes, 0);
+    const { memory, queues, waiters, keys } = member!.replica.service.locks;
+    assert.equal(queues.size + waiters.size + keys.size + memory.usedBytes, 0);
   }
 }
 

@@ -110,7 +110,7 @@ test("keep-alives of one call are answered in order, and end with it", () => {
 });
 
 test("10,000 leases that end at once delay no put, and are gone within a second", () => {
-  const world = new LeaseWorld(5, { lookMs: 0.02 });
+  const world = new LeaseWorld(5, { msPerRead: 0.02 });
   const { member, clock } = world;
   const leases = 10_000;
   let granted = 0;

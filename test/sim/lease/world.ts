@@ -32,13 +32,13 @@ export const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text)
 export class LeaseWorld {
   readonly clock = new VirtualClock();
   readonly #seed: number;
-  readonly #options: { readonly lookMs?: number; readonly config?: Partial<MemberConfig> };
+  readonly #options: { readonly msPerRead?: number; readonly config?: Partial<MemberConfig> };
   #disk: VirtualDisk;
   member: SimMember;
 
   constructor(
     seed: number,
-    options: { readonly lookMs?: number; readonly config?: Partial<MemberConfig> } = {},
+    options: { readonly msPerRead?: number; readonly config?: Partial<MemberConfig> } = {},
   ) {
     this.#seed = seed;
     this.#options = options;

@@ -15,7 +15,7 @@ for (const seed of SEEDS) {
     assert.ok(crowd.given > STEPS / 10, `only ${crowd.given} were given`);
     const { locks } = crowd.world.member.replica.service;
     assert.equal(locks.memory.usedBytes, 0);
-    assert.equal(locks.lines.size + locks.claims.size + locks.keys.size, 0);
+    assert.equal(locks.queues.size + locks.waiters.size + locks.keys.size, 0);
   });
 
   test(`the same with crashes and power loss: keys go with their leases; seed ${seed}`, () => {

@@ -34,7 +34,7 @@ test("a lock goes from one holder to the next in the order in which they came", 
   assert.equal(attempts[2]!.outcome, null);
   assert.ok(world.unlock("l/1").ok);
   assert.equal(keyOf(world.settle(attempts[2]!)), "l/2");
-  assert.equal(world.member.replica.service.locks.lines.size, 0);
+  assert.equal(world.member.replica.service.locks.queues.size, 0);
 });
 
 test("who gives up waiting leaves no key, and those behind go on", () => {

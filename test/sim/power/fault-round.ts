@@ -102,7 +102,7 @@ function start(life: Life, disk: VirtualDisk, options: Start): SimMember | null 
       onFatal: (error) => fatal.push(error),
       walSegmentBytes: SEGMENT_BYTES,
       snapshotCount: SNAPSHOT_COUNT,
-      lookMs: 0.01,
+      msPerRead: 0.01,
     });
   } catch (error) {
     const isExpected = [DiskError, StartError, WalError, BoltError].some(

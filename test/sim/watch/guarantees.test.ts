@@ -90,7 +90,7 @@ function write({ world, ledger, prng, valueBytesMax }: Writing, serial: number):
  * whether events are small enough to be held for slow clients.
  */
 function tryAll(valueBytesMax: number): void {
-  const world = new WatchWorld({ seed: SEED, lookMs: 0.05 });
+  const world = new WatchWorld({ seed: SEED, msPerRead: 0.05 });
   const prng = new Prng(SEED);
   const ledger = new WatchLedger();
   const all = { key: "k", end: "l", prevKv: false, without: null } as const;

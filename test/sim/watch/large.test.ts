@@ -52,7 +52,7 @@ const kindOf = ({ watchId, created, canceled, fragment, events }: WatchResponse)
 
 test("what was before an event is kept while its reader goes on, whatever is compacted", () => {
   for (const takenBefore of [0, 10, 300_000]) {
-    const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
+    const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
     const callId = inFlight(world);
     world.sink.take(callId, takenBefore);
     world.compact(world.revision);
@@ -67,7 +67,7 @@ test("what was before an event is kept while its reader goes on, whatever is com
 
 test("who does not read for long loses what was compacted, and holds up nothing", () => {
   for (const takenBefore of [0, 10, 300_000]) {
-    const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
+    const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
     const callId = inFlight(world);
     world.sink.take(callId, takenBefore);
     world.clock.runFor(40_000);
@@ -82,7 +82,7 @@ test("who does not read for long loses what was compacted, and holds up nothing"
 });
 
 test("who does not read for long goes on when nothing was compacted", () => {
-  const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
+  const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
   const callId = inFlight(world);
   world.sink.take(callId, 300_000);
   world.clock.runFor(90_000);
@@ -91,7 +91,7 @@ test("who does not read for long goes on when nothing was compacted", () => {
 });
 
 test("a call that ends lets go of the history of its large delivery", () => {
-  const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
+  const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
   const callId = inFlight(world);
   world.sink.take(callId, 10);
   const { source } = world.reader(callId).queue[0]!;
@@ -105,7 +105,7 @@ test("a call that ends lets go of the history of its large delivery", () => {
 
 test("answers that wait for the end of a large delivery take what watchers may take", () => {
   for (const isRead of [true, false]) {
-    const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
+    const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
     const callId = inFlight(world);
     const { watch } = world.member.replica.service;
     const before = watch.memory.usedBytes;
@@ -132,7 +132,7 @@ test("answers that wait for the end of a large delivery take what watchers may t
 
 test("no event follows the answer to a cancellation, and none is told as another watcher's", () => {
   for (const isTaking of [true, false]) {
-    const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
+    const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
     const callId = fragmentsInFlight(world);
     if (isTaking) world.sink.take(callId, 1000);
     const before = world.responses(callId).length;
@@ -158,7 +158,7 @@ test("no event follows the answer to a cancellation, and none is told as another
 });
 
 test("a cancellation before it is known where the first fragment ends", () => {
-  const world = new WatchWorld({ seed: SEED, lookMs: 0.2 });
+  const world = new WatchWorld({ seed: SEED, msPerRead: 0.2 });
   const callId = fragmentsInFlight(world);
   world.drain(callId);
   for (let at = 0; at < 600; at += 20) {
@@ -180,7 +180,7 @@ test("a cancellation before it is known where the first fragment ends", () => {
 });
 
 test("nothing comes between fragments: clients put together what follows each other", () => {
-  const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
+  const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
   const callId = fragmentsInFlight(world);
   const before = world.responses(callId).length;
   world.sink.take(callId, 1000);
@@ -202,7 +202,7 @@ test("nothing comes between fragments: clients put together what follows each ot
 });
 
 test("who does not read a large delivery is not asked for more", () => {
-  const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
+  const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
   const callId = inFlight(world);
   assert.ok(world.reader(callId).isInputHeld);
   world.drain(callId);
@@ -210,7 +210,7 @@ test("who does not read a large delivery is not asked for more", () => {
 });
 
 test("a spurious drain notification starts no second message", () => {
-  const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
+  const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
   const callId = fragmentsInFlight(world);
   const { dispatcher } = world.member;
   for (let i = 0; i < 200; i += 1) {
@@ -230,7 +230,7 @@ test("many watchers of large values on one stream: none is looked for again and 
     [300, 10_000],
     [60, LARGE],
   ] as const) {
-    const world = new WatchWorld({ seed: SEED, lookMs: 0.01 });
+    const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
     const { store } = world.member.replica;
     const callId = world.open();
     const keys = Array.from({ length: count }, (_, at) => `k${1000 + at}`);

@@ -28,8 +28,8 @@ function reportsOf(responses: readonly WatchResponse[]): number {
 }
 
 test("progress never goes back behind events, whenever it is asked for", () => {
-  for (const lookMs of [0.07, 0.1, 0.13, 0.17]) {
-    const world = new WatchWorld({ seed: SEED, lookMs });
+  for (const msPerRead of [0.07, 0.1, 0.13, 0.17]) {
+    const world = new WatchWorld({ seed: SEED, msPerRead });
     const { store } = world.member.replica;
     const write = (): void => {
       store.begin();

@@ -50,7 +50,7 @@ for (const { watchers, sizes } of [
   { watchers: 300, sizes: [1] },
 ]) {
   test(`${watchers} watchers get each event once across suspensions (seed ${SEED})`, () => {
-    const world = new WatchWorld({ seed: SEED, lookMs: 1 });
+    const world = new WatchWorld({ seed: SEED, msPerRead: 1 });
     const random = new SeededRandom(SEED);
     const below = (end: number): number => random.uint32() % end;
     const callId = world.open();

@@ -32,7 +32,7 @@ function checkWhole(responses: readonly WatchResponse[]): void {
 }
 
 test("stalled and slow readers delay nobody, have a bounded queue, learn of compaction", () => {
-  const world = new WatchWorld({ seed: SEED, lookMs: 0.05 });
+  const world = new WatchWorld({ seed: SEED, msPerRead: 0.05 });
   const prng = new Prng(SEED);
   const [fast, slow, stalled] = [world.open(), world.open(), world.open()];
   for (const callId of [fast, slow, stalled]) world.watch(callId, "k", ALL);
@@ -79,7 +79,7 @@ test("stalled and slow readers delay nobody, have a bounded queue, learn of comp
 });
 
 test("a reader that stalled for a while gets what it missed, once and in order", () => {
-  const world = new WatchWorld({ seed: SEED, lookMs: 0.05 });
+  const world = new WatchWorld({ seed: SEED, msPerRead: 0.05 });
   const prng = new Prng(SEED);
   const callId = world.open();
   world.watch(callId, "k", ALL);
@@ -98,7 +98,7 @@ test("a reader that stalled for a while gets what it missed, once and in order",
 
 test("many events of one revision are one message, or fragments below the limit", () => {
   const maxRequestBytes = 40_000;
-  const world = new WatchWorld({ seed: SEED, lookMs: 0.05, config: { maxRequestBytes } });
+  const world = new WatchWorld({ seed: SEED, msPerRead: 0.05, config: { maxRequestBytes } });
   const value = "v".repeat(400);
   const names = Array.from({ length: 3000 }, (_, i) => `k${String(i).padStart(60, "0")}`);
   for (let at = 0; at < names.length; at += 50) world.putAll(names.slice(at, at + 50), value);
@@ -137,7 +137,7 @@ test("many events of one revision are one message, or fragments below the limit"
 });
 
 test("progress is told on request when all are caught up, and never before their events", () => {
-  const world = new WatchWorld({ seed: SEED, lookMs: 0.05 });
+  const world = new WatchWorld({ seed: SEED, msPerRead: 0.05 });
   const callId = world.open();
   const ask = (): void => world.say(callId, { case: "progressRequest", value: {} });
   ask();

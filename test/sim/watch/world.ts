@@ -29,7 +29,7 @@ const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
 export interface WorldOptions {
   readonly seed: number;
   /** Time in ms that passes with each look at the clock. With it, long work is done in slices. */
-  readonly lookMs?: number;
+  readonly msPerRead?: number;
   readonly config?: Partial<MemberConfig>;
 }
 
@@ -39,10 +39,10 @@ export class WatchWorld {
   readonly sink = new StreamSink();
   readonly member: SimMember;
 
-  constructor({ seed, lookMs = 0, config = {} }: WorldOptions) {
+  constructor({ seed, msPerRead = 0, config = {} }: WorldOptions) {
     const { clock, sink } = this;
     const disk = new VirtualDisk({ clock, seed });
-    this.member = new SimMember({ clock, disk, seed, lookMs, config });
+    this.member = new SimMember({ clock, disk, seed, msPerRead, config });
     const { dispatcher } = this.member;
     sink.writable = (callId) => dispatcher.writable(callId);
     sink.cancel = (callId) => dispatcher.cancel(callId);

@@ -4,7 +4,7 @@ import type { BackendRoot, ChangeCursor } from "../../../storage/backend/backend
 import type { KeyIndex } from "../index/key-index.ts";
 import { readKeyOf } from "../key-value.ts";
 import { encodeRevision, KEY_BUCKET_NAME, workOf } from "./revision-key.ts";
-import type { HashJob, RangeCursor, ReadView } from "./store.ts";
+import type { HashTask, RangeCursor, ReadView } from "./store.ts";
 
 /** The inputs of a hash job. The job takes ownership of `root` and `view`. */
 export interface HashJobParts {
@@ -23,7 +23,7 @@ export interface HashJobParts {
  * without those that a compaction there would drop. So members that were compacted at different
  * times still agree.
  */
-export class RootHashJob implements HashJob {
+export class RootHashJob implements HashTask {
   readonly compactRevision: number;
   readonly hashRevision: number;
   readonly #parts: HashJobParts;

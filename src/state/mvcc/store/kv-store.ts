@@ -17,7 +17,7 @@ import { KeyWriter } from "./key-writer.ts";
 import { IndexCursor } from "./range-cursor.ts";
 import { IndexMeasure } from "./range-measure.ts";
 import { rebuildIndex } from "./restore.ts";
-import type { HashJob, KvStore, KvStoreOptions, PutAgain } from "./store.ts";
+import type { HashTask, KvStore, KvStoreOptions, PutAgain } from "./store.ts";
 import type { RangeCursor, RangeMeasure, ReadView } from "./store.ts";
 import { Views } from "./views.ts";
 
@@ -223,7 +223,7 @@ class IndexedStore implements KvStore, KeySpace {
     return this.#compaction.hashes.all;
   }
 
-  newHash(revision: number, nowMs: number): HashJob {
+  newHash(revision: number, nowMs: number): HashTask {
     const error = this.checkRevision(revision);
     assert(error === null, "mvcc: hash of an unreadable revision");
     const root = this.backend.openRoot();

@@ -146,7 +146,7 @@ export interface KvStore {
   compactedHashes(): readonly CompactedHash[];
 
   /** Computes HashKV at `revision` (checked by the caller; > 0) in slices. */
-  newHash(revision: number, nowMs: number): HashJob;
+  newHash(revision: number, nowMs: number): HashTask;
 
   /**
    * Background work that makes the memory of removed keys usable again; moves about `maxBytes`.
@@ -313,7 +313,7 @@ export interface ReadView {
  * Computes HashKV in steps, over a fixed state of the backend. The job holds a view until it
  * finishes, is closed, or is cancelled for being idle.
  */
-export interface HashJob {
+export interface HashTask {
   /** Looks at about `changesMax` stored changes; true when finished, or `isCompacted`. */
   step(changesMax: number, nowMs: number): boolean;
   /** The CRC-32C, once finished. */

@@ -91,7 +91,7 @@ class ClusterSimulation {
     this.#world.tuning = {
       walSegmentBytes: 64 * 1024,
       // In half of the runs, code takes time, so that long work is done in slices.
-      ...(prng.chance(0.5) ? { lookMs: LOOK_MS } : {}),
+      ...(prng.chance(0.5) ? { msPerRead: LOOK_MS } : {}),
       beforeRun: (replica, _surroundings, run) => {
         const { watch } = replica.service;
         const published = watch.published.bind(watch);
