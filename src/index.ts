@@ -5,7 +5,8 @@ export { startMember } from "./member/start.ts";
 export type { StartOptions } from "./member/start.ts";
 export type { Member, MemberStatus } from "./member/member.ts";
 export type { MemberConfig } from "./replica/config.ts";
-export { memberConfig } from "./replica/config.ts";
+export type { TlsConfig } from "./platform/tls.ts";
+export { httpUrl, memberConfig } from "./replica/config.ts";
 export { StartError } from "./replica/start-error.ts";
 
 // For builders: the seams, to run a member in a world of your own.

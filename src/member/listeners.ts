@@ -1,5 +1,5 @@
 import type { Address, ByteSocket, Listener, Network } from "../platform/network.ts";
-import { httpUrl, type MemberUrl } from "../replica/config.ts";
+import { httpUrl, isSecure, type MemberUrl } from "../replica/config.ts";
 import { StartError } from "../replica/start-error.ts";
 
 /** The purpose of a listener, as in the name of its flag `--listen-KIND-urls`. */
@@ -33,14 +33,14 @@ export class Listeners {
     const accept = (socket: ByteSocket): void =>
       this.#isClosed ? socket.destroy() : server.accept(socket);
     const bound: MemberUrl[] = [];
-    for (const url of urls) {
+    for (const group of byListener(kind, urls)) {
       const listener = await new Promise<Listener | Error>((resolve) => {
-        this.#network.listen(url.address, accept, resolve);
+        this.#network.listen(listenAddress(kind, group), accept, resolve);
       });
-      if (listener instanceof Error) throw listenError(kind, url.text, listener);
+      if (listener instanceof Error) throw listenError(kind, group[0]!.text, listener);
       if (this.#isClosed) listener.close();
       else this.#open.push(listener);
-      bound.push(boundUrl(url, listener.address));
+      bound.push(...group.map((url) => boundUrl(url, listener.address)));
     }
     return bound;
   }
@@ -52,10 +52,28 @@ export class Listeners {
   }
 }
 
+/** As in etcd, an http and an https client URL with the same address share one listener. */
+function byListener(kind: ListenerKind, urls: readonly MemberUrl[]): Iterable<MemberUrl[]> {
+  const mayShare = kind === "client" || kind === "client-http";
+  return Map.groupBy(urls, ({ address }, at) => (mayShare ? JSON.stringify(address) : at)).values();
+}
+
+function listenAddress(kind: ListenerKind, group: readonly MemberUrl[]): Address {
+  const { address } = group[0]!;
+  if (!group.some(isSecure)) return address;
+  const tls = {
+    offersHttp2: kind === "client",
+    allowsPlaintext: !group.every(isSecure),
+    // etcd makes this check on metrics listeners too.
+    checksRemoteAddress: address.kind === "tcp" && (kind === "peer" || kind === "metrics"),
+  };
+  return { ...address, tls };
+}
+
 /** The URL as configured, or with the port that the system chose if its port was 0. */
 export function boundUrl(url: MemberUrl, address: Address): MemberUrl {
   if (address.kind === "unix" || url.address.kind === "unix" || url.address.port !== 0) return url;
-  return httpUrl(address.host, address.port);
+  return httpUrl(address.host, address.port, isSecure(url) ? "https" : "http");
 }
 
 function listenError(kind: ListenerKind, url: string, error: Error): StartError {

@@ -19,6 +19,7 @@ import { guardedPlatform } from "./guarded-platform.ts";
 import { Listeners } from "./listeners.ts";
 import { ReplicaHost } from "./replica-host.ts";
 import { StartWaits } from "./start-waits.ts";
+import { MemberTls } from "./tls-network.ts";
 
 /** The grace period for calls at shutdown is this plus two election timeouts, as in etcd. */
 const STOP_BASE_MS = 5000;
@@ -90,6 +91,7 @@ class RunningMember implements Member {
   clientUrls: readonly string[] = [];
   readonly #config: MemberConfig;
   readonly #platform: ProcessPlatform;
+  readonly #tls: MemberTls;
   readonly #peerPort: PeerPort;
   readonly #host: ReplicaHost;
   readonly #frontEnds: FrontEnds;
@@ -103,8 +105,10 @@ class RunningMember implements Member {
   /** Builds the parts. Touches neither disk nor network. */
   constructor(config: MemberConfig, world: Platform, tuning: ReplicaTuning) {
     const onFatal = (error: Error): void => this.#fail(error);
+    this.#tls = new MemberTls(config, world);
     // The guard goes below the scheduler, so that it also catches disk faults in scheduled tasks.
-    const platform = withResources(guardedPlatform(world, onFatal), config.memoryLimitBytes);
+    const guarded = guardedPlatform(this.#tls.platform, onFatal);
+    const platform = withResources(guarded, config.memoryLimitBytes);
     const dispatcher = new Dispatcher(platform);
     this.#config = config;
     this.#platform = platform;
@@ -164,6 +168,7 @@ class RunningMember implements Member {
     // Peers stay connected while the replica closes, because a leader transfers its leadership.
     const error = await new Promise<Error | null>((resolve) => this.#host.close(resolve));
     this.#peerListeners.close();
+    this.#tls.close();
     this.#peerPort.detach();
     // The scheduler goes last, because closing the storage uses it.
     this.#platform.scheduler.stop();
@@ -200,6 +205,7 @@ class RunningMember implements Member {
   }
 
   async #bind(): Promise<void> {
+    await this.#tls.open();
     const config = this.#config;
     const { clientPort, httpPort, metricsPort } = this.#frontEnds;
     const bound = await this.#clientListeners.bind("client", config.listenClientUrls, clientPort);

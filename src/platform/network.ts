@@ -1,7 +1,32 @@
 /** An IP address or host name with a port, or the path of a unix socket. */
-export type Address =
+export type Address = (
   | { readonly kind: "tcp"; readonly host: string; readonly port: number }
-  | { readonly kind: "unix"; readonly path: string };
+  | { readonly kind: "unix"; readonly path: string }
+) & {
+  /** Requests TLS. Only the networks that a member passes to its parts support it. */
+  readonly tls?: TlsUse;
+  /** The source IP address of an outgoing connection. By default the system chooses. */
+  readonly localHost?: string;
+};
+
+/** How a listener uses TLS. Empty for an outgoing connection. */
+export interface TlsUse {
+  /** Offers HTTP/2 by ALPN, besides HTTP/1.1. */
+  readonly offersHttp2?: boolean;
+  /** Also accepts connections without TLS. */
+  readonly allowsPlaintext?: boolean;
+  /** A client's certificate must be valid for the address that the client connects from. */
+  readonly checksRemoteAddress?: boolean;
+}
+
+/** The result of a TLS handshake. */
+export interface TlsSession {
+  /**
+   * The common name of the verified remote certificate, which may be empty. Null unless
+   * `clientCertAuth` is on, because only then does etcd take the name for a user.
+   */
+  readonly commonName: string | null;
+}
 
 /** The events of a socket. None follows after `onClose`. */
 export interface SocketHandler {
@@ -18,6 +43,8 @@ export interface SocketHandler {
 /** A connection. */
 export interface ByteSocket {
   readonly remoteAddress: string;
+  /** Present if the connection uses TLS. */
+  readonly tls?: TlsSession;
   /**
    * If true, the caller may reuse a written buffer as soon as `queuedBytes()` is 0. Otherwise the
    * socket takes ownership of every buffer passed to `write`.

@@ -7,6 +7,7 @@ import type { Logger } from "./logger.ts";
 import type { Network } from "./network.ts";
 import type { Random } from "./random.ts";
 import type { Resolver } from "./resolver.ts";
+import type { TlsEndpoint, TlsEndpointOptions } from "./tls.ts";
 
 /**
  * Everything outside that a member uses. The real one is in platform/node, the simulated one in
@@ -22,6 +23,8 @@ export interface Platform {
   readonly peerConnectionsMax?: number;
   /** The memory limit of the cgroup or the machine; unlimited if absent. */
   readonly memoryLimitBytes?: number;
+  /** Loads certificates. Absent if there is no TLS. @throws TlsFileError by rejection. */
+  readonly openTls?: (options: TlsEndpointOptions) => Promise<TlsEndpoint>;
   readonly resolver: Resolver;
   readonly random: Random;
   readonly crypto: Crypto;

@@ -1,4 +1,5 @@
 import type { Address } from "../platform/network.ts";
+import type { TlsConfig, TlsVersion } from "../platform/tls.ts";
 import type { AutoCompaction } from "./compactor/auto-compactor.ts";
 
 /** Plain or TLS, over TCP or a unix socket. */
@@ -77,6 +78,16 @@ export interface MemberConfig {
   /** Allowed Host headers on plain HTTP; `["*"]` is all. */
   readonly hostWhitelist: readonly string[];
 
+  /** For the client and metrics listeners with an https or unixs URL. */
+  readonly clientTls: TlsConfig;
+  /** For peer listeners and outgoing peer connections with such a URL. */
+  readonly peerTls: TlsConfig;
+  /** Go's names of the allowed TLS 1.2 suites; empty for the defaults. */
+  readonly cipherSuites: readonly string[];
+  readonly tlsMinVersion: TlsVersion;
+  readonly tlsMaxVersion: TlsVersion;
+  readonly selfSignedCertValidityYears: number;
+
   /** One raft tick. */
   readonly heartbeatIntervalMs: number;
   readonly electionTimeoutMs: number;
@@ -141,13 +152,18 @@ export const DEFAULT_FEATURE_GATES: FeatureGates = {
   TxnModeWriteWithSharedBuffer: true,
 };
 
-/** A plain TCP URL, for defaults, embedding and tests. */
-export function httpUrl(host: string, port: number): MemberUrl {
+/** Whether the URL's scheme uses TLS. */
+export function isSecure({ scheme }: MemberUrl): boolean {
+  return scheme === "https" || scheme === "unixs";
+}
+
+/** A TCP URL, for defaults, embedding and tests. */
+export function httpUrl(host: string, port: number, scheme: "http" | "https" = "http"): MemberUrl {
   const authority = host.includes(":") ? `[${host}]` : host;
   return {
-    scheme: "http",
+    scheme,
     address: { kind: "tcp", host, port },
-    text: `http://${authority}:${port}`,
+    text: `${scheme}://${authority}:${port}`,
   };
 }
 
@@ -191,6 +207,12 @@ const DEFAULT_BEHAVIOUR = {
   maxClusterVersion: "" as const,
   cors: ["*"],
   hostWhitelist: ["*"],
+  clientTls: {},
+  peerTls: {},
+  cipherSuites: [],
+  tlsMinVersion: "TLS1.2",
+  tlsMaxVersion: "TLS1.3",
+  selfSignedCertValidityYears: 1,
   heartbeatIntervalMs: 100,
   electionTimeoutMs: 1000,
   initialElectionTickAdvance: true,

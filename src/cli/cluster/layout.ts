@@ -35,6 +35,11 @@ export async function layOut(count: number, dir: string): Promise<readonly Membe
   return layout;
 }
 
+/** Whether `dir` belongs to a cluster from an earlier run. */
+export function hasLayout(dir: string): boolean {
+  return existsSync(path.join(dir, FILE));
+}
+
 async function defaultLayout(count: number): Promise<readonly MemberPorts[] | null> {
   const layout = DEFAULT_PORTS.slice(0, count).map((port, at) => portsOf(at, port, port + 1));
   for (const { clientPort, peerPort } of layout) {

@@ -3,6 +3,7 @@ import { once } from "node:events";
 import path from "node:path";
 import { createInterface } from "node:readline";
 import type { MemberPorts } from "./layout.ts";
+import type { Security } from "./security.ts";
 
 const SERVER = path.join(import.meta.dirname, "../../../scripts/start-local-member.cjs");
 const READY_TEXT = "ready to serve client requests";
@@ -17,6 +18,7 @@ export interface LocalMemberOptions {
   readonly dataDir: string;
   /** `--initial-cluster`. */
   readonly cluster: string;
+  readonly security: Security;
   readonly onLine: (line: string) => void;
 }
 
@@ -37,8 +39,10 @@ export class LocalMember {
    * before.
    */
   start(): Promise<boolean> {
-    const { ports, dataDir, cluster, onLine } = this.#options;
-    const [client, peer] = [ports.clientPort, ports.peerPort].map((at) => `http://127.0.0.1:${at}`);
+    const { ports, dataDir, cluster, security, onLine } = this.#options;
+    const [client, peer] = [ports.clientPort, ports.peerPort].map(
+      (at) => `${security.scheme}://127.0.0.1:${at}`,
+    );
     const flags = {
       "--name": ports.name,
       "--data-dir": dataDir,
@@ -49,7 +53,7 @@ export class LocalMember {
       "--initial-cluster": cluster,
       "--log-format": "console",
     };
-    const args = [SERVER, ...Object.entries(flags).flat()];
+    const args = [SERVER, ...Object.entries(flags).flat(), ...security.serverFlags];
     const child = spawn(process.execPath, args, { stdio: ["pipe", "ignore", "pipe"] });
     this.#child = child;
     this.#isCutOff = false;

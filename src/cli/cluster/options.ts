@@ -10,6 +10,12 @@ const FLAGS: readonly FlagSpec[] = [
     fallback: "",
     usage: "directory that keeps the cluster between runs (default: a temporary one)",
   },
+  {
+    name: "tls",
+    type: "bool",
+    fallback: "false",
+    usage: "use mutual TLS for clients and peers, with generated certificates",
+  },
 ];
 
 /** Keyboard commands. `stop` and `cutOff` have one toggle key per member. */
@@ -37,6 +43,7 @@ export interface ClusterOptions {
   readonly size: number;
   /** Null: a temporary directory. */
   readonly dataDir: string | null;
+  readonly usesTls: boolean;
 }
 
 /** Reads the command line. @throws UsageError, and HelpRequest for `--help`. */
@@ -47,5 +54,5 @@ export function readOptions(argv: readonly string[]): ClusterOptions {
   if (!SIZES.includes(size)) throw new UsageError(`${text} members: 1, 3, 5 or 7`);
   if (more.length > 0) throw new UsageError(`what is ${more.join(" ")}?`);
   const dataDir = flags.text("data-dir");
-  return { size, dataDir: dataDir === "" ? null : dataDir };
+  return { size, dataDir: dataDir === "" ? null : dataDir, usesTls: flags.flag("tls") };
 }

@@ -6,6 +6,7 @@ import { Exit, ToolError } from "../common/exit.ts";
 import { layOut } from "./layout.ts";
 import { LocalMember } from "./local-member.ts";
 import { type ClusterOptions, KEYS } from "./options.ts";
+import { prepareSecurity, type Security } from "./security.ts";
 
 const STOP_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 /** Ctrl-C as a terminal in raw mode sends it. */
@@ -24,7 +25,8 @@ export async function runCluster(options: ClusterOptions): Promise<NodeJS.Signal
   const dir = dataDir ?? mkdtempSync(path.join(tmpdir(), "skein-cluster-"));
   process.stdout.write(`${size} members, data in ${dir}\n`);
   try {
-    return await runMembers(await newMembers(size, dir), ending);
+    const security = await prepareSecurity(dir, options.usesTls);
+    return await runMembers(await newMembers(size, dir, security), security, ending);
   } finally {
     if (dataDir === null) rmSync(dir, { recursive: true, force: true });
   }
@@ -38,14 +40,18 @@ function makeDataDir(dataDir: string): void {
   }
 }
 
-async function runMembers<T>(members: readonly LocalMember[], ending: Promise<T>): Promise<T> {
+async function runMembers<T>(
+  members: readonly LocalMember[],
+  security: Security,
+  ending: Promise<T>,
+): Promise<T> {
   try {
     const starting = Promise.all(members.map((member) => member.start()));
     const started = await Promise.race([starting, ending.then(() => null)]);
     if (started?.includes(false) === true) {
       throw new ToolError(Exit.error, "a member did not start: see above");
     }
-    if (started !== null) printBanner(members);
+    if (started !== null) printBanner(members, security);
     listen(members);
     return await ending;
   } finally {
@@ -53,30 +59,35 @@ async function runMembers<T>(members: readonly LocalMember[], ending: Promise<T>
   }
 }
 
-async function newMembers(size: number, dir: string): Promise<readonly LocalMember[]> {
+async function newMembers(
+  size: number,
+  dir: string,
+  security: Security,
+): Promise<readonly LocalMember[]> {
   const layout = await layOut(size, dir);
   const cluster = layout
-    .map(({ name, peerPort }) => `${name}=http://127.0.0.1:${peerPort}`)
+    .map(({ name, peerPort }) => `${name}=${security.scheme}://127.0.0.1:${peerPort}`)
     .join(",");
   return layout.map((ports, at) => {
     const { name } = ports;
     const label = process.stdout.isTTY ? `\u001B[${COLOURS[at]}m${name}\u001B[0m` : name;
     const onLine = (line: string): void => void process.stdout.write(`${label} ${line}\n`);
-    return new LocalMember({ ports, dataDir: path.join(dir, name), cluster, onLine });
+    return new LocalMember({ ports, dataDir: path.join(dir, name), cluster, security, onLine });
   });
 }
 
 /** Prints the members' addresses, a command to try, and the keys. */
-function printBanner(members: readonly LocalMember[]): void {
+function printBanner(members: readonly LocalMember[], { scheme, clientFlags }: Security): void {
   const endpoints = members.map(({ ports }) => `127.0.0.1:${ports.clientPort}`);
+  const flags = [`--endpoints=${endpoints.join(",")}`, ...clientFlags];
   const tool =
     process.env["npm_lifecycle_event"] === undefined ? "skeinctl" : "npm run -s skeinctl --";
-  const lines = members.map(({ ports }, at) => `  ${ports.name}  http://${endpoints[at]}`);
+  const lines = members.map(({ ports }, at) => `  ${ports.name}  ${scheme}://${endpoints[at]}`);
   const [stop, cutOff] = [KEYS.stop, KEYS.cutOff].map((keys) => keys.slice(0, members.length));
   const keys = `keys: ${stop} stop or start, ${cutOff} cut off or let back, ${KEYS.end} ends all`;
   process.stdout.write(
     `\nThe cluster serves:\n${lines.join("\n")}\n\n` +
-      `  ${tool} --endpoints=${endpoints.join(",")} endpoint status -w table\n\n` +
+      `  ${tool} ${flags.join(" ")} endpoint status -w table\n\n` +
       `${process.stdin.isTTY ? keys : "Ctrl-C ends it"}\n\n`,
   );
 }

@@ -16,11 +16,19 @@ function reachable(url: string): string {
   return url.replace(/\/\/(0\.0\.0\.0|\[::\]|localhost)(?=:)/, "//127.0.0.1");
 }
 
+/** The TLS flags that a client needs, with placeholders for its own files. */
+function tlsFlags(endpoint: string, { clientTls }: MemberConfig): string {
+  if (!/^(?:https|unixs):/u.test(endpoint)) return "";
+  if (!clientTls.certFile) return "--insecure-transport=false --insecure-skip-tls-verify ";
+  const isMutual = clientTls.clientCertAuth || clientTls.trustedCaFile;
+  return isMutual ? "--cacert=CA --cert=CERT --key=KEY " : "--cacert=CA ";
+}
+
 /** The startup banner: addresses, data directory and commands to try. */
 export function bannerText({ version, config, clientUrls, fromNpm }: BannerOptions): string {
   const endpoint = reachable(clientUrls[0] ?? "");
   const isDefault = endpoint === "http://127.0.0.1:2379";
-  const where = isDefault ? "" : `--endpoints=${endpoint} `;
+  const where = isDefault ? "" : `--endpoints=${endpoint} ${tlsFlags(endpoint, config)}`;
   const tool = fromNpm ? "npm run -s skeinctl -- " : "skeinctl ";
   return `
 Skein ${version} runs as member "${config.name}" and speaks as etcd ${EMULATED_VERSION}.

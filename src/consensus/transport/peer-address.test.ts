@@ -7,8 +7,8 @@ test("where peer URLs lead", () => {
     ["http://a.example:2380", { kind: "tcp", host: "a.example", port: 2380 }],
     ["http://[::1]:1", { kind: "tcp", host: "::1", port: 1 }],
     ["unix://m1:2380", { kind: "unix", path: "m1:2380" }],
-    ["https://a:2380", null],
-    ["unixs://m1:2380", null],
+    ["https://a:2380", { kind: "tcp", host: "a", port: 2380, tls: {} }],
+    ["unixs://m1:2380", { kind: "unix", path: "m1:2380", tls: {} }],
     ["unix://", null],
     // `member update` keeps the space after a comma.
     [" http://a:1", { kind: "tcp", host: "a", port: 1 }],

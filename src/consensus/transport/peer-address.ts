@@ -4,17 +4,18 @@ import type { Address, ByteSocket, Network } from "../../platform/network.ts";
 const PORT_MAX = 65_535;
 
 /**
- * The address of `http://host:port` or `unix://name:port`; null if the URL cannot be dialled.
+ * The address of `http(s)://host:port` or `unix(s)://name:port`; null if the URL cannot be dialled.
  * Surrounding spaces are ignored.
  */
 export function peerAddress(url: string): Address | null {
   const text = url.trim();
-  const file = /^unix:\/\/([^/?#\s]+)$/u.exec(text);
-  if (file !== null) return { kind: "unix", path: file[1]! };
-  const match = /^http:\/\/(\[[^\]]+\]|[^:/]+):(\d+)$/u.exec(text);
+  const security = /^(?:https|unixs):/u.test(text) ? { tls: {} } : {};
+  const file = /^unixs?:\/\/([^/?#\s]+)$/u.exec(text);
+  if (file !== null) return { kind: "unix", path: file[1]!, ...security };
+  const match = /^https?:\/\/(\[[^\]]+\]|[^:/]+):(\d+)$/u.exec(text);
   const port = Number(match?.[2]);
   if (match === null || port > PORT_MAX) return null;
-  return { kind: "tcp", host: match[1]!.replace(/^\[|\]$/gu, ""), port };
+  return { kind: "tcp", host: match[1]!.replace(/^\[|\]$/gu, ""), port, ...security };
 }
 
 /**

@@ -80,7 +80,8 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     this.#core = core;
     this.#socket = socket;
     this.#reusesBuffers = socket.copiesOnWrite === true;
-    this.caller = anonymousCaller(socket.remoteAddress);
+    const tlsIdentity = socket.tls?.commonName ?? null;
+    this.caller = { ...anonymousCaller(socket.remoteAddress), tlsIdentity };
     this.#giveUpMs = clock.monotonicMs() + limits.handshakeMs;
     const pings = { minIntervalMs: limits.pingMinIntervalMs, permitWithoutStream: false };
     const keepalive = {

@@ -1,5 +1,6 @@
 import { lstatSync, unlinkSync } from "node:fs";
 import net from "node:net";
+import { assert } from "../../base/assert.ts";
 import { SharedInput, withSharedInput, WRITE_HIGH_WATER_BYTES } from "./shared-input.ts";
 import type { Address, ByteSocket, Listener, Network, SocketHandler } from "../network.ts";
 
@@ -34,6 +35,7 @@ export class NodeNetwork implements Network {
     accept: (socket: ByteSocket) => void,
     ready: (result: Listener | Error) => void,
   ): void {
+    assert(address.tls === undefined, "a TLS listener must not fall back to plaintext");
     const { maxConnections = Infinity } = this.#options;
     const server = net.createServer({
       noDelay: true,
@@ -66,8 +68,11 @@ export class NodeNetwork implements Network {
     connected: (socket: ByteSocket) => void,
     failed: (error: Error) => void,
   ): void {
+    assert(address.tls === undefined, "a TLS connection must not fall back to plaintext");
     const target =
-      address.kind === "unix" ? { path: address.path } : { host: address.host, port: address.port };
+      address.kind === "unix"
+        ? { path: address.path }
+        : { host: address.host, port: address.port, localAddress: address.localHost };
     // The types do not have highWaterMark, but net.Socket passes it on to its stream.
     const common = { allowHalfOpen: true, noDelay: true, highWaterMark: WRITE_HIGH_WATER_BYTES };
     const input = new SharedInput();
@@ -109,6 +114,23 @@ export class NodeSocket implements ByteSocket {
     socket.on("error", (error: NodeJS.ErrnoException) => {
       this.#error = error.code ?? error.message;
     });
+  }
+
+  /** The underlying socket, for TLS to take over instead of calling `attach`. */
+  get stream(): net.Socket {
+    return this.#socket;
+  }
+
+  /** Shows the first chunk to `inspect`. A handler attached during that call gets the chunk too. */
+  peek(inspect: (chunk: Uint8Array) => void): void {
+    this.#input.handler = {
+      onData: (chunk) => {
+        this.#input.handler = null;
+        inspect(chunk);
+        this.#handler?.onData(chunk);
+      },
+    };
+    this.#socket.resume();
   }
 
   attach(handler: SocketHandler): void {

@@ -9,6 +9,7 @@ import { NodeNetwork } from "./network.ts";
 import { maxDescriptors, registerProcessMetrics } from "./process-metrics.ts";
 import { NodeRandom } from "./random.ts";
 import { NodeResolver } from "./resolver.ts";
+import type { NodeTls } from "./tls/endpoint.ts";
 
 /**
  * Open files and sockets that clients cannot use: they are for the log, the database, calls to
@@ -36,14 +37,21 @@ export function nodePlatform(logger: Logger): NodePlatform {
   const descriptorsMax = maxDescriptors() || Infinity;
   const peersMax = Math.min(PEER_CONNECTIONS_MAX, Math.floor(descriptorsMax / 4));
   const clientsMax = clientConnectionsMax(descriptorsMax - peersMax);
+  const clock = new NodeClock();
+  let tls: NodeTls | undefined;
   return {
-    clock: new NodeClock(),
+    clock,
     disk,
     network: new NodeNetwork(),
     peerConnectionsMax: peersMax,
     clientNetwork: new NodeNetwork({ maxConnections: clientsMax }),
     // libuv reads the limit of cgroup v1 or v2. Without one it reports 0 or a huge number.
     memoryLimitBytes: Math.min(process.constrainedMemory() || Infinity, totalmem()),
+    openTls: async (options) => {
+      const { NodeTls } = await import("./tls/endpoint.ts");
+      tls ??= new NodeTls({ clock, logger, metrics });
+      return tls.open(options);
+    },
     resolver: new NodeResolver(),
     random: new NodeRandom(),
     crypto: nodeCrypto,

@@ -35,7 +35,7 @@ function firstBytes(length: number): Uint8Array {
 export class SharedInput implements net.OnReadOpts {
   readonly buffer = READ_BUFFER;
   /** Gets the data; to be set before the socket reads. */
-  handler: SocketHandler | null = null;
+  handler: Pick<SocketHandler, "onData"> | null = null;
 
   /**
    * Called by the socket with the number of bytes that were read; returns true to go on reading.

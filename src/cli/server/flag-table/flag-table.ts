@@ -3,6 +3,7 @@ import { CLUSTERING_FLAGS, MEMBER_FLAGS } from "./member-flags.ts";
 import {
   AUTH_FLAGS,
   FEATURE_FLAGS,
+  FILE_ONLY_SETTINGS,
   LOGGING_FLAGS,
   MONITORING_FLAGS,
   SECURITY_FLAGS,
@@ -22,6 +23,9 @@ export const FLAGS: readonly FlagSpec[] = [
   ...FEATURE_FLAGS,
   ...UNSAFE_FLAGS,
 ];
+
+/** The flags, and the settings that only a configuration file can have. */
+export const SETTINGS: readonly FlagSpec[] = [...FLAGS, ...FILE_ONLY_SETTINGS];
 
 /** The flag with this name; undefined when there is none. */
 export function findFlag(name: string): FlagSpec | undefined {

@@ -3,14 +3,23 @@ import { section } from "./flag-spec.ts";
 const IGNORED = { status: "ignored" } as const;
 const REFUSED = { status: "refused" } as const;
 
-function tls(block: "client" | "peer", key: string): { status: "refused"; file: string } {
-  return { status: "refused", file: `${block}-transport-security.${key}` };
+function tls(block: "client" | "peer", key: string): { file: string } {
+  return { file: `${block}-transport-security.${key}` };
 }
 
-/**
- * TLS, and who may talk to the member. Those that ask for protection are refused, as it would be
- * unsafe to start without it.
- */
+/** Settings that etcd reads from its configuration file but has no flag for. */
+export const FILE_ONLY_SETTINGS = section("Security", [
+  ["client-cert-allowed-cn", "list", "", "", tls("client", "allowed-cn")],
+  [
+    "skip-client-san-verification",
+    "bool",
+    "false",
+    "",
+    tls("client", "skip-client-san-verification"),
+  ],
+]);
+
+/** TLS, and the origins and hosts that HTTP accepts. */
 export const SECURITY_FLAGS = section("Security", [
   ["cert-file", "string", "", "Certificate of the client listener.", tls("client", "cert-file")],
   ["key-file", "string", "", "Key of the client listener.", tls("client", "key-file")],
@@ -18,7 +27,7 @@ export const SECURITY_FLAGS = section("Security", [
     "client-cert-file",
     "string",
     "",
-    "Certificate for connections that the server makes.",
+    "Checked but unused: the JSON gateway needs no connection.",
     tls("client", "client-cert-file"),
   ],
   ["client-key-file", "string", "", "Its key.", tls("client", "client-key-file")],
@@ -26,16 +35,10 @@ export const SECURITY_FLAGS = section("Security", [
     "client-cert-auth",
     "bool",
     "false",
-    "Asks clients for certificates.",
+    "Requires client certificates; the common name identifies the user.",
     tls("client", "client-cert-auth"),
   ],
-  [
-    "client-crl-file",
-    "string",
-    "",
-    "Revoked client certificates.",
-    { status: "refused", file: "-" },
-  ],
+  ["client-crl-file", "string", "", "Revoked client certificates.", { file: "-" }],
   [
     "client-cert-allowed-hostname",
     "list",
@@ -50,7 +53,7 @@ export const SECURITY_FLAGS = section("Security", [
     "Authority of client certificates; setting it makes them mandatory.",
     tls("client", "trusted-ca-file"),
   ],
-  ["auto-tls", "bool", "false", "Makes a certificate of its own.", tls("client", "auto-tls")],
+  ["auto-tls", "bool", "false", "Generates a self-signed certificate.", tls("client", "auto-tls")],
   ["peer-cert-file", "string", "", "Certificate of the peer listener.", tls("peer", "cert-file")],
   ["peer-key-file", "string", "", "Key of the peer listener.", tls("peer", "key-file")],
   [
@@ -65,14 +68,14 @@ export const SECURITY_FLAGS = section("Security", [
     "peer-client-cert-auth",
     "bool",
     "false",
-    "Asks peers for certificates.",
+    "Requires peer certificates.",
     tls("peer", "client-cert-auth"),
   ],
   [
     "peer-trusted-ca-file",
     "string",
     "",
-    "Authority of peer certificates.",
+    "Authority of peer certificates; setting it makes them mandatory.",
     tls("peer", "trusted-ca-file"),
   ],
   [
@@ -93,10 +96,10 @@ export const SECURITY_FLAGS = section("Security", [
     "peer-auto-tls",
     "bool",
     "false",
-    "Makes a peer certificate of its own.",
+    "Generates a self-signed peer certificate.",
     tls("peer", "auto-tls"),
   ],
-  ["peer-crl-file", "string", "", "Revoked peer certificates.", { status: "refused", file: "-" }],
+  ["peer-crl-file", "string", "", "Revoked peer certificates.", { file: "-" }],
   [
     "peer-skip-client-san-verification",
     "bool",
@@ -104,10 +107,10 @@ export const SECURITY_FLAGS = section("Security", [
     "Does not check addresses in peer certificates.",
     tls("peer", "skip-client-san-verification"),
   ],
-  ["self-signed-cert-validity", "uint", "1", "Years that own certificates are valid.", IGNORED],
-  ["cipher-suites", "list", "", "TLS 1.2 cipher suites that are allowed.", IGNORED],
-  ["tls-min-version", "string", "TLS1.2", "TLS1.2 or TLS1.3.", IGNORED],
-  ["tls-max-version", "string", "", "TLS1.2, TLS1.3, or empty for the newest.", IGNORED],
+  ["self-signed-cert-validity", "uint", "1", "Years that self-signed certificates are valid."],
+  ["cipher-suites", "list", "", "TLS 1.2 cipher suites that are allowed."],
+  ["tls-min-version", "string", "TLS1.2", "TLS1.2 or TLS1.3."],
+  ["tls-max-version", "string", "", "TLS1.2, TLS1.3, or empty for the newest."],
   ["cors", "sortedList", "*", "Origins that browsers may call from."],
   ["host-whitelist", "sortedList", "*", "Host headers that plain HTTP accepts."],
 ]);

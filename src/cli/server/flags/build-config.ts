@@ -1,4 +1,5 @@
 import path from "node:path";
+import type { TlsConfig, TlsRole, TlsVersion } from "../../../platform/tls.ts";
 import type { InitialMember, MemberConfig, MemberUrl } from "../../../replica/config.ts";
 import { DEFAULT_QUOTA_BACKEND_BYTES } from "../../../replica/config.ts";
 import { firstClusterError } from "../../../replica/bootstrap/own-urls.ts";
@@ -118,10 +119,47 @@ export function buildConfig(
     autoCompaction: autoCompaction(settings),
     hasExtensiveMetrics: settings.text("metrics") === "extensive",
     featureGates: settings.gates(),
+    ...tlsSettings(settings),
     ...raftSettings(settings),
     ...storageSettings(settings),
     ...requestSettings(settings),
   };
+}
+
+function tlsSettings(settings: Settings) {
+  const years = settings.number("self-signed-cert-validity");
+  return {
+    clientTls: tlsConfig(settings, "client"),
+    peerTls: tlsConfig(settings, "peer"),
+    cipherSuites: settings.list("cipher-suites"),
+    tlsMinVersion: (settings.text("tls-min-version") || "TLS1.2") as TlsVersion,
+    tlsMaxVersion: (settings.text("tls-max-version") || "TLS1.3") as TlsVersion,
+    // etcd takes 0 for the default in a file, but for an error on the command line.
+    selfSignedCertValidityYears: years === 0 && settings.file !== "" ? 1 : years,
+  };
+}
+
+/** Leaves out the fields that are off. */
+function tlsConfig(settings: Settings, role: TlsRole): TlsConfig {
+  const prefix = role === "peer" ? "peer-" : "";
+  const all: Required<TlsConfig> = {
+    certFile: settings.text(`${prefix}cert-file`),
+    keyFile: settings.text(`${prefix}key-file`),
+    clientCertFile: settings.text(`${prefix}client-cert-file`),
+    clientKeyFile: settings.text(`${prefix}client-key-file`),
+    trustedCaFile: settings.text(`${prefix}trusted-ca-file`),
+    clientCertAuth: settings.bool(`${prefix}client-cert-auth`),
+    crlFile: settings.text(`${role}-crl-file`),
+    allowedCommonNames: settings.list(`${role}-cert-allowed-cn`),
+    allowedHostnames: settings.list(`${role}-cert-allowed-hostname`),
+    skipClientSanVerification: settings.bool(`${prefix}skip-client-san-verification`),
+    autoTls: settings.bool(`${prefix}auto-tls`),
+  };
+  return Object.fromEntries(
+    Object.entries(all).filter(([, value]) =>
+      typeof value === "boolean" ? value : value.length > 0,
+    ),
+  );
 }
 
 function raftSettings(settings: Settings) {

@@ -2,7 +2,7 @@ import { createRequire } from "node:module";
 import type * as Yaml from "yaml";
 import type { Parsed } from "../../go/go-number.ts";
 import type { FlagKind, FlagSpec } from "../flag-table/flag-spec.ts";
-import { FLAGS } from "../flag-table/flag-table.ts";
+import { SETTINGS } from "../flag-table/flag-table.ts";
 import type { Value } from "./values.ts";
 import { parseValue } from "./values.ts";
 
@@ -39,7 +39,7 @@ export function readConfigFile(text: string): FileResult {
   if (typeof root !== "object" || Array.isArray(root)) {
     return { error: mismatch(root, null, "embed.configYAML"), plain: false };
   }
-  for (const flag of FLAGS) {
+  for (const flag of SETTINGS) {
     if (flag.fileKey === null || flag.name === "config-file") continue;
     const found = lookUp(root, flag.fileKey);
     if (found === undefined || found === null) continue;

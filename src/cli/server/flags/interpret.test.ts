@@ -215,18 +215,10 @@ test("a cluster may have several members", () => {
 });
 
 const REFUSED = [
-  ["--cert-file=c", "--cert-file"],
-  ["--client-cert-auth", "--client-cert-auth"],
-  ["--trusted-ca-file=c", "--trusted-ca-file"],
-  ["--auto-tls", "--auto-tls"],
-  ["--peer-auto-tls", "--peer-auto-tls"],
+  ["--cipher-suites=toString", 'unexpected TLS cipher suite "toString"'],
   ["--auth-token=jwt,sign-method=RS256", "--auth-token"],
-  ["--listen-metrics-urls=https://127.0.0.1:1", "TLS is not supported"],
-  ["--listen-client-http-urls=https://127.0.0.1:1", "TLS is not supported"],
   ["--listen-client-http-urls=http://localhost:2379", "on the same url http://localhost:2379"],
   ["--discovery-cacert=a", "--discovery-cacert"],
-  ["--listen-client-urls=https://127.0.0.1:1", "TLS is not supported"],
-  ["--listen-client-urls=unixs:///s", "TLS is not supported"],
 ] as const;
 
 test("checks that need DNS are left to the member", () => {
@@ -252,10 +244,32 @@ test("versions and ciphers of TLS do no harm where there is none", () => {
     "cipher-suites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]",
   ];
   configOf(["--config-file=f"], { file: lines.join("\n") });
-  assert.match(
-    reasonOf(["--tls-min-version=TLS1.3", "--listen-client-urls=https://127.0.0.1:1"]),
-    /TLS is not supported/,
-  );
+});
+
+test("every TLS key of the configuration file reaches its own role only", () => {
+  const keys = [
+    "cert-file: a, key-file: b, client-cert-file: c, client-key-file: d, trusted-ca-file: e",
+    "client-cert-auth: true, auto-tls: true, skip-client-san-verification: true",
+    "allowed-cn: [f], allowed-hostname: [g]",
+  ].join(", ");
+  const expected = {
+    certFile: "a",
+    keyFile: "b",
+    clientCertFile: "c",
+    clientKeyFile: "d",
+    trustedCaFile: "e",
+    clientCertAuth: true,
+    autoTls: true,
+    skipClientSanVerification: true,
+    allowedCommonNames: ["f"],
+    allowedHostnames: ["g"],
+  };
+  const client = configOf(["--config-file=f"], { file: `client-transport-security: {${keys}}` });
+  assert.deepEqual([client.clientTls, client.peerTls], [expected, {}]);
+  const peer = configOf(["--config-file=f"], { file: `peer-transport-security: {${keys}}` });
+  assert.deepEqual([peer.clientTls, peer.peerTls], [{}, expected]);
+  const lists = configOf(["--client-crl-file=a", "--peer-crl-file=b"]);
+  assert.deepEqual([lists.clientTls, lists.peerTls], [{ crlFile: "a" }, { crlFile: "b" }]);
 });
 
 test("a flag without effect is warned about by name, at its default it is not", () => {

@@ -1,5 +1,5 @@
 import type { FeatureGates, MemberUrl } from "../../../replica/config.ts";
-import { FLAGS, findFlag } from "../flag-table/flag-table.ts";
+import { FLAGS, findFlag, SETTINGS } from "../flag-table/flag-table.ts";
 import type { Value } from "./values.ts";
 import { defaultValue } from "./values.ts";
 
@@ -59,7 +59,7 @@ export class Settings {
   }
 
   #value(name: string): Value {
-    const flag = findFlag(name);
+    const flag = SETTINGS.find((each) => each.name === name);
     if (flag === undefined) throw new Error(`no flag ${name}`);
     return this.#given.get(name) ?? defaultValue(flag);
   }

@@ -1,7 +1,7 @@
 import { findFlag } from "../flag-table/flag-table.ts";
 import type { Note } from "./note.ts";
 import type { Settings } from "./settings.ts";
-import { LISTEN_FLAGS } from "./validate.ts";
+import { isSecure } from "../../../replica/config.ts";
 import { isLoopback } from "../../common/urls.ts";
 
 /**
@@ -14,10 +14,6 @@ export function refusal(settings: Settings): string | null {
       const why = "known but not supported, and to start without it would be unsafe";
       return `--${name} is ${why}; remove it`;
     }
-  }
-  for (const name of LISTEN_FLAGS) {
-    const tls = settings.urls(name).find(({ scheme }) => scheme === "https" || scheme === "unixs");
-    if (tls !== undefined) return `--${name}: TLS is not supported (${tls.text}); use http`;
   }
   return null;
 }
@@ -39,7 +35,9 @@ export function ignoredNotes(settings: Settings): readonly Note[] {
 
 /** A warning when clients on other machines can connect without authentication. */
 export function exposureNotes(settings: Settings): readonly Note[] {
-  const open = settings.urls("listen-client-urls").filter((url) => !isLoopback(url));
+  const open = settings
+    .urls("listen-client-urls")
+    .filter((url) => !isLoopback(url) && !isSecure(url));
   if (open.length === 0) return [];
   const risk = "anyone who reaches it can read and write all keys";
   const message = `listening beyond this machine without TLS or authentication: ${risk}`;

@@ -1,3 +1,4 @@
+import { CIPHER_SUITES } from "../../../platform/tls.ts";
 import { MAX_CLUSTER_VERSIONS } from "../../../replica/config.ts";
 import type { MemberUrl } from "../../../replica/config.ts";
 import { goDuration } from "../../go/go-text.ts";
@@ -6,7 +7,7 @@ import type { Settings } from "./settings.ts";
 import { bindError, hostError } from "../../common/urls.ts";
 
 /** The flags that name URLs to listen on. */
-export const LISTEN_FLAGS = [
+const LISTEN_FLAGS = [
   "listen-peer-urls",
   "listen-client-urls",
   "listen-client-http-urls",
@@ -162,7 +163,12 @@ function checkTls(settings: Settings): string | null {
   if (min === "TLS1.3" && settings.list("cipher-suites").length > 0) {
     return "cipher suites cannot be configured when only TLS1.3 is enabled";
   }
-  return null;
+  const unknown = settings
+    .list("cipher-suites")
+    .find((name) => !Object.hasOwn(CIPHER_SUITES, name));
+  if (unknown === undefined) return null;
+  const remedy = "--cipher-suites takes Go's names, such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
+  return `unexpected TLS cipher suite "${unknown}"; ${remedy}`;
 }
 
 function checkHttpApart(settings: Settings): string | null {

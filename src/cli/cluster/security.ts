@@ -1,0 +1,57 @@
+import { existsSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { UsageError } from "../common/flags.ts";
+import { hasLayout } from "./layout.ts";
+
+/** The CA's key is not saved, so the certificates must outlast any local experiment. */
+const VALIDITY_DAYS = 3650;
+
+/** How members and clients of a local cluster connect. */
+export interface Security {
+  readonly scheme: "http" | "https";
+  readonly serverFlags: readonly string[];
+  readonly clientFlags: readonly string[];
+}
+
+/**
+ * With `usesTls`, creates a CA and certificates in `dir/tls` on the first run.
+ * @throws UsageError if an earlier run chose otherwise, because members store their peer URLs.
+ */
+export async function prepareSecurity(dir: string, usesTls: boolean): Promise<Security> {
+  const file = (name: string): string => path.resolve(dir, "tls", name);
+  const hasCertificates = existsSync(file("ca.crt"));
+  if (hasLayout(dir) && hasCertificates !== usesTls) {
+    const how = hasCertificates ? "with" : "without";
+    throw new UsageError(`${dir} was created ${how} --tls; do the same or use another directory`);
+  }
+  if (!usesTls) return { scheme: "http", serverFlags: [], clientFlags: [] };
+  if (!hasCertificates) await createCertificates(file);
+  return {
+    scheme: "https",
+    serverFlags: ["--", "--peer-"].flatMap((prefix) => [
+      `${prefix}cert-file=${file("member.crt")}`,
+      `${prefix}key-file=${file("member.key")}`,
+      `${prefix}trusted-ca-file=${file("ca.crt")}`,
+      `${prefix}client-cert-auth`,
+    ]),
+    clientFlags: [
+      `--cacert=${file("ca.crt")}`,
+      `--cert=${file("root.crt")}`,
+      `--key=${file("root.key")}`,
+    ],
+  };
+}
+
+async function createCertificates(file: (name: string) => string): Promise<void> {
+  const { issueCertificate, saveCertificate } = await import("../../platform/node/tls/generate.ts");
+  const days = VALIDITY_DAYS;
+  const ca = await issueCertificate({ commonName: "Local cluster CA", days, isAuthority: true });
+  for (const commonName of ["member", "root"]) {
+    const issued = await issueCertificate(
+      { commonName, days, hosts: ["localhost", "127.0.0.1"] },
+      ca,
+    );
+    saveCertificate(issued, file(`${commonName}.crt`), file(`${commonName}.key`));
+  }
+  writeFileSync(file("ca.crt"), ca.cert);
+}

@@ -1,0 +1,167 @@
+import { constants, type X509Certificate } from "node:crypto";
+import { createSecureContext, getCACertificates, type SecureContext } from "node:tls";
+import type { Logger } from "../../logger.ts";
+import { CIPHER_SUITES, type TlsEndpointOptions, TlsFileError } from "../../tls.ts";
+import {
+  type FileName,
+  type KeyPair,
+  normalSerial,
+  parseCertificates,
+  parseKeyPair,
+  parseRevocations,
+  readTlsFile,
+  type TlsFile,
+} from "./files.ts";
+
+const VERSIONS = { "TLS1.2": "TLSv1.2", "TLS1.3": "TLSv1.3" } as const;
+const TLS13_SUITES = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
+/** Go's defaults for TLS 1.2: forward secrecy, and no CBC with SHA-256. */
+const DEFAULT_SUITES = /^TLS_ECDHE_(?!.*CBC_SHA256)/u;
+
+/**
+ * A resumed session would skip certificate verification, so tickets are off; Node has no session
+ * cache. Renegotiation could change the certificate after our checks.
+ */
+const SECURE_OPTIONS = constants.SSL_OP_NO_TICKET | constants.SSL_OP_NO_RENEGOTIATION;
+
+/** The last valid content of files that must change together. */
+class Reloadable<T> {
+  value: T;
+  readonly #parse: (...files: TlsFile[]) => T;
+  /** The content that was last parsed, valid or not. */
+  #files: readonly TlsFile[];
+  #lastError = "";
+
+  constructor(names: readonly FileName[], parse: (...files: TlsFile[]) => T) {
+    this.#parse = parse;
+    this.#files = names.map(readTlsFile);
+    this.value = parse(...this.#files);
+  }
+
+  /** Returns true if `value` changed. Compares content, because timestamps can miss a change. */
+  reload(logger: Logger, onFailure: () => void): boolean {
+    try {
+      const files = this.#files.map(readTlsFile);
+      const isSame = files.every(({ bytes }, at) => bytes.equals(this.#files[at]!.bytes));
+      this.#lastError = "";
+      if (isSame) return false;
+      this.#files = files;
+      this.value = this.#parse(...files);
+      logger.log("info", "reloaded TLS files", { files: files.map(({ path }) => path) });
+      return true;
+    } catch (error) {
+      if (!(error instanceof TlsFileError)) throw error;
+      if (error.message === this.#lastError) return false;
+      this.#lastError = error.message;
+      const fields = { error: error.message, remedy: error.remedy };
+      logger.log("warn", "failed to reload TLS files; keeping the previous ones", fields);
+      onFailure();
+      return false;
+    }
+  }
+}
+
+/**
+ * The key pairs, CAs and revocations of one role. Each reloads independently, so that a broken key
+ * file cannot delay a revocation.
+ */
+export class Credentials {
+  /** As in etcd, a trusted CA alone makes client certificates mandatory. */
+  readonly requiresClientCert: boolean;
+  readonly #options: TlsEndpointOptions;
+  readonly #serverPair: Reloadable<KeyPair> | undefined;
+  readonly #clientPair: Reloadable<KeyPair> | undefined;
+  readonly #authorities: Reloadable<X509Certificate[]> | undefined;
+  readonly #revoked: Reloadable<Set<string>> | undefined;
+  #serverContext: SecureContext | null = null;
+  #clientContext: SecureContext | null = null;
+
+  /** @throws TlsFileError */
+  constructor(options: TlsEndpointOptions) {
+    const prefix = options.role === "peer" ? "--peer-" : "--";
+    const name = (flag: string, path = ""): FileName => ({ flag: prefix + flag, path });
+    const load = <T>(parse: (...files: TlsFile[]) => T, ...names: FileName[]) =>
+      names[0]!.path === "" ? undefined : new Reloadable(names, parse);
+    this.#options = options;
+    this.#serverPair = load(
+      parseKeyPair,
+      name("cert-file", options.certFile),
+      name("key-file", options.keyFile),
+    );
+    this.#clientPair = load(
+      parseKeyPair,
+      name("client-cert-file", options.clientCertFile),
+      name("client-key-file", options.clientKeyFile),
+    );
+    this.#authorities = load(parseCertificates, name("trusted-ca-file", options.trustedCaFile));
+    this.#revoked = load(parseRevocations, {
+      flag: `--${options.role}-crl-file`,
+      path: options.crlFile ?? "",
+    });
+    this.requiresClientCert = options.clientCertAuth === true || this.#authorities !== undefined;
+  }
+
+  /** Reads the files again, and returns true if anything changed. Invalid files are logged. */
+  reload(logger: Logger, onFailure: () => void): boolean {
+    const parts = [this.#serverPair, this.#clientPair, this.#authorities, this.#revoked];
+    if (!parts.map((part) => part?.reload(logger, onFailure)).includes(true)) return false;
+    this.#serverContext = null;
+    this.#clientContext = null;
+    return true;
+  }
+
+  /** The context for accepted connections. */
+  get serverContext(): SecureContext {
+    return (this.#serverContext ??= this.#context(
+      this.#serverPair?.value,
+      this.requiresClientCert,
+    ));
+  }
+
+  /** The context for dialled connections. */
+  get clientContext(): SecureContext {
+    const pair = (this.#clientPair ?? this.#serverPair)?.value;
+    return (this.#clientContext ??= this.#context(pair, this.#options.selfSigned === undefined));
+  }
+
+  /** The error if `leaf` or a certificate that was sent with it is revoked, or null. */
+  revocationError(leaf: X509Certificate): string | null {
+    if (this.#revoked === undefined) return null;
+    for (let each: X509Certificate | undefined = leaf; each; each = each.issuerCertificate) {
+      const serial = normalSerial(each.serialNumber);
+      if (this.#revoked.value.has(serial)) return `transport: certificate serial ${serial} revoked`;
+    }
+    return null;
+  }
+
+  /** The certificates in use, by the path of their file. */
+  *certificates(): Generator<[path: string, certificates: readonly X509Certificate[]]> {
+    const { certFile, clientCertFile, trustedCaFile } = this.#options;
+    if (this.#serverPair) yield [certFile!, this.#serverPair.value.chain];
+    if (this.#clientPair) yield [clientCertFile!, this.#clientPair.value.chain];
+    if (this.#authorities) yield [trustedCaFile!, this.#authorities.value];
+  }
+
+  #context(pair: KeyPair | undefined, verifies: boolean): SecureContext {
+    const { cipherSuites, minVersion, maxVersion, role } = this.#options;
+    // As in Go, the order of preference is ours and not that of the flag.
+    const suites = Object.keys(CIPHER_SUITES)
+      .filter((name) =>
+        cipherSuites.length > 0 ? cipherSuites.includes(name) : DEFAULT_SUITES.test(name),
+      )
+      .flatMap((name) => CIPHER_SUITES[name] ?? []);
+    return createSecureContext({
+      cert: pair?.chain.join(""),
+      key: pair?.key,
+      ca: this.#authorities?.value.map(String) ?? (verifies ? getCACertificates("system") : []),
+      // In Go every certificate of the bundle is a trust anchor, even an intermediate CA.
+      allowPartialTrustChain: true,
+      ciphers: [TLS13_SUITES, ...suites].join(":"),
+      honorCipherOrder: true,
+      minVersion: VERSIONS[minVersion],
+      maxVersion: VERSIONS[maxVersion],
+      secureOptions: SECURE_OPTIONS,
+      sessionIdContext: role,
+    });
+  }
+}

@@ -1,0 +1,196 @@
+import { existsSync } from "node:fs";
+import { assert } from "../../../base/assert.ts";
+import type { TimerHandle } from "../../clock.ts";
+import type { Counter, Gauge, Labelled } from "../../metrics.ts";
+import type { ByteSocket, TlsUse } from "../../network.ts";
+import type { Platform } from "../../platform.ts";
+import { type TlsEndpoint, type TlsEndpointOptions, TlsFileError } from "../../tls.ts";
+import { NodeSocket } from "../network.ts";
+import { Credentials } from "./credentials.ts";
+import { EOF, FailureLog } from "./failures.ts";
+import { Handshake, type HandshakeContext } from "./handshake.ts";
+import { HandshakeQueue, type Pending } from "./handshake-queue.ts";
+
+const DAY_MS = 86_400_000;
+/** Every handshake reloads the files. Polling keeps metrics and warnings current without any. */
+const POLL_MS = 10_000;
+/** Expiry warnings begin this early, which leaves time for a manual renewal. */
+const EXPIRY_WARNING_MS = 30 * DAY_MS;
+/** A short-lived certificate warns only in this last part of its life, after renewal was due. */
+const EXPIRY_WARNING_SHARE = 0.2;
+
+type Services = Pick<Platform, "clock" | "logger" | "metrics">;
+
+interface TlsMetrics {
+  readonly expiry: Labelled<Gauge>;
+  readonly rejections: Labelled<Counter>;
+  readonly reloadFailures: Labelled<Counter>;
+}
+
+/** Opens the TLS endpoints of one member, which share their metrics. */
+export class NodeTls {
+  readonly #services: Services;
+  readonly #metrics: TlsMetrics;
+
+  constructor(services: Services) {
+    const { metrics } = services;
+    this.#services = services;
+    this.#metrics = {
+      expiry: metrics.gauges({
+        name: "skein_tls_certificate_expiry_timestamp_seconds",
+        help: "Unix time of the earliest expiry among the certificates loaded from a file.",
+        labels: ["endpoint", "file"],
+      }),
+      rejections: metrics.counters({
+        name: "skein_tls_rejected_connections_total",
+        help: "Incoming connections that failed the TLS handshake or a certificate check.",
+        labels: ["endpoint"],
+      }),
+      reloadFailures: metrics.counters({
+        name: "skein_tls_reload_failures_total",
+        help: "Changes of TLS files that were ignored because the files were invalid.",
+        labels: ["endpoint"],
+      }),
+    };
+  }
+
+  /** Loads the files, after generating them for auto-TLS. @throws TlsFileError by rejection. */
+  async open(options: TlsEndpointOptions): Promise<TlsEndpoint> {
+    const { selfSigned, certFile = "", keyFile = "" } = options;
+    if (selfSigned !== undefined && !(existsSync(certFile) && existsSync(keyFile))) {
+      const { issueCertificate, saveCertificate } = await import("./generate.ts");
+      const days = 365 * selfSigned.validityYears;
+      const issued = await issueCertificate({ hosts: selfSigned.hosts, days, isAuthority: true });
+      try {
+        saveCertificate(issued, certFile, keyFile);
+      } catch (error) {
+        const message = `cannot create ${certFile}: ${(error as Error).message}`;
+        throw new TlsFileError(message, "Make the data directory writable for the server's user.");
+      }
+      this.#services.logger.log("info", "created cert file", { path: certFile });
+    }
+    return new Endpoint(options, this.#services, this.#metrics);
+  }
+}
+
+class Endpoint implements TlsEndpoint {
+  readonly #context: HandshakeContext;
+  readonly #logger: Services["logger"];
+  readonly #expiry: Labelled<Gauge>;
+  readonly #rejections: Counter;
+  readonly #reloadFailures: Counter;
+  readonly #failures: FailureLog;
+  readonly #queue: HandshakeQueue;
+  readonly #inFlight = new Set<Handshake>();
+  /** The wall time at which each expiry warning was last logged. */
+  readonly #warnedMs = new Map<string, number>();
+  #timer: TimerHandle;
+  #isClosed = false;
+
+  constructor(options: TlsEndpointOptions, { clock, logger }: Services, metrics: TlsMetrics) {
+    this.#context = { clock, options, credentials: new Credentials(options) };
+    this.#logger = logger;
+    this.#expiry = metrics.expiry;
+    this.#rejections = metrics.rejections.with(options.role);
+    this.#reloadFailures = metrics.reloadFailures.with(options.role);
+    this.#failures = new FailureLog(clock, logger);
+    this.#queue = new HandshakeQueue(clock, options.pendingMax);
+    this.#timer = clock.startTimer(POLL_MS, this.#poll);
+    this.#reportExpiry();
+  }
+
+  accept(socket: ByteSocket, use: TlsUse, secured: (socket: ByteSocket) => void): void {
+    if (this.#isClosed) return socket.destroy();
+    const handshake = this.#begin(socket, (result) => {
+      this.#queue.remove(pending);
+      if (typeof result === "string") this.#rejected(handshake, result);
+      else secured(result);
+    });
+    const pending: Pending = {
+      host: handshake.host,
+      start: () => {
+        this.#reload();
+        handshake.serve(use);
+      },
+      fail: (reason) => handshake.fail(reason),
+    };
+    handshake.awaitHello(use, () => this.#queue.markReady(pending));
+    this.#queue.add(pending);
+  }
+
+  connect(
+    socket: ByteSocket,
+    serverName: string,
+    done: (result: ByteSocket | Error) => void,
+  ): void {
+    const handshake = this.#begin(socket, (result) => {
+      if (typeof result !== "string") return done(result);
+      const fields = { ...handshake.logFields(), "server-name": serverName, error: result };
+      if (!this.#isClosed)
+        this.#failures.warn("failed TLS handshake with peer", socket.remoteAddress, fields);
+      done(new Error(result));
+    });
+    if (this.#isClosed) return handshake.fail(EOF);
+    this.#reload();
+    handshake.dial(serverName);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#context.clock.cancelTimer(this.#timer);
+    for (const handshake of this.#inFlight) handshake.fail(EOF);
+  }
+
+  #begin(socket: ByteSocket, done: (result: ByteSocket | string) => void): Handshake {
+    assert(socket instanceof NodeSocket, "TLS needs a socket of the operating system");
+    const handshake = new Handshake(this.#context, socket, (result) => {
+      this.#inFlight.delete(handshake);
+      done(result);
+    });
+    this.#inFlight.add(handshake);
+    return handshake;
+  }
+
+  #rejected(handshake: Handshake, error: string): void {
+    const message = `rejected connection on ${this.#context.options.role} endpoint`;
+    const fields = { ...handshake.logFields(), error };
+    if (error === EOF) return this.#logger.log("debug", message, fields);
+    this.#rejections.add(1);
+    this.#failures.warn(message, handshake.host, fields);
+  }
+
+  readonly #poll = (): void => {
+    this.#timer = this.#context.clock.startTimer(POLL_MS, this.#poll);
+    this.#reload();
+    this.#reportExpiry();
+  };
+
+  #reload(): void {
+    const onFailure = (): void => this.#reloadFailures.add(1);
+    if (this.#context.credentials.reload(this.#logger, onFailure)) this.#reportExpiry();
+  }
+
+  /** Updates the metric, and repeats each warning once a day. */
+  #reportExpiry(): void {
+    const { clock, credentials, options } = this.#context;
+    const nowMs = clock.wallMs();
+    for (const [file, certificates] of credentials.certificates()) {
+      const first = certificates.reduce((a, b) => (b.validToDate < a.validToDate ? b : a));
+      const endMs = first.validToDate.getTime();
+      this.#expiry.with(options.role, file).set(endMs / 1000);
+      const lifeMs = endMs - first.validFromDate.getTime();
+      if (endMs - nowMs > Math.min(EXPIRY_WARNING_MS, lifeMs * EXPIRY_WARNING_SHARE)) continue;
+      const message = endMs < nowMs ? "certificate has expired" : "certificate expires soon";
+      if (nowMs - (this.#warnedMs.get(message + file) ?? -Infinity) < DAY_MS) continue;
+      this.#warnedMs.set(message + file, nowMs);
+      this.#logger.log("warn", message, {
+        file,
+        subject: first.subject,
+        "not-after": first.validToDate.toISOString(),
+        remedy: options.selfSigned
+          ? "Delete the file and restart the member."
+          : "Replace the file; no restart is needed.",
+      });
+    }
+  }
+}

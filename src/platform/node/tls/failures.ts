@@ -1,0 +1,75 @@
+// Describes and logs failed handshakes. Common causes have Go's texts, which operators search for.
+
+import type { Clock } from "../../clock.ts";
+import type { LogFields, Logger } from "../../logger.ts";
+
+/** The remote side closed the connection. TCP health checks do so, so it is no warning. */
+export const EOF = "EOF";
+/** The remote side speaks plaintext. */
+export const NOT_TLS = "tls: first record does not look like a TLS handshake";
+/** A certificate was required but not sent. */
+export const NO_CERTIFICATE = "tls: client didn't provide a certificate";
+
+const UNVERIFIED = "tls: failed to verify certificate: x509: certificate";
+const UNKNOWN_AUTHORITY = `${UNVERIFIED} signed by unknown authority`;
+const EXPIRED = `${UNVERIFIED} has expired or is not yet valid`;
+
+const TEXTS: Readonly<Record<string, string>> = {
+  CERT_HAS_EXPIRED: EXPIRED,
+  CERT_NOT_YET_VALID: EXPIRED,
+  CERT_SIGNATURE_FAILURE: UNKNOWN_AUTHORITY,
+  DEPTH_ZERO_SELF_SIGNED_CERT: UNKNOWN_AUTHORITY,
+  SELF_SIGNED_CERT_IN_CHAIN: UNKNOWN_AUTHORITY,
+  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNKNOWN_AUTHORITY,
+  UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNKNOWN_AUTHORITY,
+  INVALID_PURPOSE: `${UNVERIFIED} specifies an incompatible key usage`,
+  ECONNRESET: EOF,
+  ERR_SSL_NO_SHARED_CIPHER: "tls: no cipher suite supported by both client and server",
+  ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE: NO_CERTIFICATE,
+  ERR_SSL_UNSUPPORTED_PROTOCOL: "tls: client offered only unsupported versions",
+  ERR_SSL_WRONG_VERSION_NUMBER: NOT_TLS,
+};
+
+/** One line for an error of OpenSSL or of a socket. */
+export function errorText(error: Error & { code?: string; reason?: string }): string {
+  const known = TEXTS[error.code ?? ""];
+  if (known !== undefined) return known;
+  if (error.reason === undefined) return error.message;
+  const alert = / alert (.+)/u.exec(error.reason)?.[1];
+  return alert === undefined ? `tls: ${error.reason}` : `remote error: tls: ${alert}`;
+}
+
+/** A failure is logged once per host in this time. A misconfigured peer redials every 100 ms. */
+const WINDOW_MS = 10_000;
+/** Bounds the log during a flood from many hosts. */
+const LINES_PER_WINDOW_MAX = 32;
+
+/** A rate-limited log. Each line says how many were suppressed before it. */
+export class FailureLog {
+  readonly #clock: Clock;
+  readonly #logger: Logger;
+  readonly #logged = new Set<string>();
+  #windowEndMs = 0;
+  #suppressed = 0;
+
+  constructor(clock: Clock, logger: Logger) {
+    this.#clock = clock;
+    this.#logger = logger;
+  }
+
+  warn(message: string, host: string, fields: LogFields & { error: string }): void {
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs >= this.#windowEndMs) {
+      this.#logged.clear();
+      this.#windowEndMs = nowMs + WINDOW_MS;
+    }
+    const key = `${message} ${host} ${fields.error}`;
+    if (this.#logged.has(key) || this.#logged.size >= LINES_PER_WINDOW_MAX) {
+      this.#suppressed += 1;
+      return;
+    }
+    this.#logged.add(key);
+    this.#logger.log("warn", message, { ...fields, suppressed: this.#suppressed || undefined });
+    this.#suppressed = 0;
+  }
+}

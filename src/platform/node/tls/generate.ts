@@ -1,0 +1,98 @@
+// Generates certificates. The library is large, so import this module only when one is needed.
+
+// The library needs this polyfill to be loaded first.
+import "reflect-metadata";
+import * as x509 from "@peculiar/x509";
+import { KeyObject, type webcrypto } from "node:crypto";
+import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { isIP } from "node:net";
+import path from "node:path";
+
+/** The algorithm of all generated keys and signatures. Every client supports it, and it is fast. */
+export const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } as const;
+
+const DAY_MS = 86_400_000;
+/** Certificates are backdated by this much, for machines whose clocks are behind. */
+const CLOCK_SKEW_MS = 300_000;
+/** The latest date that a certificate can hold (RFC 5280 §4.1.2.5). */
+const LAST_DATE_MS = Date.UTC(9999, 11, 31);
+
+/** A certificate and its private key. */
+export interface Issued {
+  readonly certificate: x509.X509Certificate;
+  readonly privateKey: webcrypto.CryptoKey;
+  /** PEM. */
+  readonly cert: string;
+  /** PEM. */
+  readonly key: string;
+}
+
+/** The content of a new certificate. */
+export interface CertificateRequest {
+  readonly commonName?: string;
+  /** Host names and IP addresses. */
+  readonly hosts?: readonly string[];
+  /** Days from now until it expires. */
+  readonly days: number;
+  /** Whether it may sign other certificates. */
+  readonly isAuthority?: boolean;
+  /** Default: both. */
+  readonly usages?: readonly ("serverAuth" | "clientAuth")[];
+}
+
+/** Creates a key and its certificate, which is self-signed unless there is an `issuer`. */
+export async function issueCertificate(
+  request: CertificateRequest,
+  issuer?: Issued,
+): Promise<Issued> {
+  const { publicKey, privateKey } = await crypto.subtle.generateKey(ALGORITHM, true, [
+    "sign",
+    "verify",
+  ]);
+  const { commonName, days } = request;
+  const subject = new x509.Name([{ O: ["Skein"] }, ...(commonName ? [{ CN: [commonName] }] : [])]);
+  const endMs = Math.min(Date.now() + days * DAY_MS, LAST_DATE_MS);
+  const certificate = await x509.X509CertificateGenerator.create({
+    subject,
+    issuer: issuer?.certificate.subjectName ?? subject,
+    notBefore: new Date(Math.min(Date.now(), endMs) - CLOCK_SKEW_MS),
+    notAfter: new Date(endMs),
+    publicKey,
+    signingKey: issuer?.privateKey ?? privateKey,
+    signingAlgorithm: ALGORITHM,
+    extensions: [
+      ...extensionsOf(request),
+      await x509.SubjectKeyIdentifierExtension.create(publicKey),
+      await x509.AuthorityKeyIdentifierExtension.create(issuer?.certificate.publicKey ?? publicKey),
+    ],
+  });
+  const key = String(KeyObject.from(privateKey).export({ type: "pkcs8", format: "pem" }));
+  return { certificate, privateKey, cert: `${certificate.toString("pem")}\n`, key };
+}
+
+/** Writes a pair for its owner only. The certificate appears last, so it implies a complete key. */
+export function saveCertificate({ cert, key }: Issued, certFile: string, keyFile: string): void {
+  mkdirSync(path.dirname(certFile), { recursive: true, mode: 0o700 });
+  rmSync(certFile, { force: true });
+  writeAtomically(keyFile, key);
+  writeAtomically(certFile, cert);
+}
+
+function writeAtomically(file: string, text: string): void {
+  writeFileSync(`${file}.tmp`, text, { mode: 0o600, flush: true });
+  renameSync(`${file}.tmp`, file);
+}
+
+function extensionsOf(request: CertificateRequest): x509.Extension[] {
+  const { hosts = [], isAuthority = false, usages = ["serverAuth", "clientAuth"] } = request;
+  const { digitalSignature, keyCertSign, cRLSign } = x509.KeyUsageFlags;
+  const names = hosts.map((host) =>
+    new x509.GeneralName(isIP(host) === 0 ? "dns" : "ip", host).toJSON(),
+  );
+  return [
+    new x509.BasicConstraintsExtension(isAuthority, undefined, true),
+    new x509.KeyUsagesExtension(digitalSignature | (isAuthority ? keyCertSign | cRLSign : 0), true),
+    new x509.ExtendedKeyUsageExtension(usages.map((usage) => x509.ExtendedKeyUsage[usage])),
+    ...(names.length > 0 ? [new x509.SubjectAlternativeNameExtension(names)] : []),
+  ];
+}

@@ -1,0 +1,194 @@
+// One TLS handshake, as server or client. OpenSSL verifies the chain but Node completes the
+// handshake regardless, so the verdict is enforced here.
+// Invariant: no application data is read or written before every check has passed.
+
+import type { X509Certificate } from "node:crypto";
+import { isIP } from "node:net";
+import { connect, TLSSocket } from "node:tls";
+import type { Clock, TimerHandle } from "../../clock.ts";
+import type { LogFields } from "../../logger.ts";
+import type { ByteSocket, TlsUse } from "../../network.ts";
+import type { TlsEndpointOptions } from "../../tls.ts";
+import type { NodeSocket } from "../network.ts";
+import type { Credentials } from "./credentials.ts";
+import { EOF, errorText, NO_CERTIFICATE, NOT_TLS } from "./failures.ts";
+import { allowListError, altNames, commonName, hostError, remoteAddressError } from "./names.ts";
+import { SecureSocket } from "./socket.ts";
+
+/** The time from the TCP connection to the end of all checks, as in etcd. */
+export const HANDSHAKE_TIMEOUT_MS = 10_000;
+
+/** The first byte of a ClientHello (RFC 8446 §5.1). No HTTP request begins with it. */
+const HANDSHAKE_RECORD = 22;
+/** An unencrypted record with the fatal alert bad_certificate (RFC 8446 §6). */
+const BAD_CERTIFICATE_ALERT = Uint8Array.of(21, 3, 3, 0, 2, 2, 42);
+/** A paused stream must stop reading at once. `SecureSocket` has its own limit for writes. */
+const STREAM_OPTIONS: object = { highWaterMark: 1 };
+
+/** What Node's own TLS server uses of a socket, and the types leave out. */
+interface Untyped {
+  readonly ssl: { verifyError(): Error | null };
+  /** Makes the socket emit the errors that follow the handshake. */
+  _releaseControl(): void;
+}
+
+/** What the handshakes of one endpoint share. */
+export interface HandshakeContext {
+  readonly clock: Clock;
+  readonly options: TlsEndpointOptions;
+  readonly credentials: Credentials;
+}
+
+/** Owns a connection until it calls `done`, once: with the socket, or with why it was closed. */
+export class Handshake {
+  /** The remote IP address; "@" on a unix socket. */
+  readonly host: string;
+  readonly #context: HandshakeContext;
+  readonly #raw: NodeSocket;
+  readonly #timer: TimerHandle;
+  #done: ((result: ByteSocket | string) => void) | null;
+  #stream: TLSSocket | undefined;
+  #certificate: X509Certificate | undefined;
+
+  constructor(
+    context: HandshakeContext,
+    raw: NodeSocket,
+    done: (result: ByteSocket | string) => void,
+  ) {
+    this.#context = context;
+    this.#raw = raw;
+    this.#done = done;
+    // A dual-stack listener reports IPv4 clients in IPv6 notation.
+    this.host = raw.stream.remoteAddress?.replace(/^::ffff:(?=.*\.)/u, "") ?? "@";
+    this.#timer = context.clock.startTimer(HANDSHAKE_TIMEOUT_MS, () =>
+      this.fail("tls: handshake timed out"),
+    );
+    raw.stream.on("end", () => this.fail(EOF)).on("close", () => this.fail(EOF));
+  }
+
+  /** Waits for the client's first bytes, so that a silent connection costs no TLS state. */
+  awaitHello(use: TlsUse, arrived: () => void): void {
+    this.#raw.peek((chunk) => {
+      if (chunk[0] === HANDSHAKE_RECORD) {
+        this.#raw.stream.pause().unshift(Buffer.from(chunk));
+        arrived();
+      } else if (use.allowsPlaintext) this.#finish(this.#raw);
+      else this.fail(NOT_TLS);
+    });
+  }
+
+  /** Runs the server's side, after `awaitHello`. */
+  serve(use: TlsUse): void {
+    if (this.#raw.stream.destroyed) return this.fail(EOF);
+    const { serverContext, requiresClientCert } = this.#context.credentials;
+    const stream = new TLSSocket(this.#raw.stream, {
+      ...STREAM_OPTIONS,
+      isServer: true,
+      secureContext: serverContext,
+      requestCert: requiresClientCert,
+      rejectUnauthorized: requiresClientCert,
+      ALPNProtocols: use.offersHttp2 ? ["h2", "http/1.1"] : ["http/1.1"],
+    });
+    (stream as unknown as Untyped)._releaseControl();
+    this.#adopt(stream).once("secure", () => {
+      const error = requiresClientCert ? this.#verify(stream) : null;
+      if (error !== null) this.#reject(error, stream.getProtocol() === "TLSv1.2");
+      else
+        void this.#checkAddress(use).then((wrong) =>
+          wrong === null ? this.#establish(stream) : this.fail(wrong),
+        );
+    });
+  }
+
+  /** Runs the client's side. */
+  dial(serverName: string): void {
+    const { credentials, options } = this.#context;
+    const stream = connect({
+      ...STREAM_OPTIONS,
+      socket: this.#raw.stream,
+      secureContext: credentials.clientContext,
+      servername: isIP(serverName) === 0 ? serverName : "",
+      // The checks follow below. Node's own would accept a common name in place of a SAN.
+      rejectUnauthorized: false,
+      checkServerIdentity: () => undefined,
+    });
+    this.#adopt(stream).once("secureConnect", () => {
+      const error = options.selfSigned
+        ? null
+        : (this.#verify(stream) ?? hostError(this.#certificate!, serverName));
+      if (error !== null) this.#reject(error, stream.getProtocol() === "TLSv1.3");
+      else this.#establish(stream);
+    });
+  }
+
+  /** Closes the connection, unless the handshake has ended. */
+  fail(reason: string): void {
+    if (this.#done === null) return;
+    this.#stream?.destroy();
+    this.#raw.destroy();
+    this.#finish(reason);
+  }
+
+  /** What is known about the remote side, with etcd's field names. */
+  logFields(): LogFields {
+    const certificate = this.#certificate;
+    return {
+      "remote-addr": this.#raw.remoteAddress,
+      "server-name": this.#stream?.servername || "",
+      "ip-addresses": certificate && altNames(certificate, "IP Address"),
+      "dns-names": certificate && altNames(certificate, "DNS"),
+    };
+  }
+
+  #adopt(stream: TLSSocket): TLSSocket {
+    this.#stream = stream;
+    return stream
+      .on("error", (error: Error) => this.fail(errorText(error)))
+      .on("end", () => this.fail(EOF));
+  }
+
+  /** The checks that both sides make. Returns the error, or null. */
+  #verify(stream: TLSSocket): string | null {
+    const { credentials, options } = this.#context;
+    if (stream.destroyed) return EOF;
+    const chainError = (stream as unknown as Untyped).ssl.verifyError();
+    const certificate = stream.getPeerX509Certificate();
+    this.#certificate = certificate;
+    if (certificate === undefined) return NO_CERTIFICATE;
+    if (chainError !== null) return errorText(chainError);
+    return allowListError(certificate, options) ?? credentials.revocationError(certificate);
+  }
+
+  async #checkAddress(use: TlsUse): Promise<string | null> {
+    const isChecked = use.checksRemoteAddress && !this.#context.options.skipClientSanVerification;
+    if (!isChecked || this.#certificate === undefined) return null;
+    return await remoteAddressError(this.#certificate, this.host);
+  }
+
+  /**
+   * Node cannot send an alert. But a TLS 1.2 server and a TLS 1.3 client have sent nothing encrypted
+   * at this point (`canAlert`), so an unencrypted alert can tell the remote side the reason.
+   */
+  #reject(reason: string, canAlert: boolean): void {
+    if (canAlert) this.#raw.write(BAD_CERTIFICATE_ALERT);
+    this.fail(reason);
+  }
+
+  /** Deferred, because Node reports the end of a handshake from inside OpenSSL. */
+  #establish(stream: TLSSocket): void {
+    this.#context.clock.defer(() => {
+      if (stream.destroyed) return this.fail(EOF);
+      const identity = this.#context.options.clientCertAuth ? this.#certificate : undefined;
+      const session = { commonName: identity === undefined ? null : commonName(identity) };
+      this.#finish(new SecureSocket(stream, this.#raw.remoteAddress, session));
+    });
+  }
+
+  #finish(result: ByteSocket | string): void {
+    const done = this.#done;
+    this.#done = null;
+    this.#context.clock.cancelTimer(this.#timer);
+    done?.(result);
+    this.#certificate = undefined;
+  }
+}

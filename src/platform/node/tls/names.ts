@@ -1,0 +1,91 @@
+// Checks the names in a certificate, by the rules of Go and etcd.
+
+import type { X509Certificate } from "node:crypto";
+import dns from "node:dns/promises";
+import { isIP } from "node:net";
+import type { TlsConfig } from "../../tls.ts";
+
+/** Leaves time for the forward lookups before the handshake times out. */
+const REVERSE_LOOKUP = { timeout: 2000, tries: 2 };
+
+/** The subject's common name; the last if there are several, as in Go; "" if there is none. */
+export function commonName(certificate: X509Certificate): string {
+  return [certificate.toLegacyObject().subject?.CN ?? ""].flat().at(-1)!;
+}
+
+/** The subject alternative names (SANs) of one type. */
+export function altNames(certificate: X509Certificate, type: "DNS" | "IP Address"): string[] {
+  // Node escapes commas inside a name, so a name cannot imitate a second entry.
+  return (certificate.subjectAltName ?? "")
+    .split(", ")
+    .filter((entry) => entry.startsWith(`${type}:`))
+    .map((entry) => entry.slice(type.length + 1));
+}
+
+/** Why the certificate is not valid for a host name or IP address, or null. Only SANs count. */
+export function hostError(certificate: X509Certificate, host: string): string | null {
+  const isAddress = isIP(host) !== 0;
+  const names = altNames(certificate, isAddress ? "IP Address" : "DNS");
+  const exact = host.toLowerCase().replace(/\.$/u, "");
+  const wildcard = exact.replace(/^[^.]+(?=\.)/u, "*");
+  const isValid = isAddress
+    ? certificate.checkIP(host.replace(/%.*/u, "")) !== undefined
+    : names.some((name) => [exact, wildcard].includes(name.toLowerCase()));
+  if (isValid) return null;
+  if (names.length > 0) return `x509: certificate is valid for ${names.join(", ")}, not ${host}`;
+  const type = isAddress ? "IP" : "DNS";
+  return `x509: cannot validate certificate for ${host} because it doesn't contain any ${type} SANs`;
+}
+
+/** Applies the lists of allowed common names and host names. Returns the error, or null. */
+export function allowListError(certificate: X509Certificate, config: TlsConfig): string | null {
+  const { allowedCommonNames: names = [], allowedHostnames: hosts = [] } = config;
+  const isAllowed =
+    (names.length === 0 || names.includes(commonName(certificate))) &&
+    (hosts.length === 0 || hosts.some((host) => hostError(certificate, host) === null));
+  return isAllowed ? null : "client certificate authentication failed";
+}
+
+/**
+ * Why a client at `ip` may not use this certificate, or null. The address must be an IP SAN, or
+ * match a DNS SAN by a forward or reverse lookup. A certificate without SANs is valid anywhere.
+ */
+export async function remoteAddressError(
+  certificate: X509Certificate,
+  ip: string,
+): Promise<string | null> {
+  const error = hostError(certificate, ip);
+  if (error === null) return null;
+  const names = altNames(certificate, "DNS");
+  if (names.length === 0) return altNames(certificate, "IP Address").length === 0 ? null : error;
+  const resolver = new dns.Resolver(REVERSE_LOOKUP);
+  // Both lookups run at once, so that a slow name server does not delay the other's match.
+  const lookups = [matchesForward(names, ip), matchesReverse(names, ip, resolver)];
+  const isMatch = (await Promise.race(lookups)) || (await Promise.all(lookups)).includes(true);
+  resolver.cancel();
+  return isMatch ? null : `tls: "${ip}" does not match any of DNSNames ["${names.join('" "')}"]`;
+}
+
+async function matchesForward(names: readonly string[], ip: string): Promise<boolean> {
+  for (const name of names.filter((each) => !each.startsWith("*."))) {
+    try {
+      const found = await dns.lookup(name, { all: true });
+      if (found.some(({ address }) => address === ip)) return true;
+    } catch {
+      // A name that does not resolve does not match.
+    }
+  }
+  return false;
+}
+
+async function matchesReverse(
+  names: readonly string[],
+  ip: string,
+  resolver: dns.Resolver,
+): Promise<boolean> {
+  const hosts = await resolver.reverse(ip).catch(() => []);
+  // Here etcd lets a wildcard stand for any number of labels.
+  return hosts.some((host) =>
+    names.some((name) => (name.startsWith("*.") ? host.endsWith(name.slice(1)) : host === name)),
+  );
+}

@@ -1,0 +1,86 @@
+import type { TLSSocket } from "node:tls";
+import type { ByteSocket, SocketHandler, TlsSession } from "../../network.ts";
+import { WRITE_HIGH_WATER_BYTES } from "../shared-input.ts";
+import { errorText } from "./failures.ts";
+
+/** The largest write that counts as sent once it is encrypted. It bounds the uncounted memory. */
+const UNCOUNTED_BYTES_MAX = 64 * 1024;
+
+/**
+ * An established TLS connection.
+ *
+ * Node encrypts a write to an idle socket at once, but reports completion an event-loop iteration
+ * later. `queuedBytes` leaves that write out. Otherwise callers could never reuse an output buffer.
+ */
+export class SecureSocket implements ByteSocket {
+  readonly remoteAddress: string;
+  readonly tls: TlsSession;
+  readonly copiesOnWrite = true;
+  readonly #stream: TLSSocket;
+  #handler: SocketHandler | null = null;
+  #error: string | null = null;
+  /** Invariant: Node has copied this many bytes at the head of the stream's queue. */
+  #uncountedBytes = 0;
+  #owesDrain = false;
+
+  constructor(stream: TLSSocket, remoteAddress: string, tls: TlsSession) {
+    this.#stream = stream;
+    this.remoteAddress = remoteAddress;
+    this.tls = tls;
+    stream.on("error", (error: Error) => {
+      this.#error ??= errorText(error);
+      // Node leaves the socket open after a bad record or a fatal alert.
+      stream.destroy();
+    });
+  }
+
+  attach(handler: SocketHandler): void {
+    const stream = this.#stream;
+    this.#handler = handler;
+    stream.on("end", () => handler.onEnd());
+    stream.on("close", () => handler.onClose(this.#error));
+    stream.on("data", (chunk: Buffer) => {
+      if (stream.destroyed) return;
+      // Parsers see one array type only, and rely on a `slice` that copies.
+      handler.onData(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length));
+    });
+  }
+
+  write(bytes: Uint8Array): boolean {
+    const stream = this.#stream;
+    if (!stream.writable) return true;
+    if (bytes.length === 0) return !this.#owesDrain;
+    const isUncounted = stream.writableLength === 0 && bytes.length <= UNCOUNTED_BYTES_MAX;
+    stream.write(bytes, this.#written);
+    if (isUncounted) this.#uncountedBytes = stream.writableLength;
+    this.#owesDrain ||= stream.writableLength > WRITE_HIGH_WATER_BYTES;
+    return !this.#owesDrain;
+  }
+
+  readonly #written = (): void => {
+    this.#uncountedBytes = 0;
+    if (!this.#owesDrain || this.#stream.writableLength > 0 || this.#stream.destroyed) return;
+    this.#owesDrain = false;
+    this.#handler?.onDrain();
+  };
+
+  queuedBytes(): number {
+    return this.#stream.writableLength - this.#uncountedBytes;
+  }
+
+  pause(): void {
+    this.#stream.pause();
+  }
+
+  resume(): void {
+    this.#stream.resume();
+  }
+
+  end(): void {
+    this.#stream.end();
+  }
+
+  destroy(): void {
+    this.#stream.destroy();
+  }
+}
