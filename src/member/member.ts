@@ -16,6 +16,7 @@ import { prepareDirectories } from "../replica/storage/directories.ts";
 import { Dispatcher } from "../rpc/dispatcher.ts";
 import { FrontEnds } from "./front-ends.ts";
 import { guardedPlatform } from "./guarded-platform.ts";
+import { installInterceptors } from "./interceptors.ts";
 import { Listeners } from "./listeners.ts";
 import { ReplicaHost } from "./replica-host.ts";
 import { StartWaits } from "./start-waits.ts";
@@ -92,12 +93,14 @@ class RunningMember implements Member {
   readonly #config: MemberConfig;
   readonly #platform: ProcessPlatform;
   readonly #tls: MemberTls;
+  readonly #dispatcher: Dispatcher;
   readonly #peerPort: PeerPort;
   readonly #host: ReplicaHost;
   readonly #frontEnds: FrontEnds;
   readonly #clientListeners: Listeners;
   readonly #peerListeners: Listeners;
   readonly #waits: StartWaits;
+  #closeInterceptors: (() => Promise<void>) | null = null;
   #closing: Promise<void> | null = null;
   #resolveClosed: (reason: Error | null) => void = () => {};
   #fatal: Error | null = null;
@@ -112,6 +115,7 @@ class RunningMember implements Member {
     const dispatcher = new Dispatcher(platform);
     this.#config = config;
     this.#platform = platform;
+    this.#dispatcher = dispatcher;
     this.#peerPort = new PeerPort(platform);
     this.#host = new ReplicaHost({
       ...tuning,
@@ -134,7 +138,13 @@ class RunningMember implements Member {
 
   /** Resolves when the member serves. After a rejection the caller must call `close`. */
   async start(): Promise<void> {
-    // Listeners come first: a taken port must leave no files behind, and liveness probes need an
+    // No call may arrive before the audit log and the rate limits are in place.
+    this.#closeInterceptors = await installInterceptors(
+      this.#config,
+      this.#platform,
+      this.#dispatcher,
+    );
+    // Listeners come next: a taken port must leave no data behind, and liveness probes need an
     // answer during the steps below, which can take any time.
     await this.#bind();
     prepareDirectories(this.#platform.disk, this.#config);
@@ -170,6 +180,8 @@ class RunningMember implements Member {
     this.#peerListeners.close();
     this.#tls.close();
     this.#peerPort.detach();
+    // All calls have ended, so the audit log is complete.
+    await this.#closeInterceptors?.();
     // The scheduler goes last, because closing the storage uses it.
     this.#platform.scheduler.stop();
     this.#resolveClosed(this.#fatal ?? error);

@@ -3,6 +3,7 @@ import type { Clock } from "./clock.ts";
 import type { Crypto } from "./crypto.ts";
 import type { Disk } from "./disk.ts";
 import type { Gzip } from "./gzip.ts";
+import type { LogFile, LogRotation } from "./log-file.ts";
 import type { Logger } from "./logger.ts";
 import type { Network } from "./network.ts";
 import type { Random } from "./random.ts";
@@ -29,6 +30,8 @@ export interface Platform {
   readonly random: Random;
   readonly crypto: Crypto;
   readonly logger: Logger;
+  /** Opens a file for the audit log. @throws Error */
+  readonly openLogFile?: (path: string, rotation: LogRotation) => LogFile;
   /** One for each member; its parts use it as `Metrics`. */
   readonly metrics: MetricsRegistry;
   readonly gzip?: Gzip;

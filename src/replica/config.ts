@@ -1,3 +1,4 @@
+import type { LogRotation } from "../platform/log-file.ts";
 import type { Address } from "../platform/network.ts";
 import type { TlsConfig, TlsVersion } from "../platform/tls.ts";
 import type { AutoCompaction } from "./compactor/auto-compactor.ts";
@@ -123,6 +124,13 @@ export interface MemberConfig {
   readonly maxTxnOps: number;
   /** Largest proposal; a gRPC message may have 512 KiB more, as in etcd. */
   readonly maxRequestBytes: number;
+  /** Requests per second from one IP address; 0 is unlimited. */
+  readonly rateLimitPerAddress: number;
+  /** Requests per second of one authenticated user; 0 is unlimited. */
+  readonly rateLimitPerUser: number;
+  /** The path of the audit log; empty for none. */
+  readonly auditLog: string;
+  readonly auditLogRotation: LogRotation;
   /** HTTP/2 streams on one connection; at most 4294967295. */
   readonly maxConcurrentStreams: number;
   /** A client that pings more often is disconnected; 0 disables the check. */
@@ -222,6 +230,16 @@ const DEFAULT_BEHAVIOUR = {
   maxSnapshots: 5,
   maxWals: 5,
   memoryLimitBytes: 0,
+  rateLimitPerAddress: 0,
+  rateLimitPerUser: 0,
+  auditLog: "",
+  auditLogRotation: {
+    maxSizeBytes: 100 * 1024 * 1024,
+    maxBackups: 10,
+    maxAgeMs: 0,
+    compress: false,
+    localTime: false,
+  },
   quotaBackendBytes: DEFAULT_QUOTA_BACKEND_BYTES,
   backendBatchIntervalMs: 100,
   backendBatchLimitOps: 10_000,

@@ -1,10 +1,11 @@
 /** The calls in flight in one process. Each begins in `begin` and ends in `#end`. */
 import type { Clock } from "../platform/clock.ts";
+import type { WatchCreateRequest } from "../proto/gen/etcdserverpb.ts";
 import { Call, type Interceptor } from "./call.ts";
 import { Deadlines } from "./deadlines.ts";
 import type { WireError } from "./errors.ts";
 import type { RpcMethod } from "./methods.ts";
-import { PulledMessage } from "./pulled-message.ts";
+import { PulledMessage, tapHead } from "./pulled-message.ts";
 import {
   anonymousCaller,
   type ByteSource,
@@ -105,16 +106,15 @@ export class CallTable implements ReplySink {
   reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const call = this.find(callId);
     if (call === null) return;
-    const { interceptors } = this;
-    for (let i = 0; i < interceptors.length; i++)
-      interceptors[i]!.replying?.(call, bytes, start, end);
+    this.#replying(call, bytes, start, end);
     this.#end(call, Code.ok, "").reply(callId, bytes, start, end);
   }
 
   replyFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
     const frontEnd = this.#frontEnd(callId);
-    if (frontEnd === null) source.release();
-    else frontEnd.replyFrom(callId, totalBytes, this.#track(callId, totalBytes, source));
+    if (frontEnd === null) return source.release();
+    const tapped = this.interceptors.length === 0 ? source : this.#tap(callId, totalBytes, source);
+    frontEnd.replyFrom(callId, totalBytes, this.#track(callId, totalBytes, tapped));
   }
 
   send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
@@ -161,6 +161,40 @@ export class CallTable implements ReplySink {
 
   caller(callId: CallId): Caller {
     return this.find(callId)?.caller ?? NO_CALLER;
+  }
+
+  /** Runs `Interceptor.admitWatch`, and returns the first refusal. */
+  admitWatch(callId: CallId): WireError | null {
+    const call = this.find(callId);
+    if (call === null) return null;
+    let refusal: WireError | null = null;
+    for (const each of this.interceptors) refusal ??= each.admitWatch?.(call) ?? null;
+    return refusal;
+  }
+
+  /** Runs `Interceptor.watchAnswered`. */
+  watchAnswered(
+    callId: CallId,
+    request: WatchCreateRequest,
+    reason: string,
+    revision: number,
+  ): void {
+    const call = this.find(callId);
+    if (call === null) return;
+    for (const each of this.interceptors) each.watchAnswered?.(call, request, reason, revision);
+  }
+
+  #replying(call: Call, bytes: Uint8Array, start: number, end: number): void {
+    const { interceptors } = this;
+    for (let i = 0; i < interceptors.length; i++)
+      interceptors[i]!.replying?.(call, bytes, start, end);
+  }
+
+  #tap(callId: CallId, totalBytes: number, source: ByteSource): ByteSource {
+    return tapHead(source, totalBytes, (head) => {
+      const call = this.find(callId);
+      if (call !== null) this.#replying(call, head, 0, head.length);
+    });
   }
 
   #frontEnd(callId: CallId): FrontEnd | null {

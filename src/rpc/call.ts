@@ -1,4 +1,5 @@
 /** The record of a call, and the interfaces of the code that acts on it. */
+import type { WatchCreateRequest } from "../proto/gen/etcdserverpb.ts";
 import type { WireError } from "./errors.ts";
 import type { RpcMethod } from "./methods.ts";
 import type { Caller, CallId, Code, FrontEnd } from "./rpc.ts";
@@ -62,11 +63,20 @@ export class Call {
  */
 export interface Interceptor {
   /**
+   * Runs once, when the request has arrived: before authentication, and before the call waits for a
+   * service. Returns an error to refuse it; the other interceptors see the request all the same.
+   */
+  received?(call: Call, bytes: Uint8Array, start: number, end: number): WireError | null;
+  /**
    * Runs once, just before the service gets the call. Returns an error to refuse it.
    * `bytes[start, end)` is the request; it is empty if the client streams. May throw ProtoError.
    */
   admit?(call: Call, bytes: Uint8Array, start: number, end: number): WireError | null;
-  /** Sees a unary response just before `ended`, unless the response is pulled from a source. */
+  /** Like `admit`, for each watch creation on a stream. An error refuses only that watch. */
+  admitWatch?(call: Call): WireError | null;
+  /** A watch was created at `revision`, or refused if `reason` is not empty. */
+  watchAnswered?(call: Call, request: WatchCreateRequest, reason: string, revision: number): void;
+  /** Sees a unary response before `ended`; of a pulled one, only the first RESPONSE_HEAD_BYTES. */
   replying?(call: Call, bytes: Uint8Array, start: number, end: number): void;
   /** Runs exactly once for each call, even if the call never reached `admit`. */
   ended?(call: Call, code: Code, message: string): void;

@@ -72,6 +72,24 @@ export class Dispatcher {
 
   /** Dispatches a unary or server-streaming call with its request. */
   request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const refusal =
+      this.calls.interceptors.length === 0 ? null : this.#received(callId, bytes, start, end);
+    if (refusal === null) this.#dispatch(callId, bytes, start, end);
+    else this.calls.abort(callId, refusal);
+  }
+
+  #received(callId: CallId, bytes: Uint8Array, start: number, end: number): WireError | null {
+    const call = this.calls.find(callId);
+    if (call === null) return null;
+    let first: WireError | null = null;
+    for (const interceptor of this.calls.interceptors) {
+      const refusal = interceptor.received?.(call, bytes, start, end) ?? null;
+      first ??= refusal;
+    }
+    return first;
+  }
+
+  #dispatch(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const call = this.calls.find(callId);
     if (call === null) return;
     if (this.#service === null) return this.#wait(call, copyOf(bytes, start, end));
@@ -196,7 +214,7 @@ export class Dispatcher {
     const { id } = call;
     if (this.#isClosed) this.calls.abort(id, WIRE_ERRORS.stopped);
     else
-      this.#waiting.add(call, request.length, () => this.request(id, request, 0, request.length));
+      this.#waiting.add(call, request.length, () => this.#dispatch(id, request, 0, request.length));
   }
 
   /** Returns false if the call cannot continue in the next service. */

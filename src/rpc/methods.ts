@@ -191,6 +191,9 @@ const RULES = {
 /** The path of a method in `METHODS`. */
 export type MethodPath = keyof typeof RULES;
 
+/** The decoded request of a method. */
+export type RequestOf<Path extends MethodPath> = ReturnType<(typeof RULES)[Path]["decode"]>;
+
 /** Every method of the API, indexed by method id. */
 export const METHODS: readonly RpcMethod[] = methodEntries.map((entry, id) => {
   const path = `${entry.service}/${entry.name}`;

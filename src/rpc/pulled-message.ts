@@ -11,6 +11,34 @@ export function drainSource(source: ByteSource, bytes: number): Uint8Array | nul
   return count < 0 ? null : all;
 }
 
+/** Enough for the largest response header (46 bytes) and the field after it. */
+const RESPONSE_HEAD_BYTES = 64;
+
+/** Wraps a source, and calls `onHead` once its first RESPONSE_HEAD_BYTES have been read. */
+export function tapHead(
+  source: ByteSource,
+  totalBytes: number,
+  onHead: (head: Uint8Array) => void,
+): ByteSource {
+  const head = new Uint8Array(Math.min(totalBytes, RESPONSE_HEAD_BYTES));
+  let length = 0;
+  return {
+    read(into, at, maxBytes) {
+      const count = source.read(into, at, maxBytes);
+      const wanted = Math.min(count, head.length - length);
+      if (wanted <= 0) return count;
+      head.set(into.subarray(at, at + wanted), length);
+      length += wanted;
+      if (length === head.length) onHead(head);
+      return count;
+    },
+    release: () => source.release(),
+    get failure() {
+      return source.failure;
+    },
+  };
+}
+
 /**
  * A message that a front end is pulling from a service. Sources read from the store, and a slow
  * client can outlive the store, so this wrapper can disconnect the front end from the source.

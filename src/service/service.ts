@@ -155,6 +155,7 @@ export class Service implements RpcService {
     this.watch = new WatchService({
       ...context,
       memory: memory.account("watchers"),
+      calls: options.dispatcher.calls,
       progressIntervalMs: options.watchProgressIntervalMs,
     });
     this.leases = new LeaseCalls({

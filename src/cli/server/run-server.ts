@@ -40,7 +40,7 @@ export async function openLog(log: LogSettings): Promise<NodeLogger> {
   const isTerminal = log.format === "auto" && process.stderr.isTTY;
   const format = isTerminal || log.format === "console" ? "console" : "json";
   try {
-    return createNodeLogger({ outputs: log.outputs, level: log.level, format });
+    return createNodeLogger({ ...log, format });
   } catch (error) {
     const logger = createNodeLogger({ outputs: ["stderr"], level: "info", format });
     logger.fatal("cannot open the log", { error: String(error) });

@@ -1,9 +1,9 @@
 import fs from "node:fs";
+import type { LogRotation } from "../log-file.ts";
+import { NodeLogFile, openLogFile } from "./log-file.ts";
 
 /** Maximum characters queued per output. Further lines are dropped. */
 const QUEUE_CHARS_MAX = 4 * 1024 * 1024;
-/** Delay before retrying a write after EAGAIN, in ms. */
-const RETRY_MS = 100;
 /** How long an exiting process waits for its outputs to drain, in ms. */
 const CLOSE_TIMEOUT_MS = 1000;
 
@@ -14,8 +14,6 @@ const STANDARD_FDS: ReadonlyMap<string, 1 | 2> = new Map([
   ["stdout", 1],
 ]);
 
-const NO_BYTES = new Uint8Array(0);
-
 /** The outputs of a log: each line goes to all of them. */
 export class LineSinks {
   readonly #sinks: readonly LineSink[];
@@ -25,9 +23,13 @@ export class LineSinks {
    * `outputs` as in `NodeLoggerOptions`; `convert` changes each line. @throws Error when a file
    * cannot be opened.
    */
-  constructor(outputs: readonly string[], convert: ((line: string) => string) | null) {
+  constructor(
+    outputs: readonly string[],
+    convert: ((line: string) => string) | null,
+    rotation: LogRotation | null,
+  ) {
     this.#convert = convert;
-    this.#sinks = outputs.map((output) => new LineSink(openOutput(output)));
+    this.#sinks = outputs.map((output) => new LineSink(openOutput(output, rotation)));
   }
 
   write(line: string): void {
@@ -59,14 +61,18 @@ export class LineSinks {
  * Opens an output: a standard one by its name, otherwise a file. @throws Error when it cannot be
  * opened.
  */
-function openOutput(output: string): number {
+function openOutput(output: string, rotation: LogRotation | null): NodeLogFile {
   const standard = STANDARD_FDS.get(output);
-  if (standard === undefined) return fs.openSync(output, "a");
+  if (standard === undefined) {
+    return rotation === null
+      ? new NodeLogFile(fs.openSync(output, "a"))
+      : openLogFile(output, rotation);
+  }
   // Using `process.stdout` makes writes to a full pipe fail instead of block. A blocked thread
   // would keep the process from ending.
   const stream = standard === 1 ? process.stdout : process.stderr;
   stream.on("error", () => {});
-  return standard;
+  return new NodeLogFile(standard);
 }
 
 /**
@@ -74,17 +80,14 @@ function openOutput(output: string): number {
  * but never stops the member.
  */
 class LineSink {
-  readonly #fd: number;
+  readonly #file: NodeLogFile;
   #queue = "";
-  /** Bytes that are being written, or that the output has not taken yet. */
-  #unwritten: Uint8Array = NO_BYTES;
   #isWriting = false;
-  #retry: NodeJS.Timeout | undefined;
   #closing: Promise<void> | null = null;
   #closed: () => void = () => {};
 
-  constructor(fd: number) {
-    this.#fd = fd;
+  constructor(file: NodeLogFile) {
+    this.#file = file;
   }
 
   write(text: string): void {
@@ -104,53 +107,18 @@ class LineSink {
   }
 
   flush(): void {
-    clearTimeout(this.#retry);
-    // Skip the bytes of a write that is still in flight.
-    let rest: Uint8Array = this.#retry === undefined ? NO_BYTES : this.#unwritten;
-    rest = Buffer.concat([rest, Buffer.from(this.#queue)]);
-    this.#queue = "";
-    const untilMs = performance.now() + CLOSE_TIMEOUT_MS;
-    while (rest.length > 0 && performance.now() < untilMs) {
-      try {
-        rest = rest.subarray(fs.writeSync(this.#fd, rest));
-      } catch (error) {
-        if (!isBusy(error)) return;
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, RETRY_MS);
-      }
-    }
+    this.#file.writeSync(this.#takeQueue(), CLOSE_TIMEOUT_MS);
   }
 
   #next(): void {
     this.#isWriting = this.#queue !== "";
-    if (!this.#isWriting) {
-      if (this.#closing !== null) this.#end();
-      return;
-    }
-    this.#unwritten = Buffer.from(this.#queue);
+    if (this.#isWriting) this.#file.write(this.#takeQueue(), () => this.#next());
+    else if (this.#closing !== null) void this.#file.close().then(this.#closed);
+  }
+
+  #takeQueue(): Uint8Array {
+    const bytes = Buffer.from(this.#queue);
     this.#queue = "";
-    this.#send();
+    return bytes;
   }
-
-  #end(): void {
-    // The standard outputs belong to the process.
-    if (this.#fd > 2) fs.closeSync(this.#fd);
-    this.#closed();
-  }
-
-  #send(): void {
-    this.#retry = undefined;
-    fs.write(this.#fd, this.#unwritten, (error, written) => {
-      if (error !== null && isBusy(error)) {
-        this.#retry = setTimeout(() => this.#send(), RETRY_MS);
-        return;
-      }
-      this.#unwritten = error === null ? this.#unwritten.subarray(written) : NO_BYTES;
-      if (this.#unwritten.length > 0) this.#send();
-      else this.#next();
-    });
-  }
-}
-
-function isBusy(error: unknown): boolean {
-  return (error as NodeJS.ErrnoException).code === "EAGAIN";
 }

@@ -1,4 +1,5 @@
 import pino from "pino";
+import type { LogRotation } from "../log-file.ts";
 import type { LogFields, Logger, LogLevel } from "../logger.ts";
 import { LineSampler } from "./logger-sampler.ts";
 import { LineSinks } from "./logger-sinks.ts";
@@ -9,6 +10,8 @@ export interface NodeLoggerOptions {
   /** One of etcd's names. With `panic` and `fatal` only `fatal` writes anything. */
   readonly level: string;
   readonly format: "json" | "console";
+  /** Applies to the outputs that are files. Default: no rotation. */
+  readonly rotation?: LogRotation | null;
 }
 
 /** A logger with methods that only the program itself may use. */
@@ -30,7 +33,8 @@ const PINO_LEVELS: Readonly<Record<string, string>> = { dpanic: "fatal", panic: 
  * @throws Error when a file cannot be opened.
  */
 export function createNodeLogger(options: NodeLoggerOptions): NodeLogger {
-  const sinks = new LineSinks(options.outputs, options.format === "console" ? consoleLine : null);
+  const convert = options.format === "console" ? consoleLine : null;
+  const sinks = new LineSinks(options.outputs, convert, options.rotation ?? null);
   const logger = pino(
     {
       base: null,

@@ -5,6 +5,7 @@ import type { Platform } from "../platform.ts";
 import { NodeClock } from "./clock.ts";
 import { nodeCrypto } from "./crypto.ts";
 import { NodeDisk } from "./disk.ts";
+import { openLogFile } from "./log-file.ts";
 import { NodeNetwork } from "./network.ts";
 import { maxDescriptors, registerProcessMetrics } from "./process-metrics.ts";
 import { NodeRandom } from "./random.ts";
@@ -56,6 +57,7 @@ export function nodePlatform(logger: Logger): NodePlatform {
     random: new NodeRandom(),
     crypto: nodeCrypto,
     logger,
+    openLogFile,
     metrics,
     close: () => {
       stopSampling();

@@ -39,6 +39,8 @@ const ACCOUNTS = {
   watchers: { max: 512, min: 8 },
   /** Some 60,000 lock waiters and election observers. */
   locks: { max: 64, min: 2 },
+  /** Audit records that are not written yet: some 80,000. */
+  audit: { max: 32, min: 4 },
   /** Proposals that are not committed yet. */
   proposals: { max: 128, min: 16 },
   /** Raft entries that are kept in memory for slow followers. */

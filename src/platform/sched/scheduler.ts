@@ -24,6 +24,8 @@ export const SLICE_MS = {
   request: 1,
   /** Delivering new events to synced watchers. */
   watch: 1,
+  /** Queued lease renewals and HTTP health checks. They are cheap, and wait for no other task. */
+  liveness: 0.5,
   /** Compressing replies and writing large ones. */
   bulk: 0.5,
   /** Everything long: large ranges, unsynced watchers, hashes, compaction, transfers. */

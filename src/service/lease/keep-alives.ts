@@ -300,7 +300,7 @@ export class KeepAlives implements Handler {
   }
 
   #work(): void {
-    this.#options.scheduler.add(this.#task);
+    this.#options.scheduler.add(this.#task, "liveness");
   }
 
   /** Works on one call; true when there is none. */

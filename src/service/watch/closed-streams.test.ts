@@ -13,6 +13,7 @@ import {
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { HeaderWriter } from "../header.ts";
+import { CallTable } from "../../rpc/call-table.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { WatchService } from "./watch-service.ts";
 
@@ -44,6 +45,7 @@ function newRig() {
   const scheduler = new StalledScheduler(clock);
   const sink = SILENT_SINK;
   const watch = new WatchService({
+    calls: new CallTable(clock),
     ...{ clock, store, scheduler, sink, maxRequestBytes: 1024, progressIntervalMs: 1000 },
     memory: new MemoryBudget().account("watchers"),
     random: { uint32: () => 1 } as Random,

@@ -22,6 +22,7 @@ export interface WatchServiceOptions {
   readonly header: HeaderWriter;
   readonly scheduler: Scheduler;
   readonly sink: ReplySink;
+  readonly calls: WatchStreamContext["calls"];
   readonly memory: MemoryAccount;
   readonly maxRequestBytes: number;
   /** --watch-progress-notify-interval. */
@@ -64,6 +65,7 @@ export class WatchService implements Handler {
       ...{ clock, store, hub, sink, scheduler, responses, outbox },
       fragmentBytes: maxRequestBytes + FRAGMENT_EXTRA_BYTES,
       memory,
+      calls: options.calls,
       onEnd: (callId) => this.cancel(callId),
       onEvents: (count) => {
         this.eventsSent += count;

@@ -5,6 +5,7 @@ import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import { decodeWatchRequest, type WatchCreateRequest } from "../../proto/gen/etcdserverpb.ts";
+import type { CallTable } from "../../rpc/call-table.ts";
 import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 import { LargeDelivery } from "./large-delivery.ts";
 import type { Outbox, OutboxOwner } from "./outbox.ts";
@@ -48,6 +49,7 @@ export interface WatchStreamContext {
   readonly store: KvStore;
   readonly hub: WatchHub;
   readonly sink: ReplySink;
+  readonly calls: Pick<CallTable, "admitWatch" | "watchAnswered">;
   readonly responses: WatchResponses;
   readonly outbox: Outbox;
   readonly scheduler: Scheduler;
@@ -236,15 +238,18 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   }
 
   #create(request: WatchCreateRequest): void {
-    const { store, hub, memory } = this.#context;
+    const { store, hub, memory, calls } = this.#context;
     const revision = store.currentRevision;
     const spec = readSpec(request);
+    const limited = calls.admitWatch(this.callId);
     let reason = "";
-    if (request.startRevision < 0) reason = REASON_COMPACTED;
+    if (limited !== null) reason = limited.message;
+    else if (request.startRevision < 0) reason = REASON_COMPACTED;
     else if (spec === null) reason = REASON_EMPTY_RANGE;
     else if (this.#watchers.has(request.watchId) && request.watchId !== 0n) {
       reason = REASON_DUPLICATE_ID;
     } else if (!memory.tryTake(watcherBytes(spec))) reason = REASON_TOO_MANY;
+    calls.watchAnswered(this.callId, request, reason, revision);
     if (reason !== "" || spec === null) {
       const refusal = { created: true, canceled: true, cancelReason: reason };
       this.#control(revision, NO_WATCH_ID, refusal);

@@ -47,6 +47,13 @@ export const MEMBER_FLAGS = section("Member", [
   ],
   ["max-wals", "uint", "5", "WAL files kept, 0 for all."],
   [
+    "rate-limit-per-address",
+    "uint",
+    "0",
+    "Requests per second from one IP address; 0 is unlimited.",
+  ],
+  ["rate-limit-per-user", "uint", "0", "Requests per second of one user; 0 is unlimited."],
+  [
     "memory-limit",
     "size",
     "0",

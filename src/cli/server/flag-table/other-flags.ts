@@ -148,14 +148,18 @@ export const LOGGING_FLAGS = section("Logging", [
   ],
   ["log-level", "string", "info", "debug, info, warn, error, panic or fatal."],
   ["log-format", "string", "json", "json or console."],
-  ["enable-log-rotation", "bool", "false", "Rotates the log's one file.", IGNORED],
+  ["enable-log-rotation", "bool", "false", "Rotates the file in --log-outputs."],
   [
     "log-rotation-config-json",
     "string",
     '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
-    "How to rotate: MB, days, files.",
-    IGNORED,
+    "Size in MiB at which to rotate; days and number of rotated files to keep (0 keeps all).",
   ],
+  ["audit-log", "string", "", "File that gets one JSON line for each client request."],
+  ["audit-log-max-size", "size", "100MiB", "Size at which the audit log is rotated; 0 is never."],
+  ["audit-log-max-backups", "uint", "10", "Rotated audit files to keep; 0 keeps all."],
+  ["audit-log-max-age", "duration", "0s", "Deletes older rotated audit files; 0 is no limit."],
+  ["audit-log-compress", "bool", "false", "Compresses rotated audit files with gzip."],
 ]);
 
 /** Traces sent to a collector. */

@@ -7,6 +7,7 @@ import { needsResolving } from "../../../replica/bootstrap/resolved-urls.ts";
 import type { AutoCompaction } from "../../../replica/compactor/auto-compactor.ts";
 import type { Parsed } from "../../go/go-number.ts";
 import { parseRetention } from "./retention.ts";
+import { auditRotation } from "./rotation.ts";
 import type { Settings } from "./settings.ts";
 import { isUnspecified, parseUrl } from "../../common/urls.ts";
 
@@ -197,6 +198,10 @@ function watchProgressInterval(settings: Settings): number {
 
 function requestSettings(settings: Settings) {
   return {
+    auditLog: settings.text("audit-log"),
+    auditLogRotation: auditRotation(settings),
+    rateLimitPerAddress: settings.number("rate-limit-per-address"),
+    rateLimitPerUser: settings.number("rate-limit-per-user"),
     maxTxnOps: settings.number("max-txn-ops"),
     maxRequestBytes: settings.number("max-request-bytes"),
     maxConcurrentStreams: settings.number("max-concurrent-streams"),

@@ -1,3 +1,4 @@
+import type { LogRotation } from "../../../platform/log-file.ts";
 import type { MemberConfig } from "../../../replica/config.ts";
 import {
   advertiseClientUrls,
@@ -12,6 +13,7 @@ import { readEnvironment } from "./environment.ts";
 import { parseCommandLine } from "./go-flags.ts";
 import { exposureNotes, ignoredNotes, refusal } from "./unsupported.ts";
 import type { Note } from "./note.ts";
+import { logRotation } from "./rotation.ts";
 import { Settings } from "./settings.ts";
 import { validate } from "./validate.ts";
 import type { Value } from "./values.ts";
@@ -31,6 +33,8 @@ export interface LogSettings {
   readonly level: string;
   /** `auto` when not configured: console format on a terminal, otherwise JSON. */
   readonly format: "json" | "console" | "auto";
+  /** Null without --enable-log-rotation. */
+  readonly rotation?: LogRotation | null;
 }
 
 /** What the program has to do after reading its flags. */
@@ -115,10 +119,17 @@ function fromSettings(
   }
   const chosen = settings.text("log-format") === "console" ? "console" : "json";
   const format = settings.isSet("log-format") ? chosen : "auto";
+  const rotation = logRotation(settings);
+  if ("error" in rotation) return invalid(rotation.error, early);
   return {
     kind: "run",
     config: buildConfig(settings, cluster.value, advertised.value),
-    log: { outputs: settings.list("log-outputs"), level: settings.text("log-level"), format },
+    log: {
+      outputs: settings.list("log-outputs"),
+      level: settings.text("log-level"),
+      format,
+      rotation: rotation.value,
+    },
     notes: [...early, ...ignoredNotes(settings), ...exposureNotes(settings)],
   };
 }

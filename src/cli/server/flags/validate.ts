@@ -3,6 +3,7 @@ import { MAX_CLUSTER_VERSIONS } from "../../../replica/config.ts";
 import type { MemberUrl } from "../../../replica/config.ts";
 import { goDuration } from "../../go/go-text.ts";
 import { parseRetention } from "./retention.ts";
+import { checkRotation } from "./rotation.ts";
 import type { Settings } from "./settings.ts";
 import { bindError, hostError } from "../../common/urls.ts";
 
@@ -50,12 +51,8 @@ function checkLogging(settings: Settings): string | null {
   if (outputs.length > 1 && outputs.includes("default")) {
     return `multi logoutput for "default" is not supported yet`;
   }
-  if (settings.bool("enable-log-rotation")) {
-    const files = outputs.filter((each) => !["default", "stderr", "stdout"].includes(each));
-    if (outputs.length !== 1 || files.length !== 1) {
-      return "--log-outputs requires a single file path when --log-rotate-config-json is defined";
-    }
-  }
+  const rotationError = checkRotation(settings);
+  if (rotationError !== null) return rotationError;
   const level = settings.text("log-level");
   if (!["debug", "info", "warn", "error", "dpanic", "panic", "fatal"].includes(level)) {
     return `unrecognized level: "${level}"`;

@@ -1,0 +1,39 @@
+import type { LogFile } from "../platform/log-file.ts";
+import type { ProcessPlatform } from "../platform/sched/resources.ts";
+import type { MemberConfig } from "../replica/config.ts";
+import { StartError } from "../replica/start-error.ts";
+import type { Dispatcher } from "../rpc/dispatcher.ts";
+
+/**
+ * Loads and registers the rate limiter and the audit log, each only if it is configured. Resolves
+ * with the function that closes them.
+ * @throws StartError, by rejection, if the audit log cannot be opened.
+ */
+export async function installInterceptors(
+  config: MemberConfig,
+  platform: ProcessPlatform,
+  dispatcher: Dispatcher,
+): Promise<() => Promise<void>> {
+  if (config.rateLimitPerAddress > 0 || config.rateLimitPerUser > 0) {
+    const { RateLimiter } = await import("../rpc/rate-limiter.ts");
+    dispatcher.intercept(new RateLimiter(config, platform));
+  }
+  if (config.auditLog === "") return () => Promise.resolve();
+  const { AuditLog } = await import("../rpc/audit/audit-log.ts");
+  const audit = new AuditLog(platform, openAuditFile(config, platform));
+  dispatcher.intercept(audit);
+  return () => audit.close();
+}
+
+function openAuditFile(config: MemberConfig, { openLogFile }: ProcessPlatform): LogFile {
+  try {
+    if (openLogFile === undefined) throw new Error("the platform has no log files");
+    return openLogFile(config.auditLog, config.auditLogRotation);
+  } catch (error) {
+    throw new StartError(
+      `cannot open the audit log ${config.auditLog}: ${(error as Error).message}`,
+      "Give --audit-log a file that this user may write, or a pipe that has a reader.",
+      error,
+    );
+  }
+}

@@ -1,0 +1,160 @@
+// What the audit log records of each method's request and response.
+//
+// Invariant: a field is copied only by its name, so values, passwords, hashes and tokens cannot
+// reach the log, and neither can fields that are added to the API later.
+
+import { PermissionType } from "../../proto/gen/authpb.ts";
+import * as pb from "../../proto/gen/etcdserverpb.ts";
+import type { LeaderKey } from "../../proto/gen/v3electionpb.ts";
+import { Cursor, ProtoError, readBytes, readTag } from "../../proto/wire.ts";
+import type { MethodPath, RequestOf, RpcMethod } from "../methods.ts";
+import { bytesField, type Fields, hexId, keyFields, truncate } from "./fields.ts";
+import { TxnSummary } from "./txn-summary.ts";
+
+/** The loggable part of a request. */
+export interface RequestSummary {
+  /** True if the request may change the cluster's state. */
+  readonly isWrite: boolean;
+  readonly fields: Fields | undefined;
+}
+
+const TXN = "etcdserverpb.KV/Txn";
+const TAG_HEADER = 0x0a;
+const TAG_SUCCEEDED = 0x10;
+
+const read = (fields?: Fields): RequestSummary => ({ isWrite: false, fields });
+const write = (fields?: Fields): RequestSummary => ({ isWrite: true, fields });
+
+const range = (r: pb.RangeRequest) => read({ ...keyFields(r), revision: r.revision || undefined });
+const user = (name: string) => ({ user: truncate(name) });
+const role = (name: string) => ({ role: truncate(name) });
+const acquire = (r: { name: Uint8Array; lease: bigint }) =>
+  write({ ...bytesField("name", r.name), lease: hexId(r.lease) });
+const asLeader = ({ leader }: { leader: LeaderKey | undefined }) =>
+  write(leader && { ...bytesField("name", leader.name), ...keyFields(leader) });
+
+/** A URL may have a password before its host. */
+function peerUrls(urls: readonly string[]): Fields {
+  return { peer_urls: truncate(urls.join(",")).replaceAll(/\/\/[^/]*@/g, "//") };
+}
+
+function enumName(values: Readonly<Record<string, number>>, value: number): string | number {
+  return Object.keys(values).find((name) => values[name] === value) ?? value;
+}
+
+/** The type makes a row mandatory for each new method. */
+const SUMMARIES: {
+  readonly [Path in Exclude<MethodPath, typeof TXN>]: (request: RequestOf<Path>) => RequestSummary;
+} = {
+  "etcdserverpb.KV/Range": range,
+  "etcdserverpb.KV/RangeStream": range,
+  "etcdserverpb.KV/Put": (r) => write({ ...keyFields(r), lease: hexId(r.lease) }),
+  "etcdserverpb.KV/DeleteRange": (r) => write(keyFields(r)),
+  "etcdserverpb.KV/Compact": (r) => write({ revision: r.revision }),
+  "etcdserverpb.Watch/Watch": () => read(),
+  "etcdserverpb.Lease/LeaseGrant": (r) => write({ lease: hexId(r.id), ttl: r.ttl }),
+  "etcdserverpb.Lease/LeaseRevoke": (r) => write({ lease: hexId(r.id) }),
+  "etcdserverpb.Lease/LeaseKeepAlive": () => read(),
+  "etcdserverpb.Lease/LeaseTimeToLive": (r) => read({ lease: hexId(r.id) }),
+  "etcdserverpb.Lease/LeaseLeases": () => read(),
+  "etcdserverpb.Cluster/MemberAdd": (r) => write({ ...peerUrls(r.peerURLs), learner: r.isLearner }),
+  "etcdserverpb.Cluster/MemberRemove": (r) => write({ member: hexId(r.id) }),
+  "etcdserverpb.Cluster/MemberUpdate": (r) =>
+    write({ member: hexId(r.id), ...peerUrls(r.peerURLs) }),
+  "etcdserverpb.Cluster/MemberList": () => read(),
+  "etcdserverpb.Cluster/MemberPromote": (r) => write({ member: hexId(r.id) }),
+  "etcdserverpb.Maintenance/Alarm": (r) => ({
+    isWrite: r.action !== pb.AlarmRequestAlarmAction.GET,
+    fields: {
+      action: enumName(pb.AlarmRequestAlarmAction, r.action),
+      alarm: enumName(pb.AlarmType, r.alarm),
+      member: hexId(r.memberID),
+    },
+  }),
+  "etcdserverpb.Maintenance/Status": () => read(),
+  "etcdserverpb.Maintenance/Defragment": () => write(),
+  "etcdserverpb.Maintenance/Hash": () => read(),
+  "etcdserverpb.Maintenance/HashKV": () => read(),
+  "etcdserverpb.Maintenance/Snapshot": () => read(),
+  "etcdserverpb.Maintenance/MoveLeader": (r) => write({ member: hexId(r.targetID) }),
+  "etcdserverpb.Maintenance/Downgrade": (r) =>
+    write({
+      action: enumName(pb.DowngradeRequestDowngradeAction, r.action),
+      version: truncate(r.version),
+    }),
+  "etcdserverpb.Auth/AuthEnable": () => write(),
+  "etcdserverpb.Auth/AuthDisable": () => write(),
+  "etcdserverpb.Auth/AuthStatus": () => read(),
+  "etcdserverpb.Auth/Authenticate": (r) => read(user(r.name)),
+  "etcdserverpb.Auth/UserAdd": (r) => write(user(r.name)),
+  "etcdserverpb.Auth/UserGet": (r) => read(user(r.name)),
+  "etcdserverpb.Auth/UserList": () => read(),
+  "etcdserverpb.Auth/UserDelete": (r) => write(user(r.name)),
+  "etcdserverpb.Auth/UserChangePassword": (r) => write(user(r.name)),
+  "etcdserverpb.Auth/UserGrantRole": (r) => write({ ...user(r.user), ...role(r.role) }),
+  "etcdserverpb.Auth/UserRevokeRole": (r) => write({ ...user(r.name), ...role(r.role) }),
+  "etcdserverpb.Auth/RoleAdd": (r) => write(role(r.name)),
+  "etcdserverpb.Auth/RoleGet": (r) => read(role(r.role)),
+  "etcdserverpb.Auth/RoleList": () => read(),
+  "etcdserverpb.Auth/RoleDelete": (r) => write(role(r.role)),
+  "etcdserverpb.Auth/RoleGrantPermission": ({ name, perm }) =>
+    write({
+      ...role(name),
+      permission: perm && enumName(PermissionType, perm.permType),
+      ...(perm && keyFields(perm)),
+    }),
+  "etcdserverpb.Auth/RoleRevokePermission": (r) => write({ ...role(r.role), ...keyFields(r) }),
+  "grpc.health.v1.Health/Check": () => read(),
+  "grpc.health.v1.Health/List": () => read(),
+  "grpc.health.v1.Health/Watch": () => read(),
+  "v3electionpb.Election/Campaign": acquire,
+  "v3electionpb.Election/Proclaim": asLeader,
+  "v3electionpb.Election/Leader": (r) => read(bytesField("name", r.name)),
+  "v3electionpb.Election/Observe": (r) => read(bytesField("name", r.name)),
+  "v3electionpb.Election/Resign": asLeader,
+  "v3lockpb.Lock/Lock": acquire,
+  "v3lockpb.Lock/Unlock": (r) => write(keyFields(r)),
+};
+
+/** Summarizes a request. A malformed one has no fields; the service reports the error. */
+export function summarizeRequest(
+  method: RpcMethod,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): RequestSummary {
+  const path = method.path as MethodPath;
+  try {
+    if (path === TXN) return new TxnSummary(bytes, start, end);
+    return SUMMARIES[path](method.decode(bytes, start, end) as never);
+  } catch (error) {
+    if (error instanceof ProtoError) return read();
+    throw error;
+  }
+}
+
+/**
+ * Summarizes a unary response. For a large one, `bytes[start, end)` is only its beginning. That
+ * suffices, because the service writes fields in the order of their numbers.
+ */
+export function summarizeResponse(
+  { path }: RpcMethod,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Fields {
+  const cursor = new Cursor(bytes, start, end);
+  if (start === end || readTag(cursor) !== TAG_HEADER) return {};
+  const header = readBytes(cursor);
+  const revision = pb.decodeResponseHeader(header, 0, header.length).revision || undefined;
+  if (path === TXN) {
+    return { revision, succeeded: cursor.pos < end && readTag(cursor) === TAG_SUCCEEDED };
+  }
+  if (path === "etcdserverpb.Lease/LeaseGrant") {
+    return { revision, lease: hexId(pb.decodeLeaseGrantResponse(bytes, start, end).id) };
+  }
+  if (path === "etcdserverpb.Cluster/MemberAdd") {
+    return { member: hexId(pb.decodeMemberAddResponse(bytes, start, end).member?.id ?? 0n) };
+  }
+  return { revision };
+}

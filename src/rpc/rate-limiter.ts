@@ -1,0 +1,126 @@
+// Request rates per client address and per user. See docs/rate-limits.md.
+
+import type { Clock } from "../platform/clock.ts";
+import type { Counter, Metrics } from "../platform/metrics.ts";
+import type { Call, Interceptor } from "./call.ts";
+import type { WireError } from "./errors.ts";
+import { Code } from "./rpc.ts";
+
+/** Buckets in one generation, about 3 MiB. It exceeds the number of client connections. */
+export const BUCKETS_MAX = 32_768;
+/** An empty bucket refills in this time. */
+const SECOND_MS = 1000;
+/** Keeps floating-point rounding from refusing the last request of a burst, in tokens. */
+const TOLERANCE = 0.01;
+
+/**
+ * A token bucket for each key, which holds one second's requests. A full bucket needs no entry, so
+ * entries are kept in two generations of a second each, and the older one is discarded whole.
+ * With too many keys that happens early, which refills idle buckets and never refuses a new key.
+ */
+export class TokenBuckets {
+  readonly #perSecond: number;
+  /** When each bucket is full again. The unit of time is the interval between two tokens. */
+  #current = new Map<string, number>();
+  #previous = new Map<string, number>();
+  #generationStartMs = 0;
+
+  constructor(perSecond: number) {
+    this.#perSecond = perSecond;
+  }
+
+  /** The number of entries. */
+  get size(): number {
+    return this.#current.size + this.#previous.size;
+  }
+
+  /** Takes a token, or returns false. `nowMs` is monotonic. */
+  take(key: string, nowMs: number): boolean {
+    if (nowMs - this.#generationStartMs >= SECOND_MS || this.#current.size >= BUCKETS_MAX) {
+      this.#previous = this.#current;
+      this.#current = new Map();
+      this.#generationStartMs = nowMs;
+    }
+    const now = (nowMs / SECOND_MS) * this.#perSecond;
+    const fullAt = Math.max(now, this.#current.get(key) ?? this.#previous.get(key) ?? now);
+    const hasToken = fullAt - now + 1 <= this.#perSecond + TOLERANCE;
+    this.#current.set(key, hasToken ? fullAt + 1 : fullAt);
+    return hasToken;
+  }
+}
+
+/** Requests per second; 0 is unlimited. */
+export interface RateLimits {
+  readonly rateLimitPerAddress: number;
+  readonly rateLimitPerUser: number;
+}
+
+interface Limit {
+  readonly kind: "address" | "user";
+  readonly perSecond: number;
+  readonly buckets: TokenBuckets;
+  readonly refusals: Counter;
+}
+
+/** Refuses calls and watch creations above the configured rates with ResourceExhausted. */
+export class RateLimiter implements Interceptor {
+  readonly #clock: Clock;
+  readonly #byAddress: Limit;
+  readonly #byUser: Limit;
+
+  constructor(limits: RateLimits, { clock, metrics }: { clock: Clock; metrics: Metrics }) {
+    const refusals = metrics.counters({
+      name: "skein_rate_limited_requests_total",
+      help: "Requests that a rate limit refused.",
+      labels: ["limit"],
+    });
+    const limit = (kind: Limit["kind"], perSecond: number): Limit => ({
+      kind,
+      perSecond,
+      buckets: new TokenBuckets(perSecond),
+      refusals: refusals.with(kind),
+    });
+    this.#clock = clock;
+    this.#byAddress = limit("address", limits.rateLimitPerAddress);
+    this.#byUser = limit("user", limits.rateLimitPerUser);
+  }
+
+  /** The address is checked before authentication, so that it also limits guessing. */
+  received(call: Call): WireError | null {
+    const limit = this.#byAddress;
+    return applies(limit, call) ? this.#take(limit, hostOf(call.caller.address)) : null;
+  }
+
+  admit(call: Call): WireError | null {
+    const { user } = call.caller;
+    return user !== null && applies(this.#byUser, call) ? this.#take(this.#byUser, user) : null;
+  }
+
+  admitWatch(call: Call): WireError | null {
+    return this.received(call) ?? this.admit(call);
+  }
+
+  #take({ kind, perSecond, buckets, refusals }: Limit, key: string): WireError | null {
+    if (buckets.take(key, this.#clock.monotonicMs())) return null;
+    refusals.add(1);
+    const cause = `${kind} ${key} exceeds ${perSecond} requests per second`;
+    const message = `skein: ${cause}; retry with backoff, or raise --rate-limit-per-${kind}`;
+    return { code: Code.resourceExhausted, message };
+  }
+}
+
+/** An in-process call is part of a call that was counted. Refusing it could leave a lock held. */
+function applies({ perSecond }: Limit, { method, frontEnd }: Call): boolean {
+  return perSecond > 0 && method.lane !== "liveness" && frontEnd!.isInProcess !== true;
+}
+
+/** How a dual-stack listener reports an IPv4 client. */
+const IPV4_MAPPED = "[::ffff:";
+
+/** Removes the port. The address of a unix socket has none. */
+function hostOf(address: string): string {
+  const colon = address.lastIndexOf(":");
+  if (colon < 0) return address;
+  if (address.startsWith(IPV4_MAPPED)) return address.slice(IPV4_MAPPED.length, colon - 1);
+  return address.slice(0, colon);
+}

@@ -1,0 +1,126 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as pb from "../../src/proto/gen/etcdserverpb.ts";
+import { encodeLockRequestToBytes } from "../../src/proto/gen/v3lockpb.ts";
+import { AuditLog } from "../../src/rpc/audit/audit-log.ts";
+import { RateLimiter } from "../../src/rpc/rate-limiter.ts";
+import { Code } from "../../src/rpc/rpc.ts";
+import { auditRig, parseLines } from "../../src/rpc/testing/audit-rig.ts";
+import { LeaseWorld, utf8 } from "./lease/world.ts";
+
+const key = utf8("k");
+const PUT = { ...pb.createPutRequest(), key };
+const RANGE = { ...pb.createRangeRequest(), key, rangeEnd: utf8("l") };
+
+function newRig(rateLimitPerAddress = 0) {
+  const world = new LeaseWorld(1);
+  const { member, clock } = world;
+  const rig = auditRig(clock);
+  member.dispatcher.intercept(new RateLimiter({ rateLimitPerAddress, rateLimitPerUser: 0 }, rig));
+  member.dispatcher.intercept(new AuditLog(rig, rig.file));
+  const expectRecords = (...expected: object[]): void => {
+    clock.runFor(100);
+    const records = parseLines(rig.file.text);
+    assert.partialDeepStrictEqual(records, expected);
+    assert.equal(records.length, expected.length);
+    assert.equal(rig.memory.usedBytes, 0);
+  };
+  return { ...rig, world, member, expectRecords };
+}
+
+test("records have the revision and the branch, also for responses that are pulled", (t) => {
+  const { world, member, expectRecords } = newRig();
+  const pulled = t.mock.method(member.dispatcher.calls, "replyFrom");
+  world.call("Put", pb.encodePutRequestToBytes({ ...PUT, value: new Uint8Array(1_400_000) }));
+  world.call("Range", pb.encodeRangeRequestToBytes(RANGE));
+  const ops: pb.RequestOp[] = [{ request: { case: "requestRange", value: RANGE } }];
+  for (const compare of [[], [{ ...pb.createCompare(), key }]]) {
+    world.call("Txn", pb.encodeTxnRequestToBytes({ compare, success: ops, failure: ops }));
+  }
+  assert.equal(pulled.mock.callCount(), 3);
+  expectRecords(
+    { method: "etcdserverpb.KV/Put", user: null, address: "sim", code: "OK", revision: 2 },
+    { outcome: "success", revision: 2, request: { key: "k", range_end: "l" } },
+    { revision: 2, succeeded: true },
+    {
+      succeeded: false,
+      request: { ops: [{ op: "compare" }, { branch: "success" }, { branch: "failure" }] },
+    },
+  );
+});
+
+test("an abandoned write has an unknown outcome, unless it never started", () => {
+  const { world, member, expectRecords } = newRig();
+  const put = () => member.call("Put", pb.encodePutRequestToBytes(PUT), () => {});
+  member.cancel(put());
+  member.dispatcher.cancel(put(), Code.deadlineExceeded, "context deadline exceeded");
+  world.put("k", 99n);
+  assert.equal(member.replica.store.currentRevision, 3, "both were applied");
+  put();
+  member.dispatcher.detach();
+  member.cancel(put());
+  expectRecords(
+    { outcome: "unknown", code: "Canceled", request: { key: "k" } },
+    { outcome: "unknown", code: "DeadlineExceeded" },
+    { outcome: "failure", code: "NotFound", request: { lease: "63" } },
+    { outcome: "unknown", code: "Unavailable" },
+    { outcome: "failure", code: "Canceled", request: { key: "k" } },
+  );
+});
+
+test("each watch creation is recorded and counts against the rate", () => {
+  const { member, expectRecords } = newRig(3);
+  const stream = member.open("Watch/Watch", () => {});
+  for (const end of ["l", "a", "m"]) {
+    const value = { ...pb.createWatchCreateRequest(), key, rangeEnd: utf8(end) };
+    member.send(
+      stream,
+      pb.encodeWatchRequestToBytes({ requestUnion: { case: "createRequest", value } }),
+    );
+  }
+  member.cancel(stream);
+  expectRecords(
+    { outcome: "success", revision: 1, request: { key: "k", range_end: "l" } },
+    { outcome: "failure", error: "mvcc: watcher range is empty", request: { range_end: "a" } },
+    { outcome: "failure", request: { range_end: "m" } },
+  );
+});
+
+test("a lock is one record and one request, and a renewal is none", () => {
+  const { world, expectRecords } = newRig(2);
+  world.grant(255n, 60);
+  world.call("v3lockpb.Lock/Lock", encodeLockRequestToBytes({ name: key, lease: 255n }));
+  assert.equal(world.keepAlive(255n), 60);
+  world.put("refused");
+  expectRecords(
+    { lease: "ff", request: { ttl: 60 } },
+    { outcome: "success", request: { name: "k", lease: "ff" } },
+    { outcome: "failure", code: "ResourceExhausted", request: { key: "refused" } },
+  );
+});
+
+test("a stream is recorded when it starts, and a malformed request as a failure", () => {
+  const { world, member, expectRecords } = newRig();
+  const request = encodeLockRequestToBytes({ name: key, lease: 0n });
+  member.call(
+    "v3electionpb.Election/Observe",
+    request,
+    () => {},
+    () => {},
+  );
+  world.call("Put", Uint8Array.of(0xff));
+  expectRecords(
+    { outcome: "started", request: { name: "k" } },
+    { outcome: "failure", code: "Internal" },
+  );
+});
+
+test("calls in flight cannot take the memory that records need", () => {
+  const { world, member, memory, file } = newRig();
+  const request = pb.encodePutRequestToBytes({ ...PUT, key: new Uint8Array(1000) });
+  for (let i = 0; i < 2000; i++) member.call("Put", request, () => {});
+  assert.ok(memory.usedBytes < 0.51 * memory.capBytes("audit"));
+  world.clock.runFor(1000);
+  assert.equal(parseLines(file.text).length, 2000);
+  assert.equal(memory.usedBytes, 0);
+});
