@@ -31,6 +31,13 @@ export type Access =
 /** Priority under overload, highest first. */
 export type Lane = "liveness" | "normal" | "bulk";
 
+/** Scales a front end's memory limits, so that bulk calls are refused first and renewals last. */
+export const LANE_MEMORY_FACTORS: Readonly<Record<Lane, number>> = {
+  liveness: 9 / 8,
+  normal: 1,
+  bulk: 7 / 8,
+};
+
 /** The properties of a method that the .proto files do not state. */
 interface MethodRules {
   /**

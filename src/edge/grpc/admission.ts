@@ -91,6 +91,8 @@ export class Admission {
   received(call: Call, messageBytes: number, bytes: number): void {
     const { sender } = this.#uploads.get(call) ?? this.#begin(call, messageBytes);
     sender.progressBytes += bytes;
+    // A pause could last long enough for the leases of this connection to expire.
+    if (sender.connection.livenessCalls > 0) return;
     // Hundreds of connections may each have a full window in flight. Leave that in the kernel.
     if (sender.reservedBytes === 0 && this.#isMemoryShort) sender.connection.suspendInput(true);
   }

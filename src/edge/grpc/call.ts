@@ -2,7 +2,7 @@ import { type ByteSource, type Caller, type CallId, type Code, NO_CALL } from ".
 import type { MessageReader } from "../../wire/grpc/message-reader.ts";
 import type { HeaderField } from "../../wire/h2/types.ts";
 import type { H2Connection } from "../../wire/h2/connection.ts";
-import type { MethodKind } from "../../rpc/methods.ts";
+import type { Lane, MethodKind } from "../../rpc/methods.ts";
 import { PLAIN_HEADER_BLOCK } from "../../wire/grpc/reply-blocks.ts";
 import { DecodedField } from "../../wire/h2/headers/kind.ts";
 
@@ -32,6 +32,7 @@ export interface CallConnection {
   readonly caller: Caller;
   readonly streams: { add(call: Call): void; remove(call: Call): void };
   memoryUsedBytes: number;
+  livenessCalls: number;
   scheduleFlush(): void;
   chargeQueued(): void;
   suspendInput(isSuspended: boolean): void;
@@ -51,6 +52,7 @@ export class Call {
   streamId = 0;
   methodId = 0;
   kind: MethodKind = "unary";
+  lane: Lane = "normal";
 
   headersSent = false;
   /** True when the client will send no more. */

@@ -38,6 +38,8 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   readonly h2: H2Connection;
   readonly streams = new StreamIndex();
   readonly caller: Caller;
+  /** Open calls of the liveness lane, such as keep-alive streams. */
+  livenessCalls = 0;
   flushDue = false;
   backlogged = false;
   readonly held: Uint8Array[] = [];

@@ -6,6 +6,7 @@ import type { Resources } from "../../platform/sched/resources.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import { slotOf } from "../../rpc/call-table.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
+import { type Lane, LANE_MEMORY_FACTORS } from "../../rpc/methods.ts";
 import type { Code, CallId } from "../../rpc/rpc.ts";
 import { StatusBlocks } from "../../wire/grpc/reply-blocks.ts";
 import { CODE_COUNT } from "../../wire/grpc/status.ts";
@@ -102,12 +103,13 @@ export class ServerCore {
    * itself, or all connections together do. Connections that use little are refused last, so that
    * those that filled the memory cannot keep the others out.
    */
-  overMemory(connection: CallConnection): boolean {
+  overMemory(connection: CallConnection, lane: Lane = "normal"): boolean {
+    const factor = lane === "normal" ? 1 : LANE_MEMORY_FACTORS[lane];
     // The fixed cap: when other accounts use up the total, clients are slowed and not refused.
-    const { capBytes } = this.memory;
+    const capBytes = this.memory.capBytes * factor;
     const usedBytes = this.memory.usedBytes - this.#allowanceBytes;
     const own = connection.memoryUsedBytes;
-    if (own > this.limits.connectionMemoryBytes + this.#allowanceBytes) return true;
+    if (own > this.limits.connectionMemoryBytes * factor + this.#allowanceBytes) return true;
     if (usedBytes <= capBytes) return false;
     return own > MODEST_CONNECTION_BYTES || usedBytes > capBytes * RESERVE_FACTOR;
   }
@@ -161,6 +163,7 @@ export class ServerCore {
     const { durations } = this.counters;
     durations?.[call.methodId]?.observe((this.clock.monotonicMs() - call.startedMs) / 1000);
     connection.streams.remove(call);
+    if (call.lane === "liveness") connection.livenessCalls--;
     this.hold(connection, -CALL_RECORD_BYTES);
     if (call.chargedBytes > 0) this.charge(call, 0);
     this.admission.release(call);

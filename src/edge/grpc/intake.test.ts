@@ -130,3 +130,17 @@ test("after input that cost far more than its size says, little is handled witho
   assert.equal(rig.order.join(""), "a", "all of it");
   assert.equal(a.isPaused, false);
 });
+
+test("a renewal on a quiet connection overtakes the backlog of a hundred others", () => {
+  const rig = new Rig();
+  for (let i = 0; i < 100; i += 1) rig.source("w", SLICE_MS.input).send(2);
+  rig.intake.receive(rig.source("r", 0), new Uint8Array(30));
+  assert.equal(rig.iterate(), "rw");
+});
+
+test("short inputs cannot starve long ones", () => {
+  const rig = new Rig();
+  rig.source("w", SLICE_MS.input).send(3);
+  for (let i = 0; i < 100; i += 1) rig.intake.receive(rig.source("r", 0), new Uint8Array(512));
+  for (let i = 0; i < 2; i += 1) assert.equal(rig.iterate(), `${"r".repeat(32)}w`);
+});

@@ -1,7 +1,7 @@
 import { copyOf } from "../../base/span.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { unreadableRequest } from "../../rpc/errors.ts";
-import type { RpcMethod } from "../../rpc/methods.ts";
+import type { Lane, RpcMethod } from "../../rpc/methods.ts";
 import { Code, NO_CALL } from "../../rpc/rpc.ts";
 import {
   type MessageHandler,
@@ -81,6 +81,8 @@ export class Requests implements MessageHandler {
     call.methodId = methodId;
     if (counters.durations !== null) call.startedMs = core.clock.monotonicMs();
     call.kind = core.methods.kinds[methodId] ?? "unary";
+    call.lane = core.dispatcher.methods[methodId]!.lane;
+    if (call.lane === "liveness") connection.livenessCalls++;
     call.clientEnded = ended;
     call.gzip = head.gzip;
     call.headerBlock = head.headerBlock;
@@ -212,16 +214,16 @@ export class Requests implements MessageHandler {
       connection.refuse(streamId, ended, { http: 200, code: Code.unimplemented, message });
       return false;
     }
-    if (this.#isOverMemory(connection)) {
+    if (this.#isOverMemory(connection, core.dispatcher.methods[head.methodId]!.lane)) {
       connection.refuse(streamId, ended, { http: 200, ...OUT_OF_MEMORY });
       return false;
     }
     return true;
   }
 
-  #isOverMemory(connection: CallConnection): boolean {
+  #isOverMemory(connection: CallConnection, lane?: Lane): boolean {
     connection.chargeQueued();
-    const isOver = this.#core.overMemory(connection);
+    const isOver = this.#core.overMemory(connection, lane);
     if (isOver) this.#core.counters.drop("memory");
     return isOver;
   }
@@ -256,7 +258,7 @@ export class Requests implements MessageHandler {
     const grown = reader.bufferedBytes - before;
     if (grown === 0) return;
     core.charge(call, call.chargedBytes + grown);
-    if (grown > 0 && core.overMemory(call.connection as CallConnection)) {
+    if (grown > 0 && core.overMemory(call.connection as CallConnection, call.lane)) {
       core.counters.drop("memory");
       this.#fail(call, OUT_OF_MEMORY.code, OUT_OF_MEMORY.message);
     }

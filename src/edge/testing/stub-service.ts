@@ -6,7 +6,8 @@ import { Dispatcher } from "../../rpc/dispatcher.ts";
 import { METHODS, type RpcMethod } from "../../rpc/methods.ts";
 
 /** A method of a fake service. */
-export type FakeMethod = Pick<RpcMethod, "service" | "name" | "kind">;
+export type FakeMethod = Pick<RpcMethod, "service" | "name" | "kind"> &
+  Partial<Pick<RpcMethod, "lane">>;
 
 /** A service for testing front ends, in which one object handles all methods. */
 export interface FakeService extends Required<
@@ -42,13 +43,15 @@ export function dispatcherFor(fake: FakeService, clock: Clock): Dispatcher {
   return dispatcher;
 }
 
-/** One method of each kind. */
+/** One method of each kind and lane. */
 export const STUB_METHODS: readonly FakeMethod[] = [
   { service: "etcdserverpb.KV", name: "Range", kind: "unary" },
   { service: "etcdserverpb.KV", name: "RangeStream", kind: "serverStream" },
   { service: "test.Collector", name: "Collect", kind: "clientStream" },
   { service: "etcdserverpb.Watch", name: "Watch", kind: "bidiStream" },
   { service: "v3lockpb.Lock", name: "Lock", kind: "unary" },
+  { service: "etcdserverpb.Lease", name: "LeaseKeepAlive", kind: "bidiStream", lane: "liveness" },
+  { service: "etcdserverpb.Maintenance", name: "Snapshot", kind: "serverStream", lane: "bulk" },
 ];
 
 /** Paths of `STUB_METHODS`. */
@@ -57,6 +60,8 @@ export const PATHS = {
   rangeStream: "/etcdserverpb.KV/RangeStream",
   collect: "/test.Collector/Collect",
   watch: "/etcdserverpb.Watch/Watch",
+  keepAlive: "/etcdserverpb.Lease/LeaseKeepAlive",
+  snapshot: "/etcdserverpb.Maintenance/Snapshot",
 } as const;
 
 /** Records every call. A test answers through `sink`, or sets `onRequest` and the like. */

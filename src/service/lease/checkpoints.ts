@@ -65,6 +65,6 @@ export function clearCheckpoint(
 ): void {
   const checkpoints = [{ id, remainingTTL: 0 }];
   const request = encodeLeaseCheckpointRequestToBytes({ checkpoints });
-  const refusal = proposer.proposeInternal(RequestField.leaseCheckpoint, request, done);
+  const refusal = proposer.proposeUrgent(RequestField.leaseCheckpoint, request, done);
   if (refusal !== null) done(refusal);
 }

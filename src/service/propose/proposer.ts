@@ -21,6 +21,8 @@ export function proposalTimeoutMs(electionTimeoutMs: number): number {
 
 /** How long the result of a proposal that has timed out is still expected, ms. */
 const LATE_RESULT_MS = 60_000;
+/** Small internal proposals that may exceed the proposal limits: a few MiB. */
+const URGENT_PROPOSALS_MAX = 10_000;
 /** Mask for the upper half of an id without its sign. */
 const HIGH_31 = 0x7fff_ffff;
 
@@ -140,6 +142,13 @@ export class Proposer {
   proposeAsLeader(field: RequestField, bytes: Uint8Array, done: InternalDone): RequestError | null {
     const { term } = this.#options.consensus.status();
     return this.#proposeInternal(field, bytes, done, term);
+  }
+
+  /** Like `proposeInternal`, but a leader accepts it even while it refuses client writes. */
+  proposeUrgent(field: RequestField, bytes: Uint8Array, done: InternalDone): RequestError | null {
+    const refusal = this.proposeInternal(field, bytes, done);
+    if (refusal === null || this.#internal.size >= URGENT_PROPOSALS_MAX) return refusal;
+    return this.proposeAsLeader(field, bytes, done) === null ? null : refusal;
   }
 
   /** Proposes a change of membership; `done` follows as above. */

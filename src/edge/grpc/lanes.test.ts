@@ -1,0 +1,61 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { data, headers } from "../../wire/h2/testing/raw-frames.ts";
+import { grpcBlock, grpcMessage } from "../testing/raw-client.ts";
+import { ServerRig } from "../testing/rig.ts";
+import { PATHS } from "../testing/stub-service.ts";
+
+const KIB = 1024;
+
+/** A connection whose calls stay open. */
+function connect(rig: ServerRig) {
+  const client = rig.client();
+  let lastId = -1;
+  const open = (path: string): number => {
+    client.send(headers((lastId += 2), grpcBlock(path), false));
+    rig.settle();
+    return lastId;
+  };
+  /** Opens calls until one is refused, and returns how many were accepted. */
+  const fill = (path: string): number => {
+    let count = 0;
+    while (client.outcome(open(path)) === "nothing") assert.ok(++count < 1000, "unbounded");
+    assert.match(client.outcome(lastId), /out of memory/);
+    return count;
+  };
+  const send = (streamId: number, bytes: Uint8Array): void => {
+    client.send(data(streamId, bytes, false));
+    rig.settle();
+  };
+  return { client, open, fill, send };
+}
+
+for (const limit of ["memoryBytes", "connectionMemoryBytes"]) {
+  test(`${limit}: bulk calls are refused first, and renewals last`, () => {
+    const { fill } = connect(new ServerRig({ [limit]: 256 * KIB }));
+    assert.deepEqual([PATHS.snapshot, PATHS.range, PATHS.keepAlive].map(fill), [225, 32, 32]);
+  });
+}
+
+test("a renewal that arrives in two pieces survives while other calls are refused", () => {
+  const rig = new ServerRig({ memoryBytes: 256 * KIB });
+  const { open, fill, send } = connect(rig);
+  const renewals = open(PATHS.keepAlive);
+  fill(PATHS.range);
+  send(renewals, grpcMessage("lease").subarray(0, 7));
+  send(renewals, grpcMessage("lease").subarray(7));
+  assert.equal(rig.service.events.at(-1), "message 0 lease");
+});
+
+test("a large write that waits for memory pauses its connection, unless that renews leases", () => {
+  const firstFrame = grpcMessage(new Uint8Array(60 * KIB)).subarray(0, 100);
+  for (const path of [PATHS.watch, PATHS.keepAlive]) {
+    const rig = new ServerRig({ memoryBytes: 256 * KIB });
+    const [other, own] = [connect(rig), connect(rig)];
+    const stream = own.open(path);
+    for (let i = 0; i < 100; i++) other.open(PATHS.range);
+    for (const { open, send } of [other, own]) send(open(PATHS.range), firstFrame);
+    own.send(stream, grpcMessage("lease"));
+    assert.equal(rig.service.events.includes("message 0 lease"), path === PATHS.keepAlive);
+  }
+});
