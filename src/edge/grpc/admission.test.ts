@@ -147,3 +147,18 @@ test("requests keep waiting beyond the timeout while a slow service works throug
     rig.service.reply(held.shift()!, "ok");
   }
 });
+
+for (const [connections, count, bytes] of [
+  [1, 2000, 10_000],
+  [1, 1200, 20_000],
+  [20, 70, 20_000],
+] as const) {
+  test(`${connections} × ${count} concurrent requests of ${bytes} bytes are not refused`, () => {
+    const { rig, answerAll } = newRig();
+    const clients = Array.from({ length: connections }, () => connect(rig));
+    for (const client of clients) client.send(grpcMessage(new Uint8Array(bytes)), count);
+    answerAll();
+    for (const client of clients) assert.equal(client.succeeded(), count);
+    assert.equal(rig.server.memoryUsedBytes, 0);
+  });
+}

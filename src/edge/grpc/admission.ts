@@ -1,10 +1,15 @@
-// Backpressure for large requests. A gRPC message starts with its length, so the server can decide
+// Backpressure for requests. A gRPC message starts with its length, so the server can decide
 // after the first frame whether it has memory for the rest. See docs/memory.md.
 
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Call, CallConnection } from "./call.ts";
-import { STREAM_WINDOW_BYTES, THROTTLED_WINDOW_BYTES } from "./limits.ts";
+import {
+  LARGE_REQUEST_BYTES,
+  MODEST_CONNECTION_BYTES,
+  STREAM_WINDOW_BYTES,
+  THROTTLED_WINDOW_BYTES,
+} from "./limits.ts";
 
 /**
  * The part of a memory limit that admitted requests may reserve. The rest is for the first frames
@@ -23,7 +28,7 @@ const PROGRESS_BYTES = 64 * 1024;
 /** The timeout of 5 s. It is counted in checks, so that a pause of this process does not count. */
 const TIMEOUT_CHECKS = 50;
 
-/** A large request, from its first frame until its call ends. */
+/** A request that needs admission, from its first frame until its call ends. */
 interface Upload {
   readonly call: Call;
   readonly sender: Sender;
@@ -68,6 +73,7 @@ export interface AdmissionOptions {
 /**
  * Decides which large requests get flow-control credit: in order within a connection, and round
  * robin over connections. Small requests and the messages of client streams never wait here.
+ * Under memory pressure, a request counts as large from THROTTLED_WINDOW_BYTES on.
  *
  * Invariant: an admitted request gets credit until it is complete, so partly received requests
  * cannot deadlock.
@@ -87,6 +93,12 @@ export class Admission {
     this.#options = options;
   }
 
+  /** The size up to which the requests of `connection` need no admission now. */
+  exemptBytes(connection: CallConnection): number {
+    const isThrottled = this.#senders.get(connection)?.isThrottled ?? false;
+    return isThrottled ? THROTTLED_WINDOW_BYTES : LARGE_REQUEST_BYTES;
+  }
+
   /** Call when `bytes` of an incomplete request of `messageBytes` have arrived. */
   received(call: Call, messageBytes: number, bytes: number): void {
     const { sender } = this.#uploads.get(call) ?? this.#begin(call, messageBytes);
@@ -98,14 +110,19 @@ export class Admission {
   }
 
   /** Call when the request is complete. Its initial window may have sufficed without admission. */
-  dispatched(call: Call): void {
-    const upload = this.#uploads.get(call);
-    if (upload === undefined) return;
+  dispatched(call: Call, messageBytes: number): void {
+    let upload = this.#uploads.size === 0 ? undefined : this.#uploads.get(call);
+    if (upload === undefined) {
+      if (messageBytes <= THROTTLED_WINDOW_BYTES || !this.#isUnderPressure(call.connection!))
+        return;
+      upload = this.#begin(call, messageBytes);
+    }
     const { sender } = upload;
     if (sender.waiting.has(upload)) this.#admit(upload);
     sender.receiving.delete(upload);
     sender.dispatched.add(upload);
     this.#share(upload, upload.bytes);
+    if (this.#needsThrottle(sender)) setThrottled(sender, true);
   }
 
   /** Releases the reservation of a call, if it has one. */
@@ -125,7 +142,7 @@ export class Admission {
       // The next request may have used its initial window meanwhile. Finish it first: round robin
       // would leave such a buffer behind on every connection.
       const next = firstOf(sender.waiting);
-      if (next.call.chargedBytes > 2 * THROTTLED_WINDOW_BYTES && sender.reservedBytes === 0)
+      if (next.call.chargedBytes > 2 * LARGE_REQUEST_BYTES && sender.reservedBytes === 0)
         this.#admit(next);
     }
     this.#admitWaiting();
@@ -134,6 +151,17 @@ export class Admission {
   get #isMemoryShort(): boolean {
     const { usedBytes, capBytes } = this.#options.memory;
     return usedBytes > capBytes * PRESSURE_FRACTION;
+  }
+
+  #isUnderPressure({ memoryUsedBytes }: CallConnection): boolean {
+    const { connectionMemoryBytes } = this.#options;
+    return this.#isMemoryShort || memoryUsedBytes > connectionMemoryBytes * RESERVABLE_FRACTION;
+  }
+
+  /** Requests of one frame arrive whole, so only a smaller window can make them wait. */
+  #needsThrottle({ waiting, reservedBytes, connection }: Sender): boolean {
+    if (waiting.size > 0) return true;
+    return reservedBytes > MODEST_CONNECTION_BYTES && this.#isUnderPressure(connection);
   }
 
   #begin(call: Call, bytes: number): Upload {
@@ -194,7 +222,7 @@ export class Admission {
       for (const upload of sender.dispatched) {
         if (++upload.ageChecks >= TIMEOUT_CHECKS) this.release(upload.call);
       }
-      if (sender.waiting.size === 0) setThrottled(sender, false);
+      if (!this.#needsThrottle(sender)) setThrottled(sender, false);
       if (sender.reservedBytes > 0) continue;
       if (sender.waiting.size === 0) this.#senders.delete(sender.connection);
       else if (isAnySlow && ++sender.starvedChecks >= TIMEOUT_CHECKS)

@@ -7,7 +7,7 @@ import type { ServerCore } from "./core.ts";
 import type { Flushable } from "./flusher.ts";
 import type { InputSource } from "./intake.ts";
 import {
-  CONNECTION_WINDOW_BYTES,
+  connectionWindowBytes,
   FLUSH_SLICE_BYTES,
   OUTPUT_HIGH_WATER_BYTES,
   STREAM_HIGH_WATER_BYTES,
@@ -98,7 +98,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
         nowMs: () => clock.monotonicMs(),
         maxHeaderListBytes: limits.maxHeaderListBytes,
         streamWindowBytes: STREAM_WINDOW_BYTES,
-        connectionWindowBytes: CONNECTION_WINDOW_BYTES,
+        connectionWindowBytes: connectionWindowBytes(core.memory.capBytes),
         outputHighWaterBytes: OUTPUT_HIGH_WATER_BYTES,
         streamHighWaterBytes: STREAM_HIGH_WATER_BYTES,
         pingRule: pings,

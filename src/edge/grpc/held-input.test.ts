@@ -5,7 +5,7 @@ import { data, headers } from "../../wire/h2/testing/raw-frames.ts";
 import { grpcBlock, grpcMessage, type RawClient } from "../testing/raw-client.ts";
 import { ServerRig } from "../testing/rig.ts";
 import { PATHS } from "../testing/stub-service.ts";
-import { CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES } from "./limits.ts";
+import { connectionWindowBytes, STREAM_WINDOW_BYTES } from "./limits.ts";
 
 /** How many bytes a client was allowed to send on a stream, beyond its first window. */
 function creditOf({ frames }: RawClient, streamId: number): number {
@@ -54,6 +54,6 @@ test("streams whose input is held leave the connection to the other calls", () =
   }
   rig.settle();
   const sentBytes = streamIds.length * count * message.length;
-  assert.ok(sentBytes > CONNECTION_WINDOW_BYTES, "more than the connection's window");
+  assert.ok(sentBytes > connectionWindowBytes(Infinity), "more than the connection's window");
   assert.ok(creditOf(client, 0) > sentBytes, "and it may send on");
 });

@@ -120,8 +120,22 @@ export const OUTPUT_HIGH_WATER_BYTES = 64 * 1024;
 /** Bytes of a request that a client may send ahead, so that most need no extra round trip. */
 export const STREAM_WINDOW_BYTES = 1024 * 1024;
 
-/** The stream window of a connection whose large requests wait for memory: one frame. */
-export const THROTTLED_WINDOW_BYTES = 16 * 1024;
+/** A request above this size, one frame, always needs admission. */
+export const LARGE_REQUEST_BYTES = 16 * 1024;
+
+/**
+ * The stream window of a throttled connection, where every larger request needs admission. Each
+ * waiting request buffers this much, and a client may have thousands of them.
+ */
+export const THROTTLED_WINDOW_BYTES = 1024;
 
 /** Bytes that a client may send ahead on all streams of a connection together. */
-export const CONNECTION_WINDOW_BYTES = 2 * 1024 * 1024;
+const CONNECTION_WINDOW_BYTES = { min: 256 * 1024, max: 2 * 1024 * 1024 };
+/** Throttling cannot stop data in flight, so the account must hold this many full windows. */
+const WINDOWS_PER_ACCOUNT = 64;
+
+/** The connection window, in bytes, for a `connections` account with this cap. */
+export function connectionWindowBytes(capBytes: number): number {
+  const { min, max } = CONNECTION_WINDOW_BYTES;
+  return Math.min(Math.max(Math.floor(capBytes / WINDOWS_PER_ACCOUNT), min), max);
+}

@@ -20,7 +20,6 @@ import {
   COSTLY_MESSAGE_BYTES,
   COSTLY_RATIO,
   SMALL_REQUEST_BYTES,
-  THROTTLED_WINDOW_BYTES,
 } from "./limits.ts";
 import { readPlain } from "./plain.ts";
 import type { Replies } from "./replies.ts";
@@ -246,13 +245,15 @@ export class Requests implements MessageHandler {
     const { callId } = call;
     const reader = (call.reader ??= new MessageReader(core.limits.maxMessageBytes));
     const before = reader.bufferedBytes;
+    const exemptBytes = core.admission.exemptBytes(call.connection as CallConnection);
+    reader.preallocBytes = exemptBytes;
     this.#current = call;
     this.#currentCallId = callId;
     reader.feed(bytes, start, end, this);
     this.#current = null;
     if (call.callId !== callId) return;
     const hasOneRequest = call.kind === "unary" || call.kind === "serverStream";
-    if (hasOneRequest && !call.clientEnded && reader.announcedBytes > THROTTLED_WINDOW_BYTES) {
+    if (hasOneRequest && !call.clientEnded && reader.announcedBytes > exemptBytes) {
       core.admission.received(call, reader.announcedBytes, end - start);
     }
     const grown = reader.bufferedBytes - before;
@@ -324,7 +325,7 @@ export class Requests implements MessageHandler {
     }
     if (request !== null) {
       call.request = null;
-      this.#core.admission.dispatched(call);
+      this.#core.admission.dispatched(call, request.length);
       return this.#dispatch(call, request, 0, request.length);
     }
     if (unary) return this.#fail(call, Code.unknown, "EOF");
@@ -347,6 +348,7 @@ export class Requests implements MessageHandler {
   #chargeKept(call: Call, messageBytes: number): void {
     if (messageBytes <= SMALL_REQUEST_BYTES) return;
     this.#core.charge(call, call.chargedBytes + messageBytes);
+    this.#core.admission.dispatched(call, messageBytes);
   }
 
   #countReceived(call: Call): void {

@@ -26,8 +26,9 @@ export interface MessageHandler {
  * announced length.
  */
 export class MessageReader {
+  /** May be changed between two calls of `feed`. */
+  preallocBytes: number;
   readonly #maxBytes: number;
-  readonly #preallocBytes: number;
   readonly #prefix = new Uint8Array(PREFIX_BYTES);
   #prefixHave = 0;
   #body: Uint8Array | null = null;
@@ -39,7 +40,7 @@ export class MessageReader {
    */
   constructor(maxBytes: number, preallocBytes = FIRST_BUFFER_BYTES) {
     this.#maxBytes = maxBytes;
-    this.#preallocBytes = preallocBytes;
+    this.preallocBytes = preallocBytes;
   }
 
   /** Memory used for an incomplete message, bytes. */
@@ -118,7 +119,7 @@ export class MessageReader {
   #ensureCapacity(needBytes: number, lengthBytes: number): Uint8Array {
     const old = this.#body;
     if (old !== null && old.length >= needBytes) return old;
-    const doubled = Math.max(needBytes, this.#preallocBytes, old === null ? 0 : 2 * old.length);
+    const doubled = Math.max(needBytes, this.preallocBytes, old === null ? 0 : 2 * old.length);
     const body = new Uint8Array(Math.min(doubled, lengthBytes));
     if (old !== null) body.set(old.subarray(0, this.#bodyHave));
     this.#body = body;
