@@ -87,6 +87,28 @@ test("an idle disk keeps no process alive, outstanding work does", async () => {
   assert.equal(await busy.exit, 0);
 });
 
+test("large shared buffers are freed after they were written", async () => {
+  const writer = child(`
+    const disk = new NodeDisk();
+    const run = (op) => new Promise((done) => disk.submit([op], done));
+    // The server also exposes the collector only after the disk thread has started.
+    await run({ op: "syncDir", path: "/" });
+    (await import("node:v8")).setFlagsFromString("--expose-gc");
+    const collect = (await import("node:vm")).runInNewContext("gc");
+    const file = disk.openSync("/dev/null", { write: true });
+    const before = process.memoryUsage.rss();
+    for (let i = 0; i < 32; i++) {
+      const bytes = disk.sharedBuffer(8 << 20).fill(1);
+      await run({ op: "write", file, bytes, start: 0, end: 1, offset: 0 });
+      collect();
+      await new Promise((next) => setTimeout(next));
+    }
+    console.log(String((process.memoryUsage.rss() - before) >> 20));
+  `);
+  const grownMib = Number(await writer.line);
+  assert.ok(grownMib < 128, `${grownMib} of 256 MiB are still held`);
+});
+
 test("a list succeeds although the thread's end is noticed before it", async () => {
   const closing = child(`
     const disk = new NodeDisk();
