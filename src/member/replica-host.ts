@@ -157,8 +157,9 @@ export class ReplicaHost {
       },
       onSnapshotInstalled: () => {
         onSnapshotInstalled?.();
+        // This samples each metric once more, and some of them read the database.
+        metrics.release();
         this.replica.close((error) => {
-          metrics.release();
           if (error === null) this.#reopen(config);
           else this.#fatal(error);
         });

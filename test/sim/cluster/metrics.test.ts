@@ -172,3 +172,20 @@ test("a leader that is removed shows as a change of the leader, and as a former 
   assert.ok(world.call(other, "Cluster/MemberRemove", request).ok);
   assert.deepEqual(seen(), [2, 0]);
 });
+
+test("no metric reads the database after an install has closed it", (t) => {
+  const { world, other } = started();
+  leaveBehind(world, other);
+  world.start([other]);
+  const { backend } = other.member!.replica.storage;
+  // The page cache hides most such reads; one that reaches the closed file ends the process.
+  const close = t.mock.method(backend, "close");
+  const get = backend.get.bind(backend);
+  backend.get = (...args) => {
+    assert.equal(close.mock.callCount(), 0, "read after close");
+    return get(...args);
+  };
+  world.clock.runFor(3000);
+  assert.equal(close.mock.callCount(), 1);
+  assert.equal(other.member!.replica.store.currentRevision, 31);
+});
