@@ -27,7 +27,8 @@ function alias(pkg: string): string {
 
 export function descriptorsText(schema: Schema): string {
   const messages = rpcMessages(schema);
-  const packages = [...new Set(messages.map((m) => m.pkg))].toSorted();
+  const enums = messages.flatMap((m) => m.fields).filter((f) => f.kind === "enum");
+  const packages = [...new Set(enums.map((f) => f.type!.pkg))].toSorted();
   const out = new FileWriter("");
   for (const pkg of packages) {
     out.add(`import * as ${alias(pkg)} from "./${fileOf(pkg)}";`);
@@ -36,25 +37,22 @@ export function descriptorsText(schema: Schema): string {
   out.add("/** By full name: every message that a method takes or gives, and what is in them. */");
   out.add("export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {");
   for (const m of messages) {
-    const home = alias(m.pkg);
-    out.add(`  ${JSON.stringify(m.fullName)}: {`, `    create: ${home}.create${m.name},`);
-    out.add(`    decode: ${home}.decode${m.name},`);
-    out.add(`    encodeToBytes: ${home}.encode${m.name}ToBytes,`, "    fields: [");
-    for (const f of m.fields) out.add(`      ${fieldText(f)},`);
-    out.add("    ],", "  },");
+    out.add(`  ${JSON.stringify(m.fullName)}: [`);
+    for (const f of m.fields) out.add(`    ${fieldText(f, m)},`);
+    out.add("  ],");
   }
   out.add("};", "");
   return out.text();
 }
 
-function fieldText(f: Field): string {
+function fieldText(f: Field, owner: Message): string {
   const parts = [
     `name: ${JSON.stringify(f.name)}`,
     `jsonName: ${JSON.stringify(jsonName(f.name))}`,
-    `prop: ${JSON.stringify(f.prop)}`,
-    `kind: ${JSON.stringify(f.kind)}`,
+    `number: ${f.number}`,
+    `kind: "${f.kind.replace(/int$/, "int64")}"`,
     `repeated: ${f.repeated}`,
-    `oneof: ${f.oneof === undefined ? "undefined" : JSON.stringify(f.oneof.prop)}`,
+    `oneof: ${f.oneof === undefined ? "undefined" : `"${owner.fullName}.${f.oneof.name}"`}`,
   ];
   const message = f.kind === "message" ? JSON.stringify((f.type as Message).fullName) : "undefined";
   const values = f.kind === "enum" ? enumName(f.type as Enum) : "undefined";

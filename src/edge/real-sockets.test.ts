@@ -202,7 +202,7 @@ test("pipelined HTTP/1.1: answered in order, and others do not wait for it", asy
     assert.match(Buffer.concat(await other.toArray()).toString(), /^HTTP\/1\.1 200 OK/);
   }
   const { user, system } = process.cpuUsage(before);
-  // Only printed. The tests of NodeHttpServer assert the time slicing, in virtual time.
+  // Only printed. The tests of Http1Server assert the time slicing, in virtual time.
   t.diagnostic(`${user + system} µs of work before five others`);
 });
 

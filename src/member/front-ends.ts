@@ -1,20 +1,23 @@
 import { alarmName, AlarmType } from "../state/membership/alarms.ts";
 import { ClientPort } from "../edge/client-port.ts";
-import type { PlainHandler } from "../edge/grpc/core.ts";
+import type * as gatewayModule from "../edge/gateway/gateway.ts";
 import { GrpcServer } from "../edge/grpc/server.ts";
 import { grpcLimits } from "../edge/grpc/limits.ts";
 import type { HealthSource, ReadKind } from "../edge/http/health-source.ts";
 import { Health } from "../edge/http/health.ts";
-import { plainOverHttp2 } from "../edge/http/over-http2.ts";
-import { HttpRoutes } from "../edge/http/routes.ts";
+import { Http1Server } from "../edge/http/http1-server.ts";
+import { type GatewayRoute, HttpRoutes } from "../edge/http/routes.ts";
+import type { Takeover } from "../edge/sniffer.ts";
 import type { HttpHandler } from "../platform/http.ts";
 import { NodeGzip } from "../platform/node/gzip.ts";
-import { NodeHttpServer } from "../platform/node/http-server.ts";
+import { loadModule } from "../platform/node/load-module.ts";
+import type * as webSocketModule from "../platform/node/websocket.ts";
 import { WIRE_ERRORS } from "../rpc/errors.ts";
 import type { MetricsRegistry } from "../base/metrics/registry.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
+import { isAuthEnabled } from "../storage/schema/auth.ts";
 import type { ReplicaHost } from "./replica-host.ts";
 
 /** The value of --max-concurrent-streams that means "no limit". */
@@ -30,8 +33,8 @@ export class FrontEnds {
   readonly metricsPort: ClientPort;
   readonly #platform: ProcessPlatform;
   readonly #grpc: GrpcServer;
-  readonly #http: NodeHttpServer;
-  readonly #metricsHttp: NodeHttpServer;
+  readonly #http: Http1Server;
+  #gateway: gatewayModule.Gateway | undefined;
 
   constructor(
     config: MemberConfig,
@@ -40,23 +43,48 @@ export class FrontEnds {
     host: ReplicaHost,
   ) {
     this.#platform = platform;
-    const { clock, metrics, scheduler } = platform;
-    const handlers = httpHandlers(config, platform, host);
-    this.#grpc = openGrpc(config, platform, dispatcher, plainOverHttp2(handlers.client));
+    const { clock, metrics } = platform;
+    const gateway: GatewayRoute = {
+      isAuthEnabled: () => host.isOpen && isAuthEnabled(host.replica.storage.backend),
+      handle: (path, request, response, cors) =>
+        (this.#gateway ??= this.#openGateway()).handle(path, request, response, cors),
+    };
+    const handlers = httpHandlers(
+      config,
+      platform,
+      host,
+      config.enableGrpcGateway ? gateway : undefined,
+    );
+    const isSplit = config.listenClientHttpUrls.length > 0;
+    this.#grpc = openGrpc(config, platform, dispatcher, isSplit ? undefined : handlers.client);
     this.#grpc.counters.register(metrics);
     if (config.hasExtensiveMetrics) this.#grpc.counters.timeCalls(metrics);
-    this.#http = new NodeHttpServer(handlers.client, clock, scheduler);
-    this.#metricsHttp = new NodeHttpServer(handlers.metrics, clock, scheduler);
-    const http2 = this.#grpc.accept.bind(this.#grpc);
-    const http1 = this.#http.accept.bind(this.#http);
-    const isSplit = config.listenClientHttpUrls.length > 0;
+    this.#http = new Http1Server(platform);
+    const http2: Takeover = (socket) => this.#grpc.accept(socket);
+    const http1: Takeover = (socket) => this.#http.accept(socket, handlers.client);
     this.clientPort = new ClientPort(isSplit ? { clock, http2 } : { clock, http2, http1 });
-    this.httpPort = new ClientPort({ clock, http2: () => null, http1 });
-    this.metricsPort = new ClientPort({
-      clock,
-      http2: () => null,
-      http1: (socket) => this.#metricsHttp.accept(socket),
+    this.httpPort = this.#httpOnlyPort(handlers.client);
+    this.metricsPort = this.#httpOnlyPort(handlers.metrics);
+  }
+
+  /** As in etcd, such a port speaks HTTP/2 only over TLS. */
+  #httpOnlyPort(handler: HttpHandler): ClientPort {
+    return new ClientPort({
+      clock: this.#platform.clock,
+      http2: (socket) => (socket.tls === undefined ? null : this.#grpc.accept(socket, handler)),
+      http1: (socket) => this.#http.accept(socket, handler),
     });
+  }
+
+  /** Loads the gateway's code, which costs nothing until a client uses it. */
+  #openGateway(): gatewayModule.Gateway {
+    const gatewayUrl = new URL("../edge/gateway/gateway.ts", import.meta.url);
+    const webSocketUrl = new URL("../platform/node/websocket.ts", import.meta.url);
+    const { Gateway } = loadModule(gatewayUrl) as typeof gatewayModule;
+    const { overWebSocket } = loadModule(webSocketUrl) as typeof webSocketModule;
+    const { clock, scheduler, memory } = this.#platform;
+    const { dispatcher, counters, limits } = this.#grpc.core;
+    return new Gateway({ clock, scheduler, memory, dispatcher, counters, limits, overWebSocket });
   }
 
   /** Bytes that gRPC calls in flight hold. */
@@ -67,9 +95,12 @@ export class FrontEnds {
   /** Refuses new calls. Calls `drained` when the last connection has closed. */
   shutdown(drained: () => void): void {
     for (const port of [this.clientPort, this.httpPort, this.metricsPort]) port.close();
-    this.#http.close();
-    this.#metricsHttp.close();
-    this.#grpc.shutdown(drained);
+    let openServers = 2;
+    const serverDrained = (): void => {
+      if (--openServers === 0) drained();
+    };
+    this.#http.shutdown(serverDrained);
+    this.#grpc.shutdown(serverDrained);
   }
 
   /** Shuts down gracefully, and closes the remaining connections after `graceMs`. */
@@ -77,6 +108,7 @@ export class FrontEnds {
     const { clock } = this.#platform;
     return new Promise((resolve) => {
       const timer = clock.startTimer(graceMs, () => {
+        this.#http.close();
         this.#grpc.close();
         resolve();
       });
@@ -92,7 +124,7 @@ function openGrpc(
   config: MemberConfig,
   platform: ProcessPlatform,
   dispatcher: Dispatcher,
-  plain: PlainHandler,
+  plain: HttpHandler | undefined,
 ): GrpcServer {
   const { clock, logger, scheduler, memory } = platform;
   const streams = config.maxConcurrentStreams;
@@ -118,6 +150,7 @@ function httpHandlers(
   config: MemberConfig,
   { metrics, scheduler }: ProcessPlatform,
   host: ReplicaHost,
+  gateway: GatewayRoute | undefined,
 ): Record<"client" | "metrics", HttpHandler> {
   const gzip = new NodeGzip();
   const source = healthSource(host);
@@ -133,20 +166,15 @@ function httpHandlers(
     },
     corsOrigins: config.cors,
     hostWhitelist: config.hostWhitelist,
+    // Rendering all metrics takes milliseconds, and a hundred connections may request them at once.
+    schedule: (path: string, work: () => void) => {
+      const priority = /^\/(health|livez|readyz)/.test(path) ? "liveness" : "request";
+      scheduler.add({ step: () => (work(), true) }, priority, source);
+    },
   };
-  // Rendering all metrics takes milliseconds, and a hundred connections may request them at once.
-  const scheduled =
-    (routes: HttpRoutes): HttpHandler =>
-    (request, respond) => {
-      const step = (): boolean => {
-        routes.handle(request, respond);
-        return true;
-      };
-      scheduler.add({ step }, "request", source);
-    };
   return {
-    client: scheduled(new HttpRoutes(options)),
-    metrics: scheduled(new HttpRoutes({ ...options, metricsOnly: true })),
+    client: new HttpRoutes({ ...options, gateway }).handle,
+    metrics: new HttpRoutes({ ...options, metricsOnly: true }).handle,
   };
 }
 

@@ -62,7 +62,7 @@ function listenAddress(kind: ListenerKind, group: readonly MemberUrl[]): Address
   const { address } = group[0]!;
   if (!group.some(isSecure)) return address;
   const tls = {
-    offersHttp2: kind === "client",
+    offersHttp2: kind !== "peer",
     allowsPlaintext: !group.every(isSecure),
     // etcd makes this check on metrics listeners too.
     checksRemoteAddress: address.kind === "tcp" && (kind === "peer" || kind === "metrics"),

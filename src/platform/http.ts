@@ -1,37 +1,65 @@
-import type { ByteSocket, SocketHandler } from "./network.ts";
+/** The request and response types of client listeners, the same over HTTP/1.1 and HTTP/2. */
 
-/** An HTTP request without its body, from HTTP/1.1 or HTTP/2. */
+/** The head of a request. The body goes to the `HttpListener` that the handler returns. */
 export interface HttpRequest {
   readonly method: string;
-  /** With the query. */
+  /** The path with the query. */
   readonly target: string;
   /** Value of `Host` or `:authority`; empty when absent. */
   readonly host: string;
-  readonly origin: string;
-  readonly acceptEncoding: string;
+  /** By lower-case name. The values of a repeated header are joined with ", ". */
+  readonly headers: ReadonlyMap<string, string>;
+  readonly remoteAddress: string;
   /** True when it came over TLS. */
   readonly secure: boolean;
+  /** The common name of the verified client certificate; null without one. */
+  readonly tlsIdentity: string | null;
 }
+
+/** Response headers. Names and values must not contain line breaks. */
+export type HttpHeaders = readonly (readonly [name: string, value: string])[];
+
+/** Text is sent as UTF-8. Bytes must not change after they were passed on. */
+export type HttpBody = string | Uint8Array;
 
 /** A complete reply; the server adds its length and date. */
 export interface HttpReply {
   readonly status: number;
-  readonly headers: readonly (readonly [name: string, value: string])[];
-  readonly body: string | Uint8Array;
+  readonly headers: HttpHeaders;
+  readonly body: HttpBody;
 }
 
-/** Answers a request; `respond` is called once, now or later. */
-export type HttpHandler = (request: HttpRequest, respond: (reply: HttpReply) => void) => void;
-
-/** Serves HTTP/1.1 on sockets that others have accepted. */
-export interface HttpServer {
-  /** Number of open connections. */
-  readonly connections: number;
-  /**
-   * Serves a socket. The caller passes the socket's events to the handler that is returned. Null
-   * at the connection limit.
-   */
-  accept(socket: ByteSocket): SocketHandler | null;
-  /** Closes every connection. */
-  close(): void;
+/**
+ * Answers a request with either `send`, or `begin`, any number of `write`, and `end`. Calls after
+ * the end of the response, or after the client has left, do nothing.
+ */
+export interface HttpResponse {
+  /** True if unread output has used up half of the memory that there is for it. */
+  readonly isUnderMemoryPressure: boolean;
+  send(reply: HttpReply): void;
+  begin(status: number, headers: HttpHeaders): void;
+  /** Queues one chunk. Returns false if the producer should wait for `onWritable`. */
+  write(chunk: HttpBody): boolean;
+  end(): void;
+  /** Breaks the response off, so that the client sees that it is incomplete. */
+  abort(): void;
+  /** Makes the client pause its body. Data that is in flight may still be delivered. */
+  holdInput(isHeld: boolean): void;
+  /** HTTP/1.1 only, instead of `begin`: `write` and `onBody` now carry the raw connection. */
+  upgrade?(): void;
 }
+
+/** Receives the events of a request until its response has ended. */
+export interface HttpListener {
+  /** A piece of the body, valid only during the call. */
+  onBody(bytes: Uint8Array, start: number, end: number): void;
+  /** The body is complete. */
+  onEnd(): void;
+  /** The client has caught up after a `write` that returned false. */
+  onWritable(): void;
+  /** The client has left, or the server has closed the connection. */
+  onAbort(): void;
+}
+
+/** Starts to answer a request. Returns null to ignore the body and all events. */
+export type HttpHandler = (request: HttpRequest, response: HttpResponse) => HttpListener | null;

@@ -78,6 +78,8 @@ export interface MemberConfig {
   readonly cors: readonly string[];
   /** Allowed Host headers on plain HTTP; `["*"]` is all. */
   readonly hostWhitelist: readonly string[];
+  /** Whether the JSON gateway serves `/v3/`. */
+  readonly enableGrpcGateway: boolean;
 
   /** For the client and metrics listeners with an https or unixs URL. */
   readonly clientTls: TlsConfig;
@@ -215,6 +217,7 @@ const DEFAULT_BEHAVIOUR = {
   maxClusterVersion: "" as const,
   cors: ["*"],
   hostWhitelist: ["*"],
+  enableGrpcGateway: true,
   clientTls: {},
   peerTls: {},
   cipherSuites: [],

@@ -314,8 +314,9 @@ test("requests that wait in the service count, however they came", () => {
 
 test("plain requests count from their headers to their answer, which may not be read", () => {
   const answers: (() => void)[] = [];
-  const rig = new ServerRig({ memoryBytes: 1_000_000 }, (_request, respond) => {
-    answers.push(() => respond(200, "text/plain", Buffer.alloc(100_000, 97)));
+  const rig = new ServerRig({ memoryBytes: 1_000_000 }, (_request, response) => {
+    const answer = (): void => response.send({ status: 200, headers: [], body: "a".repeat(1e5) });
+    return { onBody() {}, onEnd: () => answers.push(answer), onWritable() {}, onAbort() {} };
   });
   rig.service.onRequest = (_id, callId, message) => rig.service.reply(callId, message);
   const get = encodeConstantBlock([

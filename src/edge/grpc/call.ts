@@ -1,6 +1,6 @@
 import { type ByteSource, type Caller, type CallId, type Code, NO_CALL } from "../../rpc/rpc.ts";
 import type { MessageReader } from "../../wire/grpc/message-reader.ts";
-import type { HeaderField } from "../../wire/h2/types.ts";
+import type { HeaderField, HeaderList } from "../../wire/h2/types.ts";
 import type { H2Connection } from "../../wire/h2/connection.ts";
 import type { Lane, MethodKind } from "../../rpc/methods.ts";
 import { PLAIN_HEADER_BLOCK } from "../../wire/grpc/reply-blocks.ts";
@@ -11,12 +11,12 @@ const KEPT_FIELDS_MAX = 16;
 /** Replaces the metadata of calls that have ended, so that their text can be freed. */
 const VACANT_FIELD = new DecodedField("", "", 0);
 
-/** An HTTP/2 request that is not gRPC. */
-export interface PlainRequest {
-  readonly method: string;
-  /** Includes the query. */
-  readonly path: string;
-  readonly authority: string;
+/** Takes the HTTP/2 requests of a connection that are not gRPC. */
+export interface PlainReceiver {
+  /** True if the connection serves no gRPC at all. */
+  readonly isHttpOnly: boolean;
+  accepts(list: HeaderList): boolean;
+  begin(streamId: number, list: HeaderList, ended: boolean): void;
 }
 
 /** The answer to a request that does not become a call. */
@@ -31,14 +31,13 @@ export interface CallConnection {
   readonly h2: H2Connection;
   readonly caller: Caller;
   readonly streams: { add(call: Call): void; remove(call: Call): void };
+  readonly plain: PlainReceiver;
   memoryUsedBytes: number;
   livenessCalls: number;
   scheduleFlush(): void;
   chargeQueued(): void;
   suspendInput(isSuspended: boolean): void;
   refuse(streamId: number, ended: boolean, refusal: Refusal): void;
-  takePlain(streamId: number, request: PlainRequest, ended: boolean): void;
-  plainAnswered(streamId: number, request: PlainRequest): boolean;
 }
 
 /**

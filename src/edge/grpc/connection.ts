@@ -1,8 +1,9 @@
+import type { HttpHandler } from "../../platform/http.ts";
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
 import { anonymousCaller, type Caller } from "../../rpc/rpc.ts";
 import { H2Connection } from "../../wire/h2/connection.ts";
 import { ErrorCode, type H2Handler, type HeaderList } from "../../wire/h2/types.ts";
-import type { CallConnection, PlainRequest, Refusal } from "./call.ts";
+import type { CallConnection, Refusal } from "./call.ts";
 import type { ServerCore } from "./core.ts";
 import type { Flushable } from "./flusher.ts";
 import type { InputSource } from "./intake.ts";
@@ -14,7 +15,7 @@ import {
   STREAM_WINDOW_BYTES,
   UNREAD_FACTOR,
 } from "./limits.ts";
-import { answerPlain, plainBytes } from "./plain.ts";
+import { PlainRequests } from "./plain.ts";
 import type { Replies } from "./replies.ts";
 import type { Requests } from "./requests.ts";
 import { StreamIndex } from "./stream-index.ts";
@@ -62,10 +63,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
    * if there is none.
    */
   #giveUpMs: number;
-  /** Plain HTTP requests whose body has not ended. */
-  readonly #plain = new Map<number, PlainRequest>();
-  /** Memory charged for these requests, and for those being answered, bytes. */
-  #plainBytes = 0;
+  readonly plain: PlainRequests;
   /** Memory of the server that this connection uses for calls and output, bytes. */
   memoryUsedBytes = 0;
   /** Memory charged for output that the client has not read, bytes. */
@@ -75,12 +73,13 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   /** Output that flow control or a full socket held back at the last flush, in bytes. */
   #refusedBytes = 0;
 
-  constructor(owner: ConnectionOwner, socket: ByteSocket) {
+  constructor(owner: ConnectionOwner, socket: ByteSocket, httpOnly?: HttpHandler) {
     const { core } = owner;
     const { limits, clock } = core;
     this.#owner = owner;
     this.#core = core;
     this.#socket = socket;
+    this.plain = new PlainRequests(core, this, socket, httpOnly);
     this.#reusesBuffers = socket.copiesOnWrite === true;
     const tlsIdentity = socket.tls?.commonName ?? null;
     this.caller = { ...anonymousCaller(socket.remoteAddress), tlsIdentity };
@@ -231,28 +230,6 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     this.scheduleFlush();
   }
 
-  /** Keeps a plain HTTP request until its body, which is ignored, has ended. */
-  takePlain(streamId: number, request: PlainRequest, ended: boolean): void {
-    this.#plain.set(streamId, request);
-    this.#holdPlain(plainBytes(request));
-    if (ended) this.#plainEnded(streamId);
-  }
-
-  /**
-   * To be called when the answer to a plain HTTP request is known; false when it cannot be sent.
-   */
-  plainAnswered(streamId: number, request: PlainRequest): boolean {
-    if (this.#ended) return false;
-    this.#holdPlain(-plainBytes(request));
-    this.chargeQueued();
-    if (!this.#core.overMemory(this)) return true;
-    // The client does not read its answers, and they fill the memory.
-    this.#core.counters.drop("memory");
-    this.h2.sendReset(streamId, ErrorCode.enhanceYourCalm);
-    this.scheduleFlush();
-    return false;
-  }
-
   // From here on: events of the HTTP/2 engine.
 
   onHeaders(streamId: number, fields: HeaderList, endStream: boolean): void {
@@ -262,7 +239,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   onTrailers(streamId: number): void {
     const call = this.streams.get(streamId);
     if (call !== null) this.#owner.requests.ended(call);
-    else this.#plainEnded(streamId);
+    else this.plain.exchanges.get(streamId)?.requestEnded();
   }
 
   onData(
@@ -273,22 +250,21 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     endStream: boolean,
   ): void {
     const call = this.streams.get(streamId);
-    if (call !== null) this.#owner.requests.data(call, bytes, start, end, endStream);
-    else if (endStream) this.#plainEnded(streamId);
+    if (call !== null) return this.#owner.requests.data(call, bytes, start, end, endStream);
+    const exchange = this.plain.exchanges.get(streamId);
+    exchange?.listener?.onBody(bytes, start, end);
+    if (endStream) exchange?.requestEnded();
   }
 
   onReset(streamId: number): void {
     const call = this.streams.get(streamId);
     if (call !== null) return this.#owner.requests.cancelled(call);
-    const request = this.#plain.get(streamId);
-    if (request === undefined) return;
-    this.#plain.delete(streamId);
-    this.#holdPlain(-plainBytes(request));
+    this.plain.exchanges.get(streamId)?.reset();
   }
 
   onWritable(streamId: number): void {
     const call = this.streams.get(streamId);
-    if (call === null) return;
+    if (call === null) return this.plain.exchanges.get(streamId)?.listener?.onWritable();
     if (call.source !== null) this.#owner.replies.sourceDone(call);
     else this.#core.dispatcher.writable(call.callId);
   }
@@ -326,13 +302,6 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     this.#linger();
   }
 
-  #plainEnded(streamId: number): void {
-    const request = this.#plain.get(streamId);
-    if (request === undefined || this.#core.plain === null) return;
-    this.#plain.delete(streamId);
-    answerPlain(this.#core.plain, this, streamId, request);
-  }
-
   #linger(): void {
     this.#closing = true;
     this.#giveUpMs = this.#core.clock.monotonicMs() + this.#core.limits.lingerMs;
@@ -344,14 +313,13 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     this.#ended = true;
     this.held.length = 0;
     this.h2.lost();
-    this.#plain.clear();
-    this.#holdPlain(-this.#plainBytes);
     this.#cancelAll();
     this.#charge(0);
     this.#owner.forget(this);
   }
 
   #cancelAll(): void {
+    for (const exchange of this.plain.exchanges.values()) exchange.lost();
     if (this.streams.size === 0) return;
     for (const call of this.streams.all()) {
       // Cancelling one call may end others.
@@ -377,11 +345,6 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     core.unreadBytes += more;
     core.hold(this, more);
     if (core.unreadBytes > core.memory.capBytes * UNREAD_FACTOR) this.#owner.shedLoad();
-  }
-
-  #holdPlain(bytes: number): void {
-    this.#core.hold(this, bytes);
-    this.#plainBytes += bytes;
   }
 
   #pause(): void {

@@ -1,5 +1,6 @@
 import type { Clock } from "../../platform/clock.ts";
 import type { Gzip } from "../../platform/gzip.ts";
+import type { HttpHandler } from "../../platform/http.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Resources } from "../../platform/sched/resources.ts";
@@ -11,8 +12,9 @@ import type { Code, CallId } from "../../rpc/rpc.ts";
 import { StatusBlocks } from "../../wire/grpc/reply-blocks.ts";
 import { CODE_COUNT } from "../../wire/grpc/status.ts";
 import { SlabPool } from "../../wire/h2/output.ts";
+import { HttpDate } from "../../wire/http1/head.ts";
 import { Admission } from "./admission.ts";
-import { Call, type CallConnection, type PlainRequest } from "./call.ts";
+import { Call, type CallConnection } from "./call.ts";
 import { GrpcCounters } from "./counters.ts";
 import { Flusher } from "./flusher.ts";
 import { Intake } from "./intake.ts";
@@ -26,12 +28,6 @@ import {
 import { MethodPaths } from "./method-paths.ts";
 import { RequestHead } from "./request-head.ts";
 
-/** Answers plain HTTP requests that come over HTTP/2; `respond` may be called later, once. */
-export type PlainHandler = (
-  request: PlainRequest,
-  respond: (status: number, contentType: string, body: Uint8Array) => void,
-) => void;
-
 export interface GrpcServerOptions extends Resources {
   readonly clock: Clock;
   readonly dispatcher: Dispatcher;
@@ -39,7 +35,7 @@ export interface GrpcServerOptions extends Resources {
   readonly gzip: Gzip;
   readonly logger: Logger;
   /** Answers requests that are not gRPC; without it they get 415. */
-  readonly plain?: PlainHandler;
+  readonly plain?: HttpHandler | undefined;
 }
 
 /** What all connections of a server share. */
@@ -49,7 +45,7 @@ export class ServerCore {
   readonly limits: GrpcLimits;
   readonly gzip: Gzip;
   readonly logger: Logger;
-  readonly plain: PlainHandler | null;
+  readonly plain: HttpHandler | null;
   /** Indexed by the slot of the call id; null for slots that only other front ends have used. */
   readonly #calls: (Call | null)[] = [];
   /** Calls in flight on this server. */
@@ -59,6 +55,7 @@ export class ServerCore {
   readonly intake: Intake;
   readonly methods: MethodPaths;
   readonly head: RequestHead;
+  readonly date = new HttpDate();
   readonly blocks = new StatusBlocks();
   readonly headerBudget: MemoryAccount;
   readonly scheduler: Scheduler;

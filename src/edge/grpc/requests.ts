@@ -21,7 +21,6 @@ import {
   COSTLY_RATIO,
   SMALL_REQUEST_BYTES,
 } from "./limits.ts";
-import { readPlain } from "./plain.ts";
 import type { Replies } from "./replies.ts";
 import type { RequestHead } from "./request-head.ts";
 
@@ -39,6 +38,8 @@ const TOO_MANY_CALLS = {
   code: Code.resourceExhausted,
   message: "skein: too many calls",
 };
+
+const BAD_REQUEST = { http: 400, code: Code.invalidArgument, message: "Bad Request" };
 
 const OUT_OF_MEMORY = {
   code: Code.resourceExhausted,
@@ -195,15 +196,14 @@ export class Requests implements MessageHandler {
     const core = this.#core;
     const { head } = core;
     // A client that asks for one of our methods means gRPC, so it gets a gRPC error.
-    if (!head.isGrpc && head.methodId < 0 && head.authorityCount <= 1 && head.hostCount <= 1) {
-      const plain = core.plain === null ? null : readPlain(list);
-      if (plain !== null) {
-        if (!this.#isOverMemory(connection)) connection.takePlain(streamId, plain, ended);
-        else connection.refuse(streamId, ended, { http: 503, ...OUT_OF_MEMORY });
-        return false;
-      }
+    const { plain } = connection;
+    const isPlain = plain.isHttpOnly || (!head.isGrpc && head.methodId < 0);
+    if (isPlain && head.authorityCount <= 1 && head.hostCount <= 1 && plain.accepts(list)) {
+      if (!this.#isOverMemory(connection)) plain.begin(streamId, list, ended);
+      else connection.refuse(streamId, ended, { http: 503, ...OUT_OF_MEMORY });
+      return false;
     }
-    const refusal = refusalOf(head);
+    const refusal = plain.isHttpOnly ? BAD_REQUEST : refusalOf(head);
     if (refusal !== null) {
       connection.refuse(streamId, ended, refusal);
       return false;

@@ -447,9 +447,9 @@ test("counters by method, code and client version; lazy services on use", () => 
 });
 
 test("plain requests over HTTP/2 are answered by the HTTP side", () => {
-  const rig = new ServerRig({}, (request, respond) => {
-    const text = `${request.method} ${request.path} ${request.authority}`;
-    rig.clock.defer(() => respond(200, "text/plain", Buffer.from(text)));
+  const rig = new ServerRig({}, ({ method, target, host }, response) => {
+    const reply = { status: 200, headers: [], body: `${method} ${target} ${host}` };
+    return (rig.clock.defer(() => response.send(reply)), null);
   });
   const client = rig.client();
   const plain = (method: string, ...more: [string, string][]): Uint8Array =>

@@ -1,3 +1,4 @@
+import type { HttpHandler } from "../../platform/http.ts";
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
 import { ConnectionSocketSide, type ConnectionOwner, GrpcConnection } from "./connection.ts";
@@ -49,15 +50,15 @@ export class GrpcServer implements ConnectionOwner {
   /**
    * Serves a socket whose first bytes are those of HTTP/2. The caller passes these bytes, and all
    * later events, to the handler that is returned. Null when the server is full or closing; then
-   * the caller closes the socket.
+   * the caller closes the socket. With `httpOnly`, that handler gets all requests, even gRPC ones.
    */
-  accept(socket: ByteSocket): SocketHandler | null {
+  accept(socket: ByteSocket, httpOnly?: HttpHandler): SocketHandler | null {
     if (this.#stopping) return null;
     if (this.#connections.size >= this.core.limits.maxConnections) {
       this.core.counters.drop("connections");
       return null;
     }
-    const connection = new GrpcConnection(this, socket);
+    const connection = new GrpcConnection(this, socket, httpOnly);
     this.#connections.add(connection);
     this.#ticking ??= this.core.clock.startTimer(TICK_MS, this.#tick);
     connection.scheduleFlush();

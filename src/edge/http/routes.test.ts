@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MetricsRegistry } from "../../base/metrics/registry.ts";
 import type { HealthSource } from "./health-source.ts";
-import type { HttpReply, HttpRequest } from "../../platform/http.ts";
+import type { HttpReply, HttpRequest, HttpResponse } from "../../platform/http.ts";
 import { HttpRoutes, type HttpRoutesOptions } from "./routes.ts";
 
 interface State {
@@ -19,6 +19,24 @@ test("an alarm that no version knows is UNKNOWN, and is excluded by its number",
   assert.match(get("/health?exclude=UNKNOWN"), /^503/u);
   assert.match(get("/health?exclude=7"), /^200/u);
 });
+
+function handle(
+  routes: HttpRoutes,
+  changes: Partial<HttpRequest>,
+  send: HttpResponse["send"],
+): void {
+  const request = {
+    method: "GET",
+    target: "/nope",
+    host: "127.0.0.1:2379",
+    headers: new Map(),
+    remoteAddress: "",
+    secure: false,
+    tlsIdentity: null,
+    ...changes,
+  };
+  routes.handle(request, { send } as HttpResponse);
+}
 
 function setUp(options: Partial<HttpRoutesOptions> = {}): {
   state: State;
@@ -44,16 +62,7 @@ function setUp(options: Partial<HttpRoutesOptions> = {}): {
   });
   const get = (target: string, more: Partial<HttpRequest> = {}): string => {
     let reply: HttpReply | null = null;
-    const request = {
-      method: "GET",
-      target,
-      host: "127.0.0.1:2379",
-      origin: "",
-      acceptEncoding: "",
-      secure: false,
-      ...more,
-    };
-    routes.handle(request, (given) => {
+    handle(routes, { target, ...more }, (given) => {
       assert.equal(reply, null, "one reply");
       reply = given;
     });
@@ -160,9 +169,7 @@ test("methods and unknown paths", () => {
   const missing = `404\n${error}\n404 page not found\n`;
   const unknown = ["/", "/nope", "/health/", "/livez/", "/livez/x", "/livez/serializable_read/x"];
   for (const path of [...unknown, "/v2/keys", "/v3alpha/kv/put"]) assert.equal(get(path), missing);
-  const gateway = '404\nContent-Type: application/json\n\n{"code":5,"message":"Not Found"}';
-  assert.equal(get("/v3/nope", { method: "POST" }), gateway);
-  assert.equal(get("/v3beta/nope", { method: "POST" }), gateway);
+  assert.equal(get("/v3/kv/put", { method: "POST" }), missing, "the gateway is off");
   assert.equal(get("/nope", { method: "OPTIONS" }), "200\n\n");
 });
 
@@ -196,8 +203,7 @@ test("CORS headers for allowed origins", () => {
       corsOrigins,
     });
     let seen = "";
-    const request = { method: "GET", target: "/nope", host: "", acceptEncoding: "", secure: false };
-    routes.handle({ ...request, origin }, (reply) => {
+    handle(routes, { headers: new Map([["origin", origin]]) }, (reply) => {
       seen = reply.headers.map(([name, value]) => `${name}: ${value}`).join("\n");
     });
     return seen;
@@ -217,10 +223,18 @@ test("/metrics in plain text or gzip, as asked", () => {
   assert.ok(get("/metrics", { method: "POST" }).startsWith(`200\n${type}\n# HELP `));
   const packed = `200\n${type}Content-Encoding: gzip\n\nbytes`;
   for (const acceptEncoding of ["gzip", "deflate, gzip;q=1.0", "gzip;q=0.5, *;q=0"]) {
-    assert.equal(get("/metrics", { acceptEncoding }), packed, acceptEncoding);
+    assert.equal(
+      get("/metrics", { headers: new Map([["accept-encoding", acceptEncoding]]) }),
+      packed,
+      acceptEncoding,
+    );
   }
   for (const acceptEncoding of ["gzip;q=0", "deflate", "xgzip", "gzip;q=0.0, br"]) {
-    assert.notEqual(get("/metrics", { acceptEncoding }), packed, acceptEncoding);
+    assert.notEqual(
+      get("/metrics", { headers: new Map([["accept-encoding", acceptEncoding]]) }),
+      packed,
+      acceptEncoding,
+    );
   }
 });
 

@@ -1,4 +1,11 @@
-import type { HttpReply, HttpRequest } from "../../platform/http.ts";
+import type {
+  HttpHandler,
+  HttpHeaders,
+  HttpListener,
+  HttpReply,
+  HttpRequest,
+  HttpResponse,
+} from "../../platform/http.ts";
 import type { Metrics } from "../../platform/metrics.ts";
 import { Health } from "./health.ts";
 import type { HealthSource, Versions } from "./health-source.ts";
@@ -6,6 +13,21 @@ import { errorReply, jsonReply, methodNotAllowed, notFound, redirect } from "./r
 
 /** The content type of Prometheus' text format, as its Go client writes it. */
 const METRICS_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
+
+const COMMON_NAME_IGNORED =
+  "CommonName of client sending a request against gateway will be ignored and not used as expected";
+
+/** What the routes use of the JSON gateway. */
+export interface GatewayRoute {
+  isAuthEnabled(): boolean;
+  /** See `Gateway.handle`. */
+  handle(
+    path: string,
+    request: HttpRequest,
+    response: HttpResponse,
+    cors: HttpHeaders,
+  ): HttpListener | null;
+}
 
 export interface HttpRoutesOptions {
   readonly source: HealthSource;
@@ -27,6 +49,10 @@ export interface HttpRoutesOptions {
   readonly hostWhitelist?: readonly string[];
   /** Serve only `/metrics` and health checks, for `--listen-metrics-urls`. */
   readonly metricsOnly?: boolean;
+  /** Serves `/v3/`. Absent with `--enable-grpc-gateway=false`. */
+  readonly gateway?: GatewayRoute | undefined;
+  /** Runs the work for any other path. Default: at once. */
+  readonly schedule?: (path: string, work: () => void) => void;
 }
 
 /** Routes HTTP requests by path, after etcd's host and origin checks. Performs no I/O. */
@@ -43,16 +69,35 @@ export class HttpRoutes {
     this.#hosts = options.hostWhitelist ?? [];
   }
 
-  /** Calls `respond` once, now or later. */
-  handle(request: HttpRequest, respond: (reply: HttpReply) => void): void {
-    if (this.#options.metricsOnly === true) return this.#route(request, respond);
+  /** Answers a request, now or later. */
+  readonly handle: HttpHandler = (request, response) => {
+    const { metricsOnly = false, gateway, schedule } = this.#options;
+    const path = request.target.split("?", 1)[0]!.replace(/^\/v3beta\//, "/v3/");
+    const cors = metricsOnly ? [] : this.#corsHeaders(request.headers.get("origin") ?? "");
+    const filtered = metricsOnly ? null : this.#filter(request, path, cors);
+    if (filtered !== null) {
+      response.send(filtered);
+      return null;
+    }
+    if (gateway !== undefined && path.startsWith("/v3/") && cleanPath(path) === path) {
+      return gateway.handle(unescapePath(path), request, response, cors);
+    }
+    const respond = (reply: HttpReply): void =>
+      response.send({ ...reply, headers: [...cors, ...reply.headers] });
+    if (schedule === undefined) this.#route(request, path, respond);
+    else schedule(path, () => this.#route(request, path, respond));
+    return null;
+  };
+
+  /** etcd's checks before routing, in its order. Null if the request passes. */
+  #filter(request: HttpRequest, path: string, cors: HttpHeaders): HttpReply | null {
     const host = hostName(request.host);
-    if (!request.secure && !allows(this.#hosts, host)) return respond(misdirected(host));
-    const cors = this.#corsHeaders(request.origin);
-    const answer = (reply: HttpReply): void =>
-      respond({ ...reply, headers: [...cors, ...reply.headers] });
-    if (request.method === "OPTIONS") answer({ status: 200, headers: [], body: "" });
-    else this.#route(request, answer);
+    if (!request.secure && !allows(this.#hosts, host)) return misdirected(host);
+    const hasCommonName = (request.tlsIdentity ?? "") !== "";
+    if (hasCommonName && path.startsWith("/v3/") && this.#options.gateway?.isAuthEnabled()) {
+      return errorReply(400, COMMON_NAME_IGNORED);
+    }
+    return request.method === "OPTIONS" ? { status: 200, headers: cors, body: "" } : null;
   }
 
   #corsHeaders(origin: string): [string, string][] {
@@ -65,22 +110,23 @@ export class HttpRoutes {
     ];
   }
 
-  #route(request: HttpRequest, respond: (reply: HttpReply) => void): void {
+  #route(request: HttpRequest, path: string, respond: (reply: HttpReply) => void): void {
     const { target } = request;
     const cut = target.indexOf("?");
-    const path = (cut < 0 ? target : target.slice(0, cut)).replace(/^\/v3beta\//, "/v3/");
-    const clean = cleanPath(path);
+    const isGatewayRoot = path === "/v3" && this.#options.gateway !== undefined;
+    const clean = isGatewayRoot ? "/v3/" : cleanPath(path);
     if (clean !== path) {
       // Parts that are percent-encoded already must not be encoded again.
       const encoded = encodeURI(clean).replaceAll("%25", "%");
       const location = encoded + (cut < 0 ? "" : target.slice(cut));
       return respond(redirect(location, request.method));
     }
-    if (path === "/metrics") return respond(this.#metrics(request.acceptEncoding));
+    if (path === "/metrics")
+      return respond(this.#metrics(request.headers.get("accept-encoding") ?? ""));
     const probe = /^\/(livez|readyz)(\/|$)/.test(path);
     const known = probe || path === "/health" || path === "/version";
     if (!known || (path === "/version" && this.#options.metricsOnly === true)) {
-      return respond(unknown(path, this.#options.metricsOnly === true));
+      return respond(notFound());
     }
     const query = new URLSearchParams(cut < 0 ? "" : target.slice(cut + 1));
     if (probe) {
@@ -136,11 +182,11 @@ function isProbe(path: string): boolean {
   return PROBE_PATHS.has(path);
 }
 
-function unknown(path: string, metricsOnly: boolean): HttpReply {
-  if (!metricsOnly && path.startsWith("/v3/")) {
-    return jsonReply(404, '{"code":5,"message":"Not Found"}');
-  }
-  return notFound();
+function unescapePath(path: string): string {
+  if (!path.includes("%")) return path;
+  return path.replace(/%([0-9a-f]{2})/gi, (_, hex: string) =>
+    String.fromCharCode(parseInt(hex, 16)),
+  );
 }
 
 function allows(list: readonly string[], value: string): boolean {

@@ -3,7 +3,7 @@ import { NodeGzip } from "../../platform/node/gzip.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { ClientPort } from "../client-port.ts";
-import type { PlainHandler } from "../grpc/core.ts";
+import type { HttpHandler } from "../../platform/http.ts";
 import { GrpcServer } from "../grpc/server.ts";
 import { type GrpcLimits, grpcLimits } from "../grpc/limits.ts";
 import { socketPair } from "./memory-socket.ts";
@@ -30,7 +30,7 @@ export class ServerRig {
   readonly server: GrpcServer;
   #accept: (socket: ByteSocket) => void = () => {};
 
-  constructor({ memoryBytes, ...limits }: RigLimits = {}, plain?: PlainHandler) {
+  constructor({ memoryBytes, ...limits }: RigLimits = {}, plain?: HttpHandler) {
     const { clock, service } = this;
     this.server = new GrpcServer({
       scheduler: new Scheduler(clock),

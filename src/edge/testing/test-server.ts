@@ -1,6 +1,5 @@
 import { NodeClock } from "../../platform/node/clock.ts";
 import { NodeGzip } from "../../platform/node/gzip.ts";
-import { NodeHttpServer } from "../../platform/node/http-server.ts";
 import { NodeNetwork } from "../../platform/node/network.ts";
 import { MetricsRegistry } from "../../base/metrics/registry.ts";
 import type { Address } from "../../platform/network.ts";
@@ -9,7 +8,7 @@ import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { ClientPort } from "../client-port.ts";
 import { GrpcServer } from "../grpc/server.ts";
 import { type GrpcLimits, grpcLimits } from "../grpc/limits.ts";
-import { plainOverHttp2 } from "../http/over-http2.ts";
+import { Http1Server } from "../http/http1-server.ts";
 import { HttpRoutes } from "../http/routes.ts";
 import { SILENT_LOGGER } from "./rig.ts";
 import { StubService, dispatcherFor, type FakeService } from "./stub-service.ts";
@@ -68,18 +67,14 @@ export function serveWith(
     gzip,
     logger: SILENT_LOGGER,
     limits: grpcLimits(limits),
-    plain: plainOverHttp2((request, respond) => routes.handle(request, respond)),
+    plain: routes.handle,
   });
   server.counters.register(metrics);
-  const http = new NodeHttpServer(
-    (request, respond) => routes.handle(request, respond),
-    clock,
-    scheduler,
-  );
+  const http = new Http1Server({ clock, scheduler, memory: new MemoryBudget() });
   const port = new ClientPort({
     clock,
     http2: (socket) => server.accept(socket),
-    http1: (socket) => http.accept(socket),
+    http1: (socket) => http.accept(socket, routes.handle),
   });
   return new Promise((resolve, reject) => {
     new NodeNetwork().listen(

@@ -21,6 +21,10 @@ const GUARANTEED_FRACTION = 1 / 8;
 const ACCOUNTS = {
   /** Client connections: calls, their requests, and replies that are not sent yet. */
   connections: { max: 224, min: 16 },
+  /** HTTP/1.1 connections: request heads, unparsed input and unread output. */
+  http: { max: 128, min: 16 },
+  /** JSON request bodies, and stream messages that are being converted. */
+  gateway: { max: 192, min: 16 },
   /** Incomplete HTTP/2 header blocks. */
   headers: { max: 64, min: 2 },
   /** Linearizable reads that wait for a read index. */

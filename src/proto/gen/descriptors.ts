@@ -5,1077 +5,495 @@ import * as authpb from "./authpb.ts";
 import * as etcdserverpb from "./etcdserverpb.ts";
 import * as grpc_health_v1 from "./grpc-health-v1.ts";
 import * as mvccpb from "./mvccpb.ts";
-import * as v3electionpb from "./v3electionpb.ts";
-import * as v3lockpb from "./v3lockpb.ts";
 import type { MessageDescriptor } from "../json/descriptor.ts";
 
 /** By full name: every message that a method takes or gives, and what is in them. */
 export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
-  "authpb.UserAddOptions": {
-    create: authpb.createUserAddOptions,
-    decode: authpb.decodeUserAddOptions,
-    encodeToBytes: authpb.encodeUserAddOptionsToBytes,
-    fields: [
-      { name: "no_password", jsonName: "noPassword", prop: "noPassword", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "authpb.Permission": {
-    create: authpb.createPermission,
-    decode: authpb.decodePermission,
-    encodeToBytes: authpb.encodePermissionToBytes,
-    fields: [
-      { name: "permType", jsonName: "permType", prop: "permType", kind: "enum", repeated: false, oneof: undefined, message: undefined, values: authpb.PermissionType },
-      { name: "key", jsonName: "key", prop: "key", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "range_end", jsonName: "rangeEnd", prop: "rangeEnd", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.ResponseHeader": {
-    create: etcdserverpb.createResponseHeader,
-    decode: etcdserverpb.decodeResponseHeader,
-    encodeToBytes: etcdserverpb.encodeResponseHeaderToBytes,
-    fields: [
-      { name: "cluster_id", jsonName: "clusterId", prop: "clusterId", kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "member_id", jsonName: "memberId", prop: "memberId", kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "revision", jsonName: "revision", prop: "revision", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "raft_term", jsonName: "raftTerm", prop: "raftTerm", kind: "uint", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.RangeRequest": {
-    create: etcdserverpb.createRangeRequest,
-    decode: etcdserverpb.decodeRangeRequest,
-    encodeToBytes: etcdserverpb.encodeRangeRequestToBytes,
-    fields: [
-      { name: "key", jsonName: "key", prop: "key", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "range_end", jsonName: "rangeEnd", prop: "rangeEnd", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "limit", jsonName: "limit", prop: "limit", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "revision", jsonName: "revision", prop: "revision", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "sort_order", jsonName: "sortOrder", prop: "sortOrder", kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.RangeRequestSortOrder },
-      { name: "sort_target", jsonName: "sortTarget", prop: "sortTarget", kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.RangeRequestSortTarget },
-      { name: "serializable", jsonName: "serializable", prop: "serializable", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "keys_only", jsonName: "keysOnly", prop: "keysOnly", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "count_only", jsonName: "countOnly", prop: "countOnly", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "min_mod_revision", jsonName: "minModRevision", prop: "minModRevision", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "max_mod_revision", jsonName: "maxModRevision", prop: "maxModRevision", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "min_create_revision", jsonName: "minCreateRevision", prop: "minCreateRevision", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "max_create_revision", jsonName: "maxCreateRevision", prop: "maxCreateRevision", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.RangeResponse": {
-    create: etcdserverpb.createRangeResponse,
-    decode: etcdserverpb.decodeRangeResponse,
-    encodeToBytes: etcdserverpb.encodeRangeResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "kvs", jsonName: "kvs", prop: "kvs", kind: "message", repeated: true, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
-      { name: "more", jsonName: "more", prop: "more", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "count", jsonName: "count", prop: "count", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.RangeStreamResponse": {
-    create: etcdserverpb.createRangeStreamResponse,
-    decode: etcdserverpb.decodeRangeStreamResponse,
-    encodeToBytes: etcdserverpb.encodeRangeStreamResponseToBytes,
-    fields: [
-      { name: "range_response", jsonName: "rangeResponse", prop: "rangeResponse", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.RangeResponse", values: undefined },
-    ],
-  },
-  "etcdserverpb.PutRequest": {
-    create: etcdserverpb.createPutRequest,
-    decode: etcdserverpb.decodePutRequest,
-    encodeToBytes: etcdserverpb.encodePutRequestToBytes,
-    fields: [
-      { name: "key", jsonName: "key", prop: "key", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "value", jsonName: "value", prop: "value", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "lease", jsonName: "lease", prop: "lease", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "prev_kv", jsonName: "prevKv", prop: "prevKv", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "ignore_value", jsonName: "ignoreValue", prop: "ignoreValue", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "ignore_lease", jsonName: "ignoreLease", prop: "ignoreLease", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.PutResponse": {
-    create: etcdserverpb.createPutResponse,
-    decode: etcdserverpb.decodePutResponse,
-    encodeToBytes: etcdserverpb.encodePutResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "prev_kv", jsonName: "prevKv", prop: "prevKv", kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
-    ],
-  },
-  "etcdserverpb.DeleteRangeRequest": {
-    create: etcdserverpb.createDeleteRangeRequest,
-    decode: etcdserverpb.decodeDeleteRangeRequest,
-    encodeToBytes: etcdserverpb.encodeDeleteRangeRequestToBytes,
-    fields: [
-      { name: "key", jsonName: "key", prop: "key", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "range_end", jsonName: "rangeEnd", prop: "rangeEnd", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "prev_kv", jsonName: "prevKv", prop: "prevKv", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.DeleteRangeResponse": {
-    create: etcdserverpb.createDeleteRangeResponse,
-    decode: etcdserverpb.decodeDeleteRangeResponse,
-    encodeToBytes: etcdserverpb.encodeDeleteRangeResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "deleted", jsonName: "deleted", prop: "deleted", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "prev_kvs", jsonName: "prevKvs", prop: "prevKvs", kind: "message", repeated: true, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
-    ],
-  },
-  "etcdserverpb.RequestOp": {
-    create: etcdserverpb.createRequestOp,
-    decode: etcdserverpb.decodeRequestOp,
-    encodeToBytes: etcdserverpb.encodeRequestOpToBytes,
-    fields: [
-      { name: "request_range", jsonName: "requestRange", prop: "requestRange", kind: "message", repeated: false, oneof: "request", message: "etcdserverpb.RangeRequest", values: undefined },
-      { name: "request_put", jsonName: "requestPut", prop: "requestPut", kind: "message", repeated: false, oneof: "request", message: "etcdserverpb.PutRequest", values: undefined },
-      { name: "request_delete_range", jsonName: "requestDeleteRange", prop: "requestDeleteRange", kind: "message", repeated: false, oneof: "request", message: "etcdserverpb.DeleteRangeRequest", values: undefined },
-      { name: "request_txn", jsonName: "requestTxn", prop: "requestTxn", kind: "message", repeated: false, oneof: "request", message: "etcdserverpb.TxnRequest", values: undefined },
-    ],
-  },
-  "etcdserverpb.ResponseOp": {
-    create: etcdserverpb.createResponseOp,
-    decode: etcdserverpb.decodeResponseOp,
-    encodeToBytes: etcdserverpb.encodeResponseOpToBytes,
-    fields: [
-      { name: "response_range", jsonName: "responseRange", prop: "responseRange", kind: "message", repeated: false, oneof: "response", message: "etcdserverpb.RangeResponse", values: undefined },
-      { name: "response_put", jsonName: "responsePut", prop: "responsePut", kind: "message", repeated: false, oneof: "response", message: "etcdserverpb.PutResponse", values: undefined },
-      { name: "response_delete_range", jsonName: "responseDeleteRange", prop: "responseDeleteRange", kind: "message", repeated: false, oneof: "response", message: "etcdserverpb.DeleteRangeResponse", values: undefined },
-      { name: "response_txn", jsonName: "responseTxn", prop: "responseTxn", kind: "message", repeated: false, oneof: "response", message: "etcdserverpb.TxnResponse", values: undefined },
-    ],
-  },
-  "etcdserverpb.Compare": {
-    create: etcdserverpb.createCompare,
-    decode: etcdserverpb.decodeCompare,
-    encodeToBytes: etcdserverpb.encodeCompareToBytes,
-    fields: [
-      { name: "result", jsonName: "result", prop: "result", kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.CompareCompareResult },
-      { name: "target", jsonName: "target", prop: "target", kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.CompareCompareTarget },
-      { name: "key", jsonName: "key", prop: "key", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "version", jsonName: "version", prop: "version", kind: "int", repeated: false, oneof: "targetUnion", message: undefined, values: undefined },
-      { name: "create_revision", jsonName: "createRevision", prop: "createRevision", kind: "int", repeated: false, oneof: "targetUnion", message: undefined, values: undefined },
-      { name: "mod_revision", jsonName: "modRevision", prop: "modRevision", kind: "int", repeated: false, oneof: "targetUnion", message: undefined, values: undefined },
-      { name: "value", jsonName: "value", prop: "value", kind: "bytes", repeated: false, oneof: "targetUnion", message: undefined, values: undefined },
-      { name: "lease", jsonName: "lease", prop: "lease", kind: "int64", repeated: false, oneof: "targetUnion", message: undefined, values: undefined },
-      { name: "range_end", jsonName: "rangeEnd", prop: "rangeEnd", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.TxnRequest": {
-    create: etcdserverpb.createTxnRequest,
-    decode: etcdserverpb.decodeTxnRequest,
-    encodeToBytes: etcdserverpb.encodeTxnRequestToBytes,
-    fields: [
-      { name: "compare", jsonName: "compare", prop: "compare", kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.Compare", values: undefined },
-      { name: "success", jsonName: "success", prop: "success", kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.RequestOp", values: undefined },
-      { name: "failure", jsonName: "failure", prop: "failure", kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.RequestOp", values: undefined },
-    ],
-  },
-  "etcdserverpb.TxnResponse": {
-    create: etcdserverpb.createTxnResponse,
-    decode: etcdserverpb.decodeTxnResponse,
-    encodeToBytes: etcdserverpb.encodeTxnResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "succeeded", jsonName: "succeeded", prop: "succeeded", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "responses", jsonName: "responses", prop: "responses", kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.ResponseOp", values: undefined },
-    ],
-  },
-  "etcdserverpb.CompactionRequest": {
-    create: etcdserverpb.createCompactionRequest,
-    decode: etcdserverpb.decodeCompactionRequest,
-    encodeToBytes: etcdserverpb.encodeCompactionRequestToBytes,
-    fields: [
-      { name: "revision", jsonName: "revision", prop: "revision", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "physical", jsonName: "physical", prop: "physical", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.CompactionResponse": {
-    create: etcdserverpb.createCompactionResponse,
-    decode: etcdserverpb.decodeCompactionResponse,
-    encodeToBytes: etcdserverpb.encodeCompactionResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "etcdserverpb.HashRequest": {
-    create: etcdserverpb.createHashRequest,
-    decode: etcdserverpb.decodeHashRequest,
-    encodeToBytes: etcdserverpb.encodeHashRequestToBytes,
-    fields: [
-    ],
-  },
-  "etcdserverpb.HashResponse": {
-    create: etcdserverpb.createHashResponse,
-    decode: etcdserverpb.decodeHashResponse,
-    encodeToBytes: etcdserverpb.encodeHashResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "hash", jsonName: "hash", prop: "hash", kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.HashKVRequest": {
-    create: etcdserverpb.createHashKVRequest,
-    decode: etcdserverpb.decodeHashKVRequest,
-    encodeToBytes: etcdserverpb.encodeHashKVRequestToBytes,
-    fields: [
-      { name: "revision", jsonName: "revision", prop: "revision", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.HashKVResponse": {
-    create: etcdserverpb.createHashKVResponse,
-    decode: etcdserverpb.decodeHashKVResponse,
-    encodeToBytes: etcdserverpb.encodeHashKVResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "hash", jsonName: "hash", prop: "hash", kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "compact_revision", jsonName: "compactRevision", prop: "compactRevision", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "hash_revision", jsonName: "hashRevision", prop: "hashRevision", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.SnapshotRequest": {
-    create: etcdserverpb.createSnapshotRequest,
-    decode: etcdserverpb.decodeSnapshotRequest,
-    encodeToBytes: etcdserverpb.encodeSnapshotRequestToBytes,
-    fields: [
-    ],
-  },
-  "etcdserverpb.SnapshotResponse": {
-    create: etcdserverpb.createSnapshotResponse,
-    decode: etcdserverpb.decodeSnapshotResponse,
-    encodeToBytes: etcdserverpb.encodeSnapshotResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "remaining_bytes", jsonName: "remainingBytes", prop: "remainingBytes", kind: "uint", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "blob", jsonName: "blob", prop: "blob", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "version", jsonName: "version", prop: "version", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.WatchRequest": {
-    create: etcdserverpb.createWatchRequest,
-    decode: etcdserverpb.decodeWatchRequest,
-    encodeToBytes: etcdserverpb.encodeWatchRequestToBytes,
-    fields: [
-      { name: "create_request", jsonName: "createRequest", prop: "createRequest", kind: "message", repeated: false, oneof: "requestUnion", message: "etcdserverpb.WatchCreateRequest", values: undefined },
-      { name: "cancel_request", jsonName: "cancelRequest", prop: "cancelRequest", kind: "message", repeated: false, oneof: "requestUnion", message: "etcdserverpb.WatchCancelRequest", values: undefined },
-      { name: "progress_request", jsonName: "progressRequest", prop: "progressRequest", kind: "message", repeated: false, oneof: "requestUnion", message: "etcdserverpb.WatchProgressRequest", values: undefined },
-    ],
-  },
-  "etcdserverpb.WatchCreateRequest": {
-    create: etcdserverpb.createWatchCreateRequest,
-    decode: etcdserverpb.decodeWatchCreateRequest,
-    encodeToBytes: etcdserverpb.encodeWatchCreateRequestToBytes,
-    fields: [
-      { name: "key", jsonName: "key", prop: "key", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "range_end", jsonName: "rangeEnd", prop: "rangeEnd", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "start_revision", jsonName: "startRevision", prop: "startRevision", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "progress_notify", jsonName: "progressNotify", prop: "progressNotify", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "filters", jsonName: "filters", prop: "filters", kind: "enum", repeated: true, oneof: undefined, message: undefined, values: etcdserverpb.WatchCreateRequestFilterType },
-      { name: "prev_kv", jsonName: "prevKv", prop: "prevKv", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "watch_id", jsonName: "watchId", prop: "watchId", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "fragment", jsonName: "fragment", prop: "fragment", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.WatchCancelRequest": {
-    create: etcdserverpb.createWatchCancelRequest,
-    decode: etcdserverpb.decodeWatchCancelRequest,
-    encodeToBytes: etcdserverpb.encodeWatchCancelRequestToBytes,
-    fields: [
-      { name: "watch_id", jsonName: "watchId", prop: "watchId", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.WatchProgressRequest": {
-    create: etcdserverpb.createWatchProgressRequest,
-    decode: etcdserverpb.decodeWatchProgressRequest,
-    encodeToBytes: etcdserverpb.encodeWatchProgressRequestToBytes,
-    fields: [
-    ],
-  },
-  "etcdserverpb.WatchResponse": {
-    create: etcdserverpb.createWatchResponse,
-    decode: etcdserverpb.decodeWatchResponse,
-    encodeToBytes: etcdserverpb.encodeWatchResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "watch_id", jsonName: "watchId", prop: "watchId", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "created", jsonName: "created", prop: "created", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "canceled", jsonName: "canceled", prop: "canceled", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "compact_revision", jsonName: "compactRevision", prop: "compactRevision", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "cancel_reason", jsonName: "cancelReason", prop: "cancelReason", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "fragment", jsonName: "fragment", prop: "fragment", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "events", jsonName: "events", prop: "events", kind: "message", repeated: true, oneof: undefined, message: "mvccpb.Event", values: undefined },
-    ],
-  },
-  "etcdserverpb.LeaseGrantRequest": {
-    create: etcdserverpb.createLeaseGrantRequest,
-    decode: etcdserverpb.decodeLeaseGrantRequest,
-    encodeToBytes: etcdserverpb.encodeLeaseGrantRequestToBytes,
-    fields: [
-      { name: "TTL", jsonName: "TTL", prop: "ttl", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "ID", jsonName: "ID", prop: "id", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.LeaseGrantResponse": {
-    create: etcdserverpb.createLeaseGrantResponse,
-    decode: etcdserverpb.decodeLeaseGrantResponse,
-    encodeToBytes: etcdserverpb.encodeLeaseGrantResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "ID", jsonName: "ID", prop: "id", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "TTL", jsonName: "TTL", prop: "ttl", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "error", jsonName: "error", prop: "error", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.LeaseRevokeRequest": {
-    create: etcdserverpb.createLeaseRevokeRequest,
-    decode: etcdserverpb.decodeLeaseRevokeRequest,
-    encodeToBytes: etcdserverpb.encodeLeaseRevokeRequestToBytes,
-    fields: [
-      { name: "ID", jsonName: "ID", prop: "id", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.LeaseRevokeResponse": {
-    create: etcdserverpb.createLeaseRevokeResponse,
-    decode: etcdserverpb.decodeLeaseRevokeResponse,
-    encodeToBytes: etcdserverpb.encodeLeaseRevokeResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "etcdserverpb.LeaseKeepAliveRequest": {
-    create: etcdserverpb.createLeaseKeepAliveRequest,
-    decode: etcdserverpb.decodeLeaseKeepAliveRequest,
-    encodeToBytes: etcdserverpb.encodeLeaseKeepAliveRequestToBytes,
-    fields: [
-      { name: "ID", jsonName: "ID", prop: "id", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.LeaseKeepAliveResponse": {
-    create: etcdserverpb.createLeaseKeepAliveResponse,
-    decode: etcdserverpb.decodeLeaseKeepAliveResponse,
-    encodeToBytes: etcdserverpb.encodeLeaseKeepAliveResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "ID", jsonName: "ID", prop: "id", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "TTL", jsonName: "TTL", prop: "ttl", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.LeaseTimeToLiveRequest": {
-    create: etcdserverpb.createLeaseTimeToLiveRequest,
-    decode: etcdserverpb.decodeLeaseTimeToLiveRequest,
-    encodeToBytes: etcdserverpb.encodeLeaseTimeToLiveRequestToBytes,
-    fields: [
-      { name: "ID", jsonName: "ID", prop: "id", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "keys", jsonName: "keys", prop: "keys", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.LeaseTimeToLiveResponse": {
-    create: etcdserverpb.createLeaseTimeToLiveResponse,
-    decode: etcdserverpb.decodeLeaseTimeToLiveResponse,
-    encodeToBytes: etcdserverpb.encodeLeaseTimeToLiveResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "ID", jsonName: "ID", prop: "id", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "TTL", jsonName: "TTL", prop: "ttl", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "grantedTTL", jsonName: "grantedTTL", prop: "grantedTTL", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "keys", jsonName: "keys", prop: "keys", kind: "bytes", repeated: true, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.LeaseLeasesRequest": {
-    create: etcdserverpb.createLeaseLeasesRequest,
-    decode: etcdserverpb.decodeLeaseLeasesRequest,
-    encodeToBytes: etcdserverpb.encodeLeaseLeasesRequestToBytes,
-    fields: [
-    ],
-  },
-  "etcdserverpb.LeaseStatus": {
-    create: etcdserverpb.createLeaseStatus,
-    decode: etcdserverpb.decodeLeaseStatus,
-    encodeToBytes: etcdserverpb.encodeLeaseStatusToBytes,
-    fields: [
-      { name: "ID", jsonName: "ID", prop: "id", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.LeaseLeasesResponse": {
-    create: etcdserverpb.createLeaseLeasesResponse,
-    decode: etcdserverpb.decodeLeaseLeasesResponse,
-    encodeToBytes: etcdserverpb.encodeLeaseLeasesResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "leases", jsonName: "leases", prop: "leases", kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.LeaseStatus", values: undefined },
-    ],
-  },
-  "etcdserverpb.Member": {
-    create: etcdserverpb.createMember,
-    decode: etcdserverpb.decodeMember,
-    encodeToBytes: etcdserverpb.encodeMemberToBytes,
-    fields: [
-      { name: "ID", jsonName: "ID", prop: "id", kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "name", jsonName: "name", prop: "name", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "peerURLs", jsonName: "peerURLs", prop: "peerURLs", kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
-      { name: "clientURLs", jsonName: "clientURLs", prop: "clientURLs", kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
-      { name: "isLearner", jsonName: "isLearner", prop: "isLearner", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.MemberAddRequest": {
-    create: etcdserverpb.createMemberAddRequest,
-    decode: etcdserverpb.decodeMemberAddRequest,
-    encodeToBytes: etcdserverpb.encodeMemberAddRequestToBytes,
-    fields: [
-      { name: "peerURLs", jsonName: "peerURLs", prop: "peerURLs", kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
-      { name: "isLearner", jsonName: "isLearner", prop: "isLearner", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.MemberAddResponse": {
-    create: etcdserverpb.createMemberAddResponse,
-    decode: etcdserverpb.decodeMemberAddResponse,
-    encodeToBytes: etcdserverpb.encodeMemberAddResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "member", jsonName: "member", prop: "member", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.Member", values: undefined },
-      { name: "members", jsonName: "members", prop: "members", kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.Member", values: undefined },
-    ],
-  },
-  "etcdserverpb.MemberRemoveRequest": {
-    create: etcdserverpb.createMemberRemoveRequest,
-    decode: etcdserverpb.decodeMemberRemoveRequest,
-    encodeToBytes: etcdserverpb.encodeMemberRemoveRequestToBytes,
-    fields: [
-      { name: "ID", jsonName: "ID", prop: "id", kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.MemberRemoveResponse": {
-    create: etcdserverpb.createMemberRemoveResponse,
-    decode: etcdserverpb.decodeMemberRemoveResponse,
-    encodeToBytes: etcdserverpb.encodeMemberRemoveResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "members", jsonName: "members", prop: "members", kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.Member", values: undefined },
-    ],
-  },
-  "etcdserverpb.MemberUpdateRequest": {
-    create: etcdserverpb.createMemberUpdateRequest,
-    decode: etcdserverpb.decodeMemberUpdateRequest,
-    encodeToBytes: etcdserverpb.encodeMemberUpdateRequestToBytes,
-    fields: [
-      { name: "ID", jsonName: "ID", prop: "id", kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "peerURLs", jsonName: "peerURLs", prop: "peerURLs", kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.MemberUpdateResponse": {
-    create: etcdserverpb.createMemberUpdateResponse,
-    decode: etcdserverpb.decodeMemberUpdateResponse,
-    encodeToBytes: etcdserverpb.encodeMemberUpdateResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "members", jsonName: "members", prop: "members", kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.Member", values: undefined },
-    ],
-  },
-  "etcdserverpb.MemberListRequest": {
-    create: etcdserverpb.createMemberListRequest,
-    decode: etcdserverpb.decodeMemberListRequest,
-    encodeToBytes: etcdserverpb.encodeMemberListRequestToBytes,
-    fields: [
-      { name: "linearizable", jsonName: "linearizable", prop: "linearizable", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.MemberListResponse": {
-    create: etcdserverpb.createMemberListResponse,
-    decode: etcdserverpb.decodeMemberListResponse,
-    encodeToBytes: etcdserverpb.encodeMemberListResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "members", jsonName: "members", prop: "members", kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.Member", values: undefined },
-    ],
-  },
-  "etcdserverpb.MemberPromoteRequest": {
-    create: etcdserverpb.createMemberPromoteRequest,
-    decode: etcdserverpb.decodeMemberPromoteRequest,
-    encodeToBytes: etcdserverpb.encodeMemberPromoteRequestToBytes,
-    fields: [
-      { name: "ID", jsonName: "ID", prop: "id", kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.MemberPromoteResponse": {
-    create: etcdserverpb.createMemberPromoteResponse,
-    decode: etcdserverpb.decodeMemberPromoteResponse,
-    encodeToBytes: etcdserverpb.encodeMemberPromoteResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "members", jsonName: "members", prop: "members", kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.Member", values: undefined },
-    ],
-  },
-  "etcdserverpb.DefragmentRequest": {
-    create: etcdserverpb.createDefragmentRequest,
-    decode: etcdserverpb.decodeDefragmentRequest,
-    encodeToBytes: etcdserverpb.encodeDefragmentRequestToBytes,
-    fields: [
-    ],
-  },
-  "etcdserverpb.DefragmentResponse": {
-    create: etcdserverpb.createDefragmentResponse,
-    decode: etcdserverpb.decodeDefragmentResponse,
-    encodeToBytes: etcdserverpb.encodeDefragmentResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "etcdserverpb.MoveLeaderRequest": {
-    create: etcdserverpb.createMoveLeaderRequest,
-    decode: etcdserverpb.decodeMoveLeaderRequest,
-    encodeToBytes: etcdserverpb.encodeMoveLeaderRequestToBytes,
-    fields: [
-      { name: "targetID", jsonName: "targetID", prop: "targetID", kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.MoveLeaderResponse": {
-    create: etcdserverpb.createMoveLeaderResponse,
-    decode: etcdserverpb.decodeMoveLeaderResponse,
-    encodeToBytes: etcdserverpb.encodeMoveLeaderResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "etcdserverpb.AlarmRequest": {
-    create: etcdserverpb.createAlarmRequest,
-    decode: etcdserverpb.decodeAlarmRequest,
-    encodeToBytes: etcdserverpb.encodeAlarmRequestToBytes,
-    fields: [
-      { name: "action", jsonName: "action", prop: "action", kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.AlarmRequestAlarmAction },
-      { name: "memberID", jsonName: "memberID", prop: "memberID", kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "alarm", jsonName: "alarm", prop: "alarm", kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.AlarmType },
-    ],
-  },
-  "etcdserverpb.AlarmMember": {
-    create: etcdserverpb.createAlarmMember,
-    decode: etcdserverpb.decodeAlarmMember,
-    encodeToBytes: etcdserverpb.encodeAlarmMemberToBytes,
-    fields: [
-      { name: "memberID", jsonName: "memberID", prop: "memberID", kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "alarm", jsonName: "alarm", prop: "alarm", kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.AlarmType },
-    ],
-  },
-  "etcdserverpb.AlarmResponse": {
-    create: etcdserverpb.createAlarmResponse,
-    decode: etcdserverpb.decodeAlarmResponse,
-    encodeToBytes: etcdserverpb.encodeAlarmResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "alarms", jsonName: "alarms", prop: "alarms", kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.AlarmMember", values: undefined },
-    ],
-  },
-  "etcdserverpb.DowngradeRequest": {
-    create: etcdserverpb.createDowngradeRequest,
-    decode: etcdserverpb.decodeDowngradeRequest,
-    encodeToBytes: etcdserverpb.encodeDowngradeRequestToBytes,
-    fields: [
-      { name: "action", jsonName: "action", prop: "action", kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.DowngradeRequestDowngradeAction },
-      { name: "version", jsonName: "version", prop: "version", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.DowngradeResponse": {
-    create: etcdserverpb.createDowngradeResponse,
-    decode: etcdserverpb.decodeDowngradeResponse,
-    encodeToBytes: etcdserverpb.encodeDowngradeResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "version", jsonName: "version", prop: "version", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.StatusRequest": {
-    create: etcdserverpb.createStatusRequest,
-    decode: etcdserverpb.decodeStatusRequest,
-    encodeToBytes: etcdserverpb.encodeStatusRequestToBytes,
-    fields: [
-    ],
-  },
-  "etcdserverpb.StatusResponse": {
-    create: etcdserverpb.createStatusResponse,
-    decode: etcdserverpb.decodeStatusResponse,
-    encodeToBytes: etcdserverpb.encodeStatusResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "version", jsonName: "version", prop: "version", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "dbSize", jsonName: "dbSize", prop: "dbSize", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "leader", jsonName: "leader", prop: "leader", kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "raftIndex", jsonName: "raftIndex", prop: "raftIndex", kind: "uint", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "raftTerm", jsonName: "raftTerm", prop: "raftTerm", kind: "uint", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "raftAppliedIndex", jsonName: "raftAppliedIndex", prop: "raftAppliedIndex", kind: "uint", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "errors", jsonName: "errors", prop: "errors", kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
-      { name: "dbSizeInUse", jsonName: "dbSizeInUse", prop: "dbSizeInUse", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "isLearner", jsonName: "isLearner", prop: "isLearner", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "storageVersion", jsonName: "storageVersion", prop: "storageVersion", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "dbSizeQuota", jsonName: "dbSizeQuota", prop: "dbSizeQuota", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "downgradeInfo", jsonName: "downgradeInfo", prop: "downgradeInfo", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.DowngradeInfo", values: undefined },
-    ],
-  },
-  "etcdserverpb.DowngradeInfo": {
-    create: etcdserverpb.createDowngradeInfo,
-    decode: etcdserverpb.decodeDowngradeInfo,
-    encodeToBytes: etcdserverpb.encodeDowngradeInfoToBytes,
-    fields: [
-      { name: "enabled", jsonName: "enabled", prop: "enabled", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "targetVersion", jsonName: "targetVersion", prop: "targetVersion", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthEnableRequest": {
-    create: etcdserverpb.createAuthEnableRequest,
-    decode: etcdserverpb.decodeAuthEnableRequest,
-    encodeToBytes: etcdserverpb.encodeAuthEnableRequestToBytes,
-    fields: [
-    ],
-  },
-  "etcdserverpb.AuthEnableResponse": {
-    create: etcdserverpb.createAuthEnableResponse,
-    decode: etcdserverpb.decodeAuthEnableResponse,
-    encodeToBytes: etcdserverpb.encodeAuthEnableResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthDisableRequest": {
-    create: etcdserverpb.createAuthDisableRequest,
-    decode: etcdserverpb.decodeAuthDisableRequest,
-    encodeToBytes: etcdserverpb.encodeAuthDisableRequestToBytes,
-    fields: [
-    ],
-  },
-  "etcdserverpb.AuthDisableResponse": {
-    create: etcdserverpb.createAuthDisableResponse,
-    decode: etcdserverpb.decodeAuthDisableResponse,
-    encodeToBytes: etcdserverpb.encodeAuthDisableResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthStatusRequest": {
-    create: etcdserverpb.createAuthStatusRequest,
-    decode: etcdserverpb.decodeAuthStatusRequest,
-    encodeToBytes: etcdserverpb.encodeAuthStatusRequestToBytes,
-    fields: [
-    ],
-  },
-  "etcdserverpb.AuthStatusResponse": {
-    create: etcdserverpb.createAuthStatusResponse,
-    decode: etcdserverpb.decodeAuthStatusResponse,
-    encodeToBytes: etcdserverpb.encodeAuthStatusResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "enabled", jsonName: "enabled", prop: "enabled", kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "authRevision", jsonName: "authRevision", prop: "authRevision", kind: "uint", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthenticateRequest": {
-    create: etcdserverpb.createAuthenticateRequest,
-    decode: etcdserverpb.decodeAuthenticateRequest,
-    encodeToBytes: etcdserverpb.encodeAuthenticateRequestToBytes,
-    fields: [
-      { name: "name", jsonName: "name", prop: "name", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "password", jsonName: "password", prop: "password", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthenticateResponse": {
-    create: etcdserverpb.createAuthenticateResponse,
-    decode: etcdserverpb.decodeAuthenticateResponse,
-    encodeToBytes: etcdserverpb.encodeAuthenticateResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "token", jsonName: "token", prop: "token", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthUserAddRequest": {
-    create: etcdserverpb.createAuthUserAddRequest,
-    decode: etcdserverpb.decodeAuthUserAddRequest,
-    encodeToBytes: etcdserverpb.encodeAuthUserAddRequestToBytes,
-    fields: [
-      { name: "name", jsonName: "name", prop: "name", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "password", jsonName: "password", prop: "password", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "options", jsonName: "options", prop: "options", kind: "message", repeated: false, oneof: undefined, message: "authpb.UserAddOptions", values: undefined },
-      { name: "hashedPassword", jsonName: "hashedPassword", prop: "hashedPassword", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthUserAddResponse": {
-    create: etcdserverpb.createAuthUserAddResponse,
-    decode: etcdserverpb.decodeAuthUserAddResponse,
-    encodeToBytes: etcdserverpb.encodeAuthUserAddResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthUserGetRequest": {
-    create: etcdserverpb.createAuthUserGetRequest,
-    decode: etcdserverpb.decodeAuthUserGetRequest,
-    encodeToBytes: etcdserverpb.encodeAuthUserGetRequestToBytes,
-    fields: [
-      { name: "name", jsonName: "name", prop: "name", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthUserGetResponse": {
-    create: etcdserverpb.createAuthUserGetResponse,
-    decode: etcdserverpb.decodeAuthUserGetResponse,
-    encodeToBytes: etcdserverpb.encodeAuthUserGetResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "roles", jsonName: "roles", prop: "roles", kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthUserListRequest": {
-    create: etcdserverpb.createAuthUserListRequest,
-    decode: etcdserverpb.decodeAuthUserListRequest,
-    encodeToBytes: etcdserverpb.encodeAuthUserListRequestToBytes,
-    fields: [
-    ],
-  },
-  "etcdserverpb.AuthUserListResponse": {
-    create: etcdserverpb.createAuthUserListResponse,
-    decode: etcdserverpb.decodeAuthUserListResponse,
-    encodeToBytes: etcdserverpb.encodeAuthUserListResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "users", jsonName: "users", prop: "users", kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthUserDeleteRequest": {
-    create: etcdserverpb.createAuthUserDeleteRequest,
-    decode: etcdserverpb.decodeAuthUserDeleteRequest,
-    encodeToBytes: etcdserverpb.encodeAuthUserDeleteRequestToBytes,
-    fields: [
-      { name: "name", jsonName: "name", prop: "name", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthUserDeleteResponse": {
-    create: etcdserverpb.createAuthUserDeleteResponse,
-    decode: etcdserverpb.decodeAuthUserDeleteResponse,
-    encodeToBytes: etcdserverpb.encodeAuthUserDeleteResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthUserChangePasswordRequest": {
-    create: etcdserverpb.createAuthUserChangePasswordRequest,
-    decode: etcdserverpb.decodeAuthUserChangePasswordRequest,
-    encodeToBytes: etcdserverpb.encodeAuthUserChangePasswordRequestToBytes,
-    fields: [
-      { name: "name", jsonName: "name", prop: "name", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "password", jsonName: "password", prop: "password", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "hashedPassword", jsonName: "hashedPassword", prop: "hashedPassword", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthUserChangePasswordResponse": {
-    create: etcdserverpb.createAuthUserChangePasswordResponse,
-    decode: etcdserverpb.decodeAuthUserChangePasswordResponse,
-    encodeToBytes: etcdserverpb.encodeAuthUserChangePasswordResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthUserGrantRoleRequest": {
-    create: etcdserverpb.createAuthUserGrantRoleRequest,
-    decode: etcdserverpb.decodeAuthUserGrantRoleRequest,
-    encodeToBytes: etcdserverpb.encodeAuthUserGrantRoleRequestToBytes,
-    fields: [
-      { name: "user", jsonName: "user", prop: "user", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "role", jsonName: "role", prop: "role", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthUserGrantRoleResponse": {
-    create: etcdserverpb.createAuthUserGrantRoleResponse,
-    decode: etcdserverpb.decodeAuthUserGrantRoleResponse,
-    encodeToBytes: etcdserverpb.encodeAuthUserGrantRoleResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthUserRevokeRoleRequest": {
-    create: etcdserverpb.createAuthUserRevokeRoleRequest,
-    decode: etcdserverpb.decodeAuthUserRevokeRoleRequest,
-    encodeToBytes: etcdserverpb.encodeAuthUserRevokeRoleRequestToBytes,
-    fields: [
-      { name: "name", jsonName: "name", prop: "name", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "role", jsonName: "role", prop: "role", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthUserRevokeRoleResponse": {
-    create: etcdserverpb.createAuthUserRevokeRoleResponse,
-    decode: etcdserverpb.decodeAuthUserRevokeRoleResponse,
-    encodeToBytes: etcdserverpb.encodeAuthUserRevokeRoleResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthRoleAddRequest": {
-    create: etcdserverpb.createAuthRoleAddRequest,
-    decode: etcdserverpb.decodeAuthRoleAddRequest,
-    encodeToBytes: etcdserverpb.encodeAuthRoleAddRequestToBytes,
-    fields: [
-      { name: "name", jsonName: "name", prop: "name", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthRoleAddResponse": {
-    create: etcdserverpb.createAuthRoleAddResponse,
-    decode: etcdserverpb.decodeAuthRoleAddResponse,
-    encodeToBytes: etcdserverpb.encodeAuthRoleAddResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthRoleGetRequest": {
-    create: etcdserverpb.createAuthRoleGetRequest,
-    decode: etcdserverpb.decodeAuthRoleGetRequest,
-    encodeToBytes: etcdserverpb.encodeAuthRoleGetRequestToBytes,
-    fields: [
-      { name: "role", jsonName: "role", prop: "role", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthRoleGetResponse": {
-    create: etcdserverpb.createAuthRoleGetResponse,
-    decode: etcdserverpb.decodeAuthRoleGetResponse,
-    encodeToBytes: etcdserverpb.encodeAuthRoleGetResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "perm", jsonName: "perm", prop: "perm", kind: "message", repeated: true, oneof: undefined, message: "authpb.Permission", values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthRoleListRequest": {
-    create: etcdserverpb.createAuthRoleListRequest,
-    decode: etcdserverpb.decodeAuthRoleListRequest,
-    encodeToBytes: etcdserverpb.encodeAuthRoleListRequestToBytes,
-    fields: [
-    ],
-  },
-  "etcdserverpb.AuthRoleListResponse": {
-    create: etcdserverpb.createAuthRoleListResponse,
-    decode: etcdserverpb.decodeAuthRoleListResponse,
-    encodeToBytes: etcdserverpb.encodeAuthRoleListResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "roles", jsonName: "roles", prop: "roles", kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthRoleDeleteRequest": {
-    create: etcdserverpb.createAuthRoleDeleteRequest,
-    decode: etcdserverpb.decodeAuthRoleDeleteRequest,
-    encodeToBytes: etcdserverpb.encodeAuthRoleDeleteRequestToBytes,
-    fields: [
-      { name: "role", jsonName: "role", prop: "role", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthRoleDeleteResponse": {
-    create: etcdserverpb.createAuthRoleDeleteResponse,
-    decode: etcdserverpb.decodeAuthRoleDeleteResponse,
-    encodeToBytes: etcdserverpb.encodeAuthRoleDeleteResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthRoleGrantPermissionRequest": {
-    create: etcdserverpb.createAuthRoleGrantPermissionRequest,
-    decode: etcdserverpb.decodeAuthRoleGrantPermissionRequest,
-    encodeToBytes: etcdserverpb.encodeAuthRoleGrantPermissionRequestToBytes,
-    fields: [
-      { name: "name", jsonName: "name", prop: "name", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "perm", jsonName: "perm", prop: "perm", kind: "message", repeated: false, oneof: undefined, message: "authpb.Permission", values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthRoleGrantPermissionResponse": {
-    create: etcdserverpb.createAuthRoleGrantPermissionResponse,
-    decode: etcdserverpb.decodeAuthRoleGrantPermissionResponse,
-    encodeToBytes: etcdserverpb.encodeAuthRoleGrantPermissionResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthRoleRevokePermissionRequest": {
-    create: etcdserverpb.createAuthRoleRevokePermissionRequest,
-    decode: etcdserverpb.decodeAuthRoleRevokePermissionRequest,
-    encodeToBytes: etcdserverpb.encodeAuthRoleRevokePermissionRequestToBytes,
-    fields: [
-      { name: "role", jsonName: "role", prop: "role", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "key", jsonName: "key", prop: "key", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "range_end", jsonName: "rangeEnd", prop: "rangeEnd", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "etcdserverpb.AuthRoleRevokePermissionResponse": {
-    create: etcdserverpb.createAuthRoleRevokePermissionResponse,
-    decode: etcdserverpb.decodeAuthRoleRevokePermissionResponse,
-    encodeToBytes: etcdserverpb.encodeAuthRoleRevokePermissionResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "grpc.health.v1.HealthCheckRequest": {
-    create: grpc_health_v1.createHealthCheckRequest,
-    decode: grpc_health_v1.decodeHealthCheckRequest,
-    encodeToBytes: grpc_health_v1.encodeHealthCheckRequestToBytes,
-    fields: [
-      { name: "service", jsonName: "service", prop: "service", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "grpc.health.v1.HealthCheckResponse": {
-    create: grpc_health_v1.createHealthCheckResponse,
-    decode: grpc_health_v1.decodeHealthCheckResponse,
-    encodeToBytes: grpc_health_v1.encodeHealthCheckResponseToBytes,
-    fields: [
-      { name: "status", jsonName: "status", prop: "status", kind: "enum", repeated: false, oneof: undefined, message: undefined, values: grpc_health_v1.HealthCheckResponseServingStatus },
-    ],
-  },
-  "grpc.health.v1.HealthListRequest": {
-    create: grpc_health_v1.createHealthListRequest,
-    decode: grpc_health_v1.decodeHealthListRequest,
-    encodeToBytes: grpc_health_v1.encodeHealthListRequestToBytes,
-    fields: [
-    ],
-  },
-  "grpc.health.v1.HealthListResponse": {
-    create: grpc_health_v1.createHealthListResponse,
-    decode: grpc_health_v1.decodeHealthListResponse,
-    encodeToBytes: grpc_health_v1.encodeHealthListResponseToBytes,
-    fields: [
-      { name: "statuses", jsonName: "statuses", prop: "statuses", kind: "message", repeated: true, oneof: undefined, message: "grpc.health.v1.HealthListResponse.StatusesEntry", values: undefined },
-    ],
-  },
-  "grpc.health.v1.HealthListResponse.StatusesEntry": {
-    create: grpc_health_v1.createHealthListResponseStatusesEntry,
-    decode: grpc_health_v1.decodeHealthListResponseStatusesEntry,
-    encodeToBytes: grpc_health_v1.encodeHealthListResponseStatusesEntryToBytes,
-    fields: [
-      { name: "key", jsonName: "key", prop: "key", kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "value", jsonName: "value", prop: "value", kind: "message", repeated: false, oneof: undefined, message: "grpc.health.v1.HealthCheckResponse", values: undefined },
-    ],
-  },
-  "mvccpb.KeyValue": {
-    create: mvccpb.createKeyValue,
-    decode: mvccpb.decodeKeyValue,
-    encodeToBytes: mvccpb.encodeKeyValueToBytes,
-    fields: [
-      { name: "key", jsonName: "key", prop: "key", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "create_revision", jsonName: "createRevision", prop: "createRevision", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "mod_revision", jsonName: "modRevision", prop: "modRevision", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "version", jsonName: "version", prop: "version", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "value", jsonName: "value", prop: "value", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "lease", jsonName: "lease", prop: "lease", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "mvccpb.Event": {
-    create: mvccpb.createEvent,
-    decode: mvccpb.decodeEvent,
-    encodeToBytes: mvccpb.encodeEventToBytes,
-    fields: [
-      { name: "type", jsonName: "type", prop: "type", kind: "enum", repeated: false, oneof: undefined, message: undefined, values: mvccpb.EventEventType },
-      { name: "kv", jsonName: "kv", prop: "kv", kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
-      { name: "prev_kv", jsonName: "prevKv", prop: "prevKv", kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
-    ],
-  },
-  "v3electionpb.CampaignRequest": {
-    create: v3electionpb.createCampaignRequest,
-    decode: v3electionpb.decodeCampaignRequest,
-    encodeToBytes: v3electionpb.encodeCampaignRequestToBytes,
-    fields: [
-      { name: "name", jsonName: "name", prop: "name", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "lease", jsonName: "lease", prop: "lease", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "value", jsonName: "value", prop: "value", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "v3electionpb.CampaignResponse": {
-    create: v3electionpb.createCampaignResponse,
-    decode: v3electionpb.decodeCampaignResponse,
-    encodeToBytes: v3electionpb.encodeCampaignResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "leader", jsonName: "leader", prop: "leader", kind: "message", repeated: false, oneof: undefined, message: "v3electionpb.LeaderKey", values: undefined },
-    ],
-  },
-  "v3electionpb.LeaderKey": {
-    create: v3electionpb.createLeaderKey,
-    decode: v3electionpb.decodeLeaderKey,
-    encodeToBytes: v3electionpb.encodeLeaderKeyToBytes,
-    fields: [
-      { name: "name", jsonName: "name", prop: "name", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "key", jsonName: "key", prop: "key", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "rev", jsonName: "rev", prop: "rev", kind: "int", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "lease", jsonName: "lease", prop: "lease", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "v3electionpb.LeaderRequest": {
-    create: v3electionpb.createLeaderRequest,
-    decode: v3electionpb.decodeLeaderRequest,
-    encodeToBytes: v3electionpb.encodeLeaderRequestToBytes,
-    fields: [
-      { name: "name", jsonName: "name", prop: "name", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "v3electionpb.LeaderResponse": {
-    create: v3electionpb.createLeaderResponse,
-    decode: v3electionpb.decodeLeaderResponse,
-    encodeToBytes: v3electionpb.encodeLeaderResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "kv", jsonName: "kv", prop: "kv", kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
-    ],
-  },
-  "v3electionpb.ResignRequest": {
-    create: v3electionpb.createResignRequest,
-    decode: v3electionpb.decodeResignRequest,
-    encodeToBytes: v3electionpb.encodeResignRequestToBytes,
-    fields: [
-      { name: "leader", jsonName: "leader", prop: "leader", kind: "message", repeated: false, oneof: undefined, message: "v3electionpb.LeaderKey", values: undefined },
-    ],
-  },
-  "v3electionpb.ResignResponse": {
-    create: v3electionpb.createResignResponse,
-    decode: v3electionpb.decodeResignResponse,
-    encodeToBytes: v3electionpb.encodeResignResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "v3electionpb.ProclaimRequest": {
-    create: v3electionpb.createProclaimRequest,
-    decode: v3electionpb.decodeProclaimRequest,
-    encodeToBytes: v3electionpb.encodeProclaimRequestToBytes,
-    fields: [
-      { name: "leader", jsonName: "leader", prop: "leader", kind: "message", repeated: false, oneof: undefined, message: "v3electionpb.LeaderKey", values: undefined },
-      { name: "value", jsonName: "value", prop: "value", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "v3electionpb.ProclaimResponse": {
-    create: v3electionpb.createProclaimResponse,
-    decode: v3electionpb.decodeProclaimResponse,
-    encodeToBytes: v3electionpb.encodeProclaimResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
-  "v3lockpb.LockRequest": {
-    create: v3lockpb.createLockRequest,
-    decode: v3lockpb.decodeLockRequest,
-    encodeToBytes: v3lockpb.encodeLockRequestToBytes,
-    fields: [
-      { name: "name", jsonName: "name", prop: "name", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-      { name: "lease", jsonName: "lease", prop: "lease", kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "v3lockpb.LockResponse": {
-    create: v3lockpb.createLockResponse,
-    decode: v3lockpb.decodeLockResponse,
-    encodeToBytes: v3lockpb.encodeLockResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-      { name: "key", jsonName: "key", prop: "key", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "v3lockpb.UnlockRequest": {
-    create: v3lockpb.createUnlockRequest,
-    decode: v3lockpb.decodeUnlockRequest,
-    encodeToBytes: v3lockpb.encodeUnlockRequestToBytes,
-    fields: [
-      { name: "key", jsonName: "key", prop: "key", kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    ],
-  },
-  "v3lockpb.UnlockResponse": {
-    create: v3lockpb.createUnlockResponse,
-    decode: v3lockpb.decodeUnlockResponse,
-    encodeToBytes: v3lockpb.encodeUnlockResponseToBytes,
-    fields: [
-      { name: "header", jsonName: "header", prop: "header", kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    ],
-  },
+  "authpb.UserAddOptions": [
+    { name: "no_password", jsonName: "noPassword", number: 1, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "authpb.Permission": [
+    { name: "permType", jsonName: "permType", number: 1, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: authpb.PermissionType },
+    { name: "key", jsonName: "key", number: 2, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "range_end", jsonName: "rangeEnd", number: 3, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.ResponseHeader": [
+    { name: "cluster_id", jsonName: "clusterId", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "member_id", jsonName: "memberId", number: 2, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "revision", jsonName: "revision", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "raft_term", jsonName: "raftTerm", number: 4, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.RangeRequest": [
+    { name: "key", jsonName: "key", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "range_end", jsonName: "rangeEnd", number: 2, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "limit", jsonName: "limit", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "revision", jsonName: "revision", number: 4, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "sort_order", jsonName: "sortOrder", number: 5, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.RangeRequestSortOrder },
+    { name: "sort_target", jsonName: "sortTarget", number: 6, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.RangeRequestSortTarget },
+    { name: "serializable", jsonName: "serializable", number: 7, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "keys_only", jsonName: "keysOnly", number: 8, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "count_only", jsonName: "countOnly", number: 9, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "min_mod_revision", jsonName: "minModRevision", number: 10, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "max_mod_revision", jsonName: "maxModRevision", number: 11, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "min_create_revision", jsonName: "minCreateRevision", number: 12, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "max_create_revision", jsonName: "maxCreateRevision", number: 13, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.RangeResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "kvs", jsonName: "kvs", number: 2, kind: "message", repeated: true, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
+    { name: "more", jsonName: "more", number: 3, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "count", jsonName: "count", number: 4, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.RangeStreamResponse": [
+    { name: "range_response", jsonName: "rangeResponse", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.RangeResponse", values: undefined },
+  ],
+  "etcdserverpb.PutRequest": [
+    { name: "key", jsonName: "key", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "value", jsonName: "value", number: 2, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "lease", jsonName: "lease", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "prev_kv", jsonName: "prevKv", number: 4, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "ignore_value", jsonName: "ignoreValue", number: 5, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "ignore_lease", jsonName: "ignoreLease", number: 6, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.PutResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "prev_kv", jsonName: "prevKv", number: 2, kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
+  ],
+  "etcdserverpb.DeleteRangeRequest": [
+    { name: "key", jsonName: "key", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "range_end", jsonName: "rangeEnd", number: 2, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "prev_kv", jsonName: "prevKv", number: 3, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.DeleteRangeResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "deleted", jsonName: "deleted", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "prev_kvs", jsonName: "prevKvs", number: 3, kind: "message", repeated: true, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
+  ],
+  "etcdserverpb.RequestOp": [
+    { name: "request_range", jsonName: "requestRange", number: 1, kind: "message", repeated: false, oneof: "etcdserverpb.RequestOp.request", message: "etcdserverpb.RangeRequest", values: undefined },
+    { name: "request_put", jsonName: "requestPut", number: 2, kind: "message", repeated: false, oneof: "etcdserverpb.RequestOp.request", message: "etcdserverpb.PutRequest", values: undefined },
+    { name: "request_delete_range", jsonName: "requestDeleteRange", number: 3, kind: "message", repeated: false, oneof: "etcdserverpb.RequestOp.request", message: "etcdserverpb.DeleteRangeRequest", values: undefined },
+    { name: "request_txn", jsonName: "requestTxn", number: 4, kind: "message", repeated: false, oneof: "etcdserverpb.RequestOp.request", message: "etcdserverpb.TxnRequest", values: undefined },
+  ],
+  "etcdserverpb.ResponseOp": [
+    { name: "response_range", jsonName: "responseRange", number: 1, kind: "message", repeated: false, oneof: "etcdserverpb.ResponseOp.response", message: "etcdserverpb.RangeResponse", values: undefined },
+    { name: "response_put", jsonName: "responsePut", number: 2, kind: "message", repeated: false, oneof: "etcdserverpb.ResponseOp.response", message: "etcdserverpb.PutResponse", values: undefined },
+    { name: "response_delete_range", jsonName: "responseDeleteRange", number: 3, kind: "message", repeated: false, oneof: "etcdserverpb.ResponseOp.response", message: "etcdserverpb.DeleteRangeResponse", values: undefined },
+    { name: "response_txn", jsonName: "responseTxn", number: 4, kind: "message", repeated: false, oneof: "etcdserverpb.ResponseOp.response", message: "etcdserverpb.TxnResponse", values: undefined },
+  ],
+  "etcdserverpb.Compare": [
+    { name: "result", jsonName: "result", number: 1, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.CompareCompareResult },
+    { name: "target", jsonName: "target", number: 2, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.CompareCompareTarget },
+    { name: "key", jsonName: "key", number: 3, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "version", jsonName: "version", number: 4, kind: "int64", repeated: false, oneof: "etcdserverpb.Compare.target_union", message: undefined, values: undefined },
+    { name: "create_revision", jsonName: "createRevision", number: 5, kind: "int64", repeated: false, oneof: "etcdserverpb.Compare.target_union", message: undefined, values: undefined },
+    { name: "mod_revision", jsonName: "modRevision", number: 6, kind: "int64", repeated: false, oneof: "etcdserverpb.Compare.target_union", message: undefined, values: undefined },
+    { name: "value", jsonName: "value", number: 7, kind: "bytes", repeated: false, oneof: "etcdserverpb.Compare.target_union", message: undefined, values: undefined },
+    { name: "lease", jsonName: "lease", number: 8, kind: "int64", repeated: false, oneof: "etcdserverpb.Compare.target_union", message: undefined, values: undefined },
+    { name: "range_end", jsonName: "rangeEnd", number: 64, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.TxnRequest": [
+    { name: "compare", jsonName: "compare", number: 1, kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.Compare", values: undefined },
+    { name: "success", jsonName: "success", number: 2, kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.RequestOp", values: undefined },
+    { name: "failure", jsonName: "failure", number: 3, kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.RequestOp", values: undefined },
+  ],
+  "etcdserverpb.TxnResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "succeeded", jsonName: "succeeded", number: 2, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "responses", jsonName: "responses", number: 3, kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.ResponseOp", values: undefined },
+  ],
+  "etcdserverpb.CompactionRequest": [
+    { name: "revision", jsonName: "revision", number: 1, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "physical", jsonName: "physical", number: 2, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.CompactionResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "etcdserverpb.HashRequest": [
+  ],
+  "etcdserverpb.HashResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "hash", jsonName: "hash", number: 2, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.HashKVRequest": [
+    { name: "revision", jsonName: "revision", number: 1, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.HashKVResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "hash", jsonName: "hash", number: 2, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "compact_revision", jsonName: "compactRevision", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "hash_revision", jsonName: "hashRevision", number: 4, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.SnapshotRequest": [
+  ],
+  "etcdserverpb.SnapshotResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "remaining_bytes", jsonName: "remainingBytes", number: 2, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "blob", jsonName: "blob", number: 3, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "version", jsonName: "version", number: 4, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.WatchRequest": [
+    { name: "create_request", jsonName: "createRequest", number: 1, kind: "message", repeated: false, oneof: "etcdserverpb.WatchRequest.request_union", message: "etcdserverpb.WatchCreateRequest", values: undefined },
+    { name: "cancel_request", jsonName: "cancelRequest", number: 2, kind: "message", repeated: false, oneof: "etcdserverpb.WatchRequest.request_union", message: "etcdserverpb.WatchCancelRequest", values: undefined },
+    { name: "progress_request", jsonName: "progressRequest", number: 3, kind: "message", repeated: false, oneof: "etcdserverpb.WatchRequest.request_union", message: "etcdserverpb.WatchProgressRequest", values: undefined },
+  ],
+  "etcdserverpb.WatchCreateRequest": [
+    { name: "key", jsonName: "key", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "range_end", jsonName: "rangeEnd", number: 2, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "start_revision", jsonName: "startRevision", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "progress_notify", jsonName: "progressNotify", number: 4, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "filters", jsonName: "filters", number: 5, kind: "enum", repeated: true, oneof: undefined, message: undefined, values: etcdserverpb.WatchCreateRequestFilterType },
+    { name: "prev_kv", jsonName: "prevKv", number: 6, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "watch_id", jsonName: "watchId", number: 7, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "fragment", jsonName: "fragment", number: 8, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.WatchCancelRequest": [
+    { name: "watch_id", jsonName: "watchId", number: 1, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.WatchProgressRequest": [
+  ],
+  "etcdserverpb.WatchResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "watch_id", jsonName: "watchId", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "created", jsonName: "created", number: 3, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "canceled", jsonName: "canceled", number: 4, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "compact_revision", jsonName: "compactRevision", number: 5, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "cancel_reason", jsonName: "cancelReason", number: 6, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "fragment", jsonName: "fragment", number: 7, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "events", jsonName: "events", number: 11, kind: "message", repeated: true, oneof: undefined, message: "mvccpb.Event", values: undefined },
+  ],
+  "etcdserverpb.LeaseGrantRequest": [
+    { name: "TTL", jsonName: "TTL", number: 1, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "ID", jsonName: "ID", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.LeaseGrantResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "ID", jsonName: "ID", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "TTL", jsonName: "TTL", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "error", jsonName: "error", number: 4, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.LeaseRevokeRequest": [
+    { name: "ID", jsonName: "ID", number: 1, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.LeaseRevokeResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "etcdserverpb.LeaseKeepAliveRequest": [
+    { name: "ID", jsonName: "ID", number: 1, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.LeaseKeepAliveResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "ID", jsonName: "ID", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "TTL", jsonName: "TTL", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.LeaseTimeToLiveRequest": [
+    { name: "ID", jsonName: "ID", number: 1, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "keys", jsonName: "keys", number: 2, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.LeaseTimeToLiveResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "ID", jsonName: "ID", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "TTL", jsonName: "TTL", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "grantedTTL", jsonName: "grantedTTL", number: 4, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "keys", jsonName: "keys", number: 5, kind: "bytes", repeated: true, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.LeaseLeasesRequest": [
+  ],
+  "etcdserverpb.LeaseStatus": [
+    { name: "ID", jsonName: "ID", number: 1, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.LeaseLeasesResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "leases", jsonName: "leases", number: 2, kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.LeaseStatus", values: undefined },
+  ],
+  "etcdserverpb.Member": [
+    { name: "ID", jsonName: "ID", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "name", jsonName: "name", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "peerURLs", jsonName: "peerURLs", number: 3, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+    { name: "clientURLs", jsonName: "clientURLs", number: 4, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+    { name: "isLearner", jsonName: "isLearner", number: 5, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.MemberAddRequest": [
+    { name: "peerURLs", jsonName: "peerURLs", number: 1, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+    { name: "isLearner", jsonName: "isLearner", number: 2, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.MemberAddResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "member", jsonName: "member", number: 2, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.Member", values: undefined },
+    { name: "members", jsonName: "members", number: 3, kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.Member", values: undefined },
+  ],
+  "etcdserverpb.MemberRemoveRequest": [
+    { name: "ID", jsonName: "ID", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.MemberRemoveResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "members", jsonName: "members", number: 2, kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.Member", values: undefined },
+  ],
+  "etcdserverpb.MemberUpdateRequest": [
+    { name: "ID", jsonName: "ID", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "peerURLs", jsonName: "peerURLs", number: 2, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.MemberUpdateResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "members", jsonName: "members", number: 2, kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.Member", values: undefined },
+  ],
+  "etcdserverpb.MemberListRequest": [
+    { name: "linearizable", jsonName: "linearizable", number: 1, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.MemberListResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "members", jsonName: "members", number: 2, kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.Member", values: undefined },
+  ],
+  "etcdserverpb.MemberPromoteRequest": [
+    { name: "ID", jsonName: "ID", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.MemberPromoteResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "members", jsonName: "members", number: 2, kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.Member", values: undefined },
+  ],
+  "etcdserverpb.DefragmentRequest": [
+  ],
+  "etcdserverpb.DefragmentResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "etcdserverpb.MoveLeaderRequest": [
+    { name: "targetID", jsonName: "targetID", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.MoveLeaderResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "etcdserverpb.AlarmRequest": [
+    { name: "action", jsonName: "action", number: 1, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.AlarmRequestAlarmAction },
+    { name: "memberID", jsonName: "memberID", number: 2, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "alarm", jsonName: "alarm", number: 3, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.AlarmType },
+  ],
+  "etcdserverpb.AlarmMember": [
+    { name: "memberID", jsonName: "memberID", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "alarm", jsonName: "alarm", number: 2, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.AlarmType },
+  ],
+  "etcdserverpb.AlarmResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "alarms", jsonName: "alarms", number: 2, kind: "message", repeated: true, oneof: undefined, message: "etcdserverpb.AlarmMember", values: undefined },
+  ],
+  "etcdserverpb.DowngradeRequest": [
+    { name: "action", jsonName: "action", number: 1, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: etcdserverpb.DowngradeRequestDowngradeAction },
+    { name: "version", jsonName: "version", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.DowngradeResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "version", jsonName: "version", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.StatusRequest": [
+  ],
+  "etcdserverpb.StatusResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "version", jsonName: "version", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "dbSize", jsonName: "dbSize", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "leader", jsonName: "leader", number: 4, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "raftIndex", jsonName: "raftIndex", number: 5, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "raftTerm", jsonName: "raftTerm", number: 6, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "raftAppliedIndex", jsonName: "raftAppliedIndex", number: 7, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "errors", jsonName: "errors", number: 8, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+    { name: "dbSizeInUse", jsonName: "dbSizeInUse", number: 9, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "isLearner", jsonName: "isLearner", number: 10, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "storageVersion", jsonName: "storageVersion", number: 11, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "dbSizeQuota", jsonName: "dbSizeQuota", number: 12, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "downgradeInfo", jsonName: "downgradeInfo", number: 13, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.DowngradeInfo", values: undefined },
+  ],
+  "etcdserverpb.DowngradeInfo": [
+    { name: "enabled", jsonName: "enabled", number: 1, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "targetVersion", jsonName: "targetVersion", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthEnableRequest": [
+  ],
+  "etcdserverpb.AuthEnableResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "etcdserverpb.AuthDisableRequest": [
+  ],
+  "etcdserverpb.AuthDisableResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "etcdserverpb.AuthStatusRequest": [
+  ],
+  "etcdserverpb.AuthStatusResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "enabled", jsonName: "enabled", number: 2, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "authRevision", jsonName: "authRevision", number: 3, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthenticateRequest": [
+    { name: "name", jsonName: "name", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "password", jsonName: "password", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthenticateResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "token", jsonName: "token", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthUserAddRequest": [
+    { name: "name", jsonName: "name", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "password", jsonName: "password", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "options", jsonName: "options", number: 3, kind: "message", repeated: false, oneof: undefined, message: "authpb.UserAddOptions", values: undefined },
+    { name: "hashedPassword", jsonName: "hashedPassword", number: 4, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthUserAddResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "etcdserverpb.AuthUserGetRequest": [
+    { name: "name", jsonName: "name", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthUserGetResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "roles", jsonName: "roles", number: 2, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthUserListRequest": [
+  ],
+  "etcdserverpb.AuthUserListResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "users", jsonName: "users", number: 2, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthUserDeleteRequest": [
+    { name: "name", jsonName: "name", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthUserDeleteResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "etcdserverpb.AuthUserChangePasswordRequest": [
+    { name: "name", jsonName: "name", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "password", jsonName: "password", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "hashedPassword", jsonName: "hashedPassword", number: 3, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthUserChangePasswordResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "etcdserverpb.AuthUserGrantRoleRequest": [
+    { name: "user", jsonName: "user", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "role", jsonName: "role", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthUserGrantRoleResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "etcdserverpb.AuthUserRevokeRoleRequest": [
+    { name: "name", jsonName: "name", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "role", jsonName: "role", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthUserRevokeRoleResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "etcdserverpb.AuthRoleAddRequest": [
+    { name: "name", jsonName: "name", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthRoleAddResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "etcdserverpb.AuthRoleGetRequest": [
+    { name: "role", jsonName: "role", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthRoleGetResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "perm", jsonName: "perm", number: 2, kind: "message", repeated: true, oneof: undefined, message: "authpb.Permission", values: undefined },
+  ],
+  "etcdserverpb.AuthRoleListRequest": [
+  ],
+  "etcdserverpb.AuthRoleListResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "roles", jsonName: "roles", number: 2, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthRoleDeleteRequest": [
+    { name: "role", jsonName: "role", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthRoleDeleteResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "etcdserverpb.AuthRoleGrantPermissionRequest": [
+    { name: "name", jsonName: "name", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "perm", jsonName: "perm", number: 2, kind: "message", repeated: false, oneof: undefined, message: "authpb.Permission", values: undefined },
+  ],
+  "etcdserverpb.AuthRoleGrantPermissionResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "etcdserverpb.AuthRoleRevokePermissionRequest": [
+    { name: "role", jsonName: "role", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "key", jsonName: "key", number: 2, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "range_end", jsonName: "rangeEnd", number: 3, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "etcdserverpb.AuthRoleRevokePermissionResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "grpc.health.v1.HealthCheckRequest": [
+    { name: "service", jsonName: "service", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "grpc.health.v1.HealthCheckResponse": [
+    { name: "status", jsonName: "status", number: 1, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: grpc_health_v1.HealthCheckResponseServingStatus },
+  ],
+  "grpc.health.v1.HealthListRequest": [
+  ],
+  "grpc.health.v1.HealthListResponse": [
+    { name: "statuses", jsonName: "statuses", number: 1, kind: "message", repeated: true, oneof: undefined, message: "grpc.health.v1.HealthListResponse.StatusesEntry", values: undefined },
+  ],
+  "grpc.health.v1.HealthListResponse.StatusesEntry": [
+    { name: "key", jsonName: "key", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "value", jsonName: "value", number: 2, kind: "message", repeated: false, oneof: undefined, message: "grpc.health.v1.HealthCheckResponse", values: undefined },
+  ],
+  "mvccpb.KeyValue": [
+    { name: "key", jsonName: "key", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "create_revision", jsonName: "createRevision", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "mod_revision", jsonName: "modRevision", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "version", jsonName: "version", number: 4, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "value", jsonName: "value", number: 5, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "lease", jsonName: "lease", number: 6, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "mvccpb.Event": [
+    { name: "type", jsonName: "type", number: 1, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: mvccpb.EventEventType },
+    { name: "kv", jsonName: "kv", number: 2, kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
+    { name: "prev_kv", jsonName: "prevKv", number: 3, kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
+  ],
+  "v3electionpb.CampaignRequest": [
+    { name: "name", jsonName: "name", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "lease", jsonName: "lease", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "value", jsonName: "value", number: 3, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "v3electionpb.CampaignResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "leader", jsonName: "leader", number: 2, kind: "message", repeated: false, oneof: undefined, message: "v3electionpb.LeaderKey", values: undefined },
+  ],
+  "v3electionpb.LeaderKey": [
+    { name: "name", jsonName: "name", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "key", jsonName: "key", number: 2, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "rev", jsonName: "rev", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "lease", jsonName: "lease", number: 4, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "v3electionpb.LeaderRequest": [
+    { name: "name", jsonName: "name", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "v3electionpb.LeaderResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "kv", jsonName: "kv", number: 2, kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
+  ],
+  "v3electionpb.ResignRequest": [
+    { name: "leader", jsonName: "leader", number: 1, kind: "message", repeated: false, oneof: undefined, message: "v3electionpb.LeaderKey", values: undefined },
+  ],
+  "v3electionpb.ResignResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "v3electionpb.ProclaimRequest": [
+    { name: "leader", jsonName: "leader", number: 1, kind: "message", repeated: false, oneof: undefined, message: "v3electionpb.LeaderKey", values: undefined },
+    { name: "value", jsonName: "value", number: 2, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "v3electionpb.ProclaimResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
+  "v3lockpb.LockRequest": [
+    { name: "name", jsonName: "name", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "lease", jsonName: "lease", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "v3lockpb.LockResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "key", jsonName: "key", number: 2, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "v3lockpb.UnlockRequest": [
+    { name: "key", jsonName: "key", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "v3lockpb.UnlockResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
 };

@@ -4,14 +4,11 @@ export interface FieldDescriptor {
   readonly name: string;
   /** The lowerCamelCase name, also accepted on input. */
   readonly jsonName: string;
-  /** The TypeScript property name, or the `case` name for a oneof member. */
-  readonly prop: string;
+  readonly number: number;
   readonly kind:
     | "bytes"
     | "string"
     | "bool"
-    | "uint"
-    | "int"
     | "uint64"
     | "int64"
     | "int32"
@@ -19,7 +16,7 @@ export interface FieldDescriptor {
     | "enum"
     | "message";
   readonly repeated: boolean;
-  /** The property of the oneof it belongs to. */
+  /** The full name of the oneof that it belongs to. */
   readonly oneof: string | undefined;
   /** Full name of its message type. */
   readonly message: string | undefined;
@@ -27,12 +24,5 @@ export interface FieldDescriptor {
   readonly values: Readonly<Record<string, number>> | undefined;
 }
 
-/** A message with the generated functions that make, read and write it. */
-export interface MessageDescriptor {
-  readonly create: () => object;
-  readonly decode: (bytes: Uint8Array, start: number, end: number) => object;
-  /** Encodes a message returned by `create` or `decode`. */
-  readonly encodeToBytes: (message: never) => Uint8Array;
-  /** In ascending order of their numbers, which is that of their declaration. */
-  readonly fields: readonly FieldDescriptor[];
-}
+/** The fields of a message, in ascending order of their numbers. */
+export type MessageDescriptor = readonly FieldDescriptor[];

@@ -5,10 +5,11 @@ import { messageDescriptors } from "../gen/descriptors.ts";
 import { messageOf } from "../testing/arbitrary.ts";
 import { viaBufbuild } from "../testing/libraries.ts";
 import { parseSchema } from "../testing/model.ts";
-import { fromBase64, toBase64 } from "./base64.ts";
-import { fromJson } from "./from-json.ts";
+import { fromBase64 } from "./base64.ts";
+import { encode, parse, print } from "../testing/json.ts";
 import { JsonError, JsonReader } from "./parse.ts";
-import { toJson } from "./to-json.ts";
+import { JsonScanner } from "./scanner.ts";
+import { JsonEncoder } from "./to-json.ts";
 
 const schema = parseSchema();
 const library = viaBufbuild(schema);
@@ -24,11 +25,18 @@ test("every API message: JSON equal to another library's, and back", () => {
     assert.ok(descriptor !== undefined);
     fc.assert(
       fc.property(messageOf(model), (message) => {
-        const bytes = descriptor.encodeToBytes(message as never);
-        const text = toJson(descriptor, message);
-        assert.deepEqual(JSON.parse(text), library.toJson(model, bytes), model.fullName);
-        const again = fromJson(descriptor, new JsonReader(text).next());
-        assert.deepEqual(again, message, model.fullName);
+        const { fullName } = model;
+        const bytes = encode(fullName, message);
+        const expected = library.toJson(model, bytes);
+        assert.deepEqual(parse(fullName, JSON.stringify(expected, null, 1)), message, fullName);
+        // These two have a packed field, which no response has.
+        if (/\.Watch(Create)?Request$/.test(fullName)) return;
+        const text = print(fullName, message);
+        assert.deepEqual(JSON.parse(text), expected, fullName);
+        const encoder = new JsonEncoder(descriptor, bytes.length);
+        let pieces = encoder.push(bytes, 0, 0);
+        for (let at = 0; at < bytes.length; at++) pieces += encoder.push(bytes, at, at + 1);
+        assert.equal(pieces, text, "byte by byte");
         assert.deepEqual(library.fromJson(model, text), bytes, model.fullName);
       }),
       { numRuns },
@@ -36,7 +44,25 @@ test("every API message: JSON equal to another library's, and back", () => {
   }
 });
 
-test("the reader accepts what JSON.parse accepts, with its value", () => {
+/** Feeds `text` to the scanner byte by byte. */
+function isOneValue(text: string): boolean {
+  const scanner = new JsonScanner();
+  const bytes = Buffer.from(text);
+  let values = 0;
+  try {
+    for (let at = 0; at < bytes.length;) {
+      const end = scanner.scan(bytes, at, at + 1);
+      if (end >= 0) values++;
+      at = end >= 0 ? end : at + 1;
+    }
+    return values + Number(scanner.end()) === 1;
+  } catch (error) {
+    if (!(error instanceof JsonError)) throw error;
+    return false;
+  }
+}
+
+test("the reader and the scanner accept what JSON.parse accepts", () => {
   /** As the reader keeps it: numbers as text, objects as lists of members. */
   const plain = (value: unknown): unknown => {
     if (typeof value !== "object" || value === null) return value;
@@ -63,6 +89,7 @@ test("the reader accepts what JSON.parse accepts, with its value", () => {
       } catch {
         valid = false;
       }
+      assert.equal(isOneValue(text), valid, text);
       const reader = new JsonReader(text);
       try {
         const value = reader.next();
@@ -80,13 +107,12 @@ test("the reader accepts what JSON.parse accepts, with its value", () => {
 test("base64 there and back, both alphabets", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
-      const text = toBase64(bytes);
-      assert.equal(text, Buffer.from(bytes).toString("base64"));
+      const text = Buffer.from(bytes).toString("base64");
       assert.deepEqual(fromBase64(text), bytes);
       assert.deepEqual(fromBase64(Buffer.from(bytes).toString("base64url")), bytes);
     }),
     { numRuns: 200 },
   );
   const long = new Uint8Array(40_000).map((_, i) => i * 7);
-  assert.deepEqual(fromBase64(toBase64(long)), long);
+  assert.deepEqual(fromBase64(Buffer.from(long).toString("base64")), long);
 });

@@ -4,12 +4,10 @@ import * as api from "../gen/etcdserverpb.ts";
 import * as mvccpb from "../gen/mvccpb.ts";
 import { textBytes } from "../testing/hex.ts";
 import { fromBase64 } from "./base64.ts";
-import { fromJson } from "./from-json.ts";
 import { JSON_DEPTH_MAX, JsonError, JsonReader } from "./parse.ts";
-import { descriptorOf, toJson } from "./to-json.ts";
+import { parse, print } from "../testing/json.ts";
 
-const read = (name: string, text: string): object =>
-  fromJson(descriptorOf(`etcdserverpb.${name}`), new JsonReader(text).next());
+const read = (name: string, text: string): object => parse(`etcdserverpb.${name}`, text);
 const range = (text: string): Partial<api.RangeRequest> => read("RangeRequest", text);
 
 test("answers as the gateway prints them", () => {
@@ -24,20 +22,20 @@ test("answers as the gateway prints them", () => {
     events: [event, { ...event, type: 1 }],
   };
   assert.equal(
-    toJson(descriptorOf("etcdserverpb.WatchResponse"), watch),
+    print("etcdserverpb.WatchResponse", watch),
     '{"header":{"cluster_id":"14841639068965178418","member_id":"18446744073709551615",' +
       '"revision":"5","raft_term":"2"},"events":[{"kv":{"key":"YQ=="}},' +
       '{"type":"DELETE","kv":{"key":"YQ=="}}]}',
   );
   const status = { ...api.createStatusResponse(), downgradeInfo: api.createDowngradeInfo() };
-  const json = toJson(descriptorOf("etcdserverpb.StatusResponse"), status);
+  const json = print("etcdserverpb.StatusResponse", status);
   assert.equal(json, '{"downgradeInfo":{}}');
   const hash = { ...api.createHashResponse(), hash: 4294967295 };
-  assert.equal(toJson(descriptorOf("etcdserverpb.HashResponse"), hash), '{"hash":4294967295}');
+  assert.equal(print("etcdserverpb.HashResponse", hash), '{"hash":4294967295}');
   const defragment = api.createDefragmentResponse();
-  assert.equal(toJson(descriptorOf("etcdserverpb.DefragmentResponse"), defragment), "{}");
+  assert.equal(print("etcdserverpb.DefragmentResponse", defragment), "{}");
   const compare = { ...api.createCompare(), targetUnion: { case: "version", value: 0 } };
-  assert.equal(toJson(descriptorOf("etcdserverpb.Compare"), compare), '{"version":"0"}');
+  assert.equal(print("etcdserverpb.Compare", compare), '{"version":"0"}');
 });
 
 test("requests as the gateway reads them", () => {
@@ -110,7 +108,7 @@ test("nesting is limited, also where it is ignored", () => {
   assert.deepEqual(range(nested(JSON_DEPTH_MAX)), api.createRangeRequest());
   assert.throws(() => range(nested(JSON_DEPTH_MAX + 1)), {
     name: "JsonError",
-    message: /recursion depth/,
+    message: /exceeded max depth/,
   });
   assert.throws(() => range(nested(1_000_000)), JsonError);
 });

@@ -1,77 +1,162 @@
-import { messageDescriptors } from "../gen/descriptors.ts";
+/** Converts the protobuf wire format directly to JSON, piece by piece. */
 import { assert } from "../../base/assert.ts";
-import { toBase64 } from "./base64.ts";
+import { copyOf } from "../../base/span.ts";
+import { messageDescriptors } from "../gen/descriptors.ts";
 import type { FieldDescriptor, MessageDescriptor } from "./descriptor.ts";
 
-/** A message seen by property. */
-type Plain = Readonly<Record<string, unknown>>;
+const WIRE_VARINT = 0;
+const WIRE_LENGTH_DELIMITED = 2;
+const NO_BYTES = Buffer.alloc(0);
 
-/** The descriptor of a message by its full name. @throws AssertionError when no method has it. */
-export function descriptorOf(fullName: string): MessageDescriptor {
-  const found = messageDescriptors[fullName];
-  assert(found !== undefined, `no method takes or gives ${fullName}`);
-  return found;
+/** A message whose closing brace is not written yet. */
+interface OpenMessage {
+  readonly fields: MessageDescriptor;
+  /** The offset of its end within the outermost message. */
+  readonly end: number;
+  lastField: FieldDescriptor | null;
+}
+
+/** Converts a complete message; see `JsonEncoder`. */
+export function toJson(
+  descriptor: MessageDescriptor,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): string {
+  return new JsonEncoder(descriptor, end - start).push(bytes, start, end);
 }
 
 /**
- * Encodes a message as compact JSON like etcd's gateway: .proto field names in declaration order,
- * 64-bit integers as strings, bytes as padded base64, enums by name. Zero and empty values are
- * omitted, except for oneof members and messages that are set.
+ * Converts one message to compact JSON like etcd's gateway: .proto field names, 64-bit integers as
+ * strings, bytes as padded base64, enums by name. Zero values are omitted, except in lists and
+ * oneofs. Memory does not depend on the size of the message.
+ *
+ * The input must come from this server: the elements of a repeated field are adjacent and not
+ * packed, and other fields occur at most once.
  */
-export function toJson(descriptor: MessageDescriptor, message: object): string {
-  const plain = message as Plain;
-  let text = "";
-  for (const field of descriptor.fields) {
-    const value = presentValue(field, plain);
-    if (value === undefined) continue;
-    if (text !== "") text += ",";
-    text += `"${field.name}":${fieldJson(field, value)}`;
+export class JsonEncoder {
+  readonly #open: OpenMessage[];
+  #json = "{";
+  #input: Buffer = NO_BYTES;
+  #at = 0;
+  /** The offset of `#input` within the outermost message. */
+  #offset = 0;
+  /** Input that the last piece left incomplete. */
+  #carry: Uint8Array = NO_BYTES;
+  /** Bytes of the current `bytes` field that are not converted yet. */
+  #base64Bytes = 0;
+
+  constructor(descriptor: MessageDescriptor, totalBytes: number) {
+    this.#open = [{ fields: descriptor, end: totalBytes, lastField: null }];
   }
-  return `{${text}}`;
+
+  /** Takes the next piece of the message, of any size, and returns the next piece of JSON. */
+  push(bytes: Uint8Array, start: number, end: number): string {
+    const piece = Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start);
+    this.#input = this.#carry.length === 0 ? piece : Buffer.concat([this.#carry, piece]);
+    this.#at = 0;
+    let consumed = 0;
+    while (this.#open.length > 0 && this.#advance()) consumed = this.#at;
+    this.#carry = consumed === this.#input.length ? NO_BYTES : copyOf(this.#input, consumed);
+    this.#offset += consumed;
+    this.#input = NO_BYTES;
+    const json = this.#json;
+    this.#json = "";
+    return json;
+  }
+
+  /** Converts one item. Returns false, and writes nothing, if the item is incomplete. */
+  #advance(): boolean {
+    if (this.#base64Bytes > 0) return this.#base64();
+    const message = this.#open[this.#open.length - 1]!;
+    if (this.#offset + this.#at >= message.end) {
+      this.#json += message.lastField?.repeated === true ? "]}" : "}";
+      this.#open.pop();
+      return true;
+    }
+    const tag = this.#varint();
+    const valueStart = this.#at;
+    const value = this.#varint();
+    if (value < 0) return false;
+    const isVarint = (tag & 7) === WIRE_VARINT;
+    assert(isVarint || (tag & 7) === WIRE_LENGTH_DELIMITED, "JSON: unexpected wire type");
+    const field = message.fields.find(({ number }) => number === tag >>> 3);
+    if (field === undefined) return isVarint || this.#take(value);
+    const { kind } = field;
+    if (kind === "string" && !this.#take(value)) return false;
+    if (value === 0 && kind !== "message" && !field.repeated && field.oneof === undefined) {
+      return true;
+    }
+    this.#name(message, field);
+    if (isVarint) {
+      const exact = Number.isSafeInteger(value) ? value : this.#bigVarint(valueStart, field);
+      this.#json += integerJson(field, exact);
+    } else if (kind === "message") {
+      const fields = messageDescriptors[field.message!]!;
+      this.#open.push({ fields, end: this.#offset + this.#at + value, lastField: null });
+      this.#json += "{";
+    } else if (kind === "string") {
+      this.#json += JSON.stringify(this.#input.toString("utf8", this.#at - value, this.#at));
+    } else {
+      this.#json += value === 0 ? '""' : '"';
+      this.#base64Bytes = value;
+    }
+    return true;
+  }
+
+  /** Writes what precedes a value of `field`. */
+  #name(message: OpenMessage, field: FieldDescriptor): void {
+    const { lastField } = message;
+    message.lastField = field;
+    if (lastField === field && field.repeated) {
+      this.#json += ",";
+      return;
+    }
+    if (lastField !== null) this.#json += lastField.repeated ? "]," : ",";
+    this.#json += field.repeated ? `"${field.name}":[` : `"${field.name}":`;
+  }
+
+  #base64(): boolean {
+    const available = this.#input.length - this.#at;
+    const isLast = available >= this.#base64Bytes;
+    // Only a multiple of three bytes encodes without padding.
+    const count = isLast ? this.#base64Bytes : available - (available % 3);
+    this.#json += this.#input.toString("base64", this.#at, this.#at + count);
+    if (isLast) this.#json += '"';
+    this.#at += count;
+    this.#base64Bytes -= count;
+    return count > 0;
+  }
+
+  #take(count: number): boolean {
+    this.#at += count;
+    return this.#at <= this.#input.length;
+  }
+
+  /** Reads a varint, rounded above 2^53. Returns -1 at the end of the input. */
+  #varint(): number {
+    const input = this.#input;
+    for (let value = 0, scale = 1; this.#at < input.length; scale *= 0x80) {
+      const byte = input[this.#at++]!;
+      value += (byte & 0x7f) * scale;
+      if (byte < 0x80) return value;
+    }
+    return -1;
+  }
+
+  /** The exact value of the varint that was just read from `start`. */
+  #bigVarint(start: number, { kind }: FieldDescriptor): bigint {
+    let value = 0n;
+    for (let at = this.#at - 1; at >= start; at--) {
+      value = BigInt.asUintN(64, (value << 7n) | BigInt(this.#input[at]! & 0x7f));
+    }
+    return kind === "uint64" ? value : BigInt.asIntN(64, value);
+  }
 }
 
-/** The value to be written, or undefined when the field is left out. */
-function presentValue(field: FieldDescriptor, message: Plain): unknown {
-  if (field.oneof !== undefined) {
-    const set = message[field.oneof] as { case: string; value: unknown } | undefined;
-    return set?.case === field.prop ? set.value : undefined;
-  }
-  const value = message[field.prop];
-  if (value instanceof Uint8Array || Array.isArray(value)) {
-    return value.length > 0 ? value : undefined;
-  }
-  return value === 0 || value === 0n || value === false || value === "" ? undefined : value;
-}
-
-function fieldJson(field: FieldDescriptor, value: unknown): string {
-  if (!field.repeated) return oneJson(field, value);
-  return `[${(value as unknown[]).map((v) => oneJson(field, v)).join(",")}]`;
-}
-
-function oneJson(field: FieldDescriptor, value: unknown): string {
-  switch (field.kind) {
-    case "bytes":
-      return `"${toBase64(value as Uint8Array)}"`;
-    case "string":
-      return JSON.stringify(value);
-    case "message":
-      return toJson(descriptorOf(field.message ?? ""), value as object);
-    case "enum":
-      return enumJson(field, value as number);
-    case "uint":
-    case "int":
-    case "uint64":
-    case "int64":
-      return `"${value as number | bigint}"`;
-    default:
-      return `${value as number | boolean}`;
-  }
-}
-
-/** Unknown numbers are written as numbers. */
-function enumJson(field: FieldDescriptor, number: number): string {
-  for (const [name, known] of Object.entries(field.values ?? {})) {
-    if (known === number) return `"${name}"`;
-  }
-  return `${number}`;
+function integerJson({ kind, values }: FieldDescriptor, value: number | bigint): string {
+  if (kind === "int64" || kind === "uint64") return `"${value}"`;
+  if (kind === "bool") return value === 0 ? "false" : "true";
+  for (const name in values) if (values[name] === value) return `"${name}"`;
+  return `${value}`;
 }

@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { inOneGo } from "../../base/sliced.ts";
 import { messageDescriptors } from "../../proto/gen/descriptors.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
+import { fromJson } from "../../proto/json/from-json.ts";
 import { methodIdOf, METHODS, type RpcMethod } from "../methods.ts";
 import { bytesField } from "./fields.ts";
 import { summarizeRequest } from "./summaries.ts";
@@ -15,19 +17,18 @@ function summary(method: RpcMethod, bytes: Uint8Array): string {
 
 /** A message with all its text and bytes fields set. `choice` selects the members of oneofs. */
 function filled(type: string, textOf: (prop: string) => string, choice: number): object {
-  const { create, fields } = messageDescriptors[type]!;
-  const message = create() as Record<string, unknown>;
+  const fields = messageDescriptors[type]!;
+  const message: Record<string, unknown> = {};
   for (const field of fields) {
-    const { kind, prop, oneof } = field;
+    const { kind, jsonName: prop, oneof } = field;
     const siblings = fields.filter((each) => each.oneof === oneof);
     if (oneof !== undefined && siblings[choice % siblings.length] !== field) continue;
     let value: unknown = textOf(prop);
-    if (kind === "bytes") value = Buffer.from(textOf(prop));
+    if (kind === "bytes") value = btoa(textOf(prop));
     else if (kind === "message")
       value = filled(field.message!, textOf, oneof ? choice >> 2 : choice);
     else if (kind !== "string") continue;
-    if (oneof !== undefined) message[oneof] = { case: prop, value };
-    else message[prop] = field.repeated ? [value] : value;
+    message[prop] = field.repeated ? [value] : value;
   }
   return message;
 }
@@ -38,7 +39,7 @@ function request(method: RpcMethod, name: string, secret: string, choice: number
     (prop) => (PUBLIC_FIELDS.has(prop) ? name : secret),
     choice,
   );
-  return messageDescriptors[method.request]!.encodeToBytes(message as never);
+  return inOneGo(fromJson(messageDescriptors[method.request]!, JSON.stringify(message)));
 }
 
 test("every method's summary has all keys and names, and depends on no other text", () => {

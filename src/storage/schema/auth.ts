@@ -58,7 +58,7 @@ export function raiseAuthRevision(backend: Backend): void {
  * Whether authentication is on.
  * @throws SchemaError for anything but one byte, 1 or 0, as it must not be taken for "off".
  */
-function isAuthEnabled(reader: BackendReader): boolean {
+export function isAuthEnabled(reader: BackendReader): boolean {
   const value = readEntry(reader, AUTH_ENABLED);
   if (value === null) return false;
   if (value.length === 1 && value[0]! <= 1) return value[0] === 1;

@@ -8,6 +8,9 @@ const LINE_BYTES_MAX = 1024;
 /** Maximum hexadecimal digits in a chunk size, so that the value stays below 2^53. */
 const SIZE_DIGITS_MAX = 12;
 
+/** The reason that `onMalformed` gets for a head or a line above its limit. */
+export const HEAD_TOO_LONG = "a line or head that is too long";
+
 const CARRIAGE_RETURN = 13;
 const LINE_FEED = 10;
 
@@ -34,6 +37,7 @@ export class MessageReader {
   #head = "";
   /** Bytes that are left of the body or of the chunk. */
   #leftBytes = 0;
+  #messageCount = 0;
 
   /** `isClient`: the messages are responses, whose bodies may end with the stream. */
   constructor(handler: MessageHandler, isClient: boolean) {
@@ -41,19 +45,33 @@ export class MessageReader {
     this.#isClient = isClient;
   }
 
+  /** Bytes that are kept of an incomplete head or line. */
+  get bufferedBytes(): number {
+    return this.#head.length + this.#line.length;
+  }
+
   /** Reads the next bytes of the connection. */
   push(bytes: Uint8Array): void {
-    let at = 0;
-    while (at < bytes.length && this.#state !== "over") {
+    for (let at = 0; at < bytes.length;) at = this.pushMessage(bytes, at);
+  }
+
+  /** Reads from `start` to the end of the current message at most. Returns the offset reached. */
+  pushMessage(bytes: Uint8Array, start: number): number {
+    const messageCount = this.#messageCount;
+    let at =
+      this.#state === "head" && this.bufferedBytes === 0 ? this.#wholeHead(bytes, start) : start;
+    while (at < bytes.length && this.#messageCount === messageCount) {
+      if (this.#state === "over") return bytes.length;
       if (this.#state === "toEnd") {
         this.#handler.onBody(bytes, at, bytes.length);
-        return;
+        return bytes.length;
       }
       const from = at;
       if (this.#state === "fixed" || this.#state === "chunk") at = this.#body(bytes, at);
       else if (this.#line === "") at = this.#betweenChunks(bytes, at);
       if (at === from) at = this.#text(bytes, at);
     }
+    return at;
   }
 
   /** Signals the end of the stream. Returns false if a message was truncated. */
@@ -68,6 +86,20 @@ export class MessageReader {
   /** Stops reading. */
   stop(): void {
     this.#state = "over";
+  }
+
+  /** Fast path for a complete head with CRLF line ends. Returns `start` if there is none. */
+  #wholeHead(bytes: Uint8Array, start: number): number {
+    const end = Math.min(bytes.length, start + HEAD_BYTES_MAX);
+    for (let at = start; at < end; at += 1) {
+      if (bytes[at] !== LINE_FEED) continue;
+      if (at < start + 2 || bytes[at - 1] !== CARRIAGE_RETURN) break;
+      if (!isLineEnd(bytes, at + 1)) continue;
+      this.#head = latin1(bytes, start, at - 1);
+      this.#begin();
+      return at + 3;
+    }
+    return start;
   }
 
   #body(bytes: Uint8Array, at: number): number {
@@ -109,7 +141,7 @@ export class MessageReader {
     const end = feed < 0 ? bytes.length : feed + 1;
     const max = this.#state === "head" ? HEAD_BYTES_MAX : LINE_BYTES_MAX;
     if (this.#head.length + this.#line.length + end - at > max) {
-      this.#refuse("a line or head that is too long");
+      this.#refuse(HEAD_TOO_LONG);
       return end;
     }
     this.#line += latin1(bytes, at, end);
@@ -169,6 +201,8 @@ export class MessageReader {
   }
 
   #finish(): void {
+    if (this.#state === "over") return;
+    this.#messageCount += 1;
     this.#state = "head";
     this.#handler.onEnd();
   }
@@ -180,9 +214,7 @@ export class MessageReader {
 }
 
 function latin1(bytes: Uint8Array, start: number, end: number): string {
-  let text = "";
-  for (let at = start; at < end; at += 1) text += String.fromCharCode(bytes[at]!);
-  return text;
+  return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString("latin1");
 }
 
 /** True if a complete CRLF begins at `at`. */

@@ -1,5 +1,5 @@
 import { ChunkedBody, type Wire } from "./chunked-body.ts";
-import { encodeHead, type Head, type HeadField } from "./head.ts";
+import { encodeHead, type Head, type HeadField, statusLine } from "./head.ts";
 import { MessageReader } from "./message-reader.ts";
 
 /** A request that is being handled. */
@@ -19,21 +19,6 @@ export type Serve = (exchange: Exchange) => {
   onBody(bytes: Uint8Array, start: number, end: number): void;
   /** The request is complete. */
   onEnd(): void;
-};
-
-const REASONS: Readonly<Record<number, string>> = {
-  200: "OK",
-  204: "No Content",
-  400: "Bad Request",
-  403: "Forbidden",
-  404: "Not Found",
-  405: "Method Not Allowed",
-  408: "Request Timeout",
-  410: "Gone",
-  412: "Precondition Failed",
-  413: "Request Entity Too Large",
-  500: "Internal Server Error",
-  503: "Service Unavailable",
 };
 
 /** A new request is refused above this much unread output, so that responses cannot pile up. */
@@ -126,8 +111,4 @@ export class ServerConnection {
     this.#wire.write(body);
     this.#wire.end();
   }
-}
-
-function statusLine(status: number): string {
-  return `HTTP/1.1 ${status} ${REASONS[status] ?? "Unknown"}`;
 }

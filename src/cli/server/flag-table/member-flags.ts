@@ -104,7 +104,7 @@ export const MEMBER_FLAGS = section("Member", [
     "Listens with SO_REUSEADDR.",
     { status: "ignored", file: "socket-options.reuse-address" },
   ],
-  ["enable-grpc-gateway", "bool", "true", "Serves the JSON gateway under /v3.", IGNORED],
+  ["enable-grpc-gateway", "bool", "true", "Serves the JSON gateway under /v3."],
   [
     "raft-read-timeout",
     "duration",

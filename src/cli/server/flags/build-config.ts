@@ -113,6 +113,7 @@ export function buildConfig(
     listenClientUrls: settings.urls("listen-client-urls"),
     listenClientHttpUrls: settings.urls("listen-client-http-urls"),
     listenMetricsUrls: settings.urls("listen-metrics-urls"),
+    enableGrpcGateway: settings.bool("enable-grpc-gateway"),
     cors: settings.list("cors"),
     hostWhitelist: settings.list("host-whitelist"),
     memoryLimitBytes: settings.number("memory-limit"),

@@ -284,7 +284,6 @@ test("flags that etcd's scripts pass are taken, also those without effect", () =
     "--warning-unary-request-duration=0s",
     "--bcrypt-cost=4",
     "--auth-token-ttl=60",
-    "--enable-grpc-gateway=false",
     "--downgrade-check-time=1s",
   ];
   assert.equal(warnings(flags).length, flags.length);

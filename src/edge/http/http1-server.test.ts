@@ -1,23 +1,38 @@
 import assert from "node:assert/strict";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
-import { socketPair } from "../../edge/testing/memory-socket.ts";
+import { socketPair } from "../testing/memory-socket.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
-import { HTTP_IDLE_MS, NodeHttpServer } from "./http-server.ts";
-import { Scheduler } from "../sched/scheduler.ts";
+import { HTTP_IDLE_MS, Http1Server } from "./http1-server.ts";
+import type { Clock } from "../../platform/clock.ts";
+import type { HttpReply, HttpRequest } from "../../platform/http.ts";
+import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
 
-/** Lets Node's streams and the virtual clock run until both have nothing to do. */
-async function settle(clock: VirtualClock): Promise<void> {
-  for (let i = 0; i < 20; i++) {
-    clock.runFor(0);
-    await new Promise((resolve) => setImmediate(resolve));
+type Answer = (request: HttpRequest, respond: (reply: HttpReply) => void) => void;
+
+/** A server with one handler that ignores bodies. */
+class TestServer extends Http1Server {
+  readonly #answer: Answer;
+
+  constructor(answer: Answer, clock: Clock, scheduler: Scheduler) {
+    super({ clock, scheduler, memory: new MemoryBudget() });
+    this.#answer = answer;
+  }
+
+  override accept(socket: ByteSocket): SocketHandler | null {
+    return super.accept(socket, (request, response) => {
+      this.#answer(request, (reply) => response.send(reply));
+      return null;
+    });
   }
 }
 
-test("headers that drip in are cut off; a connection that asks now and then is not", async (t) => {
+test("headers that drip in are cut off; a connection that asks now and then is not", (t) => {
   const clock = new VirtualClock();
   let answered = 0;
-  const server = new NodeHttpServer(
+  const server = new TestServer(
     (_request, respond) => {
       answered++;
       respond({ status: 200, headers: [], body: "ok" });
@@ -40,20 +55,20 @@ test("headers that drip in are cut off; a connection that asks now and then is n
   for (let i = 0; i < steps; i++) {
     dripping.write(Buffer.from("y"));
     asking.write(Buffer.from("GET /version HTTP/1.1\r\nHost: x\r\n\r\n"));
-    await settle(clock);
+    clock.runFor(0);
     assert.equal(server.connections, i * 60_000 <= HTTP_IDLE_MS ? 2 : 1, `minute ${i}`);
     clock.runFor(60_000);
   }
-  await settle(clock);
+  clock.runFor(0);
   assert.equal(answered, steps);
   assert.equal(dripping.destroyed, true);
   assert.equal(asking.destroyed, false);
 });
 
-test("many connections that ask much at once share the turns", async (t) => {
+test("many connections that ask much at once share the turns", (t) => {
   const clock = new BusyClock(0.6);
   let answered = 0;
-  const server = new NodeHttpServer(
+  const server = new TestServer(
     (_request, respond) => {
       answered += 1;
       respond({ status: 200, headers: [], body: "ok" });
@@ -84,16 +99,15 @@ test("many connections that ask much at once share the turns", async (t) => {
     const before = answered;
     clock.step(0);
     most = Math.max(most, answered - before);
-    await new Promise((resolve) => setImmediate(resolve));
   }
   assert.ok(most <= 4, `${most} answered in one turn`);
-  for (let i = 0; i < 10; i += 1) await settle(clock);
+  clock.runFor(0);
   assert.equal(text.split("HTTP/1.1 200 OK").length - 1, connections * each);
 });
 
-test("what many sockets bring in one turn is not parsed in it", async (t) => {
+test("what many sockets bring in one turn is not parsed in it", (t) => {
   const clock = new BusyClock(0.6);
-  const server = new NodeHttpServer(() => assert.fail("no request"), clock, new Scheduler(clock));
+  const server = new TestServer(() => assert.fail("no request"), clock, new Scheduler(clock));
   t.after(() => server.close());
   let refused = 0;
   const connections = 50;
@@ -109,17 +123,15 @@ test("what many sockets bring in one turn is not parsed in it", async (t) => {
     served.attach(handler);
     handler.onData(Buffer.from("GET no request at all\r\n\r\n"));
   }
-  const idle = (): Promise<unknown> => new Promise((resolve) => setImmediate(resolve));
-  for (let i = 0; i < 3; i += 1) await idle();
   assert.equal(refused, 0);
-  for (let i = 0; i < 10; i += 1) await settle(clock);
+  clock.runFor(0);
   assert.equal(refused, connections);
 });
 
-test("a client that closes its side when it has asked gets all its answers", async (t) => {
+test("a client that closes its side when it has asked gets all its answers", (t) => {
   const clock = new VirtualClock();
   const late: (() => void)[] = [];
-  const server = new NodeHttpServer(
+  const server = new TestServer(
     (request, respond) => {
       const answer = (): void => respond({ status: 200, headers: [], body: "ok" });
       if (request.target === "/late") late.push(answer);
@@ -148,9 +160,9 @@ test("a client that closes its side when it has asked gets all its answers", asy
     served.attach(handler);
     client.write(Buffer.from(`GET ${path} HTTP/1.1\r\nHost: x\r\n\r\n`.repeat(count)));
     client.end();
-    for (let i = 0; i < 30; i += 1) await settle(clock);
+    clock.runFor(0);
     for (const answer of late) answer();
-    await settle(clock);
+    clock.runFor(0);
     assert.equal(text.split("HTTP/1.1 200 OK").length - 1, count, path);
     assert.equal(isEnded, true, "the server closes its side when it has answered");
   }

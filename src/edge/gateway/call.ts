@@ -1,0 +1,369 @@
+/** One gateway call, from its HTTP request to the end of its response. */
+import type { HttpHeaders, HttpListener, HttpRequest, HttpResponse } from "../../platform/http.ts";
+import type { Task } from "../../platform/sched/scheduler.ts";
+import { messageDescriptors } from "../../proto/gen/descriptors.ts";
+import { JsonEncoder, toJson } from "../../proto/json/to-json.ts";
+import type { Dispatcher } from "../../rpc/dispatcher.ts";
+import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
+import { isClientStreaming, type RpcMethod } from "../../rpc/methods.ts";
+import {
+  anonymousCaller,
+  type ByteSource,
+  type CallId,
+  Code,
+  type FrontEnd,
+  NO_CALL,
+} from "../../rpc/rpc.ts";
+import { CODE_COUNT } from "../../wire/grpc/status.ts";
+import type { GrpcCounters } from "../grpc/counters.ts";
+import {
+  errorJson,
+  errorResponse,
+  GRPC_TYPE,
+  HTTP_STATUS,
+  JSON_TYPE,
+  metadataOf,
+  timeoutMsOf,
+} from "./mapping.ts";
+import { type ReaderContext, RequestReader, type RequestReceiver } from "./request-reader.ts";
+
+/**
+ * Some clients parse each HTTP chunk of a stream as one message. While memory allows, messages up
+ * to this size are therefore sent whole: enough for an event with two values of the maximum size.
+ */
+const WHOLE_MESSAGE_CHARACTERS_MAX = 4.25 * 1024 * 1024;
+/** With a shorter timeout than this, the deadline passes before anything can answer, in ms. */
+const TIMEOUT_LEAST_MS = 0.01;
+
+const NO_BYTES = new Uint8Array(0);
+const OK: WireError = { code: Code.ok, message: "" };
+const EXPIRED: WireError = { code: Code.deadlineExceeded, message: "context deadline exceeded" };
+const BROKEN_SOURCE: WireError = { code: Code.internal, message: "skein: reply broke off" };
+
+/** What all calls of a gateway share. */
+export interface CallContext extends ReaderContext {
+  readonly dispatcher: Dispatcher;
+  readonly counters: GrpcCounters;
+  /** The maximum size of a request message as protobuf. */
+  readonly messageBytesMax: number;
+  /** A buffer for reading one piece of a large response. */
+  readonly scratch: Uint8Array;
+  /** Calls `call.dispatch` once the stream limit allows it. */
+  admit(call: GatewayCall): void;
+  /** Frees the call's stream, or its position in the wait queue. */
+  leave(call: GatewayCall): void;
+}
+
+/** A large message that is converted as fast as the client reads it. */
+interface Pull {
+  readonly source: ByteSource;
+  readonly encoder: JsonEncoder;
+  remainingBytes: number;
+  /** Converted, but not written yet. */
+  json: string;
+  isPartlyWritten: boolean;
+  /** The messages and the status that the service has sent meanwhile. */
+  readonly nextLines: string[];
+  status: WireError | null;
+  chargedBytes: number;
+}
+
+/**
+ * Listens to an HTTP request, and is the dispatcher's front end for the resulting call.
+ *
+ * Invariant: every way to end passes through `#close`, which frees all that the call holds.
+ */
+export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Task {
+  readonly #context: CallContext;
+  readonly #method: RpcMethod;
+  readonly #request: HttpRequest;
+  readonly #response: HttpResponse;
+  readonly #cors: HttpHeaders;
+  readonly #reader: RequestReader;
+  #callId = NO_CALL;
+  /** The request of a call that waits for the stream limit. */
+  #message: Uint8Array = NO_BYTES;
+  #pull: Pull | null = null;
+  /** Monotonic ms; -1 until the call is dispatched. */
+  #startedMs = -1;
+  #hasBegunResponse = false;
+  #isWritable = true;
+  #isClosed = false;
+
+  constructor(
+    context: CallContext,
+    method: RpcMethod,
+    request: HttpRequest,
+    response: HttpResponse,
+    cors: HttpHeaders,
+  ) {
+    this.#context = context;
+    this.#method = method;
+    this.#request = request;
+    this.#response = response;
+    this.#cors = cors;
+    this.#reader = new RequestReader(context, messageDescriptors[method.request]!, this);
+    if (!isClientStreaming(method)) return;
+    this.#reader.hold(true);
+    this.#begin(NO_BYTES);
+  }
+
+  /** Passes the call to the service. */
+  dispatch(): void {
+    const { dispatcher, counters, clock } = this.#context;
+    const { id, kind } = this.#method;
+    const version = metadataOf(this.#request.headers, "client-api-version") ?? "unknown";
+    counters.requests[2 * counters.versionId(version) + (kind === "unary" ? 0 : 1)]!++;
+    counters.started[id]!++;
+    this.#startedMs = clock.monotonicMs();
+    if (isClientStreaming(this.#method)) {
+      this.#reader.hold(false);
+      return dispatcher.open(this.#callId);
+    }
+    const message = this.#message;
+    this.#message = NO_BYTES;
+    if (this.#accept(message)) dispatcher.request(this.#callId, message, 0, message.length);
+  }
+
+  // Events of the HTTP server.
+
+  onBody(bytes: Uint8Array, start: number, end: number): void {
+    this.#reader.push(bytes, start, end);
+  }
+
+  onEnd(): void {
+    this.#reader.end();
+  }
+
+  onWritable(): void {
+    this.#isWritable = true;
+    if (this.#pull !== null) this.#context.scheduler.add(this, "bulk");
+    else this.#context.dispatcher.writable(this.#callId);
+  }
+
+  onAbort(): void {
+    this.#close(Code.canceled);
+    this.#context.dispatcher.cancel(this.#callId);
+  }
+
+  // Events of the request reader.
+
+  onMessage(message: Uint8Array): void {
+    if (!isClientStreaming(this.#method)) {
+      // Only the first value of the body counts.
+      this.#reader.stop();
+      this.#begin(message);
+    } else if (this.#accept(message)) {
+      this.#context.dispatcher.message(this.#callId, message, 0, message.length);
+    }
+  }
+
+  onInputEnd(error: WireError | null): void {
+    if (!isClientStreaming(this.#method)) {
+      return error === null ? this.#begin(NO_BYTES) : this.#refuse(error);
+    }
+    // As in etcd, bad JSON only ends the input of a stream: its watchers continue.
+    if (error === null || error.code === Code.invalidArgument) {
+      this.#context.dispatcher.halfClose(this.#callId);
+    } else this.#fail(error);
+  }
+
+  onBacklog(isBacklogged: boolean): void {
+    this.#response.holdInput(isBacklogged);
+  }
+
+  // Answers of the service.
+
+  reply(_callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const body = this.#encode(bytes, start, end);
+    this.#close(Code.ok);
+    this.#response.send({ status: 200, headers: [...this.#cors, JSON_TYPE, GRPC_TYPE], body });
+  }
+
+  send(_callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {
+    const line = `{"result":${this.#encode(bytes, start, end)}}\n`;
+    if (this.#pull === null) return this.#write(line);
+    this.#pull.nextLines.push(line);
+    this.#charge(this.#pull, line.length);
+    return false;
+  }
+
+  replyFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
+    this.sendFrom(callId, totalBytes, source);
+  }
+
+  sendFrom(_callId: CallId, totalBytes: number, source: ByteSource): void {
+    this.#countSent(totalBytes);
+    this.#pull = {
+      source,
+      encoder: new JsonEncoder(messageDescriptors[this.#method.response]!, totalBytes),
+      remainingBytes: totalBytes,
+      json: this.#method.kind === "unary" ? "" : '{"result":',
+      isPartlyWritten: false,
+      nextLines: [],
+      status: null,
+      chargedBytes: 0,
+    };
+    this.#context.scheduler.add(this, "bulk");
+  }
+
+  finish(callId: CallId, code: Code, message: string): void {
+    if (this.#pull === null) this.abort(callId, code, message);
+    else this.#pull.status = { code, message };
+  }
+
+  abort(_callId: CallId, code: Code, message: string): void {
+    const response = this.#response;
+    const isInMessage = this.#pull?.isPartlyWritten === true;
+    this.#close(code);
+    if (isInMessage) return response.abort();
+    const isOk = code === Code.ok;
+    if (!this.#hasBegunResponse) {
+      const isStream = this.#method.kind !== "unary" && this.#startedMs >= 0;
+      if (!isStream) return this.#refuse({ code, message });
+      response.begin(HTTP_STATUS[code]!, isOk ? this.#cors : [...this.#cors, JSON_TYPE]);
+    }
+    if (!isOk) response.write(`{"error":${errorJson({ code, message })}}\n`);
+    response.end();
+  }
+
+  holdInput(_callId: CallId, isHeld: boolean): void {
+    this.#reader.hold(isHeld);
+  }
+
+  isUnderMemoryPressure(): boolean {
+    const { usedBytes, limitBytes } = this.#context.memory;
+    return usedBytes > limitBytes / 2 || this.#response.isUnderMemoryPressure;
+  }
+
+  metadata(_callId: CallId, key: string): string | undefined {
+    return metadataOf(this.#request.headers, key);
+  }
+
+  /** Converts the next piece of a large message. */
+  step(): boolean {
+    const pull = this.#pull;
+    if (pull === null || !this.#isWritable) return true;
+    const { scratch } = this.#context;
+    const wanted = Math.min(scratch.length, pull.remainingBytes);
+    const count = wanted === 0 ? 0 : pull.source.read(scratch, 0, wanted);
+    if (count < 0) {
+      this.#fail(pull.source.failure ?? BROKEN_SOURCE);
+      return true;
+    }
+    if (count === 0 && wanted > 0) return false;
+    pull.remainingBytes -= count;
+    const piece = pull.encoder.push(scratch, 0, count);
+    pull.json += piece;
+    if (pull.remainingBytes === 0) {
+      this.#finishPull(pull);
+      return true;
+    }
+    const staysWhole =
+      this.#method.kind !== "unary" &&
+      !pull.isPartlyWritten &&
+      pull.json.length < WHOLE_MESSAGE_CHARACTERS_MAX &&
+      !this.isUnderMemoryPressure();
+    if (staysWhole) this.#charge(pull, piece.length);
+    else {
+      this.#charge(pull, -Math.min(pull.chargedBytes, pull.json.length - piece.length));
+      pull.isPartlyWritten = true;
+      this.#write(pull.json);
+      pull.json = "";
+    }
+    return false;
+  }
+
+  #finishPull(pull: Pull): void {
+    const { dispatcher } = this.#context;
+    const isUnary = this.#method.kind === "unary";
+    this.#write(isUnary ? pull.json : `${pull.json}}\n`);
+    for (const line of pull.nextLines) this.#write(line);
+    this.#releasePull();
+    const status = isUnary ? OK : pull.status;
+    if (status !== null) {
+      this.finish(this.#callId, status.code, status.message);
+      dispatcher.replied(this.#callId);
+    } else if (this.#isWritable) dispatcher.writable(this.#callId);
+  }
+
+  #begin(message: Uint8Array): void {
+    const { dispatcher, clock } = this.#context;
+    const { headers, remoteAddress } = this.#request;
+    const timeoutMs = timeoutMsOf(headers);
+    if (timeoutMs !== 0 && timeoutMs < TIMEOUT_LEAST_MS) return this.#refuse(EXPIRED);
+    // A client certificate is never an identity here: browsers present it on behalf of any page.
+    this.#callId = dispatcher.begin(this, this.#method.id, anonymousCaller(remoteAddress));
+    if (this.#callId === NO_CALL) return this.#refuse(WIRE_ERRORS.tooManyRequests);
+    if (timeoutMs > 0) dispatcher.calls.setDeadline(this.#callId, clock.monotonicMs() + timeoutMs);
+    this.#message = message;
+    this.#context.admit(this);
+  }
+
+  /** Counts a request message. Ends the call and returns false if the message is too large. */
+  #accept({ length }: Uint8Array): boolean {
+    const { counters, messageBytesMax } = this.#context;
+    if (length > messageBytesMax) {
+      const message = `grpc: received message larger than max (${length} vs. ${messageBytesMax})`;
+      this.#fail({ code: Code.resourceExhausted, message });
+      return false;
+    }
+    counters.messagesReceived[this.#method.id]!++;
+    counters.receivedBytes += length;
+    return true;
+  }
+
+  #encode(bytes: Uint8Array, start: number, end: number): string {
+    this.#countSent(end - start);
+    return toJson(messageDescriptors[this.#method.response]!, bytes, start, end);
+  }
+
+  #countSent(bytes: number): void {
+    const { counters } = this.#context;
+    counters.messagesSent[this.#method.id]!++;
+    counters.sentBytes += bytes;
+  }
+
+  #write(json: string): boolean {
+    if (!this.#hasBegunResponse) this.#response.begin(200, [...this.#cors, JSON_TYPE, GRPC_TYPE]);
+    this.#hasBegunResponse = true;
+    if (!this.#response.write(json)) this.#isWritable = false;
+    return this.#isWritable;
+  }
+
+  #charge(pull: Pull, bytes: number): void {
+    pull.chargedBytes += bytes;
+    this.#context.memory.take(bytes);
+  }
+
+  #refuse(error: WireError): void {
+    this.#close(error.code);
+    this.#response.send(errorResponse(error, this.#cors));
+  }
+
+  #fail({ code, message }: WireError): void {
+    this.abort(this.#callId, code, message);
+    this.#context.dispatcher.cancel(this.#callId, code, message);
+  }
+
+  #releasePull(): void {
+    const pull = this.#pull;
+    if (pull === null) return;
+    this.#pull = null;
+    this.#context.memory.release(pull.chargedBytes);
+    pull.source.release();
+  }
+
+  #close(code: Code): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#reader.release();
+    this.#releasePull();
+    this.#context.leave(this);
+    if (this.#startedMs < 0) return;
+    const { counters, clock } = this.#context;
+    const { id } = this.#method;
+    counters.handled[id * CODE_COUNT + code]!++;
+    counters.durations?.[id]?.observe((clock.monotonicMs() - this.#startedMs) / 1000);
+  }
+}

@@ -1,0 +1,226 @@
+/** Turns a request body into protobuf messages, within the time and memory budgets. */
+import { copyBytes } from "../../base/byte-writer.ts";
+import type { Sliced } from "../../base/sliced.ts";
+import type { Clock } from "../../platform/clock.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
+import type { MessageDescriptor } from "../../proto/json/descriptor.ts";
+import { fromJson } from "../../proto/json/from-json.ts";
+import { JsonError } from "../../proto/json/parse.ts";
+import { JsonScanner } from "../../proto/json/scanner.ts";
+import type { WireError } from "../../rpc/errors.ts";
+import { Code } from "../../rpc/rpc.ts";
+
+/** Bytes scanned in one step: about 0.3 ms if all tokens are tiny. */
+const SCAN_BYTES = 16 * 1024;
+/** Steps taken without the scheduler: enough to scan and convert one small message. */
+const INLINE_STEPS = 3;
+/** A body of this size is read even when memory is short. The HTTP servers bound their number. */
+const SMALL_BODY_BYTES = 2048;
+/** When memory is short, a message that has been incomplete for this long is dropped, in ms. */
+const STALLED_MS = 5000;
+const NO_BYTES = Buffer.alloc(0);
+
+const OUT_OF_MEMORY: WireError = {
+  code: Code.resourceExhausted,
+  message: "skein: server is out of memory for JSON requests; send the request again later",
+};
+const STALLED: WireError = {
+  code: Code.resourceExhausted,
+  message: "skein: the request stalled for 5 s while memory was short; send it again",
+};
+
+/** What all readers of a gateway share. */
+export interface ReaderContext {
+  readonly clock: Clock;
+  readonly scheduler: Scheduler;
+  readonly memory: MemoryAccount;
+  /** The maximum size of one JSON value. */
+  readonly jsonBytesMax: number;
+  /** Readers with a large incomplete message, and since when (monotonic ms), oldest first. */
+  readonly incomplete: Map<RequestReader, number>;
+}
+
+/** Receives the results of a `RequestReader`. */
+export interface RequestReceiver {
+  onMessage(message: Uint8Array): void;
+  /** No message follows. The error is InvalidArgument for bad JSON, or ResourceExhausted. */
+  onInputEnd(error: WireError | null): void;
+  /** The client should pause or continue its body. */
+  onBacklog(isBacklogged: boolean): void;
+}
+
+/**
+ * Reads consecutive JSON values.
+ *
+ * Invariant: `#start <= #scanned <= #end`, and the current value begins at `#start` of `#buffer`.
+ */
+export class RequestReader implements Task {
+  readonly #context: ReaderContext;
+  readonly #descriptor: MessageDescriptor;
+  readonly #receiver: RequestReceiver;
+  readonly #scanner = new JsonScanner();
+  #buffer: Buffer = NO_BYTES;
+  #start = 0;
+  #scanned = 0;
+  #end = 0;
+  #conversion: Sliced<Uint8Array> | null = null;
+  #chargedBytes = 0;
+  #hasEnded = false;
+  #isHeld = false;
+  #isBacklogged = false;
+  #isStopped = false;
+
+  constructor(context: ReaderContext, descriptor: MessageDescriptor, receiver: RequestReceiver) {
+    this.#context = context;
+    this.#descriptor = descriptor;
+    this.#receiver = receiver;
+  }
+
+  /** Copies the next piece of the body. */
+  push(bytes: Uint8Array, start: number, end: number): void {
+    if (this.#isStopped) return;
+    const count = end - start;
+    if (this.#end + count > this.#buffer.length && !this.#grow(count)) {
+      return this.#finish(OUT_OF_MEMORY);
+    }
+    copyBytes(bytes, start, end, this.#buffer, this.#end);
+    this.#end += count;
+    this.#run();
+  }
+
+  /** The body is complete. */
+  end(): void {
+    this.#hasEnded = true;
+    this.#run();
+  }
+
+  /** While `isHeld`, the reader delivers no messages. */
+  hold(isHeld: boolean): void {
+    if (this.#isHeld === isHeld) return;
+    this.#isHeld = isHeld;
+    this.#schedule();
+  }
+
+  /** Ignores all further input. The memory stays charged for the last message until `release`. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#buffer = NO_BYTES;
+    this.#conversion = null;
+    this.#context.incomplete.delete(this);
+    this.#setBacklogged(false);
+  }
+
+  /** Stops, and returns the memory to the budget. */
+  release(): void {
+    this.stop();
+    this.#freeBuffer();
+  }
+
+  step(): boolean {
+    if (this.#isStopped || this.#isHeld) return true;
+    try {
+      if (this.#conversion !== null) this.#convert(this.#conversion);
+      else if (this.#scanned < this.#end) this.#scan();
+      else if (!this.#hasEnded) {
+        if (this.#start === this.#end) this.#freeBuffer();
+        this.#setBacklogged(false);
+        return true;
+      } else if (this.#scanner.end()) this.#beginConversion();
+      else this.#finish(null);
+    } catch (error) {
+      if (!(error instanceof JsonError)) throw error;
+      this.#finish({ code: Code.invalidArgument, message: error.message });
+    }
+    return this.#isStopped;
+  }
+
+  #run(): void {
+    if (this.#isBacklogged) return;
+    for (let i = 0; i < INLINE_STEPS; i++) if (this.step()) return;
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isStopped) return;
+    this.#setBacklogged(true);
+    this.#context.scheduler.add(this, "request", this.#context);
+  }
+
+  #setBacklogged(isBacklogged: boolean): void {
+    if (this.#isBacklogged === isBacklogged) return;
+    this.#isBacklogged = isBacklogged;
+    this.#receiver.onBacklog(isBacklogged);
+  }
+
+  #scan(): void {
+    const limit = Math.min(this.#end, this.#scanned + SCAN_BYTES);
+    const valueEnd = this.#scanner.scan(this.#buffer, this.#scanned, limit);
+    this.#scanned = valueEnd < 0 ? limit : valueEnd;
+    const { jsonBytesMax } = this.#context;
+    if (this.#scanned - this.#start > jsonBytesMax) {
+      const remedy = "send less, or raise --max-request-bytes";
+      const message = `skein: JSON request larger than max (${jsonBytesMax} bytes); ${remedy}`;
+      this.#finish({ code: Code.resourceExhausted, message });
+    } else if (valueEnd >= 0) this.#beginConversion();
+    else if (this.#scanner.isBetweenValues) this.#start = limit;
+  }
+
+  #beginConversion(): void {
+    const json = this.#buffer.toString("latin1", this.#start, this.#scanned);
+    this.#start = this.#scanned;
+    this.#conversion = fromJson(this.#descriptor, json);
+    // The reader has made progress, so it moves to the end of the eviction order.
+    const { incomplete, clock } = this.#context;
+    if (incomplete.delete(this)) incomplete.set(this, clock.monotonicMs());
+  }
+
+  #convert(conversion: Sliced<Uint8Array>): void {
+    const { done, value } = conversion.next();
+    if (done !== true) return;
+    this.#conversion = null;
+    this.#receiver.onMessage(value);
+  }
+
+  /** Makes space for `count` more bytes. Returns false if memory is short. */
+  #grow(count: number): boolean {
+    const keptBytes = this.#end - this.#start;
+    const capacity = Math.max(keptBytes + count, 2 * keptBytes);
+    // Conversion needs about as much again, for the text and the message.
+    if (capacity > SMALL_BODY_BYTES && !this.#charge(2 * capacity)) return false;
+    const grown = Buffer.allocUnsafe(capacity);
+    copyBytes(this.#buffer, this.#start, this.#end, grown, 0);
+    this.#buffer = grown;
+    this.#scanned -= this.#start;
+    this.#start = 0;
+    this.#end = keptBytes;
+    return true;
+  }
+
+  #charge(bytes: number): boolean {
+    if (bytes <= this.#chargedBytes) return true;
+    const { memory, incomplete, clock } = this.#context;
+    const nowMs = clock.monotonicMs();
+    if (!incomplete.has(this)) incomplete.set(this, nowMs);
+    for (const [oldest, sinceMs] of incomplete) {
+      if (memory.tryTake(bytes - this.#chargedBytes, this.#chargedBytes)) break;
+      if (oldest === this || nowMs - sinceMs < STALLED_MS) return false;
+      oldest.#finish(STALLED);
+    }
+    this.#chargedBytes = bytes;
+    return true;
+  }
+
+  #freeBuffer(): void {
+    this.#buffer = NO_BYTES;
+    this.#start = this.#scanned = this.#end = 0;
+    this.#context.incomplete.delete(this);
+    this.#context.memory.release(this.#chargedBytes);
+    this.#chargedBytes = 0;
+  }
+
+  #finish(error: WireError | null): void {
+    this.release();
+    this.#receiver.onInputEnd(error);
+  }
+}
