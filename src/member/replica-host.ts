@@ -19,6 +19,8 @@ import {
 } from "../replica/replica.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/emulated-version.ts";
+import { newTokenProvider } from "../replica/token-provider.ts";
+import type { TokenProvider } from "../service/auth/authenticator.ts";
 
 /** The parts of the process, all of which outlive a replica. */
 export interface ReplicaHostOptions extends ReplicaTuning {
@@ -46,6 +48,8 @@ export class ReplicaHost {
   #replica: Replica | null = null;
   #phase: "empty" | "opening" | "open" | "installing" = "empty";
   #isServing = false;
+  /** Shared by successive replicas, so that clients stay logged in. */
+  #tokens: TokenProvider = null;
   /** No replica may be opened or started any more. */
   #isStopping = false;
   /** Calls of `close` that wait for `open`, which cannot be interrupted. */
@@ -98,7 +102,8 @@ export class ReplicaHost {
     const platform = { ...this.#options.platform, metrics };
     const events = this.#events(config, metrics);
     try {
-      this.#replica = yield* openingReplica({ ...this.#options, platform, config, events });
+      const tokens = (this.#tokens ??= newTokenProvider(this.#options.platform, config.authToken));
+      this.#replica = yield* openingReplica({ ...this.#options, platform, config, events, tokens });
     } catch (error) {
       this.#phase = "empty";
       metrics.release();

@@ -2,6 +2,7 @@ import type { LogRotation } from "../platform/log-file.ts";
 import type { Address } from "../platform/network.ts";
 import type { TlsConfig, TlsVersion } from "../platform/tls.ts";
 import type { AutoCompaction } from "./compactor/auto-compactor.ts";
+import type { JwtKeyOptions } from "../platform/crypto.ts";
 
 /** Plain or TLS, over TCP or a unix socket. */
 export type UrlScheme = "http" | "https" | "unix" | "unixs";
@@ -23,6 +24,12 @@ export interface InitialMember {
   /** Sorted. */
   readonly peerUrls: readonly string[];
 }
+
+/** The kind of auth token that a member issues and accepts. */
+export type AuthTokenConfig =
+  | { readonly kind: "none" }
+  | { readonly kind: "simple"; readonly ttlMs: number }
+  | ({ readonly kind: "jwt"; readonly ttlMs: number } & JwtKeyOptions);
 
 /** The feature gates of etcd 3.7.1. One that is not set has etcd's default. */
 export interface FeatureGates {
@@ -91,6 +98,10 @@ export interface MemberConfig {
   readonly tlsMaxVersion: TlsVersion;
   readonly selfSignedCertValidityYears: number;
 
+  readonly authToken: AuthTokenConfig;
+  /** From 4 to 31. */
+  readonly bcryptCost: number;
+
   /** One raft tick. */
   readonly heartbeatIntervalMs: number;
   readonly electionTimeoutMs: number;
@@ -148,6 +159,11 @@ export interface MemberConfig {
 
 /** etcd's default quota, meant by `--quota-backend-bytes=0` (2 GiB). */
 export const DEFAULT_QUOTA_BACKEND_BYTES = 2 * 1024 * 1024 * 1024;
+
+/** etcd's default life of a token of either kind. */
+export const DEFAULT_TOKEN_TTL_MS = 300_000;
+/** etcd's default: some 50 ms for each password. */
+export const DEFAULT_BCRYPT_COST = 10;
 
 /** The default feature gates of etcd 3.7.1. */
 export const DEFAULT_FEATURE_GATES: FeatureGates = {
@@ -228,6 +244,8 @@ const DEFAULT_BEHAVIOUR = {
   electionTimeoutMs: 1000,
   initialElectionTickAdvance: true,
   preVote: true,
+  authToken: { kind: "simple", ttlMs: DEFAULT_TOKEN_TTL_MS },
+  bcryptCost: DEFAULT_BCRYPT_COST,
   snapshotCount: 10_000,
   snapshotCatchupEntries: 5000,
   maxSnapshots: 5,

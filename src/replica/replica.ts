@@ -39,6 +39,8 @@ import {
   openingStorage,
 } from "./storage/open-storage.ts";
 import type { WalOptions } from "../storage/wal/wal.ts";
+import { Authorizer } from "../state/kv/authorizer.ts";
+import type { TokenProvider } from "../service/auth/authenticator.ts";
 
 /** What a replica reports to its process. */
 export interface ReplicaEvents {
@@ -64,6 +66,7 @@ export interface ReplicaOptions extends ReplicaTuning {
   readonly dispatcher: Dispatcher;
   readonly config: MemberConfig;
   readonly transport: Transport;
+  readonly tokens: TokenProvider;
   readonly events: ReplicaEvents;
 }
 
@@ -123,6 +126,7 @@ export class Replica {
   readonly #events: ReplicaEvents;
   readonly #transfer: SnapshotTransfer;
   readonly #peers: Peers;
+  readonly #authorizer: Authorizer;
   /** Null until the log is applied, or if auto-compaction is off. */
   #autoCompactor: AutoCompactor | null = null;
   #isClosed = false;
@@ -149,9 +153,10 @@ export class Replica {
     });
     this.store = this.storage.store;
     this.authStore = new AuthStore(this.storage.backend);
+    this.#authorizer = new Authorizer(this.authStore, lessor, this.store);
     this.#transfer = this.#newTransfer();
     this.#peers = this.#newPeers(transport);
-    this.service = this.#newService(options.dispatcher);
+    this.service = this.#newService(options);
     this.group = this.#newGroup();
   }
 
@@ -291,7 +296,7 @@ export class Replica {
     });
   }
 
-  #newService(dispatcher: Dispatcher): Service {
+  #newService({ dispatcher, tokens }: ReplicaOptions): Service {
     const { storage, membership, alarms, lessor } = this;
     const { store, backend, quota } = storage;
     const platform = this.#platform;
@@ -306,6 +311,11 @@ export class Replica {
       ...{ memberId, clusterId, membership, alarms, lessor, store, backend, quota },
       ...{ maxTxnOps, maxRequestBytes, electionTimeoutMs },
       authStore: this.authStore,
+      authorizer: this.#authorizer,
+      tokens,
+      passwords: platform.crypto.passwords,
+      bcryptCost: this.#config.bcryptCost,
+      metrics: platform.metrics,
       watchProgressIntervalMs: this.#config.watchProgressNotifyIntervalMs,
       consensus: consensusOf(() => this.group),
       leaseKeeper: this.#peers.leases,
@@ -353,6 +363,7 @@ export class Replica {
       memberId: this.start.memberId,
       clock: this.#platform.clock,
       authStore: this.authStore,
+      authorizer: this.#authorizer,
       results: service.results,
       events: this.#applyEvents(),
       times: requestMetrics(this.#platform, service),

@@ -82,12 +82,15 @@ export interface Interceptor {
   ended?(call: Call, code: Code, message: string): void;
 }
 
+/** Starts work that a call must wait for. After `resume`, the call is admitted again. */
+export type Wait = (resume: () => void) => void;
+
 /** What the dispatcher needs from the service that is attached to it. */
 export interface RpcService {
   /** Indexed by method id. Null for a method that is not supported. */
   readonly handlers: readonly (Handler | null)[];
   /** Like `Interceptor.admit`, for rules that depend on the replica. It runs before those. */
-  admit?(call: Call, bytes: Uint8Array, start: number, end: number): WireError | null;
+  admit?(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null;
   /** A front end is about to write to its sockets. Replies made now are part of that write. */
   beforeFlush?(): void;
 }

@@ -5,7 +5,7 @@ import type { Clock } from "../platform/clock.ts";
 import type { MemoryAccount, MemoryBudget } from "../platform/sched/memory-budget.ts";
 import { ProtoError } from "../proto/wire.ts";
 import { CallTable } from "./call-table.ts";
-import type { Call, Handler, Interceptor, RpcService } from "./call.ts";
+import type { Call, Handler, Interceptor, RpcService, Wait } from "./call.ts";
 import { UNREADABLE_MESSAGE, unreadableRequest, WIRE_ERRORS, type WireError } from "./errors.ts";
 import { isClientStreaming, METHODS, type RpcMethod } from "./methods.ts";
 import { type Caller, type CallId, Code, type FrontEnd, type ReplySink } from "./rpc.ts";
@@ -95,6 +95,8 @@ export class Dispatcher {
     if (this.#service === null) return this.#wait(call, copyOf(bytes, start, end));
     try {
       const refusal = this.#admit(this.#service, call, bytes, start, end);
+      if (typeof refusal === "function")
+        return this.#delay(call, copyOf(bytes, start, end), refusal);
       if (refusal !== null) return this.calls.abort(callId, refusal);
       const handler = this.#service.handlers[call.method.id] ?? null;
       call.handler = handler;
@@ -149,13 +151,7 @@ export class Dispatcher {
   attach(service: RpcService): void {
     assert(this.#service === null, "dispatcher: a service is already attached");
     this.#service = service;
-    for (const [callId, { proceed, events }] of this.#waiting.drain()) {
-      proceed();
-      for (const event of events) {
-        if (typeof event === "string") this[event](callId);
-        else this.message(callId, event, 0, event.length);
-      }
-    }
+    for (const callId of this.#waiting.ids()) this.#proceed(callId);
   }
 
   /**
@@ -170,7 +166,10 @@ export class Dispatcher {
     const { calls } = this;
     const dispatched = (isInProcess: boolean): CallId[] =>
       calls.select(
-        (call) => call.handler !== null && (call.frontEnd!.isInProcess ?? false) === isInProcess,
+        (call) =>
+          call.handler !== null &&
+          call.handler !== this.#waiting &&
+          (call.frontEnd!.isInProcess ?? false) === isInProcess,
       );
     // In-process calls end last. Otherwise their errors would become those of the clients' calls.
     for (const callId of [...dispatched(false), ...dispatched(true)]) {
@@ -185,7 +184,7 @@ export class Dispatcher {
   /** No further service will be attached: ends the waiting calls, and lets no more calls wait. */
   close(): void {
     this.#isClosed = true;
-    for (const [callId] of this.#waiting.drain()) this.calls.abort(callId, WIRE_ERRORS.stopped);
+    for (const callId of this.#waiting.ids()) this.calls.abort(callId, WIRE_ERRORS.stopped);
   }
 
   #admit(
@@ -194,7 +193,7 @@ export class Dispatcher {
     bytes: Uint8Array,
     start: number,
     end: number,
-  ): WireError | null {
+  ): WireError | Wait | null {
     const { interceptors } = this.calls;
     let refusal = service.admit?.(call, bytes, start, end) ?? null;
     for (let i = 0; refusal === null && i < interceptors.length; i++) {
@@ -215,6 +214,28 @@ export class Dispatcher {
     if (this.#isClosed) this.calls.abort(id, WIRE_ERRORS.stopped);
     else
       this.#waiting.add(call, request.length, () => this.#dispatch(id, request, 0, request.length));
+  }
+
+  #delay(call: Call, request: Uint8Array, wait: Wait): void {
+    const { id } = call;
+    const service = this.#service;
+    this.#wait(call, request);
+    if (this.calls.find(id) === null) return;
+    // If the service is replaced meanwhile, `attach` admits the call again.
+    wait(() => {
+      if (this.#service === service) this.#proceed(id);
+    });
+  }
+
+  /** Starts or resumes a waiting call, and replays what its client did meanwhile. */
+  #proceed(callId: CallId): void {
+    const waiting = this.#waiting.take(callId);
+    if (waiting === undefined) return;
+    waiting.proceed();
+    for (const event of waiting.events) {
+      if (typeof event === "string") this[event](callId);
+      else this.message(callId, event, 0, event.length);
+    }
   }
 
   /** Returns false if the call cannot continue in the next service. */

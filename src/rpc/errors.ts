@@ -70,6 +70,15 @@ export const WIRE_ERRORS = {
     Code.invalidArgument,
     "etcdserver: authentication failed, invalid user ID or password",
   ),
+  permissionDenied: failure(Code.permissionDenied, "etcdserver: permission denied"),
+  invalidAuthToken: failure(Code.unauthenticated, "etcdserver: invalid auth token"),
+  authOldRevision: failure(Code.invalidArgument, "etcdserver: revision of auth store is old"),
+  passwordTooLong: failure(Code.unknown, "bcrypt: password length exceeds 72 bytes"),
+  // etcd has no such limit.
+  authBusy: failure(
+    Code.resourceExhausted,
+    "skein: too many passwords or tokens are waiting to be checked; try again later",
+  ),
   // etcd has no such error: it panics.
   nameTooLong: failure(Code.invalidArgument, "skein: a name may have at most 32768 bytes"),
   userEmpty: failure(Code.invalidArgument, "etcdserver: user name is empty"),

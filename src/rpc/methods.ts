@@ -24,8 +24,8 @@ export type Access =
   | "delegated"
   /** Authenticated to read, root to change. */
   | "rootToChange"
-  /** Root, or the request names the caller's own user or one of its roles. */
-  | "rootOrOwn"
+  /** Checked when its entry is applied: root, except to read the status or one's own account. */
+  | "atApply"
   | "root";
 
 /** Priority under overload, highest first. */
@@ -129,34 +129,37 @@ const RULES = {
   },
   "etcdserverpb.Maintenance/MoveLeader": { decode: pb.decodeMoveLeaderRequest, access: "root" },
   "etcdserverpb.Maintenance/Downgrade": { decode: pb.decodeDowngradeRequest, access: "root" },
-  "etcdserverpb.Auth/AuthEnable": { decode: pb.decodeAuthEnableRequest, access: "root" },
-  "etcdserverpb.Auth/AuthDisable": { decode: pb.decodeAuthDisableRequest, access: "root" },
-  "etcdserverpb.Auth/AuthStatus": { decode: pb.decodeAuthStatusRequest, access: "none" },
+  "etcdserverpb.Auth/AuthEnable": { decode: pb.decodeAuthEnableRequest, access: "atApply" },
+  "etcdserverpb.Auth/AuthDisable": { decode: pb.decodeAuthDisableRequest, access: "atApply" },
+  "etcdserverpb.Auth/AuthStatus": { decode: pb.decodeAuthStatusRequest, access: "atApply" },
   "etcdserverpb.Auth/Authenticate": { decode: pb.decodeAuthenticateRequest, access: "none" },
-  "etcdserverpb.Auth/UserAdd": { decode: pb.decodeAuthUserAddRequest, access: "root" },
-  "etcdserverpb.Auth/UserGet": { decode: pb.decodeAuthUserGetRequest, access: "rootOrOwn" },
-  "etcdserverpb.Auth/UserList": { decode: pb.decodeAuthUserListRequest, access: "root" },
-  "etcdserverpb.Auth/UserDelete": { decode: pb.decodeAuthUserDeleteRequest, access: "root" },
+  "etcdserverpb.Auth/UserAdd": { decode: pb.decodeAuthUserAddRequest, access: "atApply" },
+  "etcdserverpb.Auth/UserGet": { decode: pb.decodeAuthUserGetRequest, access: "atApply" },
+  "etcdserverpb.Auth/UserList": { decode: pb.decodeAuthUserListRequest, access: "atApply" },
+  "etcdserverpb.Auth/UserDelete": { decode: pb.decodeAuthUserDeleteRequest, access: "atApply" },
   "etcdserverpb.Auth/UserChangePassword": {
     decode: pb.decodeAuthUserChangePasswordRequest,
-    access: "root",
+    access: "atApply",
   },
-  "etcdserverpb.Auth/UserGrantRole": { decode: pb.decodeAuthUserGrantRoleRequest, access: "root" },
+  "etcdserverpb.Auth/UserGrantRole": {
+    decode: pb.decodeAuthUserGrantRoleRequest,
+    access: "atApply",
+  },
   "etcdserverpb.Auth/UserRevokeRole": {
     decode: pb.decodeAuthUserRevokeRoleRequest,
-    access: "root",
+    access: "atApply",
   },
-  "etcdserverpb.Auth/RoleAdd": { decode: pb.decodeAuthRoleAddRequest, access: "root" },
-  "etcdserverpb.Auth/RoleGet": { decode: pb.decodeAuthRoleGetRequest, access: "rootOrOwn" },
-  "etcdserverpb.Auth/RoleList": { decode: pb.decodeAuthRoleListRequest, access: "root" },
-  "etcdserverpb.Auth/RoleDelete": { decode: pb.decodeAuthRoleDeleteRequest, access: "root" },
+  "etcdserverpb.Auth/RoleAdd": { decode: pb.decodeAuthRoleAddRequest, access: "atApply" },
+  "etcdserverpb.Auth/RoleGet": { decode: pb.decodeAuthRoleGetRequest, access: "atApply" },
+  "etcdserverpb.Auth/RoleList": { decode: pb.decodeAuthRoleListRequest, access: "atApply" },
+  "etcdserverpb.Auth/RoleDelete": { decode: pb.decodeAuthRoleDeleteRequest, access: "atApply" },
   "etcdserverpb.Auth/RoleGrantPermission": {
     decode: pb.decodeAuthRoleGrantPermissionRequest,
-    access: "root",
+    access: "atApply",
   },
   "etcdserverpb.Auth/RoleRevokePermission": {
     decode: pb.decodeAuthRoleRevokePermissionRequest,
-    access: "root",
+    access: "atApply",
   },
   "grpc.health.v1.Health/Check": {
     decode: health.decodeHealthCheckRequest,

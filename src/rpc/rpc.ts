@@ -15,6 +15,17 @@ export interface Caller {
   readonly tlsIdentity: string | null;
   /** The authenticated user; null without one. */
   readonly user: string | null;
+  /** Absent until the service has authenticated the call; null without token or certificate. */
+  readonly credential?: Credential | null;
+}
+
+/** What a token or a client certificate proves. */
+export interface Credential {
+  readonly user: string;
+  /** The auth revision in a JWT. Null for other credentials, which use the current revision. */
+  readonly authRevision: number | null;
+  /** Returns false once it has expired or was revoked. Extends the life of a simple token. */
+  use(): boolean;
 }
 
 /** Returns a caller that is known only by its address. */

@@ -28,7 +28,7 @@ export interface WaitingCall {
   reservedBytes: number;
 }
 
-/** The handler of all calls while no service is attached. It records their events for replay. */
+/** Handles calls that wait for a service or for admission, and records their events for replay. */
 export class WaitingCalls implements Handler {
   readonly #clock: Clock;
   readonly #calls: CallTable;
@@ -52,13 +52,18 @@ export class WaitingCalls implements Handler {
     this.#reserve(id, bytes);
   }
 
-  /** Removes and yields the calls, oldest first. */
-  *drain(): Generator<[CallId, WaitingCall]> {
-    for (const [callId, waiting] of this.#waiting) {
-      this.cancel(callId);
-      this.#calls.holdInput(callId, false);
-      yield [callId, waiting];
-    }
+  /** The ids of the calls, oldest first. */
+  ids(): CallId[] {
+    return [...this.#waiting.keys()];
+  }
+
+  /** Removes and returns a call; undefined if it is not waiting. */
+  take(callId: CallId): WaitingCall | undefined {
+    const waiting = this.#waiting.get(callId);
+    if (waiting === undefined) return undefined;
+    this.cancel(callId);
+    this.#calls.holdInput(callId, false);
+    return waiting;
   }
 
   message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {

@@ -16,6 +16,7 @@ import { RangeService } from "./range/range-service.ts";
 import type { ReplySink, CallId } from "../rpc/rpc.ts";
 import { SILENT_SINK } from "../rpc/testing/silent-sink.ts";
 import { UnreadReplies } from "./unread-replies.ts";
+import { OPEN_ACCESS } from "./testing/open-access.ts";
 
 const MIB = 1024 * 1024;
 const CALLS = 60;
@@ -30,7 +31,14 @@ function newRig() {
   const quiet: Partial<ReplySink> = { reply() {}, send: () => true, finish() {} };
   const sink = { ...quiet, caller: SILENT_SINK.caller } as ReplySink;
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
-  const context = { clock, store, header, scheduler: new Scheduler(clock), sink };
+  const context = {
+    access: OPEN_ACCESS,
+    clock,
+    store,
+    header,
+    scheduler: new Scheduler(clock),
+    sink,
+  };
   const memory = new MemoryBudget().account("replies");
   const replies = new LargeReplies({ ...context, memory, unread: new UnreadReplies(memory) });
   const txns = new ReadTxns({ ...context, memory, replies, leases: { has: () => false } });

@@ -15,6 +15,7 @@ import type { SnapshotStreams } from "./maintenance/snapshot-streams.ts";
 import type { RangeService } from "./range/range-service.ts";
 import type { PendingReads } from "./reads.ts";
 import type { WatchService } from "./watch/watch-service.ts";
+import { RequestField } from "./propose/proposer.ts";
 
 /** The objects that implement the methods. */
 export interface HandlerParts {
@@ -68,10 +69,10 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
     "etcdserverpb.KV/Compact": cancellable(kv.compact.bind(kv), parts.compactions),
     "etcdserverpb.Watch/Watch": parts.watch,
     "etcdserverpb.Lease/LeaseGrant": { request: lease.grant.bind(lease) },
-    "etcdserverpb.Lease/LeaseRevoke": { request: lease.revoke.bind(lease) },
+    "etcdserverpb.Lease/LeaseRevoke": cancellable(lease.revoke.bind(lease), reads),
     "etcdserverpb.Lease/LeaseKeepAlive": keepAlives,
     "etcdserverpb.Lease/LeaseTimeToLive": afterRead(lease.timeToLive.bind(lease), lists),
-    "etcdserverpb.Lease/LeaseLeases": cancellable(lease.leases.bind(lease), lists),
+    "etcdserverpb.Lease/LeaseLeases": cancellable(lease.leases.bind(lease), lease),
     "etcdserverpb.Cluster/MemberAdd": { request: cluster.memberAdd.bind(cluster) },
     "etcdserverpb.Cluster/MemberRemove": { request: cluster.memberRemove.bind(cluster) },
     "etcdserverpb.Cluster/MemberUpdate": { request: cluster.memberUpdate.bind(cluster) },
@@ -106,25 +107,25 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
   return METHODS.map(({ path }) => handlers[path as MethodPath]);
 }
 
-function authHandlers({ auth, reads }: HandlerParts): Handlers<"etcdserverpb.Auth/"> {
+function authHandlers({ auth }: HandlerParts): Handlers<"etcdserverpb.Auth/"> {
   return {
-    "etcdserverpb.Auth/AuthEnable": null,
-    "etcdserverpb.Auth/AuthDisable": null,
-    "etcdserverpb.Auth/AuthStatus": cancellable(auth.status.bind(auth), reads),
-    "etcdserverpb.Auth/Authenticate": { request: auth.authenticate.bind(auth) },
-    "etcdserverpb.Auth/UserAdd": null,
-    "etcdserverpb.Auth/UserGet": cancellable(auth.userGet.bind(auth), reads),
-    "etcdserverpb.Auth/UserList": cancellable(auth.userList.bind(auth), reads),
-    "etcdserverpb.Auth/UserDelete": null,
-    "etcdserverpb.Auth/UserChangePassword": null,
-    "etcdserverpb.Auth/UserGrantRole": null,
-    "etcdserverpb.Auth/UserRevokeRole": null,
-    "etcdserverpb.Auth/RoleAdd": null,
-    "etcdserverpb.Auth/RoleGet": cancellable(auth.roleGet.bind(auth), reads),
-    "etcdserverpb.Auth/RoleList": cancellable(auth.roleList.bind(auth), reads),
-    "etcdserverpb.Auth/RoleDelete": null,
-    "etcdserverpb.Auth/RoleGrantPermission": null,
-    "etcdserverpb.Auth/RoleRevokePermission": null,
+    "etcdserverpb.Auth/AuthEnable": auth.proposing(RequestField.authEnable),
+    "etcdserverpb.Auth/AuthDisable": auth.proposing(RequestField.authDisable),
+    "etcdserverpb.Auth/Authenticate": cancellable(auth.authenticate.bind(auth), auth),
+    "etcdserverpb.Auth/AuthStatus": auth.proposing(RequestField.authStatus),
+    "etcdserverpb.Auth/UserAdd": cancellable(auth.userAdd.bind(auth), auth),
+    "etcdserverpb.Auth/UserDelete": auth.proposing(RequestField.authUserDelete),
+    "etcdserverpb.Auth/UserGet": auth.proposing(RequestField.authUserGet),
+    "etcdserverpb.Auth/UserChangePassword": cancellable(auth.userChangePassword.bind(auth), auth),
+    "etcdserverpb.Auth/UserGrantRole": auth.proposing(RequestField.authUserGrantRole),
+    "etcdserverpb.Auth/UserRevokeRole": auth.proposing(RequestField.authUserRevokeRole),
+    "etcdserverpb.Auth/UserList": auth.proposing(RequestField.authUserList),
+    "etcdserverpb.Auth/RoleList": auth.proposing(RequestField.authRoleList),
+    "etcdserverpb.Auth/RoleAdd": { request: auth.roleAdd.bind(auth) },
+    "etcdserverpb.Auth/RoleDelete": auth.proposing(RequestField.authRoleDelete),
+    "etcdserverpb.Auth/RoleGet": auth.proposing(RequestField.authRoleGet),
+    "etcdserverpb.Auth/RoleGrantPermission": auth.proposing(RequestField.authRoleGrantPermission),
+    "etcdserverpb.Auth/RoleRevokePermission": auth.proposing(RequestField.authRoleRevokePermission),
   };
 }
 

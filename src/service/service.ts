@@ -6,13 +6,13 @@ import type { Membership } from "../state/membership/membership.ts";
 import type { Lessor } from "../state/lease/lessor.ts";
 import type { KvStore } from "../state/mvcc/store/store.ts";
 import type { Clock } from "../platform/clock.ts";
-import type { Digest } from "../platform/crypto.ts";
+import type { Digest, Passwords } from "../platform/crypto.ts";
 import type { Logger } from "../platform/logger.ts";
 import type { Random } from "../platform/random.ts";
 import type { MemoryBudget } from "../platform/sched/memory-budget.ts";
 import type { Scheduler } from "../platform/sched/scheduler.ts";
 import { type ResponseHeader, decodeRangeRequest } from "../proto/gen/etcdserverpb.ts";
-import type { Call, Handler, RpcService } from "../rpc/call.ts";
+import type { Call, Handler, RpcService, Wait } from "../rpc/call.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type { BackendRoot } from "../storage/backend/backend.ts";
 import { AuthService } from "./auth/auth-service.ts";
@@ -47,6 +47,10 @@ import { type ReplySink, type CallId, needsLeader } from "../rpc/rpc.ts";
 import { UnreadReplies } from "./unread-replies.ts";
 import { bindHandlers, type HandlerParts } from "./handlers.ts";
 import { WatchService } from "./watch/watch-service.ts";
+import { AccessControl } from "./auth/access-control.ts";
+import type { TokenProvider } from "./auth/authenticator.ts";
+import type { Authorizer } from "../state/kv/authorizer.ts";
+import type { Metrics } from "../platform/metrics.ts";
 
 export interface ServiceOptions {
   readonly dispatcher: Dispatcher;
@@ -61,6 +65,11 @@ export interface ServiceOptions {
   readonly alarms: Alarms;
   readonly lessor: Lessor;
   readonly authStore: AuthStore;
+  readonly authorizer: Authorizer;
+  readonly tokens: TokenProvider;
+  readonly passwords: Passwords;
+  readonly bcryptCost: number;
+  readonly metrics: Metrics;
   readonly backend: SizedBackend;
   readonly clusterId: bigint;
   readonly memberId: bigint;
@@ -90,6 +99,7 @@ export interface ServiceOptions {
 /** What most parts of the service need. Each part declares the subset that it uses. */
 interface Context extends ServiceOptions {
   readonly sink: ReplySink;
+  readonly access: AccessControl;
   readonly header: HeaderWriter;
   readonly reads: PendingReads;
   readonly rangeTimes: ReadTimes;
@@ -149,7 +159,8 @@ export class Service implements RpcService {
     const onPhysicalCompaction = compactions.expect.bind(compactions);
     const kv = new KvService({ ...context, ranges, readTxns, onPhysicalCompaction });
     const afterNoSpace = noSpace.afterRaise.bind(noSpace);
-    this.results = new KvResults({ ...context, replies, afterNoSpace });
+    const onAuth: ApplyResults["auth"] = (...entry) => this.#parts.auth.applied(...entry);
+    this.results = new KvResults({ ...context, replies, afterNoSpace, onAuth });
 
     // Locks and elections are built on keys, leases and watches.
     this.watch = new WatchService({
@@ -197,8 +208,9 @@ export class Service implements RpcService {
   }
 
   /** The checks that every call passes before its handler runs, in etcd's order. */
-  admit({ id, method }: Call, bytes: Uint8Array, start: number, end: number): WireError | null {
-    const { consensus, sink } = this.#context;
+  admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
+    const { id, method } = call;
+    const { consensus, sink, access } = this.#context;
     if (this.cluster.isLearner && method.onLearner !== "allowed") {
       const isAllowed =
         method.onLearner === "ifSerializable" && decodeRangeRequest(bytes, start, end).serializable;
@@ -206,7 +218,7 @@ export class Service implements RpcService {
     }
     if (!consensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
     if (this.#isStopping && method.isLongLived) return WIRE_ERRORS.stopped;
-    return null;
+    return access.admit(call, bytes, start, end);
   }
 
   beforeFlush(): void {
@@ -288,11 +300,13 @@ function newContext(options: ServiceOptions, service: RpcService): Context {
   const { clock, consensus, dispatcher, clusterId, memberId } = options;
   const { sink } = dispatcher;
   const reads = new PendingReads(consensus, clock);
+  const access = new AccessControl({ ...options, reads });
   const inProcess = new InProcessFrontEnd(dispatcher, service);
   const compactions = new CompactionWaits(options.isCompacting);
   const proposer = new Proposer({
     waitingBytesMax: options.memory.capBytes("proposals"),
     ...options,
+    access,
     sink,
     proposeChange: (change) => options.control.proposeChange(change),
     timeoutReason: (startedMs, ledMs) => timeoutReason(options, startedMs, ledMs),
@@ -301,6 +315,7 @@ function newContext(options: ServiceOptions, service: RpcService): Context {
   });
   return {
     ...options,
+    access,
     sink,
     reads,
     inProcess,

@@ -27,6 +27,7 @@ import { VirtualResolver } from "../../src/sim/world/resolver.ts";
 import { ReplicaHost } from "../../src/member/replica-host.ts";
 import { PeerPort } from "../../src/edge/peer/peer-port.ts";
 import { Transport } from "../../src/consensus/transport/transport.ts";
+import { virtualPasswords } from "../../src/sim/world/passwords.ts";
 
 /** The outcome of a call. */
 export type Outcome =
@@ -220,7 +221,7 @@ export class SimMember {
       network: options.network ?? NO_NETWORK,
       resolver: new VirtualResolver(options.clock),
       random: new SeededRandom(options.seed),
-      crypto: nodeCrypto,
+      crypto: { ...nodeCrypto, passwords: virtualPasswords(this.#clock) },
       logger: options.logger ?? SILENT,
       metrics: this.#metrics,
     };

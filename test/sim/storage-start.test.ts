@@ -181,12 +181,6 @@ test("a start that fails at any read or removal leaves nothing locked", () => {
   }
 });
 
-test("what this version does not serve is refused by name", () => {
-  const users = World.used();
-  users.edit((db) => db.put("auth", new TextEncoder().encode("authEnabled"), Uint8Array.of(1)));
-  assert.throws(() => users.start(), /authentication is on/);
-});
-
 test("a database that does not know the member of the log is refused", () => {
   const others = World.used();
   const id = "8e9e05c52164694e";

@@ -21,7 +21,7 @@ export function servePromote(exchange: Exchange, changes: MemberChanges): void {
     exchange.reply(...plainError(404, `member ${text} not found in cluster`));
     return;
   }
-  changes.promote(BigInt(text), (result) => {
+  changes.promoteForwarded(BigInt(text), exchange.head.fields.get("authorization"), (result) => {
     if (typeof result !== "string") {
       exchange.reply(200, [JSON_FIELD], `[${result.map(encodeMember).join(",")}]\n`);
     } else if (result === "memberNotFound") {

@@ -21,7 +21,7 @@ export interface ControlOptions {
   readonly timeoutMs: number;
 }
 
-type PromoteDone = Parameters<ClusterControl["promoteRemotely"]>[1];
+type PromoteDone = Parameters<ClusterControl["promoteRemotely"]>[2];
 
 /**
  * Connects changes of membership and leadership to the Raft group, the transport and the other
@@ -41,15 +41,21 @@ export function newControl(options: ControlOptions): ClusterControl {
     matchOf: (id) => group().matchOf(id),
     transferLeadership: (to) => group().transferLeadership(to),
     activeSinceMs: (id) => transport.activeSinceMs(id),
-    promoteRemotely: (id, done) => promoteRemotely(options, id, done),
+    promoteRemotely: (id, token, done) => promoteRemotely(options, id, token, done),
   };
 }
 
 /** Forwards a learner promotion to the leader, and retries until the timeout. */
-function promoteRemotely(options: ControlOptions, id: bigint, done: PromoteDone): void {
+function promoteRemotely(
+  options: ControlOptions,
+  id: bigint,
+  token: string | undefined,
+  done: PromoteDone,
+): void {
   const { platform, leaderUrls, timeoutMs } = options;
   const { clock } = platform;
   const endMs = clock.monotonicMs() + timeoutMs;
+  const fields = token === undefined ? [] : [["Authorization", token] as const];
   let tries = 0;
   const attempt = (): void => {
     const leftMs = endMs - clock.monotonicMs();
@@ -65,7 +71,7 @@ function promoteRemotely(options: ControlOptions, id: bigint, done: PromoteDone)
       return;
     }
     const path = `/members/promote/${id}`;
-    sendRequest(platform, { url, method: "POST", path, timeoutMs: leftMs }, (answer) => {
+    sendRequest(platform, { url, method: "POST", path, fields, timeoutMs: leftMs }, (answer) => {
       const result = answer === null ? null : resultOf(answer);
       if (result === null) clock.startTimer(RETRY_MS, attempt);
       else done(result);

@@ -20,7 +20,7 @@ import {
 import type { CommitObserver } from "../../storage/bolt/pages/page-store.ts";
 import { checksumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
 import { isHalfRestored } from "../../storage/restore/half-restored.ts";
-import { beginAuthRevision, requireAuthOff } from "../../storage/schema/auth.ts";
+import { beginAuthRevision } from "../../storage/schema/auth.ts";
 import { SchemaError } from "../../storage/schema/error.ts";
 import { readLeases } from "../../storage/schema/leases.ts";
 import { readForceRemovedMembers } from "../../storage/schema/members.ts";
@@ -76,7 +76,6 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
   let start: StartState | null = null;
   try {
     const schema = file === null ? null : readSchema(file);
-    if (file !== null) requireAuthOff(file);
     const index = schema?.consistentIndex ?? 0;
     if (!walExists(wal)) refuseWithoutLog(path, wal.dir, index);
     // An etcd that catches up writes a commit index together with the entries that it commits.

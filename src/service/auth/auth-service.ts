@@ -1,100 +1,283 @@
-import type { RequestError } from "../../state/kv/errors.ts";
-import type { AuthStore } from "../../state/auth/auth-store.ts";
-import {
-  decodeAuthRoleGetRequest,
-  decodeAuthRoleListRequest,
-  decodeAuthStatusRequest,
-  decodeAuthUserGetRequest,
-  decodeAuthUserListRequest,
-  encodeAuthRoleGetResponseToBytes,
-  encodeAuthRoleListResponseToBytes,
-  encodeAuthStatusResponseToBytes,
-  encodeAuthUserGetResponseToBytes,
-  encodeAuthUserListResponseToBytes,
-  type ResponseHeader,
-} from "../../proto/gen/etcdserverpb.ts";
-import type { Consensus } from "../consensus.ts";
+/** The Auth service. As in etcd, every call goes through the log and is authorized at apply. */
+import type { Passwords } from "../../platform/crypto.ts";
+import type { Logger } from "../../platform/logger.ts";
+import type { Counter, Metrics } from "../../platform/metrics.ts";
+import type { Random } from "../../platform/random.ts";
+import type { Scheduler } from "../../platform/sched/scheduler.ts";
+import * as pb from "../../proto/gen/etcdserverpb.ts";
+import { toBase64 } from "../../proto/json/base64.ts";
+import type { Handler } from "../../rpc/call.ts";
+import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
+import { type CallId, Code, type ReplySink } from "../../rpc/rpc.ts";
+import type { AuthRequest } from "../../state/apply/auth-entries.ts";
+import { type AuthStore, isNameTooLong } from "../../state/auth/auth-store.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import type { Consensus } from "../consensus.ts";
+import { type Proposer, RequestField } from "../propose/proposer.ts";
 import type { PendingReads } from "../reads.ts";
-import type { ReplySink, CallId } from "../../rpc/rpc.ts";
+import { logAuthChange } from "./auth-log.ts";
+import type { TokenProvider } from "./authenticator.ts";
+import { CryptoQueue } from "./crypto-queue.ts";
+import { newTokenPrefix, simpleToken } from "./simple-tokens.ts";
+
+/** bcrypt ignores the rest of a longer password. */
+const PASSWORD_BYTES_MAX = 72;
+/** Half of libuv's default pool. */
+const BCRYPT_THREADS = 2;
+/** Any client can cause a log line by failing to log in, so the name in it is cut off. */
+const LOGGED_NAME_LENGTH_MAX = 256;
 
 export interface AuthServiceOptions {
+  readonly dispatcher: Dispatcher;
+  readonly sink: ReplySink;
   readonly authStore: AuthStore;
-  readonly consensus: Pick<Consensus, "readNow">;
-  readonly reads: Pick<PendingReads, "add">;
-  readonly sink: Pick<ReplySink, "reply" | "finish">;
-  /** A header with the present revision of the keys. */
-  readonly header: () => ResponseHeader;
+  readonly tokens: TokenProvider;
+  readonly passwords: Passwords;
+  readonly bcryptCost: number;
+  readonly consensus: Consensus;
+  readonly proposer: Proposer;
+  readonly reads: PendingReads;
+  readonly scheduler: Scheduler;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly metrics: Metrics;
+  /** A header with the current revision of the keys. */
+  readonly header: () => pb.ResponseHeader;
 }
 
-/** An encoded response, or why there is none. */
-type Answer = Uint8Array | RequestError;
+/** An Authenticate call in flight. */
+interface Login {
+  readonly callId: CallId;
+  readonly name: string;
+  readonly password: string;
+}
 
 /**
- * The reading calls of the Auth service. They are linearizable: etcd sends them through the log,
- * here they wait for a read index.
+ * Proposes Auth requests, answers them once they are applied, and issues tokens.
+ *
+ * Invariant: no entry contains a plain-text password.
  */
 export class AuthService {
   readonly #options: AuthServiceOptions;
+  readonly #queue: CryptoQueue<CallId>;
+  readonly #failedLogins: Counter;
+  /** The index of the auth entry that was applied last. */
+  #appliedIndex = 0;
 
   constructor(options: AuthServiceOptions) {
+    const { authStore, tokens, metrics, scheduler } = options;
     this.#options = options;
-  }
-
-  /** Authentication is always off: a member stops when it is switched on. */
-  status(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    decodeAuthStatusRequest(bytes, start, end);
-    this.#read(callId, (authStore, header) =>
-      encodeAuthStatusResponseToBytes({ header, enabled: false, authRevision: authStore.revision }),
-    );
-  }
-
-  /** This error tells a client with a name and password to continue without a token. */
-  authenticate(callId: CallId): void {
-    this.#send(callId, "authNotEnabled");
-  }
-
-  userGet(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const { name } = decodeAuthUserGetRequest(bytes, start, end);
-    this.#read(callId, (authStore, header) => {
-      const roles = authStore.rolesOf(name);
-      return typeof roles === "string"
-        ? roles
-        : encodeAuthUserGetResponseToBytes({ header, roles });
+    this.#queue = new CryptoQueue(scheduler, BCRYPT_THREADS);
+    this.#failedLogins = metrics.counter({
+      name: "skein_auth_failed_logins_total",
+      help: "Authenticate calls with an unknown user or a wrong password.",
     });
-  }
-
-  userList(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    decodeAuthUserListRequest(bytes, start, end);
-    this.#read(callId, (authStore, header) =>
-      encodeAuthUserListResponseToBytes({ header, users: authStore.users() }),
+    // A Raft snapshot may have replaced the entries that would have revoked these tokens.
+    if (tokens?.kind !== "simple") return;
+    tokens.revoke(
+      (user, hash) => !authStore.isEnabled || authStore.account(user)?.passwordHash !== hash,
     );
   }
 
-  roleGet(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const { role } = decodeAuthRoleGetRequest(bytes, start, end);
-    this.#read(callId, (authStore, header) => {
-      const perm = authStore.permissionsOf(role);
-      return typeof perm === "string" ? perm : encodeAuthRoleGetResponseToBytes({ header, perm });
+  /** Returns the handler of a method whose request is proposed unchanged, as `field`. */
+  proposing(field: RequestField): Handler {
+    const { dispatcher, proposer } = this.#options;
+    return {
+      request: (callId, bytes, start, end) => {
+        // A malformed entry would stop every member.
+        dispatcher.calls.find(callId)!.method.decode(bytes, start, end);
+        proposer.propose(field, bytes, { start, end }, callId);
+      },
+    };
+  }
+
+  roleAdd(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const { name } = pb.decodeAuthRoleAddRequest(bytes, start, end);
+    if (isNameTooLong(name)) this.#answer(callId, "nameTooLong");
+    else this.#options.proposer.propose(RequestField.authRoleAdd, bytes, { start, end }, callId);
+  }
+
+  userAdd(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const { name, password, options } = pb.decodeAuthUserAddRequest(bytes, start, end);
+    const propose = (hashedPassword: string): void => {
+      const request = { name, password: "", options, hashedPassword };
+      this.#propose(callId, RequestField.authUserAdd, pb.encodeAuthUserAddRequestToBytes(request));
+    };
+    if (isNameTooLong(name)) this.#answer(callId, "nameTooLong");
+    else if (options?.noPassword === true) propose("");
+    else this.#hash(callId, password, propose);
+  }
+
+  /** Without a password, the client's own hash is stored. An empty hash matches no password. */
+  userChangePassword(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const given = pb.decodeAuthUserChangePasswordRequest(bytes, start, end);
+    const { name, password } = given;
+    const propose = (hashedPassword: string): void => {
+      const request = { name, password: "", hashedPassword };
+      const encoded = pb.encodeAuthUserChangePasswordRequestToBytes(request);
+      this.#propose(callId, RequestField.authUserChangePassword, encoded);
+    };
+    if (isNameTooLong(name)) this.#answer(callId, "nameTooLong");
+    else if (password === "") propose(given.hashedPassword);
+    else this.#hash(callId, password, propose);
+  }
+
+  /** Waits for a read index, checks the password, and proposes the entry that creates the token. */
+  authenticate(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const { name, password } = pb.decodeAuthenticateRequest(bytes, start, end);
+    const { consensus, reads } = this.#options;
+    // A waiting login must not hold megabytes. A plain slice would keep the whole string alive.
+    const login = {
+      callId,
+      name: isNameTooLong(name) ? "" : name,
+      password: password.split("", PASSWORD_BYTES_MAX + 1).join(""),
+    };
+    const check = (): void => this.#checkPassword(login);
+    if (consensus.readNow()) check();
+    else reads.add(check, () => this.#answer(callId, "timeout"), callId);
+  }
+
+  /** Frees what a cancelled call holds. */
+  cancel(callId: CallId): void {
+    this.#options.reads.cancel(callId);
+    this.#queue.cancel(callId);
+  }
+
+  /** See `ApplyResults.auth`. */
+  applied(requestId: number, request: AuthRequest, index: number): void {
+    const { logger, proposer } = this.#options;
+    this.#appliedIndex = index;
+    this.#updateTokens(request, index);
+    logAuthChange(logger, request);
+    const callId = proposer.take(requestId);
+    if (this.#isLive(callId)) this.#answer(callId, this.#responseTo(request));
+  }
+
+  #updateTokens({ case: kind, value }: AuthRequest, index: number): void {
+    const { tokens, authStore } = this.#options;
+    if (tokens?.kind !== "simple") return;
+    if (kind === "authenticate") {
+      tokens.add(simpleToken(value.simpleToken, index), authStore.account(value.name)!);
+    } else if (kind === "authUserDelete" || kind === "authUserChangePassword") {
+      tokens.revoke((user) => user === value.name);
+    } else if (kind === "authDisable") tokens.revoke(() => true);
+  }
+
+  #responseTo({ case: kind, value }: AuthRequest): Uint8Array | RequestError {
+    const { authStore } = this.#options;
+    const header = this.#options.header();
+    switch (kind) {
+      case "authStatus": {
+        const { isEnabled: enabled, revision: authRevision } = authStore;
+        return pb.encodeAuthStatusResponseToBytes({ header, enabled, authRevision });
+      }
+      case "authUserGet": {
+        const roles = authStore.rolesOf(value.name);
+        if (typeof roles === "string") return roles;
+        return pb.encodeAuthUserGetResponseToBytes({ header, roles });
+      }
+      case "authRoleGet": {
+        const perm = authStore.permissionsOf(value.role);
+        if (typeof perm === "string") return perm;
+        return pb.encodeAuthRoleGetResponseToBytes({ header, perm });
+      }
+      case "authUserList":
+        return pb.encodeAuthUserListResponseToBytes({ header, users: authStore.users() });
+      case "authRoleList":
+        return pb.encodeAuthRoleListResponseToBytes({ header, roles: authStore.roles() });
+      default:
+        // The responses to all changes have only a header.
+        return pb.encodeAuthEnableResponseToBytes({ header });
+    }
+  }
+
+  #checkPassword(login: Login): void {
+    const { authStore, passwords } = this.#options;
+    const { callId, name, password } = login;
+    if (!authStore.isEnabled) return this.#answer(callId, "authNotEnabled");
+    const account = authStore.account(name);
+    if (account === null) return this.#reject(login, "authFailed");
+    if (!account.hasPassword) return this.#reject(login, "noPasswordUser");
+    const { passwordHash } = account;
+    this.#offload<boolean>(
+      callId,
+      (finish) => passwords.verify(password, passwordHash, finish),
+      (matches) => {
+        if (matches) this.#proposeLogin(login, passwordHash);
+        else this.#reject(login, "authFailed");
+      },
+    );
+  }
+
+  #proposeLogin(login: Login, checkedHash: string): void {
+    const { authStore, tokens, random, proposer } = this.#options;
+    const { callId, name } = login;
+    if (tokens === null) return this.#answer(callId, "authFailed");
+    const prefix = tokens.kind === "simple" ? newTokenPrefix(random) : "";
+    const request = { name, password: "", simpleToken: prefix };
+    const entry = pb.encodeInternalAuthenticateRequestToBytes(request);
+    const reply = (token: string): void => {
+      const header = this.#options.header();
+      this.#answer(callId, pb.encodeAuthenticateResponseToBytes({ header, token }));
+    };
+    const refusal = proposer.proposeInternal(RequestField.authenticate, entry, (error) => {
+      if (error !== null) return this.#answer(callId, error);
+      // The password may have been changed while it was checked.
+      if (authStore.account(name)?.passwordHash !== checkedHash) return this.#checkPassword(login);
+      if (tokens.kind === "simple") return reply(simpleToken(prefix, this.#appliedIndex));
+      const { revision } = authStore;
+      this.#offload<string>(callId, (finish) => tokens.issue(name, revision, finish), reply);
     });
+    if (refusal !== null) this.#answer(callId, refusal);
   }
 
-  roleList(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    decodeAuthRoleListRequest(bytes, start, end);
-    this.#read(callId, (authStore, header) =>
-      encodeAuthRoleListResponseToBytes({ header, roles: authStore.roles() }),
+  #reject({ callId, name }: Login, error: RequestError): void {
+    this.#failedLogins.add(1);
+    this.#options.logger.log("warn", "invalid authentication was requested", {
+      user: name.slice(0, LOGGED_NAME_LENGTH_MAX),
+      error: WIRE_ERRORS[error].message.replace("etcdserver:", "auth:"),
+    });
+    this.#answer(callId, error);
+  }
+
+  /** `done` gets the hash in base64, which is its form in log entries. */
+  #hash(callId: CallId, password: string, done: (hash: string) => void): void {
+    const { passwords, bcryptCost } = this.#options;
+    const encoder = new TextEncoder();
+    if (encoder.encode(password).length > PASSWORD_BYTES_MAX) {
+      return this.#answer(callId, "passwordTooLong");
+    }
+    this.#offload<string>(
+      callId,
+      (finish) => passwords.hash(password, bcryptCost, finish),
+      (hash) => done(toBase64(encoder.encode(hash))),
     );
   }
 
-  #read(callId: CallId, answer: (authStore: AuthStore, header: ResponseHeader) => Answer): void {
-    const { authStore, consensus, reads, header } = this.#options;
-    const run = (): void => this.#send(callId, answer(authStore, header()));
-    if (consensus.readNow()) run();
-    else reads.add(run, () => this.#send(callId, "timeout"), callId);
+  /** Runs `job` on another thread. `done` follows unless the job fails or the call ends. */
+  #offload<T>(
+    callId: CallId,
+    job: (finish: (result: T | Error) => void) => void,
+    done: (result: T) => void,
+  ): void {
+    const isQueued = this.#queue.add(callId, job, (result) => {
+      if (result instanceof Error) this.#options.sink.finish(callId, Code.unknown, result.message);
+      else if (this.#isLive(callId)) done(result);
+    });
+    if (!isQueued) this.#answer(callId, "authBusy");
   }
 
-  #send(callId: CallId, answer: Answer): void {
-    const sink = this.#options.sink;
+  #isLive(callId: CallId): boolean {
+    return this.#options.dispatcher.calls.find(callId) !== null;
+  }
+
+  #propose(callId: CallId, field: RequestField, request: Uint8Array): void {
+    this.#options.proposer.propose(field, request, { start: 0, end: request.length }, callId);
+  }
+
+  #answer(callId: CallId, answer: Uint8Array | RequestError): void {
+    const { sink } = this.#options;
     if (typeof answer !== "string") sink.reply(callId, answer, 0, answer.length);
     else sink.finish(callId, WIRE_ERRORS[answer].code, WIRE_ERRORS[answer].message);
   }

@@ -9,6 +9,7 @@ import type { ClusterControl } from "./cluster-control.ts";
 import { ClusterService } from "./cluster-service.ts";
 import { LeaderMoves } from "./leader-moves.ts";
 import { MemberChanges } from "./member-changes.ts";
+import type { AccessControl } from "../auth/access-control.ts";
 
 export interface ClusterCallsOptions {
   readonly clock: Clock;
@@ -17,6 +18,7 @@ export interface ClusterCallsOptions {
   readonly consensus: Consensus;
   readonly proposer: Proposer;
   readonly reads: PendingReads;
+  readonly access: AccessControl;
   readonly control: ClusterControl;
   readonly electionTimeoutMs: number;
   readonly sink: ReplySink;

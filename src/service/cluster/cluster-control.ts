@@ -32,6 +32,7 @@ export interface ClusterControl {
    */
   promoteRemotely(
     id: bigint,
+    token: string | undefined,
     done: (result: readonly ClusterMember[] | RequestError) => void,
   ): void;
 }

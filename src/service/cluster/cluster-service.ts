@@ -19,11 +19,13 @@ import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { PendingReads } from "../reads.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { ChangeDone, MemberChanges } from "./member-changes.ts";
+import type { AccessControl } from "../auth/access-control.ts";
 
 export interface ClusterServiceOptions {
   readonly membership: Membership;
   readonly consensus: Consensus;
   readonly reads: PendingReads;
+  readonly access: AccessControl;
   readonly changes: MemberChanges;
   readonly sink: ReplySink;
   readonly header: (revision: number) => ResponseHeader;
@@ -94,7 +96,9 @@ export class ClusterService {
 
   memberPromote(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { id } = decodeMemberPromoteRequest(bytes, start, end);
-    this.#options.changes.promote(id, this.#answer(callId, encodeMemberPromoteResponseToBytes));
+    const { changes, access } = this.#options;
+    const token = access.authenticator.tokenOf(callId);
+    changes.promote(id, token, this.#answer(callId, encodeMemberPromoteResponseToBytes));
   }
 
   #answer(callId: CallId, encode: (response: MembersResponse) => Uint8Array): ChangeDone {

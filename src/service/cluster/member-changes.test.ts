@@ -7,6 +7,7 @@ import type { Proposer } from "../propose/proposer.ts";
 import type { ClusterControl } from "./cluster-control.ts";
 import type { PendingReads } from "../reads.ts";
 import { MemberChanges } from "./member-changes.ts";
+import type { AccessControl } from "../auth/access-control.ts";
 
 test("a change is answered once the Raft core can accept the next one", () => {
   const membership = new Membership();
@@ -32,6 +33,7 @@ test("a change is answered once the Raft core can accept the next one", () => {
     membership,
     consensus: { readNow: () => true } as Consensus,
     proposer,
+    access: {} as AccessControl,
     reads: {} as PendingReads,
     control,
     leader: { transferAwayFrom: (_id, done) => done() },

@@ -21,6 +21,7 @@ import type { Proposer } from "../propose/proposer.ts";
 import type { PendingReads } from "../reads.ts";
 import type { ClusterControl } from "./cluster-control.ts";
 import type { LeaderMoves } from "./leader-moves.ts";
+import type { AccessControl } from "../auth/access-control.ts";
 
 /** A member that has been reachable for this time counts as healthy (etcd's health interval). */
 const HEALTHY_MS = 5000;
@@ -39,6 +40,7 @@ export interface MemberChangesOptions {
   readonly consensus: Consensus;
   readonly proposer: Proposer;
   readonly reads: PendingReads;
+  readonly access: AccessControl;
   readonly control: ClusterControl;
   readonly leader: Pick<LeaderMoves, "transferAwayFrom">;
 }
@@ -125,11 +127,22 @@ export class MemberChanges {
     this.#propose({ type: ConfChangeType.updateNode, nodeId: id, context }, () => null, done);
   }
 
-  /** Makes a learner a voter, wherever the leader is. */
-  promote(id: bigint, done: ChangeDone): void {
+  /** Like `promote`, for a request that another member has forwarded with its client's token. */
+  promoteForwarded(id: bigint, token: string | undefined, done: ChangeDone): void {
+    const { access } = this.#options;
+    access.checkForwarded(token, (refusal) => {
+      if (refusal === null) this.promote(id, access.isEnabled ? token : undefined, done);
+      else done("permissionDenied");
+    });
+  }
+
+  /** Makes a learner a voter, wherever the leader is. The leader checks `token` again. */
+  promote(id: bigint, token: string | undefined, done: ChangeDone): void {
     this.promoteHere(id, (result) => {
       if (result === "notLeader") {
-        this.#options.control.promoteRemotely(id, done);
+        // A client certificate cannot be forwarded, so its owner has to call the leader.
+        if (this.#options.access.isEnabled && token === undefined) done(result);
+        else this.#options.control.promoteRemotely(id, token, done);
         return;
       }
       const failed = this.failedPromotions;

@@ -15,6 +15,8 @@ import type { Proposer } from "../propose/proposer.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { CompactionWaits } from "./compaction-waits.ts";
 import { type LargeReplies } from "./large-replies.ts";
+import type { AccessControl } from "../auth/access-control.ts";
+import type { AuthRequest } from "../../state/apply/auth-entries.ts";
 
 /** AlarmResponse.alarms. */
 const TAG_ALARMS = 0x12;
@@ -25,6 +27,8 @@ export interface KvResultsOptions {
   readonly sink: ReplySink;
   readonly compactions: CompactionWaits;
   readonly replies: LargeReplies;
+  readonly access: Pick<AccessControl, "refuse">;
+  readonly onAuth: ApplyResults["auth"];
   /** Calls back once the NOSPACE alarm is raised if it is being raised, else at once. */
   readonly afterNoSpace: (answer: () => void) => void;
 }
@@ -103,6 +107,10 @@ export class KvResults implements ApplyResults {
     this.#reply(callId);
   }
 
+  auth(requestId: number, request: AuthRequest, index: number): void {
+    this.#options.onAuth(requestId, request, index);
+  }
+
   done(requestId: number): void {
     this.#take(requestId);
   }
@@ -117,7 +125,7 @@ export class KvResults implements ApplyResults {
   failed(requestId: number, error: RequestError): void {
     const callId = this.#options.proposer.take(requestId, error);
     if (callId === NOBODY) return;
-    const { code, message } = WIRE_ERRORS[error];
+    const { code, message } = this.#options.access.refuse(error)!;
     this.#options.compactions.afterWork(callId, () => {
       this.#options.sink.finish(callId, code, message);
     });

@@ -19,6 +19,7 @@ import { UnreadReplies } from "../unread-replies.ts";
 import { CompactionWaits } from "./compaction-waits.ts";
 import { KvResults } from "./kv-results.ts";
 import { LargeReplies } from "./large-replies.ts";
+import { OPEN_ACCESS } from "../testing/open-access.ts";
 
 interface Rig {
   readonly results: KvResults;
@@ -49,6 +50,8 @@ function newRig(bytesMax?: number): Rig {
   const unread = new UnreadReplies(memory);
   const scheduler = new Scheduler(clock);
   const results = new KvResults({
+    onAuth: () => {},
+    access: OPEN_ACCESS,
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
     // Every request has a waiting call.
     proposer: { take: (id: number) => id, wants: () => true } as unknown as Proposer,

@@ -22,6 +22,7 @@ import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { UnreadReplies } from "../unread-replies.ts";
 import { LargeReplies } from "./large-replies.ts";
 import { ReadTxns } from "./read-txns.ts";
+import { OPEN_ACCESS } from "../testing/open-access.ts";
 
 const KEYS = 3000;
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -67,6 +68,7 @@ function newRig(): Rig {
   const scheduler = new Scheduler(clock);
   const memory = new MemoryBudget().account("replies");
   const txns = new ReadTxns({
+    access: OPEN_ACCESS,
     ...{ clock, store, leases: { has: () => false }, scheduler, memory },
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
     sink,

@@ -18,6 +18,7 @@ import type { HeaderWriter } from "../header.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { type LargeReplies } from "./large-replies.ts";
 import type { ReadTimes } from "./read-times.ts";
+import type { ReadAccess } from "../auth/access-control.ts";
 
 /** A transaction with more keys than this is time-sliced, because each value can be a megabyte. */
 const AT_ONCE_KEYS = 4;
@@ -34,6 +35,7 @@ export interface ReadTxnsOptions {
   readonly header: HeaderWriter;
   readonly scheduler: Scheduler;
   readonly sink: ReplySink;
+  readonly access: ReadAccess;
   readonly replies: LargeReplies;
   /** Limits the memory of waiting transactions. */
   readonly memory: MemoryAccount;
@@ -66,7 +68,9 @@ export class ReadTxns {
    * behind `request` are gone; it is called once at most, before `start` returns.
    */
   start(callId: CallId, request: TxnRequest, requestBytes: number, own: () => TxnRequest): void {
-    const { store, clock, scheduler, memory, sink } = this.#options;
+    const { store, clock, scheduler, memory, sink, access } = this.#options;
+    const refusal = access.check(callId, { case: "txn", value: request });
+    if (refusal !== null) return sink.finish(callId, refusal.code, refusal.message);
     const revision = store.currentRevision;
     const isLong = mayBeLong(request) || this.#namesLargeEntry(request, revision);
     const view = isLong ? store.openView(revision, clock.monotonicMs()) : null;

@@ -22,6 +22,7 @@ import { LeadershipCheck } from "./leadership-check.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
 import { Scheduler, type Task } from "../../platform/sched/scheduler.ts";
 import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { OPEN_ACCESS } from "../testing/open-access.ts";
 
 const ALL_WAITING_MAX = 1_000_000;
 const CALL = 7;
@@ -71,6 +72,7 @@ class Rig {
     } as unknown as ReplySink;
     this.reads = new PendingReads(consensus, clock);
     this.proposer = new Proposer({
+      access: OPEN_ACCESS,
       waitingBytesMax: Infinity,
       clock,
       random: new SeededRandom(1),
@@ -86,6 +88,7 @@ class Rig {
     const leadership = new LeadershipCheck({ clock, lessor, consensus, electionTimeoutMs: 1000 });
     leadership.tick();
     this.keepAlives = new KeepAlives({
+      access: OPEN_ACCESS,
       leadership,
       keeper: NOBODY,
       memory: new MemoryBudget(Infinity, { keepAlives: 16 * ALL_WAITING_MAX }).account(

@@ -16,6 +16,7 @@ import { clearCheckpoint } from "./checkpoints.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
 import type { LeadershipCheck } from "./leadership-check.ts";
+import type { ReadAccess } from "../auth/access-control.ts";
 
 /**
  * A call may always queue this many requests. Clients renew all their leases at once, so it may
@@ -77,6 +78,7 @@ export interface KeepAlivesOptions {
   readonly reads: PendingReads;
   readonly proposer: Proposer;
   readonly sink: ReplySink;
+  readonly access: ReadAccess;
   readonly keeper: LeaseKeeper;
   readonly leadership: LeadershipCheck;
 }
@@ -219,6 +221,7 @@ export class KeepAlives implements Handler {
    * Renews a lease. `isCurrent`: everything is applied that was committed when the request came.
    */
   #renew(call: KeepAliveCall, high: number, low: number, isCurrent = false): void {
+    if (this.#options.access.isEnabled && !this.#authorize(call, joinLeaseId(high, low))) return;
     const { clock, lessor, store, leadership, reads } = this.#options;
     const revision = store.currentRevision;
     const nowMs = clock.monotonicMs();
@@ -372,6 +375,19 @@ export class KeepAlives implements Handler {
     call.isUnanswered = false;
     call.isBlocked = !this.#options.sink.send(call.callId, out.bytes, 0, out.length);
     return !call.isBlocked;
+  }
+
+  /** Returns false, and ends the call, if the caller may not renew the lease. */
+  #authorize(call: KeepAliveCall, id: bigint): boolean {
+    const error = this.#options.access.check(call.callId, {
+      case: "leaseKeepAlive",
+      value: { id },
+    });
+    if (error === null) return true;
+    // This stops the loop over its queued requests.
+    call.isWaiting = true;
+    this.#end(call, error.code, error.message);
+    return false;
   }
 
   #fail(call: KeepAliveCall, error: RequestError): void {

@@ -16,6 +16,7 @@ import { PeerLeases } from "./peer-leases.ts";
 import { LeadershipCheck } from "./leadership-check.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { UnreadReplies } from "../unread-replies.ts";
+import type { AccessControl } from "../auth/access-control.ts";
 
 export interface LeaseCallsOptions extends RangeContext {
   readonly alarms: Alarms;
@@ -23,6 +24,7 @@ export interface LeaseCallsOptions extends RangeContext {
   readonly consensus: Consensus;
   readonly proposer: Proposer;
   readonly reads: PendingReads;
+  readonly access: AccessControl;
   readonly keepAliveMemory: MemoryAccount;
   readonly quota: Quota;
   readonly noSpace: NoSpaceAlarm;

@@ -9,6 +9,7 @@ import type { CallId } from "../../rpc/rpc.ts";
 import type { UnreadReplies } from "../unread-replies.ts";
 import { type ListBody, writeKeys, writeLeases } from "./list-bodies.ts";
 import { SharedList } from "./shared-list.ts";
+import type { KeySet } from "../../state/auth/key-set.ts";
 
 /** Lists of up to this many leases are built inline if the time slice allows. */
 const AT_ONCE_LEASES = 100;
@@ -47,13 +48,16 @@ export class LeaseLists {
     this.#options = options;
   }
 
-  /** Answers with `head` and the keys of the lease. */
-  keys(callId: CallId, head: ByteWriter, slot: number): void {
+  /**
+   * Answers with `head` and the keys of the lease. Keys outside `readable` are left out: they were
+   * attached after the call was authorized. Such a list is not shared with other calls.
+   */
+  keys(callId: CallId, head: ByteWriter, slot: number, readable: KeySet | null = null): void {
     const { lessor } = this.#options;
     const lease = { slot, life: lessor.lifeOf(slot) };
-    const write = (body: ListBody): Sliced<void> => writeKeys(this.#options, lease, body);
+    const write = (body: ListBody): Sliced<void> => writeKeys(this.#options, lease, body, readable);
     if (lessor.keyCountOf(slot) <= AT_ONCE_KEYS && this.#answer(callId, head, write)) return;
-    this.#wait(callId, head, `${slot}/${lease.life}`, write);
+    this.#wait(callId, head, readable === null ? `${slot}/${lease.life}` : `call ${callId}`, write);
   }
 
   /** Answers with `head` and all leases, those that expire first at the front. */

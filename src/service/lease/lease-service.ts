@@ -11,6 +11,7 @@ import {
   decodeLeaseRevokeRequest,
   decodeLeaseTimeToLiveRequest,
   encodeLeaseGrantRequestToBytes,
+  encodeLeaseRevokeRequestToBytes,
   type LeaseTimeToLiveRequest,
 } from "../../proto/gen/etcdserverpb.ts";
 import type { Consensus } from "../consensus.ts";
@@ -23,6 +24,7 @@ import type { CallId } from "../../rpc/rpc.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
 import type { LeaseLists } from "./lease-lists.ts";
+import type { AccessControl } from "../auth/access-control.ts";
 
 const MS_PER_S = 1000;
 /** The TTL that is answered for a lease that does not exist. */
@@ -35,6 +37,7 @@ export interface LeaseServiceOptions extends RangeContext {
   readonly consensus: Consensus;
   readonly proposer: Proposer;
   readonly reads: PendingReads;
+  readonly access: AccessControl;
   readonly quota: Quota;
   readonly noSpace: NoSpaceAlarm;
   readonly lists: LeaseLists;
@@ -46,6 +49,8 @@ export class LeaseService {
   readonly #options: LeaseServiceOptions;
   readonly #out = new ByteWriter();
   readonly #id = newLeaseId();
+  /** LeaseLeases calls whose authorization is in progress. */
+  readonly #authorizing = new Set<CallId>();
 
   constructor(options: LeaseServiceOptions) {
     this.#options = options;
@@ -67,9 +72,22 @@ export class LeaseService {
     proposer.propose(RequestField.leaseGrant, own, { start: 0, end: own.length }, callId);
   }
 
+  /**
+   * A revocation in the log delays the expiry of its lease, so one that would be refused at apply
+   * is not proposed. The refusal waits for a read index, because this member may be behind.
+   */
   revoke(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    decodeLeaseRevokeRequest(bytes, start, end);
-    this.#options.proposer.propose(RequestField.leaseRevoke, bytes, { start, end }, callId);
+    const { access, consensus, proposer, reads, sink } = this.#options;
+    const value = decodeLeaseRevokeRequest(bytes, start, end);
+    const request = { case: "leaseRevoke", value } as const;
+    const run = (): void => {
+      const refusal = access.check(callId, request);
+      if (refusal !== null) return sink.finish(callId, refusal.code, refusal.message);
+      const entry = encodeLeaseRevokeRequestToBytes(value);
+      proposer.propose(RequestField.leaseRevoke, entry, { start: 0, end: entry.length }, callId);
+    };
+    if (consensus.readNow() || access.verdict(callId, request) === null) run();
+    else reads.add(run, () => this.#fail(callId, "timeout"), callId);
   }
 
   /** Waits until everything committed is applied, as the lease may just have been granted. */
@@ -88,7 +106,25 @@ export class LeaseService {
   /** Answered from local state, which may be behind the leader's (as in etcd). */
   leases(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeLeaseLeasesRequest(bytes, start, end);
-    this.#options.lists.leases(callId, this.#begin());
+    const { access, lists, scheduler, sink } = this.#options;
+    const check = access.checkAllLeases(callId);
+    const step = (): boolean => {
+      if (!this.#authorizing.has(callId)) return true;
+      const next = check.next();
+      if (next.done !== true) return false;
+      this.#authorizing.delete(callId);
+      if (next.value === null) lists.leases(callId, this.#begin());
+      else sink.finish(callId, next.value.code, next.value.message);
+      return true;
+    };
+    this.#authorizing.add(callId);
+    if (!step()) scheduler.add({ step }, "background", sink.caller(callId).address);
+  }
+
+  /** Ends the work for a cancelled LeaseLeases call. */
+  cancel(callId: CallId): void {
+    this.#authorizing.delete(callId);
+    this.#options.lists.cancel(callId);
   }
 
   #timeToLive(callId: CallId, request: LeaseTimeToLiveRequest): void {
@@ -126,13 +162,15 @@ export class LeaseService {
     slot: number,
     leftS: number,
   ): void {
-    const { lessor, lists, sink } = this.#options;
+    const { lessor, lists, sink, access } = this.#options;
+    const refusal = keys ? access.check(callId, { case: "leaseKeys", value: { id } }) : null;
+    if (refusal !== null) return sink.finish(callId, refusal.code, refusal.message);
     const out = this.#begin();
     splitLeaseId(id, this.#id);
     writeIdField(out, LeaseTag.id, this.#id.high, this.#id.low);
     writeNumberField(out, LeaseTag.ttl, Math.min(TTL_FOREVER_S, leftS));
     writeNumberField(out, LeaseTag.grantedTtl, lessor.ttlOf(slot));
-    if (keys) lists.keys(callId, out, slot);
+    if (keys) lists.keys(callId, out, slot, access.readableKeys(callId));
     else sink.reply(callId, out.bytes, 0, out.length);
   }
 

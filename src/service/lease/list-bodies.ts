@@ -6,6 +6,7 @@ import { newLeaseId } from "../../state/lease/lease-id.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { LeaseTag, writeIdField } from "./lease-fields.ts";
+import type { KeySet } from "../../state/auth/key-set.ts";
 
 /** Elements that one step looks at: a tenth of a millisecond. */
 const STEP_ELEMENTS = 500;
@@ -68,6 +69,7 @@ export function* writeKeys(
   { lessor, store }: { readonly lessor: Lessor; readonly store: KvStore },
   { slot, life }: { readonly slot: number; readonly life: number },
   { out }: ListBody,
+  readable: KeySet | null = null,
 ): Sliced<void> {
   if (lessor.lifeOf(slot) !== life) return;
   const collected = lessor.keyCountOf(slot) <= COLLECTED_KEYS_MAX ? lessor.keysOf(slot) : undefined;
@@ -76,8 +78,9 @@ export function* writeKeys(
   let stepBytes = 0;
   for (let at = 0; at < end; at += 1) {
     const keyId = collected === undefined ? at : collected[at]!;
-    if (lessor.leaseOf(keyId) === slot) {
-      store.keyOf(keyId, key);
+    const isAttached = lessor.leaseOf(keyId) === slot;
+    if (isAttached) store.keyOf(keyId, key);
+    if (isAttached && (readable === null || readable.has(key))) {
       out.byte(LeaseTag.keys);
       out.varint(key.end - key.start);
       out.raw(key.bytes, key.start, key.end);

@@ -9,10 +9,10 @@ import {
   type LeaderKey,
 } from "../../proto/gen/v3electionpb.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
-import type { CallId } from "../../rpc/rpc.ts";
+import { type CallId, Code } from "../../rpc/rpc.ts";
 import type { Waiters, WaitersOptions } from "./waiters.ts";
 import { LOCK_ERRORS, withoutCode } from "./errors.ts";
-import { prefixOf } from "./key-names.ts";
+import { prefixOf, readBelow } from "./key-names.ts";
 import { LeaderResponses, type LeaderResponsesOptions } from "./leader-responses.ts";
 import type { OldestKeyQuery, WaitQueue } from "./wait-queue.ts";
 import { Observer, type ObserverContext } from "./observer.ts";
@@ -49,6 +49,7 @@ export class ElectionService {
     this.#observerContext = {
       ...options,
       responses: this.#responses,
+      authorize: (callId, prefix) => this.#mayObserve(callId, prefix),
       onLost: (callId) => this.#end(callId, LOCK_ERRORS.observeEnded),
     };
   }
@@ -76,8 +77,13 @@ export class ElectionService {
     const prefix = prefixOf(decodeLeaderRequest(bytes, start, end).name);
     if (!this.#hold(callId, prefix)) return;
     const { consensus, reads, queues } = this.#options;
-    const query = { oldest: (key: OwnedKey | null) => this.#answerLeader(callId, key) };
+    const oldest = (key: OwnedKey | null): void => {
+      this.#leaderQueries.delete(callId);
+      if (this.#mayRead(callId, prefix)) this.#answerLeader(callId, key);
+    };
+    const query = { oldest };
     const queryOldest = (): void => {
+      if (!this.#mayRead(callId, prefix)) return;
       this.#leaderQueries.set(callId, { queue: queues.queryOldest(prefix, query), query });
     };
     const failed = (): void => this.#end(callId, withoutCode(WIRE_ERRORS.timeout));
@@ -90,7 +96,7 @@ export class ElectionService {
     if (!this.#hold(callId, prefix)) return;
     const { consensus, reads } = this.#options;
     const begin = (): void => {
-      if (!this.#observers.has(callId)) return;
+      if (!this.#observers.has(callId) || !this.#mayObserve(callId, prefix)) return;
       this.#observers.set(callId, new Observer(this.#observerContext, callId, prefix));
     };
     this.#observers.set(callId, null);
@@ -152,8 +158,21 @@ export class ElectionService {
     );
   }
 
+  /** Returns false, and ends the Leader call, if the caller may not read the election's keys. */
+  #mayRead(callId: CallId, prefix: Uint8Array): boolean {
+    const refusal = this.#options.access.check(callId, readBelow(prefix));
+    if (refusal !== null) this.#end(callId, withoutCode(refusal));
+    return refusal === null;
+  }
+
+  /** The same for Observe. As in etcd, the stream ends without an error. */
+  #mayObserve(callId: CallId, prefix: Uint8Array): boolean {
+    const refusal = this.#options.access.check(callId, readBelow(prefix));
+    if (refusal !== null) this.#end(callId, { code: Code.ok, message: "" });
+    return refusal === null;
+  }
+
   #answerLeader(callId: CallId, key: OwnedKey | null): void {
-    this.#leaderQueries.delete(callId);
     this.#releaseMemory(callId);
     if (key === null) {
       this.#fail(callId, LOCK_ERRORS.noLeader);

@@ -1,5 +1,6 @@
 import type { KeyRange } from "../../state/mvcc/types.ts";
 import { newSpan } from "../../base/span.ts";
+import type { AuthorizedRequest } from "../../state/kv/authorizer.ts";
 
 const SLASH = 0x2f;
 /** The byte after `/`, used as the range end of a prefix. */
@@ -32,4 +33,9 @@ export function keyOf(prefix: Uint8Array, lease: bigint): Uint8Array {
   key.set(prefix);
   for (let i = 0; i < id.length; i += 1) key[prefix.length + i] = id.charCodeAt(i);
   return key;
+}
+
+/** The read that a caller must be allowed before the service looks at those keys for it. */
+export function readBelow(prefix: Uint8Array): AuthorizedRequest {
+  return { case: "read", value: { key: prefix, rangeEnd: endOf(prefix) } };
 }

@@ -27,6 +27,8 @@ export interface ObserverContext {
   readonly hub: WatchHub;
   readonly queues: WaitQueues;
   readonly responses: LeaderResponses;
+  /** Returns false, and ends the call, if the caller may not read the keys of the election. */
+  readonly authorize: (callId: CallId, prefix: Uint8Array) => boolean;
   /** The call has missed events and must be ended. */
   readonly onLost: (callId: CallId) => void;
 }
@@ -58,6 +60,7 @@ export class Observer implements OldestKeyQuery, WatchOwner {
 
   oldest(key: OwnedKey | null, revision: number): void {
     this.#queriedQueue = null;
+    if (!this.#context.authorize(this.callId, this.prefix)) return;
     if (!this.#hasCapacity) {
       this.#isQueryDeferred = true;
       return;

@@ -9,6 +9,8 @@ import { keyOf } from "./key-names.ts";
 import type { WaitQueues } from "./wait-queues.ts";
 import type { InProcessClient } from "./in-process-client.ts";
 import { deleteUntouchedTxn, idOf, type OwnedKey } from "./transactions.ts";
+import { isRefusal } from "../auth/access-control.ts";
+import type { WireError } from "../../rpc/errors.ts";
 
 /** Deletions in flight at a time: a thousand callers that give up at once must not delay others. */
 const IN_FLIGHT_MAX = 64;
@@ -218,7 +220,9 @@ export class WaiterKeys implements Task {
       if (isDeleted || !this.#exists(one)) this.#settled(one);
       else this.#putByAnother(one, this.#state.modRevision);
     };
-    const failed = (): void => {
+    const failed = (error: WireError): void => {
+      // As in etcd, the key then stays until its lease ends.
+      if (isRefusal(error)) return this.#settled(one);
       this.#isPaused = true;
       this.#later(one);
     };

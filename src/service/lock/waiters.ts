@@ -24,11 +24,12 @@ import type { PendingReads } from "../reads.ts";
 import type { ReplySink, CallId, Caller } from "../../rpc/rpc.ts";
 import type { WaiterKey, WaiterKeys } from "./waiter-keys.ts";
 import { LOCK_ERRORS, withoutCode } from "./errors.ts";
-import { keyOf, prefixOf } from "./key-names.ts";
+import { keyOf, prefixOf, readBelow } from "./key-names.ts";
 import type { QueuedWaiter } from "./wait-queue.ts";
 import type { WaitQueues } from "./wait-queues.ts";
 import type { InProcessClient } from "./in-process-client.ts";
 import { etcdWaiterBytes, putTxn, touchTxn } from "./transactions.ts";
+import type { ReadAccess } from "../auth/access-control.ts";
 
 /** LockResponse.key and CampaignResponse.leader. */
 const TAG_RESULT = 0x12;
@@ -55,6 +56,7 @@ export interface WaitersOptions {
   readonly consensus: Consensus;
   readonly reads: PendingReads;
   readonly sink: ReplySink;
+  readonly access: ReadAccess;
   readonly client: InProcessClient;
   readonly queues: WaitQueues;
   readonly keys: WaiterKeys;
@@ -164,6 +166,9 @@ export class Waiters {
       this.#fail(waiter, WIRE_ERRORS.requestTooLarge);
       return;
     }
+    // If permissions change after this check, the transaction fails for its old auth revision.
+    const refusal = this.#options.access.check(waiter.callId, readBelow(prefix));
+    if (refusal !== null) return this.#fail(waiter, refusal);
     const onKeyPut = (isNew: boolean): void => this.#onKeyPut(waiter, isNew);
     const failed = (error: WireError): void => this.#fail(waiter, error);
     // If the put is applied after the call has timed out, the key is deleted again.

@@ -1,13 +1,15 @@
-import { copyBytes } from "../../base/byte-writer.ts";
+import { copyBytes, varintSize } from "../../base/byte-writer.ts";
 import { writePair, writeVarint } from "../../base/varint.ts";
 import { requestIdHigh, requestIdLow } from "./request-id.ts";
+import { encodeRequestHeaderToBytes } from "../../proto/gen/etcdserverpb.ts";
+import { ANONYMOUS, type AuthInfo } from "../../state/auth/auth-store.ts";
 
 /** One allocation serves many entries; freed when the last of them is applied. */
 const SLAB_BYTES = 256 * 1024;
 /** Larger entries get memory of their own, so that a slab is never mostly waste. */
 const SLAB_ENTRY_BYTES_MAX = 32 * 1024;
 /** Tag, length, inner tag and the longest id of InternalRaftRequest.header. */
-const HEADER_BYTES_MAX = 2 + 1 + 1 + 10;
+const HEADER_BYTES_MAX = 2 + 5 + 1 + 10;
 const REQUEST_TAG_BYTES_MAX = 2;
 const LENGTH_BYTES_MAX = 5;
 /** Field 100, length delimited: 100 << 3 | 2 as a varint. */
@@ -22,6 +24,9 @@ export class EntryEncoder {
   readonly #memberId: bigint;
   #slab = new Uint8Array(SLAB_BYTES);
   #at = 0;
+  /** The user of the last entry, and its encoded header fields. */
+  #user = ANONYMOUS;
+  #userFields: Uint8Array = new Uint8Array(0);
 
   constructor(memberId: bigint) {
     this.#memberId = memberId;
@@ -38,9 +43,11 @@ export class EntryEncoder {
     request: Uint8Array,
     range: { readonly start: number; readonly end: number },
     requestId: number,
+    user: AuthInfo = ANONYMOUS,
   ): Uint8Array {
+    if (user !== this.#user) this.#setUser(user);
     const { start, end } = range;
-    const sizeMax = EntryEncoder.sizeMax(end - start);
+    const sizeMax = EntryEncoder.sizeMax(end - start) + this.#userFields.length;
     const own = sizeMax > SLAB_ENTRY_BYTES_MAX;
     if (!own && this.#at + sizeMax > SLAB_BYTES) {
       this.#slab = new Uint8Array(SLAB_BYTES);
@@ -72,7 +79,26 @@ export class EntryEncoder {
       target,
       at + 4,
     );
+    if (this.#userFields.length > 0) return this.#appendUser(target, at + 2, idEnd);
     target[at + 2] = idEnd - at - 3;
     return idEnd;
+  }
+
+  #setUser(user: AuthInfo): void {
+    const { username, authRevision } = user;
+    if (username !== this.#user.username || authRevision !== this.#user.authRevision) {
+      this.#userFields = encodeRequestHeaderToBytes({ id: 0n, username, authRevision });
+    }
+    this.#user = user;
+  }
+
+  /** Completes the header. With a long name its length needs more than one byte: the id moves. */
+  #appendUser(target: Uint8Array, lengthAt: number, idEnd: number): number {
+    const fields = this.#userFields;
+    const length = idEnd - lengthAt - 1 + fields.length;
+    const shift = varintSize(length) - 1;
+    if (shift > 0) target.copyWithin(lengthAt + 1 + shift, lengthAt + 1, idEnd);
+    copyBytes(fields, 0, fields.length, target, idEnd + shift);
+    return writeVarint(length, target, lengthAt) + length;
   }
 }

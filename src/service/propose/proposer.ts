@@ -10,6 +10,8 @@ import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import { type ReplySink, type CallId, NO_CALL } from "../../rpc/rpc.ts";
 import { EntryEncoder } from "./entry-encoder.ts";
 import { firstRequestId, requestIdHigh, requestIdLow } from "./request-id.ts";
+import { ANONYMOUS } from "../../state/auth/auth-store.ts";
+import type { AccessControl } from "../auth/access-control.ts";
 
 /** etcd's request timeout is this plus two election timeouts. */
 const PROPOSAL_BASE_MS = 5000;
@@ -36,6 +38,23 @@ export const RequestField = {
   leaseRevoke: 9,
   alarm: 10,
   leaseCheckpoint: 11,
+  authEnable: 1000,
+  authDisable: 1011,
+  authenticate: 1012,
+  authStatus: 1013,
+  authUserAdd: 1100,
+  authUserDelete: 1101,
+  authUserGet: 1102,
+  authUserChangePassword: 1103,
+  authUserGrantRole: 1104,
+  authUserRevokeRole: 1105,
+  authUserList: 1106,
+  authRoleList: 1107,
+  authRoleAdd: 1200,
+  authRoleDelete: 1201,
+  authRoleGet: 1202,
+  authRoleGrantPermission: 1203,
+  authRoleRevokePermission: 1204,
   clusterVersionSet: 1300,
   clusterMemberAttrSet: 1301,
 } as const;
@@ -61,6 +80,7 @@ export interface ProposerOptions {
   readonly waitingBytesMax: number;
   readonly electionTimeoutMs: number;
   readonly sink: ReplySink;
+  readonly access: Pick<AccessControl, "proposerOf" | "root">;
   /** Proposes a change of membership. */
   readonly proposeChange: (change: EncodedConfChange) => void;
   /** See `timeoutReason`. */
@@ -113,11 +133,13 @@ export class Proposer {
     range: { start: number; end: number },
     callId: CallId,
   ): void {
-    const { clock, consensus, maxRequestBytes } = this.#options;
+    const { clock, consensus, maxRequestBytes, access } = this.#options;
+    const user = access.proposerOf(callId);
+    if ("code" in user) return this.#giveUp(callId, user);
     // On a follower only this table knows how much was forwarded and is not applied yet.
     const isFull = this.#table.waitingBytes >= this.#options.waitingBytesMax;
     const requestId = this.#table.add(callId, clock.monotonicMs(), range.end - range.start);
-    const data = this.#encoder.encode(field, bytes, range, requestId);
+    const data = this.#encoder.encode(field, bytes, range, requestId, user);
     if (data.length > maxRequestBytes) {
       this.#refuse(requestId, WIRE_ERRORS.requestTooLarge);
       return;
@@ -223,7 +245,10 @@ export class Proposer {
   ): RequestError | null {
     const { clock, consensus } = this.#options;
     const requestId = this.#table.addUnwaited();
-    const data = this.#encoder.encode(field, bytes, { start: 0, end: bytes.length }, requestId);
+    // Of the member's own entries, only the revocation of a lease is authorized at apply.
+    const user = field === RequestField.leaseRevoke ? this.#options.access.root() : ANONYMOUS;
+    const range = { start: 0, end: bytes.length };
+    const data = this.#encoder.encode(field, bytes, range, requestId, user);
     if (term !== null && !consensus.proposeAsLeader(data)) return "notLeader";
     if (term === null && consensus.propose(data) !== null) return "tooManyRequests";
     this.#internal.set(requestId, { startedMs: clock.monotonicMs(), term, done });

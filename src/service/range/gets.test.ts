@@ -13,6 +13,7 @@ import { HeaderWriter } from "../header.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { Gets, kindOfGet } from "./gets.ts";
 import { RangeService } from "./range-service.ts";
+import { OPEN_ACCESS } from "../testing/open-access.ts";
 
 const STOPPED = WIRE_ERRORS.stopped.message;
 const keyOf = (i: number) => Buffer.from(`k${i}`);
@@ -40,6 +41,7 @@ function newRig() {
   const clock = new VirtualClock();
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
   const context = {
+    access: OPEN_ACCESS,
     clock,
     store,
     header,

@@ -124,12 +124,14 @@ export class Gets {
 
   #sendReplies(): void {
     const lookup = this.#lookup;
-    const sink = this.#context.sink;
+    const { sink, access } = this.#context;
     for (let at = 0; at < lookup.count; at++) {
       const callId = this.#callIds[at];
       const start = this.#bounds[at];
       const end = this.#bounds[at + 1];
-      if (start < end) sink.reply(callId, this.#replies.bytes, start, end);
+      const refusal = access.isEnabled ? access.checkGet(callId, lookup.keyAt(at)) : null;
+      if (refusal !== null) sink.finish(callId, refusal.code, refusal.message);
+      else if (start < end) sink.reply(callId, this.#replies.bytes, start, end);
       else
         this.#ranges.range(callId, { ...createRangeRequest(), key: copyOfSpan(lookup.keyAt(at)) });
     }

@@ -14,6 +14,7 @@ import { HeaderWriter } from "../header.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { RangeService } from "./range-service.ts";
+import { OPEN_ACCESS } from "../testing/open-access.ts";
 
 const MIB = 1024 * 1024;
 const KEYS = 2000;
@@ -40,7 +41,10 @@ function newRig(memoryBytes?: number) {
   const memory = new MemoryBudget(Infinity, { ranges: memoryBytes ?? Infinity });
   const sink = parts as ReplySink;
   const scheduler = new Scheduler(clock);
-  const ranges = new RangeService({ clock, store, header, scheduler, sink }, memory);
+  const ranges = new RangeService(
+    { access: OPEN_ACCESS, clock, store, header, scheduler, sink },
+    memory,
+  );
   const settle = (): void => {
     while (clock.runIteration());
   };

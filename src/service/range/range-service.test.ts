@@ -15,6 +15,7 @@ import { HeaderWriter } from "../header.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { RangeService } from "./range-service.ts";
+import { OPEN_ACCESS } from "../testing/open-access.ts";
 
 /** Simulated work between two clock reads, in ms. */
 const MS_PER_READ = 0.5;
@@ -58,7 +59,10 @@ function newRig() {
   };
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
   const scheduler = new Scheduler(clock);
-  const service = new RangeService({ clock, store, header, scheduler, sink }, new MemoryBudget());
+  const service = new RangeService(
+    { access: OPEN_ACCESS, clock, store, header, scheduler, sink },
+    new MemoryBudget(),
+  );
   return { clock, ended, replies, service, sink, store };
 }
 

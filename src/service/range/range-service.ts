@@ -30,6 +30,7 @@ import { LargeRange, largeRangeBytes } from "./large-range.ts";
 import { OneWalk, RangeSource, WrittenFeed } from "./range-source.ts";
 import { FIRST_CHUNK_KEYS, RangeStream, rangeStreamBytes } from "./range-stream.ts";
 import { copyRequest, rangeTail, revisionError } from "./range-messages.ts";
+import type { ReadAccess } from "../auth/access-control.ts";
 
 /** Keys or leaves that are counted before a range counts as large; well below a millisecond. */
 const SMALL_RANGE_STEP_KEYS = 2000;
@@ -63,6 +64,7 @@ export interface RangeContext {
   readonly header: HeaderWriter;
   readonly scheduler: Scheduler;
   readonly sink: ReplySink;
+  readonly access: ReadAccess;
   readonly rangeTimes?: ReadTimes;
 }
 
@@ -107,7 +109,7 @@ export class RangeService {
 
   /** Answers a Range, now or, when it is large, in steps. Keeps nothing of `request`'s bytes. */
   range(callId: CallId, request: RangeRequest): void {
-    const revision = this.#revisionOf(request);
+    const revision = this.#revisionOf(callId, request);
     if (typeof revision !== "number") {
       this.#fail(callId, revision);
       return;
@@ -149,7 +151,7 @@ export class RangeService {
 
   /** Answers a RangeStream, chunk by chunk as the reader takes them. Borrows as `range` does. */
   rangeStream(callId: CallId, request: RangeRequest, maxRequestBytes: number): void {
-    const revision = this.#revisionOf(request);
+    const revision = this.#revisionOf(callId, request);
     if (typeof revision !== "number") {
       this.#fail(callId, revision);
       return;
@@ -211,7 +213,10 @@ export class RangeService {
     return this.#streams.size + this.#large.size + this.#late.size;
   }
 
-  #revisionOf(request: RangeRequest): number | WireError {
+  /** Authorizes the request and chooses its revision, so that both use the same state. */
+  #revisionOf(callId: CallId, request: RangeRequest): number | WireError {
+    const refusal = this.#context.access.check(callId, { case: "range", value: request });
+    if (refusal !== null) return refusal;
     const store = this.#store;
     if (request.revision <= 0) return store.currentRevision;
     const error = store.checkRevision(request.revision);
@@ -238,7 +243,7 @@ export class RangeService {
   #replyOneLater(callId: CallId, borrowed: RangeRequest): void {
     const request = copyRequest(borrowed);
     this.#later(callId, () => {
-      const revision = this.#revisionOf(request);
+      const revision = this.#revisionOf(callId, request);
       if (typeof revision === "number") this.#replyOne(callId, request, revision);
       else this.#fail(callId, revision);
     });

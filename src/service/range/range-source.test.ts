@@ -16,6 +16,7 @@ import { HeaderWriter } from "../header.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { RangeService } from "./range-service.ts";
+import { OPEN_ACCESS } from "../testing/open-access.ts";
 
 const MIB = 1024 * 1024;
 /** Of the largest entry: its key, and its value. */
@@ -61,7 +62,10 @@ function newRig(memory = new MemoryBudget(), msPerRead = 0) {
   };
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
   const scheduler = new Scheduler(clock);
-  const service = new RangeService({ clock, store, header, scheduler, sink }, memory);
+  const service = new RangeService(
+    { access: OPEN_ACCESS, clock, store, header, scheduler, sink },
+    memory,
+  );
   const sendRequest = (callId: CallId, fields: Partial<RangeRequest>) => {
     const all = { key: Buffer.from("k"), rangeEnd: Buffer.from("l") };
     service.range(callId, Object.assign(createRangeRequest(), all, fields));

@@ -15,6 +15,7 @@ import { HeaderWriter } from "../header.ts";
 import type { ByteSource, ReplySink } from "../../rpc/rpc.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { RangeService } from "./range-service.ts";
+import { OPEN_ACCESS } from "../testing/open-access.ts";
 
 const KEYS = 50;
 /** A reader takes so much at a time: less than some entries have. */
@@ -73,7 +74,10 @@ function stream(fields: Partial<RangeRequest>): (readonly [key: string, lease: n
   };
   const header = new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 });
   const scheduler = new Scheduler(clock);
-  const service = new RangeService({ clock, store, header, scheduler, sink }, new MemoryBudget());
+  const service = new RangeService(
+    { access: OPEN_ACCESS, clock, store, header, scheduler, sink },
+    new MemoryBudget(),
+  );
   service.rangeStream(1, Object.assign(createRangeRequest(), fields), 1 << 20);
   while (!isOver) {
     clock.runIteration();

@@ -16,6 +16,7 @@ import { HeaderWriter } from "../header.ts";
 import { CallTable } from "../../rpc/call-table.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { WatchService } from "./watch-service.ts";
+import { OPEN_ACCESS } from "../testing/open-access.ts";
 
 const CALL_ID = 1;
 const WATCH_ID = 7n;
@@ -45,6 +46,7 @@ function newRig() {
   const scheduler = new StalledScheduler(clock);
   const sink = SILENT_SINK;
   const watch = new WatchService({
+    access: OPEN_ACCESS,
     calls: new CallTable(clock),
     ...{ clock, store, scheduler, sink, maxRequestBytes: 1024, progressIntervalMs: 1000 },
     memory: new MemoryBudget().account("watchers"),

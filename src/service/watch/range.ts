@@ -14,10 +14,15 @@ export function readSpec(request: WatchCreateRequest): WatchSpec | null {
     if (filter === FilterType.noPut) flags |= WatchFlag.noPut;
     else if (filter === FilterType.noDelete) flags |= WatchFlag.noDelete;
   }
-  const key = request.key.length === 0 ? FIRST_KEY : copyOf(request.key);
+  const key = copyOf(watchedKey(request));
   const { rangeEnd } = request;
   if (rangeEnd.length === 0) return { key, end: null, flags };
   if (rangeEnd.length === 1 && rangeEnd[0] === 0) return { key, end: NO_END, flags };
   if (compareSpans(newSpan(key), newSpan(rangeEnd)) >= 0) return null;
   return { key, end: copyOf(rangeEnd), flags };
+}
+
+/** An empty key stands for the lowest key. */
+export function watchedKey({ key }: WatchCreateRequest): Uint8Array {
+  return key.length === 0 ? FIRST_KEY : key;
 }

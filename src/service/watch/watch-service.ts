@@ -11,6 +11,7 @@ import { Outbox } from "./outbox.ts";
 import { type ProgressTimer, WatchProgress } from "./progress.ts";
 import { WatchResponses } from "./responses.ts";
 import { WatchStream, type WatchStreamContext, type SuspendedStream } from "./watch-stream.ts";
+import type { ReadAccess } from "../auth/access-control.ts";
 
 /** Added to `--max-request-bytes` to get the size limit of a fragment. */
 const FRAGMENT_EXTRA_BYTES = 512 * 1024;
@@ -22,6 +23,7 @@ export interface WatchServiceOptions {
   readonly header: HeaderWriter;
   readonly scheduler: Scheduler;
   readonly sink: ReplySink;
+  readonly access: ReadAccess;
   readonly calls: WatchStreamContext["calls"];
   readonly memory: MemoryAccount;
   readonly maxRequestBytes: number;
@@ -63,6 +65,7 @@ export class WatchService implements Handler {
     const outbox = new Outbox(sink, responses);
     this.#context = {
       ...{ clock, store, hub, sink, scheduler, responses, outbox },
+      access: options.access,
       fragmentBytes: maxRequestBytes + FRAGMENT_EXTRA_BYTES,
       memory,
       calls: options.calls,

@@ -10,9 +10,11 @@ import { Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 import { LargeDelivery } from "./large-delivery.ts";
 import type { Outbox, OutboxOwner } from "./outbox.ts";
 import { type MissedEvents, missedEvents, readMissed } from "./missed-events.ts";
-import { readSpec } from "./range.ts";
+import { readSpec, watchedKey } from "./range.ts";
 import { type ControlAnswer, NO_WATCH_ID, type WatchId, type WatchResponses } from "./responses.ts";
 import { StreamWatcher, type WatcherOptions } from "./stream-watcher.ts";
+import type { ReadAccess } from "../auth/access-control.ts";
+import { CODE_NAMES } from "../../wire/grpc/status.ts";
 
 /** etcd's reason when the history that a watcher needs was compacted. */
 const REASON_COMPACTED = "etcdserver: mvcc: required revision has been compacted";
@@ -49,6 +51,7 @@ export interface WatchStreamContext {
   readonly store: KvStore;
   readonly hub: WatchHub;
   readonly sink: ReplySink;
+  readonly access: ReadAccess;
   readonly calls: Pick<CallTable, "admitWatch" | "watchAnswered">;
   readonly responses: WatchResponses;
   readonly outbox: Outbox;
@@ -242,9 +245,11 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     const revision = store.currentRevision;
     const spec = readSpec(request);
     const limited = calls.admitWatch(this.callId);
+    const denial = this.#authorize(request);
     let reason = "";
     if (limited !== null) reason = limited.message;
     else if (request.startRevision < 0) reason = REASON_COMPACTED;
+    else if (denial !== null) reason = denial;
     else if (spec === null) reason = REASON_EMPTY_RANGE;
     else if (this.#watchers.has(request.watchId) && request.watchId !== 0n) {
       reason = REASON_DUPLICATE_ID;
@@ -261,6 +266,13 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     const watcher = this.#addWatcher(spec, options);
     this.#control(revision, watcher, { created: true });
     hub.add(watcher, startRevision === 0 ? revision + 1 : startRevision);
+  }
+
+  /** Returns the cancel reason if the caller may not read the range. Clients parse this text. */
+  #authorize(request: WatchCreateRequest): string | null {
+    const value = { key: watchedKey(request), rangeEnd: request.rangeEnd };
+    const error = this.#context.access.check(this.callId, { case: "read", value });
+    return error && `rpc error: code = ${CODE_NAMES[error.code]} desc = ${error.message}`;
   }
 
   #addWatcher(spec: WatchSpec, options: WatcherOptions): StreamWatcher {

@@ -29,6 +29,7 @@ import { Applier } from "./applier.ts";
 import { Committer } from "./committer.ts";
 import { Quota } from "./quota.ts";
 import type { ApplyEvents, ApplyResults } from "./results.ts";
+import { Authorizer } from "../kv/authorizer.ts";
 
 const NO_QUOTA = -1;
 const PLENTY = { freeBytes: Number.POSITIVE_INFINITY, isShort: false };
@@ -58,6 +59,7 @@ function newMachine(quotaBytes = NO_QUOTA, clock: Clock = new VirtualClock()): M
     alarms: (id) => said.push(`alarms ${id}`),
     leaseGranted: (id, _, { ttl }) => said.push(`granted ${id} for ${ttl} s`),
     leaseRevoked: (id, revision) => said.push(`revoked ${id} at ${revision}`),
+    auth: (id) => said.push(`done ${id}`),
     done: (id) => said.push(`done ${id}`),
     failed: (id, error) => said.push(`failed ${id}: ${String(error)}`),
     overQuota: (id) => said.push(`over quota ${id}`),
@@ -73,6 +75,7 @@ function newMachine(quotaBytes = NO_QUOTA, clock: Clock = new VirtualClock()): M
   };
   const membership = new Membership();
   const committer = new Committer(backend);
+  const authStore = new AuthStore(backend);
   const applier = new Applier({
     memberId: 0n,
     clock,
@@ -81,7 +84,8 @@ function newMachine(quotaBytes = NO_QUOTA, clock: Clock = new VirtualClock()): M
     committer,
     membership,
     alarms: new Alarms(),
-    authStore: new AuthStore(backend),
+    authStore,
+    authorizer: new Authorizer(authStore, lessor, store),
     lessor,
     results,
     events,
@@ -199,7 +203,7 @@ test("while NOSPACE is raised puts and grants are refused, while CORRUPT all tha
   assert.deepEqual(machine.said, ["alarms 10", ...refused]);
 });
 
-test("an entry that this version cannot apply stops it instead of being skipped", () => {
+test("enabling authentication needs root, and refuses later entries without a user", () => {
   const machine = newMachine();
   const root = { name: "root", password: "", hashedPassword: "", options: undefined };
   const enable = { case: "authEnable", value: {} } as const;
@@ -210,12 +214,14 @@ test("an entry that this version cannot apply stops it instead of being skipped"
     entry(4, { case: "authUserGrantRole", value: { user: "root", role: "root" } }),
   ]);
   const rest = [entry(5, enable), put(6, "secret")];
-  assert.throws(() => applyAll(machine, rest), /entry 5 .* authEnable.* auth disable/u);
+  applyAll(machine, rest);
   assert.deepEqual(machine.said, [
     "failed 1: rootUserMissing",
     "done 2",
     "failed 3: rootRoleMissing",
     "done 4",
+    "done 5",
+    "failed 6: userEmpty",
   ]);
 });
 

@@ -1,6 +1,6 @@
 import { assert } from "../../base/assert.ts";
 import type { Sliced } from "../../base/sliced.ts";
-import type { AuthStore } from "../auth/auth-store.ts";
+import { ANONYMOUS, type AuthInfo, type AuthStore } from "../auth/auth-store.ts";
 import { ChunkWriter } from "../../base/chunk-writer.ts";
 import { newSpan } from "../../base/span.ts";
 import { AlarmType, type Alarms } from "../membership/alarms.ts";
@@ -46,6 +46,7 @@ import { PlanChecker, planTxn } from "../kv/txn/plan.ts";
 import { chunksOf, NO_CHUNKS } from "../kv/txn/result.ts";
 import { RangeReader } from "../kv/range/range-reader.ts";
 import { readV2Put, type V2Entry } from "./v2-entry.ts";
+import type { Authorizer } from "../kv/authorizer.ts";
 
 /** Small entries between two looks at the clock. */
 const CLOCK_EVERY_ENTRIES = 16;
@@ -72,6 +73,7 @@ export interface ApplierOptions {
   readonly alarms: Alarms;
   readonly lessor: Lessor;
   readonly authStore: AuthStore;
+  readonly authorizer: Authorizer;
   readonly results: ApplyResults;
   readonly events: ApplyEvents;
   readonly quota: Quota;
@@ -173,7 +175,7 @@ export class Applier implements StateMachine {
     }
     if (this.#putReader.read(entry.data, this.#putEntry)) {
       this.#times?.beginPut(this.#putEntry.requestId);
-      this.#applyPut(this.#putEntry.requestId, this.#putEntry.request);
+      this.#applyPut(this.#putEntry.requestId, this.#putEntry.request, this.#putEntry);
       return;
     }
     const v2Method = peekV2Method(entry.data, 0, entry.data.length);
@@ -191,13 +193,14 @@ export class Applier implements StateMachine {
     const inner = request.request;
     if (inner === undefined) return;
     this.#times?.begin(inner.case, requestId);
+    const user = request.header ?? ANONYMOUS;
     if (inner.case === "put") {
-      this.#applyPut(requestId, inner.value);
+      this.#applyPut(requestId, inner.value, user);
       return;
     }
-    const { alarms } = this.#options;
+    const { alarms, authorizer } = this.#options;
     const cost = requestCost(inner);
-    const refused = refusedByAlarm(alarms, inner.case, cost);
+    const refused = refusedByAlarm(alarms, inner.case, cost) ?? authorizer.check(user, inner);
     if (refused !== null) {
       this.#fail(requestId, refused);
       return;
@@ -231,10 +234,13 @@ export class Applier implements StateMachine {
     }
   }
 
-  #applyPut(requestId: number, request: PutRequest): void {
-    const { alarms, quota } = this.#options;
+  #applyPut(requestId: number, request: PutRequest, user: AuthInfo): void {
+    const { alarms, authorizer, quota } = this.#options;
     const cost = putCost(request.key.length, request.value.length);
-    const error = refusedByAlarm(alarms, "put", cost) ?? this.#checker.checkPut(request);
+    const error =
+      refusedByAlarm(alarms, "put", cost) ??
+      authorizer.checkPut(user, request) ??
+      this.#checker.checkPut(request);
     if (error !== null) {
       this.#fail(requestId, error);
       return;
@@ -287,9 +293,13 @@ export class Applier implements StateMachine {
     const requestId = ownId(this.#options.memberId, rest.header?.id ?? rest.id);
     this.#times?.begin("txn", requestId);
     const cost = yield* prescanTxn(data, start, end);
-    const refused = refusedByAlarm(this.#options.alarms, "txn", cost);
+    const { alarms, authorizer } = this.#options;
+    const txn = new LongTxn(data, start, end);
+    const refused =
+      refusedByAlarm(alarms, "txn", cost) ??
+      (yield* authorizer.checkLongTxn(rest.header ?? ANONYMOUS, txn));
     if (refused !== null) this.#fail(requestId, refused);
-    else yield* this.#applyTxn(requestId, new LongTxn(data, start, end), cost);
+    else yield* this.#applyTxn(requestId, txn, cost);
   }
 
   *#applyDelete(requestId: number, request: DeleteRangeRequest): Sliced<void> {
@@ -350,7 +360,7 @@ export class Applier implements StateMachine {
 
   #applyAuth(entry: Entry, requestId: number, request: AuthRequest): void {
     const error = applyAuth(this.#options.authStore, entry.index, request);
-    if (error === null) this.#results.done(requestId);
+    if (error === null) this.#results.auth(requestId, request, entry.index);
     else this.#fail(requestId, error);
   }
 

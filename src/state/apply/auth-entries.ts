@@ -2,11 +2,10 @@ import type { AuthStore } from "../auth/auth-store.ts";
 import type { AuthError } from "../auth/errors.ts";
 import type { InternalRaftRequest } from "../../proto/gen/etcdserverpb.ts";
 import { fromBase64 } from "../../proto/json/base64.ts";
-import { AUTH_ON_REMEDY } from "../../storage/schema/auth.ts";
 
 type Request = NonNullable<InternalRaftRequest["request"]>;
 
-/** An entry about users, roles or authentication. So far only etcd proposes them. */
+/** An entry about users, roles or authentication. */
 export type AuthRequest = Extract<Request, { case: `auth${string}` }>;
 
 /** True for the entries that `applyAuth` takes. */
@@ -15,10 +14,10 @@ export function isAuthRequest(request: Request): request is AuthRequest {
 }
 
 /**
- * Applies the auth entry at `index` as etcd does while authentication is disabled. Alarms and the
- * quota do not block it. Returns the error, or null on success.
- * @throws Error, with nothing changed, if the entry enables authentication or contains a plain-text
- * password. The member must then stop; etcd can still open its data directory.
+ * Applies the auth entry at `index`, which has been authorized. Alarms and the quota do not block
+ * it. Returns the error, or null on success.
+ * @throws Error, with nothing changed, if the entry has a plain-text password, as etcd before 3.5
+ * wrote them. The member must then stop; etcd can still open its data directory.
  */
 export function applyAuth(
   authStore: AuthStore,
@@ -46,24 +45,20 @@ export function applyAuth(
     case "authRoleRevokePermission":
       return authStore.revokePermission(value.role, value);
     case "authEnable":
-      return authStore.checkEnable() ?? refuseEnabling(index);
-    // Reads, and requests that do nothing while authentication is off.
+      return authStore.enable();
+    case "authDisable":
+      return authStore.disable();
+    case "authenticate":
+      if (!authStore.isEnabled) return "authNotEnabled";
+      return authStore.account(value.name)?.hasPassword === true ? null : "authFailed";
+    // The member that proposed a read builds its response.
     case "authStatus":
     case "authUserGet":
     case "authUserList":
     case "authRoleGet":
     case "authRoleList":
-    case "authDisable":
-    case "authenticate":
       return null;
   }
-}
-
-function refuseEnabling(index: number): never {
-  throw new Error(
-    `entry ${index} of the log is an authEnable request: from there on authentication is on, ` +
-      `and this server cannot enforce it. ${AUTH_ON_REMEDY}`,
-  );
 }
 
 /** Since etcd 3.5 the proposer hashes a password, and the entry has that hash in base64. */

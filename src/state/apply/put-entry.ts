@@ -5,11 +5,14 @@ import {
   mergePutRequest,
   type PutRequest,
 } from "../../proto/gen/etcdserverpb.ts";
+import { readString, readUint } from "../../proto/read.ts";
 
 const TAG_PUT = 0x22;
 const TAG_KEY = 0x0a;
 const TAG_HEADER = 0x322;
 const TAG_HEADER_ID = 0x08;
+const TAG_USERNAME = 0x12;
+const TAG_AUTH_REVISION = 0x18;
 const TWO_32 = 4294967296;
 const ID_HIGH_MASK = 0xffff;
 
@@ -18,15 +21,17 @@ export interface PutEntry {
   request: PutRequest;
   /** Low 48 bits of the request id if this member proposed it, else 0. */
   requestId: number;
+  username: string;
+  authRevision: number;
 }
 
 /** A reusable PutEntry. */
 export function newPutEntry(): PutEntry {
-  return { request: createPutRequest(), requestId: 0 };
+  return { request: createPutRequest(), requestId: 0, username: "", authRevision: 0 };
 }
 
 /**
- * Fast path for the usual put entry: the request, followed by a header with only an id. Most
+ * Fast path for the usual put entry: the request, followed by a header in field order. Most
  * entries are puts, and this avoids the objects and the bigint that the general decoder allocates.
  */
 export class PutEntryReader {
@@ -58,7 +63,16 @@ export class PutEntryReader {
     readPair(cursor);
     const isOwn = cursor.high >>> 16 === this.#memberBits;
     out.requestId = isOwn ? (cursor.high & ID_HIGH_MASK) * TWO_32 + (cursor.low >>> 0) : 0;
+    out.username = this.#skipTag(TAG_USERNAME) ? readString(cursor) : "";
+    out.authRevision = this.#skipTag(TAG_AUTH_REVISION) ? readUint(cursor) : 0;
     return cursor.pos === end;
+  }
+
+  #skipTag(tag: number): boolean {
+    const cursor = this.#cursor;
+    if (cursor.pos >= cursor.end || cursor.bytes[cursor.pos] !== tag) return false;
+    cursor.pos += 1;
+    return true;
   }
 }
 

@@ -2,6 +2,7 @@ import type { Alarm } from "../membership/alarms.ts";
 import type { GrantedLease, LeaseEvents } from "./lease-entries.ts";
 import type { RequestError } from "../kv/errors.ts";
 import type { Chunks, TxnResult } from "../kv/txn/result.ts";
+import type { AuthRequest } from "./auth-entries.ts";
 
 /**
  * Receives the results of applied entries, for the calls that proposed them on this member. A
@@ -20,6 +21,8 @@ export interface ApplyResults {
   alarms(requestId: number, revision: number, alarms: readonly Alarm[]): void;
   leaseGranted(requestId: number, revision: number, granted: GrantedLease): void;
   leaseRevoked(requestId: number, revision: number): void;
+  /** The auth entry at `index` has succeeded. Every member updates its tokens from this. */
+  auth(requestId: number, request: AuthRequest, index: number): void;
   /** An entry without a reply of its own (publish, cluster version) was applied. */
   done(requestId: number): void;
   failed(requestId: number, error: RequestError): void;

@@ -1,4 +1,4 @@
-import { compareBytes } from "../../base/text.ts";
+import { bytesToKeyText, compareBytes } from "../../base/text.ts";
 import {
   type Permission,
   PermissionType,
@@ -9,6 +9,7 @@ import {
 import type { Backend } from "../../storage/backend/backend.ts";
 import { KEY_BYTES_MAX } from "../../storage/bolt/pages/format.ts";
 import {
+  isAuthEnabled,
   raiseAuthRevision,
   readAuthRevision,
   readNames,
@@ -16,14 +17,16 @@ import {
   readUser,
   removeRole,
   removeUser,
+  writeAuthEnabled,
   writeRole,
   writeUser,
 } from "../../storage/schema/auth.ts";
 import type { AuthError } from "./errors.ts";
 import { isValidRange, type KeyRange, withoutRange, withPermission } from "./permissions.ts";
+import { KeySet } from "./key-set.ts";
 
 /** The name of the root role and of the root user. */
-const ROOT = "root";
+export const ROOT = "root";
 const NO_BYTES = new Uint8Array(0);
 const EVERYTHING: Permission = {
   permType: PermissionType.READWRITE,
@@ -37,8 +40,35 @@ const EVERYTHING: Permission = {
  */
 export type HashSource = () => Uint8Array | null;
 
+/** The user of a request and the auth revision at which it was identified, as in entry headers. */
+export interface AuthInfo {
+  readonly username: string;
+  readonly authRevision: number;
+}
+
+/** The identity of a request without a token or a certificate. */
+export const ANONYMOUS: AuthInfo = { username: "", authRevision: 0 };
+
+/** A user with the combined permissions of its roles, at one auth revision. */
+export interface Account {
+  readonly name: string;
+  /** False for a user that only a certificate can identify. */
+  readonly hasPassword: boolean;
+  readonly passwordHash: string;
+  readonly roles: readonly string[];
+  /** The user has the root role, so `read` and `write` do not apply. */
+  readonly isRoot: boolean;
+  readonly read: KeySet;
+  readonly write: KeySet;
+}
+
+/** True if the database cannot store this name. An etcd member crashes when it tries to. */
+export function isNameTooLong(name: string): boolean {
+  return utf8(name).length > KEY_BYTES_MAX;
+}
+
 /**
- * Stores users and roles, following etcd's rules for a cluster with authentication disabled. All
+ * Stores users, roles and whether authentication is enabled, following etcd's rules. All
  * state lives in the backend. A successful change writes to the open batch, increments the auth
  * revision and returns null. Corrupt records throw SchemaError.
  *
@@ -46,14 +76,29 @@ export type HashSource = () => Uint8Array | null;
  */
 export class AuthStore {
   readonly #backend: Backend;
+  /** Existing users that were looked up since the last change. */
+  readonly #accounts = new Map<string, Account>();
+  #revision: number;
+  #isEnabled: boolean;
 
   constructor(backend: Backend) {
     this.#backend = backend;
+    this.#revision = readAuthRevision(backend);
+    this.#isEnabled = isAuthEnabled(backend);
   }
 
   /** Counts the changes of users and roles; it is independent of the revision of keys. */
   get revision(): number {
-    return readAuthRevision(this.#backend);
+    return this.#revision;
+  }
+
+  get isEnabled(): boolean {
+    return this.#isEnabled;
+  }
+
+  /** Returns null if the user does not exist. */
+  account(name: string): Account | null {
+    return this.#accounts.get(name) ?? this.#loadAccount(name);
   }
 
   /** Names of all users, in bytewise order. */
@@ -78,11 +123,22 @@ export class AuthStore {
     return name === ROOT ? [EVERYTHING] : role.keyPermission;
   }
 
-  /** Returns the reason why authentication cannot be enabled now, or null. */
-  checkEnable(): AuthError | null {
+  /** Enables authentication. As in etcd, the auth revision stays the same. */
+  enable(): AuthError | null {
     const root = readUser(this.#backend, ROOT);
     if (root === null) return "rootUserMissing";
-    return root.roles.includes(ROOT) ? null : "rootRoleMissing";
+    if (!root.roles.includes(ROOT)) return "rootRoleMissing";
+    this.#isEnabled = true;
+    writeAuthEnabled(this.#backend, true);
+    return null;
+  }
+
+  /** Disables authentication; a no-op if it is disabled. */
+  disable(): null {
+    if (!this.#isEnabled) return null;
+    this.#isEnabled = false;
+    writeAuthEnabled(this.#backend, false);
+    return this.#changed();
   }
 
   /** The options are stored even when the request has none. */
@@ -92,7 +148,7 @@ export class AuthStore {
     options: UserAddOptions = { noPassword: false },
   ): AuthError | null {
     if (name === "") return "userEmpty";
-    if (utf8(name).length > KEY_BYTES_MAX) return "nameTooLong";
+    if (isNameTooLong(name)) return "nameTooLong";
     if (readUser(this.#backend, name) !== null) return "userExists";
     return this.#saveWithPassword({ name: utf8(name), roles: [], options }, hash);
   }
@@ -104,6 +160,7 @@ export class AuthStore {
   }
 
   deleteUser(name: string): AuthError | null {
+    if (this.#isEnabled && name === ROOT) return "invalidAuthManagement";
     return removeUser(this.#backend, name) ? this.#changed() : "userNotFound";
   }
 
@@ -118,6 +175,7 @@ export class AuthStore {
   }
 
   revokeRole(name: string, role: string): AuthError | null {
+    if (this.#isEnabled && name === ROOT && role === ROOT) return "invalidAuthManagement";
     const user = readUser(this.#backend, name);
     if (user === null) return "userNotFound";
     return user.roles.includes(role) ? this.#saveUser(withoutRole(user, role)) : "roleNotGranted";
@@ -125,13 +183,14 @@ export class AuthStore {
 
   addRole(name: string): AuthError | null {
     if (name === "") return "roleEmpty";
-    if (utf8(name).length > KEY_BYTES_MAX) return "nameTooLong";
+    if (isNameTooLong(name)) return "nameTooLong";
     if (readRole(this.#backend, name) !== null) return "roleExists";
     return this.#saveRole({ name: utf8(name), keyPermission: [] });
   }
 
   /** Also revokes the role from all users, in one auth revision. */
   deleteRole(role: string): AuthError | null {
+    if (this.#isEnabled && role === ROOT) return "invalidAuthManagement";
     const backend = this.#backend;
     if (!removeRole(backend, role)) return "roleNotFound";
     for (const name of this.users()) {
@@ -158,6 +217,31 @@ export class AuthStore {
     return this.#saveRole({ ...role, keyPermission });
   }
 
+  #loadAccount(name: string): Account | null {
+    const user = readUser(this.#backend, name);
+    if (user === null) return null;
+    const granted = user.roles.flatMap(
+      (role) => readRole(this.#backend, role)?.keyPermission ?? [],
+    );
+    const keysWith = (type: number): KeySet =>
+      new KeySet(
+        granted.filter(
+          ({ permType }) => permType === type || permType === PermissionType.READWRITE,
+        ),
+      );
+    const account = {
+      name,
+      hasPassword: user.options?.noPassword !== true,
+      passwordHash: bytesToKeyText(user.password),
+      roles: user.roles,
+      isRoot: user.roles.includes(ROOT),
+      read: keysWith(PermissionType.READ),
+      write: keysWith(PermissionType.WRITE),
+    };
+    this.#accounts.set(name, account);
+    return account;
+  }
+
   #saveWithPassword(user: Omit<User, "password">, hash: HashSource): AuthError | null {
     const password = user.options?.noPassword === true ? NO_BYTES : hash();
     // etcd has no error of its own for a malformed hash, and answers with this one.
@@ -176,6 +260,8 @@ export class AuthStore {
 
   #changed(): null {
     raiseAuthRevision(this.#backend);
+    this.#revision += 1;
+    this.#accounts.clear();
     return null;
   }
 }

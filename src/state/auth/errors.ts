@@ -1,5 +1,10 @@
-/** Why a request about users or roles fails. Such a request changes nothing. */
+/** Why a request is refused, or a change of users or roles fails. Such a request changes nothing. */
 export type AuthError =
+  | "permissionDenied"
+  | "invalidAuthToken"
+  | "authOldRevision"
+  | "authNotEnabled"
+  | "authFailed"
   | "nameTooLong"
   | "userEmpty"
   | "userExists"

@@ -7,9 +7,14 @@ import type { Permission } from "../../proto/gen/authpb.ts";
  */
 export type KeyRange = Pick<Permission, "key" | "rangeEnd">;
 
+/** True for the `rangeEnd` that means no upper bound. */
+export function isOpenEnded(rangeEnd: Uint8Array): boolean {
+  return rangeEnd.length === 1 && rangeEnd[0] === 0;
+}
+
 /** False when the range starts with the empty key, or holds no key. */
 export function isValidRange({ key, rangeEnd }: KeyRange): boolean {
-  const isOpen = rangeEnd.length === 1 && rangeEnd[0] === 0;
+  const isOpen = isOpenEnded(rangeEnd);
   return key.length > 0 && (rangeEnd.length === 0 || isOpen || compareBytes(key, rangeEnd) < 0);
 }
 

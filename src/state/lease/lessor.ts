@@ -5,6 +5,7 @@ import { DueHeap } from "./due-heap.ts";
 import { joinLeaseId, type LeaseId } from "./lease-id.ts";
 import { LeaseTable, NO_SLOT } from "./lease-table.ts";
 import { TTL_MAX_S } from "./limits.ts";
+import type { ByteSpan } from "../../base/span.ts";
 
 const MS_PER_S = 1000;
 /** Interval between checkpoints of a lease. As in etcd, shorter leases get none. */
@@ -63,6 +64,8 @@ export interface DueCheckpoint {
  * Invariant: at most one lease is being revoked at a time.
  */
 export class Lessor {
+  /** Called after a key was attached to the lease in `slot`. */
+  onAttach: ((slot: number, key: ByteSpan) => void) | null = null;
   readonly #options: LessorOptions;
   readonly #table: LeaseTable;
   readonly #attachments: Attachments;
@@ -151,8 +154,10 @@ export class Lessor {
   }
 
   /** A key was put or deleted. A lease that does not exist counts as none. */
-  leaseChanged({ keyId, lease }: LeaseChange): void {
-    this.#attachments.set(keyId, lease === 0n ? NO_SLOT : this.#table.findId(lease));
+  leaseChanged({ key, keyId, lease }: LeaseChange): void {
+    const slot = lease === 0n ? NO_SLOT : this.#table.findId(lease);
+    this.#attachments.set(keyId, slot);
+    if (slot !== NO_SLOT) this.onAttach?.(slot, key);
   }
 
   /** Ids (see LeaseChange) of the keys that the lease has. */

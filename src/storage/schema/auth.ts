@@ -22,11 +22,6 @@ import { type Place, SchemaError } from "./error.ts";
 
 type AuthBucket = "authUsers" | "authRoles";
 
-/** What the operator can do about a directory in which authentication is on. */
-export const AUTH_ON_REMEDY =
-  "Start the directory with etcd. To come back, run `etcdctl auth disable` and stop etcd in " +
-  "order; users and roles may stay.";
-
 const AUTH_ENABLED: Place = { bucket: "auth", key: "authEnabled" };
 const AUTH_REVISION: Place = { bucket: "auth", key: "authRevision" };
 const FIRST = 1;
@@ -65,14 +60,9 @@ export function isAuthEnabled(reader: BackendReader): boolean {
   throw new SchemaError(AUTH_ENABLED, "the value is neither 00 nor 01");
 }
 
-/**
- * Refuses a database in which authentication is on: to serve it would let in those whom etcd keeps
- * out. @throws SchemaError.
- */
-export function requireAuthOff(reader: BackendReader): void {
-  if (!isAuthEnabled(reader)) return;
-  const problem = "authentication is on, and this server cannot enforce it";
-  throw new SchemaError(AUTH_ENABLED, problem, AUTH_ON_REMEDY);
+/** Enables or disables authentication in the open batch. */
+export function writeAuthEnabled(backend: Backend, isEnabled: boolean): void {
+  writeEntry(backend, AUTH_ENABLED, Uint8Array.of(isEnabled ? 1 : 0));
 }
 
 /**

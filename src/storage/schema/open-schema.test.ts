@@ -4,7 +4,7 @@ import { bytesOf, textBytes } from "../../proto/testing/hex.ts";
 import type { Backend, PlainBucket } from "../backend/backend.ts";
 import { openMemoryBackend } from "../testing/memory/memory-backend.ts";
 import { writeAlarm } from "./alarms.ts";
-import { requireAuthOff } from "./auth.ts";
+import { isAuthEnabled } from "./auth.ts";
 import { writeClusterVersion, writeDowngrade } from "./cluster-info.ts";
 import { writeConfState } from "./conf-state.ts";
 import { writeConsistentIndex } from "./consistent-index.ts";
@@ -31,7 +31,7 @@ const EMPTY = {
 test("a new database says nothing, and may be opened", () => {
   const state = readSchema(openMemoryBackend());
   assert.deepEqual(state, EMPTY);
-  requireAuthOff(openMemoryBackend());
+  assert.equal(isAuthEnabled(openMemoryBackend()), false);
 });
 
 test("an entry whose key has grown into its value is not taken for a missing one", () => {
@@ -133,9 +133,7 @@ test("authentication that is on is refused; users and roles are not", () => {
     const backend = openMemoryBackend();
     put(backend, bucket, key, hex);
     readSchema(backend);
-    const unserved = (): void => requireAuthOff(backend);
-    if (expected) assert.throws(unserved, { name: "SchemaError", bucket: "auth" });
-    else unserved();
+    assert.equal(isAuthEnabled(backend), expected);
   }
   for (const hex of ["", "02", "0100", "31"]) {
     const backend = openMemoryBackend();

@@ -37,7 +37,6 @@ interface Judge {
   readonly prepare: () => (server: ServerProgram) => Promise<Report>;
 }
 
-const AUTH = "users and roles";
 const DOWNGRADE = "downgrades of a cluster";
 
 const JUDGES: readonly Judge[] = [
@@ -45,9 +44,6 @@ const JUDGES: readonly Judge[] = [
     title: "Go: go.etcd.io/etcd/client/v3",
     isListed: true,
     unserved: {
-      "Auth.AuthEnable": AUTH,
-      "Auth.Role": AUTH,
-      "Auth.User": AUTH,
       "Maintenance.Downgrade": DOWNGRADE,
     },
     prepare: () => alone([goClient()]),
@@ -56,8 +52,6 @@ const JUDGES: readonly Judge[] = [
     title: "Node: etcd3",
     isListed: true,
     unserved: {
-      "AuthClient.": AUTH,
-      "Etcd3.": AUTH,
       "MaintenanceClient.downgrade": DOWNGRADE,
     },
     prepare: () => (server) => withServer(server, runNodeClients),
@@ -78,9 +72,7 @@ const JUDGES: readonly Judge[] = [
   {
     title: "Java: jetcd-core",
     isListed: true,
-    unserved: {
-      "Auth.": AUTH,
-    },
+    unserved: {},
     prepare: () => alone([javaClient()]),
   },
   surviving("Go", goClient),

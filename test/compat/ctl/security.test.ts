@@ -13,14 +13,14 @@ import { oraclePath } from "../oracles/oracles.ts";
 import type { Tool } from "./live.ts";
 import { normalise } from "./normalise.ts";
 import { securityScript } from "./security-script.ts";
-import { type ServerProgram, startServer } from "./servers.ts";
+import { type ServerProgram, skeinProgram, startServer } from "./servers.ts";
 import { step } from "./step.ts";
 import { identityOf, runTool, skeinctl } from "./suite.ts";
 
 const ETCD = { label: "etcd", command: oraclePath("etcd", "3.7") ?? "", prefix: [] };
 const ETCDCTL = { label: "etcdctl", command: oraclePath("etcdctl", "3.7") ?? "", prefix: [] };
 /** The server that the client library and skeinctl talk to. */
-const SERVER: ServerProgram = ETCD;
+const SERVER: ServerProgram = skeinProgram();
 
 const OPTIONS = {
   skip: ETCD.command === "" && "etcd 3.7 is missing: npm run oracles",

@@ -26,7 +26,7 @@ export function lastSegment(dataDir: string): Buffer {
 /**
  * A real kill leaves only the last few entries to the next server. Here the database is put back to
  * an earlier state, as if etcd had died before any commit. From the log alone Skein must come to
- * etcd's very bytes, and must stop at an entry that switches authentication on.
+ * etcd's very bytes, and must enforce an entry that enables authentication.
  */
 export async function replayUsers(
   both: Programs,
@@ -48,17 +48,17 @@ export async function replayUsers(
   const replayed = readFileSync(database);
   await visit(etcd, dataDir, users, () => users.enable());
   writeFileSync(database, replayed);
-  await expectOnlyEtcd(both, dataDir, users, /authEnable request.*auth disable/u);
+  await expectLogins(both, dataDir, users);
 }
 
-/** Has etcd switch authentication on. Skein must refuse the database, and etcd go on with it. */
+/** Has etcd switch authentication on. Skein must enforce it, and so must etcd afterwards. */
 export async function endWithAuth(
   both: Programs,
   dataDir: string,
   users: HandedUsers,
 ): Promise<void> {
   await visit(both[0], dataDir, users, () => users.enable());
-  await expectOnlyEtcd(both, dataDir, users, /authentication is on.*authEnabled.*auth disable/u);
+  await expectLogins(both, dataDir, users);
 }
 
 /** One life of a server: it has to find the users, then `work` is done. */
@@ -76,21 +76,13 @@ function visit(
   );
 }
 
-async function expectOnlyEtcd(
-  [etcd, skein]: Programs,
-  dataDir: string,
-  users: HandedUsers,
-  refusal: RegExp,
-): Promise<void> {
-  await assert.rejects(
-    withServer(skein, dataDir, () => Promise.resolve()),
-    ({ message }: Error) => refusal.test(message) && !message.includes("ready to serve"),
-    "skein has to refuse a directory in which authentication is on",
-  );
-  const count = await withServer(etcd, dataDir, ({ endpoint }) =>
-    users.logIn(endpoint).finally(() => users.close()),
-  );
-  console.log(`${etcd.label}: authentication on, skein refuses, ${count} users log in at etcd`);
+async function expectLogins(both: Programs, dataDir: string, users: HandedUsers): Promise<void> {
+  for (const program of both.toReversed()) {
+    const count = await withServer(program, dataDir, ({ endpoint }) =>
+      users.logIn(endpoint).finally(() => users.close()),
+    );
+    console.log(`${program.label}: authentication on, ${count} users log in`);
+  }
 }
 
 function authRecords(reader: BoltReader): string[] {

@@ -91,9 +91,10 @@ export class HandedUsers {
     await this.#must("AuthEnable");
   }
 
-  /** Checks that an etcd lets each user in with the right password only. Returns their number. */
+  /** Checks that a server lets each user in with the right password only. Returns their number. */
   async logIn(endpoint: string): Promise<number> {
     this.#connect(endpoint);
+    assert.ok(!(await this.#try("UserList")), "a call without a token must be refused");
     for (const [name, password] of this.#passwords) {
       await this.#must("Authenticate", [1, name], [2, password]);
       assert.ok(!(await this.#try("Authenticate", [1, name], [2, "wrong"])));

@@ -73,20 +73,6 @@ test("the power may fail at any moment in which a member installs a Raft snapsho
   }
 });
 
-test("a Raft snapshot in which authentication is on is never served", () => {
-  const world = new ClusterWorld(70, 3, { config: { snapshotCatchupEntries: 2 } });
-  const { leader, late } = withLate(world);
-  leader.member!.replica.storage.backend.put("auth", Buffer.from("authEnabled"), Uint8Array.of(1));
-  assert.ok(world.put(leader, "secret", "1").ok);
-  world.clock.runFor(1000);
-  world.start([late]);
-  assert.ok(world.clock.runUntil(() => world.fatal.length > 0, 30_000));
-  assert.match(String(world.fatal[0]), /authentication is on/u);
-  assert.equal(late.member!.host.isServing, false);
-  world.kill(late, "kill");
-  assert.throws(() => world.start([late]), /authentication is on.*auth disable/u);
-});
-
 test("a leader whose state has a damaged page lets another one send it", () => {
   const world = new ClusterWorld(72, 3, { config: { snapshotCatchupEntries: 2 } });
   const { late } = withLate(world);

@@ -1,7 +1,6 @@
 import { section } from "./flag-spec.ts";
 
 const IGNORED = { status: "ignored" } as const;
-const REFUSED = { status: "refused" } as const;
 
 function tls(block: "client" | "peer", key: string): { file: string } {
   return { file: `${block}-transport-security.${key}` };
@@ -117,9 +116,9 @@ export const SECURITY_FLAGS = section("Security", [
 
 /** Users and their tokens. */
 export const AUTH_FLAGS = section("Auth", [
-  ["auth-token", "string", "simple", "simple, or jwt with options.", REFUSED],
-  ["bcrypt-cost", "uint", "10", "Cost of password hashes, 4 to 31.", IGNORED],
-  ["auth-token-ttl", "uint", "300", "Seconds that an unused simple token lives.", IGNORED],
+  ["auth-token", "string", "simple", "simple, or jwt with options."],
+  ["bcrypt-cost", "uint", "10", "Cost of password hashes, 4 to 31."],
+  ["auth-token-ttl", "uint", "300", "Seconds that an unused simple token lives."],
 ]);
 
 /** What the member reports about itself. */

@@ -10,6 +10,7 @@ import { parseRetention } from "./retention.ts";
 import { auditRotation } from "./rotation.ts";
 import type { Settings } from "./settings.ts";
 import { isUnspecified, parseUrl } from "../../common/urls.ts";
+import type { AuthSettings } from "./auth-settings.ts";
 
 const BYTES_PER_MEGABYTE = 1024 * 1024;
 
@@ -91,6 +92,7 @@ export function buildConfig(
   settings: Settings,
   cluster: readonly InitialMember[],
   advertised: readonly MemberUrl[],
+  auth: AuthSettings,
 ): MemberConfig {
   const dataDir = path.resolve(dataDirOf(settings));
   const quota = settings.number("quota-backend-bytes");
@@ -122,6 +124,7 @@ export function buildConfig(
     hasExtensiveMetrics: settings.text("metrics") === "extensive",
     featureGates: settings.gates(),
     ...tlsSettings(settings),
+    ...auth,
     ...raftSettings(settings),
     ...storageSettings(settings),
     ...requestSettings(settings),

@@ -216,7 +216,7 @@ test("a cluster may have several members", () => {
 
 const REFUSED = [
   ["--cipher-suites=toString", 'unexpected TLS cipher suite "toString"'],
-  ["--auth-token=jwt,sign-method=RS256", "--auth-token"],
+
   ["--listen-client-http-urls=http://localhost:2379", "on the same url http://localhost:2379"],
   ["--discovery-cacert=a", "--discovery-cacert"],
 ] as const;
@@ -282,8 +282,6 @@ test("flags that etcd's scripts pass are taken, also those without effect", () =
   const flags = [
     "--warning-apply-duration=1s",
     "--warning-unary-request-duration=0s",
-    "--bcrypt-cost=4",
-    "--auth-token-ttl=60",
     "--downgrade-check-time=1s",
   ];
   assert.equal(warnings(flags).length, flags.length);
@@ -347,4 +345,33 @@ test("--memory-limit takes bytes, or a decimal or binary unit", () => {
     2 ** 30,
   );
   assert.match(reasonOf(["--memory-limit=-1"]), /expected a size such as 512MiB/);
+});
+
+test("auth flags are read, and bad token options stop the start", () => {
+  assert.deepEqual(configOf(["--auth-token-ttl=7"]).authToken, { kind: "simple", ttlMs: 7000 });
+  assert.deepEqual(configOf(["--auth-token="]).authToken, { kind: "none" });
+  const jwt = "--auth-token=jwt,sign-method=ES256";
+  assert.deepEqual(configOf([`${jwt},priv-key=a,pub-key=b,ttl=2m`]).authToken, {
+    kind: "jwt",
+    signMethod: "ES256",
+    privateKeyFile: "a",
+    publicKeyFile: "b",
+    ttlMs: 120_000,
+  });
+  assert.match(warnings([`${jwt},x=1`]).join(), /unknown JWT options/);
+  assert.deepEqual(
+    [3, 4, 32].map((cost) => configOf([`--bcrypt-cost=${cost}`]).bcryptCost),
+    [10, 4, 10],
+  );
+  const around = { env: {}, readFile: () => "", hasMember: () => false };
+  for (const flag of [
+    "--auth-token=foo",
+    "--auth-token=jwt,sign-method=none",
+    `${jwt},ttl`,
+    `${jwt},ttl=x`,
+    `${jwt},a=1,a=1`,
+  ]) {
+    const result = interpret([flag], around);
+    assert.match(result.kind === "invalid" ? result.message : "", /invalid auth options/, flag);
+  }
 });

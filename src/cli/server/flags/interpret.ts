@@ -17,6 +17,7 @@ import { logRotation } from "./rotation.ts";
 import { Settings } from "./settings.ts";
 import { validate } from "./validate.ts";
 import type { Value } from "./values.ts";
+import { authSettings } from "./auth-settings.ts";
 
 /** What is needed to read the configuration, besides the command line. */
 export interface Surroundings {
@@ -117,19 +118,22 @@ function fromSettings(
     const mismatch = bootstrapError(settings, cluster.value);
     if (mismatch !== null) return invalid(mismatch, early);
   }
+  const notes = [...early];
+  const auth = authSettings(settings, notes);
+  if ("error" in auth) return invalid(auth.error, early);
   const chosen = settings.text("log-format") === "console" ? "console" : "json";
   const format = settings.isSet("log-format") ? chosen : "auto";
   const rotation = logRotation(settings);
   if ("error" in rotation) return invalid(rotation.error, early);
   return {
     kind: "run",
-    config: buildConfig(settings, cluster.value, advertised.value),
+    config: buildConfig(settings, cluster.value, advertised.value, auth.value),
     log: {
       outputs: settings.list("log-outputs"),
       level: settings.text("log-level"),
       format,
       rotation: rotation.value,
     },
-    notes: [...early, ...ignoredNotes(settings), ...exposureNotes(settings)],
+    notes: [...notes, ...ignoredNotes(settings), ...exposureNotes(settings)],
   };
 }

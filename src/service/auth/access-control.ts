@@ -1,0 +1,167 @@
+/**
+ * Applies the permission rules to calls. There are three moments for that: `admit` for rules that
+ * depend only on the method, `check` when a handler reads, and apply for what goes through the log.
+ */
+import type { Sliced } from "../../base/sliced.ts";
+import type { ByteSpan } from "../../base/span.ts";
+import type { Counter, Metrics } from "../../platform/metrics.ts";
+import { decodeAlarmRequest } from "../../proto/gen/etcdserverpb.ts";
+import type { Call, Wait } from "../../rpc/call.ts";
+import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
+import type { CallId } from "../../rpc/rpc.ts";
+import { ANONYMOUS, type AuthInfo, ROOT } from "../../state/auth/auth-store.ts";
+import type { AuthError } from "../../state/auth/errors.ts";
+import { KeySet } from "../../state/auth/key-set.ts";
+import type { AuthorizedRequest, Authorizer } from "../../state/kv/authorizer.ts";
+import type { RequestError } from "../../state/kv/errors.ts";
+import { Authenticator, type AuthenticatorOptions, type Identity } from "./authenticator.ts";
+
+/** AlarmRequest.AlarmAction.GET. */
+const ALARM_GET = 0;
+/** The errors that refuse a call for its identity or permissions, with their metric labels. */
+const REFUSALS = new Map<RequestError, string>([
+  ["userEmpty", "no_user"],
+  ["invalidAuthToken", "invalid_token"],
+  ["authOldRevision", "old_revision"],
+  ["permissionDenied", "permission_denied"],
+]);
+
+/** True if repeating the call with the same credential cannot help. */
+export function isRefusal({ message }: WireError): boolean {
+  return [...REFUSALS.keys()].some((error) => WIRE_ERRORS[error].message === message);
+}
+
+export interface AccessControlOptions extends AuthenticatorOptions {
+  readonly authorizer: Authorizer;
+  readonly metrics: Metrics;
+}
+
+/** What handlers that read keys need. */
+export type ReadAccess = Pick<AccessControl, "isEnabled" | "check" | "checkGet">;
+
+/** Each check returns the error that the caller must be given, or null if it may proceed. */
+export class AccessControl {
+  readonly authenticator: Authenticator;
+  readonly #options: AccessControlOptions;
+  readonly #refusals: ReadonlyMap<RequestError, Counter>;
+
+  constructor(options: AccessControlOptions) {
+    this.#options = options;
+    this.authenticator = new Authenticator(options);
+    const counters = options.metrics.counters({
+      name: "skein_auth_refusals_total",
+      help: "Requests refused for a missing user, a bad token or a missing permission.",
+      labels: ["reason"],
+    });
+    this.#refusals = new Map([...REFUSALS].map(([error, label]) => [error, counters.with(label)]));
+  }
+
+  get isEnabled(): boolean {
+    return this.#options.authStore.isEnabled;
+  }
+
+  /** Resolves the user of a new call and enforces the method's rule. @throws ProtoError */
+  admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
+    const { access } = call.method;
+    if (!this.isEnabled || access === "none") return null;
+    const wait = this.authenticator.authenticate(call);
+    if (wait !== null) return wait;
+    switch (access) {
+      case "keys":
+      case "perMessage":
+      case "delegated":
+      case "atApply":
+        return null;
+      case "authenticated":
+      case "leaseKeys":
+        return this.#require(call.id, false);
+      case "rootToChange":
+        return this.#require(call.id, decodeAlarmRequest(bytes, start, end).action !== ALARM_GET);
+      case "root":
+        return this.#require(call.id, true);
+      default:
+        return this.refuse("permissionDenied");
+    }
+  }
+
+  /** Checks a request. Call it in the same step that chooses the revision to read. */
+  check(callId: CallId, request: AuthorizedRequest): WireError | null {
+    return this.isEnabled ? this.refuse(this.verdict(callId, request)) : null;
+  }
+
+  /** Like `check`, but does not count a refusal. */
+  verdict(callId: CallId, request: AuthorizedRequest): AuthError | null {
+    if (!this.isEnabled) return null;
+    const info = this.authenticator.identify(callId);
+    if (typeof info === "string") return info;
+    if (info === ANONYMOUS && request.case === "leaseKeepAlive") return "userEmpty";
+    const verdict = this.#options.authorizer.check(info, request);
+    const isKvRead = request.case === "range" || request.case === "txn";
+    return verdict ?? (isKvRead ? this.#checkCaughtUp(info) : null);
+  }
+
+  /** Like `check`, for the get fast path. */
+  checkGet(callId: CallId, key: ByteSpan): WireError | null {
+    const info = this.authenticator.identify(callId);
+    if (typeof info === "string") return this.refuse(info);
+    const verdict = this.#options.authorizer.checkKey(info, "read", key);
+    return this.refuse(verdict ?? this.#checkCaughtUp(info));
+  }
+
+  /** Checks LeaseLeases, in steps. */
+  *checkAllLeases(callId: CallId): Sliced<WireError | null> {
+    const info = this.authenticator.identify(callId);
+    if (typeof info === "string") return this.refuse(info);
+    return this.refuse(yield* this.#options.authorizer.checkAllLeases(info));
+  }
+
+  /** Requires the root role of the token that another member has forwarded. */
+  checkForwarded(token: string | undefined, done: (error: WireError | null) => void): void {
+    if (!this.isEnabled) return done(null);
+    this.authenticator.identifyForwarded(token, (info) => done(this.#checkRoot(info)));
+  }
+
+  /** The keys that the caller may read now; null if it may read all keys. */
+  readableKeys(callId: CallId): KeySet | null {
+    if (!this.isEnabled) return null;
+    const info = this.authenticator.identify(callId);
+    const account =
+      typeof info === "string" ? null : this.#options.authStore.account(info.username);
+    if (account === null) return new KeySet([]);
+    return account.isRoot ? null : account.read;
+  }
+
+  /** The identity for the header of the call's log entry, or the error for a bad token. */
+  proposerOf(callId: CallId): AuthInfo | WireError {
+    const info = this.authenticator.identify(callId);
+    return typeof info === "string" ? this.refuse(info)! : info;
+  }
+
+  /** The identity with which the member revokes expired leases. */
+  root(): AuthInfo {
+    const { isEnabled, revision } = this.#options.authStore;
+    return isEnabled ? { username: ROOT, authRevision: revision } : ANONYMOUS;
+  }
+
+  /** Returns the client's form of an error, and counts it if it is a refusal. */
+  refuse(error: RequestError | null): WireError | null {
+    if (error === null) return null;
+    if (this.isEnabled) this.#refusals.get(error)?.add(1);
+    return WIRE_ERRORS[error];
+  }
+
+  #require(callId: CallId, needsRoot: boolean): WireError | null {
+    const info = this.authenticator.identify(callId);
+    if (needsRoot || typeof info === "string") return this.#checkRoot(info);
+    return info === ANONYMOUS ? this.refuse("userEmpty") : null;
+  }
+
+  #checkRoot(info: Identity): WireError | null {
+    return this.refuse(typeof info === "string" ? info : this.#options.authorizer.checkRoot(info));
+  }
+
+  /** A JWT with a later auth revision proves that this member's permissions are out of date. */
+  #checkCaughtUp({ authRevision }: AuthInfo): AuthError | null {
+    return authRevision > this.#options.authStore.revision ? "authOldRevision" : null;
+  }
+}

@@ -1,0 +1,65 @@
+import { type ByteSpan, compareSpans, newSpan } from "../../base/span.ts";
+import { compareBytes } from "../../base/text.ts";
+import { isOpenEnded, type KeyRange } from "./permissions.ts";
+
+/** The keys in [start, end). A null `end` means no upper bound. */
+interface Interval {
+  readonly start: ByteSpan;
+  end: ByteSpan | null;
+}
+
+/**
+ * The union of some key ranges. For example, [a, c) and [c, e) together contain [b, d).
+ *
+ * Invariant: the intervals are sorted, and no two of them overlap or touch.
+ */
+export class KeySet {
+  readonly #intervals: Interval[] = [];
+
+  constructor(ranges: readonly KeyRange[]) {
+    for (const range of ranges.toSorted((a, b) => compareBytes(a.key, b.key))) {
+      // Old etcd versions stored ranges with an empty key. etcd 3.7 grants nothing for them.
+      if (range.key.length === 0) continue;
+      const next = { start: newSpan(range.key), end: endOf(range) };
+      const last = this.#intervals.at(-1);
+      if (last === undefined || !reaches(last, next.start)) this.#intervals.push(next);
+      else if (!reaches(last, next.end)) last.end = next.end;
+    }
+  }
+
+  /** True if the set contains `key`. Allocates nothing. */
+  has(key: ByteSpan): boolean {
+    return this.#find(key) !== null;
+  }
+
+  /** True if the set contains the whole range. As in etcd, an inverted range counts as its key. */
+  covers(range: KeyRange): boolean {
+    const interval = this.#find(newSpan(range.key));
+    return interval !== null && (range.rangeEnd.length === 0 || reaches(interval, endOf(range)));
+  }
+
+  #find(key: ByteSpan): Interval | null {
+    const intervals = this.#intervals;
+    let low = 0;
+    let high = intervals.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (compareSpans(intervals[middle]!.start, key) <= 0) low = middle + 1;
+      else high = middle;
+    }
+    if (low === 0) return null;
+    const found = intervals[low - 1]!;
+    return found.end === null || compareSpans(key, found.end) < 0 ? found : null;
+  }
+}
+
+function reaches({ end }: Interval, bound: ByteSpan | null): boolean {
+  return end === null || (bound !== null && compareSpans(bound, end) <= 0);
+}
+
+function endOf({ key, rangeEnd }: KeyRange): ByteSpan | null {
+  if (rangeEnd.length > 0) return isOpenEnded(rangeEnd) ? null : newSpan(rangeEnd);
+  const successor = new Uint8Array(key.length + 1);
+  successor.set(key);
+  return newSpan(successor);
+}
