@@ -45,8 +45,11 @@ export interface HttpResponse {
   abort(): void;
   /** Makes the client pause its body. Data that is in flight may still be delivered. */
   holdInput(isHeld: boolean): void;
-  /** HTTP/1.1 only, instead of `begin`: `write` and `onBody` now carry the raw connection. */
-  upgrade?(): void;
+  /**
+   * HTTP/1.1 only, instead of `begin`: `write` and `onBody` now carry the raw connection. The
+   * connection is charged for `bufferedBytes`, the input that the new protocol keeps.
+   */
+  upgrade?(bufferedBytes: () => number): void;
 }
 
 /** Receives the events of a request until its response has ended. */

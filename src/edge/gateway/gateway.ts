@@ -7,7 +7,6 @@ import type {
   HttpRequest,
   HttpResponse,
 } from "../../platform/http.ts";
-import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Resources } from "../../platform/sched/resources.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import type { RpcMethod } from "../../rpc/methods.ts";
@@ -32,11 +31,7 @@ export interface GatewayOptions extends Resources {
   /** All gateway calls share one `maxConcurrentStreams`; further calls wait. */
   readonly limits: Pick<GrpcLimits, "maxMessageBytes" | "maxConcurrentStreams">;
   /** See `platform/node/websocket.ts`. */
-  readonly overWebSocket: (
-    inner: HttpHandler,
-    memory: MemoryAccount,
-    messageBytesMax: number,
-  ) => HttpHandler;
+  readonly overWebSocket: (inner: HttpHandler, messageBytesMax: number) => HttpHandler;
 }
 
 /** Routes requests to methods. The `gateway` account bounds its memory. */
@@ -83,7 +78,7 @@ export class Gateway {
     if (response.upgrade !== undefined && isWebSocket(request.headers)) {
       const inner: HttpHandler = (handshake, tunnel) =>
         this.handle(path, tunneledRequest(handshake), tunnel, cors);
-      return this.#overWebSocket(inner, context.memory, context.jsonBytesMax)(request, response);
+      return this.#overWebSocket(inner, context.jsonBytesMax)(request, response);
     }
     if (path === OPENAPI_PATH && request.method === "GET") {
       this.#openApi ??= JSON.stringify(openApiDocument(context.dispatcher.methods));

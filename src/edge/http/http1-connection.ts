@@ -17,6 +17,8 @@ import { HEAD_TOO_LONG, MessageReader } from "../../wire/http1/message-reader.ts
 
 /** Reading stops above this much unparsed input. Below it, a disconnect is still noticed. */
 const UNPARSED_BYTES_MAX = 16 * 1024;
+/** Input parsed in one step: about 2 ms if it consists of the smallest chunks or frames. */
+const SLICE_BYTES = 16 * 1024;
 /** Less output than this waits for the end of the event-loop iteration, to leave in one write. */
 const COALESCED_CHARACTERS_MAX = 16 * 1024;
 
@@ -50,6 +52,7 @@ export class Http1Connection implements SocketHandler {
   #response: Http1Response | null = null;
   #listener: HttpListener | null = null;
   #headBytes = 0;
+  #bufferedBytes = (): number => this.#reader.bufferedBytes;
   #unparsed: Uint8Array | null = null;
   #output = "";
   #isInBody = false;
@@ -124,7 +127,7 @@ export class Http1Connection implements SocketHandler {
   charge(): void {
     if (this.#state === "closed") return;
     const { memory } = this.owner;
-    const inputBytes = this.#headBytes + this.#reader.bufferedBytes + (this.#unparsed?.length ?? 0);
+    const inputBytes = this.#headBytes + this.#bufferedBytes() + (this.#unparsed?.length ?? 0);
     const moreBytes = inputBytes + this.#socket.queuedBytes() - this.chargedBytes;
     memory.take(moreBytes);
     this.chargedBytes += moreBytes;
@@ -148,8 +151,9 @@ export class Http1Connection implements SocketHandler {
   }
 
   /** Stops parsing HTTP. All further input goes to the listener. */
-  upgrade(): void {
+  upgrade(bufferedBytes: () => number): void {
     this.#state = "upgraded";
+    this.#bufferedBytes = bufferedBytes;
   }
 
   /** The current response is complete. The rest of its request is discarded. */
@@ -168,11 +172,12 @@ export class Http1Connection implements SocketHandler {
     return this.#response === null && !this.#isBlocked;
   }
 
-  /** Parses up to the end of one request, and returns the rest. */
+  /** Parses one slice, at most to the end of a request, and returns the rest. */
   #consume(bytes: Uint8Array): Uint8Array | null {
-    let count = bytes.length;
+    const slice = bytes.length > SLICE_BYTES ? bytes.subarray(0, SLICE_BYTES) : bytes;
+    let count = slice.length;
     if (this.#state === "upgraded") this.#listener?.onBody(bytes, 0, count);
-    else count = this.#reader.pushMessage(bytes, 0);
+    else count = this.#reader.pushMessage(slice, 0);
     return count === bytes.length || this.#isOver ? null : bytes.subarray(count);
   }
 
@@ -329,10 +334,10 @@ class Http1Response implements HttpResponse {
     this.connection?.holdInput(isHeld);
   }
 
-  upgrade(): void {
+  upgrade(bufferedBytes: () => number): void {
     this.hasBegun = true;
     this.#keepsAlive = false;
-    this.connection?.upgrade();
+    this.connection?.upgrade(bufferedBytes);
   }
 
   #writeHead(status: number, headers: HttpHeaders, framing: string): void {

@@ -4,6 +4,8 @@ import { type Head, parseHead } from "./head.ts";
 const HEAD_BYTES_MAX = 64 * 1024;
 /** Maximum length of a chunk-size line or trailer line. */
 const LINE_BYTES_MAX = 1024;
+/** What V8 needs to join two strings. It matters for a head that arrives byte by byte. */
+const PIECE_OVERHEAD_BYTES = 64;
 
 /** Maximum hexadecimal digits in a chunk size, so that the value stays below 2^53. */
 const SIZE_DIGITS_MAX = 12;
@@ -38,6 +40,8 @@ export class MessageReader {
   /** Bytes that are left of the body or of the chunk. */
   #leftBytes = 0;
   #messageCount = 0;
+  /** The number of strings that `#head` and `#line` were joined from. */
+  #pieceCount = 0;
 
   /** `isClient`: the messages are responses, whose bodies may end with the stream. */
   constructor(handler: MessageHandler, isClient: boolean) {
@@ -45,9 +49,9 @@ export class MessageReader {
     this.#isClient = isClient;
   }
 
-  /** Bytes that are kept of an incomplete head or line. */
+  /** The memory that an incomplete head or line takes. */
   get bufferedBytes(): number {
-    return this.#head.length + this.#line.length;
+    return this.#head.length + this.#line.length + this.#pieceCount * PIECE_OVERHEAD_BYTES;
   }
 
   /** Reads the next bytes of the connection. */
@@ -145,10 +149,12 @@ export class MessageReader {
       return end;
     }
     this.#line += latin1(bytes, at, end);
+    this.#pieceCount += 1;
     if (feed < 0) return end;
     const line = this.#line.replace(/\r?\n$/u, "");
     this.#line = "";
     this.#take(line);
+    if (this.#head === "") this.#pieceCount = 0;
     return end;
   }
 

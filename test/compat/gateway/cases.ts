@@ -56,7 +56,7 @@ const LARGE = [
   post("kv/range", { key: b }),
   post("kv/range", { ...ALL, limit: 2 }),
   post("kv/txn", { success: [{ request_range: ALL }, { request_range: ALL }] }),
-  post("watch", { create_request: { ...ALL, start_revision: 5, prev_kv: true } }, { lines: 2 }),
+  post("watch", { create_request: { ...ALL, start_revision: 7, prev_kv: true } }, { lines: 2 }),
   post("kv/put", { key: b, value: valueOf(1_600_000) }),
   post("kv/put", { key: b, value: valueOf(2_200_000) }),
   post("kv/deleterange", { key: b, range_end: z, prev_kv: true }),

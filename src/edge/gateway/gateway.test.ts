@@ -1,0 +1,243 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { overWebSocket } from "../../platform/node/websocket.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
+import { encode, parse } from "../../proto/testing/json.ts";
+import { METHODS } from "../../rpc/methods.ts";
+import { PartsSource } from "../../rpc/parts.ts";
+import { Code } from "../../rpc/rpc.ts";
+import { BusyClock } from "../../sim/world/busy-clock.ts";
+import { VirtualClock } from "../../sim/world/clock.ts";
+import { GrpcCounters } from "../grpc/counters.ts";
+import { grpcLimits } from "../grpc/limits.ts";
+import { Http1Server } from "../http/http1-server.ts";
+import { socketPair } from "../testing/memory-socket.ts";
+import { dispatcherFor, StubService } from "../testing/stub-service.ts";
+import { Gateway } from "./gateway.ts";
+
+const MIB = 1024 * 1024;
+const KV = { key: "YQ==", value: "AAAA".repeat(MIB / 8) };
+const RANGE = JSON.stringify({ kvs: [KV, KV, KV], count: "3" });
+const EVENT = JSON.stringify({ events: [{ kv: KV }] });
+
+function post(path: string, body = "", headers = ""): string {
+  const length = `Content-Length: ${body.length}\r\n`;
+  return `POST /v3/${path} HTTP/1.1\r\nHost: x\r\n${headers}${length}\r\n${body}`;
+}
+
+/** The chunks of a response whose body has no CRLF. */
+function chunksOf(text: string): string[] {
+  const lines = text.slice(text.indexOf("\r\n\r\n") + 4).split("\r\n");
+  return lines.filter((_, i) => i % 2 === 1);
+}
+
+/** A gateway over HTTP/1.1 with a stub service, in virtual time. */
+function setUp(maxConcurrentStreams?: number, clock: VirtualClock = new VirtualClock()) {
+  const service = Object.assign(new StubService(), { methods: METHODS });
+  const memory = new MemoryBudget(Infinity, { http: MIB, gateway: 2 * MIB });
+  const resources = { clock, memory, scheduler: new Scheduler(clock) };
+  const dispatcher = dispatcherFor(service, clock);
+  const counters = new GrpcCounters(METHODS);
+  const limits = grpcLimits({ maxConcurrentStreams });
+  const gateway = new Gateway({ ...resources, dispatcher, counters, limits, overWebSocket });
+  const server = new Http1Server(resources);
+  const connect = (request: string) => {
+    const [socket, served] = socketPair(clock);
+    Object.assign(served, { tls: { commonName: "root" } });
+    const write = (text: string): void => {
+      socket.write(Buffer.from(text, "latin1"));
+      clock.runFor(0);
+    };
+    const client = { socket, write, text: "" };
+    const onData = (chunk: Uint8Array): void => void (client.text += Buffer.from(chunk).toString());
+    socket.attach({ onData, onDrain() {}, onEnd: () => socket.destroy(), onClose() {} });
+    served.attach(
+      server.accept(served, (head, response) => gateway.handle(head.target, head, response, []))!,
+    );
+    write(request);
+    return client;
+  };
+  const encoded = new Map<string, Uint8Array>();
+  /** Answers the newest call with a pulled message. */
+  const pull = (type: "Range" | "Watch", json: string): void => {
+    const name = `etcdserverpb.${type}Response`;
+    const bytes = encoded.get(json) ?? encode(name, parse(name, json));
+    encoded.set(json, bytes);
+    const method = type === "Range" ? "replyFrom" : "sendFrom";
+    service.sink[method](service.callIds.at(-1)!, bytes.length, new PartsSource([bytes], () => {}));
+  };
+  const assertFreed = (): void => {
+    server.close();
+    assert.deepEqual(
+      [memory.usedBytes, dispatcher.calls.size, dispatcher.calls.pulled.size],
+      [0, 0, 0],
+    );
+  };
+  return { clock, service, memory, server, dispatcher, connect, pull, assertFreed };
+}
+
+test("a request may arrive byte by byte, and a small response leaves in one write", (t) => {
+  const { service, connect, clock } = setUp();
+  const client = connect("");
+  const headers = "Expect: 100-continue\r\nAuthorization: t\r\nGrpc-Metadata-Hasleader: true\r\n";
+  for (const char of post("kv/put", '{"key":"YQ=="}', headers)) client.write(char);
+  assert.equal(client.text, "HTTP/1.1 100 Continue\r\n\r\n");
+  assert.deepEqual(service.events, ["request 0 \n\x01a"]);
+  const callId = service.callIds[0]!;
+  assert.equal(service.sink.metadata(callId, "authorization"), "t");
+  assert.equal(service.sink.metadata(callId, "hasleader"), "true");
+  assert.equal(service.sink.caller(callId).tlsIdentity, null);
+  const { mock } = t.mock.method(client.socket.other!, "write");
+  service.reply(callId, "");
+  clock.runFor(0);
+  assert.equal(mock.callCount(), 1);
+  const date = new Date(clock.wallMs()).toUTCString();
+  assert.ok(client.text.endsWith(`Date: ${date}\r\nContent-Length: 2\r\n\r\n{}`), client.text);
+});
+
+test("ambiguous framing never reaches the service", () => {
+  const { service, connect } = setUp();
+  for (const header of [
+    "Transfer-Encoding: chunked",
+    "Content-Length : 0",
+    "Content-Length: 0",
+    " A: b",
+    "A: \rb",
+  ]) {
+    const client = connect(post("kv/put", "{}", `${header}\r\n`) + post("kv/put"));
+    assert.match(client.text, /^HTTP\/1.1 400 /, header);
+  }
+  assert.deepEqual(service.events, []);
+});
+
+test("calls share one stream limit, wait in order, and end on a disconnect or deadline", () => {
+  const { service, connect, clock, assertFreed } = setUp(1);
+  const watch = connect(post("watch"));
+  const expired = connect(post("kv/put", "", "Grpc-Timeout: 1S\r\n"));
+  connect(post("kv/put")).socket.destroy();
+  const lock = connect(post("lock/lock", '{"name":"YQ=="}'));
+  connect(post("lease/keepalive", '{"ID":65}'));
+  clock.runFor(2000);
+  assert.match(expired.text, /^HTTP\/1.1 504 [^]*\n\{"code":4,/);
+  assert.deepEqual(service.events.splice(0).slice(1), ["halfClose 0"]);
+  watch.socket.end();
+  clock.runFor(0);
+  assert.deepEqual(service.events.splice(0), ["cancel 0", "request 1 \n\x01a"]);
+  lock.socket.destroy();
+  clock.runFor(0);
+  assert.deepEqual(service.events.slice(2), ["message 2 \bA", "halfClose 2"]);
+  assertFreed();
+});
+
+test("a large response is converted only as fast as the client reads", () => {
+  const { connect, clock, pull, memory, dispatcher } = setUp();
+  const client = connect(post("kv/range"));
+  client.socket.pause();
+  pull("Range", RANGE);
+  clock.runFor(0);
+  assert.ok(memory.usedBytes > 0 && memory.usedBytes < MIB / 8);
+  client.socket.resume();
+  clock.runFor(0);
+  assert.ok(chunksOf(client.text).join("") === RANGE);
+  assert.equal(dispatcher.calls.size, 0);
+});
+
+test("a deadline in the middle of a response leaves it visibly incomplete", () => {
+  const { connect, clock, pull, assertFreed } = setUp();
+  const client = connect(post("kv/range", "", "Grpc-Timeout: 1S\r\n"));
+  client.socket.pause();
+  pull("Range", RANGE);
+  clock.runFor(2000);
+  client.socket.resume();
+  clock.runFor(0);
+  assert.ok(client.socket.destroyed && client.text.endsWith("AAAA\r\n"));
+  assertFreed();
+});
+
+test("each message of a stream is one chunk, and nothing overtakes a large one", () => {
+  const { connect, clock, pull, service, assertFreed } = setUp();
+  const client = connect(post("watch"));
+  pull("Watch", EVENT);
+  service.send(service.callIds[0]!, "");
+  service.sink.finish(service.callIds[0]!, Code.unavailable, "x");
+  clock.runFor(0);
+  const [large, ...rest] = chunksOf(client.text);
+  assert.ok(large === `{"result":${EVENT}}\n`);
+  assert.deepEqual(rest, ['{"result":{}}\n', '{"error":{"code":14,"message":"x"}}\n', ""]);
+  assertFreed();
+});
+
+test("stalled readers, heads and WebSocket messages are shed before an idle watch", async () => {
+  const { connect, clock, pull, memory, server, assertFreed } = setUp();
+  const watch = connect(post("watch"));
+  const handshake =
+    "GET /v3/watch HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n" +
+    `Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: ${"A".repeat(22)}==\r\n\r\n`;
+  for (let i = 0; i < 30; i++) {
+    connect(post("kv/range")).socket.pause();
+    pull("Range", RANGE);
+    connect(`POST / HTTP/1.1\r\nA: ${"a".repeat(60_000)}`);
+    assert.match(
+      connect(`${handshake}\x81\xfe\xff\xff${"a".repeat(60_000)}`).text,
+      /^HTTP\/1.1 101/,
+    );
+    await setImmediate();
+    clock.runFor(0);
+    assert.ok(memory.usedBytes <= MIB);
+  }
+  assert.ok(server.connections < 20 && !watch.socket.destroyed);
+  assertFreed();
+});
+
+test("half-sent bodies block no small request, and large ones only for 5 s", () => {
+  const { connect, clock, service, memory, assertFreed } = setUp();
+  service.onRequest = (_, callId) => service.reply(callId, "");
+  const large = post("kv/put", `{"key":"${"A".repeat(100_000)}"}`);
+  const stalled = Array.from({ length: 30 }, () => connect(large.slice(0, -5)));
+  assert.ok(memory.usedBytes < 2.1 * MIB);
+  assert.match(connect(large).text, /^HTTP\/1.1 429 /);
+  assert.match(connect(post("kv/put", "{}")).text, /^HTTP\/1.1 200 /);
+  clock.runFor(5000);
+  assert.match(connect(large).text, /^HTTP\/1.1 200 /);
+  assert.match(stalled[0]!.text, /^HTTP\/1.1 429 [^]*stalled/);
+  assertFreed();
+});
+
+test("size and depth are limited, and the connection stays usable", () => {
+  const { connect, service } = setUp();
+  service.onRequest = (_, callId) => service.reply(callId, "");
+  const nested = (levels: number): string =>
+    post("kv/txn", `${'{"success":[{"request_txn":'.repeat(levels)}{}${"}]}".repeat(levels)}`);
+  const client = connect(
+    post("kv/put", `{"key":"${"A".repeat(5 * MIB)}"}`) + nested(334) + nested(333),
+  );
+  assert.match(client.text, / 429 [^]*--max-request-bytes[^]* 400 [^]*max depth[^]* 200 /);
+});
+
+test("a large request is converted over many event-loop iterations", () => {
+  const clock = new BusyClock(0.6);
+  const { connect, service } = setUp(undefined, clock);
+  const request = post("kv/txn", `{"success":[${"{},".repeat(100_000)}{}]}`);
+  connect(request.slice(0, -1)).socket.write(Buffer.from("}"));
+  let steps = 0;
+  for (; service.events.length === 0 && steps < 1000; steps++) clock.step(0);
+  assert.deepEqual(service.events, ["request 0 200002 bytes"]);
+  assert.ok(steps > 30, `${steps} steps`);
+});
+
+test("a graceful shutdown waits for calls in flight, but not for idle connections", () => {
+  const { connect, service, server, clock } = setUp();
+  const [idle, busy] = [connect(""), connect(post("kv/put"))];
+  // Unlike a kernel, the test socket would drop accepted bytes when it is closed.
+  Object.assign(busy.socket.other!, { capacityBytes: 0 });
+  let isDrained = false;
+  server.shutdown(() => (isDrained = true));
+  clock.runFor(0);
+  assert.deepEqual([idle.socket.destroyed, isDrained], [true, false]);
+  service.reply(service.callIds[0]!, "");
+  clock.runFor(0);
+  assert.match(busy.text, /^HTTP\/1.1 200 [^]*Connection: close/);
+  assert.ok(isDrained);
+});
