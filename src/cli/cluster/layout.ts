@@ -18,12 +18,22 @@ export interface MemberPorts {
 /**
  * Chooses ports for `count` members: those saved in `dir`, else the default ports if all are free,
  * else any free ports.
- * @throws UsageError if `dir` belongs to a cluster of another size.
+ * @throws UsageError if `dir` belongs to a cluster of another size, or with another scheme.
  */
-export async function layOut(count: number, dir: string): Promise<readonly MemberPorts[]> {
+export async function layOut(
+  count: number,
+  dir: string,
+  usesTls: boolean,
+): Promise<readonly MemberPorts[]> {
   const file = path.join(dir, FILE);
   if (existsSync(file)) {
-    const layout = JSON.parse(readFileSync(file, "utf8")) as readonly MemberPorts[];
+    const layout = JSON.parse(readFileSync(file, "utf8")) as (MemberPorts & {
+      usesTls?: boolean;
+    })[];
+    if ((layout[0]?.usesTls ?? false) !== usesTls) {
+      const how = usesTls ? "without" : "with";
+      throw new UsageError(`${dir} was created ${how} --tls; do the same or use another directory`);
+    }
     if (layout.length === count) return layout;
     throw new UsageError(
       `${dir} is of a cluster of ${layout.length}; use that size or another directory`,
@@ -31,13 +41,8 @@ export async function layOut(count: number, dir: string): Promise<readonly Membe
   }
   const layout = (await defaultLayout(count)) ?? (await freeLayout(count));
   // Members know each other by their addresses, so these must stay the same.
-  writeFileSync(file, JSON.stringify(layout));
+  writeFileSync(file, JSON.stringify(layout.map((ports) => ({ ...ports, usesTls }))));
   return layout;
-}
-
-/** Whether `dir` belongs to a cluster from an earlier run. */
-export function hasLayout(dir: string): boolean {
-  return existsSync(path.join(dir, FILE));
 }
 
 async function defaultLayout(count: number): Promise<readonly MemberPorts[] | null> {

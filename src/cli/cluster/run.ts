@@ -64,7 +64,7 @@ async function newMembers(
   dir: string,
   security: Security,
 ): Promise<readonly LocalMember[]> {
-  const layout = await layOut(size, dir);
+  const layout = await layOut(size, dir, security.scheme === "https");
   const cluster = layout
     .map(({ name, peerPort }) => `${name}=${security.scheme}://127.0.0.1:${peerPort}`)
     .join(",");

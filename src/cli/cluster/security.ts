@@ -1,7 +1,5 @@
 import { existsSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { UsageError } from "../common/flags.ts";
-import { hasLayout } from "./layout.ts";
 
 /** The CA's key is not saved, so the certificates must outlast any local experiment. */
 const VALIDITY_DAYS = 3650;
@@ -13,19 +11,11 @@ export interface Security {
   readonly clientFlags: readonly string[];
 }
 
-/**
- * With `usesTls`, creates a CA and certificates in `dir/tls` on the first run.
- * @throws UsageError if an earlier run chose otherwise, because members store their peer URLs.
- */
+/** With `usesTls`, creates a CA and certificates in `dir/tls` unless they exist. */
 export async function prepareSecurity(dir: string, usesTls: boolean): Promise<Security> {
   const file = (name: string): string => path.resolve(dir, "tls", name);
-  const hasCertificates = existsSync(file("ca.crt"));
-  if (hasLayout(dir) && hasCertificates !== usesTls) {
-    const how = hasCertificates ? "with" : "without";
-    throw new UsageError(`${dir} was created ${how} --tls; do the same or use another directory`);
-  }
   if (!usesTls) return { scheme: "http", serverFlags: [], clientFlags: [] };
-  if (!hasCertificates) await createCertificates(file);
+  if (!existsSync(file("ca.crt"))) await createCertificates(file);
   return {
     scheme: "https",
     serverFlags: ["--", "--peer-"].flatMap((prefix) => [

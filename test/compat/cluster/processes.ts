@@ -35,15 +35,15 @@ function programOf(maker: Maker): ServerProgram {
   return { label: "etcd 3.7.1", command, prefix: [] };
 }
 
-function newProcess(dir: string, id: string, maker: Maker, ports: readonly number[]): Process {
+function newProcess(dir: string, id: string, maker: Maker, urls: readonly string[]): Process {
   const dataDir = path.join(dir, id);
-  const [clientUrl, peerUrl] = ports.map((port) => `http://127.0.0.1:${port}`) as [string, string];
+  const [clientUrl, peerUrl] = urls as [string, string];
   const args = [
     ...["--name", id, "--data-dir", dataDir, "--log-level", "warn"],
     ...["--listen-client-urls", clientUrl, "--advertise-client-urls", clientUrl],
     ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl],
   ];
-  const [name, endpoint] = [`${id} (${maker})`, clientUrl.slice("http://".length)];
+  const [name, endpoint] = [`${id} (${maker})`, new URL(clientUrl).host];
   const where = { endpoint, peerUrl, dataDir };
   return { id, name, maker, ...where, args, initialCluster: "", child: null, log: "" };
 }
@@ -55,6 +55,10 @@ function initialClusterOf(members: readonly Process[]): string {
 /** Options of `ProcessCluster.start`. `newcomers`: number of members that are not started yet. */
 export interface StartOptions {
   readonly newcomers?: number;
+  /** Default: the program of the first member. */
+  readonly newcomerMaker?: Maker;
+  /** Of all client and peer URLs. With https, `flags` must name the certificates. */
+  readonly scheme?: "http" | "https";
   readonly flags?: readonly string[];
 }
 
@@ -70,17 +74,17 @@ export class ProcessCluster {
 
   /**
    * Starts a member for each of `makers`, without waiting until they serve. The `newcomers` come
-   * last in `members`; they are only prepared and run the same program as the first member.
+   * last in `members`; they are only prepared.
    */
   static async start(
     makers: readonly Maker[],
-    { newcomers = 0, flags = [] }: StartOptions = {},
+    { newcomers = 0, newcomerMaker = makers[0]!, scheme = "http", flags = [] }: StartOptions = {},
   ): Promise<ProcessCluster> {
     const dir = mkdtempSync(path.join(tmpdir(), "skein-cluster-"));
-    const all = [...makers, ...Array.from({ length: newcomers }, () => makers[0]!)];
-    const ports = await freePorts(2 * all.length);
+    const all = [...makers, ...Array.from({ length: newcomers }, () => newcomerMaker)];
+    const urls = (await freePorts(2 * all.length)).map((port) => `${scheme}://127.0.0.1:${port}`);
     const members = all.map((maker, at) => {
-      const member = newProcess(dir, `m${at}`, maker, ports.splice(0, 2));
+      const member = newProcess(dir, `m${at}`, maker, urls.splice(0, 2));
       return { ...member, args: [...member.args, ...flags] };
     });
     const first = members.slice(0, makers.length);

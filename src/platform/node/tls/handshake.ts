@@ -18,6 +18,10 @@ import { SecureSocket } from "./socket.ts";
 /** The time from the TCP connection to the end of all checks, as in etcd. */
 export const HANDSHAKE_TIMEOUT_MS = 10_000;
 
+/** An unverified certificate can carry 100 KB of names, which must not reach the log. */
+const LOGGED_NAMES_MAX = 16;
+const NAME_LENGTH_MAX = 253;
+
 /** The first byte of a ClientHello (RFC 8446 §5.1). No HTTP request begins with it. */
 const HANDSHAKE_RECORD = 22;
 /** An unencrypted record with the fatal alert bad_certificate (RFC 8446 §6). */
@@ -132,11 +136,16 @@ export class Handshake {
   /** What is known about the remote side, with etcd's field names. */
   logFields(): LogFields {
     const certificate = this.#certificate;
+    const names = (type: "DNS" | "IP Address"): string[] | undefined =>
+      certificate &&
+      altNames(certificate, type)
+        .slice(0, LOGGED_NAMES_MAX)
+        .map((name) => name.slice(0, NAME_LENGTH_MAX));
     return {
       "remote-addr": this.#raw.remoteAddress,
       "server-name": this.#stream?.servername || "",
-      "ip-addresses": certificate && altNames(certificate, "IP Address"),
-      "dns-names": certificate && altNames(certificate, "DNS"),
+      "ip-addresses": names("IP Address"),
+      "dns-names": names("DNS"),
     };
   }
 

@@ -1,0 +1,357 @@
+import assert from "node:assert/strict";
+import { createPrivateKey, randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import net from "node:net";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { after, test } from "node:test";
+import tls from "node:tls";
+import type { ByteSocket } from "../../network.ts";
+import { CIPHER_SUITES, type TlsConfig, TlsFileError } from "../../tls.ts";
+import { HANDSHAKE_TIMEOUT_MS } from "./handshake.ts";
+import { TestAuthority } from "./testing/authority.ts";
+import { attach, TlsRig } from "./testing/rig.ts";
+
+const DAY_MS = 86_400_000;
+const dir = mkdtempSync(path.join(tmpdir(), "skein-tls-"));
+after(() => rmSync(dir, { recursive: true }));
+
+function file(content: string | Buffer): string {
+  const name = path.join(dir, randomBytes(8).toString("hex"));
+  writeFileSync(name, content);
+  return name;
+}
+
+const ca = await TestAuthority.create(dir);
+// The same name as the real CA, so that only the signature differs.
+const otherCa = await TestAuthority.create(dir);
+const intermediate = new TestAuthority(await ca.issue("intermediate", { isAuthority: true }));
+const good = await ca.issue("good");
+const stranger = await otherCa.issue("good");
+const leaf = await intermediate.issue("leaf");
+const chained = { key: leaf.key, cert: leaf.cert + intermediate.own.cert };
+const MUTUAL = { ...(await ca.issue("server")), trustedCaFile: ca.own.certFile };
+
+function connect({ port }: TlsRig, options: tls.ConnectionOptions): tls.TLSSocket {
+  return tls.connect({ host: "127.0.0.1", port, ca: ca.own.cert, ...options });
+}
+
+/** Whether the server answers before the connection closes. */
+function echoes(socket: net.Socket): Promise<boolean> {
+  return new Promise((resolve) => {
+    if (socket.destroyed) return resolve(false);
+    socket.once("data", () => resolve(true)).once("close", () => resolve(false));
+    socket.on("error", () => socket.destroy()).write("ping");
+  });
+}
+
+type Pair = { cert: string; key: string };
+const REJECTED: readonly [string, Pair, TlsConfig, RegExp][] = [
+  ["a wrong CA", stranger, {}, /unknown authority/],
+  ["an expired certificate", await ca.issue("old", { days: -1 }), {}, /has expired/],
+  ["a revoked certificate", good, { crlFile: file(await ca.revoke(leaf, good)) }, /revoked/],
+  [
+    "a revoked intermediate CA",
+    chained,
+    { crlFile: file(await ca.revoke(intermediate.own)) },
+    /revoked/,
+  ],
+  [
+    "a wrong SAN",
+    await ca.issue("127.0.0.1", { hosts: ["10.0.0.1"] }),
+    {},
+    /valid for 10.0.0.1, not 127.0.0.1/,
+  ],
+  [
+    "a CN that is not allowed",
+    good,
+    { allowedCommonNames: ["goo", "Good"] },
+    /authentication failed/,
+  ],
+  [
+    "a host that is not allowed",
+    good,
+    { allowedHostnames: ["good", "::1"] },
+    /authentication failed/,
+  ],
+];
+
+for (const maxVersion of ["TLS1.2", "TLS1.3"] as const) {
+  for (const [name, pair, config, reason] of REJECTED) {
+    test(`${maxVersion}: ${name} is rejected when accepting and when dialling`, async (t) => {
+      const rig = await TlsRig.open(
+        t,
+        { ...MUTUAL, ...config, maxVersion },
+        { checksRemoteAddress: true },
+      );
+      assert.equal(await echoes(connect(rig, pair)), false);
+      assert.match(await rig.nextWarning(), reason);
+      assert.deepEqual(rig.accepted, []);
+      const remote = await TlsRig.open(t, { certFile: file(pair.cert), keyFile: file(pair.key) });
+      assert.ok((await rig.dial(remote.port)) instanceof Error);
+      assert.match(await rig.nextWarning(), reason);
+    });
+  }
+
+  test(`${maxVersion}: a trusted CA alone requires a certificate for clients`, async (t) => {
+    const rig = await TlsRig.open(t, { ...MUTUAL, maxVersion });
+    assert.equal(await echoes(connect(rig, {})), false);
+    assert.match(await rig.nextWarning(), /^rejected connection on peer endpoint.*didn't provide/);
+    const serverOnly = await ca.issue("server", { usages: ["serverAuth"] });
+    assert.equal(await echoes(connect(rig, serverOnly)), false);
+    assert.match(await rig.nextWarning(), /incompatible key usage/);
+  });
+
+  test(`${maxVersion}: a saved session does not bypass a new CRL or CA`, async (t) => {
+    const files = { crlFile: file(await ca.revoke()), trustedCaFile: file(ca.own.cert) };
+    const rig = await TlsRig.open(t, { ...MUTUAL, ...files, maxVersion });
+    let session: Buffer | undefined;
+    const first = connect(rig, good).on("session", (ticket) => void (session = ticket));
+    assert.ok(await echoes(first));
+    const second = connect(rig, { ...good, session });
+    assert.ok(await echoes(second));
+    assert.equal(second.isSessionReused(), false);
+    const list = (await ca.revoke(good)).toString("base64");
+    writeFileSync(files.crlFile, `-----BEGIN X509 CRL-----\n${list}\n-----END X509 CRL-----\n`);
+    assert.equal(await echoes(connect(rig, { ...good, session })), false);
+    writeFileSync(files.crlFile, await ca.revoke());
+    writeFileSync(files.trustedCaFile, otherCa.own.cert);
+    assert.equal(await echoes(connect(rig, { ...good, session })), false);
+    assert.ok(await echoes(connect(rig, stranger)));
+    assert.ok(await echoes(first));
+  });
+
+  test(`${maxVersion}: peers that reject each other learn the reason`, async (t) => {
+    const strict = await TlsRig.open(t, { ...MUTUAL, maxVersion, allowedCommonNames: ["x"] });
+    const other = await TlsRig.open(t, MUTUAL);
+    await (maxVersion === "TLS1.3" ? strict.dial(other.port) : other.dial(strict.port));
+    assert.match(await other.nextWarning(), /remote error: tls: bad certificate/);
+  });
+}
+
+test("certificates that etcd accepts are accepted", async (t) => {
+  const cases: [Pair, TlsConfig][] = [
+    [chained, { crlFile: file(await ca.revoke(good)) }],
+    [leaf, { trustedCaFile: intermediate.own.certFile }],
+    [good, { allowedCommonNames: ["other", "good"] }],
+    [await ca.issue("no SAN", { hosts: [] }), {}],
+    [await ca.issue("by DNS", { hosts: ["10.0.0.1", "localhost"] }), {}],
+    [
+      await ca.issue("wildcard", { hosts: ["*.test"] }),
+      { allowedHostnames: ["x", "A.test"], skipClientSanVerification: true },
+    ],
+  ];
+  for (const [pair, config] of cases) {
+    const rig = await TlsRig.open(t, { ...MUTUAL, ...config }, { checksRemoteAddress: true });
+    assert.ok(await echoes(connect(rig, pair)), rig.warnings.join());
+  }
+});
+
+test("a DNS SAN must match the remote address, and a wildcard only one dialled label", async (t) => {
+  const wildcard = await ca.issue("localhost", { hosts: ["*.test"] });
+  const rig = await TlsRig.open(t, { ...MUTUAL, ...wildcard }, { checksRemoteAddress: true });
+  assert.equal(await echoes(connect(rig, { ...wildcard, rejectUnauthorized: false })), false);
+  assert.match(await rig.nextWarning(), /does not match any of DNSNames/);
+  for (const name of ["a.b.test", "test", "localhost"]) {
+    assert.ok((await rig.dial(rig.port, name)) instanceof Error, name);
+  }
+});
+
+test("only a verified certificate under client-cert-auth is an identity", async (t) => {
+  const odd = await ca.issue("ann, CN=root");
+  const cases: [Pair, TlsConfig, string | null][] = [
+    [odd, { clientCertAuth: true }, "ann, CN=root"],
+    [await ca.issue(""), { clientCertAuth: true }, ""],
+    [good, {}, null],
+    [stranger, { trustedCaFile: "" }, null],
+  ];
+  for (const [pair, config, commonName] of cases) {
+    const rig = await TlsRig.open(t, { ...MUTUAL, ...config });
+    assert.ok(await echoes(connect(rig, pair)));
+    assert.deepEqual(rig.accepted[0]!.tls, { commonName });
+  }
+});
+
+test("dialling uses the separate client certificate", async (t) => {
+  const rig = await TlsRig.open(t, {
+    ...MUTUAL,
+    clientCertAuth: true,
+    clientCertFile: good.certFile,
+    clientKeyFile: good.keyFile,
+  });
+  const accepted = new Promise<ByteSocket>((resolve) => void (rig.serve = resolve));
+  const dialled = (await rig.dial(rig.port, "localhost")) as ByteSocket;
+  attach(dialled, {});
+  assert.deepEqual([dialled.tls?.commonName, (await accepted).tls?.commonName], ["server", "good"]);
+});
+
+test("plaintext to a TLS port and the reverse fail, with a rate-limited log", async (t) => {
+  const rig = await TlsRig.open(t, MUTUAL);
+  for (let i = 0; i < 5; i++) assert.equal(await echoes(net.connect(rig.port, "127.0.0.1")), false);
+  assert.match(await rig.nextWarning(), /does not look like a TLS handshake/);
+  assert.match(rig.metrics.expose(), /rejected_connections_total\{endpoint="peer"\} 5/);
+  const plain = net.createServer((socket) =>
+    socket
+      .on("error", () => {})
+      .resume()
+      .end("HTTP/1.1 400 Bad Request\r\n\r\n"),
+  );
+  await once(plain.listen(0, "127.0.0.1"), "listening");
+  t.after(() => plain.close());
+  assert.ok((await rig.dial((plain.address() as net.AddressInfo).port)) instanceof Error);
+  assert.match(await rig.nextWarning(), /with peer.*does not look like.*"suppressed":4/);
+});
+
+test("versions, cipher suites and ALPN are enforced, and renegotiation is refused", async (t) => {
+  for (const name of Object.values(CIPHER_SUITES)) {
+    assert.ok(name === null || tls.getCiphers().includes(name.toLowerCase()), String(name));
+  }
+  const old = { ...good, maxVersion: "TLSv1.2" } as const;
+  const modern = await TlsRig.open(t, { ...MUTUAL, minVersion: "TLS1.3" });
+  assert.equal(await echoes(connect(modern, old)), false);
+  const only13 = await TlsRig.open(t, { ...MUTUAL, cipherSuites: ["TLS_AES_128_GCM_SHA256"] });
+  assert.equal(await echoes(connect(only13, old)), false);
+  assert.ok(await echoes(connect(only13, good)));
+  const cipherSuites = ["TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"];
+  const rig = await TlsRig.open(
+    t,
+    { ...MUTUAL, cipherSuites, maxVersion: "TLS1.2" },
+    { offersHttp2: true },
+  );
+  const socket = connect(rig, { ...good, ALPNProtocols: ["http/1.1", "h2"] });
+  assert.ok(await echoes(socket));
+  assert.deepEqual([socket.getCipher().standardName, socket.alpnProtocol], [cipherSuites[0], "h2"]);
+  assert.ok(
+    await new Promise((resolve) => void socket.on("error", resolve).renegotiate({}, resolve)),
+  );
+});
+
+test("invalid files keep the previous ones, and do not delay a revocation", async (t) => {
+  const files = {
+    certFile: file(MUTUAL.cert),
+    keyFile: file(MUTUAL.key),
+    trustedCaFile: file(ca.own.cert),
+    crlFile: file(await ca.revoke()),
+  };
+  const rig = await TlsRig.open(t, files);
+  const established = connect(rig, good);
+  const served = async (): Promise<unknown> => {
+    const socket = connect(rig, good);
+    assert.ok((await echoes(socket)) && (await echoes(established)));
+    return socket.getPeerCertificate().subject.CN;
+  };
+  writeFileSync(files.certFile, good.cert);
+  writeFileSync(files.trustedCaFile, otherCa.own.cert + ca.own.cert.slice(0, 200));
+  writeFileSync(files.crlFile, await intermediate.revoke(leaf));
+  assert.equal(await served(), "server");
+  rmSync(files.crlFile);
+  assert.equal(await echoes(connect(rig, chained)), false);
+  writeFileSync(files.keyFile, good.key);
+  assert.equal(await served(), "good");
+  assert.match(rig.metrics.expose(), /reload_failures_total\{endpoint="peer"\} 3/);
+});
+
+test("an unusable file is named with its flag and a remedy", async (t) => {
+  const encrypted = createPrivateKey(MUTUAL.key).export({
+    type: "pkcs8",
+    format: "pem",
+    cipher: "aes-128-cbc",
+    passphrase: "secret",
+  });
+  const cases = [
+    ["certFile", path.join(dir, "missing"), /--peer-cert-file .*no such file/],
+    ["certFile", good.keyFile, /no PEM certificate/],
+    ["keyFile", good.certFile, /--peer-key-file .*no PEM private key/],
+    ["keyFile", good.keyFile, /does not match/],
+    ["keyFile", file(encrypted), /is encrypted/],
+    ["trustedCaFile", file(""), /--peer-trusted-ca-file/],
+    ["crlFile", file(""), /--peer-crl-file/],
+    ["crlFile", file(Buffer.from(good.certificate.rawData)), /--peer-crl-file/],
+    ["crlFile", file((await ca.revoke(good)).subarray(0, -1)), /--peer-crl-file/],
+  ] as const;
+  for (const [field, name, reason] of cases) {
+    await assert.rejects(TlsRig.open(t, { ...MUTUAL, [field]: name }), (error) => {
+      assert.ok(error instanceof TlsFileError);
+      assert.match(error.message, reason);
+      return error.message.includes(name) && error.remedy !== "";
+    });
+  }
+});
+
+test("expiry is a metric and a daily warning, and follows the file without traffic", async (t) => {
+  const short = await ca.issue("short", { days: 10 });
+  const rig = await TlsRig.open(t, short);
+  const expiryMs = (): number => 1000 * Number(/\.crt"\} (\S+)/.exec(rig.metrics.expose())![1]);
+  const warningsAfter = (days: number): string[] => {
+    rig.clock.jumpWall(days * DAY_MS);
+    rig.advance(60_000);
+    return rig.warnings.splice(0).map((line) => line.split(" {")[0]!);
+  };
+  assert.equal(expiryMs(), short.certificate.notAfter.getTime());
+  assert.deepEqual(warningsAfter(7), []);
+  assert.deepEqual(warningsAfter(2), ["certificate expires soon"]);
+  assert.deepEqual(warningsAfter(2), ["certificate has expired"]);
+  writeFileSync(short.certFile, good.cert);
+  writeFileSync(short.keyFile, good.key);
+  assert.deepEqual(warningsAfter(2), []);
+  assert.equal(expiryMs(), good.certificate.notAfter.getTime());
+});
+
+test("stalled handshakes are evicted or time out, and established connections stay", async (t) => {
+  const rig = await TlsRig.open(t, { ...MUTUAL, pendingMax: 3 });
+  const closed: Promise<unknown>[] = [];
+  for (const start of ["", "\u0016", "", "\u0016\u0003\u0001"]) {
+    const socket = net.connect(rig.port, "127.0.0.1").on("error", () => {});
+    socket.resume().write(start);
+    closed.push(new Promise((resolve) => void socket.on("close", resolve)));
+    await once(rig.events, "connection");
+  }
+  const client = connect(rig, good);
+  assert.ok(await echoes(client));
+  await Promise.all(closed.slice(0, 2));
+  rig.advance(HANDSHAKE_TIMEOUT_MS);
+  await Promise.all(closed);
+  assert.match(rig.warnings.join(), /too many handshakes.*timed out/);
+  assert.ok(await echoes(client));
+});
+
+test("a forged record closes the connection", async (t) => {
+  const rig = await TlsRig.open(t, MUTUAL);
+  const socket = net.connect(rig.port, "127.0.0.1");
+  connect(rig, { ...good, socket }).on("error", () => {});
+  const error = await new Promise((resolve) => {
+    rig.serve = (accepted) => {
+      attach(accepted, { onClose: resolve });
+      socket.write(Buffer.concat([Buffer.of(23, 3, 3, 0, 32), Buffer.alloc(32)]));
+    };
+  });
+  assert.match(String(error), /bad record mac/);
+});
+
+test("data survives backpressure and the reuse of written buffers", async (t) => {
+  const rig = await TlsRig.open(t, MUTUAL);
+  const accepted = new Promise<ByteSocket>((resolve) => void (rig.serve = resolve));
+  const writer = (await rig.dial(rig.port)) as ByteSocket;
+  const reader = await accepted;
+  const sent: Buffer[] = [];
+  const received: Uint8Array[] = [];
+  const closed = new Promise((onClose) =>
+    attach(reader, { onData: (chunk) => void received.push(chunk.slice()), onClose }),
+  );
+  reader.pause();
+  attach(writer, { onDrain: () => writer.end() });
+  let reused = 0;
+  for (let hasCapacity = true; hasCapacity;) {
+    const bytes = randomBytes(1 + ((sent.length * 7919) % 90_000));
+    sent.push(Buffer.from(bytes));
+    hasCapacity = writer.write(bytes);
+    if (writer.queuedBytes() === 0) reused += bytes.fill(0).length;
+    if (hasCapacity && sent.length % 2 === 0) await new Promise(setImmediate);
+    assert.ok(sent.length < 2000, "a paused reader must stop the writer");
+  }
+  assert.ok(reused > 0 && received.length === 0);
+  reader.resume();
+  assert.equal(await closed, null);
+  assert.ok(Buffer.concat(received).equals(Buffer.concat(sent)));
+});

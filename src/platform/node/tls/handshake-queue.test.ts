@@ -1,0 +1,52 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { VirtualClock } from "../../../sim/world/clock.ts";
+import { HandshakeQueue, type Pending, STALLED_MS, STARTED_MAX } from "./handshake-queue.ts";
+
+function rig(pendingMax: number) {
+  const clock = new VirtualClock();
+  const queue = new HandshakeQueue(clock, pendingMax);
+  const started: string[] = [];
+  const failed: string[] = [];
+  const arrive = (host: string, count: number): void => {
+    for (let i = 0; i < count; i++) {
+      const connection: Pending = {
+        host,
+        start: () => void started.push(host + i),
+        fail: () => {
+          failed.push(host + i);
+          queue.remove(connection);
+        },
+      };
+      queue.add(connection);
+      queue.markReady(connection);
+    }
+  };
+  return { clock, started, failed, arrive };
+}
+
+test("one handshake starts per event-loop iteration, and hosts alternate", () => {
+  const { clock, started, arrive } = rig(100);
+  arrive("flood", 50);
+  arrive("client", 2);
+  for (let i = 0; i < 5; i++) clock.step();
+  assert.deepEqual(started, ["flood0", "client0", "flood1", "client1", "flood2"]);
+});
+
+test("a flood evicts only its own connections", () => {
+  const { clock, started, failed, arrive } = rig(4);
+  arrive("client", 1);
+  arrive("flood", 5);
+  while (clock.step());
+  assert.deepEqual(failed, ["flood0", "flood1"]);
+  assert.deepEqual(started, ["client0", "flood2", "flood3", "flood4"]);
+});
+
+test("a started handshake gives up its slot only when it has stalled and another waits", () => {
+  const { clock, started, failed, arrive } = rig(1000);
+  arrive("slow", STARTED_MAX + 1);
+  while (clock.step(STALLED_MS - 1));
+  assert.deepEqual([started.length, failed], [STARTED_MAX, []]);
+  while (clock.step());
+  assert.deepEqual([started.length, failed], [STARTED_MAX + 1, ["slow0"]]);
+});

@@ -1,0 +1,107 @@
+import { EventEmitter, once } from "node:events";
+import type { TestContext } from "node:test";
+import { MetricsRegistry } from "../../../../base/metrics/registry.ts";
+import { VirtualClock } from "../../../../sim/world/clock.ts";
+import type { Logger } from "../../../logger.ts";
+import type { ByteSocket, SocketHandler, TlsUse } from "../../../network.ts";
+import type { TlsEndpoint, TlsEndpointOptions } from "../../../tls.ts";
+import { NodeNetwork } from "../../network.ts";
+import { NodeTls } from "../endpoint.ts";
+
+/** Timers fire only when the test says so, while real sockets make progress. */
+class ManualClock extends VirtualClock {
+  override defer(callback: () => void): void {
+    setImmediate(callback);
+  }
+}
+
+/** Attaches the given callbacks, and closes the socket when its remote side ends. */
+export function attach(socket: ByteSocket, handler: Partial<SocketHandler>): void {
+  const ignore = (): void => {};
+  socket.attach({
+    onData: ignore,
+    onDrain: ignore,
+    onClose: ignore,
+    onEnd: () => socket.end(),
+    ...handler,
+  });
+}
+
+/** A TLS endpoint with an echo server on loopback. */
+export class TlsRig {
+  readonly clock = new ManualClock(Date.now());
+  readonly metrics = new MetricsRegistry();
+  readonly warnings: string[] = [];
+  readonly accepted: ByteSocket[] = [];
+  port = 0;
+  serve = (socket: ByteSocket): void =>
+    attach(socket, { onData: (chunk) => void socket.write(chunk.slice()) });
+  /** Emits "warning", and "connection" for each TCP connection. */
+  readonly events = new EventEmitter();
+  #endpoint!: TlsEndpoint;
+
+  /** Everything is closed when the test ends. */
+  static async open(
+    t: TestContext,
+    options: Partial<TlsEndpointOptions>,
+    use: TlsUse = {},
+  ): Promise<TlsRig> {
+    const rig = new TlsRig();
+    const logger: Logger = {
+      enabled: () => true,
+      with: () => logger,
+      log: (level, message, fields) => {
+        if (level !== "warn") return;
+        rig.warnings.push(`${message} ${JSON.stringify(fields)}`);
+        rig.events.emit("warning");
+      },
+    };
+    const endpoint = await new NodeTls({ clock: rig.clock, metrics: rig.metrics, logger }).open({
+      role: "peer",
+      minVersion: "TLS1.2",
+      maxVersion: "TLS1.3",
+      cipherSuites: [],
+      pendingMax: 100,
+      ...options,
+    });
+    rig.#endpoint = endpoint;
+    const accept = (raw: ByteSocket): void => {
+      t.after(() => raw.destroy());
+      endpoint.accept(raw, use, (socket) => {
+        rig.accepted.push(socket);
+        rig.serve(socket);
+      });
+      rig.events.emit("connection");
+    };
+    await new Promise<void>((resolve) => {
+      new NodeNetwork().listen({ kind: "tcp", host: "127.0.0.1", port: 0 }, accept, (listener) => {
+        if (listener instanceof Error) throw listener;
+        if (listener.address.kind === "tcp") rig.port = listener.address.port;
+        t.after(() => listener.close());
+        resolve();
+      });
+    });
+    return rig;
+  }
+
+  /** Connects with this endpoint's certificates. */
+  dial(port: number, serverName = "127.0.0.1"): Promise<ByteSocket | Error> {
+    return new Promise((resolve) => {
+      const secure = (raw: ByteSocket): void => this.#endpoint.connect(raw, serverName, resolve);
+      new NodeNetwork().connect({ kind: "tcp", host: "127.0.0.1", port }, secure, resolve);
+    });
+  }
+
+  /** Removes the oldest warning, after waiting for one if necessary. */
+  async nextWarning(): Promise<string> {
+    if (this.warnings.length === 0) await once(this.events, "warning");
+    return this.warnings.shift()!;
+  }
+
+  /** Fires the timers of the next `ms`. */
+  advance(ms: number): void {
+    const endMs = this.clock.monotonicMs() + ms;
+    this.clock.startTimer(ms, () => {});
+    while (this.clock.step(endMs));
+  }
+}
