@@ -14,6 +14,8 @@ const SIZE_DIGITS_MAX = 12;
 export const HEAD_TOO_LONG = "a line or head that is too long";
 
 const CARRIAGE_RETURN = 13;
+/** The first byte from a TLS client, which would otherwise wait until its timeout. */
+const TLS_HANDSHAKE = 22;
 const LINE_FEED = 10;
 
 /** Receives the parsed messages. Bytes are valid only during the call. */
@@ -141,6 +143,10 @@ export class MessageReader {
   }
 
   #text(bytes: Uint8Array, at: number): number {
+    if (bytes[at] === TLS_HANDSHAKE && this.#state === "head" && this.#head + this.#line === "") {
+      this.#refuse("a TLS handshake on a plaintext port");
+      return bytes.length;
+    }
     const feed = bytes.indexOf(LINE_FEED, at);
     const end = feed < 0 ? bytes.length : feed + 1;
     const max = this.#state === "head" ? HEAD_BYTES_MAX : LINE_BYTES_MAX;

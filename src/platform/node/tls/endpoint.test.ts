@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import net from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { Duplex } from "node:stream";
 import { after, test } from "node:test";
 import tls from "node:tls";
 import type { ByteSocket } from "../../network.ts";
@@ -354,4 +355,26 @@ test("data survives backpressure and the reuse of written buffers", async (t) =>
   reader.resume();
   assert.equal(await closed, null);
   assert.ok(Buffer.concat(received).equals(Buffer.concat(sent)));
+});
+
+test("a rejected client that resets its connection does not crash the process", async (t) => {
+  const rig = await TlsRig.open(t, { ...MUTUAL, maxVersion: "TLS1.2" });
+  for (let i = 0; i < 10; i++) {
+    const raw = net.connect(rig.port, "127.0.0.1");
+    let flights = 0;
+    // The reset directly follows the certificate, so that the server's alert cannot be written.
+    const socket = new Duplex({
+      read: () => {},
+      writev: (chunks, done) => {
+        raw.write(Buffer.concat(chunks.map(({ chunk }) => chunk as Buffer)));
+        if (++flights === 2) raw.resetAndDestroy();
+        done();
+      },
+    });
+    raw.on("data", (chunk) => socket.push(chunk));
+    connect(rig, { ...stranger, socket });
+    assert.match(await rig.nextWarning(), /unknown authority/);
+    rig.advance(60_000);
+  }
+  assert.ok(await echoes(connect(rig, good)));
 });

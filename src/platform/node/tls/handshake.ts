@@ -128,6 +128,8 @@ export class Handshake {
   /** Closes the connection, unless the handshake has ended. */
   fail(reason: string): void {
     if (this.#done === null) return;
+    // Invariant: inside a callback of OpenSSL, the TLS stream is destroyed before the raw socket.
+    // In the other order Node frees OpenSSL's state while it is in use, and the process crashes.
     this.#stream?.destroy();
     this.#raw.destroy();
     this.#finish(reason);
@@ -179,7 +181,9 @@ export class Handshake {
    * at this point (`canAlert`), so an unencrypted alert can tell the remote side the reason.
    */
   #reject(reason: string, canAlert: boolean): void {
-    if (canAlert) this.#raw.write(BAD_CERTIFICATE_ALERT);
+    // A failed `write` would destroy the raw socket first; see `fail`.
+    if (canAlert)
+      this.#raw.stream._write(BAD_CERTIFICATE_ALERT, "buffer" as BufferEncoding, () => {});
     this.fail(reason);
   }
 

@@ -7,6 +7,12 @@ import { errorText } from "./failures.ts";
 const UNCOUNTED_BYTES_MAX = 64 * 1024;
 
 /**
+ * After the remote side has ended, a write may stall for this long. Node misses a reset that hits
+ * the last handshake message: it reports a normal end, and never completes another write.
+ */
+const HALF_CLOSED_STALL_MS = 5000;
+
+/**
  * An established TLS connection.
  *
  * Node encrypts a write to an idle socket at once, but reports completion an event-loop iteration
@@ -31,6 +37,10 @@ export class SecureSocket implements ByteSocket {
       this.#error ??= errorText(error);
       // Node leaves the socket open after a bad record or a fatal alert.
       stream.destroy();
+    });
+    stream.on("end", () => stream.setTimeout(HALF_CLOSED_STALL_MS));
+    stream.on("timeout", () => {
+      if (stream.writableLength > 0) stream.destroy(new Error("EPIPE"));
     });
   }
 
