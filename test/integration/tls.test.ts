@@ -57,6 +57,7 @@ test("http and https share an address, beside unixs and https metrics", async (t
   const address = { kind: "unix", path: path.join(dir, "localhost:1") } as const;
   const member = await start(t, {
     clientTls: MUTUAL,
+    hostWhitelist: [HOST],
     listenClientUrls: [
       httpUrl(HOST, port!),
       https(port),
@@ -72,6 +73,8 @@ test("http and https share an address, beside unixs and https metrics", async (t
   assert.match(await curl(`${https(port).text}/version`), /etcdserver.*2$/s);
   assert.match(await curl("--http1.1", `${https(port).text}/version`), /etcdserver.*1\.1$/s);
   assert.match(await curl(`${https(metricsPort).text}/metrics`), /skein_tls_certificate_expiry/);
+  // The host whitelist applies to plaintext only.
+  assert.match(await curl("-HHost: other", `${https(port).text}/version`), /etcdserver/);
   await assert.rejects(curl(`http://${HOST}:${metricsPort}/metrics`));
   await assert.rejects(run("curl", "-k", `${https(metricsPort).text}/metrics`));
 });

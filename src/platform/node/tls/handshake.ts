@@ -173,7 +173,7 @@ export class Handshake {
   async #checkAddress(use: TlsUse): Promise<string | null> {
     const isChecked = use.checksRemoteAddress && !this.#context.options.skipClientSanVerification;
     if (!isChecked || this.#certificate === undefined) return null;
-    return await remoteAddressError(this.#certificate, this.host);
+    return await remoteAddressError(this.#certificate, this.host).catch(errorText);
   }
 
   /**

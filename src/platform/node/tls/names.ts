@@ -55,18 +55,19 @@ export async function remoteAddressError(
   ip: string,
 ): Promise<string | null> {
   const error = hostError(certificate, ip);
-  if (error === null) return null;
+  if (error === null || isIP(ip) === 0) return error;
   const names = altNames(certificate, "DNS");
   if (names.length === 0) return altNames(certificate, "IP Address").length === 0 ? null : error;
   const resolver = new dns.Resolver(REVERSE_LOOKUP);
   // Both lookups run at once, so that a slow name server does not delay the other's match.
-  const lookups = [matchesForward(names, ip), matchesReverse(names, ip, resolver)];
+  const lookups = [matchesBySystem(names, ip), matchesReverse(names, resolver.reverse(ip))];
   const isMatch = (await Promise.race(lookups)) || (await Promise.all(lookups)).includes(true);
   resolver.cancel();
   return isMatch ? null : `tls: "${ip}" does not match any of DNSNames ["${names.join('" "')}"]`;
 }
 
-async function matchesForward(names: readonly string[], ip: string): Promise<boolean> {
+/** Asks the system's resolver one name at a time, because each lookup occupies a thread. */
+async function matchesBySystem(names: readonly string[], ip: string): Promise<boolean> {
   for (const name of names.filter((each) => !each.startsWith("*."))) {
     try {
       const found = await dns.lookup(name, { all: true });
@@ -75,15 +76,18 @@ async function matchesForward(names: readonly string[], ip: string): Promise<boo
       // A name that does not resolve does not match.
     }
   }
-  return false;
+  // `Resolver.reverse` misses the first name of a line in the hosts file.
+  return matchesReverse(
+    names,
+    dns.lookupService(ip, 0).then(({ hostname }) => [hostname]),
+  );
 }
 
 async function matchesReverse(
   names: readonly string[],
-  ip: string,
-  resolver: dns.Resolver,
+  lookup: Promise<string[]>,
 ): Promise<boolean> {
-  const hosts = await resolver.reverse(ip).catch(() => []);
+  const hosts = await lookup.catch(() => []);
   // Here etcd lets a wildcard stand for any number of labels.
   return hosts.some((host) =>
     names.some((name) => (name.startsWith("*.") ? host.endsWith(name.slice(1)) : host === name)),
