@@ -132,19 +132,19 @@ async function benchSync(batch: number, bytes: number, rounds: number): Promise<
 async function benchLoad(): Promise<void> {
   const rig = new Rig("load");
   const wal = rig.create();
-  const perTurn = 40;
+  const perIteration = 40;
   const total = 700_000;
   let longest = 0;
   const savesMs: number[] = [];
   const start = cpuUs();
   const startMs = clock.monotonicMs();
   for (let index = 0; index < total;) {
-    const turnMs = clock.monotonicMs();
+    const iterationStartMs = clock.monotonicMs();
     const entries: Entry[] = [];
-    for (let k = 0; k < perTurn; k++) entries.push(entry(++index, 300));
-    const ticket = wal.save({ term: 3, vote: 1n, commit: index - perTurn }, entries);
+    for (let k = 0; k < perIteration; k++) entries.push(entry(++index, 300));
+    const ticket = wal.save({ term: 3, vote: 1n, commit: index - perIteration }, entries);
     wal.flush();
-    const spentMs = clock.monotonicMs() - turnMs;
+    const spentMs = clock.monotonicMs() - iterationStartMs;
     longest = Math.max(longest, spentMs);
     savesMs.push(spentMs);
     while (wal.durableTicket() < ticket - 3) {

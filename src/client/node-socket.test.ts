@@ -5,7 +5,7 @@ import { createServer } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
-import { secondsToTcpProbe, tellsTcpProbes } from "../base/testing/tcp-probes.ts";
+import { secondsToTcpProbe, CAN_READ_TCP_PROBES } from "../base/testing/tcp-probes.ts";
 import { decodePutRequest, encodeRangeResponseToBytes } from "../proto/gen/etcdserverpb.ts";
 import { Client } from "./index.ts";
 import { nodePlatform } from "./node-socket.ts";
@@ -63,7 +63,7 @@ test("real sockets: calls, large answers, an end that leaves nothing", async (t)
   assert.deepEqual(open, [], "no timer of the client is left");
 });
 
-const probing = { skip: tellsTcpProbes ? false : "only Linux tells" };
+const probing = { skip: CAN_READ_TCP_PROBES ? false : "only Linux tells" };
 
 test("real sockets: TCP keepalive is on, to detect a dead member", probing, async (t) => {
   const { endpoint, server } = await serve(t);

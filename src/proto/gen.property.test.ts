@@ -10,7 +10,7 @@ import {
   parseSchema,
   type Plain,
 } from "./testing/model.ts";
-import { damage, damaged } from "./testing/mutate.ts";
+import { DAMAGE, damaged } from "./testing/mutate.ts";
 import { decodeByModel, type Oddity } from "./testing/twin.ts";
 import { ProtoError } from "./wire.ts";
 
@@ -53,7 +53,7 @@ test("every message: equal bytes and equal values with two libraries and the twi
 
 test("mutated bytes: accepted exactly when the twin accepts them, with its value", () => {
   for (const codec of codecs) {
-    const cases = fc.tuple(messageOf(codec.model), fc.array(damage, { maxLength: 4 }));
+    const cases = fc.tuple(messageOf(codec.model), fc.array(DAMAGE, { maxLength: 4 }));
     fc.assert(
       fc.property(cases, ([message, damages]) => {
         const bytes = damages.reduce(damaged, codec.encodeToBytes(message));

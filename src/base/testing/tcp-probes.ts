@@ -9,7 +9,7 @@ const NO_TIMER = "00";
 const TICKS_PER_S = 100;
 
 /** Whether this system reports TCP keepalive timers. */
-export const tellsTcpProbes = existsSync(TABLE);
+export const CAN_READ_TCP_PROBES = existsSync(TABLE);
 
 /**
  * Seconds until the next keepalive probe of the IPv4 connection with local port `port`; null if

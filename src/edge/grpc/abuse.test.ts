@@ -47,9 +47,9 @@ function flood(
   max: number,
   piece: (i: number) => Uint8Array,
 ): number {
-  const perTurn = 200;
-  for (let i = 0; i < max; i += perTurn) {
-    const pieces = Array.from({ length: perTurn }, (_, k) => piece(i + k));
+  const perIteration = 200;
+  for (let i = 0; i < max; i += perIteration) {
+    const pieces = Array.from({ length: perIteration }, (_, k) => piece(i + k));
     client.send(new Uint8Array(Buffer.concat(pieces)));
     rig.settle();
     if (client.goaway !== null || client.closed) return i;

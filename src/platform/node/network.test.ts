@@ -3,7 +3,7 @@ import dns from "node:dns";
 import { once } from "node:events";
 import net from "node:net";
 import { test, type TestContext } from "node:test";
-import { secondsToTcpProbe, tellsTcpProbes } from "../../base/testing/tcp-probes.ts";
+import { secondsToTcpProbe, CAN_READ_TCP_PROBES } from "../../base/testing/tcp-probes.ts";
 import type { ByteSocket, Listener } from "../network.ts";
 import { NodeNetwork, NodeSocket } from "./network.ts";
 import { clientConnectionsMax } from "./platform.ts";
@@ -79,7 +79,7 @@ test("every socket brings its own bytes while others read into the same buffer",
   for (const { socket, text } of accepted) assert.equal(text, names.get(socket.remoteAddress));
 });
 
-const probing = { skip: tellsTcpProbes ? false : "only Linux tells" };
+const probing = { skip: CAN_READ_TCP_PROBES ? false : "only Linux tells" };
 
 test("TCP keepalive is enabled to detect dead peers", probing, async (t) => {
   const { accepted, port } = await listen(t);

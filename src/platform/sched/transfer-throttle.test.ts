@@ -8,7 +8,7 @@ interface Beside {
   readonly writesAt?: (ms: number) => Writes;
   /** Other work in each event-loop iteration. */
   readonly othersMs?: number;
-  readonly turnMs?: number;
+  readonly sliceMs?: number;
   /** How long the reader lets it wait after the slice that began at `ms`. */
   readonly readerMsAt?: (ms: number) => number;
 }
@@ -17,7 +17,7 @@ const NO_WRITES: Writes = { appliedIndex: 7, lastIndex: 7 };
 
 /** When the slices of a transfer begin within a second. */
 function slicesBeside(beside: Beside): readonly number[] {
-  const { writesAt = () => NO_WRITES, othersMs = 0, turnMs = 0.5, readerMsAt = () => 0 } = beside;
+  const { writesAt = () => NO_WRITES, othersMs = 0, sliceMs = 0.5, readerMsAt = () => 0 } = beside;
   const clock = new BusyClock();
   const later = clock.defer.bind(clock);
   clock.defer = (callback) =>
@@ -30,7 +30,7 @@ function slicesBeside(beside: Beside): readonly number[] {
   const slice = (): void => {
     const beganMs = clock.monotonicMs();
     slicesMs.push(beganMs);
-    clock.spentMs += turnMs;
+    clock.spentMs += sliceMs;
     const readerMs = readerMsAt(beganMs);
     if (readerMs === 0) throttle.next(slice);
     else clock.startTimer(readerMs, () => throttle.next(slice));
@@ -41,9 +41,9 @@ function slicesBeside(beside: Beside): readonly number[] {
 }
 
 /** How much of the time from `fromMs` to `toMs` went to slices, in percent. */
-function shareOf(slicesMs: readonly number[], fromMs = 0, toMs = 1000, turnMs = 0.5): number {
+function shareOf(slicesMs: readonly number[], fromMs = 0, toMs = 1000, sliceMs = 0.5): number {
   const { length } = slicesMs.filter((ms) => ms >= fromMs && ms < toMs);
-  return Math.round((100 * length * turnMs) / (toMs - fromMs));
+  return Math.round((100 * length * sliceMs) / (toMs - fromMs));
 }
 
 /** A write every 2 ms that takes 1 ms, except that none ends from `fromMs` to `toMs`. */
@@ -59,13 +59,13 @@ test("a transfer has all of the time while nobody else has work", () => {
 });
 
 test("beside other work it has its share, whoever takes the longer slices", () => {
-  for (const [othersMs, turnMs] of [
+  for (const [othersMs, sliceMs] of [
     [0.06, 0.5],
     [4, 0.5],
     [0.06, 3],
   ]) {
-    const share = shareOf(slicesBeside({ othersMs, turnMs }), 0, 1000, turnMs);
-    assert.equal(share, 30, `${turnMs} ms beside ${othersMs}`);
+    const share = shareOf(slicesBeside({ othersMs, sliceMs }), 0, 1000, sliceMs);
+    assert.equal(share, 30, `${sliceMs} ms beside ${othersMs}`);
   }
 });
 
@@ -99,7 +99,7 @@ test("a reader that lets it wait a little after each slice does not raise its sh
 });
 
 test("a slice that stood still is not followed by a longer rest", () => {
-  const [firstMs, secondMs] = slicesBeside({ othersMs: 0.06, turnMs: 400 });
+  const [firstMs, secondMs] = slicesBeside({ othersMs: 0.06, sliceMs: 400 });
   assert.equal(Math.round(secondMs - firstMs), 650);
 });
 

@@ -6,31 +6,31 @@ import { blank, type Field, type Message, type Plain } from "./model.ts";
 const LEVELS_MAX = 3;
 
 const around = (n: bigint): bigint[] => [n - 1n, n, n + 1n];
-const powers = [7n, 14n, 21n, 28n, 31n, 32n, 35n, 42n, 49n, 52n].flatMap((p) => around(1n << p));
-const unsignedEdges = [0n, 1n, ...powers, (1n << 53n) - 1n, 1n << 53n];
-const signedEdges = [...unsignedEdges, ...unsignedEdges.map((n) => -n)];
-const exactEdges = [...around(1n << 53n), ...around(1n << 56n), (1n << 63n) - 1n];
+const POWERS = [7n, 14n, 21n, 28n, 31n, 32n, 35n, 42n, 49n, 52n].flatMap((p) => around(1n << p));
+const UNSIGNED_EDGES = [0n, 1n, ...POWERS, (1n << 53n) - 1n, 1n << 53n];
+const signedEdges = [...UNSIGNED_EDGES, ...UNSIGNED_EDGES.map((n) => -n)];
+const EXACT_EDGES = [...around(1n << 53n), ...around(1n << 56n), (1n << 63n) - 1n];
 
-const uint = fc.oneof(fc.nat(300).map(BigInt), fc.constantFrom(...unsignedEdges));
-const int = fc.oneof(
+const UINT = fc.oneof(fc.nat(300).map(BigInt), fc.constantFrom(...UNSIGNED_EDGES));
+const INT = fc.oneof(
   fc.integer({ min: -300, max: 300 }).map(BigInt),
   fc.constantFrom(...signedEdges),
 );
-const uint64 = fc.oneof(
-  uint,
-  fc.constantFrom(...exactEdges, 1n << 63n, (1n << 64n) - 1n),
+const UINT64 = fc.oneof(
+  UINT,
+  fc.constantFrom(...EXACT_EDGES, 1n << 63n, (1n << 64n) - 1n),
   fc.bigInt({ min: 0n, max: (1n << 64n) - 1n }),
 );
-const int64 = fc.oneof(
-  int,
-  fc.constantFrom(...exactEdges, ...exactEdges.map((n) => -n), -(1n << 63n)),
+const INT64 = fc.oneof(
+  INT,
+  fc.constantFrom(...EXACT_EDGES, ...EXACT_EDGES.map((n) => -n), -(1n << 63n)),
   fc.bigInt({ min: -(1n << 63n), max: (1n << 63n) - 1n }),
 );
-const bytes = fc.oneof(
+const BYTES = fc.oneof(
   fc.uint8Array({ maxLength: 6 }),
   fc.uint8Array({ minLength: 120, maxLength: 135 }),
 );
-const text = fc.oneof(
+const TEXT = fc.oneof(
   fc.string({ maxLength: 6 }),
   fc.string({ unit: "binary", maxLength: 12 }),
   fc.string({ minLength: 28, maxLength: 36 }),
@@ -41,19 +41,19 @@ const text = fc.oneof(
 function scalar(field: Field): fc.Arbitrary<unknown> {
   switch (field.kind) {
     case "bytes":
-      return bytes;
+      return BYTES;
     case "string":
-      return text;
+      return TEXT;
     case "bool":
       return fc.boolean();
     case "uint":
-      return uint.map(Number);
+      return UINT.map(Number);
     case "int":
-      return int.map(Number);
+      return INT.map(Number);
     case "uint64":
-      return uint64;
+      return UINT64;
     case "int64":
-      return int64;
+      return INT64;
     case "uint32":
       return fc.oneof(fc.nat(300), fc.constantFrom(2 ** 31, 2 ** 32 - 1));
     default:

@@ -163,7 +163,7 @@ function declarations(pkg: Package) {
   };
 }
 
-const types: Readonly<Record<string, FieldDescriptorProto_Type>> = {
+const TYPES: Readonly<Record<string, FieldDescriptorProto_Type>> = {
   bytes: FieldDescriptorProto_Type.BYTES,
   string: FieldDescriptorProto_Type.STRING,
   bool: FieldDescriptorProto_Type.BOOL,
@@ -186,7 +186,7 @@ function fieldDescriptor(m: Message, field: Field): FieldDescriptorProto {
     name: field.name,
     number: field.number,
     label,
-    type: types[field.kind] as FieldDescriptorProto_Type,
+    type: TYPES[field.kind] as FieldDescriptorProto_Type,
     typeName: type === undefined ? "" : `.${type.pkg}.${type.name}`,
     // Fields that are always written have presence as far as this library is concerned.
     proto3Optional: field.always || field.optional,

@@ -30,10 +30,10 @@ export interface Codec {
   encodeToBytes(m: Plain): Uint8Array;
 }
 
-const folder = fileURLToPath(new URL("../../../proto", import.meta.url));
+const FOLDER = fileURLToPath(new URL("../../../proto", import.meta.url));
 
 export function parseSchema(): Schema {
-  return readSchema(parseFolder(folder));
+  return readSchema(parseFolder(FOLDER));
 }
 
 /**
@@ -41,12 +41,12 @@ export function parseSchema(): Schema {
  * presence, so that it keeps and writes their zeros.
  */
 export function parseForProtobufjs(): protobuf.Root {
-  return parseFolder(folder, (text) =>
+  return parseFolder(FOLDER, (text) =>
     text.replace(/^ +(?=\w+ \w+ = \d+ \[.*skein\.always)/gm, "$&optional "),
   );
 }
 
-const modules: Readonly<Record<string, unknown>> = {
+const MODULES: Readonly<Record<string, unknown>> = {
   authpb,
   etcdserverpb,
   "grpc.health.v1": health,
@@ -64,7 +64,7 @@ const modules: Readonly<Record<string, unknown>> = {
 export function loadCodecs(schema: Schema): Codec[] {
   const codecs: Codec[] = [];
   for (const pkg of schema.packages.values()) {
-    const made = modules[pkg.name] as Record<string, never>;
+    const made = MODULES[pkg.name] as Record<string, never>;
     for (const model of pkg.messages) {
       const { name } = model;
       const pick = (name: string): never => {

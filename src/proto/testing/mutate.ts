@@ -7,7 +7,7 @@ export interface Damage {
   readonly byte: number;
 }
 
-export const damage: fc.Arbitrary<Damage> = fc.record({
+export const DAMAGE: fc.Arbitrary<Damage> = fc.record({
   at: fc.nat(),
   kind: fc.constantFrom("flip", "set", "drop", "insert", "cut"),
   byte: fc.oneof(fc.nat(255), fc.constantFrom(0, 1, 0x7f, 0x80, 0xff, 0x0b, 0x0c, 0x13, 0x14)),

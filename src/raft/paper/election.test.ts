@@ -98,7 +98,7 @@ test("5.2: the vote of a server counts once, and the first one counts", () => {
 });
 
 test("5.2: each server votes for at most one candidate in a term, first come, first served", () => {
-  const cases: [vote: bigint, asker: bigint, isRejected: boolean][] = [
+  const cases: [vote: bigint, candidate: bigint, isRejected: boolean][] = [
     [NONE, 2n, false],
     [NONE, 3n, false],
     [2n, 2n, false],
@@ -106,11 +106,11 @@ test("5.2: each server votes for at most one candidate in a term, first come, fi
     [2n, 3n, true],
     [3n, 2n, true],
   ];
-  for (const [vote, asker, isRejected] of cases) {
+  for (const [vote, candidate, isRejected] of cases) {
     const testNode = new TestNode({ id: 1n, voters: VOTERS, term: 1, vote });
-    testNode.receive(MessageType.vote, asker, { term: 1 });
+    testNode.receive(MessageType.vote, candidate, { term: 1 });
     const [answer] = testNode.work();
-    assert.equal(answer!.reject, isRejected, `voted for ${vote}, asked by ${asker}`);
+    assert.equal(answer!.reject, isRejected, `voted for ${vote}, asked by ${candidate}`);
   }
 });
 

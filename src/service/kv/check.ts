@@ -79,7 +79,7 @@ function* checkOpsInSteps(
 ): Sliced<RequestError | null> {
   for (const op of ops) {
     const inner = op.request?.case === "requestTxn" ? op.request.value : null;
-    // Transactions inside a long one are long ones, too.
+    // The nested transactions of a long transaction are also decoded lazily.
     const error =
       inner === null ? checkOp(op, nested) : yield* checkLevel(inner as LongTxn, nested);
     if (error !== null) return error;

@@ -14,7 +14,7 @@ export class CompactionWaits {
     this.#isWorking = isWorking;
   }
 
-  /** Number of such calls. */
+  /** Number of waiting calls. */
   get size(): number {
     return this.#physical.size + this.#waiting.size;
   }
@@ -23,13 +23,13 @@ export class CompactionWaits {
     this.#physical.add(callId);
   }
 
-  /** Calls `answer` now, unless `callId` is physical and there is work. */
+  /** Calls `answer` now, or after the running compaction if the call asked for a physical one. */
   afterWork(callId: CallId, answer: () => void): void {
     if (this.#physical.delete(callId) && this.#isWorking()) this.#waiting.set(callId, answer);
     else answer();
   }
 
-  /** The work is done. */
+  /** Answers the waiting calls. Call it when the compaction has finished. */
   finished(): void {
     const answers = [...this.#waiting.values()];
     this.#waiting.clear();

@@ -42,7 +42,7 @@ export interface KvServiceOptions extends RangeContext {
   readonly memory: MemoryBudget;
   readonly quota: Quota;
   readonly noSpace: NoSpaceAlarm;
-  /** The caller of Compact wants its answer only when the work is done. */
+  /** Registers a Compact call that must be answered only after the compaction has finished. */
   readonly onPhysicalCompaction: (callId: CallId) => void;
 }
 
@@ -189,7 +189,7 @@ export class KvService {
     this.#options.proposer.propose(RequestField.compaction, bytes, { start, end }, callId);
   }
 
-  /** Answers a Range that is no plain get. */
+  /** Answers a Range that cannot use the single-key fast path. */
   #answerRange(callId: CallId, request: RangeRequest): void {
     const { store, ranges, rangeTimes } = this.#options;
     store.counts.ranges += 1;
@@ -239,7 +239,7 @@ export class KvService {
     this.#options.reads.add(run, () => this.#fail(callId, "timeout"), callId);
   }
 
-  /** Refused before it is proposed; answered when the alarm is raised. */
+  /** Refuses a write that exceeds the quota. The reply waits until the NOSPACE alarm is raised. */
   #refuseForSpace(callId: CallId): void {
     const { noSpace } = this.#options;
     noSpace.raise();

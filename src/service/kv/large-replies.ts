@@ -48,7 +48,7 @@ export class LargeReplies {
     if (!step()) this.#options.scheduler.add({ step });
   }
 
-  /** Replies with `head`, which may not change any more, and `tail` behind it. */
+  /** Replies with `head` followed by `tail`. The caller must not modify `head` afterwards. */
   chunks(callId: CallId, head: Uint8Array, tail: Chunks): void {
     const bytes = head.length + tail.bytes;
     if (!this.#isRefused(callId, bytes)) this.#send(callId, [head, ...tail.parts], bytes);

@@ -107,10 +107,7 @@ export function* hasOverlapInSteps(
   return (yield* touchedKeys(ops, counter)) === null;
 }
 
-/**
- * The answer for a list of few operations that only put and read, the common transaction, without
- * strings and sets; undefined for others.
- */
+/** Fast path of `hasOverlap` for a few puts and reads. Returns undefined for other lists. */
 function fewPutsOverlap(ops: readonly RequestOp[]): boolean | undefined {
   if (ops.length > FEW_OPS) return undefined;
   let overlaps = false;
@@ -134,7 +131,8 @@ function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
 }
 
 /**
- * Null at an overlap. Deletes of the level come first, then nested txns in order, then its puts.
+ * Collects the keys that `ops` change, or returns null if they overlap. The order is deletes,
+ * nested transactions, puts.
  */
 function* touchedKeys(ops: readonly RequestOp[], counter: StepCounter): Sliced<Touched | null> {
   const touched: Touched = { puts: new Set(), deletes: new DeletedKeys() };

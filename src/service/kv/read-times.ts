@@ -3,9 +3,9 @@ import type { PendingReads } from "../reads.ts";
 
 /** Receives read latencies in ms. Each sample stands for `count` reads. */
 export interface ReadObserver {
-  /** The work on the store. */
+  /** Time spent reading the store. */
   worked(isSuccess: boolean, durationMs: number, count: number): void;
-  /** The whole request, with its wait for a read index. */
+  /** Time for the whole request, including the wait for a read index. */
   answered(isSuccess: boolean, durationMs: number, count: number): void;
 }
 
@@ -34,12 +34,12 @@ export class ReadTimes {
     this.#reads = reads;
   }
 
-  /** A short read begins; the result is for `end`. */
+  /** Starts a short read. Pass the result to `end`. */
   begin(): number {
     return this.#untimed < 0 ? this.#clock.monotonicMs() : UNTIMED;
   }
 
-  /** The read is answered, or was handed over. */
+  /** Ends a short read, which was answered or passed to `handOver`. */
   end(startMs: number): void {
     if (this.#isHandedOver) {
       this.#isHandedOver = false;

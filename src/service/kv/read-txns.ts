@@ -64,8 +64,8 @@ export class ReadTxns {
   }
 
   /**
-   * Answers `request` on the state as it is now. `own` copies the request, for when the bytes
-   * behind `request` are gone; it is called once at most, before `start` returns.
+   * Answers `request` at the current revision. The request is borrowed, and `own` must return a
+   * copy of it. `own` is called at most once, before `start` returns.
    */
   start(callId: CallId, request: TxnRequest, requestBytes: number, own: () => TxnRequest): void {
     const { store, clock, scheduler, memory, sink, access } = this.#options;
@@ -230,7 +230,7 @@ class ReadTxn implements Task {
     return true;
   }
 
-  /** Takes memory for the reply; false when others hold too much. */
+  /** Reserves memory for the reply. Returns false if the account is full. */
   #takeMemory(): boolean {
     const { memory, heldBytes } = this.#options;
     const more = heldBytes + (this.run?.replyBytes ?? 0) - this.#takenBytes;

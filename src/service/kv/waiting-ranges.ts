@@ -18,7 +18,7 @@ interface Batch {
   /** The concatenated requests. `ends` has the end offset of each. */
   readonly requests: ByteWriter;
   readonly ends: number[];
-  /** How many of them are answered. */
+  /** Number of requests answered so far. */
   done: number;
   /** Ids of cancelled calls, which need not be of this batch. */
   dead: Set<CallId> | null;
@@ -90,7 +90,7 @@ export class WaitingRanges {
   }
 
   #work(batch: Batch, answer: WaitingRangesOptions["answer"]): void {
-    // No more ranges may join: a batch that failed can have a round that is still to begin.
+    // Close the batch. After a timeout, new ranges could otherwise still join its round.
     if (this.#last === batch) this.#last = null;
     while (this.#options.scheduler.hasTime("request")) if (this.#step(batch, answer)) return;
     this.#options.scheduler.add({ step: () => this.#step(batch, answer) }, "request");

@@ -134,7 +134,7 @@ export class ElectionService {
     leader: LeaderKey | undefined,
     change: {
       readonly txn: (owned: OwnedKey, lease: bigint) => Uint8Array;
-      /** It fails when the key was not created at the revision that the request names. */
+      /** If true, the call fails unless the key has the create revision given in the request. */
       readonly isLeaderOnly: boolean;
     },
   ): void {
@@ -183,7 +183,7 @@ export class ElectionService {
     this.#responses.reply(callId, this.#state);
   }
 
-  /** Takes memory for a call; false, and the call is refused, when too many wait. */
+  /** Reserves memory for a call. If that fails, refuses the call and returns false. */
   #hold(callId: CallId, prefix: Uint8Array): boolean {
     // The name is stored three times: in the wait queue, as a string, and in the watcher.
     const bytes = OBSERVER_BYTES + 4 * prefix.length;

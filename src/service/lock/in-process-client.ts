@@ -24,8 +24,8 @@ export class InProcessClient {
   }
 
   /**
-   * `done` gets whether the comparison held. `late` gets the same when the result comes after a
-   * time-out that was reported to `failed`.
+   * `done` receives whether the comparison succeeded. `late` receives it instead if the transaction
+   * is applied after `failed` has reported a timeout.
    */
   txn(
     caller: Caller,
@@ -56,7 +56,7 @@ export class InProcessClient {
     });
   }
 
-  /** `done` gets `lease`, or a new one when that is 0. */
+  /** Passes `lease` to `done`. If `lease` is 0, grants a new lease first. */
   session(
     caller: Caller,
     lease: bigint,

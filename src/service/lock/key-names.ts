@@ -19,7 +19,7 @@ export function keysBelow(prefix: Uint8Array): KeyRange {
   return { key: newSpan(prefix), end: newSpan(endOf(prefix)) };
 }
 
-/** The end of that range. */
+/** The exclusive range end of a prefix from `prefixOf`. */
 export function endOf(prefix: Uint8Array): Uint8Array {
   const end = new Uint8Array(prefix);
   end[end.length - 1] = AFTER_SLASH;

@@ -35,8 +35,8 @@ export class LeaderResponses {
   }
 
   /**
-   * Sends a key on a stream, with `revision` in the header. `view` protects the state; null: it is
-   * that of the current revision. False when the reader has to catch up first.
+   * Sends a key on a stream, with `revision` in the header. `view` protects `state` from
+   * compaction, and is null for the current revision. Returns false if the stream is full.
    */
   send(callId: CallId, state: KeyState, revision: number, view: ReadView | null): boolean {
     const large = this.#write(state, revision, view);
@@ -45,7 +45,7 @@ export class LeaderResponses {
     return false;
   }
 
-  /** The same with the encoded field `kv`. */
+  /** Like `send`, for a `kv` field that is already encoded. */
   sendField(
     callId: CallId,
     revision: number,
@@ -61,7 +61,7 @@ export class LeaderResponses {
     return this.#options.sink.send(callId, this.#out.bytes, 0, this.#out.length);
   }
 
-  /** Null: the message is in `#out`. */
+  /** Returns a source for a large response. Writes a small one to `#out` and returns null. */
   #write(state: KeyState, revision: number, held: ReadView | null): StoredKeyValue | null {
     const { store, clock } = this.#options;
     const span = this.#span;

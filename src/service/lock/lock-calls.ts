@@ -39,7 +39,7 @@ export class LockCalls {
     this.elections = new ElectionService(shared);
   }
 
-  /** Once a tick. */
+  /** Call once per tick. */
   tick(): void {
     this.keys.tick();
   }

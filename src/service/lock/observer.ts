@@ -34,7 +34,8 @@ export interface ObserverContext {
 }
 
 /**
- * One Observe call: it is sent the leader, all that the leader proclaims, and then the next leader.
+ * One Observe call. It streams the leader's key, each value that the leader proclaims, and then the
+ * same for each later leader.
  */
 export class Observer implements OldestKeyQuery, WatchOwner {
   liveWatchers = 0;
@@ -90,7 +91,7 @@ export class Observer implements OldestKeyQuery, WatchOwner {
     return true;
   }
 
-  /** The next events are compacted away, and the client has to know that. */
+  /** Ends the call, because its next events were compacted. */
   compacted(): void {
     this.#context.onLost(this.callId);
   }
@@ -103,7 +104,7 @@ export class Observer implements OldestKeyQuery, WatchOwner {
     this.#context.hub.resumeAll([this.#watcher].values());
   }
 
-  /** The call is over. */
+  /** Frees the observer after its call has ended. */
   close(): void {
     if (this.#queriedQueue !== null) this.#context.queues.forget(this.#queriedQueue, this);
     this.#unwatch();

@@ -30,7 +30,7 @@ export class QueueScan {
   readonly #key = newSpan();
   #bytes = 0;
   #order = 0;
-  /** All keys older than this revision are found; from it on some were left out. */
+  /** The result is complete for keys created before this revision. */
   #below = Number.POSITIVE_INFINITY;
 
   constructor(store: KvStore, prefix: Uint8Array, nowMs: number) {
@@ -46,7 +46,8 @@ export class QueueScan {
   }
 
   /**
-   * True when it is finished: call `take`. "lost": it paused for too long, and has to begin again.
+   * Returns true when `take` has the result, or "lost" if the read view expired and the scan must
+   * restart.
    */
   step(nowMs: number): boolean | "lost" {
     const cursor = this.#cursor;

@@ -29,7 +29,7 @@ export function idOf({ key, createRevision }: OwnedKey): string {
   return `${createRevision} ${bytesToKeyText(key)}`;
 }
 
-/** What is put. */
+/** The fields of a put, other than its key. */
 export interface Put {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
@@ -49,7 +49,7 @@ export function touchTxn(owned: OwnedKey): Uint8Array {
   return guarded(owned, putOp({ key: owned.key, ...kept }));
 }
 
-/** Deletes a key if nobody has changed it since `modRevision`. */
+/** Deletes a key if its mod revision is still `modRevision`. */
 export function deleteUntouchedTxn(key: Uint8Array, modRevision: number): Uint8Array {
   const targetUnion = { case: "modRevision", value: modRevision } as const;
   const isUntouched = { ...createCompare(), target: TARGET_MOD, key, targetUnion };

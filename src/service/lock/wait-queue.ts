@@ -21,7 +21,7 @@ export interface QueuedWaiter extends Starter {
 
 /** A one-time query for the oldest key. */
 export interface OldestKeyQuery {
-  /** `key` is the oldest at `revision`; null: there was none. */
+  /** Receives the oldest key at `revision`, or null if the queue was empty. */
   oldest(key: OwnedKey | null, revision: number): void;
 }
 
@@ -30,7 +30,7 @@ export interface WaitQueueContext {
   readonly store: KvStore;
   readonly hub: WatchHub;
   readonly clock: Clock;
-  /** `step` has to be called. */
+  /** Must schedule a call of `queue.step`. */
   readonly onWork: (queue: WaitQueue) => void;
 }
 
@@ -64,7 +64,7 @@ export class WaitQueue implements WatchOwner {
     this.prefix = prefix;
   }
 
-  /** Nobody waits. */
+  /** True if there are no waiters and no queries. */
   get isEmpty(): boolean {
     return this.#waiters.size === 0 && this.#queries.size === 0;
   }
@@ -99,7 +99,7 @@ export class WaitQueue implements WatchOwner {
     return true;
   }
 
-  /** The watcher has ended: another one takes its place. */
+  /** Replaces the watcher, whose history was compacted. */
   compacted(): void {
     this.#watch(null);
     this.#context.onWork(this);
@@ -121,7 +121,7 @@ export class WaitQueue implements WatchOwner {
     return false;
   }
 
-  /** Nobody waits any more. */
+  /** Frees the resources of the queue. */
   close(): void {
     this.#scan?.close();
     this.#scan = null;
@@ -145,7 +145,10 @@ export class WaitQueue implements WatchOwner {
     return false;
   }
 
-  /** The oldest key now; null: there was none at `#emptyRevision`; undefined: not known yet. */
+  /**
+   * Returns the oldest key, null if the queue was empty at `#emptyRevision`, or undefined if a scan
+   * is still needed.
+   */
   #findOldest(): OwnedKey | null | undefined {
     if (this.#scan === null) {
       while (this.#at < this.#keys.length && !this.#exists(this.#keys[this.#at]!)) this.#at += 1;

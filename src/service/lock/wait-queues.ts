@@ -18,8 +18,8 @@ export interface WaitQueuesOptions extends Omit<WaitQueueContext, "onWork"> {
 }
 
 /**
- * Tells callers when their key is the oldest below a prefix, for locks and elections. Costs nothing
- * while nobody waits. When a key is deleted, one caller is woken, however many there are.
+ * Notifies lock and election waiters when their key becomes the oldest under its prefix. Deleting a
+ * key wakes only the waiters of the next key.
  */
 export class WaitQueues implements Task {
   readonly #options: WaitQueuesOptions;
@@ -96,7 +96,9 @@ export class WaitQueues implements Task {
     return true;
   }
 
-  /** True when the key is surely the first; false also when it would take long to find out. */
+  /**
+   * True if the key is known to be the oldest. False if it is not, or if the check would be slow.
+   */
   #isFirst(prefix: Uint8Array, createRevision: number): boolean {
     const cursor = this.#cursor;
     cursor.open(keysBelow(prefix), this.#options.store.currentRevision);

@@ -25,7 +25,7 @@ export interface WaiterKey extends OwnedKey {
   caller: Caller;
   /** The prefix of all keys of the same lock or election. */
   readonly prefix: Uint8Array;
-  /** Number of calls on this member that want it and have no answer yet. */
+  /** Number of unanswered calls on this member that use the key. */
   calls: number;
   /** True once one of those calls was granted ownership. */
   isHeld: boolean;
@@ -33,12 +33,12 @@ export interface WaiterKey extends OwnedKey {
   modRevision: number;
   /** The last revision at which this key was known not to have ownership; 0 if none. */
   freeRevision: number;
-  /** Null: the key is not to be deleted. */
+  /** The pending deletion of the key, if any. */
   deletion: Deletion | null;
 }
 
 interface Deletion {
-  /** Called when the key is gone, wanted again, or may be held. */
+  /** Callbacks for when the key is deleted, is used by another call, or may have ownership. */
   readonly ends: (() => void)[];
   isInFlight: boolean;
 }
@@ -65,7 +65,7 @@ export class WaiterKeys implements Task {
   readonly #options: WaiterKeysOptions;
   /** By key and create revision. */
   readonly #all = new Map<string, WaiterKey>();
-  /** Keys whose deletion has to begin, and some that are wanted again meanwhile. */
+  /** Keys queued for deletion. Some of the deletions may have been cancelled since. */
   readonly #waiting = new Queue<WaiterKey>();
   readonly #state = newKeyState();
   #inFlight = 0;
@@ -77,12 +77,12 @@ export class WaiterKeys implements Task {
     this.#options = options;
   }
 
-  /** Number of keys that are wanted, or still have to be deleted. */
+  /** Number of keys that are in use or await deletion. */
   get size(): number {
     return this.#all.size;
   }
 
-  /** One more call wants the key of this lease that was created at `createRevision`. */
+  /** Registers a call as a user of the key with this lease and create revision. */
   join(caller: Caller, prefix: Uint8Array, lease: bigint, createRevision: number): WaiterKey {
     const key = keyOf(prefix, lease);
     const id = idOf({ key, createRevision });
@@ -118,7 +118,7 @@ export class WaiterKeys implements Task {
     one.freeRevision = 0;
   }
 
-  /** One of its calls was answered. */
+  /** Unregisters a call that was answered. */
   leave(one: WaiterKey): void {
     one.calls -= 1;
     this.#forget(one);
@@ -135,8 +135,8 @@ export class WaiterKeys implements Task {
   }
 
   /**
-   * A candidate could not write its value, so it gives up the key as it was at `modRevision`,
-   * whoever else wants it. `end` follows as for `giveUp`.
+   * Deletes the key of a candidate that could not write its value, if it is unchanged since
+   * `modRevision`, even if other calls use it. Calls `end` as `giveUp` does.
    */
   resign(one: WaiterKey, modRevision: number, end: () => void): void {
     one.modRevision = modRevision;
@@ -159,7 +159,7 @@ export class WaiterKeys implements Task {
     return true;
   }
 
-  /** Tries again what was refused. */
+  /** Retries the deletions that were refused. */
   tick(): void {
     this.#isPaused = false;
     this.#schedule();
@@ -170,7 +170,7 @@ export class WaiterKeys implements Task {
     this.#isStopped = true;
   }
 
-  /** Begins with one deletion. */
+  /** Starts the next queued deletion. */
   step(): boolean {
     const isReady = !this.#isStopped && !this.#isPaused && this.#inFlight < IN_FLIGHT_MAX;
     const next = isReady ? this.#waiting.shift() : undefined;

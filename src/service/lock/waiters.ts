@@ -35,7 +35,7 @@ import type { ReadAccess } from "../auth/access-control.ts";
 const TAG_RESULT = 0x12;
 /** Memory of a waiting caller, besides the bytes it sent. */
 const WAITER_BYTES = 1024;
-/** From this size on it is checked whether etcd would accept the name and value. */
+/** Requests of at least this size are checked against etcd's size limit. */
 const LARGE_BYTES = 64 * 1024;
 /** Bytes of a log entry besides a large transaction. */
 const ENTRY_BYTES = 18;
@@ -205,7 +205,7 @@ export class Waiters {
     const { keys } = this.#options;
     const { createRevision, modRevision } = this.#state;
     waiter.state = "writing";
-    // An earlier call with this lease may just have been given up.
+    // An earlier call with this lease may just have been cancelled.
     const owned = { key: keyOf(waiter.prefix, waiter.lease), createRevision };
     if (!keys.keep(owned, again)) return;
     const key = this.#join(waiter);
@@ -276,7 +276,7 @@ export class Waiters {
     const { keys, consensus } = this.#options;
     keys.sawFree(waiter.key!, behindRevision);
     const startConfirm = (): void => this.#startConfirm(waiter);
-    // Another call with this lease may just have been given up, and the key with it.
+    // Another call with this lease may just have been cancelled, which deletes the key.
     if (!keys.keep(waiter.key!, startConfirm)) return;
     // etcd does not check that a new leader's key still exists. With several members we do: a call
     // with the same lease, cancelled on another member, may have deleted the key.
@@ -302,8 +302,8 @@ export class Waiters {
   }
 
   /**
-   * Checks that the key still exists: it may have been deleted while the caller waited, with its
-   * lease or by somebody.
+   * Checks that the key still exists. A client or a lease expiry may have deleted it during the
+   * wait.
    */
   #confirm(waiter: Waiter): void {
     const { keys, store } = this.#options;

@@ -11,7 +11,7 @@ import {
 } from "./frames.ts";
 import type { HpackDecoder } from "./hpack/decoder.ts";
 import { latin1Text } from "./hpack/latin1.ts";
-import { PingPolice } from "./keepalive.ts";
+import { PingEnforcer } from "./keepalive.ts";
 import { DEBUG_TEXT_MAX, SETTINGS_FRAME_COST, SETTINGS_STREAMS_PER_COST } from "./limits.ts";
 import { ClosedHow } from "./stream-table.ts";
 import { ErrorCode, type PingRule } from "./types.ts";
@@ -22,13 +22,13 @@ const SETTING_BYTES = 6;
 export class ControlFrames {
   readonly #core: H2Core;
   readonly #decoder: HpackDecoder;
-  readonly #police: PingPolice | undefined;
+  readonly #police: PingEnforcer | undefined;
   #settingsAcked = false;
 
   constructor(core: H2Core, decoder: HpackDecoder, pingRule: PingRule | undefined) {
     this.#core = core;
     this.#decoder = decoder;
-    this.#police = pingRule === undefined ? undefined : new PingPolice(pingRule);
+    this.#police = pingRule === undefined ? undefined : new PingEnforcer(pingRule);
   }
 
   /** True when the stream was not opened yet (§5.1, idle). */

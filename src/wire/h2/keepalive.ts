@@ -5,7 +5,7 @@ import type { KeepaliveRule, PingRule } from "./types.ts";
  * grpc-go's rule for pings of a client (`handlePing` of its `http2_server`): a ping too soon after
  * the last one is a strike. When headers or data were sent in between, all strikes are forgotten.
  */
-export class PingPolice {
+export class PingEnforcer {
   readonly #rule: PingRule;
   #strikes = 0;
   #lastPingMs = Number.NEGATIVE_INFINITY;
@@ -17,7 +17,7 @@ export class PingPolice {
   }
 
   /**
-   * To be called when a ping arrives; false: end the connection with `ENHANCE_YOUR_CALM` and
+   * Call when a ping arrives. If it returns false, end the connection with `ENHANCE_YOUR_CALM` and
    * `too_many_pings`.
    */
   allows(nowMs: number, liveStreams: number): boolean {
@@ -34,10 +34,10 @@ export class PingPolice {
   }
 }
 
-/** What `KeepaliveClock.step` asks for: nothing, a ping, or to give up the connection. */
+/** The result of `KeepaliveClock.step`: do nothing, send a ping, or close the connection. */
 export const KeepaliveStep = { nothing: 0, ping: 1, dead: 2 } as const;
 
-/** Decides when to ping a silent peer, and when to give it up. */
+/** Decides when to ping a silent peer, and when to consider it dead. */
 export class KeepaliveClock {
   readonly #rule: KeepaliveRule;
   #heardMs: number;

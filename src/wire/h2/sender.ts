@@ -218,19 +218,19 @@ export class Sender {
     this.#pauses = 0;
     this.#untilMs = untilMs;
     this.#readyAll(this.#paused);
-    this.#takeTurns(this.#limits.outputHighWaterBytes);
+    this.#sendRoundRobin(this.#limits.outputHighWaterBytes);
     const mostBytes = BURST_SLAB_BYTES - 2 * QUANTUM_BYTES;
-    if (untilMs === 0 || this.#ready.head === null || this.#isTurnOver(mostBytes)) return;
+    if (untilMs === 0 || this.#ready.head === null || this.#mustYield(mostBytes)) return;
     this.out.reserve(BURST_SLAB_BYTES - this.out.pending);
-    this.#takeTurns(mostBytes);
+    this.#sendRoundRobin(mostBytes);
   }
 
-  #takeTurns(pendingBytes: number): void {
+  #sendRoundRobin(pendingBytes: number): void {
     this.#pumping = true;
     for (;;) {
       for (let stream = this.#ready.head; stream !== null; stream = this.#ready.head) {
         this.#sendNext(stream);
-        if (this.#isTurnOver(pendingBytes)) break;
+        if (this.#mustYield(pendingBytes)) break;
       }
       if (this.#owed.length === 0) break;
       const owed = this.#owed.splice(0);
@@ -238,12 +238,12 @@ export class Sender {
         if (id > 0) this.#owner.writable(id);
         else this.#owner.sourceFailed(-id);
       }
-      if (this.#isTurnOver(pendingBytes)) break;
+      if (this.#mustYield(pendingBytes)) break;
     }
     this.#pumping = false;
   }
 
-  #isTurnOver(pendingBytes: number): boolean {
+  #mustYield(pendingBytes: number): boolean {
     if (this.out.pending >= pendingBytes || this.#pauses >= PAUSES_MAX) return true;
     return this.#untilMs > 0 && this.#limits.nowMs() >= this.#untilMs;
   }
@@ -362,11 +362,11 @@ export class Sender {
     }
     const space = Math.min(QUANTUM_BYTES, this.frameMaxBytes, stream.sendWindow, this.window);
     const size = owed === 0 ? 0 : Math.min(owed, space);
-    if (item.source !== undefined) this.#sourceTurn(stream, item, size);
-    else this.#bytesTurn(stream, item, size);
+    if (item.source !== undefined) this.#sendSourceFrame(stream, item, size);
+    else this.#sendBytesFrame(stream, item, size);
   }
 
-  #bytesTurn(stream: H2Stream, item: SendItem, size: number): void {
+  #sendBytesFrame(stream: H2Stream, item: SendItem, size: number): void {
     const { out } = this;
     const last = item.start + size === item.end;
     out.reserve(FRAME_HEADER_BYTES + size);
@@ -380,7 +380,7 @@ export class Sender {
     else this.#ready.push(stream);
   }
 
-  #sourceTurn(stream: H2Stream, item: SendItem, size: number): void {
+  #sendSourceFrame(stream: H2Stream, item: SendItem, size: number): void {
     const { out } = this;
     const source = item.source!;
     if (size > 0) {

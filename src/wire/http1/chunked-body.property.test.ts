@@ -80,7 +80,7 @@ test("a body arrives as it was appended, however long the connection keeps the b
 test("megabytes to a connection that keeps up leave no garbage", () => {
   const wire = new LateWire(true);
   const body = new ChunkedBody(wire);
-  for (let turn = 0; turn < 100; turn += 1) {
+  for (let round = 0; round < 100; round += 1) {
     body.write(new Uint8Array(64 * 1024));
     body.flush();
   }

@@ -19,8 +19,7 @@ const SLOWEST_MS = [2, 15, 80];
 
 const BURST_ANSWERS_MAX = 50;
 /**
- * Pause between two bursts of requests, in ms: several ticks, so that background work gets its
- * turn.
+ * Pause between two bursts of requests, in ms: several ticks, so that background work can run.
  */
 const PAUSE_MS = 350;
 

@@ -66,7 +66,7 @@ export class Crowd {
   readonly #waiting = new Map<number, Client>();
   readonly #lateMsMax: number;
   #host = "";
-  #token = 0;
+  #callId = 0;
   #isStopped = false;
 
   constructor(options: CrowdOptions) {
@@ -100,9 +100,9 @@ export class Crowd {
   #beat(): void {
     this.#giveUp();
     if (this.#isStopped && this.isIdle) return;
-    const token = this.#token + 1;
+    const callId = this.#callId + 1;
     const requests = this.#isStopped ? [] : this.#ask();
-    if (requests.length > 0) this.#send(join(requests), token, RETRIES_MAX);
+    if (requests.length > 0) this.#send(join(requests), callId, RETRIES_MAX);
     this.#pause();
   }
 
@@ -113,10 +113,10 @@ export class Crowd {
     for (const client of this.#clients) {
       if (client.call !== null) continue;
       const request = this.#draw(prng)(client);
-      this.#token += 1;
+      this.#callId += 1;
       client.call = { request, callMs: clock.monotonicMs(), committed: committed() };
-      this.#waiting.set(this.#token, client);
-      requests.push(encodeRequest(this.#token, request));
+      this.#waiting.set(this.#callId, client);
+      requests.push(encodeRequest(this.#callId, request));
     }
     return requests;
   }
@@ -125,7 +125,7 @@ export class Crowd {
    * Sends requests, or tries again later. `callId` is that of the first one: when it was given up,
    * so were the others, and nothing is sent.
    */
-  #send(bytes: Uint8Array, token: number, retries: number): void {
+  #send(bytes: Uint8Array, callId: number, retries: number): void {
     const { clock, prng, hosts } = this.#options;
     if (this.#host === "" || retries === 0) {
       const all = hosts();
@@ -134,15 +134,15 @@ export class Crowd {
     if (this.#post.send(this.#host, bytes)) return;
     const left = retries === 0 ? RETRIES_MAX : retries - 1;
     clock.startTimer(RETRY_MS, () => {
-      if (this.#waiting.has(token)) this.#send(bytes, token, left);
+      if (this.#waiting.has(callId)) this.#send(bytes, callId, left);
     });
   }
 
   readonly #answered = (bytes: Uint8Array): void => {
-    const { token, answer } = decodeAnswer(bytes);
-    const client = this.#waiting.get(token);
+    const { callId, answer } = decodeAnswer(bytes);
+    const client = this.#waiting.get(callId);
     if (client === undefined) return;
-    this.#waiting.delete(token);
+    this.#waiting.delete(callId);
     const call = client.call!;
     client.call = null;
     if (answer === null) this.#host = "";
@@ -156,11 +156,11 @@ export class Crowd {
   #giveUp(): void {
     const { clock, history } = this.#options;
     const beforeMs = clock.monotonicMs() - TIMEOUT_MS;
-    for (const [token, client] of this.#waiting) {
+    for (const [callId, client] of this.#waiting) {
       if (client.call!.callMs > beforeMs) return;
       history.returned(client.call!, Number.POSITIVE_INFINITY, null);
       client.call = null;
-      this.#waiting.delete(token);
+      this.#waiting.delete(callId);
       this.#host = "";
     }
   }

@@ -29,7 +29,7 @@ export type Answer = Outcome | null;
 type Reply = (bytes: Uint8Array) => void;
 
 interface Waiting {
-  readonly token: number;
+  readonly callId: number;
   readonly reply: Reply;
   readonly key: number;
   readonly sinceMs: number;
@@ -38,17 +38,17 @@ interface Waiting {
 /** Time after which a request is forgotten, in ms. Clients have given up much earlier. */
 const FORGOTTEN_AFTER_MS = 10_000;
 
-export function encodeRequest(token: number, request: Request): Uint8Array {
+export function encodeRequest(callId: number, request: Request): Uint8Array {
   const kind = KINDS.indexOf(request.kind);
   switch (request.kind) {
     case "command":
-      return packBytes([token, kind], encodeCommand(request.command));
+      return packBytes([callId, kind], encodeCommand(request.command));
     case "read":
-      return pack([token, kind, request.key]);
+      return pack([callId, kind, request.key]);
     case "transfer":
-      return pack([token, kind, request.to]);
+      return pack([callId, kind, request.to]);
     case "change":
-      return packBytes([token, kind, request.type], request.data);
+      return packBytes([callId, kind, request.type], request.data);
     default:
       return unreachable(request);
   }
@@ -65,18 +65,18 @@ export function join(requests: readonly Uint8Array[]): Uint8Array {
   return all;
 }
 
-function encodeAnswer(token: number, answer: Answer): Uint8Array {
+function encodeAnswer(callId: number, answer: Answer): Uint8Array {
   const flags = answer === null ? 0 : answer.isWritten ? 2 : 1;
-  return pack([token, flags, answer?.before ?? 0, answer?.revision ?? 0]);
+  return pack([callId, flags, answer?.before ?? 0, answer?.revision ?? 0]);
 }
 
-export function decodeAnswer(bytes: Uint8Array): { token: number; answer: Answer } {
+export function decodeAnswer(bytes: Uint8Array): { callId: number; answer: Answer } {
   const from = new Reader(bytes);
-  const token = from.number();
+  const callId = from.number();
   const flags = from.number();
   const before = from.number();
   const revision = from.number();
-  return { token, answer: flags === 0 ? null : { before, revision, isWritten: flags === 2 } };
+  return { callId, answer: flags === 0 ? null : { before, revision, isWritten: flags === 2 } };
 }
 
 /** The clients' requests at one member, until they are answered. */
@@ -114,17 +114,17 @@ export class Requests {
   }
 
   #take(from: Reader, reply: Reply): void {
-    const token = from.number();
+    const callId = from.number();
     const sinceMs = this.#outside.clock.monotonicMs();
     switch (KINDS[from.number()]) {
       case "command":
         this.#proposed.push({
           data: from.bytes(),
-          waiting: { token, reply, key: 0, sinceMs },
+          waiting: { callId, reply, key: 0, sinceMs },
         });
         return;
       case "read":
-        this.#asked.push({ token, reply, key: from.number(), sinceMs });
+        this.#asked.push({ callId, reply, key: from.number(), sinceMs });
         return;
       case "change":
         this.#node.proposeConfChange({ type: from.number() as EntryType, data: from.bytes() });
@@ -162,7 +162,7 @@ export class Requests {
     }));
     const error = this.#node.proposeAll(entries);
     for (const { data, waiting } of proposed) {
-      if (error !== null) waiting.reply(encodeAnswer(waiting.token, null));
+      if (error !== null) waiting.reply(encodeAnswer(waiting.callId, null));
       else this.#commands.set(keyOf(decodeCommand(data)), waiting);
     }
   }
@@ -192,9 +192,9 @@ export class Requests {
     this.#confirmed = later;
   }
 
-  #answerRead({ token, reply, key }: Waiting): void {
+  #answerRead({ callId, reply, key }: Waiting): void {
     const before = this.#registers.get(key);
-    reply(encodeAnswer(token, { before, isWritten: false, revision: this.#registers.applied }));
+    reply(encodeAnswer(callId, { before, isWritten: false, revision: this.#registers.applied }));
   }
 
   commandApplied(command: Command, outcome: Outcome): void {
@@ -202,7 +202,7 @@ export class Requests {
     const waiting = this.#commands.get(key);
     if (waiting === undefined) return;
     this.#commands.delete(key);
-    waiting.reply(encodeAnswer(waiting.token, outcome));
+    waiting.reply(encodeAnswer(waiting.callId, outcome));
   }
 
   /** Forgets requests that no client waits for any more. */

@@ -90,10 +90,10 @@ export class Members {
   /** What `input` does to a member in `state`. @throws everything that the core throws. */
   after(state: number, input: number): Outcome {
     const from = this.#states.value(state);
-    return (from.outcomes[input] ??= this.#ask(from, input));
+    return (from.outcomes[input] ??= this.#compute(from, input));
   }
 
-  #ask({ member, path }: MemberState, input: number): Outcome {
+  #compute({ member, path }: MemberState, input: number): Outcome {
     const testNode = this.#testNode(member);
     for (const earlier of path) this.#play(testNode, earlier);
     const messages = this.#play(testNode, input);

@@ -13,7 +13,7 @@ import {
   type RequestOp,
   type TxnRequest,
 } from "../../../proto/gen/etcdserverpb.ts";
-import { damage, damaged } from "../../../proto/testing/mutate.ts";
+import { DAMAGE, damaged } from "../../../proto/testing/mutate.ts";
 import { ProtoError } from "../../../proto/wire.ts";
 import { txnCost } from "../gate.ts";
 import { isLongTxn, LongTxn } from "./long-txn.ts";
@@ -93,7 +93,7 @@ function openedOp(op: RequestOp): RequestOp {
   return { request: { case: "requestTxn", value: opened(op.request.value) } };
 }
 
-const damages = fc.array(damage, { maxLength: 1 });
+const damages = fc.array(DAMAGE, { maxLength: 1 });
 
 test("read in steps, a transaction is what it is when decoded at once", () => {
   fc.assert(

@@ -41,7 +41,7 @@ function keysOf(index: KeyIndex): string[] {
 }
 
 /** Totals over all leaves: live keys and their sizes. */
-function sumsOf(index: KeyIndex): number[] {
+function checksumsOf(index: KeyIndex): number[] {
   const { leaves } = index.tree;
   const place = { leaf: 0, at: 0 };
   index.tree.seek(newSpan(), place);
@@ -76,7 +76,7 @@ for (const [name, shape] of Object.entries(SHAPES)) {
     assert.ok(pauses >= loaded.recordCount / 200, `${pauses} pauses`);
     const keys = keysOf(grown);
     assert.deepEqual(keysOf(loaded), keys);
-    assert.deepEqual(sumsOf(loaded), sumsOf(grown));
+    assert.deepEqual(checksumsOf(loaded), checksumsOf(grown));
     assert.equal(loaded.liveCount, grown.liveCount);
     assert.equal(loaded.recordCount, grown.recordCount);
     resume(loaded, keys);

@@ -35,7 +35,7 @@ export class ChangeOverlay implements TreeChanges {
   readonly #chunks: Uint8Array[] = [];
   /** Allocated when it is needed: many backends are opened only to be read. */
   #chunk = NO_BYTES;
-  /** The last chunk of the batch before; its bytes stay unchanged until the next `clear`. */
+  /** The last chunk of the previous batch. Its bytes stay unchanged until the next `clear`. */
   #chunkBefore = NO_BYTES;
   #at = 0;
   /**

@@ -20,7 +20,7 @@ const RESERVE_PAGES = { min: 8, max: 48, part: 4 } as const;
 const SPARE_PART = 128;
 /** Commits after the last move: one frees the tail, two update the meta pages, one truncates. */
 const SETTLE_COMMITS = 4;
-/** Some more commits, as other writes may make the file grow meanwhile. */
+/** Extra commits allowed because concurrent writes may grow the file. */
 const SETTLE_COMMITS_MORE = 4;
 
 /**

@@ -38,7 +38,7 @@ export interface PrescanOptions {
   readonly isNearEnough: boolean;
   /** Bytes up to which a leaf is filled. */
   readonly fillBytes: number;
-  /** About how many pages it may choose, and how many leaves it may look at. */
+  /** Approximate limits on the pages selected and the leaves visited. */
   readonly pagesMax: number;
   readonly visitsMax: number;
   /** True when the time for the slice is over. */
@@ -68,7 +68,8 @@ export class PagePrescan implements Rework {
   }
 
   /**
-   * Looks at the tree with root page `root`, from the leaf for key `from` on; null: from the first.
+   * Scans the tree at page `root`, starting at the leaf of key `from`, or at the first leaf if
+   * `from` is null.
    */
   run(root: number, from: Uint8Array | null): void {
     const { store } = this.#options;
@@ -126,7 +127,7 @@ export class PagePrescan implements Rework {
     return to;
   }
 
-  /** Looks at the leaves [from, to) of a branch; true when one of them is chosen. */
+  /** Scans the leaves [from, to) of a branch. Returns true if it selects any. */
   #group(branch: Uint8Array, from: number, to: number): boolean {
     const { boundary, wanted } = this.#options;
     this.#visits += to - from;

@@ -17,7 +17,10 @@ import { mainAt, subAt } from "../pages/revision-key.ts";
 import { DEPTH_MAX, ENDLESS } from "./tree-cursor.ts";
 import type { TreeRoot } from "./tree-cursor.ts";
 
-/** The last leaf is reused for half of its lifetime. The rest is for the values read from it. */
+/**
+ * The last leaf is reused for half of its guaranteed time in the cache, so that values read from it
+ * stay valid for the other half.
+ */
 const LEAF_LOADS_MAX = FRAME_LOADS_MIN / 2;
 /** Main revisions this close probably share a page, given values of a few hundred bytes. */
 const NEIGHBOURS = 8;
@@ -219,7 +222,7 @@ export class RevisionLookup {
     return isBranch ? this.#branches.add(id, page) : null;
   }
 
-  /** Reads `leaf` whole, and goes before its first element. */
+  /** Reads all of `leaf`, and positions the lookup before its first element. */
   #enter(leaf: number): void {
     const root = this.#root;
     if ("page" in root) this.#source.borrow(leaf === ROOT_LEAF ? root.page : leaf, this.#page);

@@ -21,7 +21,7 @@ import type { PageSource } from "../pages/page.ts";
 
 /** Depth limit that detects cycles. Four levels with 100 children each hold 100 million pages. */
 export const DEPTH_MAX = 32;
-/** The error for a tree that is deeper than that. */
+/** The error for a tree deeper than DEPTH_MAX. */
 export const ENDLESS = "the tree is endless";
 
 /** Where a bucket's tree begins: at a page, or at a leaf inside `bytes`. */

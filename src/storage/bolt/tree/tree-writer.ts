@@ -137,7 +137,8 @@ class TreeWriter {
   }
 
   /**
-   * Merges the changes below `limit` into the node at page `id`; null: all changes that are left.
+   * Merges the changes below `limit` into the node at page `id`. A null limit means all remaining
+   * changes.
    */
   #node(id: number, height: number, limit: Limit | null): void {
     const page = this.#pages.page(id);

@@ -8,7 +8,9 @@ import { ChangePage, PAGE_BYTES, PAGE_ENTRIES } from "./change-pages.ts";
 
 /** Values are aligned to 16 bytes, so that a location of 32 bits can refer to 64 GiB. */
 const VALUE_UNIT_SHIFT = 4;
-/** Before each value is its revision, so that its entry is found when the value is moved. */
+/**
+ * Each value is prefixed with its revision, so that its entry can be updated when the value moves.
+ */
 const OWNER_BYTES = 12;
 /** Neighbouring pages are joined when they have at most this many live entries together. */
 const JOINED_ENTRIES_MAX = PAGE_ENTRIES / 2;
@@ -31,9 +33,12 @@ export const PRESENT: Horizon = { root: 0, endMain: Infinity, endSub: 0 };
  */
 export class ChangeLog {
   readonly #values = new Slab(VALUE_UNIT_SHIFT);
-  /** In order. Only the last one may be without live entries and entries that a root needs. */
+  /**
+   * In revision order. Every page but the last has an entry that is live or visible to an open
+   * root.
+   */
   readonly #pages: ChangePage[] = [];
-  /** The main of the first entry of each page. */
+  /** The main revision of the first entry of each page. */
   #firsts = new Float64Array(64);
   #lastMain = -1;
   #lastSub = 0;
@@ -45,7 +50,7 @@ export class ChangeLog {
   #joinAt = 0;
   #sparse = 0;
 
-  /** Rises when entries move; cursors notice it. */
+  /** Incremented when entries move, so that cursors reposition. */
   get layout(): number {
     return this.#layout;
   }
@@ -94,7 +99,7 @@ export class ChangeLog {
   getMany(horizon: Horizon, batch: ChangeBatch): number {
     const { mains, subs, bytes, starts, ends } = batch;
     const values = this.#values;
-    // Three short loops instead of a long one: within each, the waits for memory overlap.
+    // Three separate loops, so that the CPU cache misses within each overlap.
     let found = 0;
     for (; found < batch.count; found++) {
       const index = this.pageFor(mains[found], subs[found]);
@@ -155,8 +160,8 @@ export class ChangeLog {
   }
 
   /**
-   * Frees what no root sees any more, joins pages, and moves values; true while there is more to
-   * do.
+   * Frees entries that no open root can see, merges pages, and moves values. Returns true if work
+   * remains.
    */
   maintain(maxBytes: number): boolean {
     const isReaped = this.#reap(maxBytes);

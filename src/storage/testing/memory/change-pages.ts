@@ -9,7 +9,7 @@ const ENTRY_U32 = 4;
 export const PAGE_BYTES = PAGE_ENTRIES * ENTRY_U32 * 4;
 const TOMBSTONE_BIT = 0x8000_0000;
 const SUB_MASK = 0x7fff_ffff;
-/** An entry is first looked for this near to where it should be, then by binary search. */
+/** A lookup searches this far around the interpolated position, and then uses binary search. */
 const GUESS_RADIUS = 16;
 
 /**

@@ -12,8 +12,8 @@ import type { PageSource } from "./packed-bucket.ts";
 const REVISION_KEY_BYTES = 17;
 
 /**
- * A Backend without a file, for tests: the others must behave as it does. Values are outside the
- * garbage-collected heap. A commit counts as durable at once, though it is lost with the process.
+ * An in-memory Backend, the reference model in tests. Values are outside the garbage-collected
+ * heap. A commit counts as durable at once.
  */
 export function openMemoryBackend(): Backend {
   return new MemoryBackend();

@@ -15,7 +15,7 @@ const SCRATCH_BYTES = 1024;
  */
 const SURPLUS_BYTES_MAX = 16 * 1024;
 /**
- * Largest integer (length or index) that is accepted, in bits: more is beyond any limit of ours.
+ * Largest integer (length or index) that is accepted, in bits: larger ones exceed all our limits.
  */
 const INTEGER_BITS_MAX = 28;
 
@@ -26,7 +26,7 @@ const INTEGER_BITS_MAX = 28;
 export class HpackDecoder {
   /** The result of the last `decode`. */
   readonly list: DecodedList;
-  /** True when `decode` gave up because much more followed after the list had become too large. */
+  /** True when `decode` failed because an oversized list went on beyond SURPLUS_BYTES_MAX. */
   isFlood = false;
   readonly #table: DynamicTable;
   /**
@@ -46,14 +46,14 @@ export class HpackDecoder {
   #at = 0;
   #end = 0;
 
-  /** @param maxListBytes fields beyond this sum are dropped and `list.truncated` is set. */
+  /** @param maxListBytes fields beyond this total size are dropped and `list.truncated` is set. */
   constructor(maxListBytes: number) {
     this.list = new DecodedList(maxListBytes);
     this.#table = new DynamicTable(INITIAL_TABLE_BYTES);
   }
 
   /**
-   * To be called when the peer has acknowledged our SETTINGS_HEADER_TABLE_SIZE; it holds from the
+   * To be called when the peer has acknowledged our SETTINGS_HEADER_TABLE_SIZE; it applies from the
    * next block on.
    */
   setAllowedTableBytes(bytes: number): void {

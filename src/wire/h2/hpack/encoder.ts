@@ -93,7 +93,7 @@ function indexingOf(field: FieldInput): Indexing {
  */
 export class HeaderTemplate {
   readonly fields: readonly FieldInput[];
-  /** The encoder's number of table changes for which `bytes` are right; -1: none. */
+  /** The encoder's count of table changes when `bytes` was encoded; -1 before that. */
   stamp = -1;
   bytes: Uint8Array = new Uint8Array(0);
 
@@ -103,8 +103,7 @@ export class HeaderTemplate {
 }
 
 /**
- * What is in the dynamic table for a name: its newest entry, and the entry of each value, by
- * number.
+ * The entry numbers of a name in the dynamic table: the newest, and one for each value.
  */
 interface DynamicName {
   newest: number;

@@ -3,7 +3,7 @@ import type { DecodedField } from "../headers/kind.ts";
 
 /** An array longer than this is dropped after its block. */
 const KEPT_FIELDS_MAX = 128;
-/** … nor are fields of more bytes, as a connection may then be idle for ever. */
+/** A list of more bytes is also dropped, so that an idle connection does not retain it. */
 const KEPT_FIELDS_MAX_BYTES = 8192;
 
 /** The fields that a decoder has found in a block; used again for the next block. */
@@ -27,7 +27,7 @@ export class DecodedList implements HeaderList {
     this.truncated = false;
   }
 
-  /** Who was given the list is done with it. */
+  /** Call when the consumer has finished reading the list. */
   release(): void {
     if (this.sizeBytes > KEPT_FIELDS_MAX_BYTES) this.fields = [];
   }

@@ -29,7 +29,7 @@ const SYMBOL_COUNT = 257;
 const EOS = 256;
 const LONGEST_BITS = 30;
 /**
- * Codes up to this length are found by one table lookup; they cover all that usual headers have.
+ * Codes up to this length need one table lookup. They cover the common header characters.
  */
 const SHORT_BITS = 8;
 
@@ -43,7 +43,7 @@ const FIRST_CODE = new Uint32Array(LONGEST_BITS + 1);
 const CODES_OF_LENGTH = new Uint32Array(LONGEST_BITS + 1);
 const FIRST_PLACE = new Uint32Array(LONGEST_BITS + 1);
 const SYMBOLS_IN_ORDER = new Uint16Array(SYMBOL_COUNT);
-/** By the next 8 bits: symbol << 4 | length; 0 when the code is longer. */
+/** Indexed by the next 8 bits: symbol << 4 | length; 0 when the code is longer. */
 const SHORT_CODES = new Uint16Array(1 << SHORT_BITS);
 
 function buildTables(): void {
@@ -147,7 +147,7 @@ export function huffmanEncode(text: string, into: Uint8Array, at: number): numbe
     let length = CODE_BITS[symbol];
     let code = CODES[symbol];
     if (length > 16) {
-      // At most 7 bits are left in the window. In two halves a long code keeps it below 32 bits.
+      // Up to 7 bits are pending. Write a long code in two parts, so that the window fits 32 bits.
       length -= 16;
       window = (window << length) | (code >>> 16);
       bits += length;

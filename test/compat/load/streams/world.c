@@ -11,7 +11,7 @@
 
 #include "../cpu.h"
 
-enum { EVENTS = 256, TURN_MS = 20, FOREVER = 1 << 30 };
+enum { EVENTS = 256, POLL_MS = 20, FOREVER = 1 << 30 };
 /* What epoll says of what is no connection. */
 enum { TIMER = 1 << 24, STDIN };
 
@@ -88,7 +88,7 @@ static void flush(struct world *w, struct conn *c) {
 /* One event-loop iteration; false when stdin has ended. */
 static bool poll_once(struct world *w) {
   struct epoll_event events[EVENTS];
-  int n = epoll_wait(w->epoll, events, EVENTS, TURN_MS);
+  int n = epoll_wait(w->epoll, events, EVENTS, POLL_MS);
   bool goes_on = true;
   uint64_t ticks;
   char byte;
