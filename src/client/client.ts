@@ -24,6 +24,7 @@ import { type WatchBatch, Watches, type WatchOptions } from "./watch.ts";
 import type { Bytes } from "./types.ts";
 import { Namespace } from "./view.ts";
 import type { ClientView } from "./view.ts";
+import { Settings } from "./settings.ts";
 
 /** Default request size limit. A server with default settings refuses larger requests. */
 const MAX_SEND_BYTES = 2 * 1024 * 1024;
@@ -72,6 +73,8 @@ export class Client implements ClientView {
   readonly maintenance: Maintenance;
   readonly cluster: Cluster;
   readonly auth: Auth;
+  /** Skein's opt-in features and their rules. */
+  readonly settings: Settings;
   readonly platform: ClientPlatform;
   readonly prefix: Uint8Array;
   #channels: Channel[];
@@ -137,6 +140,7 @@ export class Client implements ClientView {
     this.maintenance = new Maintenance(this.#rpc);
     this.cluster = new Cluster(this.#rpc);
     this.auth = new Auth(this.#rpc);
+    this.settings = new Settings(this.#rpc);
   }
 
   /**

@@ -33,6 +33,13 @@ export type { Kv, RangeChunk, TxnBuilder } from "./kv.ts";
 export type { KeptLease } from "./lease/kept-lease.ts";
 export type { Lease, LeaseListResult, LeaseResult, TimeToLiveResult } from "./lease/lease.ts";
 export type { Maintenance } from "./maintenance.ts";
+export type {
+  DeleteDenial,
+  MemberFeatures,
+  Settings,
+  SettingsChangeResult,
+  SettingsResult,
+} from "./settings.ts";
 export { loadCertificates, TlsConfigError } from "./tls.ts";
 export { compare, ops } from "./ops.ts";
 export type { Condition, Op, Relation, TxnParts } from "./ops.ts";

@@ -11,6 +11,8 @@ export interface StateMachine {
   apply(entries: readonly Entry[], from: number): number;
   /** True when nothing can be applied for now, because the disk is too far behind. */
   readonly isBlocked: boolean;
+  /** Applied entries up to this index are not sent to followers: they get a Raft snapshot. */
+  readonly replayBarrier?: number;
 }
 
 /** The part of the write-ahead log that the Ready loop uses; see storage/wal. */

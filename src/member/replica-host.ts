@@ -200,6 +200,7 @@ export class ReplicaHost {
       transport,
       membership,
       clusterId: replica.start.clusterId,
+      memberId: replica.start.memberId,
       snapDir: replica.storage.snapDir,
       leases: service.leases.peers,
       changes: service.cluster.changes,

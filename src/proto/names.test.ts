@@ -76,10 +76,11 @@ test("services are those that another client was made with", () => {
   assert.ok(methods > 30, `${methods} methods compared`);
 });
 
-test("the method table: 52 methods, gateway paths each once", () => {
-  assert.equal(methodEntries.length, 52);
+test("the method table: etcd's 52 methods, gateway paths each once", () => {
+  const ofEtcd = methodEntries.filter((m) => !m.service.startsWith("skeinpb."));
+  assert.equal(ofEtcd.length, 52);
   const paths = methodEntries.flatMap((m) => m.paths);
   assert.equal(new Set(paths).size, paths.length);
-  const bare = methodEntries.filter((m) => m.paths.length === 0).map((m) => m.name);
+  const bare = ofEtcd.filter((m) => m.paths.length === 0).map((m) => m.name);
   assert.deepEqual(bare, ["RangeStream", "Check", "List", "Watch"]);
 });

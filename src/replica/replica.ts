@@ -19,7 +19,6 @@ import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type { AutoCompactor } from "./compactor/auto-compactor.ts";
 import { proposalTimeoutMs } from "../service/propose/proposer.ts";
 import { Service } from "../service/service.ts";
-import type { SchemaState } from "../storage/schema/open-schema.ts";
 import { newAutoCompactor } from "./compactor/auto-compaction.ts";
 import { consensusOf } from "./peers/consensus.ts";
 import { LateHeartbeats } from "./peers/late-heartbeats.ts";
@@ -41,6 +40,9 @@ import {
 import type { WalOptions } from "../storage/wal/wal.ts";
 import { Authorizer } from "../state/kv/authorizer.ts";
 import type { TokenProvider } from "../service/auth/authenticator.ts";
+import { pollMembers } from "../service/settings/member-reports.ts";
+import { lastSettingsIndex } from "../state/apply/settings-entries.ts";
+import { readSettings } from "../storage/schema/settings.ts";
 
 /** What a replica reports to its process. */
 export interface ReplicaEvents {
@@ -144,7 +146,7 @@ export class Replica {
     this.start = opened.start;
     this.lessor = lessor;
     this.lateHeartbeats = new LateHeartbeats(config.heartbeatIntervalMs);
-    if (opened.schema !== null) this.#restoreCluster(opened.schema);
+    this.#restoreCluster(opened);
     this.storage = new ReplicaStorage({
       ...{ platform, config, opened, membership: this.membership },
       onLeaseChange: (change) => lessor.leaseChanged(change),
@@ -256,9 +258,12 @@ export class Replica {
     this.#events.onFatal(error);
   };
 
-  /** Takes members and alarms from the database; later entries change them. */
-  #restoreCluster(schema: SchemaState): void {
+  /** Takes members, features and alarms from the database; later entries change them. */
+  #restoreCluster({ schema, backend, start }: OpenedStorage): void {
+    if (schema === null) return;
     this.membership.restore(schema);
+    this.membership.features = readSettings(backend).features;
+    this.membership.settingsIndex = lastSettingsIndex(start.entries, schema.consistentIndex);
     for (const { memberId, type } of schema.alarms) this.alarms.activate(memberId, type);
   }
 
@@ -320,6 +325,7 @@ export class Replica {
       consensus: consensusOf(() => this.group),
       leaseKeeper: this.#peers.leases,
       control: this.#peers.control,
+      pollMembers: (done) => pollMembers(platform, memberId, membership, done),
       isCompacting: () => storage.isCompacting,
       defragment: (done) => storage.defragment(done),
       openRoot: () => storage.openRoot(),

@@ -132,6 +132,35 @@ export const WIRE_ERRORS = {
     Code.unknown,
     "etcdserver: request timed out, leader transfer took too long",
   ),
+  featureUnknown: failure(
+    Code.invalidArgument,
+    "skein: unknown feature; skeinctl feature status lists the supported ones",
+  ),
+  membersChanged: failure(
+    Code.failedPrecondition,
+    "skein: a member was added while the feature was being enabled; try again",
+  ),
+  settingsTooLarge: failure(
+    Code.failedPrecondition,
+    "skein: too many delete denials; replace several with one prefix",
+  ),
+  denialDisabled: failure(
+    Code.failedPrecondition,
+    "skein: delete denial is off; run skeinctl feature enable delete-denial",
+  ),
+  denialsExist: failure(
+    Code.failedPrecondition,
+    "skein: delete denials exist; remove them first with skeinctl role allow-delete",
+  ),
+  denialNotFound: failure(
+    Code.failedPrecondition,
+    "skein: the role has no denial for exactly this range; see skeinctl role list-denials",
+  ),
+  denialOfRoot: failure(Code.invalidArgument, "skein: the root role cannot be denied deletion"),
+  denialRangeEmpty: failure(
+    Code.invalidArgument,
+    "skein: the key must not be empty, and the range end must be greater than the key",
+  ),
   rangeStreamSort: failure(Code.unimplemented, "RangeStream does not support custom sort orders"),
   rangeStreamFilter: failure(Code.unimplemented, "RangeStream does not support revision filters"),
 } as const;

@@ -5,6 +5,7 @@ import * as health from "../proto/gen/grpc-health-v1.ts";
 import { methodEntries, type MethodEntry } from "../proto/gen/services.ts";
 import * as election from "../proto/gen/v3electionpb.ts";
 import * as lock from "../proto/gen/v3lockpb.ts";
+import * as skein from "../proto/gen/skeinpb.ts";
 
 /** Whether a method has one request or several, and one response or several. */
 export type MethodKind = MethodEntry["kind"];
@@ -177,6 +178,12 @@ const RULES = {
     isLongLived: true,
     lane: "liveness",
   },
+  "skeinpb.Settings/Get": { decode: skein.decodeGetRequest, access: "root", onLearner: "allowed" },
+  "skeinpb.Settings/MemberFeatures": { decode: skein.decodeMemberFeaturesRequest, access: "root" },
+  "skeinpb.Settings/FeatureEnable": { decode: skein.decodeFeatureRequest, access: "root" },
+  "skeinpb.Settings/FeatureDisable": { decode: skein.decodeFeatureRequest, access: "root" },
+  "skeinpb.Settings/RoleDenyDelete": { decode: skein.decodeDeleteDenial, access: "root" },
+  "skeinpb.Settings/RoleAllowDelete": { decode: skein.decodeDeleteDenial, access: "root" },
   "v3electionpb.Election/Campaign": {
     decode: election.decodeCampaignRequest,
     access: "delegated",

@@ -14,6 +14,7 @@ import type { MaintenanceService } from "./maintenance/maintenance-service.ts";
 import type { SnapshotStreams } from "./maintenance/snapshot-streams.ts";
 import type { RangeService } from "./range/range-service.ts";
 import type { PendingReads } from "./reads.ts";
+import type { SettingsService } from "./settings/settings-service.ts";
 import type { WatchService } from "./watch/watch-service.ts";
 import { RequestField } from "./propose/proposer.ts";
 
@@ -33,6 +34,7 @@ export interface HandlerParts {
   readonly auth: AuthService;
   readonly health: HealthService;
   readonly locks: LockCalls;
+  readonly settings: SettingsService;
 }
 
 type Request = NonNullable<Handler["request"]>;
@@ -45,7 +47,7 @@ type Handlers<Prefix extends string = ""> = Record<
 
 /** Returns the handlers indexed by method id. */
 export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
-  const { kv, ranges, reads, maintenance, health } = parts;
+  const { kv, ranges, reads, maintenance, health, settings } = parts;
   const { unary: lease, keepAlives, lists } = parts.leases;
   const { unary: cluster, leader } = parts.cluster;
   const { locks, elections, waiters } = parts.locks;
@@ -93,6 +95,12 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
     "grpc.health.v1.Health/Check": { request: health.check.bind(health) },
     "grpc.health.v1.Health/List": { request: health.list.bind(health) },
     "grpc.health.v1.Health/Watch": health,
+    "skeinpb.Settings/Get": afterRead(settings.get.bind(settings), settings),
+    "skeinpb.Settings/MemberFeatures": afterRead(settings.memberFeatures.bind(settings), settings),
+    "skeinpb.Settings/FeatureEnable": afterRead(settings.enable.bind(settings), settings),
+    "skeinpb.Settings/FeatureDisable": afterRead(settings.disable.bind(settings), settings),
+    "skeinpb.Settings/RoleDenyDelete": afterRead(settings.denyDelete.bind(settings), settings),
+    "skeinpb.Settings/RoleAllowDelete": afterRead(settings.allowDelete.bind(settings), settings),
     "v3electionpb.Election/Campaign": afterRead(elections.campaign.bind(elections), waiters),
     "v3electionpb.Election/Proclaim": { request: elections.proclaim.bind(elections) },
     "v3electionpb.Election/Leader": afterRead(elections.leader.bind(elections), elections),

@@ -14,7 +14,7 @@ import type { Scheduler } from "../platform/sched/scheduler.ts";
 import { type ResponseHeader, decodeRangeRequest } from "../proto/gen/etcdserverpb.ts";
 import type { Call, Handler, RpcService, Wait } from "../rpc/call.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
-import type { BackendRoot } from "../storage/backend/backend.ts";
+import type { BackendReader, BackendRoot } from "../storage/backend/backend.ts";
 import { AuthService } from "./auth/auth-service.ts";
 import type { ClusterControl } from "./cluster/cluster-control.ts";
 import { ClusterCalls } from "./cluster/cluster-calls.ts";
@@ -51,6 +51,7 @@ import { AccessControl } from "./auth/access-control.ts";
 import type { TokenProvider } from "./auth/authenticator.ts";
 import type { Authorizer } from "../state/kv/authorizer.ts";
 import type { Metrics } from "../platform/metrics.ts";
+import { SettingsService, type SettingsServiceOptions } from "./settings/settings-service.ts";
 
 export interface ServiceOptions {
   readonly dispatcher: Dispatcher;
@@ -70,7 +71,7 @@ export interface ServiceOptions {
   readonly passwords: Passwords;
   readonly bcryptCost: number;
   readonly metrics: Metrics;
-  readonly backend: SizedBackend;
+  readonly backend: SizedBackend & BackendReader;
   readonly clusterId: bigint;
   readonly memberId: bigint;
   readonly maxTxnOps: number;
@@ -92,6 +93,7 @@ export interface ServiceOptions {
   /** Forwards lease requests to the leader while this member is not the primary lessor. */
   readonly leaseKeeper: LeaseKeeper;
   readonly control: ClusterControl;
+  readonly pollMembers: SettingsServiceOptions["pollMembers"];
   /** The storage version of the database; empty when it has none. */
   readonly storageVersion: () => string;
 }
@@ -198,6 +200,7 @@ export class Service implements RpcService {
       leases: this.leases,
       locks: this.locks,
       cluster: this.cluster,
+      settings: new SettingsService(admin),
       backendHashes: this.backendHashes,
       defragmentation: new DefragmentCalls(admin),
       snapshots: new SnapshotStreams({ ...admin, writes: () => consensus.status() }),
@@ -264,6 +267,7 @@ export class Service implements RpcService {
     this.leases.stop();
     this.proposer.stop();
     this.#parts.snapshots.stop();
+    this.#parts.settings.stop();
     this.backendHashes.stop();
     this.hashes.stop();
     this.watch.stop();

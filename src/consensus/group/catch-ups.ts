@@ -110,9 +110,17 @@ export class CatchUps {
     for (const id of this.#ahead.ids) this.#ahead.drop(id);
   }
 
-  /** Evicts entries that no follower needs. The last `usual` entries stay, if memory allows. */
-  trim(raft: Raft, usual: number): void {
+  /**
+   * Evicts entries that no follower needs, and all up to `barrier`. Of the others, the last `usual`
+   * entries stay, if memory allows.
+   */
+  trim(raft: Raft, usual: number, barrier = 0): void {
     const { clock, log, recent } = this.#options;
+    if (barrier >= recent.firstIndex() && barrier <= raft.log.applied) {
+      recent.forget(barrier, 0, 0);
+      recent.offerFrom(barrier + 1);
+      this.#lostBefore = Math.max(this.#lostBefore, barrier + 1);
+    }
     const nowMs = clock.monotonicMs();
     const needed =
       this.#snapshots.size === 0 ? Number.POSITIVE_INFINITY : this.#needed(raft, nowMs, usual);

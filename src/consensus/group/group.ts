@@ -477,7 +477,7 @@ export class Group {
     const { core } = this.#node;
     const isAlone = core.tracker.isSingleton;
     const kept = core.tracker.peers.length > 1 ? this.#options.keptEntriesMax : 0;
-    this.#catchUps.trim(core, kept);
+    this.#catchUps.trim(core, kept, this.#options.stateMachine.replayBarrier);
     this.#proposalMemory.set(this.#proposals.pendingBytes);
     // The only voter need not wait for an election timeout: nobody else can lead.
     const isIdle = core.lead === NONE && core.state === StateType.follower;

@@ -5,6 +5,7 @@ import { encodeHead, type HeadField } from "../../wire/http1/head.ts";
 import { MessageReader } from "../../wire/http1/message-reader.ts";
 import { type IdleConnections, ReusableConnection } from "./idle-connections.ts";
 import { dialPeer, hostField } from "./peer-address.ts";
+import { CAPABILITIES_FIELD } from "./identity.ts";
 
 /** The default limit for a response body. It must hold the keys of a large lease. */
 const RESPONSE_BYTES_MAX = 128 * 1024 * 1024;
@@ -115,7 +116,7 @@ function exchange(
 
 function send({ socket }: ReusableConnection, request: PeerRequest): void {
   const { url, method, path, fields = [], body = NO_BODY, pool } = request;
-  const own: HeadField[] = [hostField(url)];
+  const own: HeadField[] = [hostField(url), CAPABILITIES_FIELD];
   if (pool === undefined) own.push(["Connection", "close"]);
   if (method === "POST" || body.length > 0) own.push(["Content-Length", String(body.length)]);
   socket.write(encodeHead(`${method} ${path} HTTP/1.1`, [...own, ...fields]));

@@ -1,4 +1,5 @@
 import type { HeadField } from "../../wire/http1/head.ts";
+import { CAPABILITIES } from "../../proto/features.ts";
 
 /** How a member introduces itself to the others. */
 export interface Identity {
@@ -13,6 +14,21 @@ export interface Identity {
 /** The oldest version that this member accepts; etcd sends this value, whatever its own version. */
 const OLDEST_CLUSTER_VERSION = "3.0.0";
 
+/** Announces the features that this binary supports. etcd ignores the field and never sends it. */
+export const CAPABILITIES_FIELD: HeadField = ["X-Skein-Capabilities", CAPABILITIES.join(",")];
+
+/** Why a peer that sent these header fields is refused while `features` are enabled, or null. */
+export function capabilityRefusal(
+  features: readonly string[],
+  fields: ReadonlyMap<string, string>,
+): string | null {
+  if (features.length === 0) return null;
+  const announced = fields.get("x-skein-capabilities")?.split(",") ?? [];
+  const missing = features.find((name) => !announced.includes(name));
+  if (missing === undefined) return null;
+  return `feature ${missing} is enabled: every member must run a Skein version that supports it`;
+}
+
 /** Header fields that every request between members carries (`X-Etcd-Cluster-ID` and others). */
 export function identityFields(identity: Identity): HeadField[] {
   return [
@@ -21,6 +37,7 @@ export function identityFields(identity: Identity): HeadField[] {
     ["X-Min-Cluster-Version", OLDEST_CLUSTER_VERSION],
     ["X-Etcd-Cluster-ID", identity.clusterId.toString(16)],
     ["X-PeerURLs", identity.peerUrls.join(",")],
+    CAPABILITIES_FIELD,
   ];
 }
 

@@ -37,6 +37,8 @@ export interface PeerOptions {
   readonly network: Network;
   readonly logger: Logger;
   readonly identity: Identity;
+  /** The enabled features. Peers that do not announce all of them are refused. Default: none. */
+  readonly features?: () => readonly string[];
   readonly id: bigint;
   readonly urls: readonly string[];
   readonly scheduler: Scheduler;

@@ -1,4 +1,4 @@
-import { type Identity, isCompatible } from "./identity.ts";
+import { CAPABILITIES_FIELD, type Identity, isCompatible } from "./identity.ts";
 import { decodeMessage } from "./message-codec.ts";
 import type { Traffic } from "./peer-metrics.ts";
 import { StreamKind } from "./stream-dialer.ts";
@@ -229,7 +229,11 @@ export class RaftRoutes {
 
   #open(exchange: Exchange, from: bigint, connection: PeerConnection): ChunkedBody {
     const { serverVersion } = this.#identity;
-    const body = exchange.stream([["X-Server-Version", serverVersion], this.#clusterField()]);
+    const body = exchange.stream([
+      ["X-Server-Version", serverVersion],
+      this.#clusterField(),
+      CAPABILITIES_FIELD,
+    ]);
     connection.onClose = () => this.#transport.detach(from, body);
     return body;
   }

@@ -4,7 +4,7 @@ import type { Message } from "../../raft/message.ts";
 import { encodeHead, type Head } from "../../wire/http1/head.ts";
 import { MessageReader } from "../../wire/http1/message-reader.ts";
 import { AppendDecoder } from "./append-stream.ts";
-import { type Identity, identityFields } from "./identity.ts";
+import { capabilityRefusal, type Identity, identityFields } from "./identity.ts";
 import { MessageDecoder, type StreamDecoder, StreamError } from "./message-stream.ts";
 import { dialPeer, hostField } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
@@ -23,6 +23,8 @@ export interface StreamDialerOptions {
   readonly clock: Clock;
   readonly network: Network;
   readonly identity: Identity;
+  /** The enabled features. Peers that do not announce all of them are refused. Default: none. */
+  readonly features?: () => readonly string[];
   readonly peerId: bigint;
   readonly kind: StreamKind;
   readonly urls: PeerUrls;
@@ -137,9 +139,11 @@ export class StreamDialer {
 
   #answered({ line, fields }: Head, abort: (reason: string) => void): void {
     const status = line[1];
+    const refusal = capabilityRefusal(this.#options.features?.() ?? [], fields);
     if (status === "410") this.#options.onRemoved();
     if (status !== "200") abort(`answered ${status}`);
     else if (fields.get("x-server-version") === undefined) abort("answered by no member");
+    else if (refusal !== null) abort(refusal);
     else {
       this.#isUp = true;
       this.#options.onChange(true, "");

@@ -18,7 +18,7 @@ const QUIET = { enabled: () => false, log: () => {}, with: () => assert.fail() }
 
 type Surroundings = Pick<TransportPlatform, "clock" | "network"> &
   Pick<TransportGroup, "onMessage"> &
-  Partial<Pick<TransportGroup, "onRemoved">>;
+  Partial<Pick<TransportGroup, "onRemoved" | "features">>;
 
 function bodyTo(write: (bytes: Uint8Array) => void): ChunkedBody {
   return new ChunkedBody({ write, end: () => {}, queuedBytes: () => 0 });
@@ -101,6 +101,30 @@ test("a member id mismatch is not mistaken for a removal", () => {
     transport.send([new Message(MessageType.heartbeat, 2n)]);
     clock.runFor(1000);
     assert.equal(removed, removals, reason);
+    transport.stop();
+  }
+});
+
+test("while a feature is enabled, only streams that announce it are used", () => {
+  for (const [features, field, isUsed] of [
+    [[], "", true],
+    [["b"], "", false],
+    [["a", "b"], "X-Skein-Capabilities: a\r\n", false],
+    [["b"], "X-Skein-Capabilities: a,b\r\n", true],
+  ] as const) {
+    const clock = new VirtualClock();
+    const net = new VirtualSwitch({ clock, seed: 1 });
+    const fields = `X-Server-Version: 3.7.1\r\n${field}Transfer-Encoding: chunked\r\n`;
+    const accept = (socket: ByteSocket): void => {
+      const onData = (): void => void socket.write(Buffer.from(`HTTP/1.1 200 OK\r\n${fields}\r\n`));
+      socket.attach({ onData, onDrain: () => {}, onEnd: () => {}, onClose: () => {} });
+    };
+    net.host("b").listen({ kind: "tcp", host: "b", port: 2380 }, accept, () => {});
+    const network = net.host("a");
+    const transport = open({ clock, network, onMessage: () => {}, features: () => features });
+    transport.setMembers([{ id: 2n, peerUrls: ["http://b:2380"] }]);
+    clock.runFor(1000);
+    assert.equal(transport.activeSinceMs(2n) !== null, isUsed, `${features.join()} ${field}`);
     transport.stop();
   }
 });

@@ -28,6 +28,8 @@ export type TransportPlatform = Pick<
 /** The Raft group whose messages the transport carries. */
 export interface TransportGroup {
   readonly identity: Identity;
+  /** The enabled features. Peers that do not announce all of them are refused. Default: none. */
+  readonly features?: () => readonly string[];
   /** A message for this member. */
   readonly onMessage: (message: Message) => void;
   /** A message to member `id` was lost. */

@@ -11,15 +11,20 @@ import { serveHash } from "./hash-route.ts";
 import { serveLeases } from "./lease-routes.ts";
 import { PROMOTE_PATH, servePromote } from "./promote-route.ts";
 import {
+  plainError,
   RaftRoutes,
   type RaftRoutesOptions,
   wrongMethod,
 } from "../../consensus/transport/raft-routes.ts";
 import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
 import type { Versions } from "../http/health-source.ts";
+import { capabilityRefusal } from "../../consensus/transport/identity.ts";
+import { encodeMemberReportToBytes } from "../../proto/gen/skeinpb.ts";
+import { FEATURES_PATH, ownReport } from "../../service/settings/member-reports.ts";
 
 export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly clusterId: bigint;
+  readonly memberId: bigint;
   readonly membership: Membership;
   readonly leases: PeerLeases;
   readonly changes: MemberChanges;
@@ -43,12 +48,18 @@ export class PeerRoutes {
       ["/members", (exchange) => this.#members(exchange)],
       ["/version", (exchange) => this.#version(exchange)],
       ["/downgrade/enabled", (exchange) => this.#downgrade(exchange)],
+      [FEATURES_PATH, (exchange) => this.#features(exchange)],
     ]);
   }
 
   /** Handles one request. */
   serve(exchange: Exchange, connection: PeerConnection): ReturnType<Serve> {
     const path = exchange.head.line[1].replace(/\?.*$/u, "");
+    const refusal = capabilityRefusal(this.#options.membership.features, exchange.head.fields);
+    // Monitoring may read the version. All other routes are for members.
+    if (refusal !== null && path !== "/version") {
+      return { onBody: () => {}, onEnd: () => exchange.reply(...plainError(412, refusal)) };
+    }
     const route = this.#routes.get(path);
     if (path === "/leases" || path === "/leases/internal") {
       return serveLeases(exchange, this.#options.leases);
@@ -74,12 +85,18 @@ export class PeerRoutes {
     this.#answerGet(exchange, "application/json", `[${members.join(",")}]\n`);
   }
 
+  #features(exchange: Exchange): void {
+    const { memberId, membership } = this.#options;
+    const report = ownReport(memberId, membership);
+    this.#answerGet(exchange, "application/protobuf", encodeMemberReportToBytes(report));
+  }
+
   /** Downgrades are not supported, so none is ever enabled. */
   #downgrade(exchange: Exchange): void {
     this.#answerGet(exchange, "text/plain", "false");
   }
 
-  #answerGet({ head, reply }: Exchange, type: string, body: string): void {
+  #answerGet({ head, reply }: Exchange, type: string, body: string | Uint8Array): void {
     if (head.line[0] !== "GET") {
       reply(...wrongMethod("GET"));
       return;

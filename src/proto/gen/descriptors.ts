@@ -447,6 +447,41 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "kv", jsonName: "kv", number: 2, kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
     { name: "prev_kv", jsonName: "prevKv", number: 3, kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
   ],
+  "skeinpb.ClusterSettings": [
+    { name: "features", jsonName: "features", number: 1, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+    { name: "delete_denials", jsonName: "deleteDenials", number: 2, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.DeleteDenial", values: undefined },
+  ],
+  "skeinpb.DeleteDenial": [
+    { name: "role", jsonName: "role", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "key", jsonName: "key", number: 2, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "range_end", jsonName: "rangeEnd", number: 3, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.MemberReport": [
+    { name: "ID", jsonName: "ID", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "name", jsonName: "name", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "reachable", jsonName: "reachable", number: 3, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "capabilities", jsonName: "capabilities", number: 4, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+    { name: "enabled", jsonName: "enabled", number: 5, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.GetRequest": [
+    { name: "serializable", jsonName: "serializable", number: 1, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.GetResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "settings", jsonName: "settings", number: 2, kind: "message", repeated: false, oneof: undefined, message: "skeinpb.ClusterSettings", values: undefined },
+  ],
+  "skeinpb.MemberFeaturesRequest": [
+  ],
+  "skeinpb.MemberFeaturesResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "members", jsonName: "members", number: 2, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.MemberReport", values: undefined },
+  ],
+  "skeinpb.FeatureRequest": [
+    { name: "name", jsonName: "name", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.ChangeResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+  ],
   "v3electionpb.CampaignRequest": [
     { name: "name", jsonName: "name", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "lease", jsonName: "lease", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },

@@ -7894,6 +7894,7 @@ export type InternalRaftRequestRequest =
   | { case: "clusterVersionSet"; value: ClusterVersionSetRequest }
   | { case: "clusterMemberAttrSet"; value: ClusterMemberAttrSetRequest }
   | { case: "downgradeInfoSet"; value: DowngradeInfoSetRequest }
+  | { case: "settingsChange"; value: Uint8Array }
   | { case: "downgradeVersionTest"; value: DowngradeVersionTestRequest }
   | undefined;
 
@@ -8262,6 +8263,9 @@ export function mergeInternalRaftRequest(m: InternalRaftRequest, c: Cursor): voi
         leave(c, outer);
         break;
       }
+      case 16378:
+        m.request = { case: "settingsChange", value: readBytes(c) };
+        break;
       case 79202: {
         const outer = enter(c, readUint(c));
         let o = m.request;
@@ -8430,6 +8434,10 @@ export function measureInternalRaftRequest(m: InternalRaftRequest, tape: SizeTap
       }
       case "downgradeInfoSet": {
         n += 2 + delimitedSize(sizeDowngradeInfoSetRequest(o1.value));
+        break;
+      }
+      case "settingsChange": {
+        n += 2 + delimitedSize(o1.value.length);
         break;
       }
       case "downgradeVersionTest": {
@@ -8662,6 +8670,12 @@ export function putInternalRaftRequest(
         into[at++] = 81;
         at = writeVarint(sizeDowngradeInfoSetRequest(o1.value), into, at);
         at = encodeDowngradeInfoSetRequest(o1.value, into, at);
+        break;
+      }
+      case "settingsChange": {
+        into[at++] = 250;
+        into[at++] = 127;
+        at = writeBytes(o1.value, into, at);
         break;
       }
       case "downgradeVersionTest": {

@@ -110,6 +110,7 @@ export class Peers {
         serverVersion: EMULATED_VERSION,
         peerUrls: config.initialAdvertisePeerUrls.map(({ text }) => text),
       },
+      features: () => this.#options.membership.features,
       onMessage: (message) => this.#receive(message),
       onUnreachable: (id) => group().reportUnreachable(id),
       onSnapshotDone: (id, isDelivered) => group().reportSnapshot(id, isDelivered),

@@ -99,6 +99,8 @@ export class Snapshotter {
     const { entries, bytes, membership, wal } = this.#options;
     const tried = this.#tried;
     if (index <= tried.index) return false;
+    // An etcd that takes over this directory sends followers all entries after the last snapshot.
+    if (tried.index < membership.replayBarrier && membership.replayBarrier <= index) return true;
     if (index - tried.index >= entries || wal.savedBytes() - tried.savedBytes >= bytes) return true;
     // A single member begins a term at each start, which changes no leadership.
     return term > tried.term && membership.list().length > 1;

@@ -40,6 +40,7 @@ export interface SnapshotStreamsOptions {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
   readonly logger?: Pick<Logger, "log">;
+  readonly membership?: { readonly features: readonly string[] };
   /** This member's write activity, which throttles snapshots. */
   readonly writes: () => Writes;
   readonly sink: ReplySink;
@@ -65,6 +66,11 @@ export class SnapshotStreams {
 
   request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeSnapshotRequest(bytes, start, end);
+    const features = this.#shared.membership?.features.join(",") ?? "";
+    if (features !== "") {
+      const text = "restoring this snapshot will disable Skein features and drop their rules";
+      this.#shared.logger?.log("warn", text, { features });
+    }
     const onEnd = (): void => void this.#streams.delete(callId);
     const stream = new SnapshotStream(this.#shared, callId, onEnd);
     this.#streams.set(callId, stream);

@@ -47,6 +47,7 @@ import { chunksOf, NO_CHUNKS } from "../kv/txn/result.ts";
 import { RangeReader } from "../kv/range/range-reader.ts";
 import { readV2Put, type V2Entry } from "./v2-entry.ts";
 import type { Authorizer } from "../kv/authorizer.ts";
+import { applySettingsChange } from "./settings-entries.ts";
 
 /** Small entries between two looks at the clock. */
 const CLOCK_EVERY_ENTRIES = 16;
@@ -128,6 +129,10 @@ export class Applier implements StateMachine {
 
   get isBlocked(): boolean {
     return this.#options.committer.isBehind;
+  }
+
+  get replayBarrier(): number {
+    return this.#options.membership.replayBarrier;
   }
 
   apply(entries: readonly Entry[], from: number): number {
@@ -379,6 +384,9 @@ export class Applier implements StateMachine {
       const { memberID, memberAttributes } = request.value;
       const { name = "", clientUrls = [] } = memberAttributes ?? {};
       this.#publish(memberID, name, clientUrls);
+    } else if (request.case === "settingsChange") {
+      const error = applySettingsChange(this.#options, entry.index, request.value);
+      if (error !== null) return this.#fail(requestId, error);
     } else if (!WITHOUT_EFFECT.has(request.case)) {
       throw new Error(
         `entry ${entry.index} of the log is a ${request.case} request, which this version does ` +

@@ -217,6 +217,11 @@ export class AuthStore {
     return this.#saveRole({ ...role, keyPermission });
   }
 
+  /** Call after delete denials were added or removed. It counts as a change of their roles. */
+  denialsChanged(): void {
+    this.#changed();
+  }
+
   #loadAccount(name: string): Account | null {
     const user = readUser(this.#backend, name);
     if (user === null) return null;

@@ -36,6 +36,7 @@ export function withoutRange(list: readonly Permission[], range: KeyRange): Perm
   return list.filter((each) => !isSameRange(each, range));
 }
 
-function isSameRange(a: KeyRange, b: KeyRange): boolean {
+/** True if both bounds are equal. */
+export function isSameRange(a: KeyRange, b: KeyRange): boolean {
   return compareBytes(a.key, b.key) === 0 && compareBytes(a.rangeEnd, b.rangeEnd) === 0;
 }

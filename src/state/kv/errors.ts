@@ -47,5 +47,13 @@ export type RequestError =
   | "notLeader"
   | "badLeaderTransferee"
   | "leaderTransferTimeout"
+  | "featureUnknown"
+  | "membersChanged"
+  | "settingsTooLarge"
+  | "denialDisabled"
+  | "denialsExist"
+  | "denialNotFound"
+  | "denialOfRoot"
+  | "denialRangeEmpty"
   | "rangeStreamSort"
   | "rangeStreamFilter";

@@ -31,7 +31,19 @@ export class Membership {
   clusterVersion: string | null = null;
   /** Index of the last entry that changed the membership; 0 when there was none since the start. */
   changeIndex = 0;
+  /** The enabled Skein features, which every member must support. Empty in the default mode. */
+  features: readonly string[] = [];
+  /** Index of the last applied settings entry, even a refused one; 0 if the recent log has none. */
+  settingsIndex = 0;
   #hasLearners = false;
+
+  /**
+   * A follower that lacks this entry needs a Raft snapshot; 0 if there is no such entry. With all
+   * features disabled the follower may be etcd, which cannot replay a settings entry.
+   */
+  get replayBarrier(): number {
+    return this.features.length === 0 ? this.settingsIndex : 0;
+  }
 
   /** True if any member is a learner. Cached, because a lookup by id is too slow per request. */
   get hasLearners(): boolean {

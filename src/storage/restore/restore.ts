@@ -22,6 +22,8 @@ import { CountedPages } from "./counted-pages.ts";
 import { beginRestore, endRestore } from "./half-restored.ts";
 import { digestProblem, SnapshotFileError, snapshotShape, scanSnapshot } from "./snapshot-file.ts";
 import { lastMain } from "./last-revision.ts";
+import type { ClusterSettings } from "../../proto/gen/skeinpb.ts";
+import { readSettings } from "../schema/settings.ts";
 
 /** Term of the entries that a restore writes, as for any new cluster. */
 const TERM = 1;
@@ -64,6 +66,8 @@ export interface Restore {
   readonly onProgress: (stage: "copying" | "checking", done: number, total: number) => void;
   /** Called with the old and the new revision, for the log. */
   readonly onBump?: (from: number, to: number) => void;
+  /** Called if the snapshot has Skein features enabled. The restored cluster has none. */
+  readonly onSettingsDropped?: (settings: ClusterSettings) => void;
 }
 
 /**
@@ -84,6 +88,8 @@ export function restore(restoring: Restore): void {
     restoring.onProgress("checking", Math.min(bytes, snapshotBytes), snapshotBytes);
   });
   try {
+    const settings = readSettings(backend);
+    if (settings.features.length > 0) restoring.onSettingsDropped?.(settings);
     clearMembers(backend);
     for (const member of restoring.cluster.members) writeMember(backend, member);
     const { bumpRevision, onBump } = restoring;

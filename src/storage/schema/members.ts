@@ -5,6 +5,7 @@ import type { Backend, BackendReader } from "../backend/backend.ts";
 import { deleteEntry, keysOf, readEntry, writeEntry } from "./entry.ts";
 import { SchemaError } from "./error.ts";
 import { GoRecord, goText, goTexts, ID_MAX } from "./go-json.ts";
+import { isSettingsRecord } from "./settings.ts";
 
 /** The value stored for a member that was removed; etcd looks at the key only. */
 const REMOVED = "removed";
@@ -38,7 +39,8 @@ export function readMembers(reader: BackendReader): MemberRecord[] {
   const members: MemberRecord[] = [];
   const cursor = reader.cursor("members");
   while (cursor.next()) {
-    members.push(decodeMember(copyOfSpan(cursor.key), copyOfSpan(cursor.value)));
+    const [key, value] = [copyOfSpan(cursor.key), copyOfSpan(cursor.value)];
+    if (!isSettingsRecord(key, value)) members.push(decodeMember(key, value));
   }
   return members.sort((a, b) => (a.id < b.id ? -1 : 1));
 }
@@ -79,7 +81,7 @@ export function removeMember(backend: Backend, id: bigint, isForceRemoved = fals
   writeEntry(backend, { bucket: "members_removed", key }, isForceRemoved ? FORCE_REMOVED : REMOVED);
 }
 
-/** Empties `members` and `members_removed` in the open batch, as a restore does. */
+/** Empties `members` and `members_removed` in the open batch. This drops Skein's settings too. */
 export function clearMembers(backend: Backend): void {
   for (const bucket of ["members", "members_removed"] as const) {
     for (const key of keysOf(backend, bucket)) deleteEntry(backend, { bucket, key });

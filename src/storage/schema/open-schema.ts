@@ -12,6 +12,7 @@ import { readMembers, readRemovedMembers } from "./members.ts";
 import type { MemberRecord } from "./members.ts";
 import { readStorageVersion, STORAGE_VERSION, storageVersionProblem } from "./storage-version.ts";
 import type { StorageVersion } from "./storage-version.ts";
+import { checkSettings } from "./settings.ts";
 
 /** Everything that a member needs from the small buckets when it starts. */
 export interface SchemaState {
@@ -44,6 +45,7 @@ export function readSchema(reader: BackendReader): SchemaState {
   // Check the version first, because it determines the meaning of everything else.
   const storageVersion = readStorageVersion(reader);
   refuseVersion(storageVersion);
+  checkSettings(reader);
   checkAuthBuckets(reader);
   const { index, term } = readConsistentIndex(reader);
   return {

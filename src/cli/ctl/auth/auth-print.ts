@@ -29,11 +29,16 @@ export function rangeText(key: string, rangeEnd: string): string {
   return rangeEnd === "\0" ? `[${key}, <open ended>` : `[${key}, ${rangeEnd})`;
 }
 
-function permissionLine(permission: Permission): string {
+/** Formats a key, range or prefix as `role get` does. */
+export function keysText(permission: Pick<Permission, "key" | "rangeEnd">): string {
   const [key, end] = [byteText(permission.key), byteText(permission.rangeEnd)];
-  if (end === "") return `\t${key}`;
+  if (end === "") return key;
   const isPrefix = key !== "" && end === byteText(prefixEnd(permission.key));
-  return `\t${rangeText(key, end)}${isPrefix ? ` (prefix ${key})` : ""}`;
+  return `${rangeText(key, end)}${isPrefix ? ` (prefix ${key})` : ""}`;
+}
+
+function permissionLine(permission: Permission): string {
+  return `\t${keysText(permission)}`;
 }
 
 function permissionJson({ type, key, rangeEnd }: Permission): string {

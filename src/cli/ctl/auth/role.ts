@@ -1,12 +1,13 @@
 import { PERMISSION_TYPES, prefixEnd } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
-import { fromByteString } from "../../go/go-text.ts";
+import { fromByteString, toByteString } from "../../go/go-text.ts";
 import { rawBytes } from "../command/key-args.ts";
 import type { Command, Invocation } from "../io.ts";
 import { byteText } from "../print/simple.ts";
-import { rangeText } from "./auth-print.ts";
+import { keysText, rangeText } from "./auth-print.ts";
 import { AUTH_GROUP, requireArgs, withAuth } from "./auth.ts";
+import { withSettings } from "../maintenance/feature.ts";
 
 const RANGE_FLAGS: readonly FlagSpec[] = [
   { name: "prefix", type: "bool", fallback: "false", usage: "all keys that begin with the key" },
@@ -93,6 +94,34 @@ function runRevoke(invocation: Invocation): Promise<number> {
   });
 }
 
+function runDenial(invocation: Invocation, verb: "deny" | "allow"): Promise<number> {
+  const [name = "", key, end, extra] = invocation.args;
+  if (key === undefined || extra !== undefined) {
+    const needed = "role name and key [endkey] as its argument";
+    throw new ToolError(Exit.badArgs, `role ${verb}-delete command requires ${needed}`);
+  }
+  const range = rangeOf(key, end, invocation.flags);
+  return withSettings(invocation, async (settings, timeout) => {
+    if (verb === "deny") await settings.roleDenyDelete(fromByteString(name), range, timeout);
+    else await settings.roleAllowDelete(fromByteString(name), range, timeout);
+    return { text: `Role ${name} updated` };
+  });
+}
+
+function runListDenials(invocation: Invocation): Promise<number> {
+  requireArgs(invocation, 0, "role list-denials command requires no arguments");
+  return withSettings(invocation, async (settings, timeout) => {
+    const { deleteDenials } = await settings.get(timeout);
+    const rows = deleteDenials.map((denial) => [toByteString(denial.role), keysText(denial)]);
+    const denials = deleteDenials.map(({ role, key, rangeEnd }) => ({
+      role,
+      key: Buffer.from(key).toString("base64"),
+      range_end: Buffer.from(rangeEnd).toString("base64"),
+    }));
+    return { text: { header: ["ROLE", "KEYS"], rows }, json: { denials } };
+  });
+}
+
 /** The `role` commands. */
 export const ROLE: Command = {
   name: "role",
@@ -100,7 +129,21 @@ export const ROLE: Command = {
   group: AUTH_GROUP,
   children: [
     { name: "add", args: "<role>", summary: "Creates a role", run: runAdd },
+    {
+      name: "allow-delete",
+      args: "<role> <key> [range_end]",
+      summary: "Removes the delete denial for exactly this key or range (Skein only)",
+      flags: RANGE_FLAGS,
+      run: (invocation) => runDenial(invocation, "allow"),
+    },
     { name: "delete", args: "<role>", summary: "Removes a role", run: runDelete },
+    {
+      name: "deny-delete",
+      args: "<role> <key> [range_end]",
+      summary: "Forbids a role's users to delete a key or range (Skein only)",
+      flags: RANGE_FLAGS,
+      run: (invocation) => runDenial(invocation, "deny"),
+    },
     { name: "get", args: "<role>", summary: "Shows a role's permissions", run: runGet },
     {
       name: "grant-permission",
@@ -110,6 +153,7 @@ export const ROLE: Command = {
       run: runGrant,
     },
     { name: "list", summary: "Shows all roles", run: runList },
+    { name: "list-denials", summary: "Shows all delete denials (Skein only)", run: runListDenials },
     {
       name: "revoke-permission",
       args: "<role> <key> [range_end]",

@@ -22,6 +22,7 @@ import { GLOBAL_FLAGS } from "./global-flags.ts";
 import { MEMBER } from "./member.ts";
 import { PUT } from "./put.ts";
 import { TXN } from "./txn.ts";
+import { FEATURE } from "../maintenance/feature.ts";
 
 const MAINTENANCE = "Cluster maintenance commands";
 const UTILITY = "Utility commands";
@@ -103,6 +104,7 @@ export function rootCommand(version: string): Command {
         children: ["cancel", "enable", "validate"],
       }),
       ENDPOINT,
+      FEATURE,
       MEMBER,
       MOVE_LEADER,
       SNAPSHOT,

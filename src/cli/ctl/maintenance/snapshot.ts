@@ -41,6 +41,23 @@ async function receive(
   return { bytes, version };
 }
 
+async function warnOfSettings(io: Io, client: Client, timeoutMs: number): Promise<void> {
+  try {
+    const { features, deleteDenials } = await client.settings.get({
+      serializable: true,
+      timeoutMs,
+    });
+    if (features.length === 0) return;
+    log(io, "warn", "restoring this snapshot will disable Skein features and drop their rules", {
+      features: features.join(","),
+      "delete-denials": deleteDenials.length,
+    });
+  } catch (error) {
+    // etcd has no such method, and the snapshot is saved in any case.
+    if (!(error instanceof EtcdError)) throw error;
+  }
+}
+
 async function save(invocation: Invocation, session: Session, path: string): Promise<string> {
   const { io, flags } = invocation;
   const { endpoints, timeoutMs } = session;
@@ -66,6 +83,7 @@ async function save(invocation: Invocation, session: Session, path: string): Pro
     const took = goDuration(io.nowMs() - startMs);
     log(io, "info", "fetched snapshot", { endpoint, size: humanBytes(bytes), took });
     log(io, "info", "saved", { path: fromByteString(path) });
+    await warnOfSettings(io, client, timeoutMs);
     return version;
   } finally {
     file.discard();

@@ -9,6 +9,8 @@ import { quoted } from "../print/print.ts";
 import { warnOfChecksums } from "../open-database.ts";
 import { Progress } from "../progress.ts";
 import type { World } from "../world.ts";
+import type { ClusterSettings } from "../../../proto/gen/skeinpb.ts";
+import { fromByteString, goQuote } from "../../go/go-text.ts";
 
 const FLAGS: readonly FlagSpec[] = [
   {
@@ -122,12 +124,25 @@ function restoreOf({ args, flags, world }: Invocation): Restore {
       if (done === total) progress.end();
       else progress.show(stage, done, total);
     },
+    onSettingsDropped: (settings) => warnOfSettings(world, settings),
     onBump: (from, to) => {
       const change = { "latest-revision": from, "bump-amount": to - from };
       logInfo(world, "bumping latest revision", { ...change, "new-latest-revision": to });
       logInfo(world, "marking revision compacted", { revision: to });
     },
   };
+}
+
+function warnOfSettings({ err }: World, { features, deleteDenials }: ClusterSettings): void {
+  err(
+    `Warning: the restore disables ${features.join(", ")} and drops all rules. ` +
+      "Run skeinctl feature enable, and add the rules again before clients connect.\n",
+  );
+  const shown = (bytes: Uint8Array): string => goQuote(Buffer.from(bytes).toString("latin1"));
+  for (const { role, key, rangeEnd } of deleteDenials) {
+    const range = fromByteString(`key ${shown(key)}, range end ${shown(rangeEnd)}`);
+    err(`Warning: dropped delete denial: role ${quoted(role)}, ${range}\n`);
+  }
 }
 
 /** Refuses to write over anything that exists. */

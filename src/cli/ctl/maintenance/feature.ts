@@ -1,0 +1,90 @@
+import { type CallOptions, EtcdError, GrpcCode, type Settings } from "../../../client/index.ts";
+import { Exit, ToolError } from "../../common/exit.ts";
+import { renderTable, type Rows } from "../../common/table.ts";
+import { fromByteString, toByteString } from "../../go/go-text.ts";
+import { requireArgs } from "../auth/auth.ts";
+import { withSession } from "../command/session.ts";
+import type { Command, Invocation } from "../io.ts";
+import { unsupported } from "../print/printer.ts";
+
+/** The result of a settings command. Texts are byte strings. */
+interface Output {
+  /** A message, or the rows of a list. */
+  readonly text: string | Rows;
+  /** Default: an empty object. */
+  readonly json?: object;
+}
+
+/** Runs a command that only Skein servers support, and prints its result. */
+export function withSettings(
+  invocation: Invocation,
+  work: (settings: Settings, timeout: CallOptions) => Promise<Output>,
+): Promise<number> {
+  return withSession(invocation, async (session) => {
+    const format = invocation.flags.text("write-out");
+    if (!["simple", "table", "json"].includes(format)) unsupported(format);
+    const { settings } = await session.client();
+    try {
+      invocation.io.out(render(format, await work(settings, { timeoutMs: session.timeoutMs })));
+      return Exit.ok;
+    } catch (error) {
+      if (!(error instanceof EtcdError)) throw error;
+      const isEtcd = error.grpcCode === GrpcCode.unimplemented;
+      const text = isEtcd ? "this command needs an endpoint that runs Skein" : error.message;
+      throw new ToolError(Exit.error, toByteString(text));
+    }
+  });
+}
+
+function render(format: string, { text, json = {} }: Output): string {
+  if (format === "json") return toByteString(`${JSON.stringify(json)}\n`);
+  if (typeof text === "string") return `${text}\n`;
+  if (format === "table") return toByteString(renderTable(text));
+  return text.rows.map((row) => `${row.join(", ")}\n`).join("");
+}
+
+function runSwitch(invocation: Invocation, verb: "enable" | "disable"): Promise<number> {
+  requireArgs(invocation, 1, `feature ${verb} command requires feature name as its argument`);
+  const name = invocation.args[0]!;
+  return withSettings(invocation, async (settings, timeout) => {
+    if (verb === "enable") await settings.featureEnable(fromByteString(name), timeout);
+    else await settings.featureDisable(fromByteString(name), timeout);
+    return { text: `Feature ${name} ${verb}d` };
+  });
+}
+
+function runStatus(invocation: Invocation): Promise<number> {
+  requireArgs(invocation, 0, "feature status command requires no arguments");
+  return withSettings(invocation, async (settings, timeout) => {
+    const reports = await settings.memberFeatures(timeout);
+    const members = reports.map((report) => ({ ...report, id: report.id.toString(16) }));
+    const rows = members.map(({ id, name, reachable, capabilities, enabled }) => {
+      const states = capabilities.map((each) => `${each}=${enabled.includes(each) ? "on" : "off"}`);
+      const features = reachable ? states.join(" ") || "none supported" : "unreachable";
+      return [id, name, features].map(toByteString);
+    });
+    return { text: { header: ["ID", "NAME", "FEATURES"], rows }, json: { members } };
+  });
+}
+
+/** The `feature` commands. */
+export const FEATURE: Command = {
+  name: "feature",
+  summary: "Commands about opt-in features (Skein only)",
+  group: "Cluster maintenance commands",
+  children: [
+    {
+      name: "disable",
+      args: "<feature>",
+      summary: "Turns a feature off; remove its rules first",
+      run: (invocation) => runSwitch(invocation, "disable"),
+    },
+    {
+      name: "enable",
+      args: "<feature>",
+      summary: "Turns a feature on (delete-denial); no member can run etcd while it is on",
+      run: (invocation) => runSwitch(invocation, "enable"),
+    },
+    { name: "status", summary: "Shows the features of each member", run: runStatus },
+  ],
+};

@@ -1,0 +1,10 @@
+/** Names of the opt-in features that make a cluster incompatible with etcd (ADR 0025). */
+
+/** Lets a role be denied deletion on a key range. */
+export const DELETE_DENIAL = "delete-denial";
+
+/**
+ * The features that this binary supports. A name stands for fixed behaviour at apply: if that
+ * behaviour changes, the feature needs a new name.
+ */
+export const CAPABILITIES: readonly string[] = [DELETE_DENIAL];

@@ -1,0 +1,76 @@
+/** Asks the running members which features they support. */
+import { type PeerResponse, sendRequest } from "../../consensus/transport/http-client.ts";
+import { CAPABILITIES } from "../../proto/features.ts";
+import {
+  createMemberReport,
+  decodeMemberReport,
+  type MemberReport,
+} from "../../proto/gen/skeinpb.ts";
+import { ProtoError } from "../../proto/wire.ts";
+import type { Membership } from "../../state/membership/membership.ts";
+
+/** The peer route that returns a member's own report. etcd answers 404. */
+export const FEATURES_PATH = "/skein/features";
+/** Short enough to name an unreachable member within skeinctl's default timeout of 5 s. */
+const REPORT_TIMEOUT_MS = 2000;
+/** A report holds a few names. */
+const REPORT_BYTES_MAX = 64 * 1024;
+
+/** The report of the local member `id`. */
+export function ownReport(id: bigint, membership: Membership): MemberReport {
+  return {
+    id,
+    name: membership.get(id)?.name ?? "",
+    reachable: true,
+    capabilities: [...CAPABILITIES],
+    enabled: [...membership.features],
+  };
+}
+
+/**
+ * Collects a report for every member, learners included, in id order. Nothing is cached, because a
+ * member can be restarted with another binary at any time. `done` may be called synchronously.
+ */
+export function pollMembers(
+  platform: Parameters<typeof sendRequest>[0],
+  ownId: bigint,
+  membership: Membership,
+  done: (reports: MemberReport[]) => void,
+): void {
+  const members = membership.list();
+  const reports = members.map(({ id, name }) =>
+    id === ownId ? ownReport(id, membership) : { ...createMemberReport(), id, name },
+  );
+  const targets = members.flatMap(({ id, peerUrls }, at) =>
+    id === ownId ? [] : peerUrls.map((url) => ({ url, at })),
+  );
+  let pending = targets.length;
+  if (pending === 0) done(reports);
+  for (const { url, at } of targets) {
+    const request = {
+      url,
+      method: "GET",
+      path: FEATURES_PATH,
+      timeoutMs: REPORT_TIMEOUT_MS,
+      responseBytesMax: REPORT_BYTES_MAX,
+    } as const;
+    sendRequest(platform, request, (response) => {
+      reports[at] = updatedReport(reports[at]!, response);
+      pending -= 1;
+      if (pending === 0) done(reports);
+    });
+  }
+}
+
+function updatedReport(known: MemberReport, response: PeerResponse | null): MemberReport {
+  if (response?.status === 404) return { ...known, reachable: true };
+  if (response?.status !== 200) return known;
+  try {
+    const report = decodeMemberReport(response.body, 0, response.body.length);
+    // Another member may be listening at this URL.
+    return report.id === known.id ? report : known;
+  } catch (error) {
+    if (error instanceof ProtoError) return known;
+    throw error;
+  }
+}
