@@ -10,7 +10,7 @@ import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import { type ReplySink, type CallId, NO_CALL } from "../../rpc/rpc.ts";
 import { EntryEncoder } from "./entry-encoder.ts";
 import { firstRequestId, requestIdHigh, requestIdLow } from "./request-id.ts";
-import { ANONYMOUS } from "../../state/auth/auth-store.ts";
+import { ANONYMOUS, type AuthInfo } from "../../state/auth/auth-store.ts";
 import type { AccessControl } from "../auth/access-control.ts";
 
 /** etcd's request timeout is this plus two election timeouts. */
@@ -158,6 +158,16 @@ export class Proposer {
     return this.#proposeInternal(field, bytes, done, null);
   }
 
+  /** Like `proposeInternal`, for an entry that is authorized at apply as a request of `user`. */
+  proposeAs(
+    user: AuthInfo,
+    field: RequestField,
+    bytes: Uint8Array,
+    done: InternalDone,
+  ): RequestError | null {
+    return this.#proposeInternal(field, bytes, done, null, user);
+  }
+
   /**
    * Like `proposeInternal`, but refused unless this member leads. The proposal does not time out
    * within the term, because it is already in the leader's log.
@@ -243,11 +253,11 @@ export class Proposer {
     bytes: Uint8Array,
     done: InternalDone,
     term: number | null,
+    // Of the member's own entries, only the revocation of a lease is authorized at apply.
+    user = field === RequestField.leaseRevoke ? this.#options.access.root() : ANONYMOUS,
   ): RequestError | null {
     const { clock, consensus } = this.#options;
     const requestId = this.#table.addUnwaited();
-    // Of the member's own entries, only the revocation of a lease is authorized at apply.
-    const user = field === RequestField.leaseRevoke ? this.#options.access.root() : ANONYMOUS;
     const range = { start: 0, end: bytes.length };
     const data = this.#encoder.encode(field, bytes, range, requestId, user);
     if (term !== null && !consensus.proposeAsLeader(data)) return "notLeader";

@@ -9,6 +9,7 @@ import type { RequestError } from "../../state/kv/errors.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import type { BackendReader } from "../../storage/backend/backend.ts";
 import { readSettings } from "../../storage/schema/settings.ts";
+import type { AccessControl } from "../auth/access-control.ts";
 import type { Consensus } from "../consensus.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
 import type { PendingReads } from "../reads.ts";
@@ -18,7 +19,8 @@ export interface SettingsServiceOptions {
   readonly membership: Membership;
   readonly consensus: Pick<Consensus, "readNow">;
   readonly reads: Pick<PendingReads, "add">;
-  readonly proposer: Proposer;
+  readonly proposer: Pick<Proposer, "proposeAs">;
+  readonly access: Pick<AccessControl, "verdict" | "proposerOf">;
   readonly sink: Pick<ReplySink, "reply" | "finish">;
   readonly header: () => ResponseHeader;
   /** Asks all members which features they support. */
@@ -105,17 +107,18 @@ export class SettingsService {
   }
 
   #change(callId: CallId, change: Change): void {
-    const { backend, membership, proposer, header } = this.#options;
+    const { backend, membership, proposer, access, sink, header } = this.#options;
     const done = (error: RequestError | null): void =>
       this.#send(callId, error ?? pb.encodeChangeResponseToBytes({ header: header() }));
     this.#afterRead(callId, () => {
-      const plan = planChange(backend, membership, change);
-      if (plan === null || typeof plan === "string") {
-        done(plan);
-        return;
-      }
-      const bytes = pb.encodeSettingsChangeToBytes({ change });
-      const refusal = proposer.proposeInternal(RequestField.settingsChange, bytes, done);
+      const user = access.proposerOf(callId);
+      if ("code" in user) return sink.finish(callId, user.code, user.message);
+      const value = pb.encodeSettingsChangeToBytes({ change });
+      // The caller may have lost the root role while the call waited.
+      const denied = access.verdict(callId, { case: "settingsChange", value });
+      const plan = denied ?? planChange(backend, membership, change);
+      if (plan === null || typeof plan === "string") return done(plan);
+      const refusal = proposer.proposeAs(user, RequestField.settingsChange, value, done);
       if (refusal !== null) done(refusal);
     });
   }

@@ -204,6 +204,8 @@ export class Applier implements StateMachine {
       return;
     }
     const { alarms, authorizer } = this.#options;
+    // etcd cannot replay a settings entry even if it is refused below.
+    if (inner.case === "settingsChange") this.#options.membership.settingsIndex = entry.index;
     const cost = requestCost(inner);
     const refused = refusedByAlarm(alarms, inner.case, cost) ?? authorizer.check(user, inner);
     if (refused !== null) {

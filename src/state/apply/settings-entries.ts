@@ -69,7 +69,6 @@ export function applySettingsChange(
         "Start the directory with a newer version of Skein.",
     );
   }
-  membership.settingsIndex = index;
   const plan = planChange(backend, membership, change);
   if (plan === null || typeof plan === "string") return plan;
   writeSettings(backend, plan);

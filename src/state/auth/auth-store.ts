@@ -24,6 +24,7 @@ import {
 import type { AuthError } from "./errors.ts";
 import { isValidRange, type KeyRange, withoutRange, withPermission } from "./permissions.ts";
 import { KeySet } from "./key-set.ts";
+import { readSettings, writeSettings } from "../../storage/schema/settings.ts";
 
 /** The name of the root role and of the root user. */
 export const ROOT = "root";
@@ -60,6 +61,8 @@ export interface Account {
   readonly isRoot: boolean;
   readonly read: KeySet;
   readonly write: KeySet;
+  /** The keys that the user may not delete. Null for root, and if no denial applies. */
+  readonly undeletable: KeySet | null;
 }
 
 /** True if the database cannot store this name. An etcd member crashes when it tries to. */
@@ -188,11 +191,16 @@ export class AuthStore {
     return this.#saveRole({ name: utf8(name), keyPermission: [] });
   }
 
-  /** Also revokes the role from all users, in one auth revision. */
+  /** Also revokes the role from all users and removes its denials, in one auth revision. */
   deleteRole(role: string): AuthError | null {
     if (this.#isEnabled && role === ROOT) return "invalidAuthManagement";
     const backend = this.#backend;
     if (!removeRole(backend, role)) return "roleNotFound";
+    const settings = readSettings(backend);
+    const deleteDenials = settings.deleteDenials.filter((denial) => denial.role !== role);
+    if (deleteDenials.length < settings.deleteDenials.length) {
+      writeSettings(backend, { ...settings, deleteDenials });
+    }
     for (const name of this.users()) {
       const user = readUser(backend, name)!;
       if (user.roles.includes(role)) writeUser(backend, withoutRole(user, role));
@@ -234,14 +242,18 @@ export class AuthStore {
           ({ permType }) => permType === type || permType === PermissionType.READWRITE,
         ),
       );
+    const isRoot = user.roles.includes(ROOT);
+    const { deleteDenials } = readSettings(this.#backend);
+    const denied = deleteDenials.filter(({ role }) => user.roles.includes(role));
     const account = {
       name,
       hasPassword: user.options?.noPassword !== true,
       passwordHash: bytesToKeyText(user.password),
       roles: user.roles,
-      isRoot: user.roles.includes(ROOT),
+      isRoot,
       read: keysWith(PermissionType.READ),
       write: keysWith(PermissionType.WRITE),
+      undeletable: isRoot || denied.length === 0 ? null : new KeySet(denied),
     };
     this.#accounts.set(name, account);
     return account;

@@ -38,7 +38,17 @@ export class KeySet {
     return interval !== null && (range.rangeEnd.length === 0 || reaches(interval, endOf(range)));
   }
 
-  #find(key: ByteSpan): Interval | null {
+  /** True if the set contains any key of the range. An inverted range counts as its key. */
+  overlaps(range: KeyRange): boolean {
+    const start = newSpan(range.key);
+    if (this.has(start)) return true;
+    const next = this.#intervals[this.#firstAfter(start)];
+    const end = endOf(range);
+    return next !== undefined && (end === null || compareSpans(next.start, end) < 0);
+  }
+
+  /** The position of the first interval that starts after `key`. */
+  #firstAfter(key: ByteSpan): number {
     const intervals = this.#intervals;
     let low = 0;
     let high = intervals.length;
@@ -47,8 +57,13 @@ export class KeySet {
       if (compareSpans(intervals[middle]!.start, key) <= 0) low = middle + 1;
       else high = middle;
     }
-    if (low === 0) return null;
-    const found = intervals[low - 1]!;
+    return low;
+  }
+
+  #find(key: ByteSpan): Interval | null {
+    const after = this.#firstAfter(key);
+    if (after === 0) return null;
+    const found = this.#intervals[after - 1]!;
     return found.end === null || compareSpans(key, found.end) < 0 ? found : null;
   }
 }

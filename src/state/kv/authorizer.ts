@@ -3,6 +3,7 @@
  * everything else.
  *
  * Invariant: for a log entry the decision equals etcd's. Otherwise a mixed cluster would diverge.
+ * Delete denials are the only exception, and they cannot exist in a mixed cluster.
  */
 import { assert } from "../../base/assert.ts";
 import type { Sliced } from "../../base/sliced.ts";
@@ -76,6 +77,7 @@ export class Authorizer {
       case "txn":
         return this.#checkTxn(info, value);
       case "leaseRevoke":
+        return this.#checkRevoke(info, this.#lessor.find(value.id));
       case "leaseKeepAlive":
         return this.#checkLease(info, "write", this.#lessor.find(value.id));
       case "leaseKeys":
@@ -121,6 +123,7 @@ export class Authorizer {
     key.end = put.key.length;
     return (
       this.checkKey(info, "write", key) ??
+      (put.lease !== 0n || put.ignoreLease ? this.#checkDeletable(info, key) : null) ??
       (put.prevKv ? this.checkKey(info, "read", key) : null) ??
       (put.lease === 0n ? null : this.#checkLease(info, "write", this.#lessor.find(put.lease)))
     );
@@ -197,8 +200,29 @@ export class Authorizer {
   #checkDelete(info: AuthInfo, request: DeleteRangeRequest): Verdict {
     return (
       this.#checkRange(info, "write", request) ??
+      (this.#undeletable(info)?.overlaps(request) === true ? "permissionDenied" : null) ??
       (request.prevKv ? this.#checkRange(info, "read", request) : null)
     );
+  }
+
+  #checkRevoke(info: AuthInfo, slot: number): Verdict {
+    const verdict = this.#checkLease(info, "write", slot);
+    const undeletable = this.#undeletable(info);
+    if (verdict !== null || undeletable === null || slot === NO_SLOT) return verdict;
+    for (let id = this.#lessor.firstKeyOf(slot); id !== 0; id = this.#lessor.keyAfter(id)) {
+      this.#store.keyOf(id, this.#key);
+      if (undeletable.has(this.#key)) return "permissionDenied";
+    }
+    return null;
+  }
+
+  /** Writing a key with a lease schedules its deletion, so a delete denial forbids it. */
+  #checkDeletable(info: AuthInfo, key: ByteSpan): Verdict {
+    return this.#undeletable(info)?.has(key) === true ? "permissionDenied" : null;
+  }
+
+  #undeletable({ username }: AuthInfo): KeySet | null {
+    return this.#auth.account(username)?.undeletable ?? null;
   }
 
   #checkRange(info: AuthInfo, right: Right, range: KeyRange): Verdict {
