@@ -10,6 +10,7 @@ import * as leasepb from "../gen/leasepb.ts";
 import * as membershippb from "../gen/membershippb.ts";
 import * as mvccpb from "../gen/mvccpb.ts";
 import * as raftpb from "../gen/raftpb.ts";
+import * as skeinpb from "../gen/skeinpb.ts";
 import * as snappb from "../gen/snappb.ts";
 import * as v3electionpb from "../gen/v3electionpb.ts";
 import * as v3lockpb from "../gen/v3lockpb.ts";
@@ -54,6 +55,7 @@ const MODULES: Readonly<Record<string, unknown>> = {
   membershippb,
   mvccpb,
   raftpb,
+  skeinpb,
   snappb,
   v3electionpb,
   v3lockpb,
