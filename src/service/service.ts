@@ -183,8 +183,7 @@ export class Service implements RpcService {
     });
 
     // Administration is not on a hot path, so it uses the generated encoders and header objects.
-    const header = (revision = store.currentRevision): ResponseHeader =>
-      context.header.toObject(revision);
+    const header = (revision = store.currentRevision) => context.header.toObject(revision);
     const admin = { ...context, header };
     this.cluster = new ClusterCalls(admin);
     this.hashes = new KvHashes(admin);

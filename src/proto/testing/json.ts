@@ -5,6 +5,7 @@ import { messageDescriptors } from "../gen/descriptors.ts";
 import * as etcdserverpb from "../gen/etcdserverpb.ts";
 import * as health from "../gen/grpc-health-v1.ts";
 import * as mvccpb from "../gen/mvccpb.ts";
+import * as skeinpb from "../gen/skeinpb.ts";
 import * as v3electionpb from "../gen/v3electionpb.ts";
 import * as v3lockpb from "../gen/v3lockpb.ts";
 import { fromJson } from "../json/from-json.ts";
@@ -12,7 +13,7 @@ import { JsonError } from "../json/parse.ts";
 import { JsonScanner } from "../json/scanner.ts";
 import { toJson } from "../json/to-json.ts";
 
-const PACKAGES = { authpb, etcdserverpb, grpc: health, mvccpb, v3electionpb, v3lockpb };
+const PACKAGES = { authpb, etcdserverpb, grpc: health, mvccpb, skeinpb, v3electionpb, v3lockpb };
 
 function generated(fullName: string, pattern: string): (...values: unknown[]) => unknown {
   const [pkg, ...rest] = fullName.replace(".health.v1", "").split(".");
