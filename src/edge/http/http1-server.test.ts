@@ -65,7 +65,7 @@ test("headers that drip in are cut off; a connection that asks now and then is n
   assert.equal(asking.destroyed, false);
 });
 
-test("many connections that ask much at once share the turns", (t) => {
+test("connections with many pipelined requests share the time slices", (t) => {
   const clock = new BusyClock(0.6);
   let answered = 0;
   const server = new TestServer(
@@ -94,18 +94,18 @@ test("many connections that ask much at once share the turns", (t) => {
     client.write(Buffer.from("GET /version HTTP/1.1\r\nHost: x\r\n\r\n".repeat(each)));
   }
   let most = 0;
-  for (let turns = 0; answered < connections * each; turns += 1) {
-    assert.ok(turns < 10_000, "all are answered in the end");
+  for (let iterations = 0; answered < connections * each; iterations += 1) {
+    assert.ok(iterations < 10_000, "all are answered in the end");
     const before = answered;
     clock.step(0);
     most = Math.max(most, answered - before);
   }
-  assert.ok(most <= 4, `${most} answered in one turn`);
+  assert.ok(most <= 4, `${most} answered in one iteration`);
   clock.runFor(0);
   assert.equal(text.split("HTTP/1.1 200 OK").length - 1, connections * each);
 });
 
-test("what many sockets bring in one turn is not parsed in it", (t) => {
+test("a burst of input from many sockets is parsed over several iterations", (t) => {
   const clock = new BusyClock(0.6);
   const server = new TestServer(() => assert.fail("no request"), clock, new Scheduler(clock));
   t.after(() => server.close());
