@@ -16,7 +16,7 @@ import {
   StartError,
   startMember,
 } from "../../src/index.ts";
-import { TestAuthority } from "../../src/platform/node/tls/testing/authority.ts";
+import { TestAuthority } from "../../src/platform/node/testing/authority.ts";
 import { until } from "../compat/cluster/raft-snapshots.ts";
 import { needOracle } from "../compat/oracles/oracles.ts";
 import { cleanEnv, Program, ROOT } from "./program.ts";
@@ -79,7 +79,7 @@ test("http and https share an address, beside unixs and https metrics", async (t
   await assert.rejects(run("curl", "-k", `${https(metricsPort).text}/metrics`));
 });
 
-test("auto-TLS keeps its certificate across restarts, and serves a separate HTTP URL", async (t) => {
+test("auto-TLS reuses its certificate, and serves a separate HTTP URL", async (t) => {
   const dataDir = path.join(dir, "auto");
   const http = https(await freePort());
   const config = { dataDir, clientTls: { autoTls: true }, listenClientHttpUrls: [http] };
@@ -218,7 +218,8 @@ test("a member without TLS loads neither node:tls nor the certificate library", 
     const urls = [httpUrl("${HOST}", 0)];
     const config = { dataDir: process.argv[2], listenClientUrls: urls, listenPeerUrls: urls };
     await (await startMember(memberConfig(config))).close();
-    console.log(String(process.moduleLoadList.includes("NativeModule tls") || "metadata" in Reflect));`;
+    const hasTls = process.moduleLoadList.includes("NativeModule tls");
+    console.log(String(hasTls || "metadata" in Reflect));`;
   const file = path.join(dir, "plain.mjs");
   writeFileSync(file, script.replace("./", `${ROOT}/`));
   assert.equal(await run(process.execPath, file, path.join(dir, "plain")), "false\n");

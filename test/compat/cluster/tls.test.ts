@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import { Client } from "../../../src/client/index.ts";
-import { TestAuthority } from "../../../src/platform/node/tls/testing/authority.ts";
+import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
 import { withTempDir } from "../../integration/program.ts";
 import { needOracle } from "../oracles/oracles.ts";
 import { ProcessCluster } from "./processes.ts";

@@ -11,8 +11,8 @@ import tls from "node:tls";
 import type { ByteSocket } from "../../network.ts";
 import { CIPHER_SUITES, type TlsConfig, TlsFileError } from "../../tls.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "./handshake.ts";
-import { TestAuthority } from "./testing/authority.ts";
-import { attach, TlsRig } from "./testing/rig.ts";
+import { TestAuthority } from "../testing/authority.ts";
+import { attach, TlsRig } from "../testing/tls-rig.ts";
 
 const DAY_MS = 86_400_000;
 const dir = mkdtempSync(path.join(tmpdir(), "skein-tls-"));
@@ -149,7 +149,7 @@ test("certificates that etcd accepts are accepted", async (t) => {
   }
 });
 
-test("a DNS SAN must match the remote address, and a wildcard only one dialled label", async (t) => {
+test("a DNS SAN must match the remote address, and a wildcard one dialled label", async (t) => {
   const wildcard = await ca.issue("localhost", { hosts: ["*.test"] });
   const rig = await TlsRig.open(t, { ...MUTUAL, ...wildcard }, { checksRemoteAddress: true });
   assert.equal(await echoes(connect(rig, { ...wildcard, rejectUnauthorized: false })), false);

@@ -177,8 +177,8 @@ export class Handshake {
   }
 
   /**
-   * Node cannot send an alert. But a TLS 1.2 server and a TLS 1.3 client have sent nothing encrypted
-   * at this point (`canAlert`), so an unencrypted alert can tell the remote side the reason.
+   * Node cannot send an alert. But a TLS 1.2 server and a TLS 1.3 client have sent nothing
+   * encrypted yet (`canAlert`), so an unencrypted alert can tell the remote side the reason.
    */
   #reject(reason: string, canAlert: boolean): void {
     // A failed `write` would destroy the raw socket first; see `fail`.

@@ -33,8 +33,8 @@ export function hostError(certificate: X509Certificate, host: string): string | 
     : names.some((name) => [exact, wildcard].includes(name.toLowerCase()));
   if (isValid) return null;
   if (names.length > 0) return `x509: certificate is valid for ${names.join(", ")}, not ${host}`;
-  const type = isAddress ? "IP" : "DNS";
-  return `x509: cannot validate certificate for ${host} because it doesn't contain any ${type} SANs`;
+  const type = isAddress ? "IP SANs" : "DNS SANs";
+  return `x509: cannot validate certificate for ${host} because it doesn't contain any ${type}`;
 }
 
 /** Applies the lists of allowed common names and host names. Returns the error, or null. */

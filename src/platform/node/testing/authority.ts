@@ -1,6 +1,11 @@
 import { writeFileSync } from "node:fs";
 import path from "node:path";
-import { ALGORITHM, type CertificateRequest, issueCertificate, type Issued } from "../generate.ts";
+import {
+  ALGORITHM,
+  type CertificateRequest,
+  issueCertificate,
+  type Issued,
+} from "../tls/generate.ts";
 
 /** A certificate and its key, in memory and in files. */
 export interface TestCertificate extends Issued {

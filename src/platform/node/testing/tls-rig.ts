@@ -1,12 +1,12 @@
 import { EventEmitter, once } from "node:events";
 import type { TestContext } from "node:test";
-import { MetricsRegistry } from "../../../../base/metrics/registry.ts";
-import { VirtualClock } from "../../../../sim/world/clock.ts";
-import type { Logger } from "../../../logger.ts";
-import type { ByteSocket, SocketHandler, TlsUse } from "../../../network.ts";
-import type { TlsEndpoint, TlsEndpointOptions } from "../../../tls.ts";
-import { NodeNetwork } from "../../network.ts";
-import { NodeTls } from "../endpoint.ts";
+import { MetricsRegistry } from "../../../base/metrics/registry.ts";
+import { VirtualClock } from "../../../sim/world/clock.ts";
+import type { Logger } from "../../logger.ts";
+import type { ByteSocket, SocketHandler, TlsUse } from "../../network.ts";
+import type { TlsEndpoint, TlsEndpointOptions } from "../../tls.ts";
+import { NodeNetwork } from "../network.ts";
+import { NodeTls } from "../tls/endpoint.ts";
 
 /** Timers fire only when the test says so, while real sockets make progress. */
 class ManualClock extends VirtualClock {
