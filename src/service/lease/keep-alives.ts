@@ -1,3 +1,4 @@
+import { IdMap } from "../../base/id-map.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
@@ -91,7 +92,7 @@ export class KeepAlives implements Handler {
   readonly #options: KeepAlivesOptions;
   readonly #calls = new Map<CallId, KeepAliveCall>();
   /** By id of the lease. */
-  readonly #endings = new Map<bigint, Ending>();
+  readonly #endings = new IdMap<Ending>();
   readonly #ended = new Set<Ended>();
   /** Calls with more requests than one step answers. */
   readonly #resumed = new Set<KeepAliveCall>();

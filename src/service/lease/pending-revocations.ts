@@ -1,3 +1,4 @@
+import { IdMap } from "../../base/id-map.ts";
 import { decodeInternalRaftRequest } from "../../proto/gen/etcdserverpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import type { Consensus } from "../consensus.ts";
@@ -11,13 +12,13 @@ const REVOKE_TAG = RequestField.leaseRevoke * 8 + 2;
  * about them: entries name a lease only by its id, and a grant in between may give that id to
  * another lease.
  */
-export function pendingRevocations(consensus: Consensus): ReadonlySet<bigint> {
-  const ids = new Set<bigint>();
+export function pendingRevocations(consensus: Consensus): IdMap<true> {
+  const ids = new IdMap<true>();
   for (const { data } of consensus.unapplied()) {
     if (data[0] !== REVOKE_TAG) continue;
     try {
       const { request } = decodeInternalRaftRequest(data, 0, data.length);
-      if (request?.case === "leaseRevoke") ids.add(request.value.id);
+      if (request?.case === "leaseRevoke") ids.set(request.value.id, true);
     } catch (error) {
       if (!(error instanceof ProtoError)) throw error;
     }

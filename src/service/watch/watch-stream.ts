@@ -1,3 +1,4 @@
+import { IdMap } from "../../base/id-map.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { Delivery, Watcher, WatchOwner, WatchSpec } from "../../state/mvcc/watch/watcher.ts";
@@ -69,7 +70,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
   liveWatchers = 0;
   readonly callId: CallId;
   readonly #context: WatchStreamContext;
-  readonly #watchers = new Map<bigint, StreamWatcher>();
+  readonly #watchers = new IdMap<StreamWatcher>();
   /** Watchers whose events were refused because the stream was full, oldest first. */
   readonly #parked = new Map<StreamWatcher, MissedEvents | null>();
   /** True while the hub resumes the parked watchers. */

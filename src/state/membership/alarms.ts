@@ -1,3 +1,5 @@
+import { IdMap } from "../../base/id-map.ts";
+
 /** Alarm types, numbers as on the wire. */
 export const AlarmType = { none: 0, noSpace: 1, corrupt: 2 } as const;
 
@@ -18,7 +20,10 @@ const CLEARED_MAX = 64;
 
 /** The replicated set of raised alarms. */
 export class Alarms {
-  readonly #raised: Alarm[] = [];
+  /** Keyed by `idOf`, in the order of activation. */
+  readonly #raised = new IdMap<Alarm>();
+  /** Raised alarms of the two types that every write checks, indexed by type. */
+  readonly #counts = { [AlarmType.noSpace]: 0, [AlarmType.corrupt]: 0 };
   /** Recently cleared alarms, oldest first. The metrics keep reporting them. */
   #cleared: Alarm[] = [];
 
@@ -27,7 +32,8 @@ export class Alarms {
     const known = this.#find(memberId, type);
     if (known !== undefined) return known;
     const alarm = { memberId, type };
-    this.#raised.push(alarm);
+    this.#raised.set(idOf(memberId, type), alarm);
+    this.#count(type, 1);
     this.#cleared = this.#cleared.filter((old) => old.memberId !== memberId || old.type !== type);
     return alarm;
   }
@@ -36,25 +42,27 @@ export class Alarms {
   deactivate(memberId: bigint, type: number): Alarm | undefined {
     const known = this.#find(memberId, type);
     if (known === undefined) return undefined;
-    this.#raised.splice(this.#raised.indexOf(known), 1);
+    this.#raised.delete(idOf(memberId, type));
+    this.#count(type, -1);
     if (this.#cleared.push(known) > CLEARED_MAX) this.#cleared.shift();
     return known;
   }
 
   /** All alarms of `type`, or all when it is none. */
   list(type: number): Alarm[] {
-    return this.#raised.filter((alarm) => type === AlarmType.none || alarm.type === type);
+    return [...this.#raised.values()].filter(
+      (alarm) => type === AlarmType.none || alarm.type === type,
+    );
   }
 
   /** The active alarms, followed by those recently cleared in this process. */
   seen(): Iterable<Alarm> {
-    return [...this.#raised, ...this.#cleared];
+    return [...this.#raised.values(), ...this.#cleared];
   }
 
   /** True while any member raised this type. */
-  active(type: number): boolean {
-    // Called forevery write, so avoid the closure in the usual case of no alarms.
-    return this.#raised.length > 0 && this.#raised.some((alarm) => alarm.type === type);
+  active(type: typeof AlarmType.noSpace | typeof AlarmType.corrupt): boolean {
+    return this.#counts[type] > 0;
   }
 
   /** True while this very member raised this type. */
@@ -63,6 +71,14 @@ export class Alarms {
   }
 
   #find(memberId: bigint, type: number): Alarm | undefined {
-    return this.#raised.find((alarm) => alarm.memberId === memberId && alarm.type === type);
+    return this.#raised.get(idOf(memberId, type));
   }
+
+  #count(type: number, change: number): void {
+    if (type === AlarmType.noSpace || type === AlarmType.corrupt) this.#counts[type] += change;
+  }
+}
+
+function idOf(memberId: bigint, type: number): bigint {
+  return (BigInt(type) << 64n) + memberId;
 }

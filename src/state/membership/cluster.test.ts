@@ -92,3 +92,23 @@ test("of cleared alarms only the latest stay seen: clients choose their ids and 
   assert.equal(ids.length, 65);
   assert.deepEqual([ids[0], ids.at(-1)], [1n, 1000n]);
 });
+
+test("checking, raising and clearing an alarm does not visit the other alarms", () => {
+  const alarms = new Alarms();
+  let visits = 0;
+  for (let id = 1n; id <= 1500n; id += 1n) {
+    const alarm = alarms.activate(id, 77);
+    for (const [field, value] of Object.entries(alarm)) {
+      const get = (): unknown => {
+        visits += 1;
+        return value;
+      };
+      Object.defineProperty(alarm, field, { get });
+    }
+  }
+  assert.equal(alarms.active(AlarmType.noSpace), false);
+  for (const id of [1n, 2n]) alarms.activate(id, AlarmType.noSpace);
+  alarms.deactivate(1n, AlarmType.noSpace);
+  assert.equal(alarms.active(AlarmType.noSpace), true);
+  assert.equal(visits, 0);
+});
