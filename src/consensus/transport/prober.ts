@@ -14,6 +14,8 @@ const PROBE = { path: "/raft/probing", timeoutMs: 5000, responseBytesMax: 1024 }
 const DIFFERENCE_MS_MAX = 1000;
 /** A warning is not repeated sooner, so that a dead peer does not fill the log. */
 const REPEAT_MS = 30_000;
+/** Weight of a new sample in the smoothed round-trip time (RFC 6298), which etcd reports too. */
+const SAMPLE_WEIGHT = 1 / 8;
 
 export interface ProberOptions {
   readonly clock: Clock;
@@ -32,6 +34,7 @@ export class Prober {
   readonly #options: ProberOptions;
   /** When each warning was last given, monotonic ms. */
   readonly #warnedMs = new Map<string, number>();
+  #smoothedMs: number | null = null;
   #timer: TimerHandle;
   #cancel = (): void => {};
 
@@ -67,7 +70,9 @@ export class Prober {
 
   #answered(peerMs: number, roundTripMs: number): void {
     const { clock, roundTrips } = this.#options;
-    roundTrips.observe(roundTripMs / 1000);
+    this.#smoothedMs ??= roundTripMs;
+    this.#smoothedMs += SAMPLE_WEIGHT * (roundTripMs - this.#smoothedMs);
+    roundTrips.observe(this.#smoothedMs / 1000);
     // The peer may have read its clock at any moment of the round trip.
     const doubtMs = roundTripMs / 2;
     const aheadMs = peerMs - (clock.wallMs() - doubtMs);

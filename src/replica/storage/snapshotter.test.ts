@@ -12,7 +12,7 @@ import { Snapshotter } from "./snapshotter.ts";
 const SNAP_DIR = "/data/member/snap";
 const SILENT = { enabled: () => false, log: () => {}, with: () => SILENT };
 
-/** A snapshotter for every ten entries, or so many `bytes`. */
+/** A snapshotter with a snapshot count of 10, or so many `bytes`. */
 function snapshotterOf(rig: LogRig, bytes: number) {
   const committer = new Committer(openMemoryBackend());
   const snapshotter = new Snapshotter({
@@ -24,13 +24,14 @@ function snapshotterOf(rig: LogRig, bytes: number) {
 }
 
 /** A log with `entries` entries, and snapshots of it as they are applied one by one. */
-function applyAll(rig: LogRig, entries: number): void {
+function applyAll(rig: LogRig, entries: number, perTick = 1): void {
   const { committer, snapshotter } = snapshotterOf(rig, Number.POSITIVE_INFINITY);
   // A follower on a slow disk is told of commits before it has the entries, and then of none.
   const state = { term: 1, vote: 1n, commit: 1 };
   for (let i = 1; i <= entries; i++) rig.saveNow(state, [entryOf(i, 1, 99)]);
   for (let i = 1; i <= entries; i++) {
     committer.advance(i, 1);
+    if (i % perTick !== 0) continue;
     committer.commit();
     snapshotter.tick();
     rig.clock.runFor(1);
@@ -42,13 +43,13 @@ function applyAll(rig: LogRig, entries: number): void {
 test("the log says that its snapshots are committed, also when its leader fell silent", () => {
   const rig = new LogRig({ wal: { segmentBytes: 1024 } });
   rig.disk.mkdirSync(SNAP_DIR);
-  applyAll(rig, 60);
+  applyAll(rig, 66);
   const [first] = rig.disk.listSync(rig.dir).filter((name) => name.endsWith(".wal"));
   assert.ok(first! > segmentName(3, 0), `${first} is the first segment`);
   rig.crash("power");
   const choose = (newest: WalStart | undefined): WalStart => newest!;
-  const { start } = openWal(rig.walOptions(), { appliedIndex: 60, choose });
-  assert.equal(start.index, 60);
+  const { start } = openWal(rig.walOptions(), { appliedIndex: 66, choose });
+  assert.equal(start.index, 66);
 });
 
 test("the file of the log's snapshot stays, whatever an interrupted install left", () => {
@@ -56,9 +57,9 @@ test("the file of the log's snapshot stays, whatever an interrupted install left
   rig.disk.mkdirSync(SNAP_DIR);
   const left = `${SNAP_DIR}/${snapName(1, 1000)}`;
   rig.disk.closeSync(rig.disk.openSync(left, { write: true, create: true }));
-  applyAll(rig, 40);
+  applyAll(rig, 44);
   const own = validSnapshots(rig).at(-1)!;
-  assert.equal(own.index, 40);
+  assert.equal(own.index, 44);
   assert.ok(rig.disk.existsSync(`${SNAP_DIR}/${snapName(own.term, own.index)}`));
 });
 
@@ -77,4 +78,16 @@ test("few large entries make a snapshot, too, and the terms of a single member d
     validSnapshots(rig).map(({ index }) => index),
     [0, 3, 6],
   );
+});
+
+test("a snapshot count of 10 gives snapshots at 11, 22 and 33, as in etcd", () => {
+  for (const perTick of [1, 5]) {
+    const rig = new LogRig();
+    rig.disk.mkdirSync(SNAP_DIR);
+    applyAll(rig, 40, perTick);
+    assert.deepEqual(
+      validSnapshots(rig).map(({ index }) => index),
+      [0, 11, 22, 33],
+    );
+  }
 });

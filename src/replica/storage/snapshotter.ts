@@ -27,7 +27,7 @@ export interface SnapshotterOptions {
   readonly membership: Membership;
   /** Index of the snapshot that the member was started from. */
   readonly startIndex: number;
-  /** Entries between two snapshots (etcd: --snapshot-count). */
+  /** A snapshot is due after more than this many entries (etcd: --snapshot-count). */
   readonly entries: number;
   /** Bytes of log after which a snapshot is due, too. */
   readonly bytes: number;
@@ -56,6 +56,8 @@ export class Snapshotter {
   /** The WAL ticket of the snapshot record in flight, or -1. */
   #ticket = -1;
   #recordedTerm = 0;
+  /** The first durable entry seen of the current term. All later durable entries have its term. */
+  #firstOfTerm = { index: 0, term: -1 };
 
   constructor(options: SnapshotterOptions) {
     this.#options = options;
@@ -80,8 +82,11 @@ export class Snapshotter {
     const { committer, membership, wal } = this.#options;
     if (this.#ticket >= 0 && wal.durableTicket() >= this.#ticket) this.#recorded();
     if (this.#isBusy || this.#isStopped) return;
-    const { index, term } = committer.durable;
-    if (!this.#isDue(index, term)) return;
+    const { durable } = committer;
+    const { term } = durable;
+    if (term !== this.#firstOfTerm.term) this.#firstOfTerm = durable;
+    if (!this.#isDue(durable.index, term)) return;
+    const index = this.#indexFor(durable.index);
     // The membership is only known as it is now, not as it was at `index`.
     if (membership.changeIndex > index) return;
     this.#isBusy = true;
@@ -101,9 +106,25 @@ export class Snapshotter {
     if (index <= tried.index) return false;
     // An etcd that takes over this directory sends followers all entries after the last snapshot.
     if (tried.index < membership.replayBarrier && membership.replayBarrier <= index) return true;
-    if (index - tried.index >= entries || wal.savedBytes() - tried.savedBytes >= bytes) return true;
+    if (index - tried.index > entries || wal.savedBytes() - tried.savedBytes >= bytes) return true;
     // A single member begins a term at each start, which changes no leadership.
     return term > tried.term && membership.list().length > 1;
+  }
+
+  /**
+   * etcd checks after each apply, so with a count of 10 it snapshots at 11, 22 and 33. Returns the
+   * last such index if its term and membership are known, and otherwise `durableIndex`.
+   */
+  #indexFor(durableIndex: number): number {
+    const { entries, membership } = this.#options;
+    const index = durableIndex - ((durableIndex - this.#tried.index) % (entries + 1));
+    const lowest = Math.max(
+      this.#tried.index + 1,
+      this.#firstOfTerm.index,
+      membership.changeIndex,
+      membership.replayBarrier,
+    );
+    return index >= lowest ? index : durableIndex;
   }
 
   #save(index: number, term: number): void {
