@@ -35,6 +35,10 @@ export const WIRE_ERRORS = {
     "etcdserver: mvcc: required revision is a future revision",
   ),
   noSpace: failure(Code.resourceExhausted, "etcdserver: mvcc: database space exceeded"),
+  diskFull: failure(
+    Code.resourceExhausted,
+    "skein: this member's disk is almost full; free space on it, or write through another member",
+  ),
   leaseNotFound: failure(Code.notFound, "etcdserver: requested lease not found"),
   leaseExists: failure(Code.failedPrecondition, "etcdserver: lease already exists"),
   leaseTtlTooLarge: failure(Code.outOfRange, "etcdserver: too large lease TTL"),

@@ -24,6 +24,7 @@ import {
 } from "../../src/proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../src/sim/world/disk.ts";
+import { ClusterWorld } from "./cluster/world.ts";
 import { type Outcome, SimMember } from "./sim-member.ts";
 
 const READY_LIMIT_MS = 60_000;
@@ -32,6 +33,11 @@ const DATABASE = "data/member/snap/db";
 /** A database file grows in steps of 16 MiB. */
 const FILE_STEP_BYTES = 16 * 1024 * 1024;
 const NO_SPACE = { ok: false, code: 8, text: "etcdserver: mvcc: database space exceeded" };
+const DISK_FULL = {
+  ok: false,
+  code: 8,
+  text: "skein: this member's disk is almost full; free space on it, or write through another member",
+};
 const CORRUPT = { ok: false, code: 15, text: "etcdserver: corrupt cluster" };
 const EVERYTHING = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
 const GET = 0;
@@ -336,21 +342,15 @@ function fillDisk(capacityBytes: number, reserveBytes: number): void {
   let puts = 0;
   let last = call("Put", put("k", 500_000));
   for (; last.ok && puts < 100; puts += 1) last = call("Put", put("k", 500_000));
-  assert.deepEqual(last, NO_SPACE);
+  assert.deepEqual(last, DISK_FULL);
   assert.ok(puts > 1, `${puts} puts`);
   assert.ok(disk.freeBytesSync() > reserveBytes / 2, `${disk.freeBytesSync()} bytes free`);
-  const { memberId } = member.replica.start;
-  assert.ok(member.replica.alarms.has(memberId, AlarmType.noSpace));
+  assert.deepEqual(member.replica.alarms.list(AlarmType.none), []);
   assert.ok(call("DeleteRange", deletion).ok);
-  // When the alarm is cleared without more space, it is raised again.
-  const disarm = alarm(DEACTIVATE, memberId, AlarmType.noSpace);
-  assert.ok(call("Maintenance/Alarm", disarm).ok);
-  assert.deepEqual(call("Put", put("k", 1)), NO_SPACE);
+  assert.deepEqual(call("Put", put("k", 1)), DISK_FULL);
   disk.closeSync(ballast);
   disk.unlinkSync("ballast");
   clock.runFor(200);
-  assert.deepEqual(call("Put", put("k", 1)), NO_SPACE, "the alarm does not clear by itself");
-  assert.ok(call("Maintenance/Alarm", disarm).ok);
   assert.ok(call("Put", put("k", 1)).ok);
   const metrics = member.metricsText();
   const commits = /^etcd_disk_backend_commit_duration_seconds_count (\d+)$/m.exec(metrics);
@@ -366,3 +366,26 @@ test("a disk smaller than the reserve is served, but for a part of it", () => {
   const capacityBytes = 100 * 1024 * 1024;
   fillDisk(capacityBytes, capacityBytes / DISK_RESERVE_PART);
 });
+
+for (const role of ["follower", "leader"]) {
+  test(`a ${role} with 100 MiB of disk left refuses only its own clients' writes`, () => {
+    const world = new ClusterWorld(5, 3, { diskBytes: 2 ** 31 });
+    world.start();
+    const leader = world.newLeader();
+    const short = world.machines.find((machine) => (machine === leader) === (role === "leader"))!;
+    const { disk } = short;
+    const ballast = disk.openSync("ballast", { write: true, create: true });
+    disk.allocateSync(ballast, disk.freeBytesSync() - 100 * 2 ** 20);
+    world.clock.runFor(1000);
+    assert.deepEqual(world.put(short, "k", "refused"), DISK_FULL);
+    for (const other of world.machines.filter((machine) => machine !== short)) {
+      assert.ok(world.put(other, "k", other.name).ok);
+      assert.equal(world.get(short, "k"), other.name);
+      world.clock.runFor(1000);
+    }
+    disk.closeSync(ballast);
+    disk.unlinkSync("ballast");
+    world.clock.runFor(200);
+    assert.ok(world.put(short, "k", "accepted").ok);
+  });
+}

@@ -81,6 +81,7 @@ export class ReplicaStorage {
   readonly #index: KeyIndex;
   readonly #indexFile: IndexFile;
   readonly #oldSegments: Sliced<void>;
+  #wasDiskShort = false;
   #isReplaced = false;
   #isCleaningOver = false;
   #cleaningStepsLeft = 0;
@@ -176,6 +177,16 @@ export class ReplicaStorage {
   /** Call once per tick, before anything that writes. */
   measureFreeSpace(): void {
     this.#reserve.refresh();
+    const { isShort, freeBytes } = this.#reserve;
+    if (isShort === this.#wasDiskShort) return;
+    this.#wasDiskShort = isShort;
+    const { logger } = this.#platform;
+    const fields = { "free-bytes": freeBytes };
+    if (isShort) {
+      const remedy =
+        "Free space for --data-dir and --wal-dir. The member stops if a disk fills up.";
+      logger.log("warn", "disk is almost full; refusing client writes", { ...fields, remedy });
+    } else logger.log("info", "disk has free space again; accepting client writes", fields);
   }
 
   /** To be called once a tick: does the work that is due, unless an entry is half applied. */

@@ -149,7 +149,7 @@ export class KvService {
   put(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const request = decodePutRequest(bytes, start, end);
     // etcd looks at the quota before it looks at the request.
-    if (!this.#options.quota.hasCapacity(putCost(request.key.length, request.value.length))) {
+    if (!this.#options.quota.admits(putCost(request.key.length, request.value.length))) {
       this.#refuseForSpace(callId);
       return;
     }
@@ -170,7 +170,7 @@ export class KvService {
       return;
     }
     const request = decodeTxnRequest(bytes, start, end);
-    if (!this.#options.quota.hasCapacity(txnCost(request))) {
+    if (!this.#options.quota.admits(txnCost(request))) {
       this.#refuseForSpace(callId);
       return;
     }
@@ -239,11 +239,8 @@ export class KvService {
     this.#options.reads.add(run, () => this.#fail(callId, "timeout"), callId);
   }
 
-  /** Refuses a write that exceeds the quota. The reply waits until the NOSPACE alarm is raised. */
   #refuseForSpace(callId: CallId): void {
-    const { noSpace } = this.#options;
-    noSpace.raise();
-    noSpace.afterRaise(() => this.#fail(callId, "noSpace"));
+    this.#options.noSpace.refuse((error) => this.#fail(callId, error));
   }
 
   #fail(callId: CallId, error: RequestError): void {

@@ -74,8 +74,7 @@ export class LongTxns {
 
   *#check({ callId, bytes }: Waiting): Sliced<void> {
     const { quota, maxTxnOps, refuseForSpace, fail, accept } = this.#options;
-    if (!quota.hasCapacity(yield* prescanTxn(bytes, 0, bytes.length)))
-      return refuseForSpace(callId);
+    if (!quota.admits(yield* prescanTxn(bytes, 0, bytes.length))) return refuseForSpace(callId);
     const txn = new LongTxn(bytes, 0, bytes.length);
     const error = yield* checkLongTxn(txn, maxTxnOps);
     if (error !== null) return fail(callId, error);

@@ -59,9 +59,8 @@ export class LeaseService {
   grant(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const request = decodeLeaseGrantRequest(bytes, start, end);
     const { quota, noSpace, proposer } = this.#options;
-    if (!quota.hasCapacity(LEASE_GRANT_BYTES)) {
-      noSpace.raise();
-      noSpace.afterRaise(() => this.#fail(callId, "noSpace"));
+    if (!quota.admits(LEASE_GRANT_BYTES)) {
+      noSpace.refuse((error) => this.#fail(callId, error));
       return;
     }
     if (request.id !== 0n) {

@@ -14,7 +14,6 @@ export interface NoSpaceAlarmOptions {
   readonly memberId: bigint;
   readonly proposer: Proposer;
   readonly logger: Logger;
-  /** For the log. */
   readonly quota: Quota;
 }
 
@@ -30,6 +29,13 @@ export class NoSpaceAlarm {
 
   constructor(options: NoSpaceAlarmOptions) {
     this.#options = options;
+  }
+
+  /** Fails a request that `Quota.admits` refused. Low disk space raises no alarm. */
+  refuse(fail: (error: "diskFull" | "noSpace") => void): void {
+    if (this.#options.quota.disk.isShort) return fail("diskFull");
+    this.raise();
+    this.afterRaise(() => fail("noSpace"));
   }
 
   /** Proposes the alarm unless it is raised or on its way. */
@@ -54,17 +60,11 @@ export class NoSpaceAlarm {
 
   #warn(): void {
     const { logger, quota } = this.#options;
-    const { configuredBytes, disk } = quota;
-    const error = WIRE_ERRORS.noSpace.message;
-    if (disk.isShort) {
-      const { freeBytes } = disk;
-      const fields = { "free-bytes": freeBytes, free: humanBytes(freeBytes), error };
-      logger.log("warn", "disk is almost full; raising alarm", fields);
-    } else {
-      const size = humanBytes(configuredBytes);
-      const fields = { "quota-size-bytes": configuredBytes, "quota-size": size, error };
-      logger.log("warn", "message exceeded backend quota; raising alarm", fields);
-    }
+    logger.log("warn", "message exceeded backend quota; raising alarm", {
+      "quota-size-bytes": quota.configuredBytes,
+      "quota-size": humanBytes(quota.configuredBytes),
+      error: WIRE_ERRORS.noSpace.message,
+    });
   }
 
   /** Runs when the proposal ends. If it failed, the next request over quota proposes it again. */

@@ -23,8 +23,9 @@ test("a negative quota is none", () => {
 test("a nearly full disk rejects writes, whatever the quota", () => {
   const disk = { freeBytes: 5, isShort: true };
   const quota = new Quota({ sizeBytes: 0, sizeInUseBytes: 0 }, -1, disk);
-  assert.equal(quota.hasCapacity(1), false);
-  assert.equal(quota.hasCapacity(0), true);
+  assert.equal(quota.admits(1), false);
+  assert.equal(quota.admits(0), true);
+  assert.equal(quota.hasCapacity(1), true, "committed entries are not affected");
   disk.isShort = false;
-  assert.equal(quota.hasCapacity(1), true);
+  assert.equal(quota.admits(1), true);
 });

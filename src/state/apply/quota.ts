@@ -12,8 +12,7 @@ export interface DiskSpace {
 
 /**
  * The backend quota (`--quota-backend-bytes`). As in etcd it limits the file size, including free
- * pages, so space is recovered only by compaction followed by defragmentation. Unlike in etcd, a
- * nearly full disk also counts as over quota, because a full disk would crash the member.
+ * pages, so space is recovered only by compaction followed by defragmentation.
  */
 export class Quota {
   readonly #backend: SizedBackend;
@@ -27,10 +26,18 @@ export class Quota {
     this.configuredBytes = configuredBytes;
   }
 
+  /**
+   * True if this member may propose a request of this estimated cost. Unlike etcd it also refuses
+   * while its disk is almost full, because a full disk would stop the member. Apply must not use
+   * this check: one member's disk is no reason to raise an alarm for the whole cluster.
+   */
+  admits(costBytes: number): boolean {
+    return costBytes === 0 || (!this.disk.isShort && this.hasCapacity(costBytes));
+  }
+
   /** True if a request of this estimated cost (see kv/gate.ts) fits within the quota. */
   hasCapacity(costBytes: number): boolean {
     if (costBytes === 0) return true;
-    if (this.disk.isShort) return false;
     const quotaBytes = this.configuredBytes;
     return quotaBytes < 0 || this.#backend.sizeBytes + costBytes < quotaBytes;
   }

@@ -17,6 +17,7 @@ export type RequestError =
   | "compacted"
   | "futureRevision"
   | "noSpace"
+  | "diskFull"
   | "leaseNotFound"
   | "leaseExists"
   | "leaseTtlTooLarge"
