@@ -67,10 +67,12 @@ class World {
   readonly latencyMs = { min: 0, max: 0 };
   member: SimMember;
   readonly #msPerRead: number;
+  readonly #quotaBytes: number;
   #disk: VirtualDisk;
 
   /** With `msPerRead` above 0, entries are applied in slices, as in a busy process. */
-  constructor(msPerRead = 0) {
+  constructor(msPerRead = 0, quotaBytes = QUOTA_BYTES) {
+    this.#quotaBytes = quotaBytes;
     const { clock, latencyMs } = this;
     this.#msPerRead = msPerRead;
     this.#disk = new VirtualDisk({ clock, seed: 5, latencyMs });
@@ -97,7 +99,7 @@ class World {
       clock,
       disk: this.#disk,
       seed: 5,
-      quotaBackendBytes: QUOTA_BYTES,
+      quotaBackendBytes: this.#quotaBytes,
       msPerRead: this.#msPerRead,
     });
     assert.ok(clock.runUntil(() => member.replica.isReady, READY_LIMIT_MS));
@@ -389,3 +391,22 @@ for (const role of ["follower", "leader"]) {
     assert.ok(world.put(short, "k", "accepted").ok);
   });
 }
+
+test("compaction and defragmentation bring a database back under a quota of 13 pages", () => {
+  // The pause decides which puts share a commit, and so the layout of the file.
+  for (const pauseMs of [0, 10, 20, 35, 50, 80, 120, 300]) {
+    const world = new World(0, 53_248);
+    const { store, start } = world.member.replica;
+    assert.ok(world.call("Put", put("small", 64)).ok);
+    while (world.call("Put", put("large", 4096)).ok) world.clock.runFor(pauseMs);
+    const compaction = { revision: store.currentRevision, physical: true };
+    assert.ok(world.call("Compact", encodeCompactionRequestToBytes(compaction)).ok);
+    assert.ok(world.call("Maintenance/Defragment", new Uint8Array(0)).ok);
+    const { dbSize, dbSizeInUse } = world.status();
+    assert.equal(dbSizeInUse, 28_672);
+    assert.ok(dbSize <= dbSizeInUse + 3 * 4096, `${dbSize} bytes with pauses of ${pauseMs} ms`);
+    world.alarm(DEACTIVATE, start.memberId, AlarmType.noSpace);
+    world.clock.runFor(300);
+    assert.ok(world.call("Put", put("after", 64)).ok);
+  }
+});

@@ -38,7 +38,7 @@ import { RevisionBranches } from "./revision-branches.ts";
 import { KEY_BUCKET, readRevisionKey, REVISION_BYTES } from "../pages/revision-key.ts";
 import { lastKey } from "./tree-cursor.ts";
 import type { TreeRoot } from "./tree-cursor.ts";
-import { type Rework, reworkTree, writeTree } from "./tree-writer.ts";
+import { type Rework, reworkTree, writeBucket, writeTree } from "./tree-writer.ts";
 import type { TreePages } from "../pages/page-builder.ts";
 
 /**
@@ -433,7 +433,8 @@ class FileBackend implements BoltBackend, BatchView {
     const root = this.#trees.get(name) ?? NO_TREE;
     // Open roots keep the map that they were given, so it is copied.
     this.#trees = new Map(this.#trees);
-    this.#trees.set(name, { page: writeTree(this.#store, root, changes, isAppendOnly) });
+    if (isAppendOnly) this.#trees.set(name, { page: writeTree(this.#store, root, changes, true) });
+    else this.#trees.set(name, writeBucket(this.#store, root, changes));
   }
 
   /** The roots of all buckets' trees, also of buckets that did not exist before. */
@@ -441,9 +442,9 @@ class FileBackend implements BoltBackend, BatchView {
     const headers = new PlainOverlay(true);
     for (const name of KNOWN_BUCKETS) {
       const root = this.#trees.get(name) ?? NO_TREE;
-      // An inline bucket stays inline until it is modified.
+      // An inline leaf at an offset lies in its parent's page, and is unchanged since the open.
       if ("page" in root) headers.put(Buffer.from(name), pagedBucket(root.page));
-      else if (!this.#trees.has(name)) headers.put(Buffer.from(name), inlineBucket(root.bytes));
+      else if (root.start === 0) headers.put(Buffer.from(name), inlineBucket(root.bytes));
     }
     return headers;
   }

@@ -18,6 +18,10 @@ const SLICE_VISITS_MAX = 256;
 const RESERVE_PAGES = { min: 8, max: 48, part: 4 } as const;
 /** One page per this many used pages is left free for later commits. */
 const SPARE_PART = 128;
+/** Up to this many used pages, the working space is a large part of the file and is reclaimed. */
+const PACKED_PAGES_MAX = 64;
+/** Free pages that packing leaves: for new copies of a branch and of the root bucket. */
+const PACKED_SPARE_PAGES = 2;
 /** Commits after the last move: one frees the tail, two update the meta pages, one truncates. */
 const SETTLE_COMMITS = 4;
 /** Extra commits allowed because concurrent writes may grow the file. */
@@ -30,8 +34,22 @@ const SETTLE_COMMITS_MORE = 4;
  * - "vacate" clears the area just below the boundary for large leaves that did not fit.
  * - "fill" moves those leaves as far forward as possible.
  * - "single" moves the remaining pages, including those that concurrent writes added.
+ * - "packLarge" and "packSingle" reclaim the working space of those passes, in a small database.
  */
-const PASSES = ["large", "loose", "large", "vacate", "fill", "single", "fill", "single"] as const;
+const PASSES = [
+  "large",
+  "loose",
+  "large",
+  "vacate",
+  "fill",
+  "single",
+  "fill",
+  "single",
+  "packLarge",
+  "packSingle",
+  "packLarge",
+  "packSingle",
+] as const;
 type Pass = (typeof PASSES)[number];
 /** The kind of pages that each pass rewrites. */
 const WANTED: Readonly<Record<Pass, PrescanOptions["wanted"]>> = {
@@ -40,6 +58,8 @@ const WANTED: Readonly<Record<Pass, PrescanOptions["wanted"]>> = {
   vacate: "single",
   fill: "large",
   single: "single",
+  packLarge: "large",
+  packSingle: "single",
 };
 
 /** What the caller of `step` has to do before the next call. */
@@ -77,6 +97,8 @@ export class Defragmentation {
   #tree = 0;
   #from: Uint8Array | null = null;
   #boundary = 0;
+  /** The boundary with working space. Only pinned pages beyond it are worth waiting for. */
+  #tailStart = 0;
   /** Peak number of used pages in this pass, and the end page when the pass began. */
   #usedMax = 0;
   #endBefore = 0;
@@ -130,6 +152,7 @@ export class Defragmentation {
     if (grown <= 0 || this.#boundary >= this.#endBefore) return;
     this.#usedMax += grown;
     this.#boundary = Math.min(this.#boundary + grown, this.#endBefore);
+    this.#tailStart = Math.max(this.#tailStart, this.#boundary);
   }
 
   #slice(isOver: () => boolean): DefragmentationState {
@@ -164,7 +187,7 @@ export class Defragmentation {
       store: this.#store,
       boundary: this.#boundary,
       wanted: WANTED[PASSES[this.#pass]!],
-      isNearEnough: PASSES[this.#pass] === "fill",
+      isNearEnough: PASSES[this.#pass] === "fill" || PASSES[this.#pass] === "packLarge",
       fillBytes: this.#trees.isAppendOnly(name) ? rising : other,
       pagesMax: this.#slicePages,
       visitsMax: SLICE_VISITS_MAX,
@@ -221,6 +244,7 @@ export class Defragmentation {
       this.#slicePages = partOf(used, SLICE_PAGES);
       this.#capacityPages = this.#slicePages + partOf(used, RESERVE_PAGES);
       this.#boundary = used + Math.ceil(used / SPARE_PART) + this.#capacityPages;
+      this.#tailStart = this.#boundary;
       if (this.#isWanted(PASSES[this.#pass]!)) return true;
     }
     return false;
@@ -229,6 +253,11 @@ export class Defragmentation {
   /** Whether the pass has something to do. */
   #isWanted(pass: Pass): boolean {
     if (pass === "loose") return true;
+    if (pass === "packLarge" || pass === "packSingle") {
+      if (this.#usedMax > PACKED_PAGES_MAX) return false;
+      this.#capacityPages = PACKED_SPARE_PAGES;
+      this.#boundary = this.#usedMax + PACKED_SPARE_PAGES;
+    }
     if (pass === "large") this.#misfitPages = 0;
     if ((pass === "vacate" || pass === "fill") && this.#misfitPages === 0) return false;
     // Leave one slice's working space below the area to be vacated.
@@ -242,7 +271,7 @@ export class Defragmentation {
     const excess = store.fileBytes - store.endPage * store.pageBytes;
     if (this.#settled === 0) store.isShrinking = true;
     if (this.#settled >= SETTLE_COMMITS) {
-      if (store.isHeldFrom(this.#boundary)) return "held";
+      if (store.isHeldFrom(this.#tailStart)) return "held";
       this.#settleMax ||= this.#settled + Math.ceil(excess / CUT_BYTES_MAX) + SETTLE_COMMITS_MORE;
       if (excess <= 0 || this.#settled >= this.#settleMax) {
         this.end();

@@ -49,6 +49,8 @@ const NO_CHANGES: TreeChanges = { count: 0, read: () => {} };
 
 /** As in bbolt, a page under a quarter full is merged with its right sibling if both fit. */
 const SPARSE_PART = 4;
+/** As in bbolt, a bucket of at most a quarter page is stored inside its parent's leaf. */
+const INLINE_PART = 4;
 /** Leaf fill factor for append-only trees, whose leaves are rewritten only by deletions. */
 const FILL_APPEND_ONLY = 0.9;
 
@@ -64,6 +66,11 @@ export function writeTree(
   isAppendOnly: boolean,
 ): number {
   return new TreeWriter(pages, changes, fillOf(isAppendOnly), NO_REWORK).write(root);
+}
+
+/** As `writeTree`, but a small result takes no page: it is returned as a leaf to store inline. */
+export function writeBucket(pages: TreePages, root: TreeRoot, changes: TreeChanges): TreeRoot {
+  return new TreeWriter(pages, changes, fillOf(false), NO_REWORK).writeOrInline(root);
 }
 
 /** Rewrites the pages of `rework` and their ancestors. Returns the new root page. */
@@ -118,13 +125,32 @@ class TreeWriter {
   }
 
   write(root: TreeRoot): number {
+    this.#merge(root);
+    return this.#finish();
+  }
+
+  writeOrInline(root: TreeRoot): TreeRoot {
+    this.#merge(root);
+    const { pageBytes } = this.#pages;
+    const { sizeBytes } = this.#leaf;
+    if (this.#hasChildren() || sizeBytes > pageBytes / INLINE_PART) return { page: this.#finish() };
+    const bytes = new Uint8Array(sizeBytes);
+    this.#leaf.finish({ pageBytes, newPage: () => ({ id: 0, page: bytes }) });
+    return { bytes, start: 0 };
+  }
+
+  /** True if a finished page is pending at any height. */
+  #hasChildren(): boolean {
+    return this.#branches.some((branch) => branch.count > 0);
+  }
+
+  #merge(root: TreeRoot): void {
     this.#load();
     if ("page" in root) {
       this.#node(root.page, this.#height(root.page), null);
     } else {
       this.#mergeLeaf(root.bytes, root.start, null);
     }
-    return this.#finish();
   }
 
   /** Levels of branches above the leaves. */
@@ -316,13 +342,13 @@ class TreeWriter {
   }
 
   #finish(): number {
-    if (this.#leaf.count === 0 && this.#branches.every((each) => (each?.count ?? 0) === 0)) {
+    if (this.#leaf.count === 0 && !this.#hasChildren()) {
       return this.#leaf.finish(this.#pages);
     }
     for (let height = 0; ; height++) {
       if (this.#isLone(height)) {
         const lone = this.#branch(height).pop();
-        if (this.#branches.every((each) => (each?.count ?? 0) === 0)) return lone.child;
+        if (!this.#hasChildren()) return lone.child;
         // A single child with no right sibling joins the branch on its left.
         this.#reopen(height);
         this.#addChild(height, lone);
