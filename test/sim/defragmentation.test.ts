@@ -149,3 +149,29 @@ test("puts are answered meanwhile, each call is answered once, and a restart fin
   assert.equal(again.replica.store.keyCount, keyCount);
   assert.equal(again.replica.store.currentRevision, currentRevision);
 });
+
+/** The part of a defragmentation's virtual time in which no commit is in flight. */
+function pausedFraction(putEveryMs: number): number {
+  const { clock, member } = new World(3000);
+  const put = encodePutRequestToBytes({ ...createPutRequest(), key: encoder.encode("load") });
+  const outcomes: Outcome[] = [];
+  member.call(DEFRAGMENT, NO_BYTES, (outcome) => outcomes.push(outcome));
+  let totalMs = 0;
+  let pausedMs = 0;
+  while (outcomes.length === 0) {
+    totalMs += 1;
+    if (totalMs % putEveryMs === 0) member.call("Put", put, () => {});
+    clock.runFor(1);
+    if (member.replica.storage.committer.isFree) pausedMs += 1;
+  }
+  return pausedMs / totalMs;
+}
+
+test("defragmentation pauses only as much as the load needs", () => {
+  const idle = pausedFraction(Infinity);
+  assert.ok(idle < 0.15, `idle: ${idle}`);
+  const light = pausedFraction(20);
+  assert.ok(light < 0.4, `50 puts a second: ${light}`);
+  const heavy = pausedFraction(1);
+  assert.ok(heavy > 0.6, `1000 puts a second: ${heavy}`);
+});

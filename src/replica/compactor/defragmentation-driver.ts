@@ -6,10 +6,13 @@ import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
 import type { Defragmentation } from "../../storage/bolt/tree/defragmentation.ts";
 import type { Committer } from "../../state/apply/committer.ts";
 
-/** The pause after each time slice, so that the work takes at most a fifth of the event loop. */
+/** The pause after a time slice under load: the work then takes a fifth of the event loop. */
 const PAUSE_MS = 2;
-/** A commit delays WAL syncs, so each is followed by a pause this many times as long. */
-const DISK_PAUSE_FACTOR = 4;
+/**
+ * A commit delays WAL syncs, so a pause follows it: the commit's duration for each entry applied
+ * since the previous such pause, up to this many. An idle member does not pause.
+ */
+const DISK_PAUSE_FACTOR_MAX = 4;
 /** Polling interval while waiting for a commit or for a long entry, in ms. */
 const POLL_MS = 1;
 /** Retry interval, in ms, and maximum number of retries while a reader holds old pages. */
@@ -47,6 +50,10 @@ export class DefragmentationDriver implements Task {
   /** When the commit began that has to be durable before the next slice; -1: there is none. */
   #commitMs = -1;
   #endTiming: (() => void) | undefined;
+  /** The applied index at the first slice of the next commit; -1 before that slice. */
+  #batchStartIndex = -1;
+  /** Entries applied plus ranges read, as of the previous slice. */
+  #requestCount = 0;
   #heldPauses = 0;
   /** Whether this run has waited for a reader, and whether it is on its second attempt. */
   #wasHeld = false;
@@ -102,6 +109,7 @@ export class DefragmentationDriver implements Task {
     this.#waiting = this.#next;
     this.#next = [];
     this.#heldPauses = 0;
+    this.#batchStartIndex = -1;
     this.#wasHeld = false;
     this.#isAgain = false;
     this.#endTiming = this.#options.stopwatch?.();
@@ -120,11 +128,14 @@ export class DefragmentationDriver implements Task {
       return true;
     }
     if (this.#commitMs >= 0) {
-      const pauseMs = DISK_PAUSE_FACTOR * (nowMs - this.#commitMs);
-      this.#commitMs = -1;
+      const entries = committer.consistentIndex - this.#batchStartIndex;
+      const pauseMs = Math.min(entries, DISK_PAUSE_FACTOR_MAX) * (nowMs - this.#commitMs);
+      this.#commitMs = this.#batchStartIndex = -1;
+      if (pauseMs === 0) return false;
       clock.startTimer(pauseMs, this.#schedule);
       return true;
     }
+    if (this.#batchStartIndex < 0) this.#batchStartIndex = committer.consistentIndex;
     let state = this.#work.step(() => clock.monotonicMs() >= deadlineMs);
     this.#wasHeld ||= state === "held";
     if (state === "done" && this.#beginsAgain()) state = "working";
@@ -135,10 +146,18 @@ export class DefragmentationDriver implements Task {
       this.#commitMs = nowMs;
       committer.commit();
       clock.startTimer(POLL_MS, this.#schedule);
-    } else {
+    } else if (state === "held" || this.#hasNewRequests()) {
       clock.startTimer(state === "held" ? HELD_PAUSE_MS : PAUSE_MS, this.#schedule);
-    }
+    } else return false;
     return true;
+  }
+
+  /** True if the member has handled a read or a write since the previous call. */
+  #hasNewRequests(): boolean {
+    const { committer, store } = this.#options;
+    const before = this.#requestCount;
+    this.#requestCount = committer.consistentIndex + store.counts.ranges;
+    return this.#requestCount !== before;
   }
 
   /** Starts a second attempt if the first could not use the pages that a reader was holding. */
