@@ -59,6 +59,11 @@ export interface ChangeCursor {
   /** Makes `next` go to the first revision ≥ (main, sub). */
   seek(main: number, sub: number): void;
   next(): boolean;
+  /**
+   * True if `value`, read from this cursor's backend in any way, stays valid for as long as it is
+   * referenced. That holds for large values read from disk, which are costly to read again.
+   */
+  isImmutable?(value: ByteSpan): boolean;
 }
 
 /** Read access to a backend's current state, or to a `BackendRoot`. */

@@ -37,11 +37,13 @@ export interface WorldOptions {
 export class WatchWorld {
   readonly clock = new VirtualClock();
   readonly sink = new StreamSink();
+  readonly disk: VirtualDisk;
   readonly member: SimMember;
 
   constructor({ seed, msPerRead = 0, config = {} }: WorldOptions) {
     const { clock, sink } = this;
     const disk = new VirtualDisk({ clock, seed });
+    this.disk = disk;
     this.member = new SimMember({ clock, disk, seed, msPerRead, config });
     const { dispatcher } = this.member;
     sink.writable = (callId) => dispatcher.writable(callId);

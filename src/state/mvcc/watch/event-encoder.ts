@@ -1,5 +1,5 @@
 import { ByteWriter, copyBytes, varintSize } from "../../../base/byte-writer.ts";
-import { type ByteSpan, newSpan } from "../../../base/span.ts";
+import { type ByteSpan, copyOfSpan, newSpan } from "../../../base/span.ts";
 import type { ChangeCursor } from "../../../storage/backend/backend.ts";
 import { newStoredFields, readKeyOf, readStored } from "../key-value.ts";
 import type { KvStore } from "../store/store.ts";
@@ -62,6 +62,20 @@ export class EventEncoder {
     this.#stored = cursor.value;
     this.#isPrevKnown = false;
     readKeyOf(cursor.value, this.key);
+  }
+
+  /**
+   * Makes the loaded event valid again in a later time slice; false if it was compacted. Immutable
+   * values are kept, or each piece of a large event could read its whole leaf from disk.
+   */
+  reload(cursor: ChangeCursor): boolean {
+    if (cursor.isImmutable?.(this.#prev) !== true) this.#isPrevKnown = false;
+    if (cursor.isImmutable?.(this.#stored) === true || this.#stored !== cursor.value) return true;
+    cursor.seek(this.main, this.sub);
+    if (!cursor.next() || cursor.main !== this.main || cursor.sub !== this.sub) return false;
+    // Seeking a tombstone can read the leaf before it, which may be large. Do that only once.
+    if (this.isDelete) this.#stored = newSpan(copyOfSpan(cursor.value));
+    return true;
   }
 
   /** Bytes that `write` appends. */

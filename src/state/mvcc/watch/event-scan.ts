@@ -83,12 +83,7 @@ export class EventScan {
 
   /** Reloads the current event in a later time slice. Returns false if it was compacted. */
   again(): boolean {
-    const { main, sub } = this.#encoder;
-    const cursor = this.#cursor;
-    cursor.seek(main, sub);
-    if (!cursor.next() || cursor.main !== main || cursor.sub !== sub) return false;
-    this.#encoder.load(cursor);
-    return true;
+    return this.#encoder.reload(this.#cursor);
   }
 
   #isWanted(): boolean {

@@ -79,6 +79,8 @@ export class PageFile implements PageSource {
   /** First page number that was never allocated; a writer raises it. */
   endPage: number;
   readonly path: string;
+  /** Cached pages with overflow. Each has its own buffer, which outlives eviction unchanged. */
+  readonly immutablePages = new WeakSet<Uint8Array>();
   readonly #disk: Disk;
   readonly #file: FileId;
   readonly #fileBytes: number;
@@ -140,6 +142,7 @@ export class PageFile implements PageSource {
     const cached = this.#cache.get(id) ?? this.#walked.get(id);
     if (cached !== null) return cached;
     const bytes = this.#copyOfFrame(id) ?? this.#readVerified(id);
+    if (bytes.length > this.pageBytes) this.immutablePages.add(bytes);
     const isWalked = bytes.length === this.pageBytes && isLeafOfChanges(bytes);
     (isWalked ? this.#walked : this.#cache).set(id, bytes);
     return bytes;
@@ -229,7 +232,9 @@ export class PageFile implements PageSource {
   keep(id: number, bytes: Uint8Array): void {
     this.forget(id);
     if (bytes.length !== this.pageBytes) {
-      this.#cache.set(id, copyOf(bytes));
+      const copy = copyOf(bytes);
+      this.immutablePages.add(copy);
+      this.#cache.set(id, copy);
       return;
     }
     const framed = this.#framed;

@@ -181,6 +181,7 @@ class FileBackend implements BoltBackend, BatchView {
   readonly #checksumFile: ChecksumFile | null;
   readonly #clock: Clock | null;
   readonly #overlays = new Map<PlainBucket, PlainOverlay>();
+  readonly immutablePages: WeakSet<Uint8Array>;
   readonly appended = new ChangeOverlay();
   readonly wasOurs: boolean;
   /** The roots of all buckets' trees, and the root page of the tree that holds the buckets. */
@@ -203,6 +204,7 @@ class FileBackend implements BoltBackend, BatchView {
     this.#disk = disk;
     this.#file = file;
     this.#checksumFile = checksumFile;
+    this.immutablePages = pages.immutablePages;
     this.wasOurs = pages.mark !== 0;
     const { rootPage, freeListPage } = pages.meta;
     const { problems, problemPage, isTreePage } = opened.report;

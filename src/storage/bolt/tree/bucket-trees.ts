@@ -80,11 +80,9 @@ export class BucketTrees implements BackendReader {
     this.#lookup = new RevisionLookup(source, trees.get(KEY_BUCKET) ?? NO_TREE, branches);
   }
 
-  /** A cursor over any bucket, before its first key. */
+  /** A cursor over any bucket, before its first key. It reads no page until it is used. */
   tree(bucket: string): TreeCursor {
-    const cursor = new TreeCursor(this.#source, this.#trees.get(bucket) ?? NO_TREE);
-    cursor.rewind();
-    return cursor;
+    return new TreeCursor(this.#source, this.#trees.get(bucket) ?? NO_TREE);
   }
 
   get(bucket: PlainBucket, key: Uint8Array, out: ByteSpan): boolean {

@@ -15,6 +15,7 @@ export interface BatchView {
   readonly stored: BucketTrees;
   readonly generation: number;
   readonly appended: ChangeOverlay;
+  readonly immutablePages: WeakSet<Uint8Array>;
   overlay(bucket: PlainBucket): PlainOverlay;
 }
 
@@ -116,6 +117,10 @@ export class MergedChangeCursor implements ChangeCursor {
     if (index < 0) return false;
     appended.readAt(index, this, this.value);
     return this.#moved();
+  }
+
+  isImmutable(value: ByteSpan): boolean {
+    return this.#view.immutablePages.has(value.bytes);
   }
 
   #moved(): true {

@@ -1,4 +1,3 @@
-import { assert } from "../../../base/assert.ts";
 import { type ByteSpan, newSpan } from "../../../base/span.ts";
 import {
   branchChild,
@@ -84,9 +83,9 @@ export class TreeCursor {
     this.#top().index = -1;
   }
 
-  /** Moves to the next key and sets the fields; false at the end. Call `seek` or `rewind` first. */
+  /** Moves to the next key, or the first in a new cursor, and sets the fields; false at the end. */
   next(): boolean {
-    assert(this.#depth > 0, "bolt cursor: moved before it was placed");
+    if (this.#depth === 0) this.rewind();
     const leaf = this.#top();
     leaf.index += 1;
     if (leaf.index >= leaf.count && !this.#nextLeaf()) {
