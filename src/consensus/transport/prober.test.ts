@@ -56,7 +56,7 @@ function probing(bodyAt: (wallMs: number) => string | null, delayMs = 0, status 
     onRemoved: () => assert.fail(),
   });
   transport.setMembers([{ id: 2n, peerUrls: ["http://b:2380"] }]);
-  return { clock, transport, metrics, warnings, open };
+  return { clock, net, transport, metrics, warnings, open };
 }
 
 test("round trips are measured without the time to connect, and only to members", () => {
@@ -114,4 +114,13 @@ test("no timer or socket outlives the peer, before a probe or during one", () =>
     clock.runFor(100);
     assert.deepEqual([clock.waiting, open.size, warnings], [0, 0, []]);
   }
+});
+
+test("one slow probe moves the reported round trip by an eighth, as in etcd", () => {
+  const { clock, net, metrics } = probing(healthy);
+  clock.runFor(5000);
+  net.latencyMs = { min: 250, max: 250 };
+  clock.runFor(5000);
+  // 20 ms, then 20 + (500 - 20) / 8.
+  assert.match(metrics.expose(), /To="2",le="0.0512"\} 1\n.*le="0.1024"\} 2\n/u);
 });

@@ -1,3 +1,4 @@
+import { IdMap } from "../../base/id-map.ts";
 import type { Call } from "./call.ts";
 
 /** The initial number of slots. Stream ids rise by two, so consecutive streams never collide. */
@@ -13,7 +14,7 @@ const SLOTS_MAX = 4096;
 export class StreamIndex {
   #slots: (Call | null)[] = new Array<Call | null>(PLACES_FIRST).fill(null);
   #mask = PLACES_FIRST - 1;
-  readonly #elsewhere = new Map<number, Call>();
+  readonly #elsewhere = new IdMap<Call>();
   #size = 0;
 
   get size(): number {

@@ -1,3 +1,4 @@
+import { IdMap } from "../../base/id-map.ts";
 import { H2Stream } from "./stream.ts";
 
 /** How a stream ended. This decides what late frames on it mean (RFC 9113 §5.1, closed). */
@@ -24,7 +25,7 @@ export class StreamTable {
   #mask = SLOTS_MIN - 1;
   #closedIds = new Int32Array(SLOTS_MIN);
   #closedHow = new Uint8Array(SLOTS_MIN);
-  readonly #elsewhere = new Map<number, H2Stream>();
+  readonly #elsewhere = new IdMap<H2Stream>();
   readonly #spare: H2Stream[] = [];
 
   get(id: number): H2Stream | undefined {
