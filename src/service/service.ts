@@ -1,3 +1,4 @@
+import { ReplyBuffers } from "./reply-buffers.ts";
 import type { ApplyResults } from "../state/apply/results.ts";
 import type { Quota, SizedBackend } from "../state/apply/quota.ts";
 import type { AuthStore } from "../state/auth/auth-store.ts";
@@ -106,6 +107,7 @@ interface Context extends ServiceOptions {
   readonly reads: PendingReads;
   readonly rangeTimes: ReadTimes;
   readonly txnTimes: ReadTimes;
+  readonly buffers: ReplyBuffers;
   readonly inProcess: InProcessFrontEnd;
   readonly compactions: CompactionWaits;
   readonly proposer: Proposer;
@@ -325,6 +327,7 @@ function newContext(options: ServiceOptions, service: RpcService): Context {
     compactions,
     proposer,
     header: new HeaderWriter({ clusterId, memberId, term: () => consensus.appliedTerm() }),
+    buffers: new ReplyBuffers(options.scheduler, options.memory),
     rangeTimes: new ReadTimes(clock, reads),
     txnTimes: new ReadTimes(clock, reads),
     noSpace: new NoSpaceAlarm({ ...options, proposer }),

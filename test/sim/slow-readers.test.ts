@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MemoryBudget } from "../../src/platform/sched/memory-budget.ts";
+import { Scheduler } from "../../src/platform/sched/scheduler.ts";
 import type { KeySpace } from "../../src/state/mvcc/store/key-space.ts";
 import {
   createCompactionRequest,
@@ -101,10 +103,11 @@ class World {
   readonly sink = new PullSink();
   readonly member: SimMember;
 
-  constructor(msPerRead: number) {
+  constructor(msPerRead: number, memory?: MemoryBudget) {
     const { clock, sink } = this;
     const disk = new VirtualDisk({ clock, seed: 1 });
-    this.member = new SimMember({ clock, disk, seed: 1, msPerRead });
+    const shared = memory && { resources: { memory, scheduler: new Scheduler(clock) } };
+    this.member = new SimMember({ clock, disk, seed: 1, msPerRead, ...shared });
     const { dispatcher } = this.member;
     sink.writable = (callId) => dispatcher.writable(callId);
     sink.cancel = (callId) => dispatcher.cancel(callId);
@@ -165,8 +168,9 @@ class World {
 
 const name = (i: number): string => `k${String(i).padStart(6, "0")}`;
 
-function worldWith(keys: number): World {
-  const world = new World(0);
+/** By default there is no memory to buffer replies, so a compaction has to wait for readers. */
+function worldWith(keys: number, memory = new MemoryBudget(Infinity, { replyBuffers: 0 })): World {
+  const world = new World(0, memory);
   for (let i = 0; i < keys; i++) world.put(name(i), VALUE_BYTES);
   return world;
 }
@@ -197,31 +201,54 @@ for (const method of ["KV/Range", "KV/RangeStream"]) {
     assert.equal(reader.source, null);
   });
 
-  test(`${method}: a reader at 100 kB/s is not cut off while a compaction waits`, () => {
-    const keys = 900;
-    const world = worldWith(keys);
-    const { clock, sink } = world;
-    const steady = world.range(method);
-    const whole = world.drain(world.range(method));
-    const compaction = world.reader(world.compactAll(keys));
-    const reader = world.settle(steady);
-    const startMs = clock.monotonicMs();
-    while (reader.end === null) {
-      clock.runFor(100);
-      assert.equal(compaction.end, null, "what the reader still needs is not removed");
-      for (let left = 10_000; left > 0 && reader.end === null;) {
-        const taken = sink.take(steady, left);
-        if (taken === 0) world.settle(steady);
-        left -= taken;
-      }
-    }
-    assert.equal(reader.end, "ok");
-    assert.ok(clock.monotonicMs() - startMs > 80_000);
-    assert.deepEqual(Buffer.from(reader.bytes), Buffer.from(whole.bytes));
-    clock.runFor(5000);
-    assert.equal(compaction.end, "ok");
-  });
+  for (const pauseMs of [0, 60_000]) {
+    test(`${method}: a reader paused for ${pauseMs} ms delays no compaction, and no message is cut`, () => {
+      const memory = new MemoryBudget();
+      const world = worldWith(60, memory);
+      const slow = world.range(method);
+      const whole = world.drain(world.range(method));
+      const messageBytes = world.settle(slow).owedBytes;
+      world.sink.take(slow, 12_345);
+      world.clock.runFor(pauseMs);
+      const compaction = world.reader(world.compactAll(60));
+      world.clock.runFor(200);
+      assert.equal(compaction.end, "ok");
+      const account = memory.account("replyBuffers");
+      assert.equal(account.usedBytes, messageBytes - 12_345);
+      world.sink.take(slow, 777);
+      const reader = world.drain(slow);
+      assert.equal(reader.end, method === "KV/Range" ? "ok" : COMPACTED);
+      assert.ok(Buffer.from(reader.bytes).equals(Buffer.from(whole.bytes.slice(0, messageBytes))));
+      assert.equal(account.usedBytes, 0);
+    });
+  }
 }
+
+test("Range: a reader at 100 kB/s is not cut off while a compaction waits", () => {
+  const method = "KV/Range";
+  const keys = 900;
+  const world = worldWith(keys);
+  const { clock, sink } = world;
+  const steady = world.range(method);
+  const whole = world.drain(world.range(method));
+  const compaction = world.reader(world.compactAll(keys));
+  const reader = world.settle(steady);
+  const startMs = clock.monotonicMs();
+  while (reader.end === null) {
+    clock.runFor(100);
+    assert.equal(compaction.end, null, "what the reader still needs is not removed");
+    for (let left = 10_000; left > 0 && reader.end === null;) {
+      const taken = sink.take(steady, left);
+      if (taken === 0) world.settle(steady);
+      left -= taken;
+    }
+  }
+  assert.equal(reader.end, "ok");
+  assert.ok(clock.monotonicMs() - startMs > 80_000);
+  assert.deepEqual(Buffer.from(reader.bytes), Buffer.from(whole.bytes));
+  clock.runFor(5000);
+  assert.equal(compaction.end, "ok");
+});
 
 test("RangeStream: small chunks are no progress, however many are taken", () => {
   const world = new World(0);

@@ -37,6 +37,8 @@ const ACCOUNTS = {
   ranges: { max: 256, min: 4 },
   /** Large values that range replies cache while they are sent. */
   rangeValues: { max: 32, min: 2 },
+  /** The unread parts of large messages whose revision is being compacted. */
+  replyBuffers: { max: 128, min: 4 },
   /** Other large replies: transactions, deleted ranges, lease lists. */
   replies: { max: 256, min: 4 },
   /** Some 700,000 watchers. */

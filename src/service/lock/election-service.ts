@@ -1,3 +1,4 @@
+import type { ReplyBuffers } from "../reply-buffers.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { copyOf, newSpan } from "../../base/span.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
@@ -24,6 +25,7 @@ const OBSERVER_BYTES = 1024;
 export interface ElectionServiceOptions extends WaitersOptions {
   readonly waiters: Waiters;
   readonly clock: LeaderResponsesOptions["clock"];
+  readonly buffers: ReplyBuffers;
   readonly hub: ObserverContext["hub"];
 }
 

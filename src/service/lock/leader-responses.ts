@@ -1,3 +1,4 @@
+import type { ReplyBuffers } from "../reply-buffers.ts";
 import { assert } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
@@ -6,14 +7,20 @@ import type { KeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import type { HeaderWriter } from "../header.ts";
-import type { ReplySink, CallId } from "../../rpc/rpc.ts";
+import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { StoredKeyValue, TAG_KV } from "./stored-key-value.ts";
 
 export interface LeaderResponsesOptions {
   readonly store: KvStore;
+  readonly buffers: ReplyBuffers;
   readonly clock: Clock;
   readonly header: HeaderWriter;
   readonly sink: ReplySink;
+}
+
+interface LargeResponse {
+  readonly totalBytes: number;
+  readonly source: ByteSource;
 }
 
 /** Sends LeaderResponses: a header and a stored key. */
@@ -30,7 +37,7 @@ export class LeaderResponses {
   reply(callId: CallId, state: KeyState): void {
     const { store, sink } = this.#options;
     const large = this.#write(state, store.currentRevision, null);
-    if (large !== null) sink.replyFrom(callId, large.totalBytes, large);
+    if (large !== null) sink.replyFrom(callId, large.totalBytes, large.source);
     else sink.reply(callId, this.#out.bytes, 0, this.#out.length);
   }
 
@@ -41,7 +48,7 @@ export class LeaderResponses {
   send(callId: CallId, state: KeyState, revision: number, view: ReadView | null): boolean {
     const large = this.#write(state, revision, view);
     if (large === null) return this.#send(callId);
-    this.#options.sink.sendFrom(callId, large.totalBytes, large);
+    this.#options.sink.sendFrom(callId, large.totalBytes, large.source);
     return false;
   }
 
@@ -62,7 +69,7 @@ export class LeaderResponses {
   }
 
   /** Returns a source for a large response. Writes a small one to `#out` and returns null. */
-  #write(state: KeyState, revision: number, held: ReadView | null): StoredKeyValue | null {
+  #write(state: KeyState, revision: number, held: ReadView | null): LargeResponse | null {
     const { store, clock } = this.#options;
     const span = this.#span;
     store.readKeyValue(state, span);
@@ -79,7 +86,9 @@ export class LeaderResponses {
       held?.another(state.modRevision, nowMs) ?? store.openView(store.currentRevision, nowMs);
     assert(typeof view !== "string", "leader: the present cannot be read");
     const head = out.bytes.slice(0, out.length);
-    return new StoredKeyValue({ store, clock, view, state, kvBytes, head });
+    const source = new StoredKeyValue({ store, clock, view, state, kvBytes, head });
+    const { totalBytes } = source;
+    return { totalBytes, source: this.#options.buffers.wrap(source, totalBytes, view) };
   }
 
   #begin(revision: number): ByteWriter {

@@ -1,3 +1,4 @@
+import type { ReplyBuffers } from "../reply-buffers.ts";
 import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
@@ -13,6 +14,7 @@ import { WaiterKeys } from "./waiter-keys.ts";
 export interface LockCallsOptions extends Omit<WaitersOptions, "client" | "queues" | "keys"> {
   readonly inProcess: InProcessFrontEnd;
   readonly clock: Clock;
+  readonly buffers: ReplyBuffers;
   readonly hub: WatchHub;
   readonly scheduler: Scheduler;
 }

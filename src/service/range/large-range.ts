@@ -1,3 +1,4 @@
+import type { ReplyBuffers } from "../reply-buffers.ts";
 import { varintSize } from "../../base/byte-writer.ts";
 import { hasFilter, planRange, type RangePlan } from "../../state/kv/range/range-plan.ts";
 import {
@@ -48,6 +49,7 @@ export interface LargeRangeOptions {
   /** A copy that does not refer to the socket's buffer. */
   readonly request: RangeRequest;
   readonly store: KvStore;
+  readonly buffers: ReplyBuffers;
   readonly reader: RangeReader;
   readonly view: ReadView;
   readonly clock: Clock;
@@ -236,7 +238,8 @@ export class LargeRange implements Task {
       onRelease: () => this.#giveMemory(),
     });
     const bytes = head.length + kvsBytes + tail.length;
-    sink.replyFrom(callId, bytes, this.#options.unread.track(source));
+    const { unread, buffers } = this.#options;
+    sink.replyFrom(callId, bytes, unread.track(buffers.wrap(source, bytes, view)));
     return true;
   }
 

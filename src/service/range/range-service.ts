@@ -1,3 +1,4 @@
+import { ReplyBuffers } from "../reply-buffers.ts";
 import { planRange, SortTarget } from "../../state/kv/range/range-plan.ts";
 import {
   keyRangeOf,
@@ -94,12 +95,14 @@ export class RangeService {
   readonly #late = new Map<CallId, Task>();
   readonly #memory: MemoryAccount;
   readonly #keptEntries: MemoryAccount;
+  readonly #buffers: ReplyBuffers;
   readonly #unread: UnreadReplies;
 
   constructor(context: RangeContext, budget: MemoryBudget) {
     this.#context = context;
     this.#memory = budget.account("ranges");
     this.#keptEntries = budget.account("rangeValues");
+    this.#buffers = new ReplyBuffers(context.scheduler, budget);
     this.#unread = new UnreadReplies(this.#memory);
     this.#store = context.store;
     this.#reader = new RangeReader(context.store);
@@ -182,6 +185,7 @@ export class RangeService {
       maxRequestBytes,
       memory: this.#memory,
       unread: this.#unread,
+      buffers: this.#buffers,
       keptEntries: this.#keptEntries,
       onEnd: () => this.#streams.delete(callId),
     });
@@ -279,7 +283,7 @@ export class RangeService {
       onRelease: () => memory.release(PULLED_ENTRY_BYTES),
     });
     const bytes = head.length + 1 + varintSize(size) + size + tail.length;
-    sink.replyFrom(callId, bytes, this.#unread.track(source));
+    sink.replyFrom(callId, bytes, this.#unread.track(this.#buffers.wrap(source, bytes, view)));
   }
 
   #replyAtOnce(callId: CallId, request: RangeRequest, revision: number): void {
@@ -364,6 +368,7 @@ export class RangeService {
       sink,
       memory: this.#memory,
       unread: this.#unread,
+      buffers: this.#buffers,
       keptEntries: this.#keptEntries,
       onEnd: () => {
         this.#large.delete(callId);

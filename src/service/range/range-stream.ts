@@ -1,3 +1,4 @@
+import type { ReplyBuffers } from "../reply-buffers.ts";
 import { ByteWriter, varintSize } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
 import {
@@ -46,6 +47,7 @@ export interface RangeStreamOptions {
   /** A copy that does not refer to the socket's buffer. */
   readonly request: RangeRequest;
   readonly store: KvStore;
+  readonly buffers: ReplyBuffers;
   readonly reader: RangeReader;
   readonly view: ReadView;
   readonly clock: Clock;
@@ -87,6 +89,7 @@ export class RangeStream implements Task {
   #chunkKeysMax = FIRST_CHUNK_KEYS;
   #left: number;
   #isCounted = false;
+  #hasSent = false;
   #ended = false;
   readonly #key = newSpan();
   #isSizing = false;
@@ -131,6 +134,9 @@ export class RangeStream implements Task {
 
   step(): boolean {
     if (this.#ended) return true;
+    // As in etcd, a compaction ends the stream between two chunks.
+    const { store, view } = this.#options;
+    if (this.#hasSent && view.revision < store.compactRevision) return this.#fail();
     if (!this.#isCounted) {
       this.#touch();
       if (!this.#measure.step(STEP_KEYS)) return false;
@@ -231,8 +237,11 @@ export class RangeStream implements Task {
     this.#left -= chunk.keys;
     this.#isSizing = false;
     this.#adaptChunk(chunk.framedBytes);
-    const tracked = unread.track(source, () => this.#end());
-    sink.sendFrom(callId, head.length + bodyBytes, tracked);
+    this.#hasSent = true;
+    const { buffers, view } = this.#options;
+    const totalBytes = head.length + bodyBytes;
+    const tracked = unread.track(buffers.wrap(source, totalBytes, view), () => this.#end());
+    sink.sendFrom(callId, totalBytes, tracked);
   }
 
   /** Header, more and count: on the last message only. */

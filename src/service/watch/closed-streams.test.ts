@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ReplyBuffers } from "../reply-buffers.ts";
 import { newSpan } from "../../base/span.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import type { Random } from "../../platform/random.ts";
@@ -50,6 +51,7 @@ function newRig() {
     calls: new CallTable(clock),
     ...{ clock, store, scheduler, sink, maxRequestBytes: 1024, progressIntervalMs: 1000 },
     memory: new MemoryBudget().account("watchers"),
+    buffers: new ReplyBuffers(scheduler, new MemoryBudget()),
     random: { uint32: () => 1 } as Random,
     header: new HeaderWriter({ clusterId: 1n, memberId: 2n, term: () => 2 }),
   });

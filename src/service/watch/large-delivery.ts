@@ -1,3 +1,4 @@
+import type { ReplyBuffers } from "../reply-buffers.ts";
 import { EventScan } from "../../state/mvcc/watch/event-scan.ts";
 import type { Delivery, Watcher } from "../../state/mvcc/watch/watcher.ts";
 import type { KvStore, ReadView } from "../../state/mvcc/store/store.ts";
@@ -14,6 +15,7 @@ const EVENTS_PER_STEP = 256;
 export interface LargeDeliveryOptions {
   readonly clock: Clock;
   readonly store: KvStore;
+  readonly buffers: ReplyBuffers;
   readonly watcher: Watcher;
   readonly delivery: Delivery;
   /**
@@ -185,7 +187,7 @@ export class LargeDelivery implements Task {
   }
 
   #send(head: Uint8Array, events: number, eventBytes: number): void {
-    const { clock, send } = this.#options;
+    const { clock, send, buffers } = this.#options;
     this.#isSending = true;
     const source = new EventSource({
       ...{ head, events, eventBytes, scan: this.#reader },
@@ -195,7 +197,9 @@ export class LargeDelivery implements Task {
         this.#isSending = false;
       },
     });
-    send(head.length + eventBytes, source);
+    const totalBytes = head.length + eventBytes;
+    // Further fragments would still need the view.
+    send(totalBytes, this.#eventsLeft > 0 ? source : buffers.wrap(source, totalBytes, this.#view));
   }
 
   /** False when the history may be compacted away, as the reader paused for too long. */

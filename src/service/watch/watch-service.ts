@@ -1,3 +1,4 @@
+import type { ReplyBuffers } from "../reply-buffers.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { Clock } from "../../platform/clock.ts";
@@ -20,6 +21,7 @@ export interface WatchServiceOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly store: KvStore;
+  readonly buffers: ReplyBuffers;
   readonly header: HeaderWriter;
   readonly scheduler: Scheduler;
   readonly sink: ReplySink;
@@ -66,6 +68,7 @@ export class WatchService implements Handler {
     this.#context = {
       ...{ clock, store, hub, sink, scheduler, responses, outbox },
       access: options.access,
+      buffers: options.buffers,
       fragmentBytes: maxRequestBytes + FRAGMENT_EXTRA_BYTES,
       memory,
       calls: options.calls,

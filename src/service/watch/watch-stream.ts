@@ -1,3 +1,4 @@
+import type { ReplyBuffers } from "../reply-buffers.ts";
 import { IdMap } from "../../base/id-map.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
@@ -50,6 +51,7 @@ export interface SuspendedStream {
 export interface WatchStreamContext {
   readonly clock: Clock;
   readonly store: KvStore;
+  readonly buffers: ReplyBuffers;
   readonly hub: WatchHub;
   readonly sink: ReplySink;
   readonly access: ReadAccess;
@@ -331,6 +333,7 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     this.#fillUp();
     this.#large = new LargeDelivery({
       ...{ clock, store, watcher, delivery },
+      buffers: this.#context.buffers,
       fragmentBytes: watcher.fragment ? fragmentBytes : null,
       head: (isFragment) => {
         responses.head(revision, watcher, isFragment);

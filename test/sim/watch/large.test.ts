@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MemoryBudget } from "../../../src/platform/sched/memory-budget.ts";
 import type { WatchResponse } from "../../../src/proto/gen/etcdserverpb.ts";
 import type { CallId } from "../../../src/rpc/rpc.ts";
 import { WatchWorld } from "./world.ts";
@@ -57,6 +58,7 @@ test("what was before an event is kept while its reader goes on, whatever is com
     world.sink.take(callId, takenBefore);
     world.compact(world.revision);
     world.clock.runFor(5000);
+    assert.equal(world.member.replica.store.finishedCompactRevision, world.revision);
     world.drain(callId);
     assert.equal(world.reader(callId).end, null);
     const [event] = world.responses(callId).at(-1)!.events;
@@ -65,9 +67,10 @@ test("what was before an event is kept while its reader goes on, whatever is com
   }
 });
 
-test("who does not read for long loses what was compacted, and holds up nothing", () => {
+test("without memory to buffer its event, a stalled watcher loses what was compacted", () => {
   for (const takenBefore of [0, 10, 300_000]) {
-    const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
+    const memory = new MemoryBudget(Infinity, { replyBuffers: 0 });
+    const world = new WatchWorld({ seed: SEED, memory });
     const callId = inFlight(world);
     world.sink.take(callId, takenBefore);
     world.clock.runFor(40_000);

@@ -1,4 +1,6 @@
 import assert from "node:assert/strict";
+import type { MemoryBudget } from "../../../src/platform/sched/memory-budget.ts";
+import { Scheduler } from "../../../src/platform/sched/scheduler.ts";
 import {
   createCompactionRequest,
   createDeleteRangeRequest,
@@ -30,6 +32,7 @@ export interface WorldOptions {
   readonly seed: number;
   /** Time in ms that passes with each look at the clock. With it, long work is done in slices. */
   readonly msPerRead?: number;
+  readonly memory?: MemoryBudget;
   readonly config?: Partial<MemberConfig>;
 }
 
@@ -40,11 +43,12 @@ export class WatchWorld {
   readonly disk: VirtualDisk;
   readonly member: SimMember;
 
-  constructor({ seed, msPerRead = 0, config = {} }: WorldOptions) {
+  constructor({ seed, msPerRead = 0, config = {}, memory }: WorldOptions) {
     const { clock, sink } = this;
     const disk = new VirtualDisk({ clock, seed });
     this.disk = disk;
-    this.member = new SimMember({ clock, disk, seed, msPerRead, config });
+    const shared = memory && { resources: { memory, scheduler: new Scheduler(clock) } };
+    this.member = new SimMember({ clock, disk, seed, msPerRead, config, ...shared });
     const { dispatcher } = this.member;
     sink.writable = (callId) => dispatcher.writable(callId);
     sink.cancel = (callId) => dispatcher.cancel(callId);

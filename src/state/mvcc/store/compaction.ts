@@ -119,7 +119,7 @@ export class Compaction {
       if (this.#scheduled === this.#finished) return "idle";
       // A compaction that computes a hash is not merged with those scheduled after it.
       const target = this.#hash === null ? this.#scheduled : this.#hashedTarget;
-      if (this.#views.hasBelow(target)) return "waiting";
+      if (this.#views.notifyBelow(target)) return "waiting";
       this.#begin(target);
     }
     if (this.#phase === "index") this.#compactIndex(keysMax);

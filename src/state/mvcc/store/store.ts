@@ -296,6 +296,11 @@ export interface ReadView {
    * once a compaction starts to remove their changes.
    */
   readonly isCancelled: boolean;
+  /**
+   * Called repeatedly while a compaction waits for this view. Returns true if the owner will close
+   * the view soon, whatever its client does. A view with this hook expires only after a false.
+   */
+  onCompactionWaiting: (() => boolean) | null;
   /** Resets the idle timer. Only for bounded internal work, not while waiting for a client. */
   touch(nowMs: number): void;
   /** Records bytes read by the client. Every VIEW_PROGRESS_BYTES reset the idle timer. */

@@ -16,10 +16,15 @@ export class Views {
     return view;
   }
 
-  /** True when a view may still read what a compaction at `revision` removes. */
-  hasBelow(revision: number): boolean {
-    for (const view of this.#open) if (view.revision < revision) return true;
-    return false;
+  /** Asks the views below `revision` to close, for a compaction. Returns true if there are any. */
+  notifyBelow(revision: number): boolean {
+    let isAnyOpen = false;
+    for (const view of this.#open) {
+      if (view.revision >= revision) continue;
+      isAnyOpen = true;
+      view.blocksCompaction = view.onCompactionWaiting?.() !== true;
+    }
+    return isAnyOpen;
   }
 
   /** Cancels views that were not used for too long; returns how many. */
@@ -27,6 +32,7 @@ export class Views {
     let count = 0;
     for (const view of this.#open) {
       if (nowMs - view.usedAtMs <= VIEW_IDLE_MAX_MS) continue;
+      if (view.onCompactionWaiting !== null && !view.blocksCompaction) continue;
       view.cancel();
       count += 1;
     }
@@ -37,6 +43,8 @@ export class Views {
 class PinnedView implements ReadView {
   readonly revision: number;
   usedAtMs: number;
+  onCompactionWaiting: (() => boolean) | null = null;
+  blocksCompaction = false;
   readonly #open: Set<PinnedView>;
   readonly #onCancel: () => void;
   #isCancelled = false;
