@@ -13,7 +13,9 @@ test("the example in docs/auth.md prints what it shows, and no password is logge
   const page = readFileSync(path.join(ROOT, "docs/auth.md"), "utf8");
   const program = [path.join(ROOT, "src/cli/ctl/main.ts"), `--endpoints=${server.endpoint}`];
   for (const [, line, expected] of page.matchAll(/^\$ skeinctl (.*)\n(.*)$/gmu)) {
-    const { stdout, stderr } = spawnSync(process.execPath, [...program, ...line.split(" ")], { encoding: "utf8" });
+    const { stdout, stderr } = spawnSync(process.execPath, [...program, ...line.split(" ")], {
+      encoding: "utf8",
+    });
     assert.equal((stderr + stdout).trim().split("\n").at(-1), expected);
   }
   await server.stop();

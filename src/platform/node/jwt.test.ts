@@ -20,13 +20,23 @@ function save(name: string, pair: { privateKey: KeyObject; publicKey: KeyObject 
 
 const curve = (namedCurve: string) => save(namedCurve, generateKeyPairSync("ec", { namedCurve }));
 const RSA = save("rsa", generateKeyPairSync("rsa", { modulusLength: 2048 }));
-const KEYS: Record<string, string> = { ES256: curve("P-256"), ES384: curve("P-384"), ES512: curve("P-521"), EdDSA: save("ed", generateKeyPairSync("ed25519")) };
-const open = (signMethod: string, privateKeyFile: string, publicKeyFile = ""): Jwt => openJwt({ signMethod, privateKeyFile, publicKeyFile });
-const sign = (jwt: Jwt, claims = CLAIMS) => new Promise((done) => jwt.sign(claims, done)).then(String);
-const verify = (jwt: Jwt, token: string, wallMs = 4999) => new Promise((done) => jwt.verify(token, wallMs, done));
+const KEYS: Record<string, string> = {
+  ES256: curve("P-256"),
+  ES384: curve("P-384"),
+  ES512: curve("P-521"),
+  EdDSA: save("ed", generateKeyPairSync("ed25519")),
+};
+const open = (signMethod: string, privateKeyFile: string, publicKeyFile = ""): Jwt =>
+  openJwt({ signMethod, privateKeyFile, publicKeyFile });
+const sign = (jwt: Jwt, claims = CLAIMS) =>
+  new Promise((done) => jwt.sign(claims, done)).then(String);
+const verify = (jwt: Jwt, token: string, wallMs = 4999) =>
+  new Promise((done) => jwt.verify(token, wallMs, done));
 
 test("each method accepts its own tokens until they expire, and no altered one", async () => {
-  const methods = ["HS", "RS", "PS", "ES"].flatMap((kind) => [256, 384, 512].map((bits) => `${kind}${bits}`));
+  const methods = ["HS", "RS", "PS", "ES"].flatMap((kind) =>
+    [256, 384, 512].map((bits) => `${kind}${bits}`),
+  );
   for (const method of [...methods, "EdDSA"]) {
     const jwt = open(method, KEYS[method] ?? RSA);
     const token = await sign(jwt);
@@ -42,7 +52,11 @@ test("a public key verifies only the configured method, and cannot sign", async 
   const token = await sign(open("RS256", RSA));
   assert.deepEqual(await verify(jwt, token), CLAIMS);
   const unsigned = `${Buffer.from('{"alg":"none"}').toString("base64url")}.${token.split(".")[1]}.`;
-  for (const other of [unsigned, await sign(open("HS256", `${RSA}.pub`)), await sign(open("RS512", RSA))]) {
+  for (const other of [
+    unsigned,
+    await sign(open("HS256", `${RSA}.pub`)),
+    await sign(open("RS512", RSA)),
+  ]) {
     assert.equal(await verify(jwt, other), null);
   }
   assert.match(await sign(jwt), /verify-only key/u);

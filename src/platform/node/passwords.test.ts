@@ -13,7 +13,12 @@ test("the native library and the fallback salt their hashes, and accept each oth
 });
 
 test("an empty or malformed hash matches no password", async () => {
-  for (const hash of ["", "x", `$2a$99$${"a".repeat(53)}`, `$2a$04$${"a".repeat(21)}${"ä".repeat(16)}`]) {
+  for (const hash of [
+    "",
+    "x",
+    `$2a$99$${"a".repeat(53)}`,
+    `$2a$04$${"a".repeat(21)}${"ä".repeat(16)}`,
+  ]) {
     assert.equal(await new Promise((done) => NODE_PASSWORDS.verify("", hash, done)), false);
   }
 });

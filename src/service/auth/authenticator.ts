@@ -16,6 +16,8 @@ const INVALID: Credential = { user: "", authRevision: null, use: () => false };
 const alwaysValid = (): boolean => true;
 /** Bytes of a token's SHA-256 that logs show, as in etcd. */
 const FINGERPRINT_BYTES = 6;
+/** The read for an unknown token outlives a cancelled call. This bounds such reads to some 10 MB. */
+const PENDING_READS_MAX = 16_384;
 
 /** What `--auth-token` selects. Null: no token is issued or accepted. */
 export type TokenProvider = SimpleTokens | JwtTokens | null;
@@ -104,6 +106,7 @@ export class Authenticator {
   #resolve(token: string, done: Resolved): void {
     const { tokens, reads } = this.#options;
     if (tokens?.kind === "jwt") return tokens.verify(token, done);
+    if (reads.size >= PENDING_READS_MAX) return done("authBusy");
     reads.add(
       () => done(tokens?.find(token)),
       () => done("timeout"),

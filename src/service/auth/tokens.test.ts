@@ -17,7 +17,10 @@ test("a full table drops the least recently used simple token", () => {
   clock.runFor(2000);
   oldest[0].use();
   tokens.add(at(SIMPLE_TOKENS_MAX + 1), ANN);
-  assert.deepEqual(oldest.map((each) => each.use()), [true, false, true]);
+  assert.deepEqual(
+    oldest.map((each) => each.use()),
+    [true, false, true],
+  );
 });
 
 test("a login through a member that uses JWT creates no guessable simple token", () => {
@@ -42,7 +45,8 @@ test("a JWT is verified once, expires in the cache, and the cache is bounded", (
   clock.runFor(10);
   const credential = tokens.find("t")!;
   assert.deepEqual([verifications, results], [1, [credential, credential]]);
-  for (let bytes = 0; bytes < CACHED_TOKEN_BYTES_MAX; bytes += 8192) tokens.verify(String(bytes).padEnd(8192), () => {});
+  for (let bytes = 0; bytes < CACHED_TOKEN_BYTES_MAX; bytes += 8192)
+    tokens.verify(String(bytes).padEnd(8192), () => {});
   clock.runFor(1000);
   assert.deepEqual([tokens.find("t"), credential.use()], [undefined, true]);
   clock.runFor(4000);

@@ -80,6 +80,9 @@ export class Observer implements OldestKeyQuery, WatchOwner {
 
   deliver(watcher: Watcher, delivery: Delivery): boolean {
     if (watcher !== this.#watcher) return true;
+    // A watcher of the whole prefix reports a new leader, and each new leader is authorized.
+    if (watcher.spec.end !== null && !this.#context.authorize(this.callId, this.prefix))
+      return true;
     if (!this.#hasCapacity) {
       this.#isParked = true;
       return false;

@@ -11,28 +11,41 @@ import { oraclePath } from "../oracles/oracles.ts";
 async function startPair(t: TestContext, command: string, tokens: string): Promise<string[]> {
   const peers = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`);
   const programs = [skeinProgram(), { label: "etcd", command, prefix: [] }];
-  return Promise.all(programs.map(async (program, at) => {
-    const server = await launchServer(program, [
-      `--name=m${at}`,
-      `--listen-peer-urls=${peers[at]}`,
-      `--initial-advertise-peer-urls=${peers[at]}`,
-      `--initial-cluster=m0=${peers[0]},m1=${peers[1]}`,
-      `--auth-token=${tokens}`,
-      "--bcrypt-cost=4",
-    ]);
-    t.after(() => server.kill());
-    await server.ready;
-    return server.endpoint;
-  }));
+  return Promise.all(
+    programs.map(async (program, at) => {
+      const server = await launchServer(program, [
+        `--name=m${at}`,
+        `--listen-peer-urls=${peers[at]}`,
+        `--initial-advertise-peer-urls=${peers[at]}`,
+        `--initial-cluster=m0=${peers[0]},m1=${peers[1]}`,
+        `--auth-token=${tokens}`,
+        "--bcrypt-cost=4",
+      ]);
+      t.after(() => server.kill());
+      await server.ready;
+      return server.endpoint;
+    }),
+  );
+}
+
+/** Puts a key with the shortest lease. After a long stall the lease is gone, so it tries again. */
+async function putLeased(client: Client): Promise<void> {
+  const { id } = await client.lease.grant(1);
+  await client.kv.put("leased", "v", { lease: id }).catch((error: unknown) => {
+    assert.match(String(error), /lease not found/u);
+    return putLeased(client);
+  });
 }
 
 async function play(t: TestContext, endpoints: readonly string[]): Promise<void> {
-  const connect = (token?: string): Client[] => endpoints.map((endpoint) => {
-    const login = token === undefined ? { auth: { username: "root", password: "pw" } } : { token };
-    const client = new Client({ endpoints: [endpoint], ...login });
-    t.after(() => client.close());
-    return client;
-  });
+  const connect = (token?: string): Client[] =>
+    endpoints.map((endpoint) => {
+      const login =
+        token === undefined ? { auth: { username: "root", password: "pw" } } : { token };
+      const client = new Client({ endpoints: [endpoint], ...login });
+      t.after(() => client.close());
+      return client;
+    });
   const roots = connect();
   const [skein, etcd] = roots;
   // Each member hashes one password, and both verify both.
@@ -58,7 +71,7 @@ async function play(t: TestContext, endpoints: readonly string[]): Promise<void>
     const status = await leader.maintenance.status();
     const { memberId } = status.header;
     if (status.leader !== memberId) await follower.maintenance.moveLeader(memberId);
-    await leader.kv.put("leased", "v", { lease: (await leader.lease.grant(3)).id });
+    await putLeased(leader);
     while ((await leader.kv.get("leased")) !== null) await sleep(100, null, { signal: t.signal });
     assert.equal(await follower.kv.get("leased"), null);
   }
@@ -67,9 +80,20 @@ async function play(t: TestContext, endpoints: readonly string[]): Promise<void>
   }
 }
 
-const CASES = [["3.5", "simple"], ["3.6", `jwt,sign-method=HS256,priv-key=${import.meta.filename}`], ["3.7", "simple"]];
+const CASES = [
+  ["3.5", "simple"],
+  ["3.6", `jwt,sign-method=HS256,priv-key=${import.meta.filename}`],
+  ["3.7", "simple"],
+];
 for (const [version, tokens] of CASES) {
   const command = oraclePath("etcd", version);
-  const options = { skip: command === undefined && "etcd is missing: npm run oracles", timeout: 120_000 };
-  test(`Skein and etcd ${version} accept each other's hashes, tokens and entries`, options, async (t) => play(t, await startPair(t, command!, tokens)));
+  const options = {
+    skip: command === undefined && "etcd is missing: npm run oracles",
+    timeout: 120_000,
+  };
+  test(
+    `Skein and etcd ${version} accept each other's hashes, tokens and entries`,
+    options,
+    async (t) => play(t, await startPair(t, command!, tokens)),
+  );
 }

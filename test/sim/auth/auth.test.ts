@@ -252,6 +252,17 @@ test("a user that loses its role sees no next leader, and its cleanup is not ret
   assert.equal(world.first.member!.replica.service.locks.keys.size, 0);
 });
 
+test("a lock needs read permission on all its keys, not only on the caller's own", () => {
+  const world = new AuthWorld(14, 1);
+  const ann = world.newUser("ann");
+  const request = encodeLockRequestToBytes({ name: Buffer.from("x"), lease: 1n });
+  ann.must("LeaseGrant", grant(1n));
+  world.grant("ann", 2, "x/1", "");
+  assert.deepEqual([ann.call("Lock", request), ann.call("Campaign", request)], [DENIED, DENIED]);
+  world.grant("ann", 0, "x/", "x0");
+  ann.must("Lock", request);
+});
+
 test("a forwarded promotion carries the token, and the leader requires root", () => {
   const world = new AuthWorld(13, 3);
   const { token } = world.newUser("ann");

@@ -294,7 +294,7 @@ test("a supported flag causes no warning", () => {
 
 test("listening beyond this machine is warned about", () => {
   const open = ["--listen-client-urls=http://0.0.0.0:1", "--advertise-client-urls=http://a:1"];
-  assert.match(warnings(open).join(), /without TLS or authentication/);
+  assert.match(warnings(open).join(), /without TLS: .*unless authentication/);
   const closed = "http://127.0.0.2:1,http://localhost:1,http://[::1]:1,unix:///s";
   assert.deepEqual(warnings([`--listen-client-urls=${closed}`]), []);
 });

@@ -39,7 +39,7 @@ export function exposureNotes(settings: Settings): readonly Note[] {
     .urls("listen-client-urls")
     .filter((url) => !isLoopback(url) && !isSecure(url));
   if (open.length === 0) return [];
-  const risk = "anyone who reaches it can read and write all keys";
-  const message = `listening beyond this machine without TLS or authentication: ${risk}`;
+  const risk = "anyone who reaches it can use all keys, unless authentication is enabled";
+  const message = `listening beyond this machine without TLS: ${risk}`;
   return [{ level: "warn", message, fields: { urls: open.map((url) => url.text) } }];
 }
