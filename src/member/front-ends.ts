@@ -17,7 +17,6 @@ import type { MetricsRegistry } from "../base/metrics/registry.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
-import { isAuthEnabled } from "../storage/schema/auth.ts";
 import type { ReplicaHost } from "./replica-host.ts";
 
 /** The value of --max-concurrent-streams that means "no limit". */
@@ -45,7 +44,7 @@ export class FrontEnds {
     this.#platform = platform;
     const { clock, metrics } = platform;
     const gateway: GatewayRoute = {
-      isAuthEnabled: () => host.isOpen && isAuthEnabled(host.replica.storage.backend),
+      isAuthEnabled: () => host.isOpen && host.replica.authStore.isEnabled,
       handle: (path, request, response, cors) =>
         (this.#gateway ??= this.#openGateway()).handle(path, request, response, cors),
     };

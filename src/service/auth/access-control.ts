@@ -19,7 +19,7 @@ import { Authenticator, type AuthenticatorOptions, type Identity } from "./authe
 /** AlarmRequest.AlarmAction.GET. */
 const ALARM_GET = 0;
 /** The errors that refuse a call for its identity or permissions, with their metric labels. */
-const REFUSALS = new Map<RequestError, string>([
+const REFUSALS: ReadonlyMap<RequestError, string> = new Map([
   ["userEmpty", "no_user"],
   ["invalidAuthToken", "invalid_token"],
   ["authOldRevision", "old_revision"],

@@ -1,4 +1,4 @@
-/** Why a request is refused, or a change of users or roles fails. Such a request changes nothing. */
+/** Why a request is refused, or a change of users or roles fails. Nothing is changed. */
 export type AuthError =
   | "permissionDenied"
   | "invalidAuthToken"

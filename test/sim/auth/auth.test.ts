@@ -135,7 +135,7 @@ test("a login fails if the password changes while it is checked", () => {
   assert.match(world.first.member!.metricsText(), /failed_logins_total 1\n/u);
 });
 
-test("a flood of logins is bounded, does not delay writes, and frees the queue when cancelled", () => {
+test("a flood of logins is bounded, does not delay writes, and can be cancelled", () => {
   const world = new AuthWorld(7, 1);
   const ann = world.newUser("ann");
   const flood = Array.from({ length: QUEUED_JOBS_MAX + 3 }, () =>

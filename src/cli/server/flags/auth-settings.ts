@@ -12,7 +12,7 @@ import type { Settings } from "./settings.ts";
 /** The range that the bcrypt format allows. */
 const BCRYPT_COST_MIN = 4;
 const BCRYPT_COST_MAX = 31;
-const JWT_OPTIONS = new Set(["sign-method", "priv-key", "pub-key", "ttl"]);
+const JWT_OPTIONS: ReadonlySet<string> = new Set(["sign-method", "priv-key", "pub-key", "ttl"]);
 const SIGN_METHOD = /^(?:[HRPE]S(?:256|384|512)|EdDSA)$/u;
 
 /** The auth part of the configuration. */
