@@ -1,13 +1,19 @@
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { after, test } from "node:test";
 import { runInNewContext } from "node:vm";
+import {
+  TestAuthority,
+  type TestCertificate,
+} from "../../src/platform/node/tls/testing/authority.ts";
 import { skeinProgram, startServer } from "../compat/ctl/servers.ts";
 import { post } from "../compat/gateway/cases.ts";
-import { send } from "../compat/gateway/client.ts";
+import { type Case, send } from "../compat/gateway/client.ts";
+import { freePort } from "./server-process.ts";
 
 const server = await startServer(skeinProgram(), ["--bcrypt-cost=4"]);
 after(() => server.kill());
@@ -17,13 +23,15 @@ const PAGE = readFileSync(new URL("../../docs/http-api.md", import.meta.url), "u
   endpoint,
 );
 
+type WebSocketInit = ConstructorParameters<typeof WebSocket>[1];
+
 /** Sends one WebSocket message, and returns all messages until the server closes. */
 async function overWebSocket(
   path: string,
   request: object,
-  protocols: string[] = [],
+  init: WebSocketInit = {},
 ): Promise<string[]> {
-  const socket = new WebSocket(`ws://${endpoint}/v3/${path}`, protocols);
+  const socket = new WebSocket(`ws://${endpoint}/v3/${path}`, init);
   const messages: string[] = [];
   socket.onopen = () => socket.send(JSON.stringify(request));
   socket.onmessage = ({ data }) => messages.push(data);
@@ -89,6 +97,66 @@ test("--enable-grpc-gateway=false removes /v3/", async (t) => {
   const other = await startServer(skeinProgram(), ["--enable-grpc-gateway=false"]);
   t.after(() => other.kill());
   assert.equal((await send(other.endpoint, post("kv/range"))).body, "404 page not found\n");
+});
+
+const ROOT = { name: "root", password: "secret" };
+const ENABLE_AUTH = [
+  post("auth/user/add", ROOT),
+  post("auth/role/add", { name: "root" }),
+  post("auth/user/grant", { user: "root", role: "root" }),
+  post("auth/enable"),
+];
+
+test("on an HTTPS-only port, a token is an identity and a certificate is not", async (t) => {
+  const dir = mkdtempSync(`${tmpdir()}/skein-gateway-`);
+  t.after(() => rmSync(dir, { recursive: true }));
+  const authority = await TestAuthority.create(dir);
+  const [named, unnamed] = [await authority.issue("root"), await authority.issue("")];
+  const url = `https://127.0.0.1:${await freePort()}`;
+  const flags = [
+    ...authority.serverFlags(named),
+    "--bcrypt-cost=4",
+    `--listen-client-http-urls=${url}`,
+  ];
+  const other = await startServer(skeinProgram(), flags);
+  t.after(() => other.kill());
+  const curl = (certificate: TestCertificate, { path, body }: Case, ...more: string[]): string => {
+    const args = [
+      "-sS",
+      "--noproxy",
+      "*",
+      "-d",
+      String(body),
+      ...authority.clientFlags(certificate),
+      ...more,
+    ];
+    return execFileSync("curl", [...args, `${url}/v3/${path}`], { encoding: "utf8" });
+  };
+  for (const each of ENABLE_AUTH) assert.match(curl(named, each), /^\{"header"/);
+  const { token } = JSON.parse(curl(unnamed, post("auth/authenticate", ROOT)));
+  const put = post("kv/put", { key: "YQ==" });
+  for (const version of ["1.1", "2"]) {
+    const more = [`--http${version}`, "-w", " %{http_code} %{http_version}"];
+    assert.match(curl(named, put, ...more), /^CommonName of client .*\n 400 /);
+    assert.match(curl(unnamed, put, ...more), /user name is empty"\} 400 /);
+    assert.ok(
+      curl(unnamed, put, ...more, "-H", `Authorization: ${token}`).endsWith(` 200 ${version}`),
+    );
+  }
+  const grpc = post("../etcdserverpb.KV/Put");
+  assert.match(curl(named, grpc, "-H", "Content-Type: application/grpc"), /^404 page not found/);
+});
+
+test("a WebSocket takes its token from the subprotocols or a cookie", async () => {
+  for (const each of ENABLE_AUTH) await send(endpoint, each);
+  const { token } = JSON.parse((await send(endpoint, post("auth/authenticate", ROOT))).body);
+  const put = async (init: WebSocketInit): Promise<string> =>
+    (await overWebSocket("kv/put", { key: "YQ==" }, init)).join();
+  assert.match(await put({}), /user name is empty/);
+  assert.match(await put({ protocols: ["Bearer", "wrong"] }), /invalid auth token/);
+  assert.match(await put({ protocols: ["Bearer", token] }), /^\{"header"/);
+  assert.match(await put({ headers: { cookie: `a=b; token=${token}` } }), /^\{"header"/);
+  await send(endpoint, post("auth/disable", "", { headers: { authorization: token } }));
 });
 
 test("SIGTERM ends an open watch with an error line", async () => {

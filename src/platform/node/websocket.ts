@@ -2,7 +2,7 @@
 import type { IncomingMessage } from "node:http";
 import { createRequire } from "node:module";
 import { Duplex } from "node:stream";
-import type { WebSocket } from "ws";
+import type * as Ws from "ws";
 import type {
   HttpBody,
   HttpHandler,
@@ -39,7 +39,7 @@ class Tunnel implements HttpListener, HttpResponse {
   readonly #raw: HttpResponse;
   /** The socket that `ws` uses. It buffers no output, so the HTTP server accounts for all of it. */
   readonly #stream: Duplex;
-  #webSocket: WebSocket | null = null;
+  #webSocket: Ws.WebSocket | null = null;
   #inner: HttpListener | null = null;
   /** An estimate of the input that `ws` keeps for an incomplete message. */
   #bufferedBytes = 0;
@@ -68,7 +68,7 @@ class Tunnel implements HttpListener, HttpResponse {
   }
 
   open(request: HttpRequest, inner: HttpHandler, maxPayload: number): void {
-    const { WebSocketServer } = createRequire(import.meta.url)("ws") as typeof import("ws");
+    const { WebSocketServer } = createRequire(import.meta.url)("ws") as typeof Ws;
     const headers = Object.fromEntries(request.headers);
     // The rest of this header is an auth token, which need not be a valid subprotocol name.
     if (headers["sec-websocket-protocol"]?.startsWith("Bearer"))

@@ -13,10 +13,10 @@ const SMALL_CASES = CASES.filter(
   ({ body, headers }) => body.length > 12 && body.length < 1000 && !headers,
 );
 const FRAMING = ["date", "content-length", "transfer-encoding", "connection"];
-const VARYING = /"(cluster_id|member_id|leader|raft\w*Index|dbSize|dbSizeInUse|token)":"[^"]+"/g;
+const VARYING = /"(cluster_id|member_id|leader|raft\w*Index|dbSize|dbSizeInUse)":"[^"]+"/g;
 
 async function start(t: TestContext, program: ServerProgram): Promise<string> {
-  const flags = ["--unsafe-no-fsync", "--bcrypt-cost=4", "--cors=http://allowed.example:81"];
+  const flags = ["--unsafe-no-fsync", "--cors=http://allowed.example:81"];
   const server = await launchServer(program, flags);
   t.after(() => server.kill());
   await server.ready;
@@ -45,21 +45,13 @@ test("the gateway answers like etcd's", async (t) => {
   const session = http2.connect(`http://${second}`).on("error", () => {});
   t.after(() => session.destroy());
   const differences: string[] = [];
-  const compare = async (each: Case, tokens: string[] = []): Promise<Answer[]> => {
-    const answers = await Promise.all(
-      [etcd, skein, session].map((target, i) =>
-        send(
-          target,
-          tokens.length === 0 ? each : { ...each, headers: { authorization: tokens[i]! } },
-        ),
-      ),
-    );
+  const compare = async (each: Case): Promise<void> => {
+    const answers = await Promise.all([etcd, skein, session].map((target) => send(target, each)));
     const texts = new Set(answers.map(normalized));
     const report = [`${each.path} ${String(each.body)}`, ...texts].map((text) =>
       text.slice(0, 600),
     );
     if (texts.size > 1) differences.push(report.join("\n"));
-    return answers;
   };
   const check = (name: string, run: () => Promise<void>): Promise<void> =>
     t.test(name, async () => {
