@@ -6,10 +6,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { after, test } from "node:test";
 import { runInNewContext } from "node:vm";
-import {
-  TestAuthority,
-  type TestCertificate,
-} from "../../src/platform/node/tls/testing/authority.ts";
+import { TestAuthority, type TestCertificate } from "../../src/platform/node/testing/authority.ts";
 import { skeinProgram, startServer } from "../compat/ctl/servers.ts";
 import { post } from "../compat/gateway/cases.ts";
 import { type Case, send } from "../compat/gateway/client.ts";
