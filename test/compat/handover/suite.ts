@@ -104,7 +104,7 @@ async function story(
       else expectSame(left, await holding(client), `life ${life}, ${program.label}`);
       await users.meet(server.endpoint);
       await Promise.all([
-        isEtcd ? users.change((done) => done < USER_REQUESTS) : Promise.resolve(),
+        users.change((done) => done < USER_REQUESTS),
         work(client, prng, size.steps),
         intrude(both[(begins + life + 1) % 2]!, server, dataDir),
         leases.live(server.endpoint, sinceMs),

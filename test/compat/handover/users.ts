@@ -29,7 +29,7 @@ interface Report {
   readonly details: readonly string[];
 }
 
-/** Users and roles in a directory that several servers use in turn. Only etcd changes them. */
+/** Users and roles in a directory that several servers use and change in turn. */
 export class HandedUsers {
   readonly #prng: Prng;
   readonly #passwords = new Map<string, string>();
