@@ -21,6 +21,11 @@ const many = (count: number, folder: string, text = ""): Files =>
 /** Each row: what it shows, the rule that must fire (or none), the files. */
 const CASES: readonly (readonly [string, string | null, Files])[] = [
   ["a rank above", "imports", { "src/base/a.ts": 'import "../raft/b.ts";', "src/raft/b.ts": "" }],
+  [
+    "a replica imports no front end",
+    "imports",
+    { "src/replica/a.ts": 'import "../edge/peer/b.ts";', "src/edge/peer/b.ts": "" },
+  ],
   ["a rank below", null, { "src/raft/a.ts": 'import "../base/b.ts";', "src/base/b.ts": "" }],
   [
     "values where types are allowed",
