@@ -18,11 +18,10 @@ function encode([start, end]: [string, string]): KeyRange {
 }
 
 test("a range is covered exactly if each of its keys is in some permission", () => {
-  const permissions = fc.array(
-    RANGE.filter((range) => isValidRange(encode(range))),
-    { maxLength: 5 },
-  );
-  const property = fc.property(permissions, RANGE, (granted, wanted) => {
+  // Inverted ranges are compared with a running etcd, in inverted-ranges.test.ts.
+  const valid = RANGE.filter((range) => isValidRange(encode(range)));
+  const permissions = fc.array(valid, { maxLength: 5 });
+  const property = fc.property(permissions, valid, (granted, wanted) => {
     const allowed = new Set(granted.flatMap(keysIn));
     const expected = keysIn(wanted).every((key) => allowed.has(key));
     assert.equal(new KeySet(granted.map(encode)).covers(encode(wanted)), expected);

@@ -1,6 +1,12 @@
 import { type ByteSpan, compareSpans, newSpan } from "../../base/span.ts";
 import { compareBytes } from "../../base/text.ts";
-import { isOpenEnded, type KeyRange } from "./permissions.ts";
+import {
+  type Bounds,
+  buildIntervalTree,
+  findsInverted,
+  type IntervalTree,
+} from "./interval-tree.ts";
+import { isOpenEnded, isValidRange, type KeyRange } from "./permissions.ts";
 
 /** The keys in [start, end). A null `end` means no upper bound. */
 interface Interval {
@@ -15,8 +21,13 @@ interface Interval {
  */
 export class KeySet {
   readonly #intervals: Interval[] = [];
+  readonly #ranges: readonly KeyRange[];
+  /** Built for the first inverted range. */
+  #tree: IntervalTree = null;
 
+  /** `ranges` must be in etcd's order: by role name, then as stored in the role. */
   constructor(ranges: readonly KeyRange[]) {
+    this.#ranges = ranges;
     for (const range of ranges.toSorted((a, b) => compareBytes(a.key, b.key))) {
       // Old etcd versions stored ranges with an empty key. etcd 3.7 grants nothing for them.
       if (range.key.length === 0) continue;
@@ -32,10 +43,13 @@ export class KeySet {
     return this.#find(key) !== null;
   }
 
-  /** True if the set contains the whole range. As in etcd, an inverted range counts as its key. */
+  /** True if the set contains the whole range. For an inverted range, see interval-tree.ts. */
   covers(range: KeyRange): boolean {
     const interval = this.#find(newSpan(range.key));
-    return interval !== null && (range.rangeEnd.length === 0 || reaches(interval, endOf(range)));
+    if (interval === null) return false;
+    if (isValidRange(range)) return range.rangeEnd.length === 0 || reaches(interval, endOf(range));
+    this.#tree ??= buildIntervalTree(this.#ranges.map(boundsOf));
+    return findsInverted(this.#tree, boundsOf(range));
   }
 
   /** True if the set contains any key of the range. An inverted range counts as its key. */
@@ -70,6 +84,11 @@ export class KeySet {
 
 function reaches({ end }: Interval, bound: ByteSpan | null): boolean {
   return end === null || (bound !== null && compareSpans(bound, end) <= 0);
+}
+
+/** etcd's tree sorts the empty key last. */
+function boundsOf(range: KeyRange): Bounds {
+  return { start: range.key.length === 0 ? null : newSpan(range.key), end: endOf(range) };
 }
 
 function endOf({ key, rangeEnd }: KeyRange): ByteSpan | null {
