@@ -160,8 +160,12 @@ export class AccessControl {
     return this.refuse(typeof info === "string" ? info : this.#options.authorizer.checkRoot(info));
   }
 
-  /** A JWT with a later auth revision proves that this member's permissions are out of date. */
+  /**
+   * A JWT with a later auth revision proves that this member's permissions are out of date. etcd
+   * refuses an earlier revision even for a transaction that names no key.
+   */
   #checkCaughtUp({ authRevision }: AuthInfo): AuthError | null {
-    return authRevision > this.#options.authStore.revision ? "authOldRevision" : null;
+    const isCurrent = authRevision === 0 || authRevision === this.#options.authStore.revision;
+    return isCurrent ? null : "authOldRevision";
   }
 }
