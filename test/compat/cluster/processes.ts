@@ -3,12 +3,16 @@ import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import type { ClientOptions } from "../../../src/client/index.ts";
 import { freePorts } from "../../integration/server-process.ts";
 import { skeinProgram, type ServerProgram } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 
 /** The program that a member runs. */
 export type Maker = "skein" | "etcd";
+
+/** The certificates and password with which a test connects to the members. */
+export type Credentials = Pick<ClientOptions, "tls" | "auth">;
 
 const LOG_KEPT = 20_000;
 
@@ -20,6 +24,7 @@ export interface Process {
   readonly maker: Maker;
   readonly endpoint: string;
   readonly peerUrl: string;
+  readonly credentials?: Credentials;
   readonly dataDir: string;
   readonly args: readonly string[];
   /** Value of `--initial-cluster`. For a newcomer, `join` sets it. */
@@ -60,6 +65,9 @@ export interface StartOptions {
   /** Of all client and peer URLs. With https, `flags` must name the certificates. */
   readonly scheme?: "http" | "https";
   readonly flags?: readonly string[];
+  /** Additional flags for each member, by index. */
+  readonly memberFlags?: readonly (readonly string[])[];
+  readonly credentials?: Credentials;
 }
 
 /** A cluster whose members are processes of their own, each running Skein or etcd. */
@@ -78,14 +86,25 @@ export class ProcessCluster {
    */
   static async start(
     makers: readonly Maker[],
-    { newcomers = 0, newcomerMaker = makers[0]!, scheme = "http", flags = [] }: StartOptions = {},
+    {
+      newcomers = 0,
+      newcomerMaker = makers[0]!,
+      scheme = "http",
+      flags = [],
+      memberFlags = [],
+      credentials = {},
+    }: StartOptions = {},
   ): Promise<ProcessCluster> {
     const dir = mkdtempSync(path.join(tmpdir(), "skein-cluster-"));
     const all = [...makers, ...Array.from({ length: newcomers }, () => newcomerMaker)];
     const urls = (await freePorts(2 * all.length)).map((port) => `${scheme}://127.0.0.1:${port}`);
     const members = all.map((maker, at) => {
       const member = newProcess(dir, `m${at}`, maker, urls.splice(0, 2));
-      return { ...member, args: [...member.args, ...flags] };
+      return {
+        ...member,
+        args: [...member.args, ...flags, ...(memberFlags[at] ?? [])],
+        credentials,
+      };
     });
     const first = members.slice(0, makers.length);
     const initialCluster = initialClusterOf(first);

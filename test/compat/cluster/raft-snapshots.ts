@@ -42,11 +42,11 @@ export async function agree(members: readonly Process[], revision: number): Prom
 
 /** Calls just this member, on a connection of its own. */
 export async function ask<T>(
-  { endpoint }: Process,
+  { endpoint, credentials }: Process,
   timeoutMs: number,
   what: (client: Client) => Promise<T>,
 ): Promise<T> {
-  const client = new Client({ endpoints: [endpoint], timeoutMs });
+  const client = new Client({ endpoints: [endpoint], timeoutMs, ...credentials });
   try {
     return await what(client);
   } finally {

@@ -3,12 +3,16 @@
  * the leader is killed again and again; at the end, no acknowledged write may be missing and all
  * members must hold the same data.
  */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { Client, EtcdError } from "../../../src/client/index.ts";
 import { variantsFor } from "../../sample.ts";
 import { DAMAGE_FLAGS, DAMAGE_MAKERS, findDamaged } from "./damage.ts";
 import { type Maker, ProcessCluster } from "./processes.ts";
 import { agree, CALL_MS, leaderOf, until } from "./raft-snapshots.ts";
+import { type ClusterRun, secureRun } from "./security.ts";
 
 const SIZES = { ci: { kills: 3, writers: 16 }, full: { kills: 50, writers: 64 } } as const;
 const CLUSTERS: readonly (readonly Maker[])[] = [
@@ -29,8 +33,8 @@ interface Ledger {
   isOver: boolean;
 }
 
-/** Runs the clusters one after another. */
-export async function run({ seed, size }: LongOptions): Promise<LongResult> {
+/** Runs the clusters one after another. `--secure` runs only those with TLS and authentication. */
+export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const runs = variantsFor(CLUSTERS, { seed, size }).map((makers) => {
     return {
       makers,
@@ -38,21 +42,27 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
       work: (cluster: ProcessCluster) => killLeaders(cluster, SIZES[size]),
     };
   });
-  const all = [...runs, { makers: DAMAGE_MAKERS, flags: DAMAGE_FLAGS, work: findDamaged }];
+  const damage = { makers: DAMAGE_MAKERS, flags: DAMAGE_FLAGS, work: findDamaged };
+  const all: ClusterRun[] = args.includes("--secure") ? [] : [...runs, damage];
+  const certificates = mkdtempSync(path.join(tmpdir(), "skein-certificates-"));
+  for (const tokens of variantsFor(["simple", "jwt"] as const, { seed, size })) {
+    all.push(await secureRun(mkdtempSync(path.join(certificates, tokens)), tokens));
+  }
   let failed = 0;
-  for (const { makers, flags, work } of all) {
+  for (const { makers, work, ...options } of all) {
     const name = makers.join(", ");
-    const cluster = await ProcessCluster.start(makers, { flags });
+    const cluster = await ProcessCluster.start(makers, options);
     try {
       console.log(`${name}: ${await work(cluster)}`);
     } catch (error) {
       failed += 1;
-      console.log(`${name}: ${error instanceof Error ? error.message : String(error)}`);
+      console.log(`${name}: ${error instanceof Error ? error.stack : String(error)}`);
       for (const member of cluster.members) console.log(member.name, member.log.slice(-2000));
     } finally {
       await cluster.stop();
     }
   }
+  rmSync(certificates, { recursive: true });
   return { passed: all.length - failed, failed };
 }
 
