@@ -1,0 +1,152 @@
+import assert from "node:assert/strict";
+import path from "node:path";
+import { parse } from "yaml";
+import { freePorts } from "../../integration/server-process.ts";
+import type { Harness } from "./harness.ts";
+
+/** kubeadm refuses to advertise loopback. Nothing connects to this documentation address. */
+const ADVERTISED = "198.51.100.1";
+/** The etcd flags that the harness replaces, because three members share one host. */
+const PER_MEMBER = /^--(name|data-dir|initial-cluster|[a-z-]+-urls)=/;
+/** A component exits when it cannot renew its lease, so the deadline must outlast an election. */
+const COMPONENT_FLAGS = [
+  "--secure-port=0",
+  "--leader-elect-lease-duration=120s",
+  "--leader-elect-renew-deadline=100s",
+];
+const KUBECONFIG = "--kubeconfig=etc/kubernetes/super-admin.conf";
+const LABELS = { app: "web" };
+/** There is no kubelet: pods are bound to the node, but never run. */
+const NODE = {
+  apiVersion: "v1",
+  kind: "Node",
+  metadata: { name: "node" },
+  status: { capacity: { cpu: "8", memory: "8Gi", pods: "100" } },
+};
+const POD = {
+  containers: [{ name: "web", image: "web" }],
+  tolerations: [{ operator: "Exists" }],
+  terminationGracePeriodSeconds: 0,
+};
+const DEPLOYMENT = {
+  apiVersion: "apps/v1",
+  kind: "Deployment",
+  metadata: { name: "web" },
+  spec: {
+    replicas: 5,
+    selector: { matchLabels: LABELS },
+    template: { metadata: { labels: LABELS }, spec: POD },
+  },
+};
+
+/** A control plane with kubeadm's flags and certificates schedules pods through a leader kill. */
+export async function kubernetes(harness: Harness): Promise<void> {
+  const [port] = await freePorts(1);
+  await runKubeadm(harness, port!);
+  const urls = (await startMembers(harness)).map((endpoint) => `https://${endpoint}`);
+  const kubectl = (line: string) => harness.run("kubectl", KUBECONFIG, ...line.split(" "));
+  const startComponent = (name: string, flags: readonly string[]): void => {
+    const command = commandOf(harness, name).filter((flag) => !flag.startsWith("--etcd-servers="));
+    harness.start(name, [...command, ...flags]);
+  };
+  const untilScheduled = (count: number) =>
+    harness.until(`${count} scheduled pods`, async () => {
+      const list = await kubectl(
+        "get pods --field-selector=spec.nodeName=node --chunk-size=7 -o name",
+      );
+      const pods = list.split("\n").filter((name) => name !== "");
+      return pods.length === count && pods;
+    });
+
+  startComponent("kube-apiserver", ["--bind-address=127.0.0.1", `--etcd-servers=${urls.join()}`]);
+  await harness.until("the API server", () => kubectl("get --raw /readyz"));
+  startComponent("kube-controller-manager", [
+    ...COMPONENT_FLAGS,
+    "--flex-volume-plugin-dir=plugins",
+  ]);
+  startComponent("kube-scheduler", COMPONENT_FLAGS);
+  harness.write("objects.json", { apiVersion: "v1", kind: "List", items: [NODE, DEPLOYMENT] });
+  await kubectl("create --validate=false -f objects.json");
+  const before = await untilScheduled(5);
+  const columns = "custom-columns=TYPE:.type,NAME:.object.metadata.name";
+  harness.start("watch", [
+    "kubectl",
+    KUBECONFIG,
+    "get",
+    "pods",
+    "-w",
+    "--output-watch-events",
+    "-o",
+    columns,
+  ]);
+  const events = (type: string): number => harness.read("watch.log").split(type).length - 1;
+  await harness.until("the watch to start", () => events("ADDED") === 5);
+
+  await harness.killLeader();
+  assert.deepEqual(await untilScheduled(5), before);
+  await harness.until("a write", () => kubectl("scale deployment web --replicas=20"));
+  await untilScheduled(20);
+  await kubectl("delete deployment web");
+  await untilScheduled(0);
+  await harness.until("all watch events", () => events("ADDED") === 20 && events("DELETED") === 20);
+  await harness.until("the API server's health checks", () => kubectl("get --raw /readyz"));
+}
+
+/** Generates certificates, kubeconfigs and static pod manifests under the harness's directory. */
+async function runKubeadm(harness: Harness, bindPort: number): Promise<void> {
+  const apiVersion = "kubeadm.k8s.io/v1beta4";
+  const init = {
+    apiVersion,
+    kind: "InitConfiguration",
+    localAPIEndpoint: { advertiseAddress: ADVERTISED, bindPort },
+    nodeRegistration: { name: "control-plane", criSocket: "unix:///none" },
+  };
+  const cluster = {
+    apiVersion,
+    kind: "ClusterConfiguration",
+    kubernetesVersion: await harness.run("kubeadm", "version", "-o", "short"),
+    apiServer: { certSANs: ["127.0.0.1"] },
+  };
+  harness.write("kubeadm.yaml", `${JSON.stringify(init)}\n---\n${JSON.stringify(cluster)}\n`);
+  // --rootfs calls chroot, which a user namespace permits.
+  const kubeadm = ["--map-root-user", "kubeadm", `--rootfs=${harness.dir}`, "init", "phase"];
+  for (const phase of ["certs all", "kubeconfig all", "etcd local", "control-plane all"]) {
+    await harness.run("unshare", ...kubeadm, ...phase.split(" "), "--config=/kubeadm.yaml");
+  }
+  for (const name of ["super-admin", "controller-manager", "scheduler"]) {
+    const file = `etc/kubernetes/${name}.conf`;
+    harness.write(file, harness.read(file).replace(ADVERTISED, "127.0.0.1"));
+  }
+}
+
+/** The command line in one of kubeadm's manifests, with its paths under the harness's directory. */
+function commandOf(harness: Harness, name: string): string[] {
+  const pod = parse(harness.read(`etc/kubernetes/manifests/${name}.yaml`)) as {
+    spec: { containers: [{ command: string[] }] };
+  };
+  return pod.spec.containers[0].command.map((word) =>
+    word.replace("=/etc/", `=${harness.dir}/etc/`),
+  );
+}
+
+/** Starts the members as kubeadm's manifest does, and waits until the manifest's probes pass. */
+async function startMembers(harness: Harness): Promise<string[]> {
+  const pki = (name: string): string => path.join(harness.dir, "etc/kubernetes/pki/etcd", name);
+  const tls = {
+    caFile: pki("ca.crt"),
+    certFile: pki("healthcheck-client.crt"),
+    keyFile: pki("healthcheck-client.key"),
+  };
+  const metricsUrls = (await freePorts(3)).map((port) => `http://127.0.0.1:${port}`);
+  const [, ...flags] = commandOf(harness, "etcd");
+  const endpoints = await harness.startCluster({
+    flags: flags.filter((flag) => !PER_MEMBER.test(flag)),
+    memberFlags: metricsUrls.map((url) => [`--listen-metrics-urls=${url}`]),
+    scheme: "https",
+    credentials: { tls },
+  });
+  for (const probe of metricsUrls.flatMap((url) => [`${url}/livez`, `${url}/readyz`])) {
+    await harness.until(probe, async () => (await fetch(probe)).ok);
+  }
+  return endpoints;
+}

@@ -1,0 +1,48 @@
+/** Runs unmodified third-party programs on a three-member cluster. See docs/programs.md. */
+import { rmSync } from "node:fs";
+import { parseArgs } from "node:util";
+import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { coredns } from "./coredns.ts";
+import { Harness } from "./harness.ts";
+import { install, PACKAGES } from "./install.ts";
+import { kubernetes } from "./kubernetes.ts";
+import { patroni } from "./patroni.ts";
+import { tooz } from "./tooz.ts";
+import { vault } from "./vault.ts";
+
+const SCENARIOS = [
+  { scenario: coredns, packages: PACKAGES.coredns },
+  { scenario: tooz, packages: PACKAGES.python },
+  { scenario: vault, packages: PACKAGES.vault },
+  { scenario: patroni, packages: PACKAGES.python },
+  { scenario: kubernetes, packages: PACKAGES.kubernetes },
+];
+
+/** `--only REGEX` selects scenarios by name. `--etcd` runs them on etcd 3.7.1 as a control. */
+export async function run({ args }: LongOptions): Promise<LongResult> {
+  const options = { only: { type: "string", default: "" }, etcd: { type: "boolean" } } as const;
+  const { only, etcd } = parseArgs({ args: [...args], options }).values;
+  const selected = SCENARIOS.filter(({ scenario }) => new RegExp(only).test(scenario.name));
+  if (selected.length === 0) {
+    throw new Error(
+      `--only must match one of ${SCENARIOS.map(({ scenario }) => scenario.name).join(", ")}`,
+    );
+  }
+  let failed = 0;
+  for (const { scenario, packages } of selected) {
+    const harness = new Harness(etcd === true ? "etcd" : "skein", install(packages));
+    try {
+      await scenario(harness);
+      await harness.verifyCluster();
+    } catch (error) {
+      failed += 1;
+      console.log(`FAIL ${scenario.name}; logs are in ${harness.dir}\n`, error);
+      continue;
+    } finally {
+      await harness.stop();
+    }
+    console.log(`ok ${scenario.name}`);
+    rmSync(harness.dir, { recursive: true, force: true, maxRetries: 3 });
+  }
+  return { passed: selected.length - failed, failed };
+}
