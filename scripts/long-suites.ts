@@ -70,6 +70,16 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "the same random requests to etcd 3.7.1 and to Skein, the same answers; --members 3",
     inCi: true,
   },
+  "auth-matrix": {
+    module: "test/compat/differential/auth-matrix.ts",
+    what: "every RPC as every kind of caller, over gRPC and JSON: the same responses as etcd",
+    inCi: true,
+  },
+  programs: {
+    module: "test/compat/programs/suite.ts",
+    what: "Kubernetes, Patroni, tooz, Vault and CoreDNS through a leader kill; --only, --etcd",
+    inCi: false,
+  },
   sim: {
     module: "test/sim/raft/suite.ts",
     what: "a Raft group in one process, with all kinds of faults; --from N --to M: these seeds",

@@ -23,6 +23,7 @@ export interface Allowance {
 const STREAM_CHUNK_KEYS = 10;
 const COUNT = "count: ";
 const TTL = "ttl: ";
+const REFUSAL = /^code \d+ "etcdserver: (invalid auth token|permission denied|user name [a-z ]+)"$/;
 
 /** All intended differences, each defined as narrowly as possible. */
 export const ALLOWANCES: readonly Allowance[] = [
@@ -74,6 +75,15 @@ export const ALLOWANCES: readonly Allowance[] = [
       numberOf(etcd, TTL) > numberOf(skein, TTL) &&
       numberOf(skein, TTL) > 0 &&
       without(etcd, TTL) === without(skein, TTL),
+  },
+  {
+    reason:
+      "Skein refuses a caller that may not use a method before it decodes the request. etcd " +
+      "decodes first, and so reports a malformed request instead.",
+    covers: ({ step, etcd, skein }) =>
+      step.caller !== undefined &&
+      etcd[0]!.startsWith('code 13 "grpc: ') &&
+      REFUSAL.test(skein.join("\n")),
   },
 ];
 

@@ -1,5 +1,4 @@
-import type { ServerProgram } from "../ctl/servers.ts";
-import { type Difference, Pair } from "./pair.ts";
+import type { Difference, Pair } from "./pair.ts";
 import { shrink } from "./shrink.ts";
 import type { Step } from "./steps.ts";
 
@@ -21,8 +20,7 @@ export interface Finding {
  * Reduces a program that shows a difference, by running smaller variants of it on fresh servers.
  */
 export class Laboratory {
-  readonly #skein: ServerProgram;
-  readonly #members: number;
+  readonly #startPair: () => Promise<Pair>;
   #pair: Pair | null = null;
   /**
    * True when servers are emptied between attempts instead of being started anew. That is much
@@ -30,10 +28,8 @@ export class Laboratory {
    */
   #reuses = false;
 
-  /** `members`: size of each of the two clusters; 1 for two single servers. */
-  constructor(skein: ServerProgram, members: number) {
-    this.#skein = skein;
-    this.#members = members;
+  constructor(startPair: () => Promise<Pair>) {
+    this.#startPair = startPair;
   }
 
   /**
@@ -72,10 +68,10 @@ export class Laboratory {
 
   async #run(steps: readonly Step[]): Promise<{ difference: Difference | null }> {
     if (!this.#reuses) await this.#drop();
-    this.#pair ??= await Pair.start(this.#skein, this.#members);
+    this.#pair ??= await this.#startPair();
     if (this.#reuses && !(await this.#pair.reset())) {
       await this.#drop();
-      this.#pair = await Pair.start(this.#skein, this.#members);
+      this.#pair = await this.#startPair();
       await this.#pair.reset();
     }
     const result = await this.#pair.run(steps);

@@ -2,7 +2,7 @@
 
 /**
  * How a field is written and printed. `id`: a number that the server may have chosen; it is printed
- * by a name. `any`: a number that may differ between the servers. A name with a capital letter is
+ * by a name. `any`: a value that may differ between the servers. A name with a capital letter is
  * that of a message.
  */
 export type FieldType =
@@ -164,6 +164,18 @@ export const MESSAGES: Readonly<Record<string, MessageSpec>> = {
   Resign: { 1: ["leader", "LeaderKey"] },
   Leader: { 1: ["name", "bytes"] },
   LeaderResponse: { 1: ["header", "Header"], 2: ["kv", "KeyValue"] },
+  Name: { 1: ["name", "string"] },
+  User: { 1: ["name", "string"], 2: ["password", "string"] },
+  UserAdd: { 1: ["name", "string"], 2: ["password", "string"], 3: ["options", "UserOptions"] },
+  UserOptions: { 1: ["no_password", "bool"] },
+  UserRole: { 1: ["name", "string"], 2: ["role", "string"] },
+  Permission: { 1: ["type", "int"], 2: ["key", "bytes"], 3: ["range_end", "bytes"] },
+  RoleGrant: { 1: ["name", "string"], 2: ["perm", "Permission"] },
+  RoleRevoke: { 1: ["name", "string"], 2: ["key", "bytes"], 3: ["range_end", "bytes"] },
+  NamesResponse: { 1: ["header", "Header"], 2: ["name", "string", "repeated"] },
+  RoleGetResponse: { 1: ["header", "Header"], 2: ["perm", "Permission", "repeated"] },
+  AuthStatusResponse: { 1: ["header", "Header"], 2: ["enabled", "bool"], 3: ["revision", "int"] },
+  AuthenticateResponse: { 1: ["header", "Header"], 2: ["token", "any"] },
   Empty: {},
   HeaderOnly: { 1: ["header", "Header"] },
   StatusResponse: {

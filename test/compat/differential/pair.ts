@@ -1,7 +1,8 @@
 import { skeinProgram } from "../ctl/servers.ts";
 import { isAllowed } from "./allowed.ts";
 import { mayBeOld } from "./members/spread.ts";
-import { startSides } from "./members/start.ts";
+import { startSides, type TokenKind } from "./members/start.ts";
+import { AUTH_RESET } from "./programs/auth.ts";
 import type { Fields, Revisions } from "./schema.ts";
 import { type Answer, isAlive, isSame, numberIn, revisionOf, type Side } from "./side.ts";
 import { type Call, printStep, type Step } from "./steps.ts";
@@ -10,8 +11,9 @@ import type { Both, Unlike } from "./watching/stream-pair.ts";
 import { Watching } from "./watching/watching.ts";
 
 const ALL_KEYS: Fields = { key: Uint8Array.of(0), range_end: Uint8Array.of(0) };
-/** Steps that clear all alarms, leases and keys and compact the store. */
+/** Steps that clear all users, alarms, leases and keys and compact the store. */
 const RESET: readonly Step[] = [
+  ...AUTH_RESET,
   ...[0n, 1n, 2n].flatMap((member) =>
     [1n, 2n, 3n].map((alarm): Step => ({ call: "Alarm", fields: { action: 2n, member, alarm } })),
   ),
@@ -94,8 +96,12 @@ export class Pair {
    * Starts both servers; with `members` above 1, a cluster of that size of each. @throws Error when
    * etcd is not installed or a server does not start.
    */
-  static async start(skein = skeinProgram(), members = 1): Promise<Pair> {
-    const pair = new Pair(await startSides(skein, members));
+  static async start(
+    skein = skeinProgram(),
+    members = 1,
+    tokens: TokenKind = "simple",
+  ): Promise<Pair> {
+    const pair = new Pair(await startSides(skein, members, tokens));
     // The watchers must exist before the first write.
     await pair.#watching.settle(pair.#revisions);
     return pair;

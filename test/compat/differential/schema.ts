@@ -108,11 +108,11 @@ export function print(name: string, bytes: Uint8Array, names = NO_NAMES, indent 
 }
 
 function printValue(type: FieldType, value: bigint | Uint8Array, names: Names): string {
+  if (type === "any") return "set";
   if (value instanceof Uint8Array) {
     if (value.length <= WHOLE_MAX_BYTES) return printBytes(value, WHOLE_MAX_BYTES);
     return `${printBytes(value)}, ${createHash("sha1").update(value).digest("hex")}`;
   }
-  if (type === "any") return "set";
   if (type === "bool") return String(value !== 0n);
   const number = BigInt.asIntN(64, value);
   return (type === "id" ? names.get(number) : undefined) ?? String(number);

@@ -59,6 +59,8 @@ async function removeSteps(
 export function* simplerSteps(step: Step): Iterable<Step> {
   const { damage, ...whole } = step;
   if (damage !== undefined) yield whole;
+  const { viaGateway, ...overGrpc } = step;
+  if (viaGateway) yield overGrpc;
   if (step.member !== undefined && step.member > 0) yield { ...step, member: 0 };
   for (const fields of simplerFields(step.fields)) yield { ...step, fields };
 }

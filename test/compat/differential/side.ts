@@ -2,15 +2,15 @@ import { createHash } from "node:crypto";
 import type { RunningServer } from "../ctl/servers.ts";
 import { parse } from "../errors/proto-writer.ts";
 import { frame, RawClient } from "../errors/raw-client.ts";
+import { Gateway } from "./gateway.ts";
+import { ROOT_LOGIN } from "./programs/auth.ts";
 import { LEASES } from "./programs/values.ts";
 import { encode, NOWHERE, print, type Revisions } from "./schema.ts";
 import { applyDamage, type CallSpec, CALLS, type Step } from "./steps.ts";
-import { Wire, type WireAnswer } from "./wire.ts";
+import { CODE_NONE, Wire, type WireAnswer } from "./wire.ts";
 
 /** gRPC's error for bytes that are no message. The rest of its text depends on the library. */
 const UNMARSHAL = /^(grpc: error unmarshalling request: |grpc: failed to unmarshal [a-z ]+: ).*$/;
-/** The code when there was no gRPC status: the server closed the stream or is gone. */
-const CODE_NONE = -1;
 const CODE_UNAVAILABLE = 14;
 /** Size of the pieces of a snapshot. */
 const SNAPSHOT_PIECE_BYTES = 32 * 1024;
@@ -25,6 +25,12 @@ const SHORT_TTL_S = 100n;
  * before.
  */
 const AGREED_READ = encode("Range", { key: Uint8Array.of(0), count_only: true }, NOWHERE);
+const LOGIN = encode("User", ROOT_LOGIN, NOWHERE);
+/** The tokens of the callers that are not users. */
+export const FIXED_TOKENS: ReadonlyMap<string, string> = new Map([
+  ["anonymous", ""],
+  ["forged", "AAAAAAAAAAAAAAAA.1"],
+]);
 
 /** A server's answer to a step. */
 export interface Answer extends WireAnswer {
@@ -38,6 +44,7 @@ interface Endpoint {
   readonly wire: Wire;
   /** For calls with several requests. */
   readonly client: RawClient;
+  readonly gateway: Gateway;
 }
 
 /**
@@ -47,6 +54,10 @@ interface Endpoint {
 export class Side {
   readonly #endpoints: readonly Endpoint[];
   readonly #names = new Map<bigint, string>();
+  /** The last token that a program obtained for each user. */
+  readonly #tokens = new Map(FIXED_TOKENS);
+  /** Invariant: valid while authentication is enabled, else empty. */
+  #rootToken = "";
   #chosen = 0n;
   #elected = 0n;
 
@@ -58,7 +69,12 @@ export class Side {
   static async connect(servers: readonly RunningServer[]): Promise<Side> {
     const endpoints = servers.map(async (server): Promise<Endpoint> => {
       const wire = await Wire.connect(server.endpoint);
-      return { server, wire, client: new RawClient(server.endpoint) };
+      return {
+        server,
+        wire,
+        client: new RawClient(server.endpoint),
+        gateway: new Gateway(server.endpoint),
+      };
     });
     return new Side(await Promise.all(endpoints));
   }
@@ -73,9 +89,20 @@ export class Side {
     return this.#endpoint(member).wire;
   }
 
+  /** The gateway client of a member. */
+  gatewayOf(member: number): Gateway {
+    return this.#endpoint(member).gateway;
+  }
+
+  /** The token for `Step.caller`; empty when the caller has none. */
+  tokenOf(caller: string | undefined): string {
+    return caller === undefined ? this.#rootToken : (this.#tokens.get(caller) ?? "");
+  }
+
   /** Waits until a member has everything that any member has acknowledged. */
   async catchUp(member: number): Promise<void> {
-    if (this.size > 1) await this.wireOf(member).call(CALLS.Range.path, AGREED_READ);
+    if (this.size === 1) return;
+    await this.wireOf(member).call(CALLS.Range.path, AGREED_READ, { token: this.#rootToken });
   }
 
   /** True when all members still answer. */
@@ -90,7 +117,12 @@ export class Side {
     const all = { ...position, chosen: this.#chosen, elected: this.#elected };
     const request = applyDamage(encode(spec.request, step.fields, all), step.damage);
     const endpoint = this.#endpoint(step.member ?? 0);
-    const answer = await send(endpoint, spec, request);
+    const answer = await send(endpoint, step, request, this.tokenOf(step.caller));
+    if (spec.changesAuth && answer.code === 0) await this.#renewRootToken(endpoint);
+    if (step.call === "Authenticate" && answer.code === 0) {
+      this.#tokens.set(textIn(request, 1), textIn(answer.messages[0]!, 2));
+      await this.#catchUpAll();
+    }
     if (step.call === "LeaseGrant" && answer.code === 0) {
       await this.#granted(endpoint, request, answer);
     }
@@ -102,9 +134,10 @@ export class Side {
 
   /** Prints an answer as lines, which are equal for both sides when the answers agree. */
   describe({ call }: Step, answer: Answer): string[] {
-    const { code, message } = answer;
+    const { code, message, http } = answer;
     const text = message.replace(UNMARSHAL, "$1…");
-    const status = `code ${code}${text === "" ? "" : ` "${text}"`}`;
+    const suffix = http === undefined ? "" : `, HTTP ${http}`;
+    const status = `code ${code}${text === "" ? "" : ` "${text}"`}${suffix}`;
     if (code !== 0 && answer.messages.length === 0) return [status];
     if (call === "Snapshot") return [status, ...describeSnapshot(answer.messages)];
     const spec: CallSpec = CALLS[call];
@@ -121,7 +154,8 @@ export class Side {
   }
 
   async stop(): Promise<void> {
-    const stopped = this.#endpoints.map(({ server, wire, client }) => {
+    const stopped = this.#endpoints.map(({ server, wire, client, gateway }) => {
+      gateway.close();
       client.close();
       wire.close();
       // The members of a cluster are killed, since an orderly stop would first hand over the
@@ -142,6 +176,17 @@ export class Side {
     }
   }
 
+  async #renewRootToken({ wire }: Endpoint): Promise<void> {
+    const { code, messages } = await wire.call(CALLS.Authenticate.path, LOGIN);
+    this.#rootToken = code === 0 ? textIn(messages[0]!, 2) : "";
+    await this.#catchUpAll();
+  }
+
+  /** A member checks tokens against its own state, and a lagging etcd may reject a new one. */
+  async #catchUpAll(): Promise<void> {
+    await Promise.all(this.#endpoints.map((_, member) => this.catchUp(member)));
+  }
+
   #endpoint(member: number): Endpoint {
     return this.#endpoints[member % this.size]!;
   }
@@ -158,19 +203,28 @@ export class Side {
       this.#chosen = id;
     }
     if (numberIn(messages[0]!, 3) >= SHORT_TTL_S) return;
-    await wire.call(CALLS.LeaseRevoke.path, encode("Lease", { id }, NOWHERE));
+    await wire.call(CALLS.LeaseRevoke.path, encode("Lease", { id }, NOWHERE), {
+      token: this.#rootToken,
+    });
   }
 }
 
 function send(
-  { wire, client }: Endpoint,
-  { path, isStream }: CallSpec,
+  { wire, client, gateway }: Endpoint,
+  step: Step,
   request: Uint8Array,
+  token: string,
 ): Promise<WireAnswer> {
-  if (!isStream) return wire.call(path, request);
-  const messages = (parse(request).get(1) ?? []) as Uint8Array[];
+  const { path, isStream }: CallSpec = CALLS[step.call];
+  const messages = isStream ? ((parse(request).get(1) ?? []) as Uint8Array[]) : [request];
+  if (step.viaGateway) return gateway.call(path, messages, { token });
+  if (!isStream) return wire.call(path, request, { token });
   const body = Buffer.concat(messages.map((message) => frame(message)));
-  return client.call({ path, body });
+  return client.call({ path, body, headers: token === "" ? {} : { token } });
+}
+
+function textIn(message: Uint8Array, field: number): string {
+  return new TextDecoder().decode(parse(message).get(field)?.[0] as Uint8Array | undefined);
 }
 
 /** False when the server no longer answers. */
@@ -182,6 +236,7 @@ export function isAlive({ code }: WireAnswer): boolean {
 export function isSame(a: Answer, b: Answer): boolean {
   return (
     a.code === b.code &&
+    a.http === b.http &&
     a.message === b.message &&
     a.messages.length === b.messages.length &&
     a.messages.every((message, at) => Buffer.compare(message, b.messages[at]!) === 0)

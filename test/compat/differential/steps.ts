@@ -8,6 +8,8 @@ export interface CallSpec {
   readonly response: string;
   /** The request is a list of messages, which are sent one after another. */
   readonly isStream?: true;
+  /** Success may invalidate tokens. */
+  readonly changesAuth?: true;
 }
 
 const kv = (name: string, request: string, response = `${name}Response`): CallSpec => ({
@@ -29,6 +31,15 @@ const lock = (name: string, response: string): CallSpec => ({
 const election = (name: string, response: string): CallSpec => ({
   path: `/v3electionpb.Election/${name}`,
   ...{ request: name, response },
+});
+const auth = (name: string, request: string, response = `${name}Response`): CallSpec => ({
+  path: `/etcdserverpb.Auth/${name}`,
+  request,
+  response,
+});
+const authChange = (name: string, request: string): CallSpec => ({
+  ...auth(name, request, "HeaderOnly"),
+  changesAuth: true,
 });
 
 /** All calls that programs can make. */
@@ -58,6 +69,23 @@ export const CALLS = {
   Status: maintenance("Status"),
   Defragment: maintenance("Defragment", "Empty", "HeaderOnly"),
   Snapshot: maintenance("Snapshot"),
+  AuthStatus: auth("AuthStatus", "Empty"),
+  Authenticate: auth("Authenticate", "User"),
+  UserGet: auth("UserGet", "Name", "NamesResponse"),
+  UserList: auth("UserList", "Empty", "NamesResponse"),
+  RoleGet: auth("RoleGet", "Name"),
+  RoleList: auth("RoleList", "Empty", "NamesResponse"),
+  AuthEnable: authChange("AuthEnable", "Empty"),
+  AuthDisable: authChange("AuthDisable", "Empty"),
+  UserAdd: authChange("UserAdd", "UserAdd"),
+  UserDelete: authChange("UserDelete", "Name"),
+  UserChangePassword: authChange("UserChangePassword", "User"),
+  UserGrantRole: authChange("UserGrantRole", "UserRole"),
+  UserRevokeRole: authChange("UserRevokeRole", "UserRole"),
+  RoleAdd: authChange("RoleAdd", "Name"),
+  RoleDelete: authChange("RoleDelete", "Name"),
+  RoleGrantPermission: authChange("RoleGrantPermission", "RoleGrant"),
+  RoleRevokePermission: authChange("RoleRevokePermission", "RoleRevoke"),
 } as const satisfies Readonly<Record<string, CallSpec>>;
 
 /** Name of a call. */
@@ -77,6 +105,13 @@ export interface Step {
   readonly stream?: number;
   /** Index of the member to ask, in a cluster. */
   readonly member?: number;
+  /**
+   * The user whose last token is sent, or `anonymous` or `forged`. Default: root. A Watch call
+   * keeps the caller of its first step.
+   */
+  readonly caller?: string;
+  /** Send the request as JSON. */
+  readonly viaGateway?: true;
   /** A change of the request. Positions are fractions of its encoded length, in [0, 1). */
   readonly damage?: Damage;
 }
@@ -93,10 +128,12 @@ export function applyDamage(bytes: Uint8Array, damage: Damage | undefined): Uint
 }
 
 /** Prints a step on one line. */
-export function printStep({ call, fields, stream, member, damage }: Step): string {
+export function printStep(step: Step): string {
+  const { call, fields, stream, member, damage, caller, viaGateway } = step;
+  const how = `${caller === undefined ? "" : ` as ${caller}`}${viaGateway ? " in JSON" : ""}`;
   const name = stream === undefined ? call : `${call} ${stream} `;
   const asked = member === undefined ? "" : `member ${member + 1}: `;
-  const text = `${asked}${name}${printFields(CALLS[call].request, fields)}`;
+  const text = `${asked}${name}${printFields(CALLS[call].request, fields)}${how}`;
   if (damage === undefined) return text;
   if (damage.kind === "cut") return `${text}, cut to ${damage.keep.toFixed(3)} of its bytes`;
   if (damage.kind === "append") return `${text}, followed by the bytes ${printBytes(damage.bytes)}`;

@@ -3,6 +3,7 @@ import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { type ServerProgram, skeinAt } from "../ctl/servers.ts";
 import { BLOCK_PROGRAMS, type Programs, programsOf } from "./programs/program.ts";
 import { Laboratory } from "./laboratory.ts";
+import { TOKEN_KINDS } from "./members/start.ts";
 import { Pair, printDifference } from "./pair.ts";
 import { printStep, type Step } from "./steps.ts";
 
@@ -26,6 +27,7 @@ interface Tally {
 }
 
 interface Work {
+  readonly seed: number;
   readonly programs: Programs;
   readonly skein: ServerProgram;
   /** Size of each of the two clusters; 1 for single servers. */
@@ -62,7 +64,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const endMs = performance.now() + limitMs;
   const isOver = (): boolean => tally.failed >= FAILURES_MAX || performance.now() >= endMs;
   const skein = skeinAt(argument(args, "--skein") ?? path.join(import.meta.dirname, "../../.."));
-  const work: Work = { skein, programs, members, replay, tally, isOver };
+  const work: Work = { seed, skein, programs, members, replay, tally, isOver };
   let next = from;
   const lane = async (): Promise<void> => {
     while (next <= to && !isOver()) {
@@ -95,7 +97,9 @@ function argument(args: readonly string[], name: string): string | undefined {
  */
 async function runBlock(work: Work, first: number, last: number): Promise<void> {
   const { programs, skein, members, replay, tally, isOver } = work;
-  let pair = await Pair.start(skein, members);
+  const tokens = TOKEN_KINDS[(work.seed + Math.floor(first / BLOCK_PROGRAMS)) % TOKEN_KINDS.length];
+  const startPair = (): Promise<Pair> => Pair.start(skein, members, tokens);
+  let pair = await startPair();
   let pairFirst = first;
   const ran: (readonly Step[])[] = [];
   try {
@@ -117,9 +121,9 @@ async function runBlock(work: Work, first: number, last: number): Promise<void> 
         const lines = [`program ${number} differs:`, ...printDifference(difference)];
         const again = `${replay} --from ${pairFirst} --to ${number}`;
         console.log([...lines, `again: ${again}`].join("\n"));
-        await report(work, number, [...ran, program.slice(0, difference.at + 1)]);
+        await report(startPair, number, [...ran, program.slice(0, difference.at + 1)]);
       }
-      pair = await Pair.start(skein, members);
+      pair = await startPair();
       pairFirst = number + 1;
       ran.length = 0;
     }
@@ -130,11 +134,11 @@ async function runBlock(work: Work, first: number, last: number): Promise<void> 
 }
 
 async function report(
-  { skein, members }: Work,
+  startPair: () => Promise<Pair>,
   number: number,
   programs: readonly (readonly Step[])[],
 ): Promise<void> {
-  const { steps, difference } = await new Laboratory(skein, members).examine(programs);
+  const { steps, difference } = await new Laboratory(startPair).examine(programs);
   if (difference === null) {
     console.log(`program ${number}: the difference did not show again`);
     return;

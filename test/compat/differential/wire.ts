@@ -9,6 +9,16 @@ export interface WireAnswer {
   readonly code: number;
   readonly message: string;
   readonly messages: readonly Uint8Array[];
+  /** For a gateway call: the HTTP status, headers and JSON envelope. */
+  readonly http?: string;
+}
+
+/** The caller's identity, and how long to read. */
+export interface SendOptions {
+  /** The auth token. Default: none. */
+  readonly token?: string;
+  /** Cancel a stream after its first message, and report code 0. */
+  readonly firstOnly?: boolean;
 }
 
 /** A call that stays open for messages in both directions. */
@@ -19,7 +29,9 @@ export interface OpenCall {
 
 const CONNECT_TIMEOUT_MS = 60_000;
 /** A server that does not answer within this time has failed. */
-const ANSWER_TIMEOUT_MS = 60_000;
+export const ANSWER_TIMEOUT_MS = 60_000;
+/** The code when there was no gRPC status: the server closed the stream or is gone. */
+export const CODE_NONE = -1;
 const CODE_DEADLINE = 4;
 const NOT_CONNECTED: CallStatus = { code: 14, message: "not connected", unprocessed: true };
 
@@ -56,25 +68,34 @@ export class Wire {
   }
 
   /** Sends one request and waits for the status, whatever it is. */
-  call(path: string, request: Uint8Array): Promise<WireAnswer> {
+  call(
+    path: string,
+    request: Uint8Array,
+    { token = "", firstOnly = false }: SendOptions = {},
+  ): Promise<WireAnswer> {
     return new Promise((resolve) => {
       const messages: Uint8Array[] = [];
       const onEnd = ({ code, message }: CallStatus): void => {
         clearTimeout(timer);
-        resolve({ code, message, messages });
+        resolve({ code, message, messages: [...messages] });
       };
       const timer = setTimeout(() => {
         call?.abandon();
         onEnd({ code: CODE_DEADLINE, message: "no answer in time", unprocessed: false });
       }, ANSWER_TIMEOUT_MS);
-      const onMessage = (bytes: Uint8Array): void => void messages.push(bytes);
-      const call = this.#start(path, request, { onMessage, onEnd, wantsMore: () => true });
+      const onMessage = (bytes: Uint8Array): void => {
+        messages.push(bytes);
+        if (!firstOnly) return;
+        onEnd({ code: 0, message: "", unprocessed: false });
+        call?.abandon();
+      };
+      const call = this.#start(path, request, { onMessage, onEnd, wantsMore: () => true }, token);
     });
   }
 
   /** Starts a call that stays open. The handler receives its messages and its end. */
-  open(path: string, handler: CallHandler): OpenCall {
-    const call = this.#start(path, null, handler);
+  open(path: string, handler: CallHandler, token = ""): OpenCall {
+    const call = this.#start(path, null, handler, token);
     return {
       send: (request) => call?.send(request),
       close: () => call?.abandon(),
@@ -85,13 +106,19 @@ export class Wire {
     this.#connection.close();
   }
 
-  #start(path: string, message: Uint8Array | null, handler: CallHandler): LiveCall | null {
+  #start(
+    path: string,
+    message: Uint8Array | null,
+    handler: CallHandler,
+    token: string,
+  ): LiveCall | null {
     let methodBlock = this.#blocks.get(path);
     if (methodBlock === undefined) {
       methodBlock = encodeMethodBlock(path, this.#authority, "http");
       this.#blocks.set(path, methodBlock);
     }
-    const how = { methodBlock, extraFields: [], isOpen: message === null, hasBackpressure: false };
+    const extraFields = token === "" ? [] : [["token", token] as const];
+    const how = { methodBlock, extraFields, isOpen: message === null, hasBackpressure: false };
     const call = this.#connection.start({ ...how, message }, handler);
     if (call === null) handler.onEnd(NOT_CONNECTED);
     return call;

@@ -25,7 +25,17 @@ const COMMON = [
   // A small limit, so that events of one revision come in fragments above 640 KiB.
   ...["--max-request-bytes", String(128 * 1024)],
   "--unsafe-no-fsync",
+  "--bcrypt-cost=4",
 ];
+/** The kinds of auth token. */
+export const TOKEN_KINDS = ["simple", "jwt"] as const;
+/** One of `TOKEN_KINDS`. */
+export type TokenKind = (typeof TOKEN_KINDS)[number];
+/** No token expires during a run. Any file serves as an HMAC secret. */
+const TOKEN_FLAGS: Readonly<Record<TokenKind, string>> = {
+  simple: "--auth-token-ttl=36000",
+  jwt: `--auth-token=jwt,sign-method=HS256,ttl=10h,priv-key=${import.meta.filename}`,
+};
 /** A long election timeout, so that the leader does not change because the machine is busy. */
 const PATIENT = ["--election-timeout", "3000"];
 
@@ -34,14 +44,18 @@ const PATIENT = ["--election-timeout", "3000"];
  * into the same state (see `align`). @throws Error when etcd is not installed or a server does not
  * start.
  */
-export async function startSides(skein: ServerProgram, members: number): Promise<Both<Side>> {
+export async function startSides(
+  skein: ServerProgram,
+  members: number,
+  tokens: TokenKind,
+): Promise<Both<Side>> {
   const command = oraclePath("etcd", "3.7");
   if (command === undefined) throw new Error("etcd 3.7 is missing: npm run oracles");
   const oracle = { label: "etcd 3.7.1", command: "env", prefix: [...FRUGAL, command] };
   const start = members === 1 ? startAlone : startCluster;
   const starts = await Promise.allSettled([
-    start(oracle, [...QUIET, ...COMMON], members),
-    start(skein, COMMON, members),
+    start(oracle, [...QUIET, ...COMMON, TOKEN_FLAGS[tokens]], members),
+    start(skein, [...COMMON, TOKEN_FLAGS[tokens]], members),
   ]);
   const sides = starts.flatMap((each) => (each.status === "fulfilled" ? [each.value] : []));
   const [etcd, ours] = sides;

@@ -1,6 +1,7 @@
 import { Prng } from "../../../../src/base/prng.ts";
 import { spread } from "../members/spread.ts";
 import type { Call, Damage, Step } from "../steps.ts";
+import { withAuth } from "./auth.ts";
 import { ACTIVATE, alarmFields, DEACTIVATE, Makers } from "./calls.ts";
 import { ALARMING, drawCall, drawWeights } from "./mix.ts";
 import { Values } from "./values.ts";
@@ -21,6 +22,9 @@ const RAISE_CHANCE = 0.7;
 const RAISED_STEPS_MAX = 12;
 /** Share of the programs that begin with a revision whose events come in fragments. */
 const FRAGMENT_CHANCE = 0.05;
+/** Shares of the programs that enable authentication, and of those that use the gateway. */
+const AUTH_CHANCE = 0.3;
+const GATEWAY_CHANCE = 0.25;
 
 /** Messages that are never damaged, because the effect would show later or not at all. */
 const NEVER_DAMAGED: ReadonlySet<Call> = new Set([
@@ -91,7 +95,17 @@ function generateProgram(
     const isDamaged = values.chance(DAMAGE_CHANCE) && mayBeDamaged;
     program.push(isDamaged ? { ...step, damage: drawDamage(values, call) } : step);
   }
-  return [...program, ...clearing.map(({ step }) => step)];
+  program.push(...clearing.map(({ step }) => step));
+  const all = values.chance(AUTH_CHANCE) ? withAuth(program, values) : program;
+  return values.chance(GATEWAY_CHANCE) ? withGateway(all, values) : all;
+}
+
+/** Sends half of the steps as JSON. RangeStream has no route, and Watch calls stay on gRPC. */
+function withGateway(program: readonly Step[], values: Values): Step[] {
+  return program.map((step) => {
+    const needsGrpc = step.damage !== undefined || ["RangeStream", "Watch"].includes(step.call);
+    return needsGrpc || values.chance(0.5) ? step : { ...step, viaGateway: true };
+  });
 }
 
 /**

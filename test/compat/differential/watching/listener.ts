@@ -11,9 +11,9 @@ export class Listener implements CallHandler {
   readonly #call: OpenCall;
   readonly #onNews: () => void;
 
-  constructor(wire: Wire, onNews: () => void) {
+  constructor(wire: Wire, onNews: () => void, token: string) {
     this.#onNews = onNews;
-    this.#call = wire.open(WATCH_PATH, this);
+    this.#call = wire.open(WATCH_PATH, this, token);
   }
 
   send(request: Uint8Array): void {

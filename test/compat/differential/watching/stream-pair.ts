@@ -30,6 +30,8 @@ interface Watcher {
  */
 export interface StreamOptions {
   readonly member: number;
+  /** As `Step.caller`. */
+  readonly caller?: string | undefined;
   readonly history?: Change[] | null;
 }
 
@@ -70,10 +72,16 @@ export class StreamPair {
   readonly #history: Change[] | null;
 
   /** `onNews` is called when there is something new to compare. */
-  constructor(sides: Both<Side>, onNews: () => void, { member, history = null }: StreamOptions) {
+  constructor(
+    sides: Both<Side>,
+    onNews: () => void,
+    { member, caller, history = null }: StreamOptions,
+  ) {
     this.#sides = sides;
     this.#history = history;
-    const [etcd, skein] = sides.map((side) => new Listener(side.wireOf(member), onNews));
+    const [etcd, skein] = sides.map(
+      (side) => new Listener(side.wireOf(member), onNews, side.tokenOf(caller)),
+    );
     this.#calls = [etcd!, skein!];
   }
 

@@ -72,7 +72,7 @@ export class Watching {
    */
   async say(step: Step, revisions: Revisions): Promise<Unlike | null> {
     const { fields, stream: at = 0, member = 0 } = step;
-    const stream = (this.#streams[at] ??= this.#open({ member }));
+    const stream = (this.#streams[at] ??= this.#open({ member, caller: step.caller }));
     const bytes = encode("Watch", fields, { ...NOWHERE, ...revisions });
     if ("create" in fields) {
       stream.say(bytes, revisions.compacted);
