@@ -150,7 +150,7 @@ async function withServer(
   program: ServerProgram,
   use: (endpoint: string) => Promise<Report>,
 ): Promise<Report> {
-  const server = await startServer(program);
+  const server = await startServer(program, ["--bcrypt-cost=4"]);
   try {
     return await use(server.endpoint);
   } finally {

@@ -14,7 +14,7 @@ import type { Tool } from "./live.ts";
 import { normalise } from "./normalise.ts";
 import { securityScript } from "./security-script.ts";
 import { type ServerProgram, skeinProgram, startServer } from "./servers.ts";
-import { step } from "./step.ts";
+import { type Step, step } from "./step.ts";
 import { identityOf, runTool, skeinctl } from "./suite.ts";
 
 const ETCD = { label: "etcd", command: oraclePath("etcd", "3.7") ?? "", prefix: [] };
@@ -61,11 +61,17 @@ async function serve(t: TestContext, program = SERVER, tokens = "simple") {
   t.after(() => server.kill());
   const connect = (options: Partial<ClientOptions>): Client => {
     const endpoints = [options.tls === undefined ? server.endpoint : tlsAddress];
-    const client = new Client({ endpoints, ...options });
+    const client = new Client({ endpoints, connectTimeoutMs: OPTIONS.timeout, ...options });
     t.after(() => client.close());
     return client;
   };
   return { server, tlsAddress, connect };
+}
+
+/** The tools' default timeouts of 2 s and 5 s are too short for a busy machine. */
+function withLongTimeouts(command: Step): Step {
+  if (command.args.some((arg) => arg.startsWith("--command-timeout"))) return command;
+  return { ...command, args: ["--dial-timeout=50s", "--command-timeout=50s", ...command.args] };
 }
 
 async function untilConnectionError(t: TestContext, client: Client, text: RegExp): Promise<void> {
@@ -85,7 +91,11 @@ test("skeinctl prints what etcdctl prints for auth, users, roles and TLS", OPTIO
     const identity = await identityOf(server, DIR);
     const outputs: string[] = [];
     for (const each of securityScript(tlsAddress)) {
-      const output = normalise(each, await runTool(tool, each, identity, 1), identity);
+      const output = normalise(
+        each,
+        await runTool(tool, withLongTimeouts(each), identity, 1),
+        identity,
+      );
       outputs.push(`${each.args.join(" ")}\n${output}`.replaceAll(tlsAddress, "TLS"));
     }
     await server.kill();
@@ -99,7 +109,12 @@ test("skeinctl prompts twice for a new password, and logs TLS failures", OPTIONS
   const { server, tlsAddress } = await serve(t);
   const identity = await identityOf(server, DIR);
   const run = async (line: string, stdin = ""): Promise<string> => {
-    const { stdout, stderr } = await runTool(skeinctl(), step(line, { stdin }), identity, 0);
+    const { stdout, stderr } = await runTool(
+      skeinctl(),
+      withLongTimeouts(step(line, { stdin })),
+      identity,
+      0,
+    );
     return Buffer.concat([stdout, stderr]).toString();
   };
   assert.match(await run("user add root", "\n"), /Error: empty password/);
@@ -107,7 +122,12 @@ test("skeinctl prompts twice for a new password, and logs TLS failures", OPTIONS
   assert.match(await run("user add root", "p w\np w\n"), /confirmation: \nUser root created/);
   await run("auth enable");
   assert.equal(await run("txn --user=root", "p w\n\n\n\n"), "Password: \nSUCCESS\n");
-  assert.match(await run(`get k --endpoints=https://${tlsAddress}`), /cannot connect.*the CA/);
+  // The command only ends at its timeout, which must leave time for one handshake.
+  let output = "";
+  for (let timeoutMs = 200; timeoutMs < 60_000 && !output.includes("the CA"); timeoutMs *= 4) {
+    output = await run(`get k --endpoints=https://${tlsAddress} --command-timeout=${timeoutMs}ms`);
+  }
+  assert.match(output, /cannot connect.*the CA/);
 });
 
 test("unusable certificates are refused with the name of the file", OPTIONS, () => {
