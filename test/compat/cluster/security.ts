@@ -1,7 +1,7 @@
 /** A cluster of Skein and etcd members with mutual TLS and authentication. */
 import assert from "node:assert/strict";
 import { Client, type ClientOptions, type TlsOptions } from "../../../src/client/index.ts";
-import { TestAuthority } from "../../../src/platform/node/tls/testing/authority.ts";
+import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
 import type { Maker, Process, ProcessCluster, StartOptions } from "./processes.ts";
 import { agree, leaderOf, until } from "./raft-snapshots.ts";
 
