@@ -14,8 +14,24 @@ if (parseInt(process.versions.node, 10) < 24) {
   process.exit(1);
 }
 
-/** In a cgroup below 512 MiB, a smaller heap is worth the more frequent collections. */
-const SEMI_SPACE_MIB = (process.constrainedMemory() || Infinity) < 512 * 1024 * 1024 ? 4 : 16;
+/**
+ * The memory limit in MiB: `--memory-limit`, or else the cgroup's or the machine's. V8 needs it
+ * before the server parses its flags, and the server reports a malformed value.
+ */
+function memoryLimitMib() {
+  const flags = [...process.argv.join("\0").matchAll(/\0--?memory-limit[=\0]([^\0]*)/g)];
+  const text = flags.at(-1)?.[1] ?? process.env.ETCD_MEMORY_LIMIT ?? "";
+  const [, amount, unit = " ", binary] =
+    /^([\d.]+)(?:([KMGT])(I)?)?B?$/.exec(text.toUpperCase()) ?? [];
+  const bytes = Number(amount) * (binary ? 1024 : 1000) ** " KMGT".indexOf(unit);
+  return (bytes || Math.min(process.constrainedMemory() || Infinity, os.totalmem())) / 2 ** 20;
+}
+
+const LIMIT_MIB = memoryLimitMib();
+/** Below the advised minimum (docs/memory.md), staying alive matters more than speed. */
+const IS_TIGHT = LIMIT_MIB < 256;
+/** Below 512 MiB, a smaller heap is worth the more frequent collections. */
+const SEMI_SPACE_MIB = IS_TIGHT ? 1 : LIMIT_MIB < 512 ? 4 : 16;
 
 const HEAP = [
   // Start with a large heap: each step of growth under load costs a full collection.
@@ -30,6 +46,8 @@ const HEAP = [
   ...(parseInt(process.versions.v8, 10) >= 14 ? ["--external-memory-max-growing-factor=1.15"] : []),
   // Its pause is 40 ms, at a moment of V8's choice; an idle server collects by itself, in 20.
   "--no-memory-reducer",
+  // Grow the heap slowly, and skip the mid-tier compiler, which takes 18 MiB under load.
+  ...(IS_TIGHT ? ["--optimize-for-size", "--no-maglev"] : []),
 ];
 
 /**
