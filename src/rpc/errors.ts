@@ -37,7 +37,7 @@ export const WIRE_ERRORS = {
   noSpace: failure(Code.resourceExhausted, "etcdserver: mvcc: database space exceeded"),
   diskFull: failure(
     Code.resourceExhausted,
-    "skein: this member's disk is almost full; free space on it, or write through another member",
+    "skein: this member's disk is almost full; free space on it, or use another member",
   ),
   leaseNotFound: failure(Code.notFound, "etcdserver: requested lease not found"),
   leaseExists: failure(Code.failedPrecondition, "etcdserver: lease already exists"),

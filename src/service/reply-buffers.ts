@@ -21,7 +21,7 @@ export class ReplyBuffers {
     this.memory = budget.account("replyBuffers");
   }
 
-  /** Wraps a message of `totalBytes`. The caller must expect `view` to be closed at a compaction. */
+  /** Wraps a message of `totalBytes`. From now on a compaction may close `view`. */
   wrap(source: ByteSource, totalBytes: number, view: ReadView): ByteSource {
     const buffered = new BufferedSource(this, source, totalBytes, view);
     view.onCompactionWaiting = () => buffered.startBuffering();

@@ -36,7 +36,7 @@ const NO_SPACE = { ok: false, code: 8, text: "etcdserver: mvcc: database space e
 const DISK_FULL = {
   ok: false,
   code: 8,
-  text: "skein: this member's disk is almost full; free space on it, or write through another member",
+  text: "skein: this member's disk is almost full; free space on it, or use another member",
 };
 const CORRUPT = { ok: false, code: 15, text: "etcdserver: corrupt cluster" };
 const EVERYTHING = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };

@@ -202,7 +202,7 @@ for (const method of ["KV/Range", "KV/RangeStream"]) {
   });
 
   for (const pauseMs of [0, 60_000]) {
-    test(`${method}: a reader paused for ${pauseMs} ms delays no compaction, and no message is cut`, () => {
+    test(`${method}: a reader paused for ${pauseMs} ms delays no compaction`, () => {
       const memory = new MemoryBudget();
       const world = worldWith(60, memory);
       const slow = world.range(method);
@@ -322,4 +322,22 @@ test("no event-loop iteration passes over all the keys that are absent at the re
   }
   const texts = calls.slice(1).map(([, callId]) => Buffer.from(world.reader(callId).bytes));
   for (const text of texts) for (const key of there) assert.ok(text.includes(key), key);
+});
+
+test("concurrent gets of large values share the memory that saves reading them again", (t) => {
+  const world = new World(0, new MemoryBudget(Infinity, { rangeValues: 3 * 2 ** 20 }));
+  const value = Uint8Array.from({ length: 600_000 }, (_, i) => i % 251);
+  const put = encodePutRequestToBytes({ ...createPutRequest(), key: utf8("a"), value });
+  world.settle(world.call("KV/Put", put));
+  // Otherwise a single value is sent at once.
+  world.sink.isUnderMemoryPressure = () => true;
+  const reads = t.mock.method(world.member.replica.store, "readKeyValue");
+  const calls = Array.from({ length: 10 }, () => world.range("KV/Range", { rangeEnd: utf8("") }));
+  while (calls.some((callId) => world.settle(callId).end === null)) {
+    for (const callId of calls) world.sink.take(callId, 8192);
+  }
+  for (const callId of calls)
+    assert.ok(Buffer.from(world.reader(callId).bytes).includes(Buffer.from(value)));
+  // A reply has 74 pieces. Each refill of its buffer looks the value up twice.
+  assert.ok(reads.mock.callCount() <= 15 * calls.length, `${reads.mock.callCount()} reads`);
 });

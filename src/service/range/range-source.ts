@@ -18,6 +18,11 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
  */
 const KEPT_ENTRY_BYTES_LEAST = 64 * 1024;
 /**
+ * Beside other replies, one buffers at most this fraction of the account's free memory at a time.
+ * If the first replies took it all, the others would read their value from disk for every frame.
+ */
+const KEPT_FREE_FRACTION = 1 / 8;
+/**
  * Keys absent at the revision that a reply skips before it yields. Only about 50 µs of work,
  * because a connection may have many such replies.
  */
@@ -374,14 +379,19 @@ export class RangeSource implements ByteSource {
     return end;
   }
 
-  #keepRest(bytes: number): void {
-    if (!this.#options.keptEntries.tryTake(bytes)) return;
+  #keepRest(restBytes: number): void {
+    const { keptEntries } = this.#options;
+    const { usedBytes, limitBytes } = keptEntries;
+    const shareBytes = Math.floor((limitBytes - usedBytes) * KEPT_FREE_FRACTION);
+    const bytes = usedBytes === 0 ? restBytes : Math.min(restBytes, shareBytes);
+    if (bytes < KEPT_ENTRY_BYTES_LEAST) return;
+    keptEntries.take(bytes);
     const rest = new Uint8Array(bytes);
     this.#part.open(rest, 0, bytes, this.#partAt);
     this.#options.feed.write(this.#part);
     this.#setFixed(rest);
     this.#keptBytes = bytes;
-    this.#partAt = 0;
+    this.#partAt = bytes === restBytes ? 0 : this.#partAt + bytes;
   }
 }
 
