@@ -16,6 +16,11 @@ export interface LongSuiteEntry {
 
 /** Every suite by name. CI starts them in this order, so the longest come first. */
 export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
+  flags: {
+    module: "test/compat/flags/suite.ts",
+    what: "every flag with extreme values, as flag, variable and YAML, beside etcd",
+    inCi: true,
+  },
   "etcd-suites": {
     module: "test/compat/etcd-suites/suite.ts",
     what: "etcd's own e2e and common tests; --only REGEX, --jobs N, --etcd, --record",

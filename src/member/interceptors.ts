@@ -3,9 +3,10 @@ import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import { StartError } from "../replica/start-error.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
+import { SlowCalls } from "../rpc/slow-calls.ts";
 
 /**
- * Loads and registers the rate limiter and the audit log, each only if it is configured. Resolves
+ * Registers the interceptors. The optional ones are loaded only if configured. Resolves
  * with the function that closes them.
  * @throws StartError, by rejection, if the audit log cannot be opened.
  */
@@ -14,6 +15,7 @@ export async function installInterceptors(
   platform: ProcessPlatform,
   dispatcher: Dispatcher,
 ): Promise<() => Promise<void>> {
+  dispatcher.intercept(new SlowCalls(platform, config.warningUnaryRequestDurationMs));
   if (config.rateLimitPerAddress > 0 || config.rateLimitPerUser > 0) {
     const { RateLimiter } = await import("../rpc/rate-limiter.ts");
     dispatcher.intercept(new RateLimiter(config, platform));

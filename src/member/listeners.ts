@@ -1,6 +1,7 @@
 import type { Address, ByteSocket, Listener, Network } from "../platform/network.ts";
-import { httpUrl, isSecure, type MemberUrl } from "../replica/config.ts";
+import { httpUrl, isSecure, type MemberConfig, type MemberUrl } from "../replica/config.ts";
 import { StartError } from "../replica/start-error.ts";
+import type { Logger } from "../platform/logger.ts";
 
 /** The purpose of a listener, as in the name of its flag `--listen-KIND-urls`. */
 export type ListenerKind = "client" | "client-http" | "metrics" | "peer";
@@ -85,4 +86,22 @@ function listenError(kind: ListenerKind, url: string, error: Error): StartError 
   const flags = kind in ADVERTISE_FLAGS ? `${flag} and ${ADVERTISE_FLAGS[kind]}` : flag;
   const remedy = `Stop that process, or choose other ports with ${flags}.`;
   return new StartError(`${url} is taken by another process`, remedy, error);
+}
+
+/** Logs etcd's line for each client listener. `clientUrls` are --listen-client-urls as bound. */
+export function logClientListeners(
+  logger: Logger,
+  config: MemberConfig,
+  clientUrls: readonly string[],
+): void {
+  const log = (url: string, traffic: string): void => {
+    const how = /^(https|unixs):/.test(url)
+      ? "securely"
+      : "insecurely; this is strongly discouraged!";
+    const address = url.replace(/^\w+:(\/\/)?/, "");
+    logger.log("info", `serving client traffic ${how}`, { traffic, address });
+  };
+  const isSplit = config.listenClientHttpUrls.length > 0;
+  for (const url of clientUrls) log(url, isSplit ? "grpc" : "grpc+http");
+  for (const url of config.listenClientHttpUrls) log(url.text, "http");
 }

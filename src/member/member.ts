@@ -11,13 +11,18 @@ import type { MemberConfig } from "../replica/config.ts";
 import { checkBeforeServing } from "../replica/corruption/initial-check.ts";
 import { faultFields } from "../replica/disk-fault.ts";
 import type { ReplicaTuning } from "../replica/replica.ts";
-import { learnersError, type StartError, UnknownClusterError } from "../replica/start-error.ts";
+import {
+  learnersError,
+  RemovedError,
+  type StartError,
+  UnknownClusterError,
+} from "../replica/start-error.ts";
 import { prepareDirectories } from "../replica/storage/directories.ts";
 import { Dispatcher } from "../rpc/dispatcher.ts";
 import { FrontEnds } from "./front-ends.ts";
 import { guardedPlatform } from "./guarded-platform.ts";
 import { installInterceptors } from "./interceptors.ts";
-import { Listeners } from "./listeners.ts";
+import { Listeners, logClientListeners } from "./listeners.ts";
 import { ReplicaHost } from "./replica-host.ts";
 import { StartWaits } from "./start-waits.ts";
 import { MemberTls } from "./tls-network.ts";
@@ -160,6 +165,7 @@ class RunningMember implements Member {
       "member-id": this.#host.replica.start.memberId.toString(16),
       "listen-client-urls": this.clientUrls,
     });
+    logClientListeners(this.#platform.logger, this.#config, this.clientUrls);
   }
 
   close(): Promise<void> {
@@ -302,10 +308,13 @@ class RunningMember implements Member {
     this.#fatal = error;
     this.abort(error);
     this.#host.fail();
-    this.#platform.logger.log("error", "member stops after a fatal fault", {
-      error: error.message,
-      ...faultFields(error),
-    });
+    const { logger } = this.#platform;
+    if (error instanceof RemovedError) {
+      logger.log("warn", "data-dir used by this member must be removed", { error: error.message });
+    } else {
+      const fields = { error: error.message, ...faultFields(error) };
+      logger.log("error", "member stops after a fatal fault", fields);
+    }
     // Deferred, so that the failed operation unwinds first.
     this.#platform.clock.defer(() => void this.close());
   }

@@ -181,8 +181,8 @@ export class ReplicaHost {
       this.run();
       // Do not wait for a leader: the quorum may be gone, and serializable reads need none.
       if (this.#isServing) this.serve();
-      const index = this.replica.group.appliedIndex;
-      this.#options.platform.logger.log("info", "installed a Raft snapshot", { index });
+      const fields = { "incoming-leader-snapshot-index": this.replica.group.appliedIndex };
+      this.#options.platform.logger.log("info", "applied snapshot", fields);
     });
   }
 

@@ -47,7 +47,7 @@ export interface FeatureGates {
 /**
  * The whole configuration of a member, already validated: `startMember` checks nothing again. Each
  * field has the setting of the etcd flag of that name; a 0 that stands for a default is already
- * replaced. Flags that have no effect yet have no field.
+ * replaced. Flags that have no effect have no field.
  */
 export interface MemberConfig {
   readonly name: string;
@@ -153,6 +153,10 @@ export interface MemberConfig {
   /** The connection is closed if a ping is unanswered for this long; 0 is gRPC's default. */
   readonly grpcKeepaliveTimeoutMs: number;
   readonly watchProgressNotifyIntervalMs: number;
+  /** Work on the store that takes longer is logged. */
+  readonly warningApplyDurationMs: number;
+  /** A unary call that takes longer is logged. */
+  readonly warningUnaryRequestDurationMs: number;
 
   readonly featureGates: FeatureGates;
 }
@@ -278,6 +282,8 @@ const DEFAULT_BEHAVIOUR = {
   grpcKeepaliveIntervalMs: 7_200_000,
   grpcKeepaliveTimeoutMs: 20_000,
   watchProgressNotifyIntervalMs: 600_000,
+  warningApplyDurationMs: 100,
+  warningUnaryRequestDurationMs: 300,
   hasExtensiveMetrics: false,
   featureGates: DEFAULT_FEATURE_GATES,
 } as const satisfies Partial<MemberConfig>;

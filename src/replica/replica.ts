@@ -43,6 +43,7 @@ import type { TokenProvider } from "../service/auth/authenticator.ts";
 import { pollMembers } from "../service/settings/member-reports.ts";
 import { lastSettingsIndex } from "../state/apply/settings-entries.ts";
 import { readSettings } from "../storage/schema/settings.ts";
+import { membershipLog } from "./membership-log.ts";
 
 /** What a replica reports to its process. */
 export interface ReplicaEvents {
@@ -372,7 +373,7 @@ export class Replica {
       authorizer: this.#authorizer,
       results: service.results,
       events: this.#applyEvents(),
-      times: requestMetrics(this.#platform, service),
+      times: requestMetrics(this.#platform, service, this.#config.warningApplyDurationMs),
       learnersMax: this.#config.maxLearners,
       applyConfChange: (change) => this.group.applyConfChange(change),
     });
@@ -381,7 +382,8 @@ export class Replica {
   /** The side effects of applied entries. */
   #applyEvents(): ApplyEvents {
     const { storage, membership, service } = this;
-    const { metrics } = this.#platform;
+    const { metrics, logger } = this.#platform;
+    const logChanges = membershipLog(logger, membership, this.start);
     return {
       ...leaseEvents({ metrics, config: this.#config, membership, service }),
       onCompaction: () => storage.compact(),
@@ -390,6 +392,7 @@ export class Replica {
         if (storage.isReplayed) service.noSpace.raise();
       },
       onClusterChange: () => {
+        logChanges();
         this.#peers.changed();
         storage.clusterChanged();
         this.#events.onClusterChange();

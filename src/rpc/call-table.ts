@@ -106,15 +106,18 @@ export class CallTable implements ReplySink {
   reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const call = this.find(callId);
     if (call === null) return;
+    call.responseBytes = end - start;
     this.#replying(call, bytes, start, end);
     this.#end(call, Code.ok, "").reply(callId, bytes, start, end);
   }
 
   replyFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
-    const frontEnd = this.#frontEnd(callId);
-    if (frontEnd === null) return source.release();
-    const tapped = this.interceptors.length === 0 ? source : this.#tap(callId, totalBytes, source);
-    frontEnd.replyFrom(callId, totalBytes, this.#track(callId, totalBytes, tapped));
+    const call = this.find(callId);
+    if (call === null) return source.release();
+    call.responseBytes = totalBytes;
+    const isTapped = this.interceptors.some((each) => each.replying !== undefined);
+    const tapped = isTapped ? this.#tap(callId, totalBytes, source) : source;
+    call.frontEnd!.replyFrom(callId, totalBytes, this.#track(callId, totalBytes, tapped));
   }
 
   send(callId: CallId, bytes: Uint8Array, start: number, end: number): boolean {

@@ -45,6 +45,10 @@ export class Call {
   handler: Handler | null = null;
   /** Monotonic ms; 0 when there is no deadline. */
   deadlineMs = 0;
+  /** For `SlowCalls`: when the request arrived, in monotonic ms, or -1; and the message sizes. */
+  receivedMs = -1;
+  requestBytes = 0;
+  responseBytes = 0;
   /** Links of `Deadlines`. */
   earlier: Call | null = null;
   later: Call | null = null;

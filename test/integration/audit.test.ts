@@ -67,7 +67,10 @@ test("the examples of the audit log and of log rotation", () =>
     assert.equal(stable(fs.readFileSync(`${dir}/audit.log`, "utf8")), stable(expected));
     assert.equal(fs.statSync(`${dir}/audit.log`).mode & 0o777, 0o600);
     assert.equal(fs.globSync(`${dir}/skein-*.log`).length, 1);
-    assert.equal(parseLines(fs.readFileSync(`${dir}/skein.log`, "utf8")).at(-1)!["msg"], "closed");
+    assert.equal(
+      parseLines(fs.readFileSync(`${dir}/skein.log`, "utf8")).at(-1)!["msg"],
+      "closed etcd server",
+    );
   }));
 
 test("a pipe needs a reader, but a stalled one blocks neither writes nor shutdown", () =>

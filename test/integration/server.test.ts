@@ -21,14 +21,10 @@ for (const signal of ["SIGTERM", "SIGINT"] as const) {
   test(`${signal} stops it well, and it dies by that signal`, async () => {
     await withTempDir(async (dir) => {
       const url = `http://127.0.0.1:${await freePort()}`;
-      const server = spawnServer([
-        "--data-dir",
-        dir,
-        "--listen-client-urls",
-        url,
-        "--listen-peer-urls",
-        ANY_PORT_URL,
-      ]);
+      const server = spawnServer(
+        ["--data-dir", dir, "--listen-client-urls", url, "--listen-peer-urls", ANY_PORT_URL],
+        { npm_lifecycle_event: "start" },
+      );
       try {
         await server.saw(/Try in another terminal/);
         assert.match(server.stdout, new RegExp(`clients {2}${url}\n`));
@@ -38,7 +34,7 @@ for (const signal of ["SIGTERM", "SIGINT"] as const) {
         assert.equal(await finish(server), signal);
         assert.match(server.stderr, /"ready to serve client requests"/);
         assert.match(server.stderr, /"received signal; shutting down"/);
-        assert.equal(lastWords(server)["msg"], "closed");
+        assert.equal(lastWords(server)["msg"], "closed etcd server");
       } finally {
         server.kill("SIGKILL");
       }
@@ -172,7 +168,7 @@ test("a configuration file starts a member", async () => {
     writeFileSync(file, `${lines.join("\n")}\nadvertise-client-urls: ${url}\n`);
     const program = spawnServer(["--config-file", file]);
     try {
-      await program.saw(/Skein \S+ runs as member "from-file"/);
+      await program.saw(/"name":"from-file".*ready to serve client requests/s);
     } finally {
       program.kill("SIGKILL");
       await program.exited;

@@ -43,7 +43,8 @@ export function parseInt64(text: string, base: number, quoted: string): Parsed<b
 
 /** strconv.ParseUint with 64 bits. */
 export function parseUint64(text: string, base: number, quoted: string): Parsed<bigint> {
-  const value = digitsToBigInt(text, base);
+  const split = splitBase(text, base);
+  const value = digitsToBigInt(split.digits, split.base);
   if (value === null) return { error: `strconv.ParseUint: parsing ${quoted}: invalid syntax` };
   if (value > UINT64_MAX) {
     return { error: `strconv.ParseUint: parsing ${quoted}: value out of range` };

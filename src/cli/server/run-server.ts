@@ -1,4 +1,3 @@
-import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { startMember } from "../../member/member.ts";
 import { RemovedError } from "../../replica/start-error.ts";
@@ -18,6 +17,7 @@ import {
 } from "./signals.ts";
 import { explainFault, explainStartFailure } from "./start-failure.ts";
 import { ownVersion } from "./versions.ts";
+import { startFields } from "./start-line.ts";
 
 /** A complete configuration of the program. */
 export interface ServerSettings {
@@ -32,12 +32,15 @@ const EXIT_FAILURE = 1;
 /** Exit code after an internal error; the same as Go's after a panic. */
 const EXIT_CRASH = 2;
 
+/** A terminal alone does not show that a person reads along: `docker run -t` has one too. */
+const IS_NPM_START = process.env["npm_lifecycle_event"] === "start";
+
 /**
  * Makes the program's logger. If its outputs cannot be opened, that is logged to standard error,
  * and the process ends.
  */
 export async function openLog(log: LogSettings): Promise<NodeLogger> {
-  const isTerminal = log.format === "auto" && process.stderr.isTTY;
+  const isTerminal = log.format === "auto" && IS_NPM_START && process.stderr.isTTY;
   const format = isTerminal || log.format === "console" ? "console" : "json";
   try {
     return createNodeLogger({ ...log, format });
@@ -71,16 +74,7 @@ export async function runServer(
     process.exit(fault === null ? EXIT_CRASH : EXIT_FAILURE);
   });
   for (const note of notes) logger.log(note.level, note.message, note.fields);
-  logger.log("info", "starting Skein", {
-    version: ownVersion(),
-    "etcd-version": EMULATED_VERSION,
-    "node-version": process.version,
-    name: config.name,
-    "data-dir": config.dataDir,
-    "wal-dir": config.walDir,
-    "listen-client-urls": config.listenClientUrls.map((url) => url.text),
-    "advertise-client-urls": config.advertiseClientUrls.map((url) => url.text),
-  });
+  logger.log("info", "starting an etcd server", startFields(config));
   const platform = newPlatform(logger);
   const limitBytes = config.memoryLimitBytes || platform.memoryLimitBytes;
   logMemoryBudget(logger, limitBytes);
@@ -96,7 +90,8 @@ export async function runServer(
     exitWithSignal(member);
     return;
   }
-  if (!log.outputs.includes("stdout")) {
+  // Containers merge stdout and stderr, where a banner would break a JSON log.
+  if ((IS_NPM_START || log.format === "console") && !log.outputs.includes("stdout")) {
     const fromNpm = process.env["npm_lifecycle_event"] !== undefined;
     const { clientUrls } = member;
     process.stdout.write(bannerText({ version: ownVersion(), config, clientUrls, fromNpm }));
@@ -106,17 +101,16 @@ export async function runServer(
   if (typeof end !== "string") {
     restoreDefaultSignals();
     const { message, remedy } = explainStartFailure(end ?? "closed");
-    logger.fatal("the member stopped", {
-      error: message,
-      remedy: remedy === "" ? undefined : remedy,
-    });
+    const fields = { error: message, remedy: remedy || undefined };
+    if (end instanceof RemovedError) logger.log("warn", "the member stopped", fields);
+    else logger.fatal("the member stopped", fields);
     await logger.close();
     // A removed member exits with 0, so that a supervisor does not restart it.
     process.exit(end instanceof RemovedError ? 0 : EXIT_FAILURE);
   }
   logger.log("info", "received signal; shutting down", { signal: signalText(end) });
   await member.close();
-  logger.log("info", "closed", {});
+  logger.log("info", "closed etcd server", { name: config.name, "data-dir": config.dataDir });
   platform.close();
   await logger.close();
   exitWithSignal(end);

@@ -14,6 +14,7 @@ import { SnapshotPost, type OutgoingSnapshot } from "./snapshot-post.ts";
 import { StreamDialer, StreamKind } from "./stream-dialer.ts";
 import type { Writes } from "../../platform/sched/transfer-throttle.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
+import { humanBytes } from "../../base/units.ts";
 
 /** The interval of stream heartbeats: a third of the receiver's idle timeout. */
 const HEARTBEAT_MS = 5000 / 3;
@@ -215,11 +216,21 @@ export class Peer {
     const sent = this.series?.sent;
     const beganMs = clock.monotonicMs();
     sent?.snapshotBegan();
+    const { logger } = this.#options;
+    const fields = {
+      "snapshot-index": database.snapshot.metadata.index,
+      "remote-peer-id": id.toString(16),
+      bytes: database.totalBytes,
+      size: humanBytes(database.totalBytes),
+    };
+    logger.log("info", "sending database snapshot", fields);
     const onDone = (isDelivered: boolean): void => {
       this.#snapshot = null;
       sent?.snapshotEnded(isDelivered, clock.monotonicMs() - beganMs);
       if (isDelivered) sent?.bytes.add(database.totalBytes);
       else urls.failed(url);
+      if (isDelivered) logger.log("info", "sent database snapshot", fields);
+      else logger.log("warn", "failed to send database snapshot", fields);
       events.onSnapshotDone(id, isDelivered);
     };
     this.#snapshot = new SnapshotPost({ ...this.#options, urls, message, database, onDone });

@@ -31,8 +31,9 @@ test("a line has etcd's keys, the fields, and 64-bit numbers as text", async () 
   const [line] = await written({}, (logger) => {
     logger.with({ group: "a" }).log("warn", "slow", { tookMs: 3, id: 1n << 63n, urls: ["x"] });
   });
-  const { ts, ...rest } = JSON.parse(line!) as Record<string, unknown>;
+  const { ts, caller, ...rest } = JSON.parse(line!) as Record<string, unknown>;
   assert.match(String(ts), /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}(Z|[+-]\d{4})$/);
+  assert.match(String(caller), /^node\/logger\.test\.ts:\d+$/);
   assert.deepEqual(rest, {
     level: "warn",
     msg: "slow",

@@ -1,3 +1,4 @@
+import { getCallSites } from "node:util";
 import pino from "pino";
 import type { LogRotation } from "../log-file.ts";
 import type { LogFields, Logger, LogLevel } from "../logger.ts";
@@ -28,7 +29,7 @@ export interface NodeLogger extends Logger {
 const PINO_LEVELS: Readonly<Record<string, string>> = { dpanic: "fatal", panic: "fatal" };
 
 /**
- * Makes a logger that writes with pino, and with etcd's keys: level, ts, msg, then the fields.
+ * Makes a logger that writes with pino, and with etcd's keys: level, ts, caller, msg, and the fields.
  * Writing never blocks; when an output takes nothing and 4 MiB are queued, lines are lost.
  * @throws Error when a file cannot be opened.
  */
@@ -64,7 +65,7 @@ class PinoLogger implements NodeLogger {
 
   log(level: LogLevel, message: string, fields: LogFields = {}): void {
     if (!this.enabled(level) || !this.#sampler.admits(level, message, Date.now())) return;
-    this.#pino[level](writable(fields), message);
+    this.#pino[level]({ caller: caller(), ...writable(fields) }, message);
   }
 
   with(fields: LogFields): Logger {
@@ -72,7 +73,7 @@ class PinoLogger implements NodeLogger {
   }
 
   fatal(message: string, fields: LogFields = {}): void {
-    this.#pino.fatal(writable(fields), message);
+    this.#pino.fatal({ caller: caller(), ...writable(fields) }, message);
   }
 
   close(): Promise<void> {
@@ -82,6 +83,12 @@ class PinoLogger implements NodeLogger {
   flush(): void {
     this.#sinks.flush();
   }
+}
+
+/** The place that called the logger, in zap's form: `folder/file.ts:line`. */
+function caller(): string {
+  const site = getCallSites(3).at(-1)!;
+  return `${site.scriptName.split("/").slice(-2).join("/")}:${site.lineNumber}`;
 }
 
 /** Converts bigints to decimal strings, because JSON numbers cannot hold 64 bits exactly. */
@@ -118,7 +125,7 @@ function consoleLine(line: string): string {
   } catch {
     return line;
   }
-  const { level, ts, msg, ...fields } = record;
+  const { level, ts, msg, caller: _caller, ...fields } = record;
   const head = `${String(ts)}\t${String(level)}\t${String(msg)}`;
   const isEmpty = Object.keys(fields).length === 0;
   return isEmpty ? `${head}\n` : `${head}\t${JSON.stringify(fields)}\n`;

@@ -29,14 +29,19 @@ export class CorruptionMonitor {
 
   constructor(options: CorruptionMonitorOptions) {
     this.#options = options;
-    const { clock } = options.platform;
+    const { clock, logger } = options.platform;
     const { corruptCheckTimeMs, compactHashCheckTimeMs, featureGates } = options.config;
     if (corruptCheckTimeMs > 0) {
       this.#checks.push(new PeriodicTask(clock, corruptCheckTimeMs, (done) => this.#compare(done)));
     }
     if (featureGates.CompactHashCheck) {
       const begin = (done: () => void): void => {
-        this.#compareCompactions(this.#options.service().hashes.compacted(), done);
+        this.#compareCompactions(this.#options.service().hashes.compacted(), () => {
+          logger.log("info", "finished compaction hash check", {
+            "agreed-revision": this.#agreedRevision,
+          });
+          done();
+        });
       };
       this.#checks.push(new PeriodicTask(clock, compactHashCheckTimeMs, begin));
     }

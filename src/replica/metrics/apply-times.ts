@@ -15,6 +15,8 @@ export interface ApplyTimesOptions {
   readonly proposedMs: (requestId: number) => number;
   /** Called once per kind and outcome. `kind` is the field name in InternalRaftRequest. */
   readonly observerOf: (kind: string, isSuccess: boolean) => AppliedEntries;
+  /** Gets each batch that took longer than `thresholdMs`, with its entries as in `put:3 txn:1`. */
+  readonly slow?: { readonly thresholdMs: number; report(tookMs: number, entries: string): void };
 }
 
 /** Each kind has four slots: remote and local entries, each succeeded or failed. */
@@ -64,11 +66,24 @@ export class ApplyTimes implements ApplyObserver {
     const slots = this.#kinds.length * SLOTS_PER_KIND;
     let entries = 0;
     for (let slot = 0; slot < slots; slot += 1) entries += this.#counts[slot];
+    const { slow } = this.#options;
+    if (entries > 0 && slow !== undefined && this.#spentMs > slow.thresholdMs) {
+      slow.report(this.#spentMs, this.#describeBatch());
+    }
     for (let slot = 0; slot < slots; slot += 1) {
       if (this.#counts[slot] > 0) this.#report(slot, this.#spentMs / entries, nowMs);
     }
     this.#spentMs = 0;
     this.#oldestMs = Number.POSITIVE_INFINITY;
+  }
+
+  #describeBatch(): string {
+    const parts = this.#kinds.flatMap((kind, at) => {
+      const slots = this.#counts.subarray(at * SLOTS_PER_KIND, (at + 1) * SLOTS_PER_KIND);
+      const count = slots.reduce((sum, each) => sum + each);
+      return count === 0 ? [] : [`${kind}:${count}`];
+    });
+    return parts.join(" ");
   }
 
   #count(firstSlot: number, requestId: number): void {

@@ -4,15 +4,21 @@ import type { ReadObserver } from "../../service/kv/read-times.ts";
 import type { Service } from "../../service/service.ts";
 import { ApplyTimes } from "./apply-times.ts";
 import { exponentialBuckets } from "./disk-metrics.ts";
+import { durationText } from "../../base/units.ts";
 
 /** Bounds for work in memory: 0.1 ms to 52 s. */
 const WORK_BUCKETS = exponentialBuckets(0.0001, 2, 20);
 
 /**
  * Registers the histograms of requests, and connects those of reads to `service`. Returns what the
- * applier reports to. What exactly is timed is in docs/metrics.md.
+ * applier reports to. What exactly is timed is in docs/metrics.md. Work on the store that takes
+ * longer than `thresholdMs` is also logged.
  */
-export function requestMetrics({ metrics, clock }: Platform, service: Service): ApplyTimes {
+export function requestMetrics(
+  { metrics, clock, logger }: Platform,
+  service: Service,
+  thresholdMs: number,
+): ApplyTimes {
   const requests = metrics.histograms({
     name: "etcd_server_request_duration_seconds",
     help: "Seconds until a request had its answer; those answered together count as the oldest.",
@@ -31,13 +37,31 @@ export function requestMetrics({ metrics, clock }: Platform, service: Service): 
     labels: ["op", "success", "version"],
     buckets: WORK_BUCKETS,
   });
+  const report = (tookMs: number, request: string, prefix = ""): void =>
+    logger.log("warn", "apply request took too long", {
+      took: durationText(tookMs),
+      "expected-duration": durationText(thresholdMs),
+      prefix,
+      request,
+    });
+  const checkReads = (kind: string, tookMs: number, count: number): void => {
+    if (tookMs > thresholdMs) report(tookMs, `${kind}:${count}`, `read-only ${kind} `);
+  };
+  const observeRanges = byOutcome(ranges);
   service.rangeTimes.observer = {
-    worked: byOutcome(ranges),
+    worked: (isSuccess, eachMs, count) => {
+      observeRanges(isSuccess, eachMs, count);
+      checkReads("range", eachMs * count, count);
+    },
     answered: byOutcome(requests, "Range"),
   };
-  service.txnTimes.observer = { worked: () => {}, answered: byOutcome(requests, "ReadonlyTxn") };
+  service.txnTimes.observer = {
+    worked: (_isSuccess, eachMs, count) => checkReads("txn", eachMs * count, count),
+    answered: byOutcome(requests, "ReadonlyTxn"),
+  };
   return new ApplyTimes({
     clock,
+    slow: { thresholdMs, report },
     proposedMs: (requestId) => service.proposer.proposedMs(requestId),
     observerOf: (kind, isSuccess) => {
       const name = kind.charAt(0).toUpperCase() + kind.slice(1);

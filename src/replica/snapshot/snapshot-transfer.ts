@@ -109,6 +109,11 @@ export class SnapshotTransfer {
     }
     const { index, confState } = metadata;
     const hardState = group().hardStateAt(term, index);
+    logger.log("info", "applying snapshot", {
+      "current-applied-index": storage.committer.applied.index,
+      "incoming-leader-snapshot-index": index,
+      "incoming-leader-snapshot-term": metadata.term,
+    });
     this.#isInstalling = true;
     onBegin();
     const next = (step: () => void) => (error: Error | null) => {
@@ -121,7 +126,10 @@ export class SnapshotTransfer {
       wal.flush();
       this.#whenDurable(ticket, () => {
         wal.save(hardState, []);
-        logger.log("info", "saved a Raft snapshot from the leader", { index });
+        logger.log("info", "received and saved database snapshot", {
+          "remote-snapshot-sender-id": message.from.toString(16),
+          "incoming-snapshot-index": index,
+        });
         onReplaced();
       });
     });

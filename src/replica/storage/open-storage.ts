@@ -204,7 +204,8 @@ function newestSnapshot(
       if (consistentIndex >= newest.index) return newest;
       throw new StartError(
         `database file (${path} index ${consistentIndex}) does not match with snapshot ` +
-          `(index ${newest.index})`,
+          `(index ${newest.index}): ` +
+          "failed to find database snapshot file (snap: snapshot file doesn't exist)",
         "The database is older than its log: put the right one back, or restore from a snapshot.",
       );
     },

@@ -24,6 +24,7 @@ import type { OpenedStorage } from "./open-storage.ts";
 import { logQuota } from "./quota-log.ts";
 import { SNAPSHOT_BYTES, Snapshotter } from "./snapshotter.ts";
 import { StorageVersionMark } from "./version-mark.ts";
+import { loggedCompaction, loggedDefragmentation, sizeFields } from "./maintenance-log.ts";
 
 /**
  * Steps of cleaning (backend, index, old segments) in one tick: 20 MB/s with ten ticks a second.
@@ -135,12 +136,12 @@ export class ReplicaStorage {
       ...{ clock, store, committer, onFinished },
       batchRevisions: config.compactionBatchLimitRevisions,
       sleepMs: config.compactionSleepIntervalMs,
-      observer: this.#times.compaction,
+      observer: loggedCompaction(platform, this, this.#times.compaction),
     });
     this.#defragmentation = new DefragmentationDriver({
       scheduler: platform.scheduler,
       ...{ clock, store, committer, backend },
-      stopwatch: this.#times.defragmentation,
+      stopwatch: loggedDefragmentation(platform, this, this.#times.defragmentation),
     });
   }
 
@@ -168,10 +169,12 @@ export class ReplicaStorage {
     if (this.store.finishedCompactRevision !== this.store.compactRevision) this.#compaction.wake();
     // --bootstrap-defrag-threshold-megabytes. Unlike in etcd, the start does not wait for it.
     const freeBytes = this.backend.sizeBytes - this.backend.sizeInUseBytes;
-    if (this.#startDefragBytes === 0 || freeBytes < this.#startDefragBytes) return;
-    const { logger } = this.#platform;
-    logger.log("info", "defragmenting at the start", { "free-bytes": freeBytes });
-    this.#defragmentation.request(() => {});
+    if (this.#startDefragBytes === 0) return;
+    if (freeBytes >= this.#startDefragBytes) return this.#defragmentation.request(() => {});
+    this.#platform.logger.log("info", "Skipping defragmentation", {
+      ...sizeFields(this.backend),
+      "bootstrap-defrag-threshold-bytes": this.#startDefragBytes,
+    });
   }
 
   /** Call once per tick, before anything that writes. */

@@ -164,7 +164,8 @@ export class Snapshotter {
   }
 
   #recorded(): void {
-    const { disk, wal, segmentsMax, snapshotsMax } = this.#options;
+    const { disk, logger, wal, segmentsMax, snapshotsMax } = this.#options;
+    logger.log("info", "saved snapshot to disk", { "snapshot-index": this.#recordedIndex });
     this.#ticket = -1;
     this.#isBusy = false;
     wal.release(this.#previousIndex);

@@ -67,7 +67,11 @@ export class Sandbox {
     symlinkSync(requireOracle("etcdutl"), path.join(this.#bin, "etcdutl"));
     symlinkSync(requireOracle("etcd", "3.6"), path.join(this.#bin, "etcd-last-release"));
     // start.cjs turns on Node's compile cache, which all servers of this checkout share.
-    const skein = [process.execPath, path.join(ROOT, "scripts/start.cjs")];
+    const skein = [
+      process.execPath,
+      path.join(ROOT, "scripts/start.cjs"),
+      "--max-cluster-version=3.7",
+    ];
     const words = server === "etcd" ? [requireOracle("etcd")] : skein;
     const command = words.map((word) => `'${word.replaceAll("'", "'\\''")}'`).join(" ");
     writeFileSync(path.join(this.#bin, "etcd"), `#!/bin/sh\nexec ${command} "$@"\n`, {

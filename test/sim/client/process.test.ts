@@ -21,7 +21,7 @@ const END_HEADERS = 4;
 const WATCH_STREAM = 1;
 const RANGE_STREAM = 3;
 const MISSED_PUTS = 30;
-const SAVED = "saved a Raft snapshot from the leader";
+const SAVED = "received and saved database snapshot";
 
 /** The status is 0 if there is no response within 100 ms. */
 function get(world: ThreeMembers, name: string, path: string, port = 2379) {

@@ -35,7 +35,7 @@ test("a member whose state is replaced while it serves is opened anew", async ()
   const world = new ThreeMembers();
   const { members, late, name } = await withLate(world);
   await world.untilTrue(() => world.installs(name) === 1);
-  assert.ok(world.lines.get(name)!.includes("saved a Raft snapshot from the leader"));
+  assert.ok(world.lines.get(name)!.includes("received and saved database snapshot"));
   const reader = world.connect(name);
   const { kvs } = await world.until(reader.kv.range("k0"));
   assert.equal(kvs.length, 1);
@@ -50,7 +50,7 @@ test("who closes such a member can start it again at once", async () => {
   const world = new ThreeMembers();
   const { members, late, name } = await withLate(world);
   const lines = world.lines.get(name)!;
-  await world.untilTrue(() => lines.includes("saved a Raft snapshot from the leader"));
+  await world.untilTrue(() => lines.includes("received and saved database snapshot"));
   await world.until(late.close());
   assert.equal(await late.closed, null);
   members.push(await world.until(world.start(name)));

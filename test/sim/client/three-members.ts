@@ -107,7 +107,7 @@ export class ThreeMembers {
 
   /** How many Raft snapshots a member has installed. */
   installs(name: string): number {
-    return this.lines.get(name)!.filter((line) => line === "installed a Raft snapshot").length;
+    return this.lines.get(name)!.filter((line) => line === "applied snapshot").length;
   }
 }
 

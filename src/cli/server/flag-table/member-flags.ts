@@ -43,7 +43,7 @@ export const MEMBER_FLAGS = section("Member", [
     "uint",
     "5",
     "Snapshot files kept, 0 for all.",
-    { deprecation: "--max-snapshots is deprecated and will go in v3.8." },
+    { deprecation: "--max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8." },
   ],
   ["max-wals", "uint", "5", "WAL files kept, 0 for all."],
   [
@@ -76,7 +76,12 @@ export const MEMBER_FLAGS = section("Member", [
   ["backend-batch-limit", "int", "0", "Maximum operations per commit; 0 is 10000."],
   ["max-txn-ops", "uint", "128", "Operations in one branch of a transaction."],
   ["max-request-bytes", "uint", "1572864", "Largest request that is accepted."],
-  ["max-concurrent-streams", "uint32", "4294967295", "Concurrent calls per connection."],
+  [
+    "max-concurrent-streams",
+    "uint32",
+    "4294967295",
+    "Concurrent calls per connection; 0 is unlimited.",
+  ],
   [
     "grpc-keepalive-min-time",
     "duration",
@@ -210,7 +215,9 @@ export const CLUSTERING_FLAGS = section("Clustering", [
     {
       choices: ["write-only", "write-only-skip-check", "write-only-drop-data", "gone"],
       status: "ignored",
-      deprecation: "--v2-deprecation is deprecated and will go in v3.8; its value is not used.",
+      deprecation:
+        "--v2-deprecation is deprecated and scheduled for removal in v3.8. " +
+        "The default value is enforced, ignoring user input.",
     },
   ],
 ]);

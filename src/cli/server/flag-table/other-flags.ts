@@ -126,14 +126,8 @@ export const MONITORING_FLAGS = section("Monitoring", [
   ["enable-pprof", "bool", "false", "Serves profiles under /debug/pprof.", IGNORED],
   ["metrics", "string", "basic", "basic, or extensive for latencies of each method."],
   ["listen-metrics-urls", "urls", "", "More listeners for metrics and health."],
-  ["warning-apply-duration", "duration", "100ms", "An apply that takes longer is logged.", IGNORED],
-  [
-    "warning-unary-request-duration",
-    "duration",
-    "300ms",
-    "A request that takes longer is logged.",
-    IGNORED,
-  ],
+  ["warning-apply-duration", "duration", "100ms", "An apply that takes longer is logged."],
+  ["warning-unary-request-duration", "duration", "300ms", "A request that takes longer is logged."],
 ]);
 
 /** Where the log of the program goes. */

@@ -13,6 +13,8 @@ import { isUnspecified, parseUrl } from "../../common/urls.ts";
 import type { AuthSettings } from "./auth-settings.ts";
 
 const BYTES_PER_MEGABYTE = 1024 * 1024;
+/** The default of --max-concurrent-streams. gRPC for Go gives 0 the same meaning. */
+const STREAMS_UNLIMITED = 2 ** 32 - 1;
 
 /** The data directory: the flag, or by default the member's name with `.etcd`. */
 export function dataDirOf(settings: Settings): string {
@@ -206,9 +208,11 @@ function requestSettings(settings: Settings) {
     auditLogRotation: auditRotation(settings),
     rateLimitPerAddress: settings.number("rate-limit-per-address"),
     rateLimitPerUser: settings.number("rate-limit-per-user"),
+    warningApplyDurationMs: settings.number("warning-apply-duration"),
+    warningUnaryRequestDurationMs: settings.number("warning-unary-request-duration") || 300,
     maxTxnOps: settings.number("max-txn-ops"),
     maxRequestBytes: settings.number("max-request-bytes"),
-    maxConcurrentStreams: settings.number("max-concurrent-streams"),
+    maxConcurrentStreams: settings.number("max-concurrent-streams") || STREAMS_UNLIMITED,
     grpcKeepaliveMinTimeMs: settings.number("grpc-keepalive-min-time"),
     grpcKeepaliveIntervalMs: settings.number("grpc-keepalive-interval"),
     grpcKeepaliveTimeoutMs: settings.number("grpc-keepalive-timeout"),

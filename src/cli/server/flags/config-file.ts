@@ -15,6 +15,11 @@ export type FileResult =
 const NS_PER_MS = 1e6;
 /** Lists that are one comma separated string in the file. */
 const COMMA_STRINGS: ReadonlySet<string> = new Set(["cors", "host-whitelist"]);
+/** Strings that YAML parses as numbers unless they are quoted. etcd demands the quotes. */
+const NUMERIC_STRINGS: ReadonlySet<string> = new Set([
+  "auto-compaction-retention",
+  "max-cluster-version",
+]);
 /** In one error etcd names the wrong flag; so do we. */
 const URL_LABELS: Readonly<Record<string, string>> = {
   "advertise-client-urls": "advertise-peer-urls",
@@ -22,14 +27,15 @@ const URL_LABELS: Readonly<Record<string, string>> = {
 
 /**
  * Reads etcd's configuration file: YAML 1.1 (or JSON), keys in any case, unknown keys ignored,
- * durations as integer nanoseconds, URLs as comma separated strings.
+ * durations as integer nanoseconds, URLs as comma separated strings. Of a repeated key, the last
+ * counts.
  */
 export function readConfigFile(text: string): FileResult {
   // Loaded lazily: the parser's seventy modules would slow down every start.
   const { parse } = createRequire(import.meta.url)("yaml") as typeof Yaml;
   let root: unknown;
   try {
-    root = parse(text, { version: "1.1", intAsBigInt: false });
+    root = parse(text, { version: "1.1", intAsBigInt: true, uniqueKeys: false });
   } catch (error) {
     const reason = error instanceof Error ? error.message.split("\n")[0] : String(error);
     return { error: `error converting YAML to JSON: yaml: ${reason}`, plain: false };
@@ -43,7 +49,8 @@ export function readConfigFile(text: string): FileResult {
     if (flag.fileKey === null || flag.name === "config-file") continue;
     const found = lookUp(root, flag.fileKey);
     if (found === undefined || found === null) continue;
-    if (found === "" && flag.kind !== "string") continue;
+    const isString = GO_TYPES[flag.kind] === "string" || COMMA_STRINGS.has(flag.name);
+    if (found === "" && flag.kind !== "string" && isString) continue;
     const parsed = fileValue(flag, found);
     if ("value" in parsed) values.set(flag.name, parsed.value);
     else if (flag.kind === "urls" && typeof found === "string") {
@@ -58,7 +65,7 @@ function lookUp(root: object, path: readonly string[]): unknown {
   let at: unknown = root;
   for (const step of path) {
     if (typeof at !== "object" || at === null) return undefined;
-    const key = Object.keys(at).find((each) => each.toLowerCase() === step);
+    const key = Object.keys(at).findLast((each) => each.toLowerCase() === step);
     at = key === undefined ? undefined : (at as Record<string, unknown>)[key];
   }
   return at;
@@ -107,13 +114,14 @@ function mismatch(value: unknown, key: readonly string[] | null, type: string): 
   let what: string = typeof value;
   if (Array.isArray(value)) what = "array";
   else if (typeof value === "boolean") what = "bool";
-  else if (typeof value === "number") what = /int/.test(type) ? `number ${value}` : "number";
+  else if (isNumber(value)) what = /int/.test(type) ? `number ${value}` : "number";
   const where = key === null ? "value" : `struct field ${fieldOf(key)}`;
   const text = `cannot unmarshal ${what} into Go ${where} of type ${type}`;
   return `error unmarshaling JSON: while decoding JSON: json: ${text}`;
 }
 
 function fileValue(flag: FlagSpec, found: unknown): Parsed<Value> {
+  if (NUMERIC_STRINGS.has(flag.name) && isNumber(found)) return { value: String(found) };
   const wrong = { error: mismatch(found, flag.fileKey, GO_TYPES[flag.kind]) };
   switch (flag.kind) {
     case "bool":
@@ -123,14 +131,14 @@ function fileValue(flag: FlagSpec, found: unknown): Parsed<Value> {
       return "value" in parsed ? parsed : { error: `${flag.name}: ${parsed.error}` };
     }
     case "duration":
-      return Number.isInteger(found) ? { value: (found as number) / NS_PER_MS } : wrong;
+      return isInteger(found) ? { value: Number(found) / NS_PER_MS } : wrong;
     case "uint":
     case "uint32":
     case "uint64":
     case "int":
     case "int64":
-      if (!Number.isInteger(found)) return wrong;
-      return "value" in parseValue(flag, String(found)) ? { value: found as number } : wrong;
+      if (!isInteger(found)) return wrong;
+      return "value" in parseValue(flag, String(found)) ? { value: Number(found) } : wrong;
     case "list":
     case "sortedList":
       if (COMMA_STRINGS.has(flag.name)) {
@@ -144,14 +152,18 @@ function fileValue(flag: FlagSpec, found: unknown): Parsed<Value> {
       }
       return { value: flag.kind === "list" ? found.map(String) : found.map(String).sort() };
     case "enum":
-      // YAML parses an unquoted version as a number.
-      if (flag.name === "max-cluster-version" && typeof found === "number") {
-        return { value: String(found) };
-      }
       return typeof found === "string" ? { value: found } : wrong;
     case "string":
     case "urls":
     case "gates":
       return typeof found === "string" ? parseValue(flag, found) : wrong;
   }
+}
+
+function isNumber(value: unknown): value is number | bigint {
+  return typeof value === "number" || typeof value === "bigint";
+}
+
+function isInteger(value: unknown): boolean {
+  return typeof value === "bigint" || Number.isInteger(value);
 }

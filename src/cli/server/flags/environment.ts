@@ -54,7 +54,7 @@ export function readEnvironment(
       continue;
     }
     values.set(flag.name, parsed.value);
-    const fields = { "variable-name": variable, "variable-value": text };
+    const fields = { "variable-name": variable, "variable-value": redact(variable, text) };
     notes.push({ level: "info", message: "recognized and used environment variable", fields });
   }
   const shadowed = new Set([...onCommandLine].map(envName));
@@ -72,6 +72,11 @@ function unusedVariableNote(variable: string, text: string): Note {
     return { level: "warn", message: "cannot set special environment variable", fields };
   }
   const level = OTHER_VARIABLES.has(variable) ? "debug" : "warn";
-  const fields = { "environment-variable": `${variable}=${text}` };
+  const fields = { "environment-variable": `${variable}=${redact(variable, text)}` };
   return { level, message: "unrecognized environment variable", fields };
+}
+
+/** Hides ETCD_DISCOVERY_PASSWORD, and the ETCD_ROOT_PASSWORD of some container images. */
+function redact(variable: string, text: string): string {
+  return /PASSWORD|SECRET/.test(variable) ? "<redacted>" : text;
 }

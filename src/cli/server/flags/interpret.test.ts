@@ -278,13 +278,22 @@ test("a flag without effect is warned about by name, at its default it is not", 
   assert.match(warnings(["--max-snapshots=5"]).join(), /deprecated/);
 });
 
-test("flags that etcd's scripts pass are taken, also those without effect", () => {
-  const flags = [
-    "--warning-apply-duration=1s",
+test("unusual values that etcd accepts get etcd's meaning", () => {
+  const flags = configOf([
+    "--warning-apply-duration=1µs",
     "--warning-unary-request-duration=0s",
-    "--downgrade-check-time=1s",
-  ];
-  assert.equal(warnings(flags).length, flags.length);
+    "--max-concurrent-streams=0",
+    "--snapshot-count=18446744073709551615",
+    "--log-level=INFO",
+  ]);
+  assert.equal(flags.warningApplyDurationMs, 0.001);
+  assert.equal(flags.warningUnaryRequestDurationMs, 300);
+  assert.equal(flags.maxConcurrentStreams, 2 ** 32 - 1);
+  assert.equal(flags.snapshotCount, 2 ** 64);
+  const file = 'name: a\nname: b\nlog-level: ""\nlog-outputs: []\nauto-compaction-retention: 1';
+  const config = configOf(["--config-file=f"], { file });
+  assert.equal(config.name, "b");
+  assert.deepEqual(config.autoCompaction, { mode: "periodic", retentionMs: 3_600_000 });
 });
 
 test("a supported flag causes no warning", () => {

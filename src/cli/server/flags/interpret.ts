@@ -32,7 +32,7 @@ export interface Surroundings {
 export interface LogSettings {
   readonly outputs: readonly string[];
   readonly level: string;
-  /** `auto` when not configured: console format on a terminal, otherwise JSON. */
+  /** `auto` when not configured: console format under `npm start` on a terminal, otherwise JSON. */
   readonly format: "json" | "console" | "auto";
   /** Null without --enable-log-rotation. */
   readonly rotation?: LogRotation | null;
@@ -123,14 +123,15 @@ function fromSettings(
   if ("error" in auth) return invalid(auth.error, early);
   const chosen = settings.text("log-format") === "console" ? "console" : "json";
   const format = settings.isSet("log-format") ? chosen : "auto";
+  const outputs = settings.list("log-outputs");
   const rotation = logRotation(settings);
   if ("error" in rotation) return invalid(rotation.error, early);
   return {
     kind: "run",
     config: buildConfig(settings, cluster.value, advertised.value, auth.value),
     log: {
-      outputs: settings.list("log-outputs"),
-      level: settings.text("log-level"),
+      outputs: outputs.length === 0 ? ["default"] : outputs,
+      level: settings.text("log-level").toLowerCase().replace("warning", "warn") || "info",
       format,
       rotation: rotation.value,
     },

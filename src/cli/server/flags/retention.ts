@@ -1,6 +1,6 @@
 import type { AutoCompaction } from "../../../replica/compactor/auto-compactor.ts";
 import { parseDurationMs, type Parsed, parseInt64 } from "../../go/go-number.ts";
-import { goQuote } from "../../go/go-text.ts";
+import { goQuote, toByteString } from "../../go/go-text.ts";
 
 const MS_PER_HOUR = 3_600_000;
 const NS_PER_MS = 1e6;
@@ -19,7 +19,7 @@ export function parseRetention(mode: string, text: string): Parsed<AutoCompactio
     if (isRevision) return { value: { mode: "revision", retentionRevisions: amount } };
     return { value: { mode: "periodic", retentionMs: amount * MS_PER_HOUR } };
   }
-  const duration = parseDurationMs(text, goQuote(text));
+  const duration = parseDurationMs(toByteString(text), goQuote(text));
   if ("error" in duration) return { error: `error parsing CompactionRetention: ${duration.error}` };
   const ms = duration.value;
   // etcd accepts a negative value, and then compacts continuously or to future revisions.

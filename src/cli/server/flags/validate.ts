@@ -47,18 +47,21 @@ function checkLogging(settings: Settings): string | null {
   if (logger === "capnslog") return "--logger=capnslog is removed in v3.5";
   if (logger !== "zap") return `unknown logger option "${logger}"`;
   const outputs = settings.list("log-outputs");
-  if (outputs.length === 0) return "logger outputs is empty";
   if (outputs.length > 1 && outputs.includes("default")) {
     return `multi logoutput for "default" is not supported yet`;
   }
   const rotationError = checkRotation(settings);
   if (rotationError !== null) return rotationError;
   const level = settings.text("log-level");
-  if (!["debug", "info", "warn", "error", "dpanic", "panic", "fatal"].includes(level)) {
+  if (
+    !["", "debug", "info", "warn", "warning", "error", "dpanic", "panic", "fatal"].includes(
+      level.toLowerCase(),
+    )
+  ) {
     return `unrecognized level: "${level}"`;
   }
   const format = settings.text("log-format");
-  if (format === "json" || format === "console") return null;
+  if (format === "" || format === "json" || format === "console") return null;
   return `unknown log format: ${format}, supported values json, console`;
 }
 

@@ -1,9 +1,10 @@
 import type { FeatureGates, MemberUrl } from "../../../replica/config.ts";
 import { DEFAULT_FEATURE_GATES } from "../../../replica/config.ts";
 import type { Parsed } from "../../go/go-number.ts";
-import { parseBool, parseDurationMs, parseInt64 } from "../../go/go-number.ts";
+import { parseBool, parseDurationMs, parseInt64, parseUint64 } from "../../go/go-number.ts";
 import type { FlagKind, FlagSpec } from "../flag-table/flag-spec.ts";
 import { parseUrls } from "../../common/urls.ts";
+import { toByteString } from "../../go/go-text.ts";
 
 /** The value of a flag. Durations are milliseconds. */
 export type Value =
@@ -47,7 +48,7 @@ export function parseValue(flag: FlagSpec, text: string): Parsed<Value> {
     case "uint64":
       return parseInteger(flag.kind, text);
     case "duration": {
-      const parsed = parseDurationMs(text, text);
+      const parsed = parseDurationMs(toByteString(text), text);
       return "value" in parsed ? parsed : { error: "parse error" };
     }
     case "size":
@@ -93,9 +94,9 @@ function parseSize(text: string): Parsed<number> {
 
 function parseInteger(kind: FlagKind, text: string): Parsed<number> {
   const max = UNSIGNED_MAX[kind];
-  const signed = /^[+-]/.test(text);
-  const parsed =
-    max !== undefined && signed ? { error: "invalid syntax" } : parseInt64(text, 0, text);
+  // etcd's own uint32 type takes no base prefix.
+  const base = kind === "uint32" ? 10 : 0;
+  const parsed = (max === undefined ? parseInt64 : parseUint64)(text, base, "");
   let cause: string | null = null;
   if ("error" in parsed) cause = /range/.test(parsed.error) ? "range" : "syntax";
   else if (max !== undefined && parsed.value > max) cause = "range";
@@ -112,7 +113,7 @@ function parseGates(text: string): Parsed<FeatureGates> {
   const stages: { alpha?: boolean; beta?: boolean } = {};
   for (const part of splitList(text)) {
     const [name, given] = part.split("=", 2).map((word) => word.trim()) as [string, string?];
-    const known = name === "AllAlpha" || name === "AllBeta" || name in GATE_STAGES;
+    const known = name === "AllAlpha" || name === "AllBeta" || Object.hasOwn(GATE_STAGES, name);
     if (given === undefined) return { error: `missing bool value for ${name}` };
     if (!known) return { error: `unrecognized feature gate: ${name}` };
     const parsed = parseBool(given, `"${given}"`);
