@@ -14,7 +14,7 @@ const END = "<!-- end of flags -->";
 
 const STATUS: Readonly<Record<FlagSpec["status"], string>> = {
   supported: "yes",
-  ignored: "not yet: warns",
+  ignored: "no effect",
   refused: "not yet: refuses",
 };
 

@@ -6,7 +6,7 @@ import { grpcLimits } from "../edge/grpc/limits.ts";
 import type { HealthSource, ReadKind } from "../edge/http/health-source.ts";
 import { Health } from "../edge/http/health.ts";
 import { Http1Server } from "../edge/http/http1-server.ts";
-import { type GatewayRoute, HttpRoutes } from "../edge/http/routes.ts";
+import { type GatewayRoute, HttpRoutes, type HttpRoutesOptions } from "../edge/http/routes.ts";
 import type { Takeover } from "../edge/sniffer.ts";
 import type { HttpHandler } from "../platform/http.ts";
 import { NodeGzip } from "../platform/node/gzip.ts";
@@ -18,6 +18,8 @@ import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type { ReplicaHost } from "./replica-host.ts";
+import { processVars } from "../platform/node/process-metrics.ts";
+import type { Profiler } from "../platform/node/diagnostics/profiler.ts";
 
 /** The value of --max-concurrent-streams that means "no limit". */
 const STREAMS_UNLIMITED = 4_294_967_295;
@@ -34,6 +36,7 @@ export class FrontEnds {
   readonly #grpc: GrpcServer;
   readonly #http: Http1Server;
   #gateway: gatewayModule.Gateway | undefined;
+  #profiler: Profiler | undefined;
 
   constructor(
     config: MemberConfig,
@@ -48,12 +51,11 @@ export class FrontEnds {
       handle: (path, request, response, cors) =>
         (this.#gateway ??= this.#openGateway()).handle(path, request, response, cors),
     };
-    const handlers = httpHandlers(
-      config,
-      platform,
-      host,
-      config.enableGrpcGateway ? gateway : undefined,
-    );
+    const handlers = httpHandlers(config, platform, host, {
+      gateway: config.enableGrpcGateway ? gateway : undefined,
+      profiles: () => this.#profiler?.handle,
+      debugVars: () => ({ ...processVars(), "raft.status": raftStatus(host) }),
+    });
     const isSplit = config.listenClientHttpUrls.length > 0;
     this.#grpc = openGrpc(config, platform, dispatcher, isSplit ? undefined : handlers.client);
     this.#grpc.counters.register(metrics);
@@ -64,6 +66,14 @@ export class FrontEnds {
     this.clientPort = new ClientPort(isSplit ? { clock, http2 } : { clock, http2, http1 });
     this.httpPort = this.#httpOnlyPort(handlers.client);
     this.metricsPort = this.#httpOnlyPort(handlers.metrics);
+  }
+
+  /** Loads the profiler, and serves `/debug/pprof/` from now on. */
+  async enableProfiles(): Promise<void> {
+    const module = await import("../platform/node/diagnostics/profiler.ts");
+    this.#profiler = new module.Profiler();
+    await this.#profiler.start();
+    this.#platform.logger.log("info", "pprof is enabled", { path: "/debug/pprof" });
   }
 
   /** As in etcd, such a port speaks HTTP/2 only over TLS. */
@@ -94,6 +104,7 @@ export class FrontEnds {
   /** Refuses new calls. Calls `drained` when the last connection has closed. */
   shutdown(drained: () => void): void {
     for (const port of [this.clientPort, this.httpPort, this.metricsPort]) port.close();
+    this.#profiler?.close();
     let openServers = 2;
     const serverDrained = (): void => {
       if (--openServers === 0) drained();
@@ -149,7 +160,7 @@ function httpHandlers(
   config: MemberConfig,
   { metrics, scheduler }: ProcessPlatform,
   host: ReplicaHost,
-  gateway: GatewayRoute | undefined,
+  clientRoutes: Pick<HttpRoutesOptions, "gateway" | "profiles" | "debugVars">,
 ): Record<"client" | "metrics", HttpHandler> {
   const gzip = new NodeGzip();
   const source = healthSource(host);
@@ -172,8 +183,22 @@ function httpHandlers(
     },
   };
   return {
-    client: new HttpRoutes({ ...options, gateway }).handle,
+    client: new HttpRoutes({ ...options, ...clientRoutes }).handle,
     metrics: new HttpRoutes({ ...options, metricsOnly: true }).handle,
+  };
+}
+
+/** A candidate is reported as a follower without a leader. */
+function raftStatus(host: ReplicaHost): object {
+  if (!host.isOpen) return {};
+  const { group } = host.replica;
+  return {
+    id: group.id.toString(16),
+    term: group.term,
+    commit: group.commitIndex,
+    lead: group.leader.toString(16),
+    raftState: group.isLeader ? "StateLeader" : "StateFollower",
+    applied: group.appliedIndex,
   };
 }
 

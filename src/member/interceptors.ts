@@ -20,11 +20,24 @@ export async function installInterceptors(
     const { RateLimiter } = await import("../rpc/rate-limiter.ts");
     dispatcher.intercept(new RateLimiter(config, platform));
   }
-  if (config.auditLog === "") return () => Promise.resolve();
-  const { AuditLog } = await import("../rpc/audit/audit-log.ts");
-  const audit = new AuditLog(platform, openAuditFile(config, platform));
-  dispatcher.intercept(audit);
-  return () => audit.close();
+  const parts: { close(): Promise<void> }[] = [];
+  if (config.auditLog !== "") {
+    const { AuditLog } = await import("../rpc/audit/audit-log.ts");
+    const audit = new AuditLog(platform, openAuditFile(config, platform));
+    dispatcher.intercept(audit);
+    parts.push(audit);
+  }
+  if (config.tracing !== null) {
+    const { openTracer } = await import("../platform/node/diagnostics/tracer.ts");
+    const { Tracing } = await import("../rpc/tracing.ts");
+    const tracer = openTracer(config.tracing, platform.logger);
+    dispatcher.intercept(new Tracing(tracer));
+    parts.push(tracer);
+    platform.logger.log("info", "distributed tracing setup enabled");
+  }
+  return async () => {
+    await Promise.all(parts.map((part) => part.close()));
+  };
 }
 
 function openAuditFile(config: MemberConfig, { openLogFile }: ProcessPlatform): LogFile {

@@ -15,10 +15,12 @@ const ADVERTISE_FLAGS: Partial<Record<ListenerKind, string>> = {
 /** Listening sockets that are closed together. Every listener of a member is opened here. */
 export class Listeners {
   readonly #network: Network;
+  readonly #reusePort: boolean;
   readonly #open: Listener[] = [];
   #isClosed = false;
 
-  constructor(network: Network) {
+  constructor(network: Network, reusePort = false) {
+    this.#reusePort = reusePort;
     this.#network = network;
   }
 
@@ -36,7 +38,8 @@ export class Listeners {
     const bound: MemberUrl[] = [];
     for (const group of byListener(kind, urls)) {
       const listener = await new Promise<Listener | Error>((resolve) => {
-        this.#network.listen(listenAddress(kind, group), accept, resolve);
+        const address = { ...listenAddress(kind, group), reusePort: this.#reusePort };
+        this.#network.listen(address, accept, resolve);
       });
       if (listener instanceof Error) throw listenError(kind, group[0]!.text, listener);
       if (this.#isClosed) listener.close();

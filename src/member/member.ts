@@ -133,8 +133,11 @@ class RunningMember implements Member {
       onClusterChange: () => platform.clock.defer(() => this.#leaveIfRemoved()),
     });
     this.#frontEnds = new FrontEnds(config, platform, dispatcher, this.#host);
-    this.#clientListeners = new Listeners(platform.clientNetwork ?? platform.network);
-    this.#peerListeners = new Listeners(platform.network);
+    this.#clientListeners = new Listeners(
+      platform.clientNetwork ?? platform.network,
+      config.socketReusePort,
+    );
+    this.#peerListeners = new Listeners(platform.network, config.socketReusePort);
     this.#waits = new StartWaits(platform);
     this.closed = new Promise((resolve) => {
       this.#resolveClosed = resolve;
@@ -149,6 +152,7 @@ class RunningMember implements Member {
       this.#platform,
       this.#dispatcher,
     );
+    if (this.#config.enablePprof) await this.#frontEnds.enableProfiles();
     // Listeners come next: a taken port must leave no data behind, and liveness probes need an
     // answer during the steps below, which can take any time.
     await this.#bind();

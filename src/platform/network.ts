@@ -7,6 +7,8 @@ export type Address = (
   readonly tls?: TlsUse;
   /** The source IP address of an outgoing connection. By default the system chooses. */
   readonly localHost?: string;
+  /** Sets SO_REUSEPORT on a TCP listener. */
+  readonly reusePort?: boolean;
 };
 
 /** How a listener uses TLS. Empty for an outgoing connection. */

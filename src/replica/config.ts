@@ -3,6 +3,7 @@ import type { Address } from "../platform/network.ts";
 import type { TlsConfig, TlsVersion } from "../platform/tls.ts";
 import type { AutoCompaction } from "./compactor/auto-compactor.ts";
 import type { JwtKeyOptions } from "../platform/crypto.ts";
+import type { TracingConfig } from "../platform/tracer.ts";
 
 /** Plain or TLS, over TCP or a unix socket. */
 export type UrlScheme = "http" | "https" | "unix" | "unixs";
@@ -79,6 +80,8 @@ export interface MemberConfig {
   readonly listenClientHttpUrls: readonly MemberUrl[];
   /** Metrics and health only. */
   readonly listenMetricsUrls: readonly MemberUrl[];
+  /** Whether TCP listeners set SO_REUSEPORT. */
+  readonly socketReusePort: boolean;
   /** Time every gRPC call (etcd: --metrics=extensive). */
   readonly hasExtensiveMetrics: boolean;
   /** Allowed origins; `["*"]` is all. */
@@ -108,6 +111,10 @@ export interface MemberConfig {
   /** Whether a member that has reached others skips most of its first election timeout. */
   readonly initialElectionTickAdvance: boolean;
   readonly preVote: boolean;
+  /** A peer's stream is closed after this long without data. */
+  readonly raftReadTimeoutMs: number;
+  /** A message that is posted to a peer fails after this long without a response. */
+  readonly raftWriteTimeoutMs: number;
   /** Applied entries between raft snapshots. */
   readonly snapshotCount: number;
   /** Entries kept in the log for slow followers after a snapshot. */
@@ -157,6 +164,10 @@ export interface MemberConfig {
   readonly warningApplyDurationMs: number;
   /** A unary call that takes longer is logged. */
   readonly warningUnaryRequestDurationMs: number;
+  /** Null is off. */
+  readonly tracing: TracingConfig | null;
+  /** Whether client listeners serve `/debug/pprof/`. */
+  readonly enablePprof: boolean;
 
   readonly featureGates: FeatureGates;
 }
@@ -248,6 +259,8 @@ const DEFAULT_BEHAVIOUR = {
   electionTimeoutMs: 1000,
   initialElectionTickAdvance: true,
   preVote: true,
+  raftReadTimeoutMs: 5000,
+  raftWriteTimeoutMs: 5000,
   authToken: { kind: "simple", ttlMs: DEFAULT_TOKEN_TTL_MS },
   bcryptCost: DEFAULT_BCRYPT_COST,
   snapshotCount: 10_000,
@@ -284,6 +297,9 @@ const DEFAULT_BEHAVIOUR = {
   watchProgressNotifyIntervalMs: 600_000,
   warningApplyDurationMs: 100,
   warningUnaryRequestDurationMs: 300,
+  tracing: null,
+  enablePprof: false,
+  socketReusePort: false,
   hasExtensiveMetrics: false,
   featureGates: DEFAULT_FEATURE_GATES,
 } as const satisfies Partial<MemberConfig>;

@@ -320,6 +320,8 @@ export class Replica {
       authorizer: this.#authorizer,
       tokens,
       passwords: platform.crypto.passwords,
+      prioritizesRevoke: this.#config.featureGates.PriorityRequest,
+      renewsAfterApply: !this.#config.featureGates.FastLeaseKeepAlive,
       bcryptCost: this.#config.bcryptCost,
       metrics: platform.metrics,
       watchProgressIntervalMs: this.#config.watchProgressNotifyIntervalMs,

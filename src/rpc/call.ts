@@ -76,6 +76,8 @@ export interface Interceptor {
    * `bytes[start, end)` is the request; it is empty if the client streams. May throw ProtoError.
    */
   admit?(call: Call, bytes: Uint8Array, start: number, end: number): WireError | null;
+  /** Sees each message of a client stream, before the service does. */
+  message?(call: Call, bytes: Uint8Array, start: number, end: number): void;
   /** Like `admit`, for each watch creation on a stream. An error refuses only that watch. */
   admitWatch?(call: Call): WireError | null;
   /** A watch was created at `revision`, or refused if `reason` is not empty. */

@@ -115,8 +115,14 @@ export class Dispatcher {
 
   /** Delivers one message of a call that was opened. */
   message(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const call = this.calls.find(callId);
+    if (call === null) return;
+    // The messages of a waiting call come here again when it starts.
+    if (call.handler !== this.#waiting) {
+      for (const each of this.calls.interceptors) each.message?.(call, bytes, start, end);
+    }
     try {
-      this.calls.find(callId)?.handler?.message?.(callId, bytes, start, end);
+      call.handler?.message?.(callId, bytes, start, end);
     } catch (error) {
       this.#refuseMalformed(callId, error);
     }

@@ -1,7 +1,10 @@
 /** The service's interface to the Raft group. */
 export interface Consensus {
   /** Returns null if accepted; `data` must not change afterwards. Waits for a leader if needed. */
-  propose(data: Uint8Array): "uncommitted limit" | "too many requests" | null;
+  propose(
+    data: Uint8Array,
+    hasPriority?: boolean,
+  ): "uncommitted limit" | "too many requests" | null;
   /**
    * Proposes only if this member leads, and returns false otherwise. The proposal is never
    * forwarded, because another leader may have decided differently.

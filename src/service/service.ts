@@ -97,6 +97,10 @@ export interface ServiceOptions {
   readonly pollMembers: SettingsServiceOptions["pollMembers"];
   /** The storage version of the database; empty when it has none. */
   readonly storageVersion: () => string;
+  /** The gate PriorityRequest: LeaseRevoke is accepted at twice the usual apply backlog. */
+  readonly prioritizesRevoke?: boolean;
+  /** The gate FastLeaseKeepAlive is off: a renewal waits until committed entries are applied. */
+  readonly renewsAfterApply?: boolean;
 }
 
 /** What most parts of the service need. Each part declares the subset that it uses. */

@@ -24,7 +24,7 @@ Every flag can also be given as a variable: --data-dir is ETCD_DATA_DIR.
 
 const UNSUPPORTED: Readonly<Record<FlagSpec["status"], string>> = {
   supported: "",
-  ignored: " (not supported: no effect)",
+  ignored: " (no effect)",
   refused: " (not supported: refused)",
 };
 

@@ -398,6 +398,7 @@ test("proposals are refused while too many committed entries wait for apply", ()
   spin(clock);
   sync();
   assert.equal(group.propose(DATA), "too many requests");
+  assert.equal(group.propose(DATA, true), null);
   machine.perCall = 1000;
   clock.runFor(100);
   assert.equal(group.propose(DATA), null);

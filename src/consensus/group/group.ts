@@ -185,8 +185,8 @@ export class Group {
    * Proposes `data`, which must not change afterwards. Returns null if it was accepted. Without a
    * leader, the proposal is queued.
    */
-  propose(data: Uint8Array): Refusal | null {
-    const refusal = this.#proposals.add(data);
+  propose(data: Uint8Array, hasPriority = false): Refusal | null {
+    const refusal = this.#proposals.add(data, hasPriority);
     if (refusal !== null) return refusal;
     this.#schedule();
     return null;

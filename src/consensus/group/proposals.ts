@@ -86,12 +86,12 @@ export class Proposals {
     return this.#options.node.core.uncommittedBytes + this.#waiting.payloadBytes;
   }
 
-  /** Null when `data` was taken; it must not change afterwards. */
-  add(data: Uint8Array): Refusal | null {
+  /** Null when `data` was taken; it must not change afterwards. Priority doubles the backlog. */
+  add(data: Uint8Array, hasPriority = false): Refusal | null {
     const { node, applied } = this.#options;
     const { core } = node;
     const waiting = core.log.committed - applied().index + this.#waiting.count;
-    if (waiting > APPLY_BACKLOG_MAX) return "too many requests";
+    if (waiting > APPLY_BACKLOG_MAX * (hasPriority ? 2 : 1)) return "too many requests";
     const bytes = this.pendingBytes;
     if (bytes > 0 && bytes + data.length > this.#bytesMax) return "uncommitted limit";
     this.#waiting.add({ type: EntryType.normal, data });

@@ -38,6 +38,10 @@ export interface PeerOptions {
   readonly network: Network;
   readonly logger: Logger;
   readonly identity: Identity;
+  /** --raft-read-timeout. Default: 5 s. */
+  readonly readTimeoutMs?: number;
+  /** --raft-write-timeout. Default: 5 s. */
+  readonly writeTimeoutMs?: number;
   /** The enabled features. Peers that do not announce all of them are refused. Default: none. */
   readonly features?: () => readonly string[];
   readonly id: bigint;

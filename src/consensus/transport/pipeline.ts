@@ -25,6 +25,8 @@ export interface PipelineOptions {
   readonly clock: Clock;
   readonly network: Network;
   readonly identity: Identity;
+  /** --raft-write-timeout. Default: 5 s. */
+  readonly writeTimeoutMs?: number;
   readonly urls: PeerUrls;
   /** Reports the size of each message written. */
   readonly onBytes: (count: number) => void;
@@ -146,7 +148,7 @@ export class Pipeline {
     socket.write(body);
     this.#options.onBytes(body.length);
     const message = this.#queue[0];
-    clock.startTimer(RESPONSE_TIMEOUT_MS, () => {
+    clock.startTimer(this.#options.writeTimeoutMs ?? RESPONSE_TIMEOUT_MS, () => {
       if (this.#isBusy && this.#queue[0] === message && this.#socket === socket) socket.destroy();
     });
   }

@@ -15,14 +15,16 @@ export type StreamKind = (typeof StreamKind)[keyof typeof StreamKind];
 
 /** How often a stream is checked for activity. */
 const IDLE_CHECK_MS = 1250;
-/** A stream is closed after this many idle checks: 5 s, or three missed heartbeats. */
-const IDLE_CHECKS_MAX = 5;
+/** By default a stream is closed after three missed heartbeats. */
+const READ_TIMEOUT_MS = 5000;
 const REDIAL_MS = 100;
 
 export interface StreamDialerOptions {
   readonly clock: Clock;
   readonly network: Network;
   readonly identity: Identity;
+  /** --raft-read-timeout. Default: 5 s. */
+  readonly readTimeoutMs?: number;
   /** The enabled features. Peers that do not announce all of them are refused. Default: none. */
   readonly features?: () => readonly string[];
   readonly peerId: bigint;
@@ -152,11 +154,11 @@ export class StreamDialer {
 
   /** Closes the socket when it has been idle for too long. */
   #watch(socket: ByteSocket): void {
-    const { clock } = this.#options;
+    const { clock, readTimeoutMs = READ_TIMEOUT_MS } = this.#options;
     this.#timer = clock.startTimer(IDLE_CHECK_MS, () => {
       if (this.#socket !== socket) return;
       this.#idleChecks += 1;
-      if (this.#idleChecks < IDLE_CHECKS_MAX) this.#watch(socket);
+      if ((this.#idleChecks - 1) * IDLE_CHECK_MS < readTimeoutMs) this.#watch(socket);
       else socket.destroy();
     });
   }

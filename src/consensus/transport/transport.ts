@@ -28,6 +28,10 @@ export type TransportPlatform = Pick<
 /** The Raft group whose messages the transport carries. */
 export interface TransportGroup {
   readonly identity: Identity;
+  /** --raft-read-timeout. Default: 5 s. */
+  readonly readTimeoutMs?: number;
+  /** --raft-write-timeout. Default: 5 s. */
+  readonly writeTimeoutMs?: number;
   /** The enabled features. Peers that do not announce all of them are refused. Default: none. */
   readonly features?: () => readonly string[];
   /** A message for this member. */

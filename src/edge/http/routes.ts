@@ -51,6 +51,10 @@ export interface HttpRoutesOptions {
   readonly metricsOnly?: boolean;
   /** Serves `/v3/`. Absent with `--enable-grpc-gateway=false`. */
   readonly gateway?: GatewayRoute | undefined;
+  /** The content of `/debug/vars`. Absent where that path is not served. */
+  readonly debugVars?: () => object;
+  /** Returns the handler of `/debug/pprof/`, if profiles are enabled. */
+  readonly profiles?: () => HttpHandler | undefined;
   /** Runs the work for any other path. Default: at once. */
   readonly schedule?: (path: string, work: () => void) => void;
 }
@@ -82,6 +86,8 @@ export class HttpRoutes {
     if (gateway !== undefined && path.startsWith("/v3/") && cleanPath(path) === path) {
       return gateway.handle(unescapePath(path), request, response, cors);
     }
+    const profiles = /^\/debug\/pprof(\/|$)/.test(path) ? this.#options.profiles?.() : undefined;
+    if (profiles !== undefined) return profiles(request, response);
     const respond = (reply: HttpReply): void =>
       response.send({ ...reply, headers: [...cors, ...reply.headers] });
     if (schedule === undefined) this.#route(request, path, respond);
@@ -123,6 +129,11 @@ export class HttpRoutes {
     }
     if (path === "/metrics")
       return respond(this.#metrics(request.headers.get("accept-encoding") ?? ""));
+    const { debugVars } = this.#options;
+    if (path === "/debug/vars" && debugVars !== undefined) {
+      if (request.method !== "GET") return respond(methodNotAllowed());
+      return respond(jsonReply(200, `${JSON.stringify(debugVars())}\n`));
+    }
     const probe = /^\/(livez|readyz)(\/|$)/.test(path);
     const known = probe || path === "/health" || path === "/version";
     if (!known || (path === "/version" && this.#options.metricsOnly === true)) {

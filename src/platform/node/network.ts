@@ -200,7 +200,7 @@ function listenOptions(address: Address): net.ListenOptions {
     // Node would bind the resolver's first answer, often ::1. Go prefers IPv4, so etcd's clients
     // expect 127.0.0.1.
     const host = address.host.toLowerCase() === "localhost" ? "127.0.0.1" : address.host;
-    return { host, port: address.port, backlog: LISTEN_BACKLOG };
+    return { host, port: address.port, backlog: LISTEN_BACKLOG, reusePort: address.reusePort };
   }
   removeStaleSocket(address.path);
   return { path: address.path, backlog: LISTEN_BACKLOG };

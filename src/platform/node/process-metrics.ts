@@ -122,3 +122,13 @@ function openDescriptors(): number {
 export function maxDescriptors(): number {
   return Number(/^Max open files\s+(\d+)/mu.exec(procText("limits"))?.[1] ?? 0);
 }
+
+/** The process's part of `/debug/vars`. Omits the arguments, which can hold a password. */
+export function processVars(): object {
+  const { heapUsed, heapTotal, rss } = process.memoryUsage();
+  return {
+    cmdline: ["skein"],
+    file_descriptor_limit: maxDescriptors(),
+    memstats: { Alloc: heapUsed, HeapAlloc: heapUsed, HeapSys: heapTotal, Sys: rss },
+  };
+}

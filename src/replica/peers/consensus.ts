@@ -4,7 +4,7 @@ import type { Consensus } from "../../service/consensus.ts";
 /** The service's view of the Raft group. `group` is a function because it is created later. */
 export function consensusOf(group: () => Group): Consensus {
   return {
-    propose: (data) => group().propose(data),
+    propose: (data, hasPriority) => group().propose(data, hasPriority),
     proposeAsLeader: (data) => group().proposeAsLeader(data),
     unapplied: () => group().unapplied(),
     lostBeforeMs: () => group().lostBeforeMs(),

@@ -111,6 +111,8 @@ export class Peers {
         peerUrls: config.initialAdvertisePeerUrls.map(({ text }) => text),
       },
       features: () => this.#options.membership.features,
+      readTimeoutMs: config.raftReadTimeoutMs,
+      writeTimeoutMs: config.raftWriteTimeoutMs,
       onMessage: (message) => this.#receive(message),
       onUnreachable: (id) => group().reportUnreachable(id),
       onSnapshotDone: (id, isDelivered) => group().reportSnapshot(id, isDelivered),

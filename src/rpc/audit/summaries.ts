@@ -131,7 +131,10 @@ export function summarizeRequest(
 ): RequestSummary {
   const path = method.path as MethodPath;
   try {
-    if (path === TXN) return new TxnSummary(bytes, start, end);
+    if (path === TXN) {
+      const { isWrite, fields } = new TxnSummary(bytes, start, end);
+      return { isWrite, fields };
+    }
     return SUMMARIES[path](method.decode(bytes, start, end) as never);
   } catch (error) {
     if (error instanceof ProtoError) return read();

@@ -24,6 +24,8 @@ export class TxnSummary {
   #isTruncated: boolean;
   /** False only if the transaction is certainly read-only. */
   isWrite: boolean;
+  /** The request, or as much of its beginning as the limits allow. It has values. */
+  readonly decoded: TxnRequest;
 
   /** @throws ProtoError */
   constructor(bytes: Uint8Array, start: number, end: number) {
@@ -32,7 +34,8 @@ export class TxnSummary {
     let prefixEnd = start;
     while (cursor.pos < end && this.#countField(cursor, true)) prefixEnd = cursor.pos;
     this.isWrite = this.#isTruncated = prefixEnd < end;
-    this.#addTxn(decodeTxnRequest(bytes, start, prefixEnd), undefined);
+    this.decoded = decodeTxnRequest(bytes, start, prefixEnd);
+    this.#addTxn(this.decoded, undefined);
   }
 
   get fields(): Fields {

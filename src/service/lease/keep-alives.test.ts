@@ -43,7 +43,7 @@ class Rig {
   /** The client may send no more. */
   isHeld = false;
 
-  constructor() {
+  constructor(renewsAfterApply = false) {
     const { clock, lessor, said, proposed } = this;
     lessor.promote(0, 0);
     const consensus: Consensus = {
@@ -90,6 +90,7 @@ class Rig {
     this.keepAlives = new KeepAlives({
       access: OPEN_ACCESS,
       leadership,
+      renewsAfterApply,
       keeper: NOBODY,
       memory: new MemoryBudget(Infinity, { keepAlives: 16 * ALL_WAITING_MAX }).account(
         "keepAlives",
@@ -305,4 +306,14 @@ test("the next service answers each unanswered request once, in order", () => {
     }
     assert.deepEqual([...old.said, ...next.said], ["1:0 at 1", "2:0 at 1", "end 0 "]);
   }
+});
+
+test("without FastLeaseKeepAlive, a known lease also waits for committed entries", () => {
+  const rig = new Rig(true);
+  rig.isCaughtUp = false;
+  rig.lessor.grant(1n, 5, 0);
+  rig.sendRequest(1n);
+  assert.deepEqual(rig.said, []);
+  rig.reads.readable(1);
+  assert.deepEqual(rig.said, ["1:5 at 1"]);
 });

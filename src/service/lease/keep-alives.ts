@@ -82,6 +82,8 @@ export interface KeepAlivesOptions {
   readonly access: ReadAccess;
   readonly keeper: LeaseKeeper;
   readonly leadership: LeadershipCheck;
+  /** The gate FastLeaseKeepAlive is off: a renewal waits until committed entries are applied. */
+  readonly renewsAfterApply?: boolean;
 }
 
 /**
@@ -235,6 +237,10 @@ export class KeepAlives implements Handler {
       reads.add(again, () => this.#fail(call, "timeout"), call.callId);
       return;
     }
+    if (this.#options.renewsAfterApply && lessor.isPrimary && !isCurrent) {
+      call.isWaiting = true;
+      return this.#renewWhenApplied(call, high, low);
+    }
     const ttl = lessor.renew(high, low, nowMs);
     if (ttl >= 0) {
       const id = this.#id;
@@ -269,11 +275,16 @@ export class KeepAlives implements Handler {
    * waited for once.
    */
   #answerUnknown(call: KeepAliveCall, high: number, low: number, isCurrent: boolean): void {
-    const { consensus, reads, store } = this.#options;
+    const { consensus, store } = this.#options;
     if (isCurrent || consensus.readNow()) {
       call.isWaiting = !this.#answer(call, { high, low }, 0, store.currentRevision);
       return;
     }
+    this.#renewWhenApplied(call, high, low);
+  }
+
+  #renewWhenApplied(call: KeepAliveCall, high: number, low: number): void {
+    const { reads } = this.#options;
     const again = (): void => this.#again(call, high, low, true);
     reads.add(again, () => this.#fail(call, "appliedTimeout"), call.callId);
   }

@@ -34,6 +34,8 @@ export interface LeaseCallsOptions extends RangeContext {
   /** Forwards lease requests to the leader while this member is not the primary lessor. */
   readonly keeper: LeaseKeeper;
   readonly electionTimeoutMs: number;
+  /** The gate FastLeaseKeepAlive is off: a renewal waits until committed entries are applied. */
+  readonly renewsAfterApply?: boolean;
 }
 
 /** The Lease service, and the parts that make leases expire. */

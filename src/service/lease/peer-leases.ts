@@ -22,6 +22,8 @@ export interface PeerLeasesOptions extends Pick<RangeContext, "clock" | "store">
   readonly reads: PendingReads;
   readonly proposer: Proposer;
   readonly leadership: LeadershipCheck;
+  /** The gate FastLeaseKeepAlive is off: a renewal waits until committed entries are applied. */
+  readonly renewsAfterApply?: boolean;
 }
 
 /** Handles lease requests that followers forward, because only the leader tracks expiry. */
@@ -34,7 +36,7 @@ export class PeerLeases {
   }
 
   /** Keeps lease `id` alive; `done` gets its TTL in seconds. */
-  renew(id: bigint, done: (ttl: number | NoLease) => void): void {
+  renew(id: bigint, done: (ttl: number | NoLease) => void, isCurrent = false): void {
     const { lessor, clock, leadership, reads } = this.#options;
     const nowMs = clock.monotonicMs();
     if (lessor.isPrimary && !leadership.isSure(nowMs)) {
@@ -42,6 +44,10 @@ export class PeerLeases {
         () => this.renew(id, done),
         () => done("not now"),
       );
+      return;
+    }
+    if (this.#options.renewsAfterApply && lessor.isPrimary && !isCurrent) {
+      this.#whenApplied((isApplied) => (isApplied ? this.renew(id, done, true) : done("not now")));
       return;
     }
     splitLeaseId(id, this.#id);

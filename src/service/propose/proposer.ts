@@ -93,6 +93,8 @@ export interface ProposerOptions {
    * NO_CALL.
    */
   readonly lateHandlerOf?: (callId: CallId) => CallId;
+  /** The gate PriorityRequest: LeaseRevoke is accepted at twice the usual apply backlog. */
+  readonly prioritizesRevoke?: boolean;
 }
 
 interface LateHandler {
@@ -145,7 +147,8 @@ export class Proposer {
       this.#refuse(requestId, WIRE_ERRORS.requestTooLarge);
       return;
     }
-    if (!isFull && consensus.propose(data) === null) return;
+    const hasPriority = field === RequestField.leaseRevoke && this.#options.prioritizesRevoke;
+    if (!isFull && consensus.propose(data, hasPriority) === null) return;
     this.failures += 1;
     this.#refuse(requestId, WIRE_ERRORS.tooManyRequests);
   }

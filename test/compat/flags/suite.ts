@@ -38,10 +38,17 @@ const BASE = {
 /** A gRPC frame with a PutRequest for the key `k`. */
 const PUT = Uint8Array.of(0, 0, 0, 0, 3, 0x0a, 1, 0x6b);
 const OWN_FLAGS = /^(audit-log|rate-limit|memory-limit|max-cluster-version)/;
-/** These leave no client socket, or fall back to a fixed port. */
-const UNTESTABLE = /^(\w+ listen-client-urls|(yaml|variable) listen-peer-urls)=$/;
-/** etcd refuses these, and Skein serves on purpose; see docs/server.md. */
-const LENIENT = /^(variable advertise-client-urls=|yaml auto-compaction-retention=0)$/;
+/** These fall back to a fixed port. */
+const UNTESTABLE = /^\w+ listen-(client|peer)-urls=$/;
+/** etcd refuses these harmless settings, and Skein serves. */
+const LENIENT = [
+  /^variable advertise-client-urls=$/,
+  /^yaml auto-compaction-retention=0$/,
+  /^flag (discovery-endpoints|cipher-suites|cors|log-outputs)=$/,
+  /^(flag|variable) (cors|discovery-srv-name)=0$/,
+];
+/** The status of a call that was waiting when the start failed. */
+const UNAVAILABLE = "14";
 
 function valuesOf({ kind, defaultText }: FlagSpec): readonly string[] {
   const int64Max = String(2n ** 63n - 1n);
@@ -110,7 +117,8 @@ function outcomeOf(command: readonly string[], each: Case): Promise<Outcome> {
           return isCrash ? "crashes" : "exits";
         }
         const status = existsSync(socket) ? await put(socket, deadline) : null;
-        if (status !== null) return status === "0" ? "serves" : "refuses the put";
+        if (status === null || status === UNAVAILABLE) continue;
+        return status === "0" ? "serves" : "refuses the put";
       }
       return "hangs";
     } finally {
@@ -137,7 +145,7 @@ function ofSkein(each: Case, known: Map<string, Promise<Outcome>>): Promise<Outc
 function isAcceptable({ name }: Case, etcd: Outcome, skein: Outcome): boolean {
   if (skein === "crashes" || skein === "hangs") return false;
   if (etcd === "crashes" || etcd === "hangs") return true;
-  return skein === (LENIENT.test(name) ? "serves" : etcd);
+  return skein === (LENIENT.some((each) => each.test(name)) ? "serves" : etcd);
 }
 
 /** Runs the suite. etcd's outcomes are cached below `.cache`. */

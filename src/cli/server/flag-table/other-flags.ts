@@ -123,7 +123,7 @@ export const AUTH_FLAGS = section("Auth", [
 
 /** What the member reports about itself. */
 export const MONITORING_FLAGS = section("Monitoring", [
-  ["enable-pprof", "bool", "false", "Serves profiles under /debug/pprof.", IGNORED],
+  ["enable-pprof", "bool", "false", "Serves profiles under /debug/pprof."],
   ["metrics", "string", "basic", "basic, or extensive for latencies of each method."],
   ["listen-metrics-urls", "urls", "", "More listeners for metrics and health."],
   ["warning-apply-duration", "duration", "100ms", "An apply that takes longer is logged."],
@@ -157,11 +157,11 @@ export const LOGGING_FLAGS = section("Logging", [
 
 /** Traces sent to a collector. */
 export const TRACING_FLAGS = section("Tracing", [
-  ["enable-distributed-tracing", "bool", "false", "Sends traces to a collector.", IGNORED],
-  ["distributed-tracing-address", "string", "localhost:4317", "The collector.", IGNORED],
-  ["distributed-tracing-service-name", "string", "etcd", "Name in the traces.", IGNORED],
-  ["distributed-tracing-instance-id", "string", "", "Instance in the traces.", IGNORED],
-  ["distributed-tracing-sampling-rate", "int", "0", "Samples per million requests.", IGNORED],
+  ["enable-distributed-tracing", "bool", "false", "Sends traces to a collector."],
+  ["distributed-tracing-address", "string", "localhost:4317", "The collector."],
+  ["distributed-tracing-service-name", "string", "etcd", "Name in the traces."],
+  ["distributed-tracing-instance-id", "string", "", "Instance in the traces."],
+  ["distributed-tracing-sampling-rate", "int", "0", "Samples per million requests."],
 ]);
 
 /** Checks, compaction and other background work. */

@@ -15,6 +15,8 @@ import type { AuthSettings } from "./auth-settings.ts";
 const BYTES_PER_MEGABYTE = 1024 * 1024;
 /** The default of --max-concurrent-streams. gRPC for Go gives 0 the same meaning. */
 const STREAMS_UNLIMITED = 2 ** 32 - 1;
+/** As in etcd: three heartbeats of an idle peer stream. */
+const RAFT_TIMEOUT_MS_MIN = 5000;
 
 /** The data directory: the flag, or by default the member's name with `.etcd`. */
 export function dataDirOf(settings: Settings): string {
@@ -124,12 +126,25 @@ export function buildConfig(
     quotaBackendBytes: quota || DEFAULT_QUOTA_BACKEND_BYTES,
     autoCompaction: autoCompaction(settings),
     hasExtensiveMetrics: settings.text("metrics") === "extensive",
+    tracing: tracing(settings),
+    enablePprof: settings.bool("enable-pprof"),
+    socketReusePort: settings.bool("socket-reuse-port"),
     featureGates: settings.gates(),
     ...tlsSettings(settings),
     ...auth,
     ...raftSettings(settings),
     ...storageSettings(settings),
     ...requestSettings(settings),
+  };
+}
+
+function tracing(settings: Settings): MemberConfig["tracing"] {
+  if (!settings.bool("enable-distributed-tracing")) return null;
+  return {
+    address: settings.text("distributed-tracing-address"),
+    serviceName: settings.text("distributed-tracing-service-name"),
+    instanceId: settings.text("distributed-tracing-instance-id"),
+    samplesPerMillion: settings.number("distributed-tracing-sampling-rate"),
   };
 }
 
@@ -175,6 +190,8 @@ function raftSettings(settings: Settings) {
     electionTimeoutMs: settings.number("election-timeout"),
     initialElectionTickAdvance: settings.bool("initial-election-tick-advance"),
     preVote: settings.bool("pre-vote"),
+    raftReadTimeoutMs: Math.max(settings.number("raft-read-timeout"), RAFT_TIMEOUT_MS_MIN),
+    raftWriteTimeoutMs: Math.max(settings.number("raft-write-timeout"), RAFT_TIMEOUT_MS_MIN),
     snapshotCount: settings.number("snapshot-count") || 10_000,
     snapshotCatchupEntries: settings.number("snapshot-catchup-entries") || 5000,
     maxSnapshots: settings.number("max-snapshots"),

@@ -273,7 +273,8 @@ test("every TLS key of the configuration file reaches its own role only", () => 
 });
 
 test("a flag without effect is warned about by name, at its default it is not", () => {
-  assert.match(warnings(["--memory-mlock"]).join(), /known but not supported.*--memory-mlock/);
+  assert.match(warnings(["--memory-mlock"]).join(), /no effect.*--memory-mlock.*maps no file/);
+  assert.match(warnings(["--feature-gates=AllAlpha=true"]).join(), /no effect.*OnDefrag/);
   assert.deepEqual(warnings(["--memory-mlock=false"]), []);
   assert.match(warnings(["--max-snapshots=5"]).join(), /deprecated/);
 });

@@ -50,8 +50,10 @@ export class Settings {
     return this.#value(name) as readonly string[];
   }
 
+  /** As in etcd, an empty list means the default. */
   urls(name: string): readonly MemberUrl[] {
-    return this.#value(name) as readonly MemberUrl[];
+    const urls = this.#value(name) as readonly MemberUrl[];
+    return urls.length > 0 ? urls : (defaultValue(findFlag(name)!) as readonly MemberUrl[]);
   }
 
   gates(): FeatureGates {

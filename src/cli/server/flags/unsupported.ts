@@ -1,8 +1,13 @@
 import { findFlag } from "../flag-table/flag-table.ts";
 import type { Note } from "./note.ts";
 import type { Settings } from "./settings.ts";
-import { isSecure } from "../../../replica/config.ts";
+import { DEFAULT_FEATURE_GATES, isSecure } from "../../../replica/config.ts";
 import { isLoopback } from "../../common/urls.ts";
+
+const GATES_WITHOUT_EFFECT = [
+  ["StopGRPCServiceOnDefrag", "Skein keeps serving while it defragments."],
+  ["TxnModeWriteWithSharedBuffer", "Skein never copies a read buffer for a transaction."],
+] as const;
 
 /**
  * The error for a configuration that etcd accepts but Skein does not support, or null. The message
@@ -18,7 +23,7 @@ export function refusal(settings: Settings): string | null {
   return null;
 }
 
-/** Warnings for flags that are set and have no effect yet, and for deprecated ones. */
+/** Warnings for flags that are set and have no effect, and for deprecated ones. */
 export function ignoredNotes(settings: Settings): readonly Note[] {
   const notes: Note[] = [];
   for (const name of settings.names()) {
@@ -27,8 +32,14 @@ export function ignoredNotes(settings: Settings): readonly Note[] {
       notes.push({ level: "warn", message: flag.deprecation, fields: {} });
     }
     if (flag.status !== "ignored" || !settings.isChanged(name)) continue;
-    const message = "flag is known but not supported; it has no effect";
-    notes.push({ level: "warn", message, fields: { flag: `--${name}` } });
+    const message = "flag has no effect in Skein";
+    notes.push({ level: "warn", message, fields: { flag: `--${name}`, reason: flag.doc } });
+  }
+  const gates = settings.gates();
+  for (const [gate, reason] of GATES_WITHOUT_EFFECT) {
+    if (gates[gate] === DEFAULT_FEATURE_GATES[gate]) continue;
+    const message = "feature gate has no effect in Skein";
+    notes.push({ level: "warn", message, fields: { gate, reason } });
   }
   return notes;
 }

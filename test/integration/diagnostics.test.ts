@@ -1,0 +1,120 @@
+// Logs, traces and profiles of a real server, with the examples of docs/diagnostics.md.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import http2 from "node:http2";
+import { test } from "node:test";
+import { gunzipSync } from "node:zlib";
+import { Profile } from "pprof-format";
+import { Client } from "../../src/client/index.ts";
+import { parseLines } from "../../src/rpc/testing/audit-rig.ts";
+import { ROOT, withTempDir } from "./program.ts";
+import { freePort, ServerProcess } from "./server-process.ts";
+
+const SECRET = "top-secret";
+const PAGE = readFileSync(`${ROOT}/docs/diagnostics.md`, "utf8");
+const [LOGS, TRACES, PROFILES] = [...PAGE.matchAll(/npm start -- (.*)/g)].map(([, line]) => line);
+
+/** Resolves with the output, after a graceful shutdown. */
+function serve(flags: string, use: (client: Client, url: string) => Promise<void>) {
+  return withTempDir(async (dir) => {
+    const env = { ETCD_ROOT_PASSWORD: SECRET };
+    const server = await ServerProcess.start(dir, await freePort(), flags.split(" "), [], env);
+    const client = new Client({ endpoints: [server.endpoint], timeoutMs: 60_000 });
+    try {
+      await use(client, `http://${server.endpoint}`);
+    } finally {
+      client.close();
+      await server.end("SIGTERM");
+    }
+    assert.equal(server.ending, "SIGTERM");
+    return server.log;
+  });
+}
+
+async function post(url: string, body: object, traceparent = ""): Promise<void> {
+  const headers = { "Grpc-Metadata-traceparent": traceparent };
+  const response = await fetch(url, { method: "POST", headers, body: JSON.stringify(body) });
+  assert.equal(response.status, 200, await response.text());
+}
+
+const TXN = {
+  compare: [{ key: btoa("guard"), target: "VALUE", value: btoa(SECRET) }],
+  success: [{ request_put: { key: btoa("written"), value: btoa(SECRET) } }],
+};
+
+test("the log has etcd's events and slow requests, and no secrets", async () => {
+  const log = await serve(LOGS, async (client, url) => {
+    await client.kv.put("k".repeat(200), SECRET);
+    await post(`${url}/v3/kv/txn`, TXN);
+    await post(`${url}/v3/kv/txn`, { compare: [{ key: "" }], failure: TXN.success }).catch(
+      () => {},
+    );
+    await post(`${url}/v3/auth/user/add`, { name: "a", password: SECRET });
+    await post(`${url}/v3/kv/compaction`, { revision: 2, physical: true });
+    await client.maintenance.defragment();
+    assert.equal((await fetch(`${url}/debug/pprof/heap`)).status, 404);
+    assert.match(await (await fetch(`${url}/debug/vars`)).text(), /"raft.status".*"StateLeader"/s);
+  });
+  assert.ok(!log.includes(SECRET));
+  const values = (message: string, field: string) =>
+    parseLines(log).flatMap((line) => (line["msg"] === message ? [line[field]] : []));
+  assert.deepEqual(values("starting an etcd server", "snapshot-count"), [10_000]);
+  assert.deepEqual(values("added member", "added-peer-peer-urls"), [["http://localhost:2380"]]);
+  assert.deepEqual(values("finished scheduled compaction", "compact-revision"), [2]);
+  assert.equal(values("finished defragmenting directory", "took").length, 1);
+  assert.ok(values("apply request took too long", "request").includes("put:1"));
+  const contents = [`key:"${"k".repeat(64)}"...`, 'key:"guard"', "", "", "", ""];
+  assert.deepEqual(values("request stats", "request content"), contents);
+});
+
+test("only sampled calls reach the collector, with keys and without values", async (t) => {
+  const chunks: Buffer[] = [];
+  const port = await freePort();
+  const collector = http2.createServer((request, response) => {
+    request.on("data", (chunk: Buffer) => chunks.push(chunk));
+    request.on("end", () => response.writeHead(200, { "grpc-status": "0" }).end());
+  });
+  await once(collector.listen(port, "127.0.0.1"), "listening");
+  t.after(() => collector.close());
+  const traceId = "ab".repeat(16);
+  const parent = `00-${traceId}-${"cd".repeat(8)}-01`;
+  await serve(TRACES.replace("4317", String(port)), async (client, url) => {
+    await client.kv.put("unsampled", SECRET);
+    await post(`${url}/v3/kv/txn`, TXN, parent);
+    await post(`${url}/v3/kv/range`, { key: btoa("wanted") }, parent);
+    await post(`${url}/v3/lease/keepalive`, { ID: 5 }, parent);
+  });
+  const sent = Buffer.concat(chunks);
+  assert.equal(sent.toString("hex").split(traceId).length - 1, 6);
+  const text = sent.toString("latin1");
+  assert.match(text, /compare_first_key.{4}guard.*success_first_key.{4}written.*KV\/Txn/s);
+  assert.match(text, /range_begin.{4}wanted.*KV\/Range.*lease_renew/s);
+  assert.ok(!text.includes(SECRET) && !text.includes("unsampled"));
+});
+
+test("profiles are in pprof's format, and a missing collector does no harm", async () => {
+  const traces = `${TRACES.replace("4317", "1")} --distributed-tracing-sampling-rate=1000000`;
+  const log = await serve(`${PROFILES} ${traces}`, async (client, url) => {
+    await client.kv.put(SECRET, SECRET);
+    for (const [name, type] of Object.entries({
+      heap: "inuse_space",
+      "profile?seconds=0.1": "cpu",
+    })) {
+      const bytes = gunzipSync(await (await fetch(`${url}/debug/pprof/${name}`)).arrayBuffer());
+      const { stringTable, sampleType, location } = Profile.decode(bytes);
+      assert.equal(stringTable.strings[Number(sampleType[0].type)], type);
+      assert.ok(location.length > 0 && !bytes.includes(SECRET));
+    }
+    assert.equal((await fetch(`${url}/debug/pprof/cmdline`)).status, 404);
+    assert.equal((await fetch(`${url}/debug/pprof/profile?seconds=1e9`)).status, 400);
+  });
+  assert.match(log, /failed to export traces/);
+});
+
+test("with --socket-reuse-port a second member can listen on the same port", async () => {
+  await serve("--socket-reuse-port", async (_client, url) => {
+    await serve(`--socket-reuse-port --listen-metrics-urls=${url}`, () => Promise.resolve());
+  });
+});
