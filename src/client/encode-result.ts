@@ -10,6 +10,7 @@ import {
   encodeDeleteRangeResponseToBytes,
   encodeMemberAddResponseToBytes,
   encodeMemberListResponseToBytes,
+  encodeDowngradeResponseToBytes,
   encodeMoveLeaderResponseToBytes,
   encodePutResponseToBytes,
   encodeRangeResponseToBytes,
@@ -33,6 +34,7 @@ import type {
   DeleteResult,
   MemberAddResult,
   MemberListResult,
+  DowngradeResult,
   MoveLeaderResult,
   OpResult,
   PutResult,
@@ -102,6 +104,7 @@ export const encodeResult = {
       compactRevision: others.compactRevision ?? 0,
     }),
   alarm: (result: AlarmResult): Uint8Array => encodeAlarmResponseToBytes(result as AlarmResponse),
+  downgrade: (result: DowngradeResult): Uint8Array => encodeDowngradeResponseToBytes(result),
   moveLeader: (result: MoveLeaderResult): Uint8Array => encodeMoveLeaderResponseToBytes(result),
   /** For responses that have nothing but a header. */
   header: (header: ResponseHeader): Uint8Array => encodeResponseHeaderToBytes(header),

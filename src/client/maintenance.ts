@@ -3,6 +3,9 @@ import {
   AlarmType,
   createResponseHeader,
   decodeAlarmResponse,
+  decodeDowngradeResponse,
+  DowngradeRequestDowngradeAction,
+  encodeDowngradeRequestToBytes,
   decodeHashKVResponse,
   decodeHashResponse,
   decodeSnapshotResponse,
@@ -22,6 +25,8 @@ import type { Rpc } from "./transport/rpc.ts";
 import type {
   AlarmMember,
   AlarmResult,
+  DowngradeAction,
+  DowngradeResult,
   HashKvResult,
   HashResult,
   MoveLeaderResult,
@@ -91,6 +96,23 @@ export class Maintenance {
     const request = encodeMoveLeaderRequestToBytes({ targetID: targetId });
     const reply = await this.#rpc.unary(METHODS.moveLeader, request, options);
     return decodeMoveLeaderResponse(reply, 0, reply.length);
+  }
+
+  /**
+   * Validates, enables or cancels a downgrade of the cluster. `version`, such as `3.6`, must be one
+   * minor version below the cluster version; `cancel` needs none.
+   */
+  async downgrade(
+    action: DowngradeAction,
+    version = "",
+    options: CallOptions = {},
+  ): Promise<DowngradeResult> {
+    const { VALIDATE, ENABLE, CANCEL } = DowngradeRequestDowngradeAction;
+    const code = { validate: VALIDATE, enable: ENABLE, cancel: CANCEL }[action];
+    const request = encodeDowngradeRequestToBytes({ action: code, version });
+    const reply = await this.#rpc.unary(METHODS.downgrade, request, options);
+    const response = decodeDowngradeResponse(reply, 0, reply.length);
+    return { header: response.header ?? createResponseHeader(), version: response.version };
   }
 
   /** Alarms that are raised. */

@@ -208,3 +208,13 @@ export interface MemberListResult {
 export interface MemberAddResult extends MemberListResult {
   readonly member: Member;
 }
+
+/** `validate` only checks that `enable` would succeed. */
+export type DowngradeAction = "validate" | "enable" | "cancel";
+
+/** The result of every downgrade action. */
+export interface DowngradeResult {
+  readonly header: ResponseHeader;
+  /** The current cluster version, such as `3.7`. It falls a few seconds after `enable`. */
+  readonly version: string;
+}

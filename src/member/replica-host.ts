@@ -205,6 +205,7 @@ export class ReplicaHost {
       leases: service.leases.peers,
       changes: service.cluster.changes,
       hashes: service.hashes,
+      reads: service.reads,
       versions: () => this.versions(),
       isRemoved: (id) => membership.isRemoved(id),
       onSnapshot: (snapshot) => replica.installSnapshot(snapshot),

@@ -263,6 +263,8 @@ export class Replica {
   #restoreCluster({ schema, backend, start }: OpenedStorage): void {
     if (schema === null) return;
     this.membership.restore(schema);
+    if (schema.downgrade?.isEnabled)
+      this.membership.downgradeTarget = schema.downgrade.targetVersion;
     this.membership.features = readSettings(backend).features;
     this.membership.settingsIndex = lastSettingsIndex(start.entries, schema.consistentIndex);
     for (const { memberId, type } of schema.alarms) this.alarms.activate(memberId, type);

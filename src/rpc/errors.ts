@@ -140,6 +140,27 @@ export const WIRE_ERRORS = {
     Code.invalidArgument,
     "skein: unknown feature; skeinctl feature status lists the supported ones",
   ),
+  downgradeActionUnknown: failure(Code.unknown, "etcdserver: unknown method"),
+  downgradeVersionFormat: failure(
+    Code.invalidArgument,
+    "etcdserver: wrong downgrade target version format",
+  ),
+  downgradeTargetInvalid: failure(
+    Code.invalidArgument,
+    "etcdserver: invalid downgrade target version",
+  ),
+  clusterVersionUnavailable: failure(
+    Code.failedPrecondition,
+    "etcdserver: cluster version not found during downgrade",
+  ),
+  downgradeInProgress: failure(
+    Code.failedPrecondition,
+    "etcdserver: cluster has a downgrade job in progress",
+  ),
+  downgradeWithFeatures: failure(
+    Code.failedPrecondition,
+    "skein: cannot downgrade while a Skein feature is enabled; run skeinctl feature disable first",
+  ),
   membersChanged: failure(
     Code.failedPrecondition,
     "skein: a member was added while the feature was being enabled; try again",

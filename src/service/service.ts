@@ -280,13 +280,12 @@ export class Service implements RpcService {
   }
 
   #newMaintenance(header: (revision: number) => ResponseHeader): MaintenanceService {
-    const { membership, quota } = this.#context;
+    const { quota } = this.#context;
     return new MaintenanceService({
       ...this.#context,
       header,
       hashes: this.hashes,
       isLearner: () => this.cluster.isLearner,
-      clusterVersion: () => membership.clusterVersion,
       quotaBytes: quota.configuredBytes,
     });
   }

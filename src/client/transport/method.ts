@@ -34,6 +34,7 @@ export const METHODS = {
   alarm: method("/etcdserverpb.Maintenance/Alarm", "read"),
   alarmDisarm: method("/etcdserverpb.Maintenance/Alarm", "write"),
   defragment: method("/etcdserverpb.Maintenance/Defragment", "write"),
+  downgrade: method("/etcdserverpb.Maintenance/Downgrade", "write"),
   moveLeader: method("/etcdserverpb.Maintenance/MoveLeader", "write"),
   snapshot: method("/etcdserverpb.Maintenance/Snapshot", "read"),
   hash: method("/etcdserverpb.Maintenance/Hash", "read"),

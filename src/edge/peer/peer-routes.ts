@@ -6,6 +6,7 @@ import type { HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import type { MemberChanges } from "../../service/cluster/member-changes.ts";
 import type { KvHashes } from "../../service/maintenance/kv-hashes.ts";
+import type { PendingReads } from "../../service/reads.ts";
 import { HASH_PATH } from "../../service/maintenance/hash-messages.ts";
 import { serveHash } from "./hash-route.ts";
 import { serveLeases } from "./lease-routes.ts";
@@ -29,6 +30,7 @@ export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly leases: PeerLeases;
   readonly changes: MemberChanges;
   readonly hashes: KvHashes;
+  readonly reads: Pick<PendingReads, "add">;
   readonly versions: () => Versions;
 }
 
@@ -91,9 +93,17 @@ export class PeerRoutes {
     this.#answerGet(exchange, "application/protobuf", encodeMemberReportToBytes(report));
   }
 
-  /** Downgrades are not supported, so none is ever enabled. */
+  /** A joining etcd trusts the first answer that it gets, so the read is linearizable. */
   #downgrade(exchange: Exchange): void {
-    this.#answerGet(exchange, "text/plain", "false");
+    const { reads, membership } = this.#options;
+    if (exchange.head.line[0] !== "GET") {
+      exchange.reply(...wrongMethod("GET"));
+      return;
+    }
+    reads.add(
+      () => this.#answerGet(exchange, "text/plain", String(membership.downgradeTarget !== null)),
+      () => exchange.reply(...plainError(500, "failed linearized read: context deadline exceeded")),
+    );
   }
 
   #answerGet({ head, reply }: Exchange, type: string, body: string | Uint8Array): void {

@@ -3,6 +3,7 @@ import { sendRequest } from "../../consensus/transport/http-client.ts";
 import type { Platform } from "../../platform/platform.ts";
 import {
   compareVersions,
+  isPreviousMinor,
   OLDEST_VERSION,
   OWN_VERSION,
   parseVersion,
@@ -41,7 +42,10 @@ export function versionCeiling(
 
 /**
  * On the leader, raises the cluster version to the lowest version of any member, up to
- * `versionCeiling`. It never lowers the cluster version.
+ * `versionCeiling`. While a downgrade is enabled, it lowers the version to the target instead.
+ *
+ * A downgrade is complete when all members run the target release. The leader is then an older
+ * etcd, so Skein never has to complete one.
  */
 export class VersionMonitor {
   readonly #options: VersionMonitorOptions;
@@ -102,9 +106,29 @@ export class VersionMonitor {
       return;
     }
     const possible = lowestOf(versions);
+    if (present !== null && membership.downgradeTarget !== null) {
+      this.#lower(present, possible, parseVersion(membership.downgradeTarget)!);
+      return;
+    }
     const next = lowestOf([possible, versionCeiling(config, present)]);
     if (present === null || compareVersions(next, present) > 0) propose(versionText(next));
     else if (compareVersions(possible, present) > 0) this.#logCeiling(present, possible);
+  }
+
+  #lower(present: Version, lowestServer: Version, target: Version): void {
+    const { platform, propose } = this.#options;
+    if (compareVersions(present, target) === 0) return;
+    if (isPreviousMinor(target, present) && isPreviousMinor(target, lowestServer)) {
+      propose(versionText(target));
+      return;
+    }
+    const from = isPreviousMinor(target, present) ? "minimal-server-version" : "cluster-version";
+    platform.logger.log("error", `Cannot downgrade from ${from} to downgrade-target`, {
+      "downgrade-target": versionText(target),
+      "cluster-version": versionText(present),
+      "minimal-server-version": versionText(lowestServer),
+      remedy: "Cancel the downgrade. Members must run the release directly above the target.",
+    });
   }
 
   #logCeiling(present: Version, { major, minor }: Version): void {

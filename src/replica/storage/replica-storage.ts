@@ -108,7 +108,7 @@ export class ReplicaStorage {
     this.#reserve = new DiskReserve(disk, [config.dataDir, config.walDir]);
     this.quota = new Quota(backend, config.quotaBackendBytes, this.#reserve);
     logQuota(logger, config.quotaBackendBytes);
-    this.#version = new StorageVersionMark(backend, membership);
+    this.#version = new StorageVersionMark(backend, membership, logger);
     const { onLeaseChange, onPublish, onCompacted: onFinished } = options;
     const hashSeed = random.uint32();
     this.store = openStore({ backend, hashSeed, restored, onLeaseChange, onPublish });

@@ -1,3 +1,5 @@
+import type { Logger } from "../../platform/logger.ts";
+import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 import { applyWrites, decideMigration } from "../../storage/schema/migration.ts";
@@ -14,9 +16,11 @@ const INTERVAL_MS = 4000;
 export class StorageVersionMark {
   readonly #backend: Backend;
   readonly #membership: Membership;
+  readonly #logger: Logger;
   #nextMs = 0;
 
-  constructor(backend: Backend, membership: Membership) {
+  constructor(backend: Backend, membership: Membership, logger: Logger) {
+    this.#logger = logger;
     this.#backend = backend;
     this.#membership = membership;
   }
@@ -39,9 +43,22 @@ export class StorageVersionMark {
     const { clusterVersion } = this.#membership;
     const cluster = clusterVersion === null ? null : parseVersion(clusterVersion);
     const { version: storage } = readStorageVersion(this.#backend);
+    // etcd 3.7 added no kind of log entry, so the WAL never blocks a downgrade to 3.6.
     const decision = decideMigration({ storage, cluster, logNeeds: null });
-    if (decision.kind === "migrate") applyWrites(this.#backend, decision.writes);
+    if (decision.kind === "migrate") {
+      applyWrites(this.#backend, decision.writes);
+      this.#logMigration(versionText(decision.to));
+    }
     // A new database gets its version with its first commit: check again soon.
     if (decision.kind === "stay" && decision.reason === "unknown") this.#nextMs = nowMs;
+  }
+
+  #logMigration(version: string): void {
+    this.#logger.log("info", "updated storage version", { "new-storage-version": version });
+    if (version !== this.#membership.downgradeTarget) return;
+    this.#logger.log("info", "The server is ready to downgrade", {
+      "target-version": version,
+      "server-version": EMULATED_VERSION,
+    });
   }
 }

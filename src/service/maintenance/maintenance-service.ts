@@ -21,10 +21,11 @@ import { type Proposer, RequestField } from "../propose/proposer.ts";
 import { revisionError } from "../range/range-messages.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { CallQueue, HASHES_MAX } from "./call-queue.ts";
+import { Downgrades, type DowngradesOptions } from "./downgrades.ts";
 import type { KvHash, KvHashes } from "./kv-hashes.ts";
 
 /** What the Maintenance service answers from. */
-export interface MaintenanceOptions {
+export interface MaintenanceOptions extends Pick<DowngradesOptions, "membership" | "reads"> {
   readonly store: KvStore;
   readonly consensus: Consensus;
   readonly proposer: Proposer;
@@ -34,8 +35,6 @@ export interface MaintenanceOptions {
   readonly header: (revision: number) => ResponseHeader;
   /** True while this member is a learner. */
   readonly isLearner: () => boolean;
-  /** As `Membership.clusterVersion`. */
-  readonly clusterVersion: () => string | null;
   readonly backend: { readonly sizeBytes: number; readonly sizeInUseBytes: number };
   /** As configured; negative for none. */
   readonly quotaBytes: number;
@@ -45,18 +44,22 @@ export interface MaintenanceOptions {
  * Status, Alarm and HashKV of the Maintenance service; its other methods have classes of their own.
  */
 export class MaintenanceService {
+  readonly downgrades: Downgrades;
   readonly #options: MaintenanceOptions;
   /** HashKV calls. */
   readonly #calls = new CallQueue(HASHES_MAX);
 
   constructor(options: MaintenanceOptions) {
     this.#options = options;
+    const header = (): ResponseHeader => options.header(options.store.currentRevision);
+    this.downgrades = new Downgrades({ ...options, header });
   }
 
   /** What this member knows of itself. */
   status(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeStatusRequest(bytes, start, end);
     const { store, consensus, backend, quotaBytes, header } = this.#options;
+    const { clusterVersion, downgradeTarget } = this.#options.membership;
     const status = consensus.status();
     const response = createStatusResponse();
     response.header = header(store.currentRevision);
@@ -68,10 +71,13 @@ export class MaintenanceService {
     response.raftAppliedIndex = status.appliedIndex;
     response.errors = this.#problems(status.leader);
     response.dbSizeInUse = backend.sizeInUseBytes;
-    response.storageVersion = reportedStorageVersion(this.#options.clusterVersion());
+    response.storageVersion = reportedStorageVersion(clusterVersion);
     response.dbSizeQuota = quotaBytes;
     response.isLearner = this.#options.isLearner();
-    response.downgradeInfo = { enabled: false, targetVersion: "" };
+    response.downgradeInfo = {
+      enabled: downgradeTarget !== null,
+      targetVersion: downgradeTarget ?? "",
+    };
     this.#reply(callId, encodeStatusResponseToBytes(response));
   }
 

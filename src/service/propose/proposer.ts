@@ -57,6 +57,7 @@ export const RequestField = {
   authRoleRevokePermission: 1204,
   clusterVersionSet: 1300,
   clusterMemberAttrSet: 1301,
+  downgradeInfoSet: 1302,
   settingsChange: 2047,
 } as const;
 export type RequestField = (typeof RequestField)[keyof typeof RequestField];

@@ -25,7 +25,8 @@ import type { ConfChangeV2 } from "../../raft/conf-change.ts";
 import { type ConfState, type Entry, EntryType } from "../../raft/types.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 import { removeAlarm, writeAlarm } from "../../storage/schema/alarms.ts";
-import { writeClusterVersion } from "../../storage/schema/cluster-info.ts";
+import { parseVersion } from "../../storage/schema/version.ts";
+import { writeClusterVersion, writeDowngrade } from "../../storage/schema/cluster-info.ts";
 import { writeMember } from "../../storage/schema/members.ts";
 import { applyAuth, type AuthRequest, isAuthRequest } from "./auth-entries.ts";
 import type { Committer } from "./committer.ts";
@@ -55,12 +56,8 @@ const CLOCK_EVERY_ENTRIES = 16;
 const PREFETCH_ENTRIES = 32;
 const AlarmAction = { get: 0, activate: 1, deactivate: 2 } as const;
 
-/** Entry kinds that are acknowledged but change no state: reads and downgrade requests. */
-const WITHOUT_EFFECT: ReadonlySet<string> = new Set([
-  "range",
-  "downgradeInfoSet",
-  "downgradeVersionTest",
-]);
+/** Entry kinds that are acknowledged but change no state: reads, and etcd's test entry. */
+const WITHOUT_EFFECT: ReadonlySet<string> = new Set(["range", "downgradeVersionTest"]);
 
 export interface ApplierOptions {
   /** This member's id, used to recognise the requests that it proposed. */
@@ -386,6 +383,9 @@ export class Applier implements StateMachine {
       const { memberID, memberAttributes } = request.value;
       const { name = "", clientUrls = [] } = memberAttributes ?? {};
       this.#publish(memberID, name, clientUrls);
+    } else if (request.case === "downgradeInfoSet") {
+      const error = this.#setDowngrade(request.value.enabled ? request.value.ver : null);
+      if (error !== null) return this.#fail(requestId, error);
     } else if (request.case === "settingsChange") {
       const error = applySettingsChange(this.#options, entry.index, request.value);
       if (error !== null) return this.#fail(requestId, error);
@@ -408,6 +408,16 @@ export class Applier implements StateMachine {
     membership.clusterVersion = version;
     writeClusterVersion(backend, version);
     events.onClusterChange();
+  }
+
+  #setDowngrade(target: string | null): RequestError | null {
+    const { membership, backend } = this.#options;
+    if (target !== null && parseVersion(target) === null) return "downgradeVersionFormat";
+    // With a feature enabled all members are Skein, so all of them refuse the entry.
+    if (target !== null && membership.features.length > 0) return "downgradeWithFeatures";
+    membership.downgradeTarget = target;
+    writeDowngrade(backend, { isEnabled: target !== null, targetVersion: target ?? "" });
+    return null;
   }
 
   #publish(id: bigint, name: string, clientUrls: readonly string[]): void {

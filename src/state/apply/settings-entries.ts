@@ -90,6 +90,7 @@ export function lastSettingsIndex(entries: readonly Entry[], appliedIndex: numbe
 function planEnable(settings: ClusterSettings, membership: Membership, enable: Enable): Plan {
   const { name, members } = enable;
   if (settings.features.includes(name)) return null;
+  if (membership.downgradeTarget !== null) return "downgradeInProgress";
   const capable = members.filter(({ capabilities }) => capabilities.includes(name));
   const ids = new Set(capable.map(({ id }) => id));
   if (!membership.list().every(({ id }) => ids.has(id))) return "membersChanged";

@@ -29,6 +29,8 @@ export class Membership {
   readonly #removed = new Set<bigint>();
   /** Major and minor with patch 0, as `3.7.0`; null before it is decided. */
   clusterVersion: string | null = null;
+  /** The target of the enabled downgrade, as `3.6.0`; null if none is enabled. */
+  downgradeTarget: string | null = null;
   /** Index of the last entry that changed the membership; 0 when there was none since the start. */
   changeIndex = 0;
   /** The enabled Skein features, which every member must support. Empty in the default mode. */

@@ -32,3 +32,8 @@ export function versionText({ major, minor }: Version): string {
 export function compareVersions(a: Version, b: Version): number {
   return a.major === b.major ? a.minor - b.minor : a.major - b.major;
 }
+
+/** True if `target` is exactly one minor version below `from`: the only valid downgrade. */
+export function isPreviousMinor(target: Version, from: Version): boolean {
+  return target.major === from.major && target.minor === from.minor - 1;
+}

@@ -37,23 +37,17 @@ interface Judge {
   readonly prepare: () => (server: ServerProgram) => Promise<Report>;
 }
 
-const DOWNGRADE = "downgrades of a cluster";
-
 const JUDGES: readonly Judge[] = [
   {
     title: "Go: go.etcd.io/etcd/client/v3",
     isListed: true,
-    unserved: {
-      "Maintenance.Downgrade": DOWNGRADE,
-    },
+    unserved: {},
     prepare: () => alone([goClient()]),
   },
   {
     title: "Node: etcd3",
     isListed: true,
-    unserved: {
-      "MaintenanceClient.downgrade": DOWNGRADE,
-    },
+    unserved: {},
     prepare: () => (server) => withServer(server, runNodeClients),
   },
   {

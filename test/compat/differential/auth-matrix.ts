@@ -220,9 +220,7 @@ async function compare(fixtures: readonly Fixture[], via: string): Promise<LongR
         const calls = fixtures.map((fixture) => fixture.call(method, request, caller, via));
         const [etcd, skein] = await Promise.all(calls);
         codes.add(Number.parseInt(etcd!));
-        // Until Skein supports downgrades, only the refusals of that method can be equal.
-        const isUnsupported = etcd!.includes("downgrade target") && skein!.startsWith("12 ");
-        if (etcd !== skein && !isUnsupported)
+        if (etcd !== skein)
           differences.push(`  as ${caller}\n    etcd:  ${etcd}\n    skein: ${skein}`);
       }
       result[differences.length === 0 ? "passed" : "failed"] += 1;

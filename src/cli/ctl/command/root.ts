@@ -9,6 +9,7 @@ import { LOCK } from "../concurrency/lock.ts";
 import { completion } from "../completion/completion.ts";
 import { LEASE } from "../lease/lease.ts";
 import { DEFRAG } from "../maintenance/defrag.ts";
+import { DOWNGRADE } from "../maintenance/downgrade.ts";
 import { MOVE_LEADER } from "../maintenance/move-leader.ts";
 import { SNAPSHOT } from "../maintenance/snapshot.ts";
 import { MAKE_MIRROR } from "../mirror/make-mirror.ts";
@@ -24,7 +25,6 @@ import { PUT } from "./put.ts";
 import { TXN } from "./txn.ts";
 import { FEATURE } from "../maintenance/feature.ts";
 
-const MAINTENANCE = "Cluster maintenance commands";
 const UTILITY = "Utility commands";
 
 /** The version of etcd's API that the tool uses. */
@@ -99,10 +99,7 @@ export function rootCommand(version: string): Command {
       WATCH,
       ALARM,
       DEFRAG,
-      unsupportedGroup("downgrade", "Commands about downgrades", {
-        group: MAINTENANCE,
-        children: ["cancel", "enable", "validate"],
-      }),
+      DOWNGRADE,
       ENDPOINT,
       FEATURE,
       MEMBER,
