@@ -40,7 +40,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   "cli/go": { values: ["base"] },
   // Flags, tables and exit codes in Go's manner.
   "cli/common": { values: ["base", "cli/go"], types: ["replica"] },
-  "cli/server": { values: [...EVERYTHING, "platform/node", "cli/go", "cli/common"] },
+  "cli/server": { values: [...EVERYTHING, "client", "platform/node", "cli/go", "cli/common"] },
   "cli/cluster": { values: ["platform/node", "cli/common", "cli/server"], types: ["platform"] },
   "cli/ctl": { values: ["client", "base", "cli/go", "cli/common"] },
   "cli/utl": {

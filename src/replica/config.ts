@@ -1,4 +1,5 @@
 import type { LogRotation } from "../platform/log-file.ts";
+import type { Logger } from "../platform/logger.ts";
 import type { Address } from "../platform/network.ts";
 import type { TlsConfig, TlsVersion } from "../platform/tls.ts";
 import type { AutoCompaction } from "./compactor/auto-compactor.ts";
@@ -57,12 +58,14 @@ export interface MemberConfig {
   /** Directory of the write-ahead log; `<dataDir>/member/wal` unless set. */
   readonly walDir: string;
 
-  /** Not used where `discoverySrv` is set. */
+  /** Not used where `discoverySrv` or `discoverCluster` is set. */
   readonly initialCluster: readonly InitialMember[];
   /** The domain whose SRV records list the initial cluster; empty to use `initialCluster`. */
   readonly discoverySrv: string;
   /** Suffix of the service name in those records; empty for none. */
   readonly discoverySrvName: string;
+  /** Finds the initial cluster through a discovery service. Called only if there is no WAL. */
+  readonly discoverCluster?: (logger: Logger) => Promise<readonly InitialMember[]>;
   readonly initialClusterState: "new" | "existing";
   readonly initialClusterToken: string;
   readonly initialAdvertisePeerUrls: readonly MemberUrl[];

@@ -21,11 +21,18 @@ export function firstCluster(
   config: MemberConfig,
 ): Promise<MemberConfig> {
   const hasLog = walExists({ disk: platform.disk, dir: config.walDir });
+  if (hasLog && config.discoverCluster !== undefined) {
+    platform.logger.log(
+      "warn",
+      "discovery token is ignored since cluster already initialized; valid logs are found",
+      { "wal-dir": config.walDir },
+    );
+  }
   return hasLog ? Promise.resolve(config) : fetchCluster(platform, config);
 }
 
 /**
- * Fills in the initial cluster from SRV records, if so configured. Also checks that the advertised
+ * Fills in the initial cluster by discovery, if so configured. Also checks that the advertised
  * peer URLs resolve to this member's addresses in that cluster.
  * @throws StartError by rejection.
  */
@@ -33,8 +40,12 @@ export async function fetchCluster(
   platform: DnsPlatform,
   config: MemberConfig,
 ): Promise<MemberConfig> {
-  const usesDiscovery = config.discoverySrv !== "";
-  const initialCluster = usesDiscovery ? await srvCluster(platform, config) : config.initialCluster;
+  const discovered =
+    config.discoverySrv === ""
+      ? await config.discoverCluster?.(platform.logger)
+      : await srvCluster(platform, config);
+  const usesDiscovery = discovered !== undefined;
+  const initialCluster = discovered ?? config.initialCluster;
   const known = { ...config, initialCluster };
   // The URLs of a member that joins were given when it was added.
   if (config.initialClusterState === "existing") return known;

@@ -9,7 +9,7 @@ import { skeinProgram, type ServerProgram } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 
 /** The program that a member runs. */
-export type Maker = "skein" | "etcd";
+export type Maker = "skein" | "etcd" | "etcd-3.6";
 
 /** The certificates and password with which a test connects to the members. */
 export type Credentials = Pick<ClientOptions, "tls" | "auth">;
@@ -21,7 +21,8 @@ export interface Process {
   /** The name of the member in the cluster. */
   readonly id: string;
   readonly name: string;
-  readonly maker: Maker;
+  /** The program that the next `launch` starts. */
+  maker: Maker;
   readonly endpoint: string;
   readonly peerUrl: string;
   readonly credentials?: Credentials;
@@ -35,9 +36,10 @@ export interface Process {
 
 function programOf(maker: Maker): ServerProgram {
   if (maker === "skein") return skeinProgram();
-  const command = oraclePath("etcd", "3.7");
-  if (command === undefined) throw new Error("etcd 3.7 is missing: npm run oracles");
-  return { label: "etcd 3.7.1", command, prefix: [] };
+  const version = maker === "etcd" ? "3.7" : "3.6";
+  const command = oraclePath("etcd", version);
+  if (command === undefined) throw new Error(`etcd ${version} is missing: npm run oracles`);
+  return { label: `etcd ${version}`, command, prefix: [] };
 }
 
 function newProcess(dir: string, id: string, maker: Maker, urls: readonly string[]): Process {

@@ -169,14 +169,14 @@ export const CLUSTERING_FLAGS = section("Clustering", [
     "string",
     "",
     "Token of the discovery service.",
-    { status: "refused", file: "discovery-config.token" },
+    { file: "discovery-config.token" },
   ],
   [
     "discovery-endpoints",
     "sortedList",
     "",
     "Endpoints of the discovery service.",
-    { status: "refused", file: "discovery-config.client.endpoints" },
+    { file: "discovery-config.client.endpoints" },
   ],
   ...discoveryRows(),
   [
@@ -229,7 +229,7 @@ export const CLUSTERING_FLAGS = section("Clustering", [
   ],
 ]);
 
-/** The other settings of the discovery client. All are refused: discovery is not supported. */
+/** The other settings of the discovery client. */
 function discoveryRows(): Parameters<typeof section>[1] {
   const row = (name: string, kind: "duration" | "bool" | "string", text: string, file: string) =>
     [
@@ -237,7 +237,7 @@ function discoveryRows(): Parameters<typeof section>[1] {
       kind,
       text,
       "Setting of the discovery client.",
-      { status: "refused", file: `discovery-config.client.${file}` },
+      { file: `discovery-config.client.${file}` },
     ] as const;
   return [
     row("dial-timeout", "duration", "2s", "dial-timeout"),

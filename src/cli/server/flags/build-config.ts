@@ -5,6 +5,8 @@ import { DEFAULT_QUOTA_BACKEND_BYTES } from "../../../replica/config.ts";
 import { firstClusterError } from "../../../replica/bootstrap/own-urls.ts";
 import { needsResolving } from "../../../replica/bootstrap/resolved-urls.ts";
 import type { AutoCompaction } from "../../../replica/compactor/auto-compactor.ts";
+import { StartError } from "../../../replica/start-error.ts";
+import type { Logger } from "../../../platform/logger.ts";
 import type { Parsed } from "../../go/go-number.ts";
 import { parseRetention } from "./retention.ts";
 import { auditRotation } from "./rotation.ts";
@@ -44,14 +46,57 @@ export function advertiseClientUrls(settings: Settings): Parsed<readonly MemberU
 
 /**
  * The members in `--initial-cluster`. If only `--name` is given, the cluster is this member at its
- * advertised URLs. Empty with DNS discovery.
+ * advertised URLs. Empty with discovery.
  */
 export function initialCluster(settings: Settings): Parsed<readonly InitialMember[]> {
-  if (settings.text("discovery-srv") !== "") return { value: [] };
+  if (usesDiscovery(settings)) return { value: [] };
   const name = settings.text("name");
   const own = settings.urls("initial-advertise-peer-urls").map((url) => `${name}=${url.text}`);
   const isDefault = !settings.isChanged("initial-cluster");
   const text = name !== "default" && isDefault ? own.join(",") : settings.text("initial-cluster");
+  return parseCluster(text);
+}
+
+function usesDiscovery(settings: Settings): boolean {
+  return settings.text("discovery-srv") !== "" || settings.text("discovery-token") !== "";
+}
+
+function discoveryConfig(
+  settings: Settings,
+): Pick<
+  MemberConfig,
+  "discoverySrv" | "discoverySrvName" | "initialClusterToken" | "discoverCluster"
+> {
+  const token = settings.text("discovery-token");
+  return {
+    discoverySrv: settings.text("discovery-srv"),
+    discoverySrvName: settings.text("discovery-srv-name"),
+    initialClusterToken: token || settings.text("initial-cluster-token"),
+    ...(token === "" ? {} : { discoverCluster: (logger) => discoverCluster(settings, logger) }),
+  };
+}
+
+async function discoverCluster(
+  settings: Settings,
+  logger: Logger,
+): Promise<readonly InitialMember[]> {
+  if (settings.text("initial-cluster-state") === "existing") {
+    throw new StartError(
+      "discovery URL should not be set when joining existing initial cluster",
+      "Replace the discovery flags with the --initial-cluster that member add printed.",
+    );
+  }
+  // Only a member that uses discovery loads the client library.
+  const { discover } = await import("../discovery.ts");
+  const cluster = parseCluster(await discover(settings, logger));
+  if ("value" in cluster) return cluster.value;
+  throw new StartError(
+    `discovery: invalid peer URL: ${cluster.error}`,
+    "Start all members with a new --discovery-token.",
+  );
+}
+
+function parseCluster(text: string): Parsed<readonly InitialMember[]> {
   const members = new Map<string, Set<string>>();
   for (const part of text.split(",").map((each) => each.trim())) {
     if (part === "") continue;
@@ -77,7 +122,7 @@ export function bootstrapError(
   settings: Settings,
   cluster: readonly InitialMember[],
 ): string | null {
-  if (settings.text("discovery-srv") !== "") return null;
+  if (usesDiscovery(settings)) return null;
   const name = settings.text("name");
   const advertised = settings.urls("initial-advertise-peer-urls").map((url) => url.text);
   const own = cluster.find((member) => member.name === name)?.peerUrls ?? [];
@@ -105,10 +150,8 @@ export function buildConfig(
     dataDir,
     walDir: path.resolve(settings.text("wal-dir") || path.join(dataDir, "member", "wal")),
     initialCluster: cluster,
-    discoverySrv: settings.text("discovery-srv"),
-    discoverySrvName: settings.text("discovery-srv-name"),
+    ...discoveryConfig(settings),
     initialClusterState: settings.text("initial-cluster-state") as "new" | "existing",
-    initialClusterToken: settings.text("initial-cluster-token"),
     initialAdvertisePeerUrls: settings.urls("initial-advertise-peer-urls"),
     advertiseClientUrls: advertised,
     strictReconfigCheck: settings.bool("strict-reconfig-check"),

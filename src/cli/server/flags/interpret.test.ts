@@ -218,7 +218,6 @@ const REFUSED = [
   ["--cipher-suites=toString", 'unexpected TLS cipher suite "toString"'],
 
   ["--listen-client-http-urls=http://localhost:2379", "on the same url http://localhost:2379"],
-  ["--discovery-cacert=a", "--discovery-cacert"],
 ] as const;
 
 test("checks that need DNS are left to the member", () => {
