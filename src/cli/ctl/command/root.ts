@@ -10,6 +10,7 @@ import { completion } from "../completion/completion.ts";
 import { LEASE } from "../lease/lease.ts";
 import { DEFRAG } from "../maintenance/defrag.ts";
 import { DOWNGRADE } from "../maintenance/downgrade.ts";
+import { MIGRATE } from "../maintenance/migrate.ts";
 import { MOVE_LEADER } from "../maintenance/move-leader.ts";
 import { SNAPSHOT } from "../maintenance/snapshot.ts";
 import { MAKE_MIRROR } from "../mirror/make-mirror.ts";
@@ -103,6 +104,7 @@ export function rootCommand(version: string): Command {
       ENDPOINT,
       FEATURE,
       MEMBER,
+      MIGRATE,
       MOVE_LEADER,
       SNAPSHOT,
       ELECT,
