@@ -64,6 +64,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "clusters of Skein and of Skein with etcd, whose leaders are killed under load",
     inCi: true,
   },
+  migration: {
+    module: "test/compat/migration/suite.ts",
+    what: "etcd members are replaced by Skein and back under traffic, with TLS and authentication",
+    inCi: false,
+  },
   ctl: {
     module: "test/compat/ctl/suite.ts",
     what: "one script of commands by skeinctl and etcdctl, the same output",

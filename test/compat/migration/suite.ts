@@ -1,0 +1,137 @@
+/**
+ * Follows docs/migration.md under traffic, with mutual TLS and authentication: three etcd members
+ * are replaced by Skein one by one, and then by etcd again.
+ */
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { promisify } from "node:util";
+import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { Client } from "../../../src/client/index.ts";
+import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
+import { type Maker, type Process, ProcessCluster } from "../cluster/processes.ts";
+import { agree, ask, CALL_MS, until } from "../cluster/raft-snapshots.ts";
+import { Traffic } from "./traffic.ts";
+
+const SKEINCTL = path.join(import.meta.dirname, "../../../src/cli/ctl/main.ts");
+/** Every mix of members must acknowledge this many puts. */
+const PUTS_PER_STEP = 50;
+const ROUTES = [
+  { name: "3.7", from: "etcd", to: "etcd" },
+  { name: "3.6", from: "etcd-3.6", to: "etcd-3.6" },
+  { name: "downgrade", from: "etcd", to: "etcd-3.6" },
+] as const;
+
+/** Runs the routes named in `args`, or all of them. */
+export async function run({ args }: LongOptions): Promise<LongResult> {
+  const routes = ROUTES.filter(({ name }) => args.length === 0 || args.includes(name));
+  assert.ok(routes.length > 0, "the routes are 3.7, 3.6 and downgrade");
+  for (const { name, from, to } of routes) {
+    const dir = mkdtempSync(path.join(tmpdir(), "skein-certificates-"));
+    const puts = await migrate(dir, from, to).finally(() => rmSync(dir, { recursive: true }));
+    console.log(`${name}: ${puts} puts, linearizable, no event lost, equal hashes`);
+  }
+  return { passed: routes.length, failed: 0 };
+}
+
+async function migrate(dir: string, from: Maker, to: Maker): Promise<number> {
+  const ca = await TestAuthority.create(dir);
+  const [server, root] = [await ca.issue("member"), await ca.issue("root")];
+  const tls = { caFile: ca.own.certFile, certFile: root.certFile, keyFile: root.keyFile };
+  const cluster = await ProcessCluster.start([from, from, from], {
+    scheme: "https",
+    flags: [
+      ...ca.serverFlags(server, ""),
+      ...ca.serverFlags(server, "peer-"),
+      "--bcrypt-cost=4",
+      "--election-timeout=3000",
+    ],
+    credentials: { tls },
+  });
+  const { members } = cluster;
+  const endpoints = members.map(({ endpoint }) => endpoint);
+  const skeinctl = async (...words: string[]): Promise<string> => {
+    const flags = [`--endpoints=${endpoints[0]}`, "--command-timeout=60s", ...ca.clientFlags(root)];
+    return (await promisify(execFile)(process.execPath, [SKEINCTL, ...flags, ...words])).stdout;
+  };
+  const auth = { username: "app", password: "pw" };
+  const client = new Client({ endpoints, tls, auth, timeoutMs: CALL_MS });
+  let traffic: Traffic | undefined;
+  try {
+    await awaitVersion(members, from);
+    await ask(members[0]!, CALL_MS, enableAuth);
+    traffic = new Traffic(client);
+    for (const member of members) {
+      await replace(cluster, member, "skein", traffic);
+      if (member !== members[0]) continue;
+      const plan = await skeinctl("migrate", "plan");
+      for (const line of [/m0: Skein/u, /m1: etcd 3/u, /Blockers: none/u]) assert.match(plan, line);
+    }
+    for (const action of from === to ? [] : ["validate", "enable"]) {
+      const output = await skeinctl("downgrade", action, "3.6");
+      assert.equal(output, `Downgrade ${action} success, cluster version 3.7\n`);
+    }
+    await awaitVersion(members, to);
+    for (const member of members) await replace(cluster, member, to, traffic);
+    await agree(members, await traffic.verify());
+    await assert.rejects(client.kv.put("other", "v"), { code: "PermissionDenied" });
+    await until("end of the downgrade", () =>
+      ask(
+        members[0]!,
+        CALL_MS,
+        async ({ maintenance }) => (await maintenance.status()).downgradeInfo?.enabled !== true,
+      ),
+    );
+    return traffic.acknowledged.size;
+  } catch (error) {
+    for (const { id, maker, log } of members) console.error(`${id} (${maker}):\n${log}`);
+    throw error;
+  } finally {
+    await traffic?.stop();
+    client.close();
+    await cluster.stop();
+  }
+}
+
+async function enableAuth({ auth }: Client): Promise<void> {
+  await auth.roleAdd("app");
+  await auth.roleGrantPermission("app", { type: "readwrite", key: "app/", prefix: true });
+  for (const name of ["root", "app"]) {
+    await auth.userAdd(name, "pw");
+    await auth.userGrantRole(name, name);
+  }
+  await auth.enable();
+}
+
+async function awaitVersion(members: readonly Process[], maker: Maker): Promise<void> {
+  const version = maker === "etcd-3.6" ? "3.6.0" : "3.7.0";
+  const hasVersion = async ({ maintenance }: Client): Promise<boolean> =>
+    (await maintenance.status()).storageVersion === version;
+  for (const member of members) {
+    await until(`storage version ${version} on ${member.id}`, () =>
+      ask(member, CALL_MS, hasVersion),
+    );
+  }
+}
+
+async function replace(
+  cluster: ProcessCluster,
+  member: Process,
+  maker: Maker,
+  traffic: Traffic,
+): Promise<void> {
+  await cluster.end(member, "SIGTERM");
+  member.maker = maker;
+  cluster.launch(member);
+  const read = (): Promise<number> =>
+    until(`read on ${member.id}`, () =>
+      ask(member, CALL_MS, async ({ kv }) => (await kv.range("app/")).header.revision),
+    );
+  await read();
+  const goal = traffic.acknowledged.size + PUTS_PER_STEP;
+  await until("progress", () => Promise.resolve(traffic.acknowledged.size >= goal));
+  await agree(cluster.members, await read());
+  console.log(`${member.id} runs ${maker}`);
+}
