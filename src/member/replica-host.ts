@@ -78,7 +78,7 @@ export class ReplicaHost {
   /** What `/version` reports to clients and peers. */
   versions(): Versions {
     const cluster = this.#replica?.membership.clusterVersion ?? null;
-    const storage = reportedStorageVersion(cluster);
+    const storage = reportedStorageVersion(cluster, this.#replica?.storage.lastVersionText ?? "");
     return { server: EMULATED_VERSION, cluster: cluster ?? "not_decided", storage };
   }
 

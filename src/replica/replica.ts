@@ -41,6 +41,7 @@ import type { WalOptions } from "../storage/wal/wal.ts";
 import { Authorizer } from "../state/kv/authorizer.ts";
 import type { TokenProvider } from "../service/auth/authenticator.ts";
 import { pollMembers } from "../service/settings/member-reports.ts";
+import { restoreDowngrade } from "./storage/version-mark.ts";
 import { lastSettingsIndex } from "../state/apply/settings-entries.ts";
 import { readSettings } from "../storage/schema/settings.ts";
 import { membershipLog } from "./membership-log.ts";
@@ -263,8 +264,7 @@ export class Replica {
   #restoreCluster({ schema, backend, start }: OpenedStorage): void {
     if (schema === null) return;
     this.membership.restore(schema);
-    if (schema.downgrade?.isEnabled)
-      this.membership.downgradeTarget = schema.downgrade.targetVersion;
+    restoreDowngrade(this.membership, schema);
     this.membership.features = readSettings(backend).features;
     this.membership.settingsIndex = lastSettingsIndex(start.entries, schema.consistentIndex);
     for (const { memberId, type } of schema.alarms) this.alarms.activate(memberId, type);

@@ -198,7 +198,7 @@ export class ReplicaStorage {
     this.#batchMemory.set(this.backend.pendingBytes);
     if (this.store.pendingChanges > 0) return;
     const { clock } = this.#platform;
-    this.#version.tick(clock.monotonicMs());
+    this.#version.tick(clock.monotonicMs(), this.#snapshotter.durableIndex);
     this.#snapshotter.tick();
     this.committer.tick(clock.monotonicMs());
     this.#defragmentation.tick();
@@ -226,6 +226,11 @@ export class ReplicaStorage {
   /** The storage version of the database; empty when it has none. */
   get versionText(): string {
     return this.#version.text;
+  }
+
+  /** `versionText` as of the last tick, without reading the database. */
+  get lastVersionText(): string {
+    return this.#version.lastText;
   }
 
   /** To be called when a compaction was accepted: carries it out in the background. */

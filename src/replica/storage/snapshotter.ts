@@ -94,6 +94,11 @@ export class Snapshotter {
     this.#save(index, term);
   }
 
+  /** Index of the newest snapshot whose WAL record is on disk. */
+  get durableIndex(): number {
+    return this.#ticket >= 0 ? this.#previousIndex : this.#recordedIndex;
+  }
+
   /** Makes no further snapshots. */
   stop(): void {
     this.#isStopped = true;

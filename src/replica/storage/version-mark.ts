@@ -4,10 +4,20 @@ import type { Membership } from "../../state/membership/membership.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 import { applyWrites, decideMigration } from "../../storage/schema/migration.ts";
 import { readStorageVersion } from "../../storage/schema/storage-version.ts";
-import { parseVersion, versionText } from "../../storage/schema/version.ts";
+import type { SchemaState } from "../../storage/schema/open-schema.ts";
+import { isLowerVersion, parseVersion, versionText } from "../../storage/schema/version.ts";
 
 /** How often the storage version is checked, ms (etcd's). */
 const INTERVAL_MS = 4000;
+
+/** Loads the downgrade target at startup, and resumes an unfinished storage migration. */
+export function restoreDowngrade(membership: Membership, schema: SchemaState): void {
+  if (schema.downgrade?.isEnabled) membership.downgradeTarget = schema.downgrade.targetVersion;
+  const { version } = schema.storageVersion;
+  if (version !== null && isLowerVersion(schema.clusterVersion, versionText(version))) {
+    membership.downgradeIndex = schema.consistentIndex;
+  }
+}
 
 /**
  * Stores the cluster version as the database's storage version. Each member does this locally,
@@ -18,11 +28,14 @@ export class StorageVersionMark {
   readonly #membership: Membership;
   readonly #logger: Logger;
   #nextMs = 0;
+  /** `text` as of the last check. Unlike `text`, it can be read after the database is closed. */
+  lastText: string;
 
   constructor(backend: Backend, membership: Membership, logger: Logger) {
     this.#logger = logger;
     this.#backend = backend;
     this.#membership = membership;
+    this.lastText = this.text;
   }
 
   /** The storage version of the database; empty when it has none. */
@@ -36,19 +49,21 @@ export class StorageVersionMark {
     this.#nextMs = 0;
   }
 
-  /** Call once per tick, between entries. */
-  tick(nowMs: number): void {
+  /** Call once per tick, between entries. A restart replays the log after `snapshotIndex`. */
+  tick(nowMs: number, snapshotIndex: number): void {
     if (nowMs < this.#nextMs) return;
+    // The older etcd must not replay the entry that set the higher version.
+    if (snapshotIndex < this.#membership.downgradeIndex) return;
     this.#nextMs = nowMs + INTERVAL_MS;
     const { clusterVersion } = this.#membership;
     const cluster = clusterVersion === null ? null : parseVersion(clusterVersion);
     const { version: storage } = readStorageVersion(this.#backend);
-    // etcd 3.7 added no kind of log entry, so the WAL never blocks a downgrade to 3.6.
     const decision = decideMigration({ storage, cluster, logNeeds: null });
     if (decision.kind === "migrate") {
       applyWrites(this.#backend, decision.writes);
       this.#logMigration(versionText(decision.to));
     }
+    this.lastText = this.text;
     // A new database gets its version with its first commit: check again soon.
     if (decision.kind === "stay" && decision.reason === "unknown") this.#nextMs = nowMs;
   }

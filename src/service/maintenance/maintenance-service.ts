@@ -35,6 +35,8 @@ export interface MaintenanceOptions extends Pick<DowngradesOptions, "membership"
   readonly header: (revision: number) => ResponseHeader;
   /** True while this member is a learner. */
   readonly isLearner: () => boolean;
+  /** As stored in the database; empty if it has none. */
+  readonly storageVersion: () => string;
   readonly backend: { readonly sizeBytes: number; readonly sizeInUseBytes: number };
   /** As configured; negative for none. */
   readonly quotaBytes: number;
@@ -71,7 +73,10 @@ export class MaintenanceService {
     response.raftAppliedIndex = status.appliedIndex;
     response.errors = this.#problems(status.leader);
     response.dbSizeInUse = backend.sizeInUseBytes;
-    response.storageVersion = reportedStorageVersion(clusterVersion);
+    response.storageVersion = reportedStorageVersion(
+      clusterVersion,
+      this.#options.storageVersion(),
+    );
     response.dbSizeQuota = quotaBytes;
     response.isLearner = this.#options.isLearner();
     response.downgradeInfo = {

@@ -25,7 +25,7 @@ import type { ConfChangeV2 } from "../../raft/conf-change.ts";
 import { type ConfState, type Entry, EntryType } from "../../raft/types.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 import { removeAlarm, writeAlarm } from "../../storage/schema/alarms.ts";
-import { parseVersion } from "../../storage/schema/version.ts";
+import { isLowerVersion, parseVersion } from "../../storage/schema/version.ts";
 import { writeClusterVersion, writeDowngrade } from "../../storage/schema/cluster-info.ts";
 import { writeMember } from "../../storage/schema/members.ts";
 import { applyAuth, type AuthRequest, isAuthRequest } from "./auth-entries.ts";
@@ -378,6 +378,10 @@ export class Applier implements StateMachine {
     request: NonNullable<InternalRaftRequest["request"]>,
   ): void {
     if (request.case === "clusterVersionSet") {
+      const { membership } = this.#options;
+      if (isLowerVersion(request.value.ver, membership.clusterVersion)) {
+        membership.downgradeIndex = entry.index;
+      }
       this.#setClusterVersion(request.value.ver);
     } else if (request.case === "clusterMemberAttrSet") {
       const { memberID, memberAttributes } = request.value;

@@ -1,3 +1,5 @@
+import { isLowerVersion } from "../../storage/schema/version.ts";
+
 /** The etcd release that Skein emulates, and reports to clients and peers. */
 export const EMULATED_VERSION = "3.7.1";
 /** The same release as a storage or cluster version, whose patch number is always 0. */
@@ -5,8 +7,12 @@ const EMULATED_STORAGE_VERSION = "3.7.0";
 /** The cluster version until all members have reported their versions. */
 const UNDECIDED = "3.0.0";
 
-/** The storage version to report. The stored one follows the cluster version within a commit. */
-export function reportedStorageVersion(clusterVersion: string | null): string {
+/**
+ * The storage version to report. The `stored` one rises with the cluster version within a commit.
+ * It falls only when the older etcd can open the directory, and operators wait for that.
+ */
+export function reportedStorageVersion(clusterVersion: string | null, stored: string): string {
   const isDecided = clusterVersion !== null && clusterVersion !== UNDECIDED;
+  if (isDecided && isLowerVersion(clusterVersion, stored)) return stored;
   return isDecided ? clusterVersion : EMULATED_STORAGE_VERSION;
 }

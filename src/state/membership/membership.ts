@@ -37,14 +37,17 @@ export class Membership {
   features: readonly string[] = [];
   /** Index of the last applied settings entry, even a refused one; 0 if the recent log has none. */
   settingsIndex = 0;
+  /** Index of the entry that lowered the cluster version, or a later one; 0 if there is none. */
+  downgradeIndex = 0;
   #hasLearners = false;
 
   /**
    * A follower that lacks this entry needs a Raft snapshot; 0 if there is no such entry. With all
    * features disabled the follower may be etcd, which cannot replay a settings entry.
+   * After a downgrade, the older etcd panics on the entry that set the higher cluster version.
    */
   get replayBarrier(): number {
-    return this.features.length === 0 ? this.settingsIndex : 0;
+    return Math.max(this.downgradeIndex, this.features.length === 0 ? this.settingsIndex : 0);
   }
 
   /** True if any member is a learner. Cached, because a lookup by id is too slow per request. */

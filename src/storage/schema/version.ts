@@ -33,6 +33,12 @@ export function compareVersions(a: Version, b: Version): number {
   return a.major === b.major ? a.minor - b.minor : a.major - b.major;
 }
 
+/** True if both texts are versions, and `a` is the lower one. */
+export function isLowerVersion(a: string | null, b: string | null): boolean {
+  const [first, second] = [parseVersion(a ?? ""), parseVersion(b ?? "")];
+  return first !== null && second !== null && compareVersions(first, second) < 0;
+}
+
 /** True if `target` is exactly one minor version below `from`: the only valid downgrade. */
 export function isPreviousMinor(target: Version, from: Version): boolean {
   return target.major === from.major && target.minor === from.minor - 1;

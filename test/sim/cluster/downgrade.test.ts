@@ -65,6 +65,20 @@ test("a downgrade waits for all members, survives restarts, and can be cancelled
   assertSettles(world, "3.7.0", null);
 });
 
+test("a member reports the lower storage version only once a snapshot covers the change", () => {
+  const world = started();
+  const machine = world.leader!;
+  const { host, replica } = machine.member!;
+  assert.equal(downgrade(world, Action.ENABLE, "3.6"), "ok");
+  assert.ok(world.clock.runUntil(() => host.versions().cluster === "3.6.0", SETTLE_MS));
+  const { lastIndex } = replica.group;
+  assert.ok(world.clock.runUntil(() => host.versions().storage === "3.6.0", SETTLE_MS));
+  world.kill(machine, "kill");
+  world.start([machine]);
+  assert.ok(machine.member!.replica.start.snapshotIndex >= lastIndex);
+  assertSettles(world, "3.6.0", "3.6.0");
+});
+
 test("a downgrade and a Skein feature exclude each other", () => {
   const world = started();
   const feature = encodeFeatureRequestToBytes({ name: DELETE_DENIAL });
