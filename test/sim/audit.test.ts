@@ -124,3 +124,27 @@ test("calls in flight cannot take the memory that records need", () => {
   assert.equal(parseLines(file.text).length, 2000);
   assert.equal(memory.usedBytes, 0);
 });
+
+test("padding cannot hide a key: a transaction is listed in full, or refused", () => {
+  const encode = (success: pb.RequestOp[]) =>
+    pb.encodeTxnRequestToBytes({ compare: [], success, failure: [] });
+  const get = (name: Uint8Array): pb.RequestOp => ({
+    request: { case: "requestRange", value: { ...RANGE, key: name, rangeEnd: name } },
+  });
+  const gets = (count: number) =>
+    encode(Array.from({ length: count }, () => get(new Uint8Array(1024))));
+  const unknownFields = (count: number) => Buffer.from("7800".repeat(count), "hex");
+  const target = encode([get(utf8("target")), { request: { case: "requestPut", value: PUT } }]);
+  for (const [padding, runs] of [
+    [gets(40), true],
+    [gets(120), false],
+    [unknownFields(3000), true],
+    [unknownFields(30_000), false],
+  ] as const) {
+    const { world, member, file, expectRecords } = newRig();
+    world.call("Txn", Buffer.concat([padding, target]));
+    expectRecords(runs ? { code: "OK" } : { outcome: "failure", code: "InvalidArgument" });
+    assert.equal(file.text.includes("target"), runs);
+    assert.equal(member.replica.store.currentRevision, runs ? 2 : 1);
+  }
+});

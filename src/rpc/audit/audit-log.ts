@@ -7,7 +7,7 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { WatchCreateRequest } from "../../proto/gen/etcdserverpb.ts";
 import { CODE_NAMES } from "../../wire/grpc/status.ts";
 import type { Call, Interceptor } from "../call.ts";
-import { WIRE_ERRORS } from "../errors.ts";
+import { WIRE_ERRORS, type WireError } from "../errors.ts";
 import { isClientStreaming, type RpcMethod } from "../methods.ts";
 import { type CallId, Code } from "../rpc.ts";
 import { type AuditPlatform, AuditWriter, CHAR_BYTES } from "./audit-writer.ts";
@@ -33,6 +33,12 @@ const DEFINITE_CODES: ReadonlySet<Code> = new Set([
   Code.unauthenticated,
 ]);
 
+/** If such a transaction ran, a client could hide any read or write behind padding. */
+const TXN_TOO_LARGE: WireError = {
+  code: Code.invalidArgument,
+  message: "skein: transaction is too large for the audit log; split it into smaller ones",
+};
+
 /** What is known about a call in flight. */
 interface Pending {
   /** JSON, so that it holds no reference to the request and has a known size. */
@@ -56,9 +62,9 @@ export class AuditLog implements Interceptor {
     this.#memory = platform.memory.account("audit");
   }
 
-  received(call: Call, bytes: Uint8Array, start: number, end: number): null {
+  received(call: Call, bytes: Uint8Array, start: number, end: number): WireError | null {
     if (call.frontEnd!.isInProcess === true || isRoutine(call.method)) return null;
-    const { isWrite, fields } = summarizeRequest(call.method, bytes, start, end);
+    const { isWrite, fields, isTruncated } = summarizeRequest(call.method, bytes, start, end);
     let request = fields && JSON.stringify(fields);
     let chargedBytes = 0;
     if (request !== undefined && request.length > SMALL_SUMMARY_CHARS) {
@@ -74,7 +80,7 @@ export class AuditLog implements Interceptor {
       isAdmitted: false,
       response: null,
     });
-    return null;
+    return isTruncated === true ? TXN_TOO_LARGE : null;
   }
 
   admit(call: Call): null {

@@ -107,7 +107,7 @@ test("huge transactions are truncated, and long compares do not hide a write", (
     wide,
     txn(
       [put],
-      Array.from({ length: 128 }, () => compare),
+      Array.from({ length: 256 }, () => compare),
     ),
   ]) {
     // The last byte is malformed, to show that the wide one is not read to its end.
@@ -117,7 +117,7 @@ test("huge transactions are truncated, and long compares do not hide a write", (
     ]);
     const text = summary(TXN, bytes);
     assert.ok(
-      text.length < 66_000 && text.includes("target") && text.endsWith('"truncated":true}'),
+      text.length < 2 * 256 * 1024 && text.includes("target") && text.endsWith('"truncated":true}'),
     );
   }
 });

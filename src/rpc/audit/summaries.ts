@@ -16,6 +16,8 @@ export interface RequestSummary {
   /** True if the request may change the cluster's state. */
   readonly isWrite: boolean;
   readonly fields: Fields | undefined;
+  /** True if `fields` omits some of the request's keys. */
+  readonly isTruncated?: boolean;
 }
 
 const TXN = "etcdserverpb.KV/Txn";

@@ -5,12 +5,12 @@ import { decodeTxnRequest, type TxnRequest } from "../../proto/gen/etcdserverpb.
 import { Cursor, enter, leave, readTag, readUint, skipField } from "../../proto/wire.ts";
 import { type Fields, hexId, keyFields } from "./fields.ts";
 
-/** Protobuf fields to decode, two per operation: three times what --max-txn-ops=128 needs. */
-const FIELDS_MAX = 2048;
+/** Protobuf fields to decode, two per operation: twelve times what --max-txn-ops=128 needs. */
+const FIELDS_MAX = 8192;
 /** Nested messages to decode, two per level of transactions. Clients use one or two levels. */
 const DEPTH_MAX = 64;
-/** JSON characters for the writes, and again for the reads, so that reads cannot hide a write. */
-const CHARS_MAX = 32 * 1024;
+/** JSON characters for the writes, and again for the reads, enough for 256 keys of 900 bytes. */
+const CHARS_MAX = 256 * 1024;
 
 const TAG_SUCCESS = 0x12;
 const TAG_FAILURE = 0x1a;
@@ -21,7 +21,8 @@ export class TxnSummary {
   readonly #ops: Fields[] = [];
   readonly #freeChars = { read: CHARS_MAX, write: CHARS_MAX };
   #freeFields = FIELDS_MAX;
-  #isTruncated: boolean;
+  /** True if a limit was reached, so that operations are missing. */
+  isTruncated: boolean;
   /** False only if the transaction is certainly read-only. */
   isWrite: boolean;
   /** The request, or as much of its beginning as the limits allow. It has values. */
@@ -33,13 +34,13 @@ export class TxnSummary {
     const cursor = new Cursor(bytes, start, end);
     let prefixEnd = start;
     while (cursor.pos < end && this.#countField(cursor, true)) prefixEnd = cursor.pos;
-    this.isWrite = this.#isTruncated = prefixEnd < end;
+    this.isWrite = this.isTruncated = prefixEnd < end;
     this.decoded = decodeTxnRequest(bytes, start, prefixEnd);
     this.#addTxn(this.decoded, undefined);
   }
 
   get fields(): Fields {
-    return { ops: this.#ops, truncated: this.#isTruncated || undefined };
+    return { ops: this.#ops, truncated: this.isTruncated || undefined };
   }
 
   /** Skips one field of a TxnRequest or a RequestOp. Returns false if it exceeds a limit. */
@@ -74,6 +75,6 @@ export class TxnSummary {
     const fields = { op, branch, ...keyFields(request), lease: hexId(request.lease ?? 0n) };
     this.#freeChars[kind] -= JSON.stringify(fields).length + 1;
     if (this.#freeChars[kind] >= 0) this.#ops.push(fields);
-    else this.#isTruncated = true;
+    else this.isTruncated = true;
   }
 }
