@@ -29,7 +29,7 @@ const REASONS: Readonly<Record<number, string>> = {
  * A field name, a colon, and a value without control characters (RFC 9110 §5). A proxy may read
  * anything else differently, which would allow request smuggling.
  */
-const FIELD_LINE = /^[\w!#$%&'*+.^`|~-]+:[\t -~\x80-\xff]*$/;
+export const FIELD_LINE = /^[\w!#$%&'*+.^`|~-]+:[\t -~\x80-\xff]*$/;
 /** The memory of a parsed field besides its text, in bytes. */
 const FIELD_OVERHEAD_BYTES = 64;
 const DAY_MS = 86_400_000;

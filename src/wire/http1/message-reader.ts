@@ -1,4 +1,4 @@
-import { type Head, parseHead } from "./head.ts";
+import { FIELD_LINE, type Head, parseHead } from "./head.ts";
 
 /** Longest head, bytes. Go's servers allow a megabyte; members send some hundred bytes. */
 const HEAD_BYTES_MAX = 64 * 1024;
@@ -157,6 +157,11 @@ export class MessageReader {
     this.#line += latin1(bytes, at, end);
     this.#pieceCount += 1;
     if (feed < 0) return end;
+    // A proxy may take a bare CR or LF for part of the line, which would allow request smuggling.
+    if (this.#state !== "head" && !/^[^\r]*\r\n$/u.test(this.#line)) {
+      this.#refuse("a bare CR or LF between chunks");
+      return end;
+    }
     const line = this.#line.replace(/\r?\n$/u, "");
     this.#line = "";
     this.#take(line);
@@ -180,6 +185,7 @@ export class MessageReader {
       if (line === "") this.#state = "size";
       else this.#refuse("a chunk that is longer than its size");
     } else if (line === "") this.#finish();
+    else if (!FIELD_LINE.test(line)) this.#refuse("a malformed trailer");
   }
 
   #begin(): void {
