@@ -81,7 +81,9 @@ test("sizes of chunks may be written in any way that is allowed", () => {
   for (const size of ["a", "A", "00a", "a;name=value", "a ", "00000000000a"]) {
     for (const after of ["\r\n", "\n"]) {
       for (const cuts of [[], Array.from({ length: 200 }, () => 1)]) {
-        assert.deepEqual(read(chunks(size, after), cuts), expected, JSON.stringify(size + after));
+        const wanted =
+          after === "\n" ? [expected[0], "malformed: a bare CR or LF between chunks"] : expected;
+        assert.deepEqual(read(chunks(size, after), cuts), wanted, JSON.stringify(size + after));
       }
     }
   }

@@ -25,6 +25,8 @@ const TEXTS: Readonly<Record<string, string>> = {
   INVALID_PURPOSE: `${UNVERIFIED} specifies an incompatible key usage`,
   ECONNRESET: EOF,
   ERR_SSL_NO_SHARED_CIPHER: "tls: no cipher suite supported by both client and server",
+  // The OpenSSL of Node 24 reports a plaintext response in this way.
+  ERR_SSL_PACKET_LENGTH_TOO_LONG: NOT_TLS,
   ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE: NO_CERTIFICATE,
   ERR_SSL_UNSUPPORTED_PROTOCOL: "tls: client offered only unsupported versions",
   ERR_SSL_WRONG_VERSION_NUMBER: NOT_TLS,
