@@ -74,7 +74,8 @@ export class LongTxns {
 
   *#check({ callId, bytes }: Waiting): Sliced<void> {
     const { quota, maxTxnOps, refuseForSpace, fail, accept } = this.#options;
-    if (!quota.admits(yield* prescanTxn(bytes, 0, bytes.length))) return refuseForSpace(callId);
+    // The log entry adds one level of nesting, and etcd panics on an entry that it cannot decode.
+    if (!quota.admits(yield* prescanTxn(bytes, 0, bytes.length, 1))) return refuseForSpace(callId);
     const txn = new LongTxn(bytes, 0, bytes.length);
     const error = yield* checkLongTxn(txn, maxTxnOps);
     if (error !== null) return fail(callId, error);

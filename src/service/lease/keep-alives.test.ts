@@ -73,6 +73,7 @@ class Rig {
     this.reads = new PendingReads(consensus, clock);
     this.proposer = new Proposer({
       access: OPEN_ACCESS,
+      membership: { clusterVersion: "3.7.0", list: () => [] },
       waitingBytesMax: Infinity,
       clock,
       random: new SeededRandom(1),

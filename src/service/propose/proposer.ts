@@ -1,6 +1,7 @@
 import type { RequestError } from "../../state/kv/errors.ts";
 import { NOBODY, ProposalTable } from "../../consensus/group/proposal-table.ts";
 import { joinLeaseId } from "../../state/lease/lease-id.ts";
+import type { Membership } from "../../state/membership/membership.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import type { ConfChange } from "../../raft/conf-change.ts";
@@ -8,6 +9,7 @@ import { type EncodedConfChange, encodeConfChange } from "../../raft/conf-change
 import type { Consensus } from "../consensus.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import { type ReplySink, type CallId, NO_CALL } from "../../rpc/rpc.ts";
+import { canonicalEntry } from "./canonical-entry.ts";
 import { EntryEncoder } from "./entry-encoder.ts";
 import { firstRequestId, requestIdHigh, requestIdLow } from "./request-id.ts";
 import { ANONYMOUS, type AuthInfo } from "../../state/auth/auth-store.ts";
@@ -25,6 +27,8 @@ export function proposalTimeoutMs(electionTimeoutMs: number): number {
 const LATE_RESULT_MS = 60_000;
 /** Small internal proposals that may exceed the proposal limits: a few MiB. */
 const URGENT_PROPOSALS_MAX = 10_000;
+/** At this cluster version, every member decodes a client's bytes exactly as this member does. */
+const SAME_DECODER_VERSION = "3.7.0";
 /** Mask for the upper half of an id without its sign. */
 const HIGH_31 = 0x7fff_ffff;
 
@@ -77,6 +81,7 @@ export interface ProposerOptions {
   readonly random: Random;
   readonly consensus: Consensus;
   readonly memberId: bigint;
+  readonly membership: Pick<Membership, "clusterVersion" | "list">;
   readonly maxRequestBytes: number;
   /** The cap of the `proposals` account. */
   readonly waitingBytesMax: number;
@@ -137,7 +142,7 @@ export class Proposer {
     range: { start: number; end: number },
     callId: CallId,
   ): void {
-    const { clock, consensus, maxRequestBytes, access } = this.#options;
+    const { clock, consensus, maxRequestBytes, access, membership } = this.#options;
     const user = access.proposerOf(callId);
     if ("code" in user) return this.#giveUp(callId, user);
     // On a follower only this table knows how much was forwarded and is not applied yet.
@@ -149,7 +154,11 @@ export class Proposer {
       return;
     }
     const hasPriority = field === RequestField.leaseRevoke && this.#options.prioritizesRevoke;
-    if (!isFull && consensus.propose(data, hasPriority) === null) return;
+    const { clusterVersion } = membership;
+    const isAlone = clusterVersion === null && membership.list().length === 1;
+    const isVerbatim = clusterVersion === SAME_DECODER_VERSION || isAlone;
+    const entry = isVerbatim || isFull ? data : canonicalEntry(data);
+    if (!isFull && consensus.propose(entry, hasPriority) === null) return;
     this.failures += 1;
     this.#refuse(requestId, WIRE_ERRORS.tooManyRequests);
   }

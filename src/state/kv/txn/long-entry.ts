@@ -7,7 +7,7 @@ import { Cursor, readLength, readTag, skipField } from "../../../proto/wire.ts";
 import { isLongTxn, SHORT_TXN_BYTES } from "./long-txn.ts";
 
 /** InternalRaftRequest.txn, field 6. */
-const TAG_TXN = 0x32;
+export const TAG_TXN = 0x32;
 
 /** A log entry with a transaction so long that it has to be applied in steps. */
 export interface LongTxnEntry {

@@ -47,11 +47,17 @@ class Level {
 
 /**
  * Validates `bytes[start, end)` as a TxnRequest without building it, and returns its `txnCost`.
+ * `outerLevels` enclosing messages count toward the limit on nesting.
  * @throws ProtoError in the same cases as decodeTxnRequest.
  */
-export function* prescanTxn(bytes: Uint8Array, start: number, end: number): Sliced<number> {
+export function* prescanTxn(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  outerLevels = 0,
+): Sliced<number> {
   const counter = new StepCounter();
-  const prescan = new Prescan(bytes, start, end);
+  const prescan = new Prescan(bytes, start, end, outerLevels);
   while (prescan.next()) if (counter.isDue()) yield;
   return prescan.cost();
 }
@@ -65,8 +71,9 @@ class Prescan {
   /** Number of active frames that are transactions. */
   #txns = 1;
 
-  constructor(bytes: Uint8Array, start: number, end: number) {
+  constructor(bytes: Uint8Array, start: number, end: number, outerLevels: number) {
     this.#c = new Cursor(bytes, start, end);
+    this.#c.depth += outerLevels;
   }
 
   cost(): number {

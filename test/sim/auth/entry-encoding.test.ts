@@ -1,0 +1,53 @@
+/** Refused writes enter the log too, so a client without a login chooses what etcd must decode. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ByteWriter } from "../../../src/base/byte-writer.ts";
+import { AuthWorld, EMPTY, NO_USER } from "./world.ts";
+
+const hex = (text: string): Buffer => Buffer.from(text, "hex");
+
+function field(tag: number, ...parts: Uint8Array[]): Uint8Array {
+  const out = new ByteWriter();
+  out.byte(tag);
+  out.varint(parts.reduce((sum, { length }) => sum + length, 0));
+  return Buffer.concat([out.bytes.subarray(0, out.length), ...parts]);
+}
+
+test("a transaction is refused if its log entry would be nested too deeply for etcd", () => {
+  const { nobody } = new AuthWorld(1, 1);
+  const send = (innermost: Uint8Array): string => {
+    let txn = innermost;
+    for (let i = 0; i < 4998; i++) txn = field(0x12, field(0x22, txn));
+    // The put replaces the nested transaction, so that no limit on operations applies.
+    return nobody.call("Txn", field(0x12, field(0x22, txn), field(0x12, hex("0a0161"))));
+  };
+  assert.equal(send(EMPTY), NO_USER);
+  assert.match(send(field(0x12)), /recursion depth/);
+});
+
+test("below cluster version 3.7, entries have no encoding that older etcd misreads", (t) => {
+  const { nobody, first } = new AuthWorld(1, 1);
+  const { group, membership } = first.member!.replica;
+  const proposals = t.mock.method(group, "propose");
+  const bare = (request: Uint8Array) => request;
+  const inTxn = (request: Uint8Array) => field(0x12, field(0x1a, request));
+  const inLongTxn = (request: Uint8Array) => {
+    const nested = field(0x22, ...Array.from({ length: 60 }, () => inTxn(request)));
+    const ops = Array.from({ length: 120 }, (_, i) => field(i < 60 ? 0x12 : 0x1a, nested));
+    return Buffer.concat([field(0x0a, hex("1a0161")), ...ops]);
+  };
+  for (const [method, tag, wrap] of [
+    ["DeleteRange", 0x2a, bare],
+    ["Txn", 0x32, inTxn],
+    ["Txn", 0x32, inLongTxn],
+  ] as const) {
+    // An empty range_end, and a range_end with the wrong wire type.
+    for (const odd of ["1200", "1000"]) {
+      membership.clusterVersion = "3.6.0";
+      proposals.mock.resetCalls();
+      assert.equal(nobody.call(method, wrap(hex(`0a0161${odd}`))), NO_USER);
+      const entry = Buffer.from(proposals.mock.calls[0]!.arguments[0]);
+      assert.equal(entry.indexOf(field(tag, wrap(hex("0a0161")))), 0);
+    }
+  }
+});
