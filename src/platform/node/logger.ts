@@ -29,7 +29,7 @@ export interface NodeLogger extends Logger {
 const PINO_LEVELS: Readonly<Record<string, string>> = { dpanic: "fatal", panic: "fatal" };
 
 /**
- * Makes a logger that writes with pino, and with etcd's keys: level, ts, caller, msg, and the fields.
+ * Makes a logger that writes with pino, and with etcd's keys: level, ts, caller and msg.
  * Writing never blocks; when an output takes nothing and 4 MiB are queued, lines are lost.
  * @throws Error when a file cannot be opened.
  */
