@@ -85,6 +85,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "every RPC as every kind of caller, over gRPC and JSON: the same responses as etcd",
     inCi: true,
   },
+  robustness: {
+    module: "test/compat/etcd-suites/robustness.ts",
+    what: "the traffic, faults and validators of etcd's robustness suite; --only REGEX, --etcd",
+    inCi: false,
+  },
   programs: {
     module: "test/compat/programs/suite.ts",
     what: "Kubernetes, Patroni, tooz, Vault and CoreDNS through a leader kill; --only, --etcd",

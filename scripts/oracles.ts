@@ -44,6 +44,7 @@ function buildTests(oracle: OracleModule, from: string, dir: string): void {
   const flags = ["-c", "-trimpath", "-vet=off", "-tags=e2e", "-ldflags=-w"];
   go(oracle, ["test", ...flags, "-o", `${dir}/`, ...packages]);
   const source = go(oracle, ["list", "-m", "-f", "{{.Dir}}", from]);
+  if (!existsSync(path.join(source, "fixtures"))) return;
   // Created first, or the copy would be read-only like Go's module cache.
   mkdirSync(path.join(dir, "fixtures"));
   cpSync(path.join(source, "fixtures"), path.join(dir, "fixtures"), { recursive: true });
@@ -79,8 +80,8 @@ function reportDebian(): boolean {
 }
 
 function main(wanted: readonly string[]): number {
-  const chosen = ORACLE_MODULES.filter(
-    (each) => wanted.length === 0 || wanted.includes(each.module),
+  const chosen = ORACLE_MODULES.filter((each) =>
+    wanted.length === 0 ? !each.isOptional : wanted.includes(each.module),
   );
   if (chosen.length === 0) {
     const names = ORACLE_MODULES.map((each) => each.module).join(", ");

@@ -7,7 +7,7 @@ import { type JobResult, runJob } from "../../../scripts/job.ts";
 import { type OracleName, oraclePath } from "../oracles/oracles.ts";
 
 const ROOT = path.join(import.meta.dirname, "../../..");
-const PACKAGES = ["e2e", "common"] as const;
+type TestPackage = "e2e" | "common" | "robustness";
 
 /**
  * The tests use fixed ports, hence the network namespace. The PID namespace ends all servers of a
@@ -34,8 +34,8 @@ function requireOracle(name: OracleName, version = "3.7"): string {
 }
 
 /** All top-level tests, named like `e2e/TestCtlV3Lock`. */
-export function listTests(): string[] {
-  return PACKAGES.flatMap((name) =>
+export function listTests(packages: readonly TestPackage[] = ["e2e", "common"]): string[] {
+  return packages.flatMap((name) =>
     execFileSync(requireOracle(`${name}.test`), ["-test.list=^Test"], { encoding: "utf8" })
       .split("\n")
       .filter((line) => line.startsWith("Test"))
@@ -81,7 +81,7 @@ export class Sandbox {
 
   /** Runs one test of `listTests`. The output includes that of its servers. */
   async run(test: string, timeoutMs: number): Promise<JobResult> {
-    const [group, name] = test.split("/") as [(typeof PACKAGES)[number], string];
+    const [group, name] = test.split("/") as [TestPackage, string];
     const cwd = mkdtempSync(`${this.#dir}/`);
     const flags = ["-test.v", `-test.run=^${name}$`, `-bin-dir=${this.#bin}`];
     const command = ["unshare", ...UNSHARE_ARGS, requireOracle(`${group}.test`), ...flags];

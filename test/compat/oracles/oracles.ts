@@ -17,6 +17,7 @@ export type OracleName =
   | "etcdutl"
   | "e2e.test"
   | "common.test"
+  | "robustness.test"
   | "bbolt"
   | "h2spec"
   | "raft-golden"
@@ -36,6 +37,8 @@ export interface OracleModule {
    * Set when the programs are compiled test packages of this Go module. Its fixtures are copied.
    */
   readonly testsOf?: string;
+  /** Set when `npm run oracles` builds the programs only if it is given the name of the module. */
+  readonly isOptional?: true;
 }
 
 /** Skein's own test programs around etcd's raft library. */
@@ -56,6 +59,14 @@ export const ORACLE_MODULES: readonly OracleModule[] = [
     version: "3.7",
     programs: { "e2e.test": "e2e.test", "common.test": "common.test" },
     testsOf: "go.etcd.io/etcd/tests/v3",
+  },
+  {
+    module: "robustness",
+    cacheName: "robustness-3.7.1",
+    version: "3.7",
+    programs: { "robustness.test": "robustness.test" },
+    testsOf: "skein.test/oracles/robustness",
+    isOptional: true,
   },
 ];
 

@@ -1,0 +1,141 @@
+// Package robustness runs the traffic, faults and validators of etcd's robustness suite.
+//
+// etcd's own driver fails when the request rate is low, and skips validation when a fault does not
+// trigger. This driver logs both with the prefix "NOTE: ", and still validates the history.
+package robustness
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/tests/v3/framework"
+	"go.etcd.io/etcd/tests/v3/framework/e2e"
+	"go.etcd.io/etcd/tests/v3/robustness/client"
+	"go.etcd.io/etcd/tests/v3/robustness/failpoint"
+	"go.etcd.io/etcd/tests/v3/robustness/identity"
+	"go.etcd.io/etcd/tests/v3/robustness/report"
+	"go.etcd.io/etcd/tests/v3/robustness/scenarios"
+	"go.etcd.io/etcd/tests/v3/robustness/traffic"
+	"go.etcd.io/etcd/tests/v3/robustness/validate"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest"
+)
+
+const (
+	// Traffic before and after the fault. It covers an election.
+	undisturbedTime = 2 * time.Second
+	// A member that is really cut off falls behind within a few seconds.
+	lagTimeout = 10 * time.Second
+	// The search for a linearization usually takes under a second.
+	validationTimeout = time.Minute
+)
+
+func TestMain(m *testing.M) { framework.E2eTestRunner.TestMain(m) }
+
+// boundedBlackhole stops waiting for the member to fall behind. The proxy does not cut the
+// connections that the member dials, so the member may keep up.
+type boundedBlackhole struct{ failpoint.Failpoint }
+
+func (b boundedBlackhole) Inject(
+	ctx context.Context, t *testing.T, log *zap.Logger,
+	cluster *e2e.EtcdProcessCluster, start time.Time, ids identity.Provider,
+) ([]report.ClientReport, error) {
+	deadline := time.Now().Add(lagTimeout)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	history, err := b.Failpoint.Inject(ctx, t, log, cluster, start, ids)
+	if err != nil && time.Now().After(deadline) {
+		t.Logf("NOTE: fault not triggered: no member needed a Raft snapshot within %v", lagTimeout)
+		err = nil
+	}
+	return history, err
+}
+
+func run(t *testing.T, scenario scenarios.TestScenario) {
+	log := zaptest.NewLogger(t)
+	scenario.Cluster.Logger = log
+	cluster, err := e2e.NewEtcdProcessCluster(t.Context(), t, e2e.WithConfig(&scenario.Cluster))
+	if err != nil {
+		t.Fatalf("the cluster did not start: %v", err)
+	}
+	defer func() {
+		for _, member := range cluster.Procs {
+			member.Kill()
+		}
+		cluster.ConcurrentStop()
+	}()
+
+	history := recordHistory(t, log, cluster, scenario)
+	if err := client.CheckEndOfTestHashKV(t.Context(), cluster); err != nil {
+		t.Errorf("VIOLATION: HashKV: %v", err)
+	}
+	// Without entries, the validators for watches and serializable reads would be skipped.
+	entries, err := report.PersistedRequestsCluster(log, cluster)
+	if err != nil || len(entries) == 0 {
+		t.Errorf("cannot read requests from the WALs: %v", err)
+	}
+	config := validate.Config{ExpectRevisionUnique: scenario.Traffic.ExpectUniqueRevision()}
+	verdict := validate.ValidateAndReturnVisualize(log, config, history, entries, validationTimeout)
+	if err := verdict.Error(); err != nil {
+		t.Errorf("VIOLATION: %v", err)
+	}
+}
+
+// recordHistory sends traffic, injects the fault and watches each member, all concurrently.
+func recordHistory(
+	t *testing.T, log *zap.Logger, cluster *e2e.EtcdProcessCluster, scenario scenarios.TestScenario,
+) []report.ClientReport {
+	start, ids := time.Now(), identity.NewIDProvider()
+	clients, watchers := client.NewSet(ids, start), client.NewSet(ids, start)
+	defer clients.Close()
+	defer watchers.Close()
+	var background sync.WaitGroup
+	defer background.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+
+	lastRevision := make(chan int64, 1)
+	watch := client.CollectClusterWatchEventsParam{
+		Lg: log, Endpoints: cluster.EndpointsGRPC(), MaxRevisionChan: lastRevision, ClientSet: watchers,
+	}
+	background.Go(func() {
+		if err := client.CollectClusterWatchEvents(ctx, watch); err != nil {
+			t.Errorf("a watch failed: %v", err)
+		}
+	})
+
+	fault := scenario.Failpoint
+	if fault == failpoint.BlackholeUntilSnapshot {
+		fault = boundedBlackhole{fault}
+	}
+	var injection report.FailpointReport
+	stopTraffic := make(chan report.FailpointInjection, 1)
+	background.Go(func() {
+		// Deferred, because a fault can end this goroutine with t.Fatal.
+		defer func() { stopTraffic <- injection.FailpointInjection }()
+		time.Sleep(undisturbedTime)
+		done, err := failpoint.Inject(ctx, t, log, cluster, fault, start, ids)
+		if err != nil {
+			t.Errorf("the fault or the recovery from it failed: %v", err)
+			return
+		}
+		injection = *done
+		time.Sleep(undisturbedTime)
+	})
+
+	profile, anyRate := scenario.Profile, *scenario.Profile.KeyValue
+	anyRate.MinimalQPS = 0
+	profile.KeyValue = &anyRate
+	history := traffic.SimulateTraffic(ctx, t, log, cluster, profile, scenario.Traffic, stopTraffic, clients)
+	lastRevision <- report.OperationsMaxRevision(history)
+	close(lastRevision)
+	background.Wait()
+
+	stats := traffic.CalculateStats(history, 0, undisturbedTime)
+	if wanted := scenario.Profile.KeyValue.MinimalQPS; stats.QPS() < wanted {
+		t.Logf("NOTE: request rate missed: %.0f of %.0f a second before the fault", stats.QPS(), wanted)
+	}
+	return append(append(history, watchers.Reports()...), injection.Client...)
+}
