@@ -56,7 +56,7 @@ export interface LoadResult {
 export type LoadFlags = Readonly<Record<string, string | number>>;
 
 /** Sources that skein-streams shares with skein-load. */
-const SHARED_CODE = ["cpu.c", "h2.c", "hpack.c", "pb.c"];
+const SHARED_CODE = ["cpu.c", "h2.c", "hpack.c", "pb.c", "transport.c"];
 
 function sources(dir: string): readonly string[] {
   const names = readdirSync(dir).filter((name) => /\.[ch]$/.test(name));
@@ -65,9 +65,11 @@ function sources(dir: string): readonly string[] {
 
 /**
  * Returns the path of the compiled skein-load. Compiles it first, with the environment's CC or else
- * cc, when its sources have changed.
+ * cc, when its sources have changed. `withTls` needs OpenSSL's headers (libssl-dev).
  */
-export function buildLoader(): string {
+export function buildLoader({ withTls = false } = {}): string {
+  if (withTls)
+    return build("skein-load-tls", sources(SOURCE_DIR), ["-DWITH_TLS", "-lssl", "-lcrypto"]);
   return build("skein-load", sources(SOURCE_DIR));
 }
 
@@ -79,7 +81,11 @@ export function buildStreams(): string {
   return build("skein-streams", [...sources(SOURCE_DIR).filter(isShared), ...own]);
 }
 
-function build(program: string, files: readonly string[]): string {
+function build(
+  program: string,
+  files: readonly string[],
+  extraFlags: readonly string[] = [],
+): string {
   const hash = createHash("sha256");
   for (const file of files) hash.update(readFileSync(file));
   const name = `${program}-${hash.digest("hex").slice(0, 12)}`;
@@ -89,7 +95,9 @@ function build(program: string, files: readonly string[]): string {
   const partial = `${target}.partial-${process.pid}`;
   const code = files.filter((file) => file.endsWith(".c"));
   const flags = ["-O2", "-std=gnu11", "-Wall", "-Wextra", "-o", partial];
-  const gcc = spawnSync(process.env["CC"] ?? "cc", [...flags, ...code], { encoding: "utf8" });
+  const gcc = spawnSync(process.env["CC"] ?? "cc", [...flags, ...code, ...extraFlags], {
+    encoding: "utf8",
+  });
   if (gcc.error !== undefined) throw new Error(`no C compiler (${gcc.error.message})`);
   if (gcc.status !== 0) throw new Error(`${program} does not compile:\n${gcc.stderr}`);
   renameSync(partial, target);
@@ -106,7 +114,8 @@ export interface RunningLoad {
 /** Starts skein-load without waiting for it. It ends by itself. */
 export function startLoad(flags: LoadFlags): RunningLoad {
   const args = Object.entries(flags).flatMap(([key, value]) => [`--${key}`, String(value)]);
-  const child = spawn(buildLoader(), args, { stdio: ["ignore", "pipe", "pipe"] });
+  const program = buildLoader({ withTls: "cacert" in flags });
+  const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"] });
   const seconds = Number(flags["seconds"] ?? 5) + Number(flags["warmup"] ?? 1);
   const watchdog = setTimeout(() => child.kill("SIGKILL"), seconds * 1000 + GRACE_MS);
   let out = "";

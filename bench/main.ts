@@ -12,6 +12,7 @@ import { measureMaintenance, measureMaintenancePinned } from "./disk/maintenance
 import { compareCommits } from "./recorded.ts";
 import { targetTable, missesTarget, terminalTable, writeReport } from "./report.ts";
 import { writeResults } from "./results.ts";
+import { runSecurity, SECURITY_MODES } from "./security/compare.ts";
 import { SERVER_NAMES } from "./servers.ts";
 import type { ServerName } from "./servers.ts";
 import { runShort, SHORT_ROUNDS } from "./short.ts";
@@ -44,6 +45,11 @@ npm run bench -- streams [options]: watches and leases
 
 npm run bench -- cluster [options]: three members of each
   --rounds N --workloads A,B --keys N --seconds S --seed N --dir D --record as above
+
+npm run bench -- security [options]: mutual TLS, tokens, JSON gateway; needs libssl-dev and h2load
+  --modes A,B        only these (all): ${SECURITY_MODES.join(", ")}
+  --against COMMIT   also compare start time and idle memory with an earlier Skein
+  --rounds N --keys N --seconds S --dir D --record as above
 
 npm run bench -- catch-up [options]: a third member joins, with a database of 1 GiB
   --rounds N --servers A,B --dir D --record as above
@@ -133,6 +139,7 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "streams") return runStreams(argv.slice(1));
   if (argv[0] === "cluster") return runCluster(argv.slice(1));
   if (argv[0] === "catch-up") return withCoresAwake(() => runCatchUp(argv.slice(1)));
+  if (argv[0] === "security") return runSecurity(argv);
   if (argv[0] === "restart") return runDisk(measureRestart, argv);
   if (argv[0] === "memory") return runDisk(measureMemory, argv);
   if (argv[0] === "size") return runDisk(measureSize, argv);

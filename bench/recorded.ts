@@ -62,7 +62,8 @@ export async function compareCommits(
   }
 }
 
-function checkOut(commit: string): boolean {
+/** Extracts `commit` into `RECORDED_ROOT`. False when this clone does not contain it. */
+export function checkOut(commit: string): boolean {
   rmSync(RECORDED_ROOT, { recursive: true, force: true });
   try {
     const archive = execFileSync("git", ["archive", "--format=tar", commit, ...PARTS], {

@@ -10,7 +10,7 @@ import { flagsFor, rowId } from "./workloads.ts";
 import type { Row, Scale } from "./workloads.ts";
 
 /** Unmeasured time before a later slice of a row, in which the last server finishes its commit. */
-const SLICE_WARMUP_SECONDS = 0.15;
+export const SLICE_WARMUP_SECONDS = 0.15;
 
 /** The figures of one row on one server. */
 export interface Sample {

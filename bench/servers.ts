@@ -13,7 +13,7 @@ import {
 import net from "node:net";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { load } from "./loader.ts";
+import { load, type LoadFlags } from "./loader.ts";
 import { DEBIAN_VERSION, oraclePath } from "../test/compat/oracles/oracles.ts";
 import { freePorts } from "../test/integration/server-process.ts";
 
@@ -65,6 +65,12 @@ export interface Server extends Target {
   stop(isKept?: boolean): Promise<void>;
 }
 
+/** Flags for mutual TLS between a server and skein-load. */
+export interface TlsSettings {
+  readonly serverFlags: readonly string[];
+  readonly loadFlags: LoadFlags;
+}
+
 export interface StartOptions {
   readonly name: ServerName;
   /** Directory below which the fresh data directory is made. */
@@ -85,6 +91,7 @@ export interface StartOptions {
    * process may use.
    */
   readonly core?: number;
+  readonly tls?: TlsSettings | undefined;
 }
 
 /** The command that starts the server, or undefined when it is not installed here. */
@@ -122,9 +129,10 @@ export function isListening(address: string): Promise<boolean> {
 }
 
 /** True when the server answers a linearizable range. */
-async function isHealthy(addr: string): Promise<boolean> {
+async function isHealthy(addr: string, tls?: TlsSettings): Promise<boolean> {
+  const probe = { workload: "range", keys: 4, conns: 1, inflight: 1, count: 1, verify: 0 };
   try {
-    await load({ addr, workload: "range", keys: 4, conns: 1, inflight: 1, count: 1, verify: 0 });
+    await load({ addr, ...probe, ...tls?.loadFlags });
     return true;
   } catch {
     return false;
@@ -168,6 +176,7 @@ export function spawnMember(options: StartOptions, urls: MemberUrls): Omit<Serve
   flags.push("--listen-peer-urls", urls.peer, "--initial-advertise-peer-urls", urls.peer);
   flags.push("--initial-cluster", urls.cluster);
   if (urls.joins === true) flags.push("--initial-cluster-state", "existing");
+  if (options.tls !== undefined) flags.push(...options.tls.serverFlags);
   // With the default quota of 2 GiB, a long run on a fast disk would end with an alarm.
   flags.push("--quota-backend-bytes", String(8 * 1024 ** 3));
   const log = openSync(path.join(dir, LOG_FILE), "w");
@@ -189,9 +198,10 @@ export function spawnMember(options: StartOptions, urls: MemberUrls): Omit<Serve
 export async function untilHealthy(
   address: string,
   members: readonly Omit<Server, "address">[],
+  tls?: TlsSettings,
 ): Promise<void> {
   const deadline = performance.now() + START_MS;
-  while (!(await isHealthy(address))) {
+  while (!(await isHealthy(address, tls))) {
     const dead = members.find((member) => !member.alive());
     if (dead === undefined && performance.now() < deadline) {
       await sleep(POLL_MS);
@@ -210,7 +220,7 @@ export async function untilHealthy(
  */
 export async function startServer(options: StartOptions): Promise<Server> {
   const server = await spawnAlone(options);
-  await untilHealthy(server.address, [server]);
+  await untilHealthy(server.address, [server], options.tls);
   return server;
 }
 
@@ -219,6 +229,7 @@ export async function spawnAlone(options: StartOptions): Promise<Server> {
   const [clientPort, peerPort] = await freePorts(2);
   const address = `127.0.0.1:${clientPort}`;
   const peer = `http://127.0.0.1:${peerPort}`;
-  const urls = { client: `http://${address}`, peer, cluster: `default=${peer}` };
+  const scheme = options.tls === undefined ? "http" : "https";
+  const urls = { client: `${scheme}://${address}`, peer, cluster: `default=${peer}` };
   return { ...spawnMember(options, { member: "default", ...urls }), address };
 }

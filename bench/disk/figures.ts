@@ -48,11 +48,22 @@ export async function runDisk(
   if (!(keys >= 1 && rounds >= 1)) throw new Error("--keys, --rounds: numbers from 1 up");
   mkdirSync(values.dir, { recursive: true });
   const figures = await measure({ keys, rounds, baseDir: values.dir });
+  const title = `${figures.title}, ${keys.toLocaleString("en-US")} keys`;
+  const run = { argv, rounds, baseDir: values.dir, isRecording: values.record };
+  return reportFigures({ ...figures, title }, run);
+}
+
+/** Prints the figures, and records them on request. Returns 1 when a target was missed, else 0. */
+export function reportFigures(
+  figures: Figures,
+  run: { argv: readonly string[]; rounds: number; baseDir: string; isRecording: boolean },
+): number {
+  const { argv, rounds, baseDir, isRecording } = run;
   const headings = [...figures.headings, ""];
   const rows = figures.rows.map(({ cells, isMet }) => [...cells, verdict(isMet)]);
-  const machine = machineLine(values.dir);
+  const machine = machineLine(baseDir);
   console.log(`\n${machine}\n\n${aligned([headings, ...rows])}`);
-  if (values.record) {
+  if (isRecording) {
     const day = new Date().toISOString().slice(0, 10);
     const parts = [
       `\`npm run bench -- ${argv.join(" ")}\`, ${day}, commit ${commitLine(ROOT)}.`,
@@ -60,7 +71,7 @@ export async function runDisk(
       `- Machine: ${machine}`,
       markdownTable(headings, rows),
     ];
-    writeSection(`${figures.title}, ${keys.toLocaleString("en-US")} keys`, parts.join("\n\n"));
+    writeSection(figures.title, parts.join("\n\n"));
   }
   return figures.rows.some(({ isMet }) => isMet === false) ? 1 : 0;
 }

@@ -33,7 +33,7 @@ async function isHealthy(address: string): Promise<boolean> {
 }
 
 /** Starts a server on `dataDir`, calls `use` once it is healthy, and stops it. */
-async function live(
+export async function withServer(
   name: ServerName,
   dataDir: string,
   use: (server: Server) => Promise<unknown>,
@@ -67,7 +67,7 @@ async function restart(
     .filter((entry) => entry.isFile())
     .map((entry) => path.join(entry.parentPath, entry.name));
   execFileSync("cat", files, { stdio: "ignore" });
-  const start = await live(name, dataDir, async ({ address, pid }) => {
+  const start = await withServer(name, dataDir, async ({ address, pid }) => {
     requireVerified(await load({ addr: address, workload: "query", keys, count: 1000 }));
     await sleep(SETTLE_MS);
     if (signal === "SIGKILL") process.kill(pid, signal);
@@ -92,7 +92,7 @@ export async function measureRestart({ keys, rounds, baseDir }: DiskOptions): Pr
   const [ours, theirs] = [path.join(base, "skein"), path.join(base, "etcd")];
   try {
     const fill = { workload: "insert", keys, count: keys, inflight: 32, seconds: 1200 };
-    await live("skein", ours, async ({ address }) => {
+    await withServer("skein", ours, async ({ address }) => {
       requireVerified(await load({ addr: address, "timeout-ms": 60_000, ...fill }));
     });
     cpSync(ours, theirs, { recursive: true });

@@ -11,7 +11,8 @@
 enum { DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS, PUSH_PROMISE, PING, GOAWAY, WINDOW_UPDATE,
        CONTINUATION };
 enum { END_STREAM = 1, ACK = 1, END_HEADERS = 4, PADDED = 8, WITH_PRIORITY = 32 };
-enum { READ_BYTES = 256 * 1024, REQUEST_HEADERS_MAX = 1024, BLOCK_MAX = 256 * 1024 };
+enum { READ_BYTES = 256 * 1024, BLOCK_MAX = 256 * 1024 };
+enum { REQUEST_HEADERS_MAX = 1024 + H2_TOKEN_MAX };
 
 static uint32_t get32(const uint8_t *p) {
   return (uint32_t)p[0] << 24 | (uint32_t)p[1] << 16 | (uint32_t)p[2] << 8 | p[3];
@@ -68,7 +69,8 @@ bool h2_open(struct conn *c, const struct sockaddr_in *to, int slots, const stru
   int one = 1, small = 64 * 1024;
   setsockopt(c->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
   if (o->stall) setsockopt(c->fd, SOL_SOCKET, SO_RCVBUF, &small, sizeof small);
-  if (connect(c->fd, (const struct sockaddr *)to, sizeof *to) != 0) {
+  if (connect(c->fd, (const struct sockaddr *)to, sizeof *to) != 0 ||
+      (o->tls.ca != NULL && (c->tls = tls_connect(c->fd, &o->tls)) == NULL)) {
     c->closed = true;
     return false;
   }
@@ -97,6 +99,8 @@ static void finish(struct conn *c, struct call *call, int status) {
 }
 
 void h2_close(struct conn *c) {
+  tls_free(c->tls);
+  c->tls = NULL;
   if (!c->closed) close(c->fd);
   c->closed = true;
   for (int i = 0; i < c->slots; i++)
@@ -152,7 +156,7 @@ static void begin(struct conn *c, struct call *call, const char *path, int path_
   struct hpack_enc *e = &c->enc;
   o = hpack_enc_begin(e, o);
   *o++ = 0x83; /* :method POST */
-  *o++ = 0x86; /* :scheme http */
+  *o++ = c->tls == NULL ? 0x86 : 0x87; /* :scheme http or https */
   o = hpack_enc_field(e, o, FIELD_PATH + path_id, ":path", path, true, 4);
   o = hpack_enc_field(e, o, FIELD_AUTHORITY, ":authority", c->authority, true, 1);
   o = hpack_enc_field(e, o, FIELD_CONTENT_TYPE, "content-type", "application/grpc", true, 31);
@@ -163,6 +167,8 @@ static void begin(struct conn *c, struct call *call, const char *path, int path_
     o = hpack_enc_field(e, o, FIELD_TIMEOUT, "grpc-timeout", timeout, false, 0);
   }
   o = hpack_enc_field(e, o, FIELD_API_VERSION, "client-api-version", "3.7", true, 0);
+  if (c->opt->token != NULL)
+    o = hpack_enc_field(e, o, FIELD_TOKEN, "token", c->opt->token, true, 0);
   call->id = c->next_id;
   c->next_id += 2;
   c->busy++;
@@ -393,11 +399,11 @@ static bool on_frame(struct conn *c, int type, int flags, uint32_t id, const uin
   }
 }
 
-void h2_readable(struct conn *c) {
+static void read_once(struct conn *c) {
   static uint8_t buffer[sizeof c->rest + READ_BYTES];
   size_t have = c->rest_len;
   memcpy(buffer, c->rest, have);
-  ssize_t got = recv(c->fd, buffer + have, READ_BYTES, 0);
+  ssize_t got = transport_recv(c->fd, c->tls, buffer + have, READ_BYTES);
   if (got <= 0) {
     if (got == 0 || (errno != EAGAIN && errno != EINTR)) h2_close(c);
     return;
@@ -424,9 +430,17 @@ void h2_readable(struct conn *c) {
   if (c->goaway && c->busy == 0) h2_close(c);
 }
 
+void h2_readable(struct conn *c) {
+  uint64_t before;
+  do {
+    before = c->bytes_in;
+    read_once(c);
+  } while (c->bytes_in > before && tls_pending(c->tls));
+}
+
 void h2_flush(struct conn *c) {
   while (!c->closed && c->out_at < c->out_len) {
-    ssize_t n = send(c->fd, c->out + c->out_at, c->out_len - c->out_at, MSG_NOSIGNAL);
+    ssize_t n = transport_send(c->fd, c->tls, c->out + c->out_at, c->out_len - c->out_at);
     if (n < 0 && errno == EINTR) continue;
     if (n < 0 && errno == EAGAIN) {
       c->want_write = true;

@@ -8,8 +8,10 @@
 
 #include "hpack.h"
 #include "pb.h"
+#include "transport.h"
 
 enum { H2_FRAME_MAX = 16384, H2_HEADER_BYTES = 9 };
+enum { H2_TOKEN_MAX = 1024 }; /* enough for a JWT with a 4,096-bit RSA signature */
 
 /* What a finished call ended with. Only STATUS_OK (grpc-status 0 over HTTP 200) is a success;
  * 0 to 16 are gRPC codes. */
@@ -43,6 +45,8 @@ typedef void (*call_message_fn)(void *ctx, struct call *call, const uint8_t *p, 
 struct h2_options {
   uint32_t stream_window, conn_window; /* bytes we let the peer send unacknowledged */
   bool stall;                          /* never return any window */
+  struct tls_files tls;                /* all NULL: cleartext */
+  const char *token;                   /* auth token, or NULL */
   call_done_fn done;
   call_message_fn message; /* a whole message of a call that goes on */
   void *ctx;
@@ -50,6 +54,7 @@ struct h2_options {
 
 struct conn {
   int fd, index;
+  struct ssl_st *tls; /* owned; NULL: cleartext */
   const struct h2_options *opt;
   bool closed, goaway, want_write;
   char authority[64];

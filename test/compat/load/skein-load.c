@@ -1,5 +1,5 @@
-/* skein-load: a light load generator for servers that speak etcd's KV API over cleartext gRPC.
- * One thread, epoll, no dependencies. Prints one JSON line. See usage() below. */
+/* skein-load: a light load generator for servers that speak etcd's KV API over gRPC.
+ * One thread, epoll, no dependencies except for TLS. Prints one JSON line. See usage() below. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <inttypes.h>
@@ -31,6 +31,8 @@ struct options {
   uint32_t stream_window, conn_window;
   enum stall stall;
   bool check_rise;
+  struct tls_files tls;
+  const char *token;
 };
 
 /* One pass of load: a workload, driven until its time or its requests are over. */
@@ -233,7 +235,8 @@ static bool run_load(struct run *r, const struct options *o, struct work *work, 
   r->nconns = o->conns;
   r->conns = calloc((size_t)o->conns, sizeof *r->conns);
   r->h2 = (struct h2_options){.stream_window = o->stream_window, .conn_window = o->conn_window,
-                              .stall = o->stall != STALL_NONE, .done = on_done, .ctx = r};
+                              .stall = o->stall != STALL_NONE, .done = on_done, .ctx = r,
+                              .tls = o->tls, .token = o->token};
   memset(w, 0, sizeof *w);
   for (int i = 0; i < o->conns; i++)
     if (!open_conn(r, i)) return false;
@@ -329,6 +332,8 @@ static void usage(void) {
         "  --limit K                keys of a list (1000)\n"
         "  --range-percent P        ranges in mixed (80)\n"
         "  --pid P[,...]            server processes whose CPU time is counted\n"
+        "  --cacert F --cert F --key F  mutual TLS (needs a build with -DWITH_TLS)\n"
+        "  --token T                auth token\n"
         "  --timeout-ms T           grpc-timeout (5000)\n"
         "  --window B --conn-window B  what we let the peer send (1 MiB, 16 MiB)\n"
         "  --stall window|socket    never return window / never read\n"
@@ -395,8 +400,13 @@ static void parse(int argc, char **argv, struct options *o, struct work *w) {
     else if (strcmp(k, "shared") == 0) w->shared = n;
     else if (strcmp(k, "revision") == 0) w->compact_revision = n;
     else if (strcmp(k, "seed") == 0) o->seed = n;
+    else if (strcmp(k, "cacert") == 0) o->tls.ca = v;
+    else if (strcmp(k, "cert") == 0) o->tls.cert = v;
+    else if (strcmp(k, "key") == 0) o->tls.key = v;
+    else if (strcmp(k, "token") == 0 && strlen(v) <= H2_TOKEN_MAX) o->token = v;
     else usage();
   }
+  if (!o->tls.ca != !o->tls.cert || !o->tls.ca != !o->tls.key) usage();
   if (w->kind >= PROBE || o->members == 0) usage();
   if (w->kind == INSERT || w->kind == QUERY || w->kind == DELETE) w->uuid = true;
   if (o->stall != STALL_NONE) o->stream_window = o->conn_window = 65535;
