@@ -1,3 +1,5 @@
+import { parentOf } from "../base/parent-of.ts";
+
 /** The id of an open file. Ids are never reused. */
 export type FileId = number;
 
@@ -137,4 +139,17 @@ export interface Disk {
    *   is installed.
    */
   tryLockSync(file: FileId, kind?: LockKind): boolean;
+}
+
+/**
+ * Makes the name of `dir` durable. Skips a parent that is unreadable or on a read-only file system:
+ * then the operator has created `dir`, not the member.
+ * @throws DiskError.
+ */
+export function syncParentIfAllowed(disk: Disk, dir: string): void {
+  try {
+    disk.syncDirSync(parentOf(dir));
+  } catch (error) {
+    if (!(error instanceof DiskError) || !["EACCES", "EINVAL"].includes(error.code)) throw error;
+  }
 }

@@ -1,4 +1,4 @@
-import { type Disk, DiskError } from "../../platform/disk.ts";
+import { type Disk, DiskError, syncParentIfAllowed } from "../../platform/disk.ts";
 import type { MemberConfig } from "../config.ts";
 import { diskFault } from "../disk-fault.ts";
 import { StartError } from "../start-error.ts";
@@ -13,7 +13,9 @@ export function prepareDirectories(
   const memberDir = `${config.dataDir}/member`;
   const snapDir = `${memberDir}/snap`;
   const walParent = config.walDir.slice(0, Math.max(1, config.walDir.lastIndexOf("/")));
-  for (const dir of [config.dataDir, memberDir, snapDir, walParent]) {
+  // The parent of an existing WAL directory may belong to another user.
+  const walHome = disk.existsSync(config.walDir) ? config.walDir : walParent;
+  for (const dir of [config.dataDir, memberDir, snapDir, walHome]) {
     try {
       makeDurableDirectory(disk, dir);
       tryWriting(disk, dir);
@@ -55,9 +57,6 @@ function makeDurableDirectory(disk: Disk, dir: string): void {
   const existed = disk.existsSync(dir);
   if (!existed && parent !== "." && parent !== "/") makeDurableDirectory(disk, parent);
   disk.mkdirSync(dir);
-  try {
-    disk.syncDirSync(parent);
-  } catch (error) {
-    if (!existed || !(error instanceof DiskError) || error.code !== "EACCES") throw error;
-  }
+  if (existed) syncParentIfAllowed(disk, dir);
+  else disk.syncDirSync(parent);
 }

@@ -111,7 +111,7 @@ export function restore(restoring: Restore): void {
 /** Deletes what a failed restore made: `member/`, and the log when it is elsewhere. */
 export function removeRestored({ disk, dataDir, walDir }: Restore): void {
   disk.removeTreeSync(`${dataDir}/member`);
-  for (const path of [walDir, `${walDir}.tmp`, `${walDir}.lock`]) disk.removeTreeSync(path);
+  disk.removeTreeSync(walDir);
 }
 
 /**

@@ -1,5 +1,4 @@
-import { parentOf } from "../../base/parent-of.ts";
-import type { Disk, FileId } from "../../platform/disk.ts";
+import { type Disk, type FileId, syncParentIfAllowed } from "../../platform/disk.ts";
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import { type Collected, contentFrom, newestOf, scanLog, type StartChoice } from "./content.ts";
 import { encodeSnapshot } from "./codec.ts";
@@ -16,29 +15,22 @@ import type { OpenedWal, Wal, WalOptions, WalStart } from "./types.ts";
 import { WalWriter } from "./writer.ts";
 import type { HeldSegment } from "./writer.ts";
 
-/**
- * Creates a WAL with the given metadata record, blocking. It is built in `<dir>.tmp` and renamed,
- * replacing an empty `dir`. A lock on `<dir>.lock` stops two processes from replacing each other's
- * WAL; that file is never deleted.
- * @throws WalError if `dir` is not empty or another process is creating a WAL; DiskError.
- */
-export function createWal(options: WalOptions, metadata: Uint8Array): Wal {
-  const { disk, dir } = options;
-  const path = `${dir.replace(/\/+$/, "")}.lock`;
-  const lock = disk.openSync(path, { write: true, create: true });
-  try {
-    lockSegment(disk, lock, path);
-    requireEmptyDirectory(disk, dir);
-    return createLocked(options, metadata);
-  } finally {
-    disk.closeSync(lock);
-  }
-}
+/** The first segment, until it is complete. */
+const FIRST_TEMPORARY = "first.tmp";
+/** Names that an unused directory may hold: from an interrupted start, or from mkfs. */
+const HARMLESS_NAMES: ReadonlySet<string> = new Set([
+  FIRST_TEMPORARY,
+  ".touch",
+  ".touch-skein",
+  "lost+found",
+]);
 
 /** Refuses a non-empty directory, whose files must not be deleted. */
 function requireEmptyDirectory(disk: Disk, dir: string): void {
   const isLog = listSegments(disk, dir).length > 0;
-  const name = disk.existsSync(dir) ? disk.listSync(dir).find((each) => each !== ".touch") : null;
+  const name = disk.existsSync(dir)
+    ? disk.listSync(dir).find((each) => !HARMLESS_NAMES.has(each))
+    : null;
   if (!isLog && (name ?? null) === null) return;
   throw new WalError({
     code: "exists",
@@ -51,16 +43,25 @@ function requireEmptyDirectory(disk: Disk, dir: string): void {
   });
 }
 
-function createLocked(options: WalOptions, metadata: Uint8Array): Wal {
+/**
+ * Creates a WAL with the given metadata record, blocking. An existing `dir` is used in place,
+ * because it may be a mount point or a symlink. The first segment gets its name once it is durable,
+ * so a crash leaves a complete WAL or none.
+ * @throws WalError if `dir` is not empty or another process is creating a WAL; DiskError.
+ */
+export function createWal(options: WalOptions, metadata: Uint8Array): Wal {
   const { disk, dir } = options;
-  const making = `${dir.replace(/\/+$/, "")}.tmp`;
-  disk.removeTreeSync(making);
-  disk.mkdirSync(making);
+  requireEmptyDirectory(disk, dir);
+  disk.mkdirSync(dir);
+  syncParentIfAllowed(disk, dir);
   const name = segmentName(0, 0);
-  const path = `${making}/${name}`;
-  const file = disk.openSync(path, { write: true, create: true, exclusive: true });
+  const path = `${dir}/${FIRST_TEMPORARY}`;
+  const file = disk.openSync(path, { write: true, create: true });
   try {
     lockSegment(disk, file, path);
+    // Another process may have finished a WAL before we got the lock, even from this very file.
+    requireEmptyDirectory(disk, dir);
+    disk.truncateSync(file, 0);
     const sizeBytes = Math.min(GROW_BYTES, options.segmentBytes ?? GROW_BYTES);
     disk.allocateSync(file, sizeBytes);
     const frames = new FrameWriter(disk, { crc: 0, offset: 0 });
@@ -71,10 +72,8 @@ function createLocked(options: WalOptions, metadata: Uint8Array): Wal {
       disk.writeSync(file, run.bytes.subarray(run.start, run.end), run.offset);
     }
     disk.syncSync(file);
-    disk.syncDirSync(making);
-    disk.removeTreeSync(dir);
-    disk.renameSync(making, dir);
-    disk.syncDirSync(parentOf(dir));
+    disk.renameSync(path, `${dir}/${name}`);
+    disk.syncDirSync(dir);
     const segments = [{ name, sequence: 0, index: 0, file }];
     const { offset, crc } = frames;
     return new WalWriter(options, {
@@ -258,7 +257,7 @@ function makeDurable(
   rewriteRange(disk, file, commitIsDurable === true ? syncedOffset : 0, endOffset);
   disk.syncSync(file);
   disk.syncDirSync(dir);
-  disk.syncDirSync(parentOf(dir));
+  syncParentIfAllowed(disk, dir);
 }
 
 /** Deletes segments that were prepared and never used. */

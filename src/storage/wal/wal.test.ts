@@ -414,7 +414,8 @@ test("creating a WAL is exclusive and never deletes foreign files", () => {
   const rig = new LogRig();
   rig.close();
   rig.disk.removeTreeSync(rig.dir);
-  const other = rig.disk.openSync(`${rig.dir}.lock`, { write: true, create: true });
+  rig.disk.mkdirSync(rig.dir);
+  const other = rig.disk.openSync(`${rig.dir}/first.tmp`, { write: true, create: true });
   rig.disk.tryLockSync(other, "record");
   assert.throws(() => createWal(rig.walOptions(), RIG_METADATA), refusal("locked"));
   rig.disk.closeSync(other);
