@@ -1,8 +1,7 @@
-/** An IP address or host name with a port, or the path of a unix socket. */
-export type Address = (
-  | { readonly kind: "tcp"; readonly host: string; readonly port: number }
-  | { readonly kind: "unix"; readonly path: string }
-) & {
+import type { SocketAddress } from "../base/address.ts";
+
+/** Where to listen or connect, and how. */
+export type Address = SocketAddress & {
   /** Requests TLS. Only the networks that a member passes to its parts support it. */
   readonly tls?: TlsUse;
   /** The source IP address of an outgoing connection. By default the system chooses. */

@@ -1,24 +1,12 @@
+import { joinHostPort, type MemberUrl } from "../base/address.ts";
 import type { LogRotation } from "../platform/log-file.ts";
 import type { Logger } from "../platform/logger.ts";
-import type { Address } from "../platform/network.ts";
 import type { TlsConfig, TlsVersion } from "../platform/tls.ts";
 import type { AutoCompaction } from "./compactor/auto-compactor.ts";
 import type { JwtKeyOptions } from "../platform/crypto.ts";
 import type { TracingConfig } from "../platform/tracer.ts";
 
-/** Plain or TLS, over TCP or a unix socket. */
-export type UrlScheme = "http" | "https" | "unix" | "unixs";
-
-/** A parsed URL of etcd's flags: scheme and authority, never a path. */
-export interface MemberUrl {
-  readonly scheme: UrlScheme;
-  readonly address: Address;
-  /**
-   * The URL as the operator wrote it, e.g. `http://127.0.0.1:2379`; this text is advertised and
-   * logged.
-   */
-  readonly text: string;
-}
+export type { MemberUrl };
 
 /** One member of the bootstrap cluster, from `--initial-cluster`. */
 export interface InitialMember {
@@ -203,11 +191,10 @@ export function isSecure({ scheme }: MemberUrl): boolean {
 
 /** A TCP URL, for defaults, embedding and tests. */
 export function httpUrl(host: string, port: number, scheme: "http" | "https" = "http"): MemberUrl {
-  const authority = host.includes(":") ? `[${host}]` : host;
   return {
     scheme,
     address: { kind: "tcp", host, port },
-    text: `${scheme}://${authority}:${port}`,
+    text: `${scheme}://${joinHostPort(host, port)}`,
   };
 }
 

@@ -1,6 +1,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { flushCompileCache } from "node:module";
 import path from "node:path";
+import { defaultRouteHost, exitProcess, setProcessName } from "../../platform/node/host.ts";
 import { nodePlatform } from "../../platform/node/platform.ts";
 import type { Surroundings } from "./flags/interpret.ts";
 import { interpret } from "./flags/interpret.ts";
@@ -11,6 +12,8 @@ import { versionText } from "./versions.ts";
 
 const EXIT_FAILURE = 1;
 const EXIT_USAGE = 2;
+/** With V8's default of 10, a crash log often ends before the caller that matters. */
+const STACK_FRAMES_MAX = 50;
 const DEFAULT_LOG = { outputs: ["default"], level: "info", format: "auto" } as const;
 
 /** etcd's text, with its extra parenthesis at the end. */
@@ -20,6 +23,7 @@ const SHADOWED =
 
 const SURROUNDINGS: Surroundings = {
   env: process.env,
+  defaultRouteHost,
   readFile(file) {
     try {
       return readFileSync(file, "utf8");
@@ -43,7 +47,7 @@ async function logAndExit(
   if (level === "fatal") logger.fatal(last.message, last.fields);
   else logger.log("warn", last.message, last.fields);
   await logger.close();
-  process.exit(EXIT_FAILURE);
+  exitProcess(EXIT_FAILURE);
 }
 
 /**
@@ -51,6 +55,8 @@ async function logAndExit(
  * `runServer`.
  */
 export async function runProgram(newPlatform = nodePlatform): Promise<void> {
+  Error.stackTraceLimit = STACK_FRAMES_MAX;
+  setProcessName("skein");
   const outcome = interpret(process.argv.slice(2), SURROUNDINGS);
   switch (outcome.kind) {
     case "help":

@@ -1,3 +1,4 @@
+import { exitProcess, notifyReady } from "../../platform/node/host.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { startMember } from "../../member/member.ts";
 import { RemovedError } from "../../replica/start-error.ts";
@@ -48,7 +49,7 @@ export async function openLog(log: LogSettings): Promise<NodeLogger> {
     const logger = createNodeLogger({ outputs: ["stderr"], level: "info", format });
     logger.fatal("cannot open the log", { error: String(error) });
     await logger.close();
-    process.exit(EXIT_FAILURE);
+    exitProcess(EXIT_FAILURE);
   }
 }
 
@@ -71,7 +72,7 @@ export async function runServer(
       logger.fatal("a bug of Skein stops the process", { error: error.stack ?? error.message });
     } else logger.fatal("the member stopped", { error: fault.message, remedy: fault.remedy });
     logger.flush();
-    process.exit(fault === null ? EXIT_CRASH : EXIT_FAILURE);
+    exitProcess(fault === null ? EXIT_CRASH : EXIT_FAILURE);
   });
   for (const note of notes) logger.log(note.level, note.message, note.fields);
   logger.log("info", "starting an etcd server", startFields(config));
@@ -96,6 +97,7 @@ export async function runServer(
     const { clientUrls } = member;
     process.stdout.write(bannerText({ version: ownVersion(), config, clientUrls, fromNpm }));
   }
+  notifyReady(logger);
   startCollections(limitBytes, () => member.callBytes());
   const end = await Promise.race([signal, member.closed]);
   if (typeof end !== "string") {
@@ -106,7 +108,7 @@ export async function runServer(
     else logger.fatal("the member stopped", fields);
     await logger.close();
     // A removed member exits with 0, so that a supervisor does not restart it.
-    process.exit(end instanceof RemovedError ? 0 : EXIT_FAILURE);
+    exitProcess(end instanceof RemovedError ? 0 : EXIT_FAILURE);
   }
   logger.log("info", "received signal; shutting down", { signal: signalText(end) });
   await member.close();
@@ -138,5 +140,5 @@ async function failToStart(error: unknown, logger: NodeLogger): Promise<never> {
   logger.fatal("cannot start", { error: message, remedy: remedy === "" ? undefined : remedy });
   await logger.close();
   if (process.stderr.isTTY) process.stderr.write(`\nskein: ${message}\n${remedy}\n`);
-  process.exit(EXIT_FAILURE);
+  exitProcess(EXIT_FAILURE);
 }

@@ -1,3 +1,6 @@
+import { isatty } from "node:tty";
+import { exitProcess } from "../../platform/node/host.ts";
+
 const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
 /** A signal that asks the program to stop. */
@@ -5,10 +8,12 @@ export type StopSignal = (typeof STOP_SIGNALS)[number];
 
 /**
  * Ignores the user signals, as etcd does. Without a listener, SIGUSR1 opens Node's unauthenticated
- * debugger and SIGUSR2 ends the process.
+ * debugger and SIGUSR2 ends the process. Also ignores SIGHUP, unless output goes to a terminal.
  */
 export function ignoreUserSignals(): void {
   for (const signal of ["SIGUSR1", "SIGUSR2"]) process.on(signal, () => {});
+  // Node resets the disposition that nohup sets, so the only trace of nohup is redirected output.
+  if (!isatty(1) && !isatty(2)) process.on("SIGHUP", () => {});
 }
 
 /**
@@ -38,6 +43,6 @@ export function restoreDefaultSignals(): void {
  * default reaction to signals, so it exits with 0, as etcd does.
  */
 export function exitWithSignal(signal: StopSignal): void {
-  if (process.pid === 1) process.exit(0);
+  if (process.pid === 1) exitProcess(0);
   process.kill(process.pid, signal);
 }

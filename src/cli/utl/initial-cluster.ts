@@ -3,7 +3,7 @@ import type { Crypto } from "../../platform/crypto.ts";
 import type { RestoredCluster } from "../../storage/restore/restore.ts";
 import type { MemberRecord } from "../../storage/schema/members.ts";
 import { ToolError, Exit } from "../common/exit.ts";
-import { parseUrl } from "../common/urls.ts";
+import { parseUrl } from "../../base/address.ts";
 import { quoted } from "./print/print.ts";
 
 /** The flags that describe the restored member and its cluster. */

@@ -1,6 +1,7 @@
 import { createHash, randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { isatty } from "node:tty";
+import { exitProcess } from "../../platform/node/host.ts";
 import { NodeClock } from "../../platform/node/clock.ts";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
 import { NodeDisk } from "../../platform/node/disk.ts";
@@ -39,5 +40,5 @@ export function realWorld(): World {
 
 /** Runs the tool with the arguments and streams of this process, and ends the process. */
 export async function main(): Promise<never> {
-  process.exit(await runUtl(process.argv.slice(2), realWorld(), ownVersion()));
+  exitProcess(await runUtl(process.argv.slice(2), realWorld(), ownVersion()));
 }

@@ -1,21 +1,17 @@
+import { parseUrl } from "../../base/address.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Address, ByteSocket, Network } from "../../platform/network.ts";
 
-const PORT_MAX = 65_535;
-
 /**
- * The address of `http(s)://host:port` or `unix(s)://name:port`; null if the URL cannot be dialled.
+ * The address of `http(s)://host:port` or `unix(s)://path`; null if the URL cannot be dialled.
  * Surrounding spaces are ignored.
  */
 export function peerAddress(url: string): Address | null {
-  const text = url.trim();
-  const security = /^(?:https|unixs):/u.test(text) ? { tls: {} } : {};
-  const file = /^unixs?:\/\/([^/?#\s]+)$/u.exec(text);
-  if (file !== null) return { kind: "unix", path: file[1]!, ...security };
-  const match = /^https?:\/\/(\[[^\]]+\]|[^:/]+):(\d+)$/u.exec(text);
-  const port = Number(match?.[2]);
-  if (match === null || port > PORT_MAX) return null;
-  return { kind: "tcp", host: match[1]!.replace(/^\[|\]$/gu, ""), port, ...security };
+  const parsed = parseUrl(url);
+  if ("error" in parsed) return null;
+  const { scheme, address } = parsed.value;
+  if (address.kind === "unix" ? address.path === "" : address.port === 0) return null;
+  return scheme === "https" || scheme === "unixs" ? { ...address, tls: {} } : address;
 }
 
 /**
@@ -35,5 +31,6 @@ export function dialPeer(
 
 /** The `Host` header for a request to a peer URL. */
 export function hostField(url: string): readonly ["Host", string] {
-  return ["Host", url.trim().replace(/^\w+:\/\//u, "")];
+  // A socket's path is not a valid host: Go's server would answer 400.
+  return ["Host", /^\w+:\/\/([^/?#]+)/u.exec(url.trim())?.[1] ?? "localhost"];
 }

@@ -1,6 +1,8 @@
-import { lstatSync, unlinkSync } from "node:fs";
+import { existsSync, lstatSync, unlinkSync } from "node:fs";
 import net from "node:net";
+import { canonicalIp, isUnspecified, joinHostPort } from "../../base/address.ts";
 import { assert } from "../../base/assert.ts";
+import { NodeResolver } from "./resolver.ts";
 import { SharedInput, withSharedInput, WRITE_HIGH_WATER_BYTES } from "./shared-input.ts";
 import type { Address, ByteSocket, Listener, Network, SocketHandler } from "../network.ts";
 
@@ -17,17 +19,31 @@ const PROBE_AFTER_MS = 30_000;
 export interface NodeNetworkOptions {
   /** Most open connections per listener; further ones are closed at once. Default: no limit. */
   readonly maxConnections?: number;
+  /** Resolves the host names of outgoing connections. */
+  readonly resolver?: NodeResolver;
 }
 
 /** Byte streams of the operating system: TCP with Nagle's algorithm off, and unix sockets. */
 export class NodeNetwork implements Network {
   readonly #options: NodeNetworkOptions;
+  readonly #resolver: NodeResolver;
   /** Accepted sockets that are open. */
   #open = 0;
 
   constructor(options: NodeNetworkOptions = {}) {
     this.#options = options;
+    this.#resolver = options.resolver ?? new NodeResolver();
   }
+
+  readonly #lookup: net.LookupFunction = (host, { all }, done) => {
+    this.#resolver.addressesOf(host).then(
+      (ips) => {
+        const found = ips.map((address) => ({ address, family: net.isIP(address) }));
+        done(null, all === true ? found : ips[0]!, found[0]!.family);
+      },
+      (error: Error) => done(error, ""),
+    );
+  };
 
   /** For a unix path: a socket that an earlier process has left there is replaced, as by etcd. */
   listen(
@@ -76,7 +92,7 @@ export class NodeNetwork implements Network {
     // The types do not have highWaterMark, but net.Socket passes it on to its stream.
     const common = { allowHalfOpen: true, noDelay: true, highWaterMark: WRITE_HIGH_WATER_BYTES };
     const input = new SharedInput();
-    const socket = net.connect({ ...target, ...common, onread: input });
+    const socket = net.connect({ ...target, ...common, onread: input, lookup: this.#lookup });
     const fail = (error: NodeJS.ErrnoException): void => failed(describe(error));
     const giveUp = (): void => {
       socket.destroy(Object.assign(new Error("connect ETIMEDOUT"), { code: "ETIMEDOUT" }));
@@ -188,22 +204,30 @@ export class NodeSocket implements ByteSocket {
 }
 
 function peerName(socket: net.Socket): string {
-  const { remoteAddress, remotePort, remoteFamily } = socket;
+  const { remoteAddress, remotePort } = socket;
   if (remoteAddress === undefined) return "@";
-  return remoteFamily === "IPv6"
-    ? `[${remoteAddress}]:${remotePort}`
-    : `${remoteAddress}:${remotePort}`;
+  // A wildcard listener sees an IPv4 client as ::ffff:a.b.c.d.
+  return joinHostPort(canonicalIp(remoteAddress) ?? remoteAddress, remotePort!);
 }
 
 function listenOptions(address: Address): net.ListenOptions {
   if (address.kind === "tcp") {
-    // Node would bind the resolver's first answer, often ::1. Go prefers IPv4, so etcd's clients
-    // expect 127.0.0.1.
-    const host = address.host.toLowerCase() === "localhost" ? "127.0.0.1" : address.host;
+    const host = listenHost(address);
     return { host, port: address.port, backlog: LISTEN_BACKLOG, reusePort: address.reusePort };
   }
   removeStaleSocket(address.path);
   return { path: address.path, backlog: LISTEN_BACKLOG };
+}
+
+function listenHost(address: Address & { kind: "tcp" }): string | undefined {
+  // In Go every wildcard means IPv4 and IPv6, where available. Node does that without a host.
+  if (isUnspecified({ address })) {
+    if (address.reusePort !== true) return undefined;
+    // Without a host, Node ignores `reusePort`.
+    return existsSync("/proc/net/if_inet6") ? "::" : "0.0.0.0";
+  }
+  // Node would bind the resolver's first answer, often ::1. Go prefers IPv4.
+  return address.host.toLowerCase() === "localhost" ? "127.0.0.1" : address.host;
 }
 
 function removeStaleSocket(path: string): void {

@@ -39,11 +39,12 @@ export function nodePlatform(logger: Logger): NodePlatform {
   const peersMax = Math.min(PEER_CONNECTIONS_MAX, Math.floor(descriptorsMax / 4));
   const clientsMax = clientConnectionsMax(descriptorsMax - peersMax);
   const clock = new NodeClock();
+  const resolver = new NodeResolver();
   let tls: NodeTls | undefined;
   return {
     clock,
     disk,
-    network: new NodeNetwork(),
+    network: new NodeNetwork({ resolver }),
     peerConnectionsMax: peersMax,
     clientNetwork: new NodeNetwork({ maxConnections: clientsMax }),
     // libuv reads the limit of cgroup v1 or v2. Without one it reports 0 or a huge number.
@@ -53,7 +54,7 @@ export function nodePlatform(logger: Logger): NodePlatform {
       tls ??= new NodeTls({ clock, logger, metrics });
       return tls.open(options);
     },
-    resolver: new NodeResolver(),
+    resolver,
     random: new NodeRandom(),
     crypto: nodeCrypto,
     logger,
@@ -61,6 +62,7 @@ export function nodePlatform(logger: Logger): NodePlatform {
     metrics,
     close: () => {
       stopSampling();
+      resolver.cancel();
       disk.close(() => {});
     },
   };

@@ -1,43 +1,142 @@
-import dns from "node:dns";
+// Resolves names as Go's own resolver does: the hosts file first, then DNS with the search list.
+//
+// Node's default, getaddrinfo, cannot be cancelled and runs on only two of libuv's threads. A name
+// that gets no answer would block the lookups of all other names. DNS queries need no thread.
+
+import dns from "node:dns/promises";
+import { readFileSync } from "node:fs";
+import { hostname } from "node:os";
+import { canonicalIp, isHostName } from "../../base/address.ts";
 import { lookupErrorText } from "../../base/lookup-error.ts";
 import type { Resolver, ServiceRecord } from "../resolver.ts";
 
-/** DNS timeout in ms, and attempts per server. Both match Go's resolver. */
-const ANSWER_MS = 5000;
-const TRIES = 2;
+/** Defaults of resolv.conf(5). The timeout is in seconds. */
+const DEFAULT_OPTIONS = { ndots: 1, timeout: 5, attempts: 2 };
 
-/**
- * DNS with the system's settings. `servers` (`address` or `address:port`) overrides the name
- * servers for SRV queries only. Host lookups always use the system resolver and hosts file.
- */
+/** Name lookups. `servers` (`address` or `address:port`) replaces the system's name servers. */
 export class NodeResolver implements Resolver {
-  readonly #dns = new dns.Resolver({ timeout: ANSWER_MS, tries: TRIES });
+  readonly #servers: readonly string[] | undefined;
+  /** Invariant: at most one lookup per name is in flight, however often a peer is redialled. */
+  readonly #inFlight = new Map<string, Promise<string[]>>();
+  #current: { readonly config: string; readonly client: dns.Resolver } | null = null;
 
   constructor(servers?: readonly string[]) {
-    if (servers !== undefined) this.#dns.setServers(servers);
+    this.#servers = servers;
   }
 
   lookupServices(name: string, done: (found: readonly ServiceRecord[] | Error) => void): void {
-    this.#dns.resolveSrv(name, (error, records) => {
-      if (error !== null) {
-        done(this.#describe(name, error));
-        return;
-      }
-      const byPriority = records.toSorted((a, b) => a.priority - b.priority || b.weight - a.weight);
-      done(byPriority.map(({ name: host, port }) => ({ host, port })));
-    });
+    this.#dns()
+      .client.resolveSrv(name)
+      .then(
+        (records) => {
+          records.sort((a, b) => a.priority - b.priority || b.weight - a.weight);
+          done(records.map(({ name: host, port }) => ({ host, port })));
+        },
+        (error: Error) => done(this.#describe(name, error)),
+      );
   }
 
   lookupHost(host: string, done: (found: string | Error) => void): void {
-    // The hosts file has names without the dot at the end.
-    dns.lookup(host.replace(/\.$/u, ""), { order: "ipv4first" }, (error, address) => {
-      done(error === null ? address : this.#describe(host, error));
-    });
+    this.addressesOf(host).then(([first]) => done(first!), done);
+  }
+
+  /** All addresses of `host`, IPv4 first. Rejects with Go's error text if there is none. */
+  addressesOf(host: string): Promise<string[]> {
+    let lookup = this.#inFlight.get(host);
+    if (lookup === undefined) {
+      lookup = this.#lookup(host.toLowerCase())
+        .then((ips) => ips.sort((a, b) => Number(a.includes(":")) - Number(b.includes(":"))))
+        .catch((error: Error) => Promise.reject(this.#describe(host, error)))
+        .finally(() => this.#inFlight.delete(host));
+      this.#inFlight.set(host, lookup);
+    }
+    return lookup;
+  }
+
+  /** The names of a canonical IP address, by reverse lookup. Rejects if there is none. */
+  async namesOf(ip: string): Promise<string[]> {
+    const listed = readHosts().flatMap((line) => (line.ip === ip ? line.names : []));
+    return listed.length > 0 ? listed : await this.#dns().client.reverse(ip);
+  }
+
+  /** Fails the DNS queries in flight, which would keep the process alive. */
+  cancel(): void {
+    this.#current?.client.cancel();
+  }
+
+  async #lookup(host: string): Promise<string[]> {
+    if (!isHostName(host)) return [host];
+    const bare = host.replace(/\.$/u, "");
+    const listed = readHosts().filter(({ names }) => names.includes(bare));
+    if (listed.length > 0) return listed.map(({ ip }) => ip);
+    if (bare === "localhost") return ["127.0.0.1"];
+    // Other systems do not keep their DNS settings in files. Go uses their resolver too.
+    if (process.platform !== "linux") {
+      return (await dns.lookup(bare, { all: true })).map(({ address }) => address);
+    }
+    const { config, client } = this.#dns();
+    let failure: NodeJS.ErrnoException = new Error(dns.NOTFOUND);
+    const failed = (error: NodeJS.ErrnoException): string[] => {
+      if (error.code === dns.CANCELLED) throw error;
+      if (error.code !== dns.NOTFOUND && error.code !== dns.NODATA) failure = error;
+      return [];
+    };
+    for (const name of searchNames(host, config)) {
+      const queries = [client.resolve4(name).catch(failed), client.resolve6(name).catch(failed)];
+      const found = (await Promise.all(queries)).flat();
+      if (found.length > 0) return found;
+    }
+    throw failure;
+  }
+
+  /** The text of resolv.conf and a client for it. The file may change while the member runs. */
+  #dns(): { readonly config: string; readonly client: dns.Resolver } {
+    const config = readWithoutComments("/etc/resolv.conf");
+    if (this.#current?.config !== config) {
+      const timeout = 1000 * Math.max(1, option(config, "timeout"));
+      const tries = Math.max(1, option(config, "attempts"));
+      this.#current = { config, client: new dns.Resolver({ timeout, tries }) };
+      if (this.#servers !== undefined) this.#current.client.setServers(this.#servers);
+    }
+    return this.#current;
   }
 
   #describe(name: string, error: NodeJS.ErrnoException): Error {
-    const [server] = this.#dns.getServers();
-    const text = lookupErrorText(name, server, error.code ?? error.message);
-    return new Error(text, { cause: error });
+    const code = error.code ?? error.message;
+    const text = lookupErrorText(name, this.#current?.client.getServers()[0], code);
+    return Object.assign(new Error(text, { cause: error }), { code });
+  }
+}
+
+/** The names to query for `host`, in order, by the rules of resolv.conf(5). */
+function searchNames(host: string, config: string): string[] {
+  if (host.endsWith(".")) return [host];
+  const line = [...config.matchAll(/^[ \t]*(?:search|domain)[ \t](.*)/gmu)].at(-1)?.[1];
+  const domains = (line ?? hostname().replace(/^[^.]*/u, "")).match(/[^\s.]\S*/gu) ?? [];
+  const names = domains.map((domain) => `${host}.${domain}`);
+  return host.split(".").length > option(config, "ndots") ? [host, ...names] : [...names, host];
+}
+
+function option(config: string, name: keyof typeof DEFAULT_OPTIONS): number {
+  const matches = [...config.matchAll(new RegExp(String.raw`\s${name}:(\d{1,3})`, "gu"))];
+  return Number(matches.at(-1)?.[1] ?? DEFAULT_OPTIONS[name]);
+}
+
+function readHosts(): { readonly ip: string; readonly names: string[] }[] {
+  return readWithoutComments("/etc/hosts")
+    .split("\n")
+    .flatMap((line) => {
+      const [address = "", ...names] = line.trim().toLowerCase().split(/\s+/u);
+      const ip = canonicalIp(address);
+      return ip === null ? [] : [{ ip, names: names.map((name) => name.replace(/\.$/u, "")) }];
+    });
+}
+
+function readWithoutComments(path: string): string {
+  try {
+    return readFileSync(path, "utf8").replace(/[#;].*/gu, "");
+  } catch {
+    // A minimal container image has neither file.
+    return "";
   }
 }

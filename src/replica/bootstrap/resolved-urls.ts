@@ -1,3 +1,4 @@
+import { addressOf, isHostName, joinHostPort } from "../../base/address.ts";
 import type { Platform } from "../../platform/platform.ts";
 
 /** How long etcd waits for names that DNS does not know yet. */
@@ -15,8 +16,9 @@ export const asWritten: Resolved = (url) => url;
 
 /** The host name of a URL if it needs a lookup, else null. etcd does not resolve localhost. */
 function nameIn(url: string): string | null {
-  const host = /^https?:\/\/([^[\]:/]+):\d*$/u.exec(url)?.[1];
-  return host === undefined || host === "localhost" || /^[\d.]+$/u.test(host) ? null : host;
+  const address = addressOf(url);
+  if (address?.kind !== "tcp" || address.host === "localhost") return null;
+  return isHostName(address.host) ? address.host : null;
 }
 
 /** True if `a` and `b` differ as text but might resolve to the same addresses. */
@@ -66,7 +68,7 @@ function resolveUrl(
   const attempt = (): void => {
     resolver.lookupHost(name, (address) => {
       if (typeof address === "string") {
-        const authority = `${bracketed(address)}${host.slice(name.length)}`;
+        const authority = joinHostPort(address, parseInt(host.slice(name.length + 1), 10) || 0);
         logger.log("info", "resolved URL Host", { url, host, "resolved-addr": authority });
         done(url.replace(host, authority));
         return;
@@ -89,11 +91,6 @@ export function lookupHost(
   { resolver }: Pick<Platform, "resolver">,
   host: string,
 ): Promise<string | Error> {
-  if (/^[\d.]+$|:/u.test(host)) return Promise.resolve(host);
+  if (!isHostName(host)) return Promise.resolve(host);
   return new Promise((resolve) => resolver.lookupHost(host, resolve));
-}
-
-/** A host as it is written before a port: IPv6 addresses in brackets. */
-export function bracketed(host: string): string {
-  return host.includes(":") ? `[${host}]` : host;
 }

@@ -1,8 +1,9 @@
+import { joinHostPort } from "../../base/address.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { ServiceRecord } from "../../platform/resolver.ts";
 import type { InitialMember, MemberConfig } from "../config.ts";
 import { StartError } from "../start-error.ts";
-import { bracketed, lookupHost } from "./resolved-urls.ts";
+import { lookupHost } from "./resolved-urls.ts";
 
 type DnsPlatform = Pick<Platform, "resolver" | "logger">;
 
@@ -137,7 +138,7 @@ async function ownAddresses(
 }
 
 function hostPort(host: string, port: number): string {
-  return `${bracketed(host)}:${port}`;
+  return joinHostPort(host, port);
 }
 
 function lookupServices(

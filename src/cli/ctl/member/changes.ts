@@ -2,7 +2,7 @@ import { encodeResult } from "../../../client/index.ts";
 import type { Client, MemberAddResult, MemberListResult } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
-import { parseUrl } from "../../common/urls.ts";
+import { parseUrl } from "../../../base/address.ts";
 import { parseUint64 } from "../../go/go-number.ts";
 import { fromByteString, goQuote, toByteString } from "../../go/go-text.ts";
 import type { Command, Invocation } from "../io.ts";

@@ -11,7 +11,7 @@ import type { Parsed } from "../../go/go-number.ts";
 import { parseRetention } from "./retention.ts";
 import { auditRotation } from "./rotation.ts";
 import type { Settings } from "./settings.ts";
-import { isUnspecified, parseUrl } from "../../common/urls.ts";
+import { isUnspecified, parseUrl } from "../../../base/address.ts";
 import type { AuthSettings } from "./auth-settings.ts";
 
 const BYTES_PER_MEGABYTE = 1024 * 1024;

@@ -8,6 +8,7 @@ import {
   initialCluster,
 } from "./build-config.ts";
 import { readConfigFile } from "./config-file.ts";
+import { withDefaultHost } from "./default-host.ts";
 import type { Environment } from "./environment.ts";
 import { readEnvironment } from "./environment.ts";
 import { parseCommandLine } from "./go-flags.ts";
@@ -26,6 +27,8 @@ export interface Surroundings {
   readFile(path: string): string;
   /** True when the data directory already has a member. */
   hasMember(dataDir: string): boolean;
+  /** This machine's address on the default route, or null. */
+  defaultRouteHost?(): string | null;
 }
 
 /** How the program logs. */
@@ -102,12 +105,14 @@ function fromFlags(onLine: ReadonlyMap<string, Value>, around: Surroundings): In
 }
 
 function fromSettings(
-  settings: Settings,
+  given: Settings,
   early: readonly Note[],
   around: Surroundings,
 ): Interpretation {
-  const wrong = validate(settings);
+  const wrong = validate(given);
   if (wrong !== null) return invalid(wrong, early);
+  const notes = [...early];
+  const settings = withDefaultHost(given, () => around.defaultRouteHost?.() ?? null, notes);
   const advertised = advertiseClientUrls(settings);
   if ("error" in advertised) return invalid(advertised.error, early);
   const refused = refusal(settings);
@@ -118,7 +123,6 @@ function fromSettings(
     const mismatch = bootstrapError(settings, cluster.value);
     if (mismatch !== null) return invalid(mismatch, early);
   }
-  const notes = [...early];
   const auth = authSettings(settings, notes);
   if ("error" in auth) return invalid(auth.error, early);
   const chosen = settings.text("log-format") === "console" ? "console" : "json";

@@ -16,6 +16,11 @@ export class Settings {
     this.file = file;
   }
 
+  /** A copy in which the flag `name` has `value`. */
+  with(name: string, value: Value): Settings {
+    return new Settings(new Map(this.#given).set(name, value), this.file);
+  }
+
   /** True when a value was given, in whatever way. */
   isSet(name: string): boolean {
     return this.#given.has(name);

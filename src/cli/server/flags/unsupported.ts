@@ -2,7 +2,7 @@ import { findFlag } from "../flag-table/flag-table.ts";
 import type { Note } from "./note.ts";
 import type { Settings } from "./settings.ts";
 import { DEFAULT_FEATURE_GATES, isSecure } from "../../../replica/config.ts";
-import { isLoopback } from "../../common/urls.ts";
+import { isLoopback } from "../../../base/address.ts";
 
 const GATES_WITHOUT_EFFECT = [
   ["StopGRPCServiceOnDefrag", "Skein keeps serving while it defragments."],

@@ -2,6 +2,10 @@ import { spawnSync } from "node:child_process";
 import { createRequire } from "node:module";
 import { DiskError } from "../../disk.ts";
 import type { LockKind } from "../../disk.ts";
+import { callLibc } from "../libc.ts";
+
+/** LOCK_EX | LOCK_NB of flock(2). */
+const EXCLUSIVE_NONBLOCKING = 6;
 
 /**
  * A command that locks descriptor 3. Node has neither flock(2) nor fcntl(2), but both kinds of lock
@@ -73,8 +77,20 @@ const PERL_NO_SUCH_LOCK = 3;
  * to take it.
  */
 export function tryLock(fd: number, kind: LockKind, path: string): boolean {
-  const native = kind === "record" && process.platform === "linux" ? loadNative() : null;
+  if (kind === "flock") return tryFlock(fd, path);
+  const native = process.platform === "linux" ? loadNative() : null;
   return native === null ? tryLockByChild(fd, kind, path) : tryLockBy(native, fd, path);
+}
+
+function tryFlock(fd: number, path: string): boolean {
+  try {
+    if (callLibc("flock", fd, EXCLUSIVE_NONBLOCKING) !== null) return true;
+  } catch (error) {
+    const { code = "EIO" } = error as NodeJS.ErrnoException;
+    if (code === "EAGAIN") return false;
+    throw new DiskError(NO_SUCH_LOCK.has(code) ? "ENOTSUP" : code, path, "lock");
+  }
+  return tryLockByChild(fd, "flock", path);
 }
 
 /** Takes a record lock with the native package; otherwise as `tryLock`. */
@@ -106,6 +122,7 @@ export function tryLockByChild(
   for (const tool of tools) {
     const result = spawnSync(tool.command, tool.args, {
       stdio: ["ignore", "ignore", "ignore", fd],
+      env: { ...process.env, PATH: process.env["PATH"] || "/usr/bin:/bin" },
     });
     if (result.status === 0) return true;
     if (result.status === 1) return false;

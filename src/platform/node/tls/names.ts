@@ -1,12 +1,9 @@
 // Checks the names in a certificate, by the rules of Go and etcd.
 
 import type { X509Certificate } from "node:crypto";
-import dns from "node:dns/promises";
 import { isIP } from "node:net";
 import type { TlsConfig } from "../../tls.ts";
-
-/** Leaves time for the forward lookups before the handshake times out. */
-const REVERSE_LOOKUP = { timeout: 2000, tries: 2 };
+import { NodeResolver } from "../resolver.ts";
 
 /** The subject's common name; the last if there are several, as in Go; "" if there is none. */
 export function commonName(certificate: X509Certificate): string {
@@ -58,29 +55,19 @@ export async function remoteAddressError(
   if (error === null || isIP(ip) === 0) return error;
   const names = altNames(certificate, "DNS");
   if (names.length === 0) return altNames(certificate, "IP Address").length === 0 ? null : error;
-  const resolver = new dns.Resolver(REVERSE_LOOKUP);
-  // Both lookups run at once, so that a slow name server does not delay the other's match.
-  const lookups = [matchesBySystem(names, ip), matchesReverse(names, resolver.reverse(ip))];
-  const isMatch = (await Promise.race(lookups)) || (await Promise.all(lookups)).includes(true);
+  const resolver = new NodeResolver();
+  const forward = names
+    .filter((name) => !name.startsWith("*."))
+    .map(async (name) => (await resolver.addressesOf(name).catch((): string[] => [])).includes(ip));
+  const isMatch = await isAnyTrue([...forward, matchesReverse(names, resolver.namesOf(ip))]);
   resolver.cancel();
   return isMatch ? null : `tls: "${ip}" does not match any of DNSNames ["${names.join('" "')}"]`;
 }
 
-/** Asks the system's resolver one name at a time, because each lookup occupies a thread. */
-async function matchesBySystem(names: readonly string[], ip: string): Promise<boolean> {
-  for (const name of names.filter((each) => !each.startsWith("*."))) {
-    try {
-      const found = await dns.lookup(name, { all: true });
-      if (found.some(({ address }) => address === ip)) return true;
-    } catch {
-      // A name that does not resolve does not match.
-    }
-  }
-  // `Resolver.reverse` misses the first name of a line in the hosts file.
-  return matchesReverse(
-    names,
-    dns.lookupService(ip, 0).then(({ hostname }) => [hostname]),
-  );
+/** Resolves at the first match, so that a name without an answer does not delay the others. */
+function isAnyTrue(checks: readonly Promise<boolean>[]): Promise<boolean> {
+  const all = Promise.all(checks).then((results) => results.includes(true));
+  return Promise.race(checks.map(async (check) => (await check) || all));
 }
 
 async function matchesReverse(

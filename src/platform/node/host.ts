@@ -1,0 +1,77 @@
+// What a program tells its host and its supervisor, and what it reads from them.
+
+import { execFileSync } from "node:child_process";
+import { closeSync, readFileSync, writeFileSync } from "node:fs";
+import { flushCompileCache } from "node:module";
+import { networkInterfaces } from "node:os";
+import type { Logger } from "../logger.ts";
+import { callLibc } from "./libc.ts";
+
+const AF_UNIX = 1;
+const SOCK_DGRAM = 2;
+/** `systemd-notify` itself waits this long for systemd. */
+const NOTIFY_TIMEOUT_MS = 5000;
+
+/**
+ * Ends the process at once; the caller must have flushed its output. `process.exit` first joins all
+ * threads. That can deadlock with V8's compiler (nodejs/node#54918) or wait for a hung disk, and
+ * no supervisor restarts a process that is still alive.
+ */
+export function exitProcess(code: number): never {
+  flushCompileCache();
+  callLibc("_exit", code);
+  process.exit(code);
+}
+
+/** Shows the process as `name`, with its arguments, in `ps`, `top` and `pgrep`. */
+export function setProcessName(name: string): void {
+  process.title = [name, ...process.argv.slice(2)].join(" ");
+  try {
+    // The short name would otherwise be the first 15 bytes of the title.
+    writeFileSync("/proc/self/comm", name);
+  } catch {
+    // Only Linux has this file.
+  }
+}
+
+/** Sends `READY=1` to `NOTIFY_SOCKET`, if that is set; see sd_notify(3). Logs a failure. */
+export function notifyReady(logger: Logger): void {
+  const path = process.env["NOTIFY_SOCKET"];
+  if (!path) return;
+  logger.log("info", "notifying init daemon", {});
+  try {
+    // By default systemd accepts the message only from the main process.
+    if (!sendDatagram(path, Buffer.from("READY=1"))) {
+      execFileSync("systemd-notify", ["--ready"], { stdio: "ignore", timeout: NOTIFY_TIMEOUT_MS });
+    }
+    logger.log("info", "successfully notified init daemon", {});
+  } catch (error) {
+    logger.log("error", "failed to notify systemd for readiness", { error: String(error) });
+  }
+}
+
+/** Returns false if this Node cannot use unix datagram sockets. "@" starts an abstract name. */
+function sendDatagram(path: string, message: Uint8Array): boolean {
+  const fd = callLibc("socket", AF_UNIX, SOCK_DGRAM, 0);
+  if (fd === null) return false;
+  try {
+    const address = Buffer.from(`\0\0${path.replace(/^@/u, "\0")}`);
+    address.writeUInt16LE(AF_UNIX);
+    callLibc("sendto", fd, message, BigInt(message.length), 0, address, address.length);
+    return true;
+  } finally {
+    closeSync(fd);
+  }
+}
+
+/** The IPv4 address of the default route's interface, or null. Linux only, as in etcd. */
+export function defaultRouteHost(): string | null {
+  try {
+    // The columns are the interface, the destination, five others and the mask.
+    const routes = readFileSync("/proc/net/route", "utf8");
+    const name = /^(\S+)\t0{8}\t(?:\S+\t){5}0{8}\t/mu.exec(routes)?.[1] ?? "";
+    return networkInterfaces()[name]?.find(({ family }) => family === "IPv4")?.address ?? null;
+  } catch {
+    return null;
+  }
+}

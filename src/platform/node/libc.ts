@@ -1,0 +1,63 @@
+// System calls that Node has no API for, made through `node:ffi`. That module is experimental and
+// older Nodes lack it, so every caller has a fallback.
+
+import { getSystemErrorName } from "node:util";
+
+type Argument = number | bigint | Uint8Array;
+
+/** The part of `node:ffi` that we use. */
+interface Ffi {
+  dlopen(
+    path: null,
+    signatures: object,
+  ): {
+    lib: { close(): void };
+    functions: Record<string, (...args: Argument[]) => number | bigint>;
+  };
+  getInt32(pointer: number | bigint): number;
+}
+
+const SIGNATURES = {
+  _exit: { arguments: ["i32"], return: "void" },
+  flock: { arguments: ["i32", "i32"], return: "i32" },
+  socket: { arguments: ["i32", "i32", "i32"], return: "i32" },
+  sendto: { arguments: ["i32", "pointer", "u64", "i32", "pointer", "u32"], return: "i64" },
+};
+
+/**
+ * Calls a function of the C library. Returns null if this Node or system cannot do that.
+ * @throws Error with the POSIX name in `code`, if the function fails.
+ */
+export function callLibc(name: keyof typeof SIGNATURES, ...args: Argument[]): number | null {
+  const opened = open();
+  if (opened === null) return null;
+  const { ffi, lib, functions } = opened;
+  try {
+    const errnoPointer = functions["__errno_location"]!();
+    const result = Number(functions[name]!(...args));
+    if (result >= 0) return result;
+    const code = getSystemErrorName(-ffi.getInt32(errnoPointer));
+    throw Object.assign(new Error(`${name}: ${code}`), { code });
+  } finally {
+    lib.close();
+  }
+}
+
+function open() {
+  // The signatures and the callers' constants are those of 64-bit Linux.
+  if (process.platform !== "linux" || !["x64", "arm64"].includes(process.arch)) return null;
+  // Node's warning about the experimental module would be a plain line in a JSON log.
+  const emitWarning: unknown = Reflect.get(process, "emitWarning");
+  process.emitWarning = () => {};
+  try {
+    const ffi = process.getBuiltinModule("node:ffi") as Ffi | undefined;
+    if (ffi === undefined) return null;
+    const errno = { arguments: [], return: "pointer" };
+    const { lib, functions } = ffi.dlopen(null, { ...SIGNATURES, __errno_location: errno });
+    return { ffi, lib, functions };
+  } catch {
+    return null;
+  } finally {
+    Reflect.set(process, "emitWarning", emitWarning);
+  }
+}
