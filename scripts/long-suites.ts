@@ -49,6 +49,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     inCi: true,
     isLoadSensitive: true,
   },
+  hosts: {
+    module: "test/compat/hosts/suite.ts",
+    what: "etcd and Skein in unusual environments: DNS, mounts, signals, systemd; --only REGEX",
+    inCi: true,
+    isLoadSensitive: true,
+  },
   handover: {
     module: "test/compat/handover/suite.ts",
     what: "one data directory that etcd and Skein use in turn, stopped or killed",

@@ -9,6 +9,8 @@ export interface Zone {
   readonly hosts?: Readonly<Record<string, string>>;
   /** Names for which the server reports a failure. */
   readonly broken?: readonly string[];
+  /** Names for which the server never answers. */
+  readonly silent?: readonly string[];
 }
 
 const TYPE_A = 1;
@@ -28,6 +30,7 @@ export class DnsServer {
   private constructor(zone: Zone) {
     this.zone = zone;
     this.#socket.on("message", (message, from) => {
+      if (this.zone.silent?.includes(readName(message).name) === true) return;
       this.#socket.send(this.#answer(message), from.port, from.address);
     });
   }
