@@ -15,7 +15,6 @@ const END = "<!-- end of flags -->";
 const STATUS: Readonly<Record<FlagSpec["status"], string>> = {
   supported: "yes",
   ignored: "no effect",
-  refused: "not yet: refuses",
 };
 
 function row(flag: FlagSpec): string {

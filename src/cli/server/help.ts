@@ -25,7 +25,6 @@ Every flag can also be given as a variable: --data-dir is ETCD_DATA_DIR.
 const UNSUPPORTED: Readonly<Record<FlagSpec["status"], string>> = {
   supported: "",
   ignored: " (no effect)",
-  refused: " (not supported: refused)",
 };
 
 function lines(flag: FlagSpec): string {

@@ -15,11 +15,8 @@ export type FlagKind =
   | "enum"
   | "gates";
 
-/**
- * What happens when a flag is set. `ignored`: the member starts with a warning. `refused`: the
- * member does not start, because ignoring the flag would be unsafe.
- */
-export type FlagStatus = "supported" | "ignored" | "refused";
+/** `ignored`: the flag has no meaning in Skein. Its `doc` gives the reason, which is logged. */
+export type FlagStatus = "supported" | "ignored";
 
 /** The sections of the help text, in its order. */
 export const SECTIONS = [

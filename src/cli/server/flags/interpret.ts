@@ -12,7 +12,7 @@ import { withDefaultHost } from "./default-host.ts";
 import type { Environment } from "./environment.ts";
 import { readEnvironment } from "./environment.ts";
 import { parseCommandLine } from "./go-flags.ts";
-import { exposureNotes, ignoredNotes, refusal } from "./unsupported.ts";
+import { exposureNotes, ignoredNotes } from "./unsupported.ts";
 import type { Note } from "./note.ts";
 import { logRotation } from "./rotation.ts";
 import { Settings } from "./settings.ts";
@@ -115,8 +115,6 @@ function fromSettings(
   const settings = withDefaultHost(given, () => around.defaultRouteHost?.() ?? null, notes);
   const advertised = advertiseClientUrls(settings);
   if ("error" in advertised) return invalid(advertised.error, early);
-  const refused = refusal(settings);
-  if (refused !== null) return invalid(refused, early);
   const cluster = initialCluster(settings);
   if ("error" in cluster) return invalid(cluster.error, early);
   if (!around.hasMember(dataDirOf(settings))) {

@@ -9,20 +9,6 @@ const GATES_WITHOUT_EFFECT = [
   ["TxnModeWriteWithSharedBuffer", "Skein never copies a read buffer for a transaction."],
 ] as const;
 
-/**
- * The error for a configuration that etcd accepts but Skein does not support, or null. The message
- * names the flag and the remedy.
- */
-export function refusal(settings: Settings): string | null {
-  for (const name of settings.names()) {
-    if (findFlag(name)!.status === "refused" && settings.isChanged(name)) {
-      const why = "known but not supported, and to start without it would be unsafe";
-      return `--${name} is ${why}; remove it`;
-    }
-  }
-  return null;
-}
-
 /** Warnings for flags that are set and have no effect, and for deprecated ones. */
 export function ignoredNotes(settings: Settings): readonly Note[] {
   const notes: Note[] = [];
