@@ -14,7 +14,7 @@ import type { Joining } from "./joining.ts";
 import { RemovedError, StartError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 
-/** The term of a log that has no entries. */
+/** The term of the bootstrap entries. */
 const FIRST_TERM = 1;
 
 /**
@@ -42,7 +42,8 @@ export function forcedAlone(
     ...votingChange(memberId, membership, config),
     ...others.map((nodeId) => ({ type: ConfChangeType.removeNode, nodeId, context: NO_DATA })),
   ];
-  const term = Math.max(hardState.term, FIRST_TERM);
+  // The term distinguishes a forced addition from a bootstrap entry; see `isForcedVoting`.
+  const term = Math.max(hardState.term, FIRST_TERM + 1);
   const keptIndex = start.lastIndex - (start.entries.length - entries.length);
   // Writes after this member's removal may have been acknowledged, so they are kept. They go after
   // the conf changes, so that `refuseHalfForced` can recognize an interrupted start.
@@ -50,8 +51,13 @@ export function forcedAlone(
   const added = [...changes.map((change) => encodeConfChange({ ...change, id: 0n })), ...moved].map(
     ({ type, data }, at): Entry => ({ type, term, index: keptIndex + at + 1, data }),
   );
+  // An interrupted install may have left a snapshot record at an uncommitted index. Writing the
+  // entries again marks that record as abandoned before the new commit index makes it valid.
+  const commit = Math.max(hardState.commit, schema?.consistentIndex ?? 0);
+  const uncommitted = entries.filter(({ index }) => index > commit);
+  const overwrites = uncommitted.length > 0 || keptIndex < start.lastIndex;
   // The hard state that commits them is written with the next vote.
-  if (keptIndex < start.lastIndex) wal.saveAtomically({ ...hardState, term }, added);
+  if (overwrites) wal.saveAtomically({ ...hardState, term }, [...uncommitted, ...added]);
   else wal.save({ ...hardState, term }, added);
   const lastIndex = keptIndex + added.length;
   logger.log("warn", "forcing a new cluster of this member alone", {

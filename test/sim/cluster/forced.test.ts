@@ -281,3 +281,59 @@ test("a removal that was refused does not count for a forced start", () => {
   assert.ok(isAlone(world, only));
   assert.equal(world.get(only, "c"), "1");
 });
+
+test("an interrupted forced start is detected on a new member with an empty log", () => {
+  const world = new ClusterWorld(49, 3);
+  world.start();
+  const leader = world.newLeader();
+  world.clock.runFor(SETTLED_MS);
+  const added = { peerURLs: [peerUrl("m3")], isLearner: false };
+  assert.ok(world.call(leader, "Cluster/MemberAdd", encodeMemberAddRequestToBytes(added)).ok);
+  world.clock.runFor(100);
+  const fresh = world.newMachine();
+  assert.equal(world.join(fresh), undefined);
+  for (const machine of world.machines) world.kill(machine, "kill");
+  force(world, fresh);
+  const { wal } = fresh.member!.replica.storage;
+  assert.ok(world.clock.runUntil(() => wal.durableTicket() > 0, LONG_MS));
+  world.kill(fresh, "power");
+  assert.throws(() => world.start([fresh]), /--force-new-cluster was cut off/);
+  world.kill(fresh, "kill");
+  force(world, fresh);
+  assert.ok(isAlone(world, fresh));
+});
+
+test("a forced start abandons an interrupted install at or near the end of the log", () => {
+  for (const entryCount of [1, 2, 3]) {
+    const world = new ClusterWorld(50, 3);
+    world.start();
+    const left = world.newLeader();
+    world.clock.runFor(SETTLED_MS);
+    assert.ok(world.put(left, "a", "1").ok);
+    // Uncommitted entries, and a later leader's snapshot record at the first of them.
+    const { group, storage, membership } = left.member!.replica;
+    const { wal } = storage;
+    const { term } = group;
+    const index = group.lastIndex + 1;
+    for (let at = 0; at < entryCount; at += 1) {
+      wal.save(null, [{ type: EntryType.normal, data: NO_DATA, term, index: index + at }]);
+    }
+    const ticket = wal.saveSnapshot({ index, term: term + 1, confState: membership.confState() });
+    wal.flush();
+    assert.ok(world.clock.runUntil(() => wal.durableTicket() >= ticket, LONG_MS));
+    for (const machine of world.machines) world.kill(machine, "power");
+    force(world, left);
+    const forced = left.member!.replica.storage;
+    assert.ok(world.clock.runUntil(() => forced.wal.durableTicket() > 1, LONG_MS));
+    assert.ok(forced.committer.durable.index < index);
+    // First only the log is beyond the snapshot record, then the database too.
+    for (let starts = 0; starts < 2; starts += 1) {
+      world.kill(left, "power");
+      world.start([left]);
+      assert.ok(isAlone(world, left));
+      assert.equal(world.get(left, "a"), "1");
+      world.clock.runFor(1000);
+    }
+    assert.deepEqual(world.fatal, []);
+  }
+});
