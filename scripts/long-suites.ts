@@ -148,6 +148,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "mutants of the Raft core, which the model check alone must find",
     inCi: false,
   },
+  "fuzz-mixed": {
+    module: "test/compat/fuzz/mixed-cluster.ts",
+    what: "random requests to the Skein member of a mixed cluster: no member dies",
+    inCi: false,
+  },
   fuzz: {
     module: "test/compat/fuzz/suite.ts",
     what: "mutations of recorded connections against a running server: no crash, no growth",

@@ -8,6 +8,8 @@ import { encodeClusterVersionSetRequestToBytes } from "../../proto/gen/membershi
 import { type Message, MessageType } from "../../raft/message.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 import { proposalTimeoutMs, RequestField } from "../../service/propose/proposer.ts";
+import { ForwardedProposals } from "../../service/propose/forwarded.ts";
+import type { Entry } from "../../raft/types.ts";
 import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
 import type { Service } from "../../service/service.ts";
 import type { MemberConfig } from "../config.ts";
@@ -24,6 +26,8 @@ const REMOVED_STOP_MS = 1000;
 const ADVANCE_MS = 5000;
 /** The ticks left after the advance: enough to hear from an existing leader. */
 const UNSKIPPED_TICKS = 2;
+/** Malformed proposals are logged at most this often, so that a peer cannot flood the log. */
+const WARNING_INTERVAL_MS = 10_000;
 
 export interface PeersOptions {
   readonly platform: Platform;
@@ -52,6 +56,8 @@ export class Peers {
   readonly #versions: VersionMonitor;
   readonly #corruption: CorruptionMonitor;
   readonly #options: PeersOptions;
+  readonly #forwarded = new ForwardedProposals();
+  #warnedMs = Number.NEGATIVE_INFINITY;
   /** The transport belongs to this replica only while it is `started` or `serving`. */
   #phase: "new" | "started" | "serving" | "stopped" = "new";
   /** The remaining ticks in which the first election may be advanced. */
@@ -131,11 +137,29 @@ export class Peers {
   #receive(message: Message): void {
     const group = this.#options.group();
     const { type, term, commit } = message;
+    if (type === MessageType.prop && !message.entries.every(this.#isValid))
+      this.#dropInvalid(message);
     if (type === MessageType.heartbeat && term >= group.term && commit > group.lastIndex) {
       const text = `this member has acknowledged entry ${commit}, and its log ends before`;
       const remedy = "Its data were lost or replaced: remove it from the cluster, and add it anew.";
       this.#options.onFatal(new StartError(text, remedy));
     } else group.receive(message);
+  }
+
+  readonly #isValid = (entry: Entry): boolean => this.#forwarded.problemOf(entry) === null;
+
+  /** Keeps the valid entries of a forwarded batch, which may belong to other clients. */
+  #dropInvalid(message: Message): void {
+    const { clock, logger } = this.#options.platform;
+    const problems = message.entries.map((entry) => this.#forwarded.problemOf(entry));
+    message.entries = message.entries.filter((_, at) => problems[at] === null);
+    this.transport.trafficFrom(message.from)?.failures.add(1);
+    if (clock.monotonicMs() - this.#warnedMs < WARNING_INTERVAL_MS) return;
+    this.#warnedMs = clock.monotonicMs();
+    logger.log("warn", "dropped a malformed proposal from a peer", {
+      "remote-peer-id": message.from.toString(16),
+      error: problems.find((problem) => problem !== null)!,
+    });
   }
 
   /** To be called once a tick. */

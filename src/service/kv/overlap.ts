@@ -9,6 +9,8 @@ import type { RequestOp } from "../../proto/gen/etcdserverpb.ts";
  * keys.
  */
 const FEW_OPS = 8;
+/** Key text has one character per byte, so this sorts after every key. */
+const ABOVE_ALL_KEYS = "\uffff";
 
 /** Deleted keys of an operation list as disjoint intervals [from, to), sorted. */
 class DeletedKeys {
@@ -96,7 +98,7 @@ interface Touched {
  * delete in another conflict only if the delete comes first.
  */
 export function hasOverlap(ops: readonly RequestOp[]): boolean {
-  return fewPutsOverlap(ops) ?? inOneGo(touchedKeys(ops, new StepCounter())) === null;
+  return fewPutsOverlap(ops) ?? inOneGo(hasOverlapInSteps(ops, new StepCounter()));
 }
 
 /** As `hasOverlap`, in steps; long transactions are opened on the way. */
@@ -104,7 +106,41 @@ export function* hasOverlapInSteps(
   ops: readonly RequestOp[],
   counter: StepCounter,
 ): Sliced<boolean> {
-  return (yield* touchedKeys(ops, counter)) === null;
+  if ((yield* touchedKeys(ops, counter)) === null) return true;
+  return (yield* lowestOpenDelete(ops, ABOVE_ALL_KEYS, counter)) === null;
+}
+
+/**
+ * etcd's check misses deletes with the range end `\0`. It then panics at apply if a later put keeps
+ * the value or lease of a deleted key. Returns null if `ops` can do that. Otherwise returns the key
+ * from which all keys may be deleted after `ops`; `before` is that key before them.
+ */
+function* lowestOpenDelete(
+  ops: readonly RequestOp[],
+  before: string,
+  counter: StepCounter,
+): Sliced<string | null> {
+  let lowest = before;
+  for (const { request } of ops) {
+    if (request?.case === "requestDeleteRange") {
+      const { key, rangeEnd } = request.value;
+      const from = rangeEnd.length === 1 && rangeEnd[0] === 0 ? bytesToKeyText(key) : lowest;
+      if (from < lowest) lowest = from;
+    } else if (request?.case === "requestPut") {
+      const { key, ignoreValue, ignoreLease } = request.value;
+      if ((ignoreValue || ignoreLease) && bytesToKeyText(key) >= lowest) return null;
+    } else if (request?.case === "requestTxn") {
+      const nested = request.value;
+      if (nested instanceof LongTxn) yield* nested.open();
+      const then = yield* lowestOpenDelete(nested.success, lowest, counter);
+      const otherwise = yield* lowestOpenDelete(nested.failure, lowest, counter);
+      if (nested instanceof LongTxn) nested.close();
+      if (then === null || otherwise === null) return null;
+      lowest = then < otherwise ? then : otherwise;
+    }
+    if (counter.isDue()) yield;
+  }
+  return lowest;
 }
 
 /** Fast path of `hasOverlap` for a few puts and reads. Returns undefined for other lists. */

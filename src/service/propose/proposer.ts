@@ -10,6 +10,9 @@ import type { Consensus } from "../consensus.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import { type ReplySink, type CallId, NO_CALL } from "../../rpc/rpc.ts";
 import { canonicalEntry } from "./canonical-entry.ts";
+import { Cursor } from "../../proto/wire.ts";
+import { isLongTxn } from "../../state/kv/txn/long-txn.ts";
+import { readPlainRequest } from "./plain-request.ts";
 import { EntryEncoder } from "./entry-encoder.ts";
 import { firstRequestId, requestIdHigh, requestIdLow } from "./request-id.ts";
 import { ANONYMOUS, type AuthInfo } from "../../state/auth/auth-store.ts";
@@ -29,6 +32,8 @@ const LATE_RESULT_MS = 60_000;
 const URGENT_PROPOSALS_MAX = 10_000;
 /** At this cluster version, every member decodes a client's bytes exactly as this member does. */
 const SAME_DECODER_VERSION = "3.7.0";
+/** A larger Txn of very many fields must be plain: re-encoding blocks the event loop. */
+const REENCODED_TXN_BYTES_MAX = 128 * 1024;
 /** Mask for the upper half of an id without its sign. */
 const HIGH_31 = 0x7fff_ffff;
 
@@ -112,6 +117,7 @@ interface LateHandler {
 export class Proposer {
   readonly #options: ProposerOptions;
   readonly #encoder: EntryEncoder;
+  readonly #cursor = new Cursor(new Uint8Array(0), 0, 0);
   readonly #table: ProposalTable;
   readonly #timeoutMs: number;
   /** Proposals of the member itself, by request id, oldest first. */
@@ -153,10 +159,16 @@ export class Proposer {
       this.#refuse(requestId, WIRE_ERRORS.requestTooLarge);
       return;
     }
+    this.#cursor.reset(data, 0, data.length);
+    const isPlain = readPlainRequest(this.#cursor);
+    const isLargeTxn = field === RequestField.txn && data.length > REENCODED_TXN_BYTES_MAX;
+    if (!isPlain && isLargeTxn && isLongTxn(bytes, range.start, range.end)) {
+      return this.#refuse(requestId, WIRE_ERRORS.tooManyOps);
+    }
     const hasPriority = field === RequestField.leaseRevoke && this.#options.prioritizesRevoke;
     const { clusterVersion } = membership;
     const isAlone = clusterVersion === null && membership.list().length === 1;
-    const isVerbatim = clusterVersion === SAME_DECODER_VERSION || isAlone;
+    const isVerbatim = isPlain && (clusterVersion === SAME_DECODER_VERSION || isAlone);
     const entry = isVerbatim || isFull ? data : canonicalEntry(data);
     if (!isFull && consensus.propose(entry, hasPriority) === null) return;
     this.failures += 1;

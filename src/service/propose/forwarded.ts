@@ -1,0 +1,123 @@
+import { AssertionError } from "../../base/assert.ts";
+import { decodeInternalRaftRequest } from "../../proto/gen/etcdserverpb.ts";
+import { decodeConfChange } from "../../proto/gen/raftpb.ts";
+import { peekV2Method } from "../../proto/v2-request.ts";
+import {
+  Cursor,
+  ProtoError,
+  readLength,
+  readString,
+  readTag,
+  skipField,
+} from "../../proto/wire.ts";
+import { ConfChangeType } from "../../raft/conf-change.ts";
+import { decodeV1 } from "../../raft/conf-change-codec.ts";
+import { type Entry, EntryType, NO_DATA, NONE } from "../../raft/types.ts";
+import { readV2Put } from "../../state/apply/v2-entry.ts";
+import { decodeMemberContext } from "../../state/membership/membership.ts";
+import { readPeerUrls } from "../../state/membership/peer-urls.ts";
+import { parseVersion } from "../../storage/schema/version.ts";
+import { checkDeleteRange, checkPut, checkTxn } from "../kv/check.ts";
+import { readPlainRequest } from "./plain-request.ts";
+
+/** InternalRaftRequest.header and RequestHeader.username. */
+const TAG_HEADER = 100 * 8 + 2;
+const TAG_USERNAME = 2 * 8 + 2;
+
+/**
+ * Validates the proposals that peers forward. A committed entry that cannot be applied would stop
+ * every member, also after a restart.
+ */
+export class ForwardedProposals {
+  readonly #cursor = new Cursor(NO_DATA, 0, 0);
+
+  /** Returns the reason why `entry` must not enter the log, or null. */
+  problemOf({ type, data }: Entry): string | null {
+    try {
+      if (type === EntryType.confChange) return confChangeProblem(data);
+      if (type !== EntryType.normal) return "unsupported entry type";
+      // The state machine would take it for the first entry of a term.
+      if (data.length === 0) return "empty entry";
+      return this.#isPlain(data) ? null : requestProblem(data);
+    } catch (error) {
+      // The Raft library's decoder asserts, because it normally reads only the log.
+      if (error instanceof ProtoError || error instanceof AssertionError) return error.message;
+      throw error;
+    }
+  }
+
+  /** Fast path that builds no request: a plain request, followed by its header. */
+  #isPlain(data: Uint8Array): boolean {
+    const cursor = this.#cursor;
+    cursor.reset(data, 0, data.length);
+    if (!readPlainRequest(cursor) || cursor.pos === cursor.end) return false;
+    if (readTag(cursor) !== TAG_HEADER) return false;
+    if (readLength(cursor) !== cursor.end - cursor.pos) return false;
+    while (cursor.pos < cursor.end) {
+      const tag = readTag(cursor);
+      if (tag === TAG_USERNAME) readString(cursor);
+      else skipField(cursor, tag);
+    }
+    return true;
+  }
+}
+
+function requestProblem(data: Uint8Array): string | null {
+  const v2Method = peekV2Method(data, 0, data.length);
+  if (v2Method !== undefined) return v2Method === "PUT" ? v2Problem(data) : null;
+  const { request } = decodeInternalRaftRequest(data, 0, data.length);
+  switch (request?.case) {
+    case undefined:
+      return "unknown request";
+    case "put":
+      return checkPut(request.value);
+    case "deleteRange":
+      return checkDeleteRange(request.value);
+    case "txn":
+      // The proposer's --max-txn-ops may differ from ours.
+      return checkTxn(request.value, Number.POSITIVE_INFINITY);
+    case "clusterVersionSet":
+      return versionProblem(request.value.ver);
+    case "downgradeInfoSet":
+      return request.value.enabled ? versionProblem(request.value.ver) : null;
+    default:
+      return null;
+  }
+}
+
+function v2Problem(data: Uint8Array): string | null {
+  const entry = readV2Put(data);
+  if (entry.kind === "clusterVersion") return versionProblem(entry.version);
+  if (entry.kind === "nothing") return null;
+  return isStrings([entry.name]) && isStrings(entry.clientUrls) ? null : "invalid member";
+}
+
+function versionProblem(version: string): string | null {
+  return parseVersion(version) === null ? "invalid version" : null;
+}
+
+function confChangeProblem(data: Uint8Array): string | null {
+  // etcd's decoder and the one that applies the entry must both accept it.
+  decodeConfChange(data, 0, data.length);
+  const { id, type, nodeId, context } = decodeV1(data);
+  if (!Object.values(ConfChangeType).includes(type)) return "unknown conf change type";
+  // Id 0 marks the changes of a bootstrap and of --force-new-cluster.
+  if (id === 0n) return "conf change without a request id";
+  if (type === ConfChangeType.removeNode) return null;
+  const member = decodeMemberContext(context);
+  if (member?.id !== nodeId) return "conf change for another member";
+  const { name, peerUrls, clientUrls, isLearner, isPromote } = member;
+  const hasFlags = typeof isLearner === "boolean" && typeof isPromote === "boolean";
+  if (!hasFlags || ![[name], peerUrls, clientUrls].every(isStrings)) return "invalid member";
+  if (isPromote) return type === ConfChangeType.addNode ? null : "invalid promotion";
+  if (type !== ConfChangeType.updateNode) {
+    const addsLearner = type === ConfChangeType.addLearnerNode;
+    if (nodeId === NONE || isLearner !== addsLearner) return "invalid member";
+  }
+  return readPeerUrls(peerUrls) === null ? "invalid peer URLs" : null;
+}
+
+/** Member attributes come from JSON, so their declared types prove nothing. */
+function isStrings(value: unknown): boolean {
+  return Array.isArray(value) && value.every((each) => typeof each === "string");
+}

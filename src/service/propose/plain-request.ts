@@ -1,0 +1,82 @@
+/**
+ * etcd re-encodes each request for the log, while Skein prefers to log the client's bytes.
+ * Some encodings need `canonicalEntry` at every cluster version:
+ * - A known field with another wire type. etcd 3.7 skips it, and 3.6 panics.
+ * - A oneof that is set twice. The replaced value is not validated, and can exceed protobuf's depth
+ *   limit inside the entry.
+ */
+import { type Cursor, readLength, readTag, skipField } from "../../proto/wire.ts";
+import { TXN_NESTING_MAX } from "../../state/kv/gate.ts";
+import { OpTag, TxnTag } from "../../state/kv/txn/tags.ts";
+
+/** The tags that a message may have, as indexes. A nested message has its own shape. */
+type Shape = (Shape | "scalar" | undefined)[];
+
+function shapeOf(bytesFields: readonly number[], varintFields: readonly number[]): Shape {
+  const shape: Shape = [];
+  for (const field of bytesFields) shape[field * 8 + 2] = "scalar";
+  for (const field of varintFields) shape[field * 8] = "scalar";
+  return shape;
+}
+
+const PUT = shapeOf([1, 2], [3, 4, 5, 6]);
+const DELETE_RANGE = shapeOf([1, 2], [3]);
+const OPERATION: Shape = [];
+const TXN: Shape = [];
+TXN[TxnTag.compare] = shapeOf([3, 7, 64], [1, 2, 4, 5, 6, 8]);
+TXN[TxnTag.success] = TXN[TxnTag.failure] = OPERATION;
+OPERATION[OpTag.range] = shapeOf([1, 2], [3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13]);
+OPERATION[OpTag.put] = PUT;
+OPERATION[OpTag.delete] = DELETE_RANGE;
+OPERATION[OpTag.txn] = TXN;
+const LEASE_GRANT = shapeOf([], [1, 2]);
+const LEASE_REVOKE = shapeOf([], [1]);
+
+/** The frequent requests, by their field in InternalRaftRequest. Others are always re-encoded. */
+const REQUESTS: Readonly<Record<number, Shape | undefined>> = {
+  4: PUT,
+  5: DELETE_RANGE,
+  6: TXN,
+  8: LEASE_GRANT,
+  9: LEASE_REVOKE,
+};
+
+/** The message depth of the deepest valid Txn. It bounds the recursion. */
+const DEPTH_MAX = 2 * TXN_NESTING_MAX + 1;
+/** PutRequest.key. */
+const TAG_KEY = 1 * 8 + 2;
+
+/**
+ * Reads the request at the start of an entry, without allocating. True if it is a frequent request
+ * with only known fields, no operation that is set twice, and no put without a key. The cursor is
+ * then behind the request.
+ * @throws ProtoError if it is malformed.
+ */
+export function readPlainRequest(cursor: Cursor): boolean {
+  const tag = readTag(cursor);
+  const shape = (tag & 7) === 2 ? REQUESTS[tag >>> 3] : undefined;
+  return shape !== undefined && readMessage(cursor, shape, 1);
+}
+
+function readMessage(cursor: Cursor, shape: Shape, depth: number): boolean {
+  if (depth > DEPTH_MAX) return false;
+  const outerEnd = cursor.end;
+  const length = readLength(cursor);
+  cursor.end = cursor.pos + length;
+  let hasKey = false;
+  while (cursor.pos < cursor.end) {
+    const tag = readTag(cursor);
+    if (shape === PUT && tag === TAG_KEY) {
+      const keyBytes = readLength(cursor);
+      cursor.pos += keyBytes;
+      hasKey = keyBytes > 0;
+      continue;
+    }
+    const field = shape[tag];
+    if (field === "scalar") skipField(cursor, tag);
+    else if (field === undefined || !readMessage(cursor, field, depth + 1)) return false;
+    if (shape === OPERATION && cursor.pos < cursor.end) return false;
+  }
+  cursor.end = outerEnd;
+  return hasKey || shape !== PUT;
+}
