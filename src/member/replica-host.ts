@@ -208,6 +208,7 @@ export class ReplicaHost {
       reads: service.reads,
       versions: () => this.versions(),
       isRemoved: (id) => membership.isRemoved(id),
+      verifySnapshot: (snapshot, done) => replica.verifySnapshot(snapshot, done),
       onSnapshot: (snapshot) => replica.installSnapshot(snapshot),
     });
     peerPort.attach((exchange, connection) => routes.serve(exchange, connection));

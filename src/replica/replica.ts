@@ -199,6 +199,11 @@ export class Replica {
     return this.#transfer.isInstalling;
   }
 
+  /** See `SnapshotTransfer.verify`. */
+  verifySnapshot(snapshot: ReceivedSnapshot, done: (problem: string | null) => void): void {
+    this.#transfer.verify(snapshot, done);
+  }
+
   /** Installs a Raft snapshot from the leader, unless the Raft group no longer needs it. */
   installSnapshot(snapshot: ReceivedSnapshot): void {
     if (!this.#isClosed) this.#transfer.install(snapshot);

@@ -13,6 +13,7 @@ import type { Head, HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import { wholeBody } from "../../wire/http1/whole-body.ts";
 import {
+  BODY_BYTES_FIELD,
   type PeerConnection,
   type ReceivedSnapshot,
   SnapshotReceiver,
@@ -32,7 +33,12 @@ export interface RaftRoutesOptions {
   readonly logger: Logger;
   /** `<data>/member/snap`. */
   readonly snapDir: string;
-  /** A Raft snapshot has been received and synced to a temporary file. */
+  /** Checks a received database. Calls `done` once, with the problem or null. */
+  readonly verifySnapshot: (
+    snapshot: ReceivedSnapshot,
+    done: (problem: string | null) => void,
+  ) => void;
+  /** A Raft snapshot has been received, synced to a temporary file, and verified. */
   readonly onSnapshot: (snapshot: ReceivedSnapshot) => void;
 }
 
@@ -142,12 +148,11 @@ export class RaftRoutes {
     let writtenMs = beganMs;
     const onWritten = (): void => void (writtenMs = clock.monotonicMs());
     traffic?.snapshotBegan();
-    const onDone = (result: ReceivedSnapshot | string): void => {
+    const respond = (result: ReceivedSnapshot | string): void => {
       this.#noteRefusal(typeof result === "string" ? result : "");
       const isAccepted = typeof result !== "string" && this.#accepts(exchange, result.message);
       const nowMs = clock.monotonicMs();
       traffic?.snapshotEnded(isAccepted, nowMs - beganMs);
-      if (typeof result !== "string") traffic?.snapshotSaved?.(nowMs - beganMs, nowMs - writtenMs);
       if (typeof result === "string") {
         this.#refuse(exchange, 400, `failed to decode raft message (${result})`);
       } else if (isAccepted) {
@@ -158,9 +163,20 @@ export class RaftRoutes {
         disk.submit([{ op: "unlink", path: result.path }], () => {});
       }
     };
+    // The response waits for the check, or the leader would send another snapshot meanwhile.
+    const onDone = (result: ReceivedSnapshot | string): void => {
+      if (typeof result === "string") return respond(result);
+      const nowMs = clock.monotonicMs();
+      traffic?.snapshotSaved?.(nowMs - beganMs, nowMs - writtenMs);
+      this.#options.verifySnapshot(result, (problem) => {
+        if (problem !== null) disk.submit([{ op: "unlink", path: result.path }], () => {});
+        respond(problem ?? result);
+      });
+    };
     this.#snapshots += 1;
     const serial = this.#snapshots;
-    const bodyBytes = Number(exchange.head.fields.get("content-length") ?? 0);
+    const { fields } = exchange.head;
+    const bodyBytes = Number(fields.get("content-length") ?? fields.get(BODY_BYTES_FIELD) ?? 0);
     const flow = { connection, bodyBytes, onWritten, onDone };
     const receiver = new SnapshotReceiver({ disk, dir, serial, ...flow });
     connection.onClose = () => receiver.abort();
@@ -169,6 +185,7 @@ export class RaftRoutes {
         traffic?.bytes.add(end - start);
         receiver.onBody(bytes, start, end);
       },
+      onTrailer: (line) => receiver.onTrailer(line),
       onEnd: () => receiver.onEnd(),
     };
   }

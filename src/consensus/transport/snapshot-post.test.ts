@@ -98,6 +98,7 @@ test("a snapshot is sent as it is, though the memory of its pieces is used again
   });
   clock.runFor(10_000);
   post.stop();
-  const sent = Buffer.concat(socket.taken);
+  const request = Buffer.concat(socket.taken);
+  const sent = request.subarray(0, request.lastIndexOf("\r\n0\r\n"));
   assert.equal(Buffer.compare(sent.subarray(-state.length), state), 0);
 });

@@ -1,3 +1,4 @@
+import { crc32cUpdate } from "../../base/crc32c.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { ByteSocket, Network } from "../../platform/network.ts";
 import { Message } from "../../raft/message.ts";
@@ -9,6 +10,7 @@ import { type Identity, identityFields } from "./identity.ts";
 import { encodeMessage } from "./message-codec.ts";
 import { dialPeer, hostField } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
+import { BODY_BYTES_FIELD, CHECKSUM_FIELD } from "./snapshot-receiver.ts";
 import type { Writes } from "../../platform/sched/transfer-throttle.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
 
@@ -18,6 +20,8 @@ const CHUNK_BYTES = 256 * 1024;
 const PIECES_KEPT = 3;
 /** The transfer is aborted after this long without progress. */
 const IDLE_MS = 30_000;
+/** The receiver verifies the database before it responds. Even a busy one manages 10 MB/s. */
+const VERIFIED_BYTES_PER_MS = 10_000;
 
 /** A Raft snapshot to send: its metadata, and a reader for the database file. */
 export interface OutgoingSnapshot {
@@ -55,6 +59,7 @@ export class SnapshotPost {
   #movedMs: number;
   #isOver = false;
   #isSent = false;
+  #checksum = 0;
   readonly #scheduler: Scheduler;
   readonly #pieces: Uint8Array[] = [];
   /** The socket may still be using this many buffers at the start of `#pieces`. */
@@ -103,14 +108,20 @@ export class SnapshotPost {
     const whole = Object.assign(new Message(message.type, message.to), message);
     whole.snapshot = database.snapshot;
     const first = lengthFramed(encodeMessage(whole));
+    const bodyBytes = first.length + database.totalBytes;
     socket.write(
       encodeHead("POST /raft/snapshot HTTP/1.1", [
         hostField(urls.current),
         ...identityFields(identity),
         ["Content-Type", "application/octet-stream"],
-        ["Content-Length", String(first.length + database.totalBytes)],
+        ["Transfer-Encoding", "chunked"],
+        ["Trailer", CHECKSUM_FIELD],
+        [BODY_BYTES_FIELD, String(bodyBytes)],
       ]),
     );
+    // Only a chunked body can have a trailer. The whole body is one HTTP chunk.
+    socket.write(new TextEncoder().encode(`${bodyBytes.toString(16)}\r\n`));
+    this.#checksum = crc32cUpdate(0, first, 0, first.length);
     socket.write(first);
     this.#resume();
     this.#watch();
@@ -129,8 +140,14 @@ export class SnapshotPost {
     if (!database.prepare(CHUNK_BYTES, this.#resume)) return false;
     const piece = this.#nextBuffer(socket);
     const bytes = this.#read(database, piece);
+    if (bytes < 0) return false;
+    this.#checksum = crc32cUpdate(this.#checksum, piece, 0, bytes);
     this.#isSent = bytes < piece.length;
     const hasCapacity = bytes > 0 && socket.write(piece.subarray(0, bytes));
+    if (this.#isSent) {
+      const trailer = `${CHECKSUM_FIELD}: ${this.#checksum.toString(16)}`;
+      socket.write(new TextEncoder().encode(`\r\n0\r\n${trailer}\r\n\r\n`));
+    }
     if (!hasCapacity || this.#isSent) return false;
     // Prefetch now, so that the disk works while the task is throttled.
     return database.prepare(CHUNK_BYTES, this.#resume);
@@ -156,11 +173,12 @@ export class SnapshotPost {
   }
 
   #watch(): void {
-    const { clock } = this.#options;
+    const { clock, database } = this.#options;
     clock.startTimer(IDLE_MS / 4, () => {
       if (this.#isOver) return;
       // The timeout also covers the wait for the response after the last byte.
-      if (clock.monotonicMs() - this.#movedMs < IDLE_MS) this.#watch();
+      const verifyMs = this.#isSent ? database.totalBytes / VERIFIED_BYTES_PER_MS : 0;
+      if (clock.monotonicMs() - this.#movedMs < IDLE_MS + verifyMs) this.#watch();
       else this.#finish(false);
     });
   }

@@ -1,3 +1,4 @@
+import { crc32cUpdate } from "../../base/crc32c.ts";
 import { decodeMessage } from "./message-codec.ts";
 import { copyBytes } from "../../base/byte-writer.ts";
 import { PartReader, readUint64 } from "./frames.ts";
@@ -6,6 +7,11 @@ import { ProtoError } from "../../proto/wire.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import { snapDatabaseName, TEMPORARY_PREFIX } from "../../storage/snap/names.ts";
 import { DiskReserve } from "../../platform/disk-reserve.ts";
+
+/** The trailer field with the CRC-32C of the body, in hexadecimal. etcd ignores it. */
+export const CHECKSUM_FIELD = "x-skein-crc32c";
+/** The header field with the length of the chunked body. etcd ignores it. */
+export const BODY_BYTES_FIELD = "x-skein-body-bytes";
 
 /** The limit for the MsgSnap that precedes the database, as in etcd. */
 const MESSAGE_BYTES_MAX = 64 * 1024 * 1024;
@@ -45,7 +51,7 @@ export interface SnapshotReceiverOptions {
   readonly dir: string;
   /** Makes the file name unique: two leaders may send snapshots of the same index at once. */
   readonly serial: number;
-  /** The Content-Length; 0 for a chunked body, which etcd sends. */
+  /** The announced length of the body; 0 if the sender is etcd. */
   readonly bodyBytes: number;
   readonly connection: PeerConnection;
   /** All bytes are written, and the last sync begins. */
@@ -75,6 +81,7 @@ export class SnapshotReceiver {
   readonly #spare: Uint8Array[] = [];
   /** Writes that the disk has not reported yet. */
   #writing = 0;
+  #checksum = 0;
   #hasEnded = false;
   #isOver = false;
 
@@ -85,12 +92,20 @@ export class SnapshotReceiver {
 
   onBody(bytes: Uint8Array, start: number, end: number): void {
     if (this.#isOver) return;
+    this.#checksum = crc32cUpdate(this.#checksum, bytes, start, end);
     if (this.#message !== null) {
       this.#keep(bytes, start, end);
       return;
     }
     this.#head.push(bytes, start, end);
     this.#readHead();
+  }
+
+  /** Refuses the snapshot if `line` has the sender's checksum and ours differs. */
+  onTrailer(line: string): void {
+    const [name, value = ""] = line.toLowerCase().split(":");
+    if (name !== CHECKSUM_FIELD) return;
+    if (Number.parseInt(value, 16) !== this.#checksum) this.#finish("checksum mismatch");
   }
 
   onEnd(): void {

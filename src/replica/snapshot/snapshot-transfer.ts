@@ -2,19 +2,21 @@ import type { Membership } from "../../state/membership/membership.ts";
 import type { Group } from "../../consensus/group/group.ts";
 import type { OutgoingSnapshot } from "../../consensus/transport/snapshot-post.ts";
 import { DiskError, type DiskOp } from "../../platform/disk.ts";
-import type { Platform } from "../../platform/platform.ts";
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { DatabaseSnapshot } from "../../service/maintenance/snapshot-streams.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
 import { SnapDirectory } from "../../storage/snap/snap-directory.ts";
 import type { ReplicaStorage } from "../storage/replica-storage.ts";
 import { membershipTree } from "../storage/snapshotter.ts";
 import type { ReceivedSnapshot } from "../../consensus/transport/snapshot-receiver.ts";
+import { verifyingSnapshot } from "./verify-snapshot.ts";
 
+const STOPPED = "the replica has stopped";
 /** The interval for polling whether the WAL is durable. */
 const POLL_MS = 1;
 
 export interface SnapshotTransferOptions {
-  readonly platform: Platform;
+  readonly platform: ProcessPlatform;
   readonly storage: ReplicaStorage;
   readonly membership: Membership;
   readonly group: () => Group;
@@ -32,6 +34,8 @@ export class SnapshotTransfer {
   readonly #options: SnapshotTransferOptions;
   #isInstalling = false;
   #isStopped = false;
+  /** For each verification in flight, the function that ends it. */
+  readonly #verifications = new Set<(problem: string) => void>();
 
   constructor(options: SnapshotTransferOptions) {
     this.#options = options;
@@ -60,6 +64,30 @@ export class SnapshotTransfer {
   /** Call before closing the storage. An unfinished install is left as after a crash. */
   stop(): void {
     this.#isStopped = true;
+    for (const finish of this.#verifications) finish(STOPPED);
+  }
+
+  /**
+   * Checks a received database in background time slices, while the member keeps serving. Calls
+   * `done` once, with the problem or null.
+   */
+  verify(snapshot: ReceivedSnapshot, done: (problem: string | null) => void): void {
+    if (this.#isStopped) return done(STOPPED);
+    const { disk, scheduler } = this.#options.platform;
+    const work = verifyingSnapshot(disk, snapshot);
+    const finish = (problem: string | null): void => {
+      if (!this.#verifications.delete(finish)) return;
+      // Closes the file of an unfinished check.
+      work.return();
+      done(problem);
+    };
+    this.#verifications.add(finish);
+    // The check changes no state, so no error in it is a reason to stop the member.
+    scheduler.run(
+      work,
+      () => finish(null),
+      (error) => finish(problemOf(error)),
+    );
   }
 
   /** @throws BoltError, DiskError if the database cannot be read. */
@@ -148,4 +176,10 @@ export class SnapshotTransfer {
     if (storage.wal.durableTicket() >= ticket) done();
     else platform.clock.startTimer(POLL_MS, () => this.#whenDurable(ticket, done));
   }
+}
+
+/** The message without a storage error's remedy, which is meant for the member's own database. */
+function problemOf(error: unknown): string {
+  if (!(error instanceof Error)) return String(error);
+  return "remedy" in error ? error.message.replace(String(error.remedy), "").trim() : error.message;
 }

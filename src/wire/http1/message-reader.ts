@@ -22,6 +22,8 @@ const LINE_FEED = 10;
 export interface MessageHandler {
   onHead(head: Head): void;
   onBody(bytes: Uint8Array, start: number, end: number): void;
+  /** One `name: value` line of the trailer section of a chunked body. */
+  onTrailer?(line: string): void;
   /** The message is complete; the next one may follow. */
   onEnd(): void;
   /** The input is not valid HTTP/1.1. The reader ignores all further input. */
@@ -186,6 +188,7 @@ export class MessageReader {
       else this.#refuse("a chunk that is longer than its size");
     } else if (line === "") this.#finish();
     else if (!FIELD_LINE.test(line)) this.#refuse("a malformed trailer");
+    else this.#handler.onTrailer?.(line);
   }
 
   #begin(): void {

@@ -17,6 +17,8 @@ export interface Exchange {
  */
 export type Serve = (exchange: Exchange) => {
   onBody(bytes: Uint8Array, start: number, end: number): void;
+  /** See `MessageHandler.onTrailer`. */
+  onTrailer?(line: string): void;
   /** The request is complete. */
   onEnd(): void;
 };
@@ -42,6 +44,7 @@ export class ServerConnection {
       {
         onHead: (head) => this.#begin(head),
         onBody: (bytes, start, end) => this.#bodyHandler.onBody(bytes, start, end),
+        onTrailer: (line) => this.#bodyHandler.onTrailer?.(line),
         onEnd: () => {
           this.#isRequestComplete = true;
           this.#bodyHandler.onEnd();

@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { SnapshotReceiver } from "../../../src/consensus/transport/snapshot-receiver.ts";
+import type { Logger } from "../../../src/platform/logger.ts";
 import { parseSnapDatabaseName, TEMPORARY_PREFIX } from "../../../src/storage/snap/names.ts";
 import { segmentName } from "../../../src/storage/wal/format.ts";
 import { ClusterWorld, type Machine } from "./world.ts";
@@ -241,6 +243,90 @@ test("an abandoned Raft snapshot does not block a forced new cluster", () => {
     world.clock.runFor(1000);
   }
   assert.deepEqual(world.fatal, []);
+});
+
+/** Expects a follower to refuse snapshots for `reason`, and to catch up once `repair` is called. */
+function assertRefused(
+  reason: RegExp,
+  inject: (leader: Machine) => void,
+  repair: () => void,
+): void {
+  let refusal = "";
+  const logger: Logger = {
+    enabled: () => true,
+    with: () => logger,
+    log: (_, text, fields) => {
+      if (text.startsWith("failed to receive")) refusal = JSON.stringify(fields);
+    },
+  };
+  const world = new ClusterWorld(77, 3, { logger, config: { snapshotCatchupEntries: 2 } });
+  const { leader, late } = withLate(world);
+  inject(leader);
+  world.start([late]);
+  world.clock.runUntil(() => refusal !== "", 10_000);
+  assert.match(refusal, reason);
+  assert.equal(world.replaced, 0);
+  repair();
+  assert.ok(world.clock.runUntil(() => world.replaced === 1, 30_000));
+  world.clock.runFor(1000);
+  assert.equal(world.get(late, "first"), "needle".repeat(500));
+  assert.deepEqual(world.fatal, []);
+}
+
+const DAMAGES: readonly [string, RegExp, (database: Buffer) => Buffer][] = [
+  ["half a database", /database has \d+ bytes of/u, (bytes) => bytes.subarray(0, bytes.length / 2)],
+  ["zeroed pages", /page \d+ at byte/u, (bytes) => bytes.fill(0, bytes.length / 2)],
+  [
+    "an undecodable value",
+    /proto/u,
+    (bytes) => {
+      const at = bytes.indexOf("first");
+      return bytes.fill(0xff, at, at + 30);
+    },
+  ],
+  [
+    "an outdated database",
+    /ends at entry 0/u,
+    (bytes) => {
+      const at = bytes.indexOf("consistent_index") + "consistent_index".length;
+      return bytes.fill(0, at, at + 8);
+    },
+  ],
+];
+
+for (const [name, reason, damaged] of DAMAGES) {
+  test(`a Raft snapshot with ${name} replaces nothing`, (t) => {
+    const inject = ({ member }: Machine): void => {
+      const { storage } = member!.replica;
+      const database = storage.openSnapshot()!;
+      const whole = Buffer.alloc(database.totalBytes);
+      database.read(whole);
+      database.close();
+      const bytes = damaged(whole);
+      t.mock.method(storage, "openSnapshot", () => {
+        let offset = 0;
+        const read = (into: Uint8Array): number => {
+          const count = bytes.copy(into, 0, offset);
+          offset += count;
+          return count;
+        };
+        return { totalBytes: bytes.length, prepare: () => true, read, close: () => {} };
+      });
+    };
+    assertRefused(reason, inject, () => t.mock.restoreAll());
+  });
+}
+
+test("a Raft snapshot with a bit flipped in transit replaces nothing", (t) => {
+  const onBody = Reflect.get(SnapshotReceiver.prototype, "onBody");
+  function flipping(this: SnapshotReceiver, bytes: Uint8Array, start: number, end: number): void {
+    const copy = Buffer.from(bytes);
+    const at = copy.indexOf("needle");
+    if (at >= 0) copy[at] ^= 1;
+    onBody.call(this, copy, start, end);
+  }
+  const inject = (): void => void t.mock.method(SnapshotReceiver.prototype, "onBody", flipping);
+  assertRefused(/checksum mismatch/u, inject, () => t.mock.restoreAll());
 });
 
 /** Flips a bit in each page of the database that contains `text`. */
