@@ -2,8 +2,7 @@
  * etcd re-encodes each request for the log, while Skein prefers to log the client's bytes.
  * Some encodings need `canonicalEntry` at every cluster version:
  * - A known field with another wire type. etcd 3.7 skips it, and 3.6 panics.
- * - A oneof that is set twice. The replaced value is not validated, and can exceed protobuf's depth
- *   limit inside the entry.
+ * - A oneof that is set twice. The replaced value is not validated, but every member decodes it.
  */
 import { type Cursor, readLength, readTag, skipField } from "../../proto/wire.ts";
 import { TXN_NESTING_MAX } from "../../state/kv/gate.ts";
@@ -19,16 +18,22 @@ function shapeOf(bytesFields: readonly number[], varintFields: readonly number[]
   return shape;
 }
 
+/** The shapes of TxnRequest and RequestOp, which contain each other. */
+function txnShapes(): readonly [Shape, Shape] {
+  const operation: Shape = [];
+  const txn: Shape = [];
+  txn[TxnTag.compare] = shapeOf([3, 7, 64], [1, 2, 4, 5, 6, 8]);
+  txn[TxnTag.success] = txn[TxnTag.failure] = operation;
+  operation[OpTag.range] = shapeOf([1, 2], [3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13]);
+  operation[OpTag.put] = PUT;
+  operation[OpTag.delete] = DELETE_RANGE;
+  operation[OpTag.txn] = txn;
+  return [txn, operation];
+}
+
 const PUT = shapeOf([1, 2], [3, 4, 5, 6]);
 const DELETE_RANGE = shapeOf([1, 2], [3]);
-const OPERATION: Shape = [];
-const TXN: Shape = [];
-TXN[TxnTag.compare] = shapeOf([3, 7, 64], [1, 2, 4, 5, 6, 8]);
-TXN[TxnTag.success] = TXN[TxnTag.failure] = OPERATION;
-OPERATION[OpTag.range] = shapeOf([1, 2], [3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13]);
-OPERATION[OpTag.put] = PUT;
-OPERATION[OpTag.delete] = DELETE_RANGE;
-OPERATION[OpTag.txn] = TXN;
+const [TXN, OPERATION] = txnShapes();
 const LEASE_GRANT = shapeOf([], [1, 2]);
 const LEASE_REVOKE = shapeOf([], [1]);
 

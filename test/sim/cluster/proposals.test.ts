@@ -73,16 +73,19 @@ test("the log has only encodings that every etcd version decodes alike", (t) => 
   const txn = field(2, field(2, put));
   const keyAsVarint = Buffer.concat([field(1, 5n), put]);
   for (const [method, sent, expected] of [
-    ["Txn", replacedDeepTxn(9998), field(6, txn)],
+    ["Txn", replacedDeepTxn(9997), field(6, txn)],
     ["Txn", field(2, field(2, keyAsVarint)), field(6, txn)],
     ["Put", keyAsVarint, field(4, put)],
     ["Compact", message([1, "x"], [1, 2n]), field(7, field(1, 2n))],
   ] as const) {
-    assert.ok(world.call(leader, method, sent).ok);
+    const outcome = world.call(leader, method, sent);
+    assert.ok(outcome.ok, `${method}: ${JSON.stringify(outcome)}`);
     const { data } = save.mock.calls.flatMap((call) => call.arguments[1]).at(-1)!;
     assert.ok(Buffer.from(data).includes(Buffer.from(expected)), method);
   }
-  const large = Buffer.concat([replacedDeepTxn(9998), field(15, "x".repeat(200_000))]);
+  const tooDeep = world.call(leader, "Txn", replacedDeepTxn(9998));
+  assert.match(JSON.stringify(tooDeep), /maximum recursion depth/u);
+  const large = Buffer.concat([replacedDeepTxn(9997), field(15, "x".repeat(200_000))]);
   assert.match(JSON.stringify(world.call(leader, "Txn", large)), /too many operations/u);
 });
 
