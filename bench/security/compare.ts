@@ -21,10 +21,11 @@ const THROUGHPUT_RATIO_MIN = 2.5;
 const CPU_RATIO_MAX = 1 / 3;
 
 const HEADINGS = ["mode", "call", "ops/s", "etcd", "ratio", "CPU µs/op", "etcd", "ratio"];
-const ABOUT = `Skein and etcd 3.7.1 alternate; ratios are the medians of these pairs. gRPC: 16 connections
-with 8 calls each, random keys, values of 256 bytes. \`tls\`: mutual TLS 1.3 with AES-128-GCM. \`token\`:
-a simple token of a non-root user, in cleartext. \`gateway\`: 128 HTTP/1.1 connections, all on one key.
-Targets: ${THROUGHPUT_RATIO_MIN} times etcd's throughput, at a third of its CPU time per operation.`;
+const ABOUT = `Skein and etcd 3.7.1 alternate; ratios are the medians of these pairs. gRPC: 16
+connections with 8 calls each, random keys, values of 256 bytes. \`tls\`: mutual TLS 1.3 with
+AES-128-GCM. \`token\`: a simple token of a non-root user, in cleartext. \`gateway\`: 128 HTTP/1.1
+connections, all on one key. Targets: ${THROUGHPUT_RATIO_MIN} times etcd's throughput, at a third of
+its CPU time per operation.`;
 
 type Options = DiskOptions & { readonly seconds: number };
 type Client = (workload: Workload, seconds: number) => Promise<Measurement>;
@@ -38,7 +39,7 @@ async function createCertificates(dir: string): Promise<TlsSettings> {
   };
 }
 
-/** Enables authentication, and returns the token of a user with access to skein-load's keys only. */
+/** Enables authentication. Returns the token of a user with access to skein-load's keys only. */
 async function enableAuth(server: Server): Promise<string> {
   for (const name of ["root", "bench"]) {
     await post(server, "auth/user/add", { name, password: name });
