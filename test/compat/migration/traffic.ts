@@ -9,7 +9,7 @@ const LEASED_KEY = "app/leased";
 /** Far longer than a restart, so that only a lost lease can remove the key. */
 const LEASE_SECONDS = 60;
 /** Keeps the history within the checker's limit on distinct values. */
-const PAUSE_MS = 50;
+const PAUSE_MS = 200;
 const WORKERS = 4;
 
 const valueOf = (kv: KeyValue | null): number =>
