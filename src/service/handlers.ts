@@ -90,10 +90,7 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
     ),
     "etcdserverpb.Maintenance/Snapshot": parts.snapshots,
     "etcdserverpb.Maintenance/MoveLeader": leader,
-    "etcdserverpb.Maintenance/Downgrade": afterRead(
-      maintenance.downgrades.request.bind(maintenance.downgrades),
-      maintenance,
-    ),
+    "etcdserverpb.Maintenance/Downgrade": afterRead(maintenance.downgrade, maintenance),
     ...authHandlers(parts),
     "grpc.health.v1.Health/Check": { request: health.check.bind(health) },
     "grpc.health.v1.Health/List": { request: health.list.bind(health) },

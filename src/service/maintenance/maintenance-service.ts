@@ -46,7 +46,8 @@ export interface MaintenanceOptions extends Pick<DowngradesOptions, "membership"
  * Status, Alarm and HashKV of the Maintenance service; its other methods have classes of their own.
  */
 export class MaintenanceService {
-  readonly downgrades: Downgrades;
+  /** The handler of the Downgrade RPC. */
+  readonly downgrade: Downgrades["request"];
   readonly #options: MaintenanceOptions;
   /** HashKV calls. */
   readonly #calls = new CallQueue(HASHES_MAX);
@@ -54,7 +55,8 @@ export class MaintenanceService {
   constructor(options: MaintenanceOptions) {
     this.#options = options;
     const header = (): ResponseHeader => options.header(options.store.currentRevision);
-    this.downgrades = new Downgrades({ ...options, header });
+    const downgrades = new Downgrades({ ...options, header });
+    this.downgrade = downgrades.request.bind(downgrades);
   }
 
   /** What this member knows of itself. */

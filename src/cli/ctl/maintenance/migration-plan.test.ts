@@ -12,7 +12,7 @@ const ETCD: MemberFacts = {
   features: null,
 };
 
-test("the plan skips Skein members, replaces the leader last, and returns to the old release", () => {
+test("the plan skips Skein members, replaces the leader last, and keeps the old release", () => {
   const skein = { ...ETCD, name: "c", version: "3.7.1", features: [] };
   const plan = migrationPlan([{ ...ETCD, isLeader: true }, { ...ETCD, name: "b" }, skein]);
   const steps = [...plan.text.matchAll(/Stop (\w) .* Start (.*) with/gu)].map(
