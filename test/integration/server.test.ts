@@ -135,10 +135,10 @@ const SHORT: readonly {
     stderr: /^flag provided but not defined: -data-dri\ndid you mean --data-dir\?\nUsage:/,
   },
   {
-    argv: ["--cert-file=x"],
+    argv: ["--tls-min-version=TLS1.0"],
     ending: "exit 1",
     stdout: /^$/,
-    stderr: /"error":"--cert-file is known but not supported/,
+    stderr: /"error":"unexpected TLS version /,
   },
 ];
 
