@@ -78,7 +78,9 @@ func run(t *testing.T, scenario scenarios.TestScenario) {
 	}
 	config := validate.Config{ExpectRevisionUnique: scenario.Traffic.ExpectUniqueRevision()}
 	verdict := validate.ValidateAndReturnVisualize(log, config, history, entries, validationTimeout)
-	if err := verdict.Error(); err != nil {
+	if verdict.Linearization.Status == validate.Timeout {
+		t.Errorf("INCONCLUSIVE: the linearizability check took over %v", validationTimeout)
+	} else if err := verdict.Error(); err != nil {
 		t.Errorf("VIOLATION: %v", err)
 	}
 }
