@@ -134,8 +134,8 @@ export function summarizeRequest(
   const path = method.path as MethodPath;
   try {
     if (path === TXN) {
-      const { isWrite, fields } = new TxnSummary(bytes, start, end);
-      return { isWrite, fields };
+      const { isWrite, fields, isTruncated } = new TxnSummary(bytes, start, end);
+      return { isWrite, fields, isTruncated };
     }
     return SUMMARIES[path](method.decode(bytes, start, end) as never);
   } catch (error) {
