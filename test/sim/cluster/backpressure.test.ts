@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { ClusterWorld, putBytes } from "./world.ts";
 
 const PUT = putBytes("k", "x".repeat(1024 * 1024));
@@ -43,9 +44,13 @@ test("while nothing is committed, a follower refuses what is beyond 128 MiB", ()
 test("a leader holds no more than 256 MiB of what others forward", () => {
   const { world, leader, follower } = throughFollower(132);
   for (const { diskMs } of world.machines) Object.assign(diskMs, { min: 1e9, max: 1e9 });
+  const entry = pb.encodeInternalRaftRequestToBytes({
+    ...pb.createInternalRaftRequest(),
+    request: { case: "put", value: pb.decodePutRequest(PUT, 0, PUT.length) },
+  });
   // Past the follower's own limit, which an etcd does not have.
   for (let i = 0; i < 300; i += 1) {
-    follower.member!.replica.group.propose(PUT);
+    follower.member!.replica.group.propose(entry);
     world.clock.runFor(2);
   }
   const { group } = leader.member!.replica;
