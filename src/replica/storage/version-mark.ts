@@ -1,5 +1,5 @@
 import type { Logger } from "../../platform/logger.ts";
-import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
+import { EMULATED_VERSION, UNDECIDED_VERSION } from "../../state/membership/emulated-version.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 import { applyWrites, decideMigration } from "../../storage/schema/migration.ts";
@@ -13,6 +13,7 @@ const INTERVAL_MS = 4000;
 /** Loads the downgrade target at startup, and resumes an unfinished storage migration. */
 export function restoreDowngrade(membership: Membership, schema: SchemaState): void {
   if (schema.downgrade?.isEnabled) membership.downgradeTarget = schema.downgrade.targetVersion;
+  if (schema.clusterVersion === UNDECIDED_VERSION) return;
   const { version } = schema.storageVersion;
   if (version !== null && isLowerVersion(schema.clusterVersion, versionText(version))) {
     membership.downgradeIndex = schema.consistentIndex;

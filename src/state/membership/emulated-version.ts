@@ -5,14 +5,14 @@ export const EMULATED_VERSION = "3.7.1";
 /** The same release as a storage or cluster version, whose patch number is always 0. */
 const EMULATED_STORAGE_VERSION = "3.7.0";
 /** The cluster version until all members have reported their versions. */
-const UNDECIDED = "3.0.0";
+export const UNDECIDED_VERSION = "3.0.0";
 
 /**
  * The storage version to report. The `stored` one rises with the cluster version within a commit.
  * It falls only when the older etcd can open the directory, and operators wait for that.
  */
 export function reportedStorageVersion(clusterVersion: string | null, stored: string): string {
-  const isDecided = clusterVersion !== null && clusterVersion !== UNDECIDED;
+  const isDecided = clusterVersion !== null && clusterVersion !== UNDECIDED_VERSION;
   if (isDecided && isLowerVersion(clusterVersion, stored)) return stored;
   return isDecided ? clusterVersion : EMULATED_STORAGE_VERSION;
 }

@@ -129,7 +129,7 @@ test("after restarts of all the others a member that is a little behind gets ent
   assert.deepEqual(world.fatal, []);
 });
 
-test("who leads alone after a power loss answers no read without what it acknowledged", () => {
+test("after a power loss, a single member serves no read that lacks an acknowledged write", () => {
   const world = new ClusterWorld(91, 1);
   world.start();
   const only = world.newLeader();
