@@ -73,7 +73,7 @@ class Rig {
     this.reads = new PendingReads(consensus, clock);
     this.proposer = new Proposer({
       access: OPEN_ACCESS,
-      membership: { clusterVersion: "3.7.0", list: () => [] },
+      maxTxnOps: 128,
       waitingBytesMax: Infinity,
       clock,
       random: new SeededRandom(1),

@@ -1,8 +1,4 @@
-/**
- * etcd before 3.7 has another protobuf decoder, and relies on the proposer to encode each request
- * anew. It reads an explicit empty `range_end` as "all following keys" but authorizes only one key,
- * and it panics on a field with the wrong wire type. It must not get a client's own bytes.
- */
+/** Re-encodes the requests that etcd could misread; `readPlainRequest` finds them. */
 import { inOneGo } from "../../base/sliced.ts";
 import { varintSize, writeVarint } from "../../base/varint.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";

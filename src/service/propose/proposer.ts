@@ -1,7 +1,6 @@
 import type { RequestError } from "../../state/kv/errors.ts";
 import { NOBODY, ProposalTable } from "../../consensus/group/proposal-table.ts";
 import { joinLeaseId } from "../../state/lease/lease-id.ts";
-import type { Membership } from "../../state/membership/membership.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import type { ConfChange } from "../../raft/conf-change.ts";
@@ -30,10 +29,11 @@ export function proposalTimeoutMs(electionTimeoutMs: number): number {
 const LATE_RESULT_MS = 60_000;
 /** Small internal proposals that may exceed the proposal limits: a few MiB. */
 const URGENT_PROPOSALS_MAX = 10_000;
-/** At this cluster version, every member decodes a client's bytes exactly as this member does. */
-const SAME_DECODER_VERSION = "3.7.0";
-/** A larger Txn of very many fields must be plain: re-encoding blocks the event loop. */
-const REENCODED_TXN_BYTES_MAX = 128 * 1024;
+/**
+ * Re-encoding blocks the event loop, so a Txn of very many fields must be plain if it is larger
+ * than this times `--max-txn-ops`.
+ */
+const REENCODED_BYTES_PER_OP = 1024;
 /** Mask for the upper half of an id without its sign. */
 const HIGH_31 = 0x7fff_ffff;
 
@@ -86,7 +86,7 @@ export interface ProposerOptions {
   readonly random: Random;
   readonly consensus: Consensus;
   readonly memberId: bigint;
-  readonly membership: Pick<Membership, "clusterVersion" | "list">;
+  readonly maxTxnOps: number;
   readonly maxRequestBytes: number;
   /** The cap of the `proposals` account. */
   readonly waitingBytesMax: number;
@@ -148,7 +148,7 @@ export class Proposer {
     range: { start: number; end: number },
     callId: CallId,
   ): void {
-    const { clock, consensus, maxRequestBytes, access, membership } = this.#options;
+    const { clock, consensus, maxRequestBytes, maxTxnOps, access } = this.#options;
     const user = access.proposerOf(callId);
     if ("code" in user) return this.#giveUp(callId, user);
     // On a follower only this table knows how much was forwarded and is not applied yet.
@@ -161,15 +161,13 @@ export class Proposer {
     }
     this.#cursor.reset(data, 0, data.length);
     const isPlain = readPlainRequest(this.#cursor);
-    const isLargeTxn = field === RequestField.txn && data.length > REENCODED_TXN_BYTES_MAX;
+    const isLargeTxn =
+      field === RequestField.txn && data.length > REENCODED_BYTES_PER_OP * maxTxnOps;
     if (!isPlain && isLargeTxn && isLongTxn(bytes, range.start, range.end)) {
       return this.#refuse(requestId, WIRE_ERRORS.tooManyOps);
     }
     const hasPriority = field === RequestField.leaseRevoke && this.#options.prioritizesRevoke;
-    const { clusterVersion } = membership;
-    const isAlone = clusterVersion === null && membership.list().length === 1;
-    const isVerbatim = isPlain && (clusterVersion === SAME_DECODER_VERSION || isAlone);
-    const entry = isVerbatim || isFull ? data : canonicalEntry(data);
+    const entry = isPlain || isFull ? data : canonicalEntry(data);
     if (!isFull && consensus.propose(entry, hasPriority) === null) return;
     this.failures += 1;
     this.#refuse(requestId, WIRE_ERRORS.tooManyRequests);

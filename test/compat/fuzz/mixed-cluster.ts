@@ -31,10 +31,14 @@ const TEXTS = ["", "\0", "a", "a", "b", "c", "root", "é", "x".repeat(300)];
 const URLS = ["http://127.0.0.1:1", "http://[:::]:1", "http://[::1]:", "http://%zz:1", "unix://"];
 const EMPTY = new Uint8Array(0);
 
-/** Runs the fuzzer. Each request that all members survive counts as passed. */
-export async function run({ seed, size }: LongOptions): Promise<LongResult> {
+/**
+ * Runs the fuzzer. Each request that all members survive counts as passed.
+ * With the argument `3.6`, one member runs etcd 3.6.
+ */
+export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const flags = ["--bcrypt-cost=4", "--unsafe-no-fsync", "--election-timeout=5000"];
-  const cluster = await ProcessCluster.start(["skein", "etcd", "etcd"], { flags });
+  const third = args.includes("3.6") ? "etcd-3.6" : "etcd";
+  const cluster = await ProcessCluster.start(["skein", "etcd", third], { flags });
   const skein = cluster.members[0]!;
   const prng = new Prng(seed);
   const recent: string[] = [];

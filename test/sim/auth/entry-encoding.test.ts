@@ -25,7 +25,8 @@ test("a transaction is refused if its log entry would be nested too deeply for e
   assert.match(send(field(0x12)), /recursion depth/);
 });
 
-test("below cluster version 3.7, entries have no encoding that older etcd misreads", (t) => {
+// Also at 3.7: a lagging follower's proposal can enter the log after a downgrade.
+test("at every cluster version, entries have no encoding that older etcd misreads", (t) => {
   const { nobody, first } = new AuthWorld(1, 1);
   const { group, membership } = first.member!.replica;
   const proposals = t.mock.method(group, "propose");
@@ -36,18 +37,28 @@ test("below cluster version 3.7, entries have no encoding that older etcd misrea
     const ops = Array.from({ length: 120 }, (_, i) => field(i < 60 ? 0x12 : 0x1a, nested));
     return Buffer.concat([field(0x0a, hex("1a0161")), ...ops]);
   };
-  for (const [method, tag, wrap] of [
-    ["DeleteRange", 0x2a, bare],
-    ["Txn", 0x32, inTxn],
-    ["Txn", 0x32, inLongTxn],
+  const inRange = (request: Uint8Array) =>
+    Buffer.concat([field(0x12, field(0x0a, request)), inTxn(hex("0a0161"))]);
+  const inCompare = (request: Uint8Array) =>
+    Buffer.concat([field(0x0a, request), inTxn(hex("0a0161"))]);
+  // A key, then an empty range_end or a range_end with the wrong wire type.
+  const range = ["0a0161", "1200", "1000"] as const;
+  const compare = ["1a0161", "820400", "800400"] as const;
+  for (const [method, tag, wrap, [key, ...odds]] of [
+    ["DeleteRange", 0x2a, bare, range],
+    ["Txn", 0x32, inTxn, range],
+    ["Txn", 0x32, inLongTxn, range],
+    ["Txn", 0x32, inRange, range],
+    ["Txn", 0x32, inCompare, compare],
   ] as const) {
-    // An empty range_end, and a range_end with the wrong wire type.
-    for (const odd of ["1200", "1000"]) {
-      membership.clusterVersion = "3.6.0";
-      proposals.mock.resetCalls();
-      assert.equal(nobody.call(method, wrap(hex(`0a0161${odd}`))), NO_USER);
-      const entry = Buffer.from(proposals.mock.calls[0]!.arguments[0]);
-      assert.equal(entry.indexOf(field(tag, wrap(hex("0a0161")))), 0);
+    for (const odd of odds) {
+      for (const version of ["3.6.0", "3.7.0"]) {
+        membership.clusterVersion = version;
+        proposals.mock.resetCalls();
+        assert.equal(nobody.call(method, wrap(hex(key + odd))), NO_USER);
+        const entry = Buffer.from(proposals.mock.calls[0]!.arguments[0]);
+        assert.equal(entry.indexOf(field(tag, wrap(hex(key)))), 0);
+      }
     }
   }
 });
