@@ -18,25 +18,29 @@ import { Traffic } from "./traffic.ts";
 const SKEINCTL = path.join(import.meta.dirname, "../../../src/cli/ctl/main.ts");
 /** Every mix of members must acknowledge this many puts. */
 const PUTS_PER_STEP = 50;
+/** `skeins` is the number of members that move to Skein. */
 const ROUTES = [
-  { name: "3.7", from: "etcd", to: "etcd" },
-  { name: "3.6", from: "etcd-3.6", to: "etcd-3.6" },
-  { name: "downgrade", from: "etcd", to: "etcd-3.6" },
+  { name: "3.7", from: "etcd", to: "etcd", skeins: 3 },
+  { name: "3.6", from: "etcd-3.6", to: "etcd-3.6", skeins: 3 },
+  { name: "downgrade", from: "etcd", to: "etcd-3.6", skeins: 3 },
+  { name: "mixed-downgrade", from: "etcd", to: "etcd-3.6", skeins: 2 },
 ] as const;
 
 /** Runs the routes named in `args`, or all of them. */
 export async function run({ args }: LongOptions): Promise<LongResult> {
   const routes = ROUTES.filter(({ name }) => args.length === 0 || args.includes(name));
-  assert.ok(routes.length > 0, "the routes are 3.7, 3.6 and downgrade");
-  for (const { name, from, to } of routes) {
+  assert.ok(routes.length > 0, "the routes are 3.7, 3.6, downgrade and mixed-downgrade");
+  for (const { name, from, to, skeins } of routes) {
     const dir = mkdtempSync(path.join(tmpdir(), "skein-certificates-"));
-    const puts = await migrate(dir, from, to).finally(() => rmSync(dir, { recursive: true }));
+    const puts = await migrate(dir, from, to, skeins).finally(() =>
+      rmSync(dir, { recursive: true }),
+    );
     console.log(`${name}: ${puts} puts, linearizable, no event lost, equal hashes`);
   }
   return { passed: routes.length, failed: 0 };
 }
 
-async function migrate(dir: string, from: Maker, to: Maker): Promise<number> {
+async function migrate(dir: string, from: Maker, to: Maker, skeins: number): Promise<number> {
   const ca = await TestAuthority.create(dir);
   const [server, root] = [await ca.issue("member"), await ca.issue("root")];
   const tls = { caFile: ca.own.certFile, certFile: root.certFile, keyFile: root.keyFile };
@@ -63,7 +67,7 @@ async function migrate(dir: string, from: Maker, to: Maker): Promise<number> {
     await awaitVersion(members, from);
     await ask(members[0]!, CALL_MS, enableAuth);
     traffic = new Traffic(client);
-    for (const member of members) {
+    for (const member of members.slice(0, skeins)) {
       await replace(cluster, member, "skein", traffic);
       if (member !== members[0]) continue;
       const plan = await skeinctl("migrate", "plan");
