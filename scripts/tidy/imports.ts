@@ -42,7 +42,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   "cli/common": { values: ["base", "cli/go"], types: ["replica"] },
   "cli/server": { values: [...EVERYTHING, "client", "platform/node", "cli/go", "cli/common"] },
   "cli/cluster": { values: ["platform/node", "cli/common", "cli/server"], types: ["platform"] },
-  "cli/ctl": { values: ["client", "base", "cli/go", "cli/common"] },
+  "cli/ctl": { values: ["client", "base", "platform/node", "cli/go", "cli/common"] },
   "cli/utl": {
     values: [
       ...["storage", "state", "base", "proto", "platform", "platform/node"],

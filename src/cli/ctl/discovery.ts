@@ -1,5 +1,3 @@
-import { Resolver } from "node:dns/promises";
-import { lookupErrorText } from "../../base/lookup-error.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
 import { fromByteString, goQuote, toByteString } from "../go/go-text.ts";
@@ -39,13 +37,11 @@ export async function discoveredEndpoints(flags: FlagSet, io: Io): Promise<reado
 
 /** The hosts and ports in the SRV records of a name, or the text of the error. */
 async function lookup(name: string): Promise<readonly string[] | string> {
-  const resolver = new Resolver({ timeout: 5000, tries: 2 });
-  try {
-    const records = await resolver.resolveSrv(name);
-    records.sort((a, b) => a.priority - b.priority || b.weight - a.weight);
-    return records.map(({ name: host, port }) => `${host}.:${port}`);
-  } catch (error) {
-    const { code, message } = error as NodeJS.ErrnoException;
-    return lookupErrorText(name, resolver.getServers()[0], code ?? message);
-  }
+  const { NodeResolver } = await import("../../platform/node/resolver.ts");
+  return new Promise((resolve) => {
+    new NodeResolver().lookupServices(name, (found) => {
+      if (found instanceof Error) resolve(found.message);
+      else resolve(found.map(({ host, port }) => `${host}.:${port}`));
+    });
+  });
 }

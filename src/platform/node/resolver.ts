@@ -25,15 +25,13 @@ export class NodeResolver implements Resolver {
   }
 
   lookupServices(name: string, done: (found: readonly ServiceRecord[] | Error) => void): void {
-    this.#dns()
-      .client.resolveSrv(name)
-      .then(
-        (records) => {
-          records.sort((a, b) => a.priority - b.priority || b.weight - a.weight);
-          done(records.map(({ name: host, port }) => ({ host, port })));
-        },
-        (error: Error) => done(this.#describe(name, error)),
-      );
+    this.#search(name, (client, full) => [client.resolveSrv(full)]).then(
+      (records) => {
+        records.sort((a, b) => a.priority - b.priority || b.weight - a.weight);
+        done(records.map(({ name: host, port }) => ({ host, port })));
+      },
+      (error: Error) => done(this.#describe(name, error)),
+    );
   }
 
   lookupHost(host: string, done: (found: string | Error) => void): void {
@@ -74,15 +72,23 @@ export class NodeResolver implements Resolver {
     if (process.platform !== "linux") {
       return (await dns.lookup(bare, { all: true })).map(({ address }) => address);
     }
+    return this.#search(host, (client, name) => [client.resolve4(name), client.resolve6(name)]);
+  }
+
+  /** The records of the first name in the search list that has any. Rejects if none has. */
+  async #search<T>(
+    host: string,
+    query: (client: dns.Resolver, name: string) => Promise<T[]>[],
+  ): Promise<T[]> {
     const { config, client } = this.#dns();
     let failure: NodeJS.ErrnoException = new Error(dns.NOTFOUND);
-    const failed = (error: NodeJS.ErrnoException): string[] => {
+    const failed = (error: NodeJS.ErrnoException): T[] => {
       if (error.code === dns.CANCELLED) throw error;
       if (error.code !== dns.NOTFOUND && error.code !== dns.NODATA) failure = error;
       return [];
     };
     for (const name of searchNames(host, config)) {
-      const queries = [client.resolve4(name).catch(failed), client.resolve6(name).catch(failed)];
+      const queries = query(client, name).map((each) => each.catch(failed));
       const found = (await Promise.all(queries)).flat();
       if (found.length > 0) return found;
     }

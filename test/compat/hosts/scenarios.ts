@@ -35,6 +35,17 @@ export const SCENARIOS: Readonly<Record<string, (host: Host) => Promise<void>>> 
     await host.put();
   },
 
+  async "SRV discovery with the search list of a Kubernetes pod"(host) {
+    const name = "m_0.db.ns.svc.cluster.local";
+    const services = { "_etcd-server._tcp.db.ns.svc.cluster.local": [[name, 2380]] } as const;
+    await DnsServer.start({ services, hosts: { [name]: "127.0.0.1" } }, "127.0.0.1", 53);
+    const search = "ns.svc.cluster.local svc.cluster.local cluster.local";
+    host.replaceEtc("resolv.conf", `search ${search}\nnameserver 127.0.0.1\noptions ndots:5\n`);
+    const flags = ["--discovery-srv=db.ns.svc", "--initial-advertise-peer-urls=http://m_0.db:2380"];
+    await host.start(["--name=a", ...flags]).ready();
+    await host.put();
+  },
+
   async "peers in the hosts file, with a dead name server"(host) {
     dgram.createSocket("udp4").bind(53);
     host.replaceEtc("resolv.conf", "nameserver 127.0.0.1\n");
