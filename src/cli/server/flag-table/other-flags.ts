@@ -176,7 +176,13 @@ export const FEATURE_FLAGS = section("Features", [
   ["compaction-batch-limit", "int", "0", "Revisions per compaction batch; 0 is 1000."],
   ["compaction-sleep-interval", "duration", "0s", "Pause between batches; 0 is 10ms."],
   ["watch-progress-notify-interval", "duration", "0s", "Notification interval; 0 is 10m."],
-  ["downgrade-check-time", "duration", "5s", "Time between downgrade checks.", IGNORED],
+  [
+    "downgrade-check-time",
+    "duration",
+    "5s",
+    "A downgrade ends when all members run the older etcd, so Skein never checks for that.",
+    IGNORED,
+  ],
   [
     "bootstrap-defrag-threshold-megabytes",
     "uint",
