@@ -13,6 +13,8 @@ const STORES = ["state/lease", "state/auth", "state/membership", "state/mvcc"];
 const BELOW_SERVICE = [...BELOW_STATE, "rpc", "state", "consensus"];
 const BELOW_MEMBER = [...BELOW_SERVICE, "service", "edge", "replica"];
 const EVERYTHING = [...BELOW_MEMBER, "member"];
+/** Tools reach a cluster only through the client API, so they also work with etcd. */
+const BELOW_TOOLS = ["base", "proto", "platform", "platform/node", "wire", "rpc", "edge", "client"];
 
 /** The table of ARCHITECTURE.md, "Who may import whom". Own folder always. */
 const ALLOWED: Readonly<Record<string, Allowance>> = {
@@ -37,10 +39,16 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   member: { values: [...BELOW_MEMBER, "platform/node"] },
   sim: { values: EVERYTHING },
   client: { values: ["base", "proto", "wire"] },
+  tools: { values: BELOW_TOOLS },
+  // A restore writes a data directory.
+  "tools/backup": { values: [...BELOW_TOOLS, "storage"] },
+  "cli/tools": { values: [...BELOW_TOOLS, "tools", "cli/go", "cli/common", "cli/server"] },
   "cli/go": { values: ["base"] },
   // Flags, tables and exit codes in Go's manner.
   "cli/common": { values: ["base", "cli/go"], types: ["replica"] },
-  "cli/server": { values: [...EVERYTHING, "client", "platform/node", "cli/go", "cli/common"] },
+  "cli/server": {
+    values: [...EVERYTHING, "client", "platform/node", "cli/go", "cli/common", "cli/tools"],
+  },
   "cli/cluster": { values: ["platform/node", "cli/common", "cli/server"], types: ["platform"] },
   "cli/ctl": { values: ["client", "base", "platform/node", "cli/go", "cli/common"] },
   "cli/utl": {
@@ -54,7 +62,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
 };
 
 /** Folders and files where Node's own modules and the names of the outside world may be used. */
-const NODE_HOMES = [/^src\/platform\/node\//, /^src\/cli\//, /^src\/client\/tls\.ts$/];
+const NODE_HOMES = [/^src\/platform\/node\//, /^src\/(cli|tools)\//, /^src\/client\/tls\.ts$/];
 /** The socket adapters, files named `node-…`: of Node's modules only these. */
 const SOCKET_HOMES = [/^src\/(client|edge)\/([\w-]+\/)*node-[\w-]+\.ts$/];
 const SOCKET_MODULES = ["node:net", "node:tls"];

@@ -1,6 +1,7 @@
 import type { FlagSpec } from "./flag-table/flag-spec.ts";
 import { SECTIONS } from "./flag-table/flag-spec.ts";
 import { FLAGS } from "./flag-table/flag-table.ts";
+import { SUBCOMMANDS } from "./subcommands.ts";
 
 /** How to start the program; written to standard error with `--help` and after a wrong flag. */
 export function usageText(): string {
@@ -17,8 +18,8 @@ export function usageText(): string {
 
   skein --config-file FILE
     Take the configuration from a YAML file; other flags and variables are then ignored.
-
-Every flag can also be given as a variable: --data-dir is ETCD_DATA_DIR.
+${SUBCOMMANDS.map(({ name, summary }) => `\n  skein ${name} --help\n    ${summary}\n`).join("")}
+Every flag of the server can also be given as a variable: --data-dir is ETCD_DATA_DIR.
 `;
 }
 

@@ -1,3 +1,11 @@
-import { runProgram } from "./program.ts";
+import { SUBCOMMANDS } from "./subcommands.ts";
 
-await runProgram();
+// Both branches import dynamically: a tool does not load the server, nor the server a tool.
+const subcommand = SUBCOMMANDS.find(({ name }) => name === process.argv[2]);
+if (subcommand === undefined) {
+  const { runProgram } = await import("./program.ts");
+  await runProgram();
+} else {
+  const { runSubcommand } = await import("../tools/command.ts");
+  await runSubcommand((await subcommand.load()).COMMAND);
+}

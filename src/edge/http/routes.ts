@@ -12,7 +12,8 @@ import type { HealthSource, Versions } from "./health-source.ts";
 import { errorReply, jsonReply, methodNotAllowed, notFound, redirect } from "./reply.ts";
 
 /** The content type of Prometheus' text format, as its Go client writes it. */
-const METRICS_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
+export const METRICS_CONTENT_TYPE =
+  "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
 
 const COMMON_NAME_IGNORED =
   "CommonName of client sending a request against gateway will be ignored and not used as expected";

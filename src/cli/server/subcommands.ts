@@ -1,0 +1,15 @@
+import type { ToolCommand } from "../tools/command.ts";
+
+/** A program that runs as `skein NAME`, instead of the server. */
+export interface Subcommand {
+  /** The same as `COMMAND.name`. */
+  readonly name: string;
+  /** One sentence for `skein --help`. */
+  readonly summary: string;
+  load(): Promise<{ readonly COMMAND: ToolCommand }>;
+}
+
+/** The subcommands of `skein`. Invariant: this file has no static import of values. */
+export const SUBCOMMANDS: readonly Subcommand[] = [
+  // Keep the table sorted by name.
+];

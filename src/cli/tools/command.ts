@@ -1,0 +1,47 @@
+// The command line of `skein SUBCOMMAND`. Arguments are ordinary strings, not byte strings.
+
+import { exitProcess, setProcessName } from "../../platform/node/host.ts";
+import { type CommandNode, execute } from "../common/command-tree.ts";
+import { ToolError } from "../common/exit.ts";
+import type { FlagSet, FlagSpec } from "../common/flags.ts";
+import { writeOut } from "../common/output.ts";
+
+const STDOUT = 1;
+const STDERR = 2;
+
+/** A parsed command line. */
+export interface Invocation {
+  readonly args: readonly string[];
+  readonly flags: FlagSet;
+}
+
+/** A subcommand of `skein`, or one of its own subcommands. */
+export type ToolCommand = CommandNode<Invocation>;
+
+/** Declares a flag. `fallback` is the default, as a user would type it. */
+export function flag(
+  name: string,
+  type: FlagSpec["type"],
+  fallback: string,
+  usage: string,
+): FlagSpec {
+  return { name, type, fallback, usage };
+}
+
+/** Runs `command` with the arguments of this process, and ends the process. */
+export async function runSubcommand(command: ToolCommand): Promise<never> {
+  setProcessName("skein");
+  const root = { name: "skein", summary: "", children: [command] };
+  try {
+    const code = await execute(root, process.argv.slice(2), {
+      out: (text) => writeOut(STDOUT, Buffer.from(text)),
+      usageError: (line, help) => writeOut(STDERR, Buffer.from(line + help)),
+      invocation: (args, flags) => ({ args, flags }),
+    });
+    exitProcess(code);
+  } catch (error) {
+    if (!(error instanceof ToolError)) throw error;
+    writeOut(STDERR, Buffer.from(`Error: ${error.message}\n`));
+    exitProcess(error.exitCode);
+  }
+}

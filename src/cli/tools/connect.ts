@@ -1,0 +1,80 @@
+// How a tool connects to its cluster. The flags have the names of etcdctl's.
+
+import { readFileSync } from "node:fs";
+import { Client, type ClientOptions, TlsConfigError, type TlsOptions } from "../../client/index.ts";
+import { Exit, ToolError } from "../common/exit.ts";
+import type { FlagSet, FlagSpec } from "../common/flags.ts";
+import { flag } from "./command.ts";
+import type { ToolContext } from "./run-tool.ts";
+
+/** Without pings, a watch would wait for ever on a member that has lost power. */
+const KEEPALIVE = { timeMs: 10_000, timeoutMs: 10_000, withoutStream: false } as const;
+
+/** The flags that `clientTls` reads, and `--endpoints`. */
+export const ENDPOINT_FLAGS: readonly FlagSpec[] = [
+  flag("endpoints", "strings", "127.0.0.1:2379", "comma-separated client endpoints of the cluster"),
+  flag("cacert", "string", "", "file with the CA certificates that verify the cluster"),
+  flag("cert", "string", "", "file with the client certificate to show to the cluster"),
+  flag("key", "string", "", "file with the key of --cert"),
+  flag("insecure-skip-tls-verify", "bool", "false", "accept any certificate of the cluster"),
+];
+
+/** The flags that `clientOptions` reads. */
+export const CLIENT_FLAGS: readonly FlagSpec[] = [
+  ...ENDPOINT_FLAGS,
+  flag("user", "string", "", "name[:password] to log in with"),
+  flag("password", "string", "", "password; --user is then the whole name"),
+  flag("password-file", "string", "", "file with the password, which keeps it out of `ps`"),
+];
+
+/** The TLS settings in `ENDPOINT_FLAGS`; no `tls` if none is set. */
+export function clientTls(flags: FlagSet): { readonly tls?: TlsOptions } {
+  const [caFile, certFile, keyFile] = [flags.text("cacert"), flags.text("cert"), flags.text("key")];
+  const tls = {
+    ...(caFile === "" ? {} : { caFile }),
+    ...(certFile === "" ? {} : { certFile }),
+    ...(keyFile === "" ? {} : { keyFile }),
+    ...(flags.flag("insecure-skip-tls-verify") ? { insecureSkipVerify: true } : {}),
+  };
+  return Object.keys(tls).length === 0 ? {} : { tls };
+}
+
+/** The settings in `CLIENT_FLAGS`. @throws ToolError if the password is missing or unreadable. */
+export function clientOptions(flags: FlagSet): ClientOptions {
+  const endpoints = flags.list("endpoints").map((each) => each.trim());
+  return { endpoints, ...clientTls(flags), ...login(flags) };
+}
+
+function login(flags: FlagSet): Pick<ClientOptions, "auth"> {
+  const user = flags.text("user");
+  if (user === "") return {};
+  const file = flags.text("password-file");
+  const password = file === "" ? flags.text("password") : readPassword(file);
+  if (password !== "") return { auth: { username: user, password } };
+  const colon = user.indexOf(":");
+  if (colon < 0) throw new ToolError(Exit.error, "--user needs --password or --password-file");
+  return { auth: { username: user.slice(0, colon), password: user.slice(colon + 1) } };
+}
+
+function readPassword(file: string): string {
+  try {
+    return readFileSync(file, "utf8").replace(/\r?\n$/, "");
+  } catch (error) {
+    throw new ToolError(Exit.error, `cannot read --password-file: ${(error as Error).message}`);
+  }
+}
+
+/**
+ * Creates a client that is closed at shutdown. It connects and logs in with its first call, so the
+ * cluster need not be up yet. @throws ToolError for bad endpoints or certificates.
+ */
+export function connect(context: ToolContext, options: ClientOptions): Client {
+  try {
+    const client = new Client({ keepalive: KEEPALIVE, ...options });
+    context.onStop(() => client.close());
+    return client;
+  } catch (error) {
+    if (!(error instanceof RangeError || error instanceof TlsConfigError)) throw error;
+    throw new ToolError(Exit.error, error.message);
+  }
+}

@@ -1,0 +1,104 @@
+// The life cycle of a tool: logger, platform, signals and graceful shutdown.
+
+import { exitProcess, notifyReady } from "../../platform/node/host.ts";
+import { createNodeLogger, type NodeLogger } from "../../platform/node/logger.ts";
+import { nodePlatform } from "../../platform/node/platform.ts";
+import { type ProcessPlatform, withResources } from "../../platform/sched/resources.ts";
+import { Exit, ToolError } from "../common/exit.ts";
+import { type FlagSet, type FlagSpec, UsageError } from "../common/flags.ts";
+import { exitWithSignal, ignoreUserSignals, nextStopSignal } from "../server/signals.ts";
+import { flag } from "./command.ts";
+
+/** After a signal, the process ends within this time: less than Kubernetes' default of 30 s. */
+const STOP_TIMEOUT_MS = 20_000;
+/** Exit code after a bug, as for the server. */
+const EXIT_CRASH = 2;
+const LOG_LEVELS = ["debug", "info", "warn", "error"];
+
+/** The flags that `runTool` reads. A command may leave them out. */
+export const LOG_FLAGS: readonly FlagSpec[] = [
+  flag("log-level", "string", "info", "least severe level to log: debug, info, warn or error"),
+  flag("log-format", "string", "json", "format of the log on standard error: json or console"),
+];
+
+/** What a running tool gets from its process. */
+export interface ToolContext {
+  /** Logger, metrics, clock, network, scheduler and memory budget. */
+  readonly platform: ProcessPlatform;
+  /** Aborted by SIGINT or SIGTERM, and when the tool's function has ended. */
+  readonly signal: AbortSignal;
+  /** Registers a step of the shutdown. Steps run one at a time, the last registered first. */
+  onStop(step: () => void | Promise<void>): void;
+  /** Tells the supervisor that the tool is ready. Resolves when `signal` is aborted. */
+  serve(): Promise<void>;
+}
+
+/**
+ * Runs `main`, then the shutdown steps. A server sets itself up and ends with `await serve()`; a
+ * job does its work and may return an exit code. After a signal, `main` should return soon, and the
+ * process then ends by that signal.
+ * @returns the exit code. @throws ToolError, UsageError from `main`; other errors are bugs.
+ */
+export async function runTool(
+  flags: FlagSet,
+  main: (context: ToolContext) => Promise<number | void>,
+): Promise<number> {
+  ignoreUserSignals();
+  const logger = openLog(flags);
+  const crash = (error: unknown): never => {
+    const text = error instanceof Error ? (error.stack ?? error.message) : String(error);
+    logger.fatal("a bug of Skein stops the process", { error: text });
+    logger.flush();
+    exitProcess(EXIT_CRASH);
+  };
+  process.on("uncaughtException", crash);
+  const stopping = new AbortController();
+  const stopped = new Promise((resolve) => stopping.signal.addEventListener("abort", resolve));
+  let endBySignal: (() => void) | undefined;
+  void nextStopSignal().then((signal) => {
+    logger.log("info", "received signal; shutting down", { signal });
+    endBySignal = () => exitWithSignal(signal);
+    setTimeout(endBySignal, STOP_TIMEOUT_MS);
+    stopping.abort();
+  });
+  // Signal handlers do not keep the event loop alive.
+  const keepAlive = setInterval(() => {}, 2 ** 30);
+  const steps: (() => void | Promise<void>)[] = [];
+  try {
+    const code = await main({
+      platform: withResources(nodePlatform(logger)),
+      signal: stopping.signal,
+      onStop: (step) => void steps.unshift(step),
+      serve: async () => {
+        notifyReady(logger);
+        await stopped;
+      },
+    });
+    return code ?? Exit.ok;
+  } catch (error) {
+    // An operation that the signal interrupted is not a failure.
+    if (stopping.signal.aborted) return Exit.ok;
+    if (error instanceof ToolError || error instanceof UsageError) throw error;
+    return crash(error);
+  } finally {
+    stopping.abort();
+    for (const step of steps) await step();
+    clearInterval(keepAlive);
+    await logger.close();
+    endBySignal?.();
+  }
+}
+
+function openLog(flags: FlagSet): NodeLogger {
+  const has = (name: string): boolean => flags.specs.some((spec) => spec.name === name);
+  const given = has("log-level") ? flags.text("log-level") : "info";
+  const level = has("debug") && flags.flag("debug") ? "debug" : given;
+  const format = has("log-format") ? flags.text("log-format") : "json";
+  if (!LOG_LEVELS.includes(level)) {
+    throw new UsageError(`--log-level must be one of ${LOG_LEVELS.join(", ")}`);
+  }
+  if (format !== "json" && format !== "console") {
+    throw new UsageError("--log-format must be json or console");
+  }
+  return createNodeLogger({ outputs: ["stderr"], level, format });
+}
