@@ -28,7 +28,7 @@ export interface SourceFile {
   readonly program: Program;
   readonly comments: readonly { readonly start: number; readonly end: number; value: string }[];
   readonly imports: readonly Import[];
-  /** Relative `.ts` names in strings: workers and the like. */
+  /** Names of `.ts` files in strings: workers and the like. */
   readonly mentions: readonly string[];
   lineOf(offset: number): number;
 }
@@ -101,8 +101,8 @@ function parseSource(file: string, text: string): SourceFile {
     const raw = text.slice(each.moduleRequest.start, each.moduleRequest.end);
     if (/^["'`][^$]*["'`]$/.test(raw)) add(raw.slice(1, -1), false, each.start);
   }
-  const mentions = [...text.matchAll(/["'`](\.{1,2}\/[\w./-]+\.ts)["'`]/g)].map((match) =>
-    path.posix.join(path.posix.dirname(file), match[1]!),
+  const mentions = [...text.matchAll(/["'`]((\.{1,2}|src)\/[\w./-]+\.ts)["'`]/g)].map(
+    ([, name]) => resolve(file, name!) ?? name!,
   );
   return {
     path: file,

@@ -10,7 +10,7 @@ import { type GatewayRoute, HttpRoutes, type HttpRoutesOptions } from "../edge/h
 import type { Takeover } from "../edge/sniffer.ts";
 import type { HttpHandler } from "../platform/http.ts";
 import { NodeGzip } from "../platform/node/gzip.ts";
-import { loadModule } from "../platform/node/load-module.ts";
+import { loadModule } from "../platform/node/assets.ts";
 import type * as webSocketModule from "../platform/node/websocket.ts";
 import { WIRE_ERRORS } from "../rpc/errors.ts";
 import type { MetricsRegistry } from "../base/metrics/registry.ts";
@@ -87,10 +87,10 @@ export class FrontEnds {
 
   /** Loads the gateway's code, which costs nothing until a client uses it. */
   #openGateway(): gatewayModule.Gateway {
-    const gatewayUrl = new URL("../edge/gateway/gateway.ts", import.meta.url);
-    const webSocketUrl = new URL("../platform/node/websocket.ts", import.meta.url);
-    const { Gateway } = loadModule(gatewayUrl) as typeof gatewayModule;
-    const { overWebSocket } = loadModule(webSocketUrl) as typeof webSocketModule;
+    const { Gateway } = loadModule("src/edge/gateway/gateway.ts") as typeof gatewayModule;
+    const { overWebSocket } = loadModule(
+      "src/platform/node/websocket.ts",
+    ) as typeof webSocketModule;
     const { clock, scheduler, memory } = this.#platform;
     const { dispatcher, counters, limits } = this.#grpc.core;
     return new Gateway({ clock, scheduler, memory, dispatcher, counters, limits, overWebSocket });

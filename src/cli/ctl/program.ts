@@ -1,6 +1,7 @@
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { Writable } from "node:stream";
+import { ownManifest } from "../../platform/node/assets.ts";
 import { writeOut } from "../common/output.ts";
 import { fromByteString, toByteString } from "../go/go-text.ts";
 import type { Io } from "./io.ts";
@@ -85,11 +86,6 @@ async function promptSecret(input: StandardInput, prompt: string): Promise<strin
   });
 }
 
-function ownVersion(): string {
-  const path = new URL("../../../package.json", import.meta.url);
-  return (JSON.parse(readFileSync(path, "utf8")) as { version: string }).version;
-}
-
 /** Runs the tool with the arguments and streams of this process, and ends the process. */
 export async function main(): Promise<never> {
   const input = new StandardInput();
@@ -108,5 +104,5 @@ export async function main(): Promise<never> {
     interruption,
   };
   // This also ends the process when standard input is still open.
-  process.exit(await runCtl(rawArguments(), io, ownVersion()));
+  process.exit(await runCtl(rawArguments(), io, ownManifest().version));
 }

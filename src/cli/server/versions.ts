@@ -1,14 +1,10 @@
 import { execFileSync } from "node:child_process";
-import { readFileSync } from "node:fs";
-import path from "node:path";
+import { ownManifest, PACKAGE_ROOT } from "../../platform/node/assets.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
-
-const PACKAGE_ROOT = path.join(import.meta.dirname, "..", "..", "..");
 
 /** Skein's own version, from package.json. */
 export function ownVersion(): string {
-  const text = readFileSync(path.join(PACKAGE_ROOT, "package.json"), "utf8");
-  return (JSON.parse(text) as { version: string }).version;
+  return ownManifest().version;
 }
 
 /** The commit of the clone that this runs from; `unknown` outside of a clone. */
@@ -28,7 +24,7 @@ export function versionText(): string {
   return [
     `Skein Version: ${ownVersion()}`,
     `etcd Version: ${EMULATED_VERSION}`,
-    `Git SHA: ${commit()}`,
+    `Git SHA: ${ownManifest().gitHead?.slice(0, 12) ?? commit()}`,
     `Node Version: ${process.version}`,
     `Node OS/Arch: ${process.platform}/${process.arch}`,
     "",

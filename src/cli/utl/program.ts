@@ -1,6 +1,6 @@
 import { createHash, randomBytes } from "node:crypto";
-import { readFileSync } from "node:fs";
 import { isatty } from "node:tty";
+import { ownManifest } from "../../platform/node/assets.ts";
 import { exitProcess } from "../../platform/node/host.ts";
 import { NodeClock } from "../../platform/node/clock.ts";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
@@ -16,11 +16,6 @@ const STDERR = 2;
 function newDigest(): Digest {
   const hash = createHash("sha256");
   return { update: (bytes) => void hash.update(bytes), finish: () => hash.digest() };
-}
-
-function ownVersion(): string {
-  const path = new URL("../../../package.json", import.meta.url);
-  return (JSON.parse(readFileSync(path, "utf8")) as { version: string }).version;
 }
 
 /** The real machine. */
@@ -40,5 +35,5 @@ export function realWorld(): World {
 
 /** Runs the tool with the arguments and streams of this process, and ends the process. */
 export async function main(): Promise<never> {
-  exitProcess(await runUtl(process.argv.slice(2), realWorld(), ownVersion()));
+  exitProcess(await runUtl(process.argv.slice(2), realWorld(), ownManifest().version));
 }

@@ -1,6 +1,6 @@
 /** bcrypt off the event loop. The libraries are loaded on first use. */
-import { Worker } from "node:worker_threads";
 import type { Passwords } from "../crypto.ts";
+import { startWorker } from "./assets.ts";
 
 /** What both bcrypt libraries can do. */
 export interface Bcrypt {
@@ -17,10 +17,11 @@ export function nativeBcrypt(): Promise<Bcrypt> {
 export const WORKER_BCRYPT: Bcrypt = { hash: inWorker<string>, verify: inWorker<boolean> };
 
 function inWorker<T>(password: string, costOrHash: number | string): Promise<T> {
-  const name = import.meta.url.endsWith(".ts") ? "./bcrypt-worker.ts" : "./bcrypt-worker.js";
-  const options = { workerData: [password, costOrHash], execArgv: [], name: "bcrypt" };
+  const options = { workerData: [password, costOrHash], name: "bcrypt" };
   return new Promise((resolve, reject) => {
-    new Worker(new URL(name, import.meta.url), options).on("message", resolve).on("error", reject);
+    startWorker("src/platform/node/bcrypt-worker.ts", options)
+      .on("message", resolve)
+      .on("error", reject);
   });
 }
 

@@ -1,6 +1,5 @@
 /** Carries an HTTP exchange of newline-delimited text over a WebSocket (RFC 6455). */
 import type { IncomingMessage } from "node:http";
-import { createRequire } from "node:module";
 import { Duplex } from "node:stream";
 import type * as Ws from "ws";
 import type {
@@ -11,6 +10,7 @@ import type {
   HttpRequest,
   HttpResponse,
 } from "../http.ts";
+import { loadModule } from "./assets.ts";
 
 /** The header and mask of a control frame from a client. */
 const CONTROL_HEADER_BYTES = 6;
@@ -68,7 +68,7 @@ class Tunnel implements HttpListener, HttpResponse {
   }
 
   open(request: HttpRequest, inner: HttpHandler, maxPayload: number): void {
-    const { WebSocketServer } = createRequire(import.meta.url)("ws") as typeof Ws;
+    const { WebSocketServer } = loadModule("ws") as typeof Ws;
     const headers = Object.fromEntries(request.headers);
     // The rest of this header is an auth token, which need not be a valid subprotocol name.
     if (headers["sec-websocket-protocol"]?.startsWith("Bearer"))

@@ -1,5 +1,5 @@
-import { createRequire } from "node:module";
 import type * as Yaml from "yaml";
+import { loadModule } from "../../../platform/node/assets.ts";
 import type { Parsed } from "../../go/go-number.ts";
 import type { FlagKind, FlagSpec } from "../flag-table/flag-spec.ts";
 import { SETTINGS } from "../flag-table/flag-table.ts";
@@ -32,7 +32,7 @@ const URL_LABELS: Readonly<Record<string, string>> = {
  */
 export function readConfigFile(text: string): FileResult {
   // Loaded lazily: the parser's seventy modules would slow down every start.
-  const { parse } = createRequire(import.meta.url)("yaml") as typeof Yaml;
+  const { parse } = loadModule("yaml") as typeof Yaml;
   let root: unknown;
   try {
     root = parse(text, { version: "1.1", intAsBigInt: true, uniqueKeys: false });

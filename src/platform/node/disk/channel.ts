@@ -1,7 +1,8 @@
-import { MessageChannel, Worker, receiveMessageOnPort } from "node:worker_threads";
-import type { MessagePort } from "node:worker_threads";
+import { MessageChannel, receiveMessageOnPort } from "node:worker_threads";
+import type { MessagePort, Worker } from "node:worker_threads";
 import { assert } from "../../../base/assert.ts";
 import { Queue } from "../../../base/queue.ts";
+import { startWorker } from "../assets.ts";
 import { QuietLoop } from "./quiet-loop.ts";
 import { Code, CONTROL_WORDS, Control, RING_WORDS } from "./ring.ts";
 import type { BufferMessage, FailureMessage, WorkerInput } from "./ring.ts";
@@ -52,11 +53,9 @@ export class DiskChannel {
     this.#ring = new Float64Array(ring);
     this.#errors = port1;
     const input: WorkerInput = { control, ring, errors: port2 };
-    const name = import.meta.url.endsWith(".ts") ? "./worker.ts" : "./worker.js";
-    this.#worker = new Worker(new URL(name, import.meta.url), {
+    this.#worker = startWorker("src/platform/node/disk/worker.ts", {
       workerData: input,
       transferList: [port2],
-      execArgv: [],
       // Files are opened on one thread and may be closed on the other.
       trackUnmanagedFds: false,
       resourceLimits: HEAP_LIMITS,

@@ -1,5 +1,5 @@
 import { spawnSync } from "node:child_process";
-import { createRequire } from "node:module";
+import { loadModule } from "../assets.ts";
 import { DiskError } from "../../disk.ts";
 import type { LockKind } from "../../disk.ts";
 import { callLibc } from "../libc.ts";
@@ -52,7 +52,7 @@ export interface NativeLock {
 
 function loadNative(): NativeLock | null {
   try {
-    return createRequire(import.meta.url)("fs-native-extensions") as NativeLock;
+    return loadModule("fs-native-extensions") as NativeLock;
   } catch {
     return null;
   }

@@ -1,0 +1,77 @@
+/**
+ * Finds Skein's own files. Skein runs in three forms: from the sources of a clone, from the bundle
+ * in the npm package, and from the bundle inside the single executable. In all three, a file's name
+ * is its path from the repository's root, with forward slashes.
+ *
+ * Pass a string literal to `startWorker` and `loadModule`: the build looks for those calls, and
+ * gives each name a file in the bundle. Assets must be listed under `files` in package.json.
+ */
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import path from "node:path";
+import type { Worker, WorkerOptions } from "node:worker_threads";
+
+const IS_BUNDLE = !import.meta.filename.endsWith(".ts");
+
+/** The root of the clone or installed package. In the executable, no such folder exists. */
+export const PACKAGE_ROOT = path.join(import.meta.dirname, IS_BUNDLE ? ".." : "../../..");
+
+/** Errors which mean that a name is not that of a file. */
+const NOT_A_FILE: ReadonlySet<unknown> = new Set([
+  "ENOENT",
+  "ENOTDIR",
+  "EISDIR",
+  "ENAMETOOLONG",
+  "ERR_SINGLE_EXECUTABLE_APPLICATION_ASSET_NOT_FOUND",
+]);
+
+function executable() {
+  const sea = IS_BUNDLE ? process.getBuiltinModule("node:sea") : undefined;
+  return sea?.isSea() === true ? sea : undefined;
+}
+
+/**
+ * Reads a packaged file, such as `console/dist/index.html`. Returns undefined if there is none. The
+ * name may end in text from a request: with an empty, `.` or `..` segment, it matches no file.
+ */
+export function readAsset(name: string): Buffer | undefined {
+  if (name.split("/").some((segment) => /^\.{0,2}$|[\\:\0]/.test(segment))) return undefined;
+  try {
+    const sea = executable();
+    return sea ? Buffer.from(sea.getAsset(name)) : readFileSync(path.join(PACKAGE_ROOT, name));
+  } catch (error) {
+    if (NOT_A_FILE.has((error as NodeJS.ErrnoException).code)) return undefined;
+    throw error;
+  }
+}
+
+/** Skein's version. A package or executable also knows the commit that it was built from. */
+export function ownManifest(): { readonly version: string; readonly gitHead?: string } {
+  return JSON.parse(String(readAsset("package.json"))) as { version: string };
+}
+
+/** The file in `dist` of a source file or library: `src/a/b.ts` is in `a-b.cjs`. */
+export function bundleFileOf(name: string): string {
+  return `${name.replace(/^src\/|^@|\.ts$/g, "").replaceAll("/", "-")}.cjs`;
+}
+
+/** Starts a thread that runs the source file `name`. It inherits no Node options. */
+export function startWorker(name: string, options: WorkerOptions = {}): Worker {
+  const threads = process.getBuiltinModule("node:worker_threads");
+  const file = IS_BUNDLE ? `dist/${bundleFileOf(name)}` : name;
+  if (executable() === undefined) {
+    return new threads.Worker(path.join(PACKAGE_ROOT, file), { execArgv: [], ...options });
+  }
+  const script = `${String(readAsset("loader.cjs"))}\nload(${JSON.stringify(file)});`;
+  return new threads.Worker(script, { execArgv: [], ...options, eval: true });
+}
+
+/**
+ * Loads a source file or a library synchronously, for a feature that cannot wait for `import()`.
+ * Prefer `import()`, which needs no help in any form.
+ */
+export function loadModule(name: string): unknown {
+  if (IS_BUNDLE) return require(`./${bundleFileOf(name)}`);
+  const id = name.startsWith("src/") ? path.join(PACKAGE_ROOT, name) : name;
+  return createRequire(import.meta.filename)(id);
+}
