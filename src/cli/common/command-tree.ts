@@ -1,6 +1,5 @@
 // The command tree of skeinctl and skeinutl: command lookup, argument checks and help texts.
 // It follows cobra, the library behind etcdctl and etcdutl.
-import { Exit, ToolError } from "./exit.ts";
 import { flagTable } from "./flag-help.ts";
 import { FlagSet, HelpRequest, UsageError } from "./flags.ts";
 import type { FlagSpec } from "./flags.ts";
@@ -37,10 +36,46 @@ export interface CommandNode<Invocation> {
   readonly argCount?: number;
   /** Checks values for which FlagSet has no type. @throws UsageError. */
   checkFlags?(flags: FlagSet): void;
-  /** True to accept any flags without reading them, for commands that only fail. */
-  readonly anyFlags?: boolean;
+  /** True if etcd's tool lacks the command. It then never takes an abbreviation from one it has. */
+  readonly isExtension?: boolean;
+  /** Present in a placeholder (see `lazy`): returns the real command. */
+  load?(): Promise<CommandNode<Invocation>>;
   /** Runs the command; resolves with the exit code. @throws UsageError, ToolError. */
   run?(invocation: Invocation): Promise<number>;
+}
+
+/** A placeholder for a command whose module is loaded only when it runs or help lists it. */
+export function lazy<I>(name: string, load: () => Promise<CommandNode<I>>): CommandNode<I> {
+  return { name, summary: "", load };
+}
+
+/** As `lazy`, for a command that etcd's tool lacks. */
+export function extension<I>(name: string, load: () => Promise<CommandNode<I>>): CommandNode<I> {
+  return {
+    ...lazy(name, async () => ({ ...(await load()), isExtension: true })),
+    isExtension: true,
+  };
+}
+
+async function loaded<I>(command: CommandNode<I>): Promise<CommandNode<I>> {
+  return (await command.load?.()) ?? command;
+}
+
+/** The tree below `command`, without placeholders. */
+export async function loadAll<I>(command: CommandNode<I>): Promise<CommandNode<I>> {
+  const real = await loaded(command);
+  if (real.children === undefined) return real;
+  return { ...real, children: await Promise.all(real.children.map((child) => loadAll(child))) };
+}
+
+/** The subcommands whose names pass `isMatch`. Extensions count only if no other command does. */
+function matching<I>(
+  command: CommandNode<I>,
+  isMatch: (name: string) => boolean,
+): CommandNode<I>[] {
+  const all = (command.children ?? []).filter((child) => isMatch(child.name));
+  const standard = all.filter((child) => child.isExtension !== true);
+  return standard.length > 0 ? standard : all;
 }
 
 /** Names are suggested if they are at most this many changes away from what was typed. */
@@ -62,9 +97,11 @@ function editDistance(a: string, b: string): number {
 
 function suggestions(command: Command, typed: string): string[] {
   const wanted = typed.toLowerCase();
-  return (command.children ?? [])
+  const isNear = (name: string): boolean =>
+    editDistance(wanted, name) <= SUGGEST_EDITS_MAX || name.startsWith(wanted);
+  return matching(command, isNear)
     .map((child) => child.name)
-    .filter((name) => editDistance(wanted, name) <= SUGGEST_EDITS_MAX || name.startsWith(wanted));
+    .sort();
 }
 
 /**
@@ -88,7 +125,7 @@ function childNamed<I>(command: CommandNode<I>, word: string): CommandNode<I> | 
   const children = command.children ?? [];
   const exact = children.find((child) => child.name === word);
   if (exact !== undefined) return exact;
-  const prefixed = children.filter((child) => child.name.startsWith(word));
+  const prefixed = matching(command, (name) => name.startsWith(word));
   return prefixed.length === 1 ? prefixed[0] : undefined;
 }
 
@@ -98,7 +135,7 @@ interface Found<I> {
   readonly args: readonly string[];
 }
 
-function find<I>(root: CommandNode<I>, argv: readonly string[]): Found<I> {
+async function find<I>(root: CommandNode<I>, argv: readonly string[]): Promise<Found<I>> {
   const path = [root];
   let args = argv;
   for (;;) {
@@ -107,14 +144,17 @@ function find<I>(root: CommandNode<I>, argv: readonly string[]): Found<I> {
     if (at < 0 || current.children === undefined) return { path, args };
     const child = childNamed(current, args[at] as string);
     if (child === undefined) return { path, args };
-    path.push(child);
+    path.push(await loaded(child));
     args = [...args.slice(0, at), ...args.slice(at + 1)];
   }
 }
 
 /** The groups and the command that `words` name; null when there is no such command. */
-export function pathOf(root: Command, words: readonly string[]): readonly Command[] | null {
-  const { path, args } = find(root, words);
+export async function pathOf(
+  root: Command,
+  words: readonly string[],
+): Promise<readonly Command[] | null> {
+  const { path, args } = await find(root, words);
   return args.length === 0 ? path : null;
 }
 
@@ -133,21 +173,21 @@ export async function execute<I>(
   argv: readonly string[],
   tool: Tool<I>,
 ): Promise<number> {
-  const found = find(root, argv);
+  const found = await find(root, argv);
   const flags = new FlagSet(specsOf(found.path));
   const command = found.path.at(-1)!;
   let args: readonly string[];
   try {
-    args = command.anyFlags === true ? found.args : flags.parse(found.args);
+    args = flags.parse(found.args);
     checkUsage(command, args, flags);
     if (command.run !== undefined) return await command.run(tool.invocation(args, flags));
   } catch (error) {
     if (error instanceof HelpRequest) {
-      tool.out(helpText(found.path));
+      tool.out(await helpText(found.path));
       return 0;
     }
     if (!(error instanceof UsageError)) throw error;
-    tool.usageError(`Error: ${error.message}\n`, `${usageText(found.path)}\n`);
+    tool.usageError(`Error: ${error.message}\n`, `${await usageText(found.path)}\n`);
     return 1;
   }
   if (command === root && args.length > 0) {
@@ -159,7 +199,7 @@ export async function execute<I>(
     );
     return 1;
   }
-  tool.out(helpText(found.path));
+  tool.out(await helpText(found.path));
   return 0;
 }
 
@@ -173,19 +213,12 @@ function checkUsage(command: Command, args: readonly string[], flags: FlagSet): 
   if (missing.length > 0) throw new UsageError(`required flag(s) ${missing.join(", ")} not set`);
 }
 
-/** A command of etcd's tools that `tool` does not have. Running it fails with exit code 1. */
-export function unsupported(tool: string, name: string, summary: string): CommandNode<unknown> {
-  return {
-    name,
-    summary: `${summary} (not supported)`,
-    anyFlags: true,
-    run: () => Promise.reject(new ToolError(Exit.error, `${name}: not supported by ${tool}`)),
-  };
-}
-
 function commandTable(commands: readonly Command[]): string {
   const width = Math.max(0, ...commands.map((command) => command.name.length));
-  return commands.map((command) => `  ${command.name.padEnd(width)} ${command.summary}\n`).join("");
+  return commands
+    .toSorted((a, b) => (a.name < b.name ? -1 : 1))
+    .map((command) => `  ${command.name.padEnd(width)}  ${command.summary}\n`)
+    .join("");
 }
 
 /** The commands under their headings, in the order in which the headings first appear. */
@@ -200,7 +233,7 @@ function grouped(commands: readonly Command[]): string {
 }
 
 /** The usage part of a help text, which is also shown after a wrong command line. */
-export function usageText(path: readonly Command[]): string {
+export async function usageText(path: readonly Command[]): Promise<string> {
   const command = path.at(-1)!;
   const words = path.map((step) => step.name).join(" ");
   const own = command.flags ?? [];
@@ -208,7 +241,8 @@ export function usageText(path: readonly Command[]): string {
   const specs = [...own, ...shared.flatMap((step) => step.sharedFlags ?? [])];
   let text = "Usage:\n";
   if (command.children !== undefined) {
-    text += `  ${words} [command]\n${grouped(command.children)}`;
+    const children = await Promise.all(command.children.map((child) => loaded(child)));
+    text += `  ${words} [command]\n${grouped(children)}`;
   } else {
     const args = command.args === undefined ? "" : ` ${command.args}`;
     text += `  ${words}${args}${specs.length > 0 ? " [flags]" : ""}\n`;
@@ -221,10 +255,10 @@ export function usageText(path: readonly Command[]): string {
 }
 
 /** The text of `--help`. */
-export function helpText(path: readonly Command[]): string {
+export async function helpText(path: readonly Command[]): Promise<string> {
   const command = path.at(-1)!;
   const root = path[0]!;
-  const text = `${command.summary}\n\n${usageText(path)}`;
+  const text = `${command.summary}\n\n${await usageText(path)}`;
   if (root.hideSharedFlags !== true) return text;
   return `${text}\nUse "${root.name} options" for the options that every command takes.\n`;
 }

@@ -27,6 +27,11 @@ export function writeOut(descriptor: number, bytes: Uint8Array): void {
   }
 }
 
+/** True if standard error is a terminal that understands cursor movements. */
+export function stderrIsTerminal(): boolean {
+  return process.env["TERM"] !== "dumb" && process.getBuiltinModule("node:tty").isatty(STDERR);
+}
+
 function giveUp(descriptor: number, reason: string): never {
   if (descriptor !== STDERR) {
     writeOut(STDERR, Buffer.from(`Error: the output cannot be written: ${reason}\n`));

@@ -5,6 +5,8 @@ import type { FlagSet } from "../common/flags.ts";
 export interface Io {
   out(text: string): void;
   err(text: string): void;
+  /** True when standard error is a terminal, so that long work can show its progress. */
+  readonly isTerminal: boolean;
   /** Reads the rest of standard input. */
   readAll(): Promise<string>;
   /** Reads the next line, with its newline; null at the end of the input. */

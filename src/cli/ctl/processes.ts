@@ -1,4 +1,3 @@
-import { spawn } from "node:child_process";
 import { getSystemErrorMessage } from "node:util";
 import { fromByteString, goQuote, toByteString } from "../go/go-text.ts";
 import type { ProgramEnd } from "./io.ts";
@@ -51,10 +50,11 @@ function endOf(exitCode: number | null, signal: string | null): ProgramEnd {
 }
 
 /** See `Io.runProgram`. */
-export function runProgram(
+export async function runProgram(
   words: readonly string[],
   env: Readonly<Record<string, string>>,
 ): Promise<ProgramEnd> {
+  const { spawn } = await import("node:child_process");
   const [name = "", ...args] = words;
   const settings = Object.entries(env).map(([key, value]) => [key, fromByteString(value)]);
   return new Promise((resolve) => {

@@ -1,13 +1,17 @@
 import { readFileSync } from "node:fs";
-import { createInterface } from "node:readline";
-import { Writable } from "node:stream";
 import { ownManifest } from "../../platform/node/assets.ts";
-import { writeOut } from "../common/output.ts";
+import { stderrIsTerminal, writeOut } from "../common/output.ts";
 import { fromByteString, toByteString } from "../go/go-text.ts";
 import type { Io } from "./io.ts";
 import { newFile } from "./new-file.ts";
 import { interruption, runProgram } from "./processes.ts";
 import { runCtl } from "./run.ts";
+
+/**
+ * After a longer run, V8's optimising compiler may be at work, and `process.exit` can deadlock with
+ * it. Shorter runs save the time that loading `exitProcess` takes.
+ */
+const SHORT_RUN_MS = 250;
 
 /** Reads standard input by lines, or all of it. */
 class StandardInput {
@@ -65,6 +69,8 @@ async function promptSecret(input: StandardInput, prompt: string): Promise<strin
     const line = (await input.readLine()) ?? (await input.readAll());
     return fromByteString(line).replace(/\r?\n$/, "");
   }
+  const { createInterface } = await import("node:readline");
+  const { Writable } = await import("node:stream");
   const silent = new Writable({ write: (_chunk, _encoding, done) => done() });
   const lines = createInterface({ input: process.stdin, output: silent, terminal: true });
   // Prompt only now that echo is off.
@@ -92,6 +98,9 @@ export async function main(): Promise<never> {
   const io: Io = {
     out: (text) => writeOut(1, Buffer.from(text, "latin1")),
     err: (text) => writeOut(2, Buffer.from(text, "latin1")),
+    get isTerminal() {
+      return stderrIsTerminal();
+    },
     readAll: () => input.readAll(),
     readLine: () => input.readLine(),
     env: process.env,
@@ -103,6 +112,10 @@ export async function main(): Promise<never> {
     runProgram,
     interruption,
   };
+  const exitCode = await runCtl(rawArguments(), io, ownManifest().version);
+  if (performance.now() > SHORT_RUN_MS) {
+    (await import("../../platform/node/host.ts")).exitProcess(exitCode);
+  }
   // This also ends the process when standard input is still open.
-  process.exit(await runCtl(rawArguments(), io, ownManifest().version));
+  process.exit(exitCode);
 }

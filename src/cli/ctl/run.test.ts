@@ -2,12 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Io } from "./io.ts";
 import { renderTable } from "../common/table.ts";
+import { rootCommand } from "./command/root.ts";
 import { runCtl } from "./run.ts";
 
 /** Runs the tool without a cluster. */
 async function ctl(
   argv: readonly string[],
   stdin = "",
+  env: Io["env"] = {},
 ): Promise<{ code: number; out: string; err: string }> {
   let [out, err, rest] = ["", "", stdin];
   const io: Io = {
@@ -25,7 +27,8 @@ async function ctl(
       rest = rest.slice(end + 1);
       return Promise.resolve(line);
     },
-    env: {},
+    env,
+    isTerminal: false,
     sleep: () => Promise.resolve(),
     nowMs: () => 0,
     wallMs: () => 0,
@@ -110,7 +113,6 @@ test("wrong usage: etcdctl's words and exit codes", async () => {
       "tls: failed to find any PEM data in certificate input: " +
         "/dev/null must contain a PEM certificate",
     ],
-    [["check", "perf"], 1, "perf: not supported by skeinctl"],
     [["lease", "grant"], 128, "lease grant command needs TTL argument"],
     [["lease", "revoke"], 128, "lease revoke command needs 1 argument"],
     [["lease", "grant", "60", ...NOWHERE], 1, "failed to grant lease (context deadline exceeded)"],
@@ -181,6 +183,27 @@ test("unknown commands: a hint, exit code 1; groups alone show help", async () =
   assert.equal(noTopic.code, 0);
   assert.match(noTopic.err, /^Unknown help topic \[`nope`\]\nUsage:\n/);
   assert.equal((await ctl(["vers"])).out, "skeinctl version: 9.9.9\nAPI version: 3.7\n");
+});
+
+test("every command is listed under the name that its module gives it", async () => {
+  for (const command of rootCommand("").children!) {
+    assert.equal(((await command.load?.()) ?? command).name, command.name);
+  }
+});
+
+test("commands that etcdctl lacks do not take its abbreviations", async () => {
+  assert.match((await ctl(["snapshot", "s"])).err, /snapshot save expects/);
+  assert.match((await ctl(["snapshot", "st"])).err, /snapshot status requires/);
+});
+
+test("a flag that npm has taken is an error", async () => {
+  const env = { npm_lifecycle_event: "skeinctl", npm_config_prefix: "/usr" };
+  assert.match((await ctl(["get"], "", env)).err, /needs one argument/);
+  const { code, err } = await ctl(["get"], "", { ...env, npm_config_keys_only: "true" });
+  assert.equal(code, 128);
+  assert.match(err, /did not pass on --keys-only.*npm run skeinctl -- /);
+  const otherScript = { npm_lifecycle_event: "deploy", npm_config_keys_only: "true" };
+  assert.match((await ctl(["get"], "", otherScript)).err, /needs one argument/);
 });
 
 test("transactions: errors of their language", async () => {

@@ -1,6 +1,7 @@
 import { execute } from "../common/command-tree.ts";
 import { rootCommand } from "./command/root.ts";
 import { ToolError } from "../common/exit.ts";
+import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
 import type { Io } from "./io.ts";
 
 /**
@@ -12,7 +13,10 @@ export async function runCtl(argv: readonly string[], io: Io, version: string): 
     return await execute(rootCommand(version), argv, {
       out: (text) => io.out(text),
       usageError: (line, help) => io.err(line + help),
-      invocation: (args, flags) => ({ args, flags, io }),
+      invocation: (args, flags) => {
+        refuseFlagsTakenByNpm("skeinctl", flags, io.env);
+        return { args, flags, io };
+      },
     });
   } catch (error) {
     if (!(error instanceof ToolError)) throw error;

@@ -5,6 +5,7 @@ import { DamagedDatabaseError } from "../../storage/restore/defragment.ts";
 import { SnapshotFileError } from "../../storage/restore/snapshot-file.ts";
 import { SchemaError } from "../../storage/schema/error.ts";
 import { WalError } from "../../storage/wal/wal.ts";
+import { Exit, ToolError } from "../common/exit.ts";
 
 /** Go's texts for errors of the system. */
 const SYSTEM_TEXTS: Readonly<Record<string, string>> = {
@@ -22,10 +23,18 @@ const SYSTEM_TEXTS: Readonly<Record<string, string>> = {
 /** What to do about a snapshot that cannot be read. */
 const TAKE_ANOTHER = "Use another snapshot; `skeinutl check` lists what is wrong with this one.";
 
+/** An expected failure with its exit code. @throws `error` itself if it is a bug. */
+export function toolErrorOf(error: unknown): ToolError {
+  if (error instanceof ToolError) return error;
+  const text = failureText(error);
+  if (text === null) throw error;
+  return new ToolError(Exit.error, text);
+}
+
 /**
  * The text for an expected failure, which begins as etcd's; null for anything else, which is a bug.
  */
-export function failureText(error: unknown): string | null {
+function failureText(error: unknown): string | null {
   if (error instanceof DiskError) return diskText(error);
   if (error instanceof BoltError) {
     if (error.code === "locked") return error.message;

@@ -1,12 +1,11 @@
 import { createHash, randomBytes } from "node:crypto";
-import { isatty } from "node:tty";
 import { ownManifest } from "../../platform/node/assets.ts";
 import { exitProcess } from "../../platform/node/host.ts";
 import { NodeClock } from "../../platform/node/clock.ts";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
 import { NodeDisk } from "../../platform/node/disk.ts";
 import type { Digest } from "../../platform/crypto.ts";
-import { writeOut } from "../common/output.ts";
+import { stderrIsTerminal, writeOut } from "../common/output.ts";
 import { runUtl } from "./run.ts";
 import type { World } from "./world.ts";
 
@@ -23,7 +22,8 @@ export function realWorld(): World {
   return {
     out: (text) => writeOut(STDOUT, Buffer.from(text)),
     err: (text) => writeOut(STDERR, Buffer.from(text)),
-    isTerminal: isatty(STDERR),
+    isTerminal: stderrIsTerminal(),
+    env: process.env,
     disk: new NodeDisk(),
     clock: new NodeClock(),
     crypto: nodeCrypto,

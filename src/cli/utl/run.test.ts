@@ -34,7 +34,7 @@ class Machine {
     const { clock, disk, isTerminal } = this;
     [this.out, this.err] = ["", ""];
     const world: World = {
-      ...{ clock, disk, isTerminal, newDigest, crypto: nodeCrypto, hashSeed: 7 },
+      ...{ clock, disk, isTerminal, newDigest, crypto: nodeCrypto, hashSeed: 7, env: {} },
       out: (text) => void (this.out += text),
       err: (text) => void (this.err += text),
       sleep: (delayMs) => {
@@ -84,7 +84,6 @@ test("wrong usage: etcdutl's words and exit codes", async () => {
     [[...restore, "--wal-dir=/"], 1, 'wal-dir "/" exists'],
     [["hashkv", "/no"], 1, "stat /no: no such file or directory"],
     [["hashkv", "/snap", "--rev=9999"], 1, "mvcc: required revision is a future revision"],
-    [["migrate"], 1, "migrate: not supported by skeinutl"],
     [
       ["defrag", "--data-dir=/no"],
       1,
@@ -221,7 +220,7 @@ test("hashkv shows the progress of each of its passes", async () => {
   let nowMs = 0;
   machine.clock.monotonicMs = () => (nowMs += 200);
   const { err } = await machine.run("hashkv", "/db");
-  assert.match(err, /checking pages: \d\d %.*\r.*reading keys: \d\d %.*\r.*hashing: \d\d %/s);
+  assert.match(err, /checking pages \S+ \d\d%.*\r.*reading keys \S+ \d\d%.*\r.*hashing \S+ \d\d%/s);
 });
 
 test("defrag says what it gained; progress only on a terminal", async () => {
@@ -298,7 +297,7 @@ test("restore and defrag show the progress of each of their passes", async () =>
   let nowMs = 0;
   machine.clock.monotonicMs = () => (nowMs += 200);
   const restored = await machine.run("snapshot", "restore", "/snap", "--data-dir=/data");
-  assert.match(restored.err, /copying: \d\d %.*checking: \d\d %/s);
+  assert.match(restored.err, /copying \S+ \d\d%.*checking \S+ \d\d%/s);
   const { err } = await machine.run("defrag", "--data-dir=/data");
-  assert.match(err, /checking pages: \d\d %.*copying: \d\d %.*checking the copy: \d\d %/s);
+  assert.match(err, /checking pages \S+ \d\d%.*copying \S+ \d\d%.*checking the copy \S+ \d\d%/s);
 });

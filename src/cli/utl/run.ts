@@ -1,7 +1,7 @@
-import { ToolError, Exit } from "../common/exit.ts";
 import { execute } from "../common/command-tree.ts";
+import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
 import { fromByteString, toByteString } from "../go/go-text.ts";
-import { failureText } from "./failure.ts";
+import { toolErrorOf } from "./failure.ts";
 import { rootCommand } from "./command/root.ts";
 import type { World } from "./world.ts";
 
@@ -16,12 +16,14 @@ export async function runUtl(
       out: (text) => world.out(fromByteString(text)),
       // etcdutl repeats the error after the help.
       usageError: (line, help) => world.err(fromByteString(line + help + line)),
-      invocation: (args, flags) => ({ args: args.map(fromByteString), flags, world }),
+      invocation: (args, flags) => {
+        refuseFlagsTakenByNpm("skeinutl", flags, world.env);
+        return { args: args.map(fromByteString), flags, world };
+      },
     });
   } catch (error) {
-    const text = error instanceof ToolError ? error.message : failureText(error);
-    if (text === null) throw error;
-    world.err(`Error: ${text}\n`);
-    return error instanceof ToolError ? error.exitCode : Exit.error;
+    const { exitCode, message } = toolErrorOf(error);
+    world.err(`Error: ${message}\n`);
+    return exitCode;
   }
 }

@@ -1,5 +1,6 @@
 import type { CommandNode } from "../common/command-tree.ts";
-import type { FlagSet } from "../common/flags.ts";
+import type { FlagSet, FlagSpec } from "../common/flags.ts";
+import { Progress } from "../common/progress.ts";
 import { fromByteString } from "../go/go-text.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Crypto } from "../../platform/crypto.ts";
@@ -12,6 +13,7 @@ export interface World {
   err(text: string): void;
   /** True when standard error is a terminal, so that long work can show its progress. */
   readonly isTerminal: boolean;
+  readonly env: Readonly<Record<string, string | undefined>>;
   readonly disk: Disk;
   readonly clock: Clock;
   readonly crypto: Crypto;
@@ -33,6 +35,19 @@ export interface Invocation {
 
 /** A command or command group of skeinutl. */
 export type Command = CommandNode<Invocation>;
+
+/** The flag `--timeout`, which every command takes. */
+export const TIMEOUT_FLAG: FlagSpec = {
+  name: "timeout",
+  type: "duration",
+  fallback: "10s",
+  usage: "how long to wait for the lock of the database file (0: for ever)",
+};
+
+/** A progress bar on the tool's standard error. */
+export function newProgress(world: World): Progress {
+  return new Progress({ ...world, nowMs: () => world.clock.monotonicMs() });
+}
 
 /** The value of a string flag, decoded from its byte string. */
 export function textFlag(flags: FlagSet, name: string): string {

@@ -25,6 +25,7 @@ function ioOf({ stdin = "", env = {} }: Step, out: Buffer[], err: Buffer[]): Io 
     readAll: async () => take(rest.length),
     readLine: async () => (rest === "" ? null : take(rest.indexOf("\n") + 1 || rest.length)),
     env,
+    isTerminal: false,
     sleep: (delayMs) => new Promise((resolve) => setTimeout(resolve, delayMs)),
     nowMs: () => performance.now(),
     wallMs: () => Date.now(),

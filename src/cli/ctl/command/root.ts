@@ -1,78 +1,39 @@
-import { helpText, pathOf, unsupported, usageText } from "../../common/command-tree.ts";
-import type { Command } from "../io.ts";
+import { builtinCommands } from "../../common/builtin-commands.ts";
+import { extension, lazy } from "../../common/command-tree.ts";
 import { flagTable } from "../../common/flag-help.ts";
-import { AUTH } from "../auth/auth.ts";
-import { ROLE } from "../auth/role.ts";
-import { USER } from "../auth/user.ts";
-import { ELECT } from "../concurrency/elect.ts";
-import { LOCK } from "../concurrency/lock.ts";
-import { completion } from "../completion/completion.ts";
-import { LEASE } from "../lease/lease.ts";
-import { DEFRAG } from "../maintenance/defrag.ts";
-import { DOWNGRADE } from "../maintenance/downgrade.ts";
-import { MIGRATE } from "../maintenance/migrate.ts";
-import { MOVE_LEADER } from "../maintenance/move-leader.ts";
-import { SNAPSHOT } from "../maintenance/snapshot.ts";
-import { MAKE_MIRROR } from "../mirror/make-mirror.ts";
-import { WATCH } from "../watch/watch.ts";
-import { ALARM } from "./alarm.ts";
-import { COMPACTION } from "./compaction.ts";
-import { DEL } from "./del.ts";
-import { ENDPOINT } from "./endpoint.ts";
-import { GET } from "./get.ts";
+import type { Command, Invocation } from "../io.ts";
 import { GLOBAL_FLAGS } from "./global-flags.ts";
-import { MEMBER } from "./member.ts";
-import { PUT } from "./put.ts";
-import { TXN } from "./txn.ts";
-import { FEATURE } from "../maintenance/feature.ts";
 
 const UTILITY = "Utility commands";
 
-/** The version of etcd's API that the tool uses. */
-const API_VERSION = "3.7";
-
-function unsupportedGroup(
-  name: string,
-  summary: string,
-  how: { readonly group: string; readonly children: readonly string[] },
-): Command {
-  return {
-    name,
-    summary: `${summary} (not supported)`,
-    group: how.group,
-    children: how.children.map((child) => unsupported("skeinctl", child, `${name} ${child}`)),
-  };
-}
-
-function versionCommand(version: string): Command {
-  return {
-    name: "version",
-    summary: "Shows the version of skeinctl",
-    group: UTILITY,
-    run: ({ io }) => {
-      io.out(`skeinctl version: ${version}\nAPI version: ${API_VERSION}\n`);
-      return Promise.resolve(0);
-    },
-  };
-}
-
-/** The command `help`. For an unknown command it does not fail, as with etcdctl. */
-function helpCommand(root: () => Command): Command {
-  return {
-    name: "help",
-    args: "[command]",
-    summary: "Shows what a command does and takes",
-    group: UTILITY,
-    run: ({ args, io }) => {
-      const path = pathOf(root(), args);
-      if (path === null) {
-        const words = args.map((word) => `\`${word}\``).join(" ");
-        io.err(`Unknown help topic [${words}]\n${usageText([root()])}`);
-      } else io.out(helpText(path));
-      return Promise.resolve(0);
-    },
-  };
-}
+/**
+ * The commands, in the order of the help text. Only the one that runs is loaded, so a new command
+ * adds nothing to the start time of the others. Use `extension` for one that etcdctl lacks.
+ */
+const COMMANDS: readonly Command[] = [
+  lazy("compaction", async () => (await import("./compaction.ts")).COMPACTION),
+  lazy("del", async () => (await import("./del.ts")).DEL),
+  lazy("get", async () => (await import("./get.ts")).GET),
+  lazy("put", async () => (await import("./put.ts")).PUT),
+  lazy("txn", async () => (await import("./txn.ts")).TXN),
+  lazy("watch", async () => (await import("../watch/watch.ts")).WATCH),
+  lazy("alarm", async () => (await import("./alarm.ts")).ALARM),
+  lazy("defrag", async () => (await import("../maintenance/defrag.ts")).DEFRAG),
+  lazy("downgrade", async () => (await import("../maintenance/downgrade.ts")).DOWNGRADE),
+  lazy("endpoint", async () => (await import("./endpoint.ts")).ENDPOINT),
+  extension("feature", async () => (await import("../maintenance/feature.ts")).FEATURE),
+  lazy("member", async () => (await import("./member.ts")).MEMBER),
+  extension("migrate", async () => (await import("../maintenance/migrate.ts")).MIGRATE),
+  lazy("move-leader", async () => (await import("../maintenance/move-leader.ts")).MOVE_LEADER),
+  lazy("snapshot", async () => (await import("../maintenance/snapshot.ts")).SNAPSHOT),
+  lazy("elect", async () => (await import("../concurrency/elect.ts")).ELECT),
+  lazy("lease", async () => (await import("../lease/lease.ts")).LEASE),
+  lazy("lock", async () => (await import("../concurrency/lock.ts")).LOCK),
+  lazy("auth", async () => (await import("../auth/auth.ts")).AUTH),
+  lazy("role", async () => (await import("../auth/role.ts")).ROLE),
+  lazy("user", async () => (await import("../auth/user.ts")).USER),
+  lazy("make-mirror", async () => (await import("../mirror/make-mirror.ts")).MAKE_MIRROR),
+];
 
 const OPTIONS: Command = {
   name: "options",
@@ -84,45 +45,20 @@ const OPTIONS: Command = {
   },
 };
 
-/** The tree of all commands, with those of etcdctl that are still missing. */
+/** The tree of all commands. */
 export function rootCommand(version: string): Command {
+  const builtins = builtinCommands<Invocation>({
+    root: () => root,
+    version,
+    group: UTILITY,
+    streams: ({ io }) => io,
+  });
   const root: Command = {
     name: "skeinctl",
     summary: "Talks to a Skein or etcd cluster from the command line",
     sharedFlags: GLOBAL_FLAGS,
     hideSharedFlags: true,
-    children: [
-      COMPACTION,
-      DEL,
-      GET,
-      PUT,
-      TXN,
-      WATCH,
-      ALARM,
-      DEFRAG,
-      DOWNGRADE,
-      ENDPOINT,
-      FEATURE,
-      MEMBER,
-      MIGRATE,
-      MOVE_LEADER,
-      SNAPSHOT,
-      ELECT,
-      LEASE,
-      LOCK,
-      AUTH,
-      ROLE,
-      USER,
-      unsupportedGroup("check", "Measures a cluster", {
-        group: UTILITY,
-        children: ["datascale", "perf"],
-      }),
-      completion(() => root),
-      helpCommand(() => root),
-      MAKE_MIRROR,
-      OPTIONS,
-      versionCommand(version),
-    ],
+    children: [...COMMANDS, OPTIONS, ...builtins],
   };
   return root;
 }

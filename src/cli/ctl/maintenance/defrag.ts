@@ -3,10 +3,13 @@ import type { Command, Invocation } from "../io.ts";
 import { CLUSTER_FLAG, endpointsOf } from "../command/endpoint.ts";
 import { errorText, withSession } from "../command/session.ts";
 import { Exit } from "../../common/exit.ts";
+import { Progress } from "../../common/progress.ts";
 
 /** Defragments the endpoints in sequence, because an etcd member blocks requests meanwhile. */
-function runDefrag(invocation: Invocation): Promise<number> {
-  const { io } = invocation;
+async function runDefrag(invocation: Invocation): Promise<number> {
+  const { io, flags } = invocation;
+  if (flags.text("data-dir") !== "")
+    return (await import("./offline.ts")).defragOffline(invocation);
   return withSession(invocation, async (session) => {
     const { timeoutMs } = session;
     let exit: Exit = Exit.ok;
@@ -15,7 +18,8 @@ function runDefrag(invocation: Invocation): Promise<number> {
       const startMs = io.nowMs();
       const took = (): string => goDuration(io.nowMs() - startMs);
       try {
-        await client.maintenance.defragment({ timeoutMs });
+        const work = client.maintenance.defragment({ timeoutMs });
+        await new Progress(io).during(`defragmenting ${endpoint}`, work);
         io.out(`Finished defragmenting etcd member[${endpoint}]. took ${took()}\n`);
       } catch (error) {
         const member = `Failed to defragment etcd member[${endpoint}]`;
@@ -33,6 +37,14 @@ export const DEFRAG: Command = {
   name: "defrag",
   summary: "Gives free space of members' databases back to the file system",
   group: "Cluster maintenance commands",
-  flags: [CLUSTER_FLAG],
+  flags: [
+    CLUSTER_FLAG,
+    {
+      name: "data-dir",
+      type: "string",
+      fallback: "",
+      usage: "defragment this directory of a stopped member, as skeinutl does",
+    },
+  ],
   run: runDefrag,
 };

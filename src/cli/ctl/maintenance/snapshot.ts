@@ -3,6 +3,8 @@ import { humanBytes } from "../../../base/units.ts";
 import { fromByteString, goDuration, toByteString } from "../../go/go-text.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Session } from "../command/session.ts";
+import { extension } from "../../common/command-tree.ts";
+import { Progress } from "../../common/progress.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import type { Command, Invocation, Io, NewFile } from "../io.ts";
 import { log } from "../log.ts";
@@ -12,8 +14,6 @@ const EXIT_NOT_SAVED = 5;
 /** A snapshot consists of whole pages and a digest of 32 bytes. */
 const SNAPSHOT_UNIT_BYTES = 512;
 const DIGEST_BYTES = 32;
-/** How often a long download reports its progress, ms. */
-const PROGRESS_MS = 5000;
 
 /** What was downloaded. */
 interface Received {
@@ -28,15 +28,16 @@ async function receive(
   options: { readonly timeoutMs?: number },
 ): Promise<Received> {
   let [bytes, version] = [0, ""];
-  let loggedMs = io.nowMs();
-  for await (const piece of client.maintenance.snapshot(options)) {
-    file.write(piece.blob);
-    bytes += piece.blob.length;
-    version = piece.version;
-    if (io.nowMs() - loggedMs < PROGRESS_MS) continue;
-    loggedMs = io.nowMs();
-    const total = humanBytes(bytes + piece.remainingBytes);
-    log(io, "info", "fetching snapshot", { fetched: humanBytes(bytes), total });
+  const progress = new Progress(io);
+  try {
+    for await (const piece of client.maintenance.snapshot(options)) {
+      file.write(piece.blob);
+      bytes += piece.blob.length;
+      version = piece.version;
+      progress.show("saving snapshot", bytes, bytes + piece.remainingBytes);
+    }
+  } finally {
+    progress.end();
   }
   return { bytes, version };
 }
@@ -110,7 +111,7 @@ function runSave(invocation: Invocation): Promise<number> {
   });
 }
 
-/** The command `snapshot save`. */
+/** The `snapshot` commands. */
 export const SNAPSHOT: Command = {
   name: "snapshot",
   summary: "Commands about snapshots",
@@ -122,5 +123,7 @@ export const SNAPSHOT: Command = {
       summary: "Saves a member's database to a file",
       run: runSave,
     },
+    extension("restore", async () => (await import("./offline.ts")).SNAPSHOT_RESTORE),
+    extension("status", async () => (await import("./offline.ts")).SNAPSHOT_STATUS),
   ],
 };

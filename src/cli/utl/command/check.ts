@@ -2,10 +2,9 @@ import { readCompactionMarks } from "../../../state/mvcc/store/compaction.ts";
 import type { BackendReader } from "../../../storage/backend/backend.ts";
 import { checkSnapshot, type CheckStage } from "../../../storage/restore/snapshot-check.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import { type Command, type Invocation, textFlag } from "../world.ts";
+import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
 import { openLocked } from "../open-database.ts";
 import { formatOf, reportText } from "../print/print.ts";
-import { Progress } from "../progress.ts";
 
 /** How the progress of each stage is shown. */
 const STAGE_TEXTS: Readonly<Record<CheckStage, string>> = {
@@ -18,7 +17,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const path = args[0]!;
   const format = formatOf(textFlag(flags, "write-out"));
   const file = await openLocked(world, { path, timeoutMs: flags.durationMs("timeout") });
-  const progress = new Progress(world);
+  const progress = newProgress(world);
   const { disk, newDigest } = world;
   try {
     const onProgress = (stage: CheckStage, done: number, total: number): void =>

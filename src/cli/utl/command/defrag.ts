@@ -1,11 +1,10 @@
 import { type DefragmentationStage, defragment } from "../../../storage/restore/defragment.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { humanBytes } from "../../../base/units.ts";
-import { type Command, type Invocation, textFlag } from "../world.ts";
-import { failureText } from "../failure.ts";
+import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
+import { toolErrorOf } from "../failure.ts";
 import { logInfo } from "../log.ts";
 import { openLocked } from "../open-database.ts";
-import { Progress } from "../progress.ts";
 import type { World } from "../world.ts";
 
 /** How the progress of each stage is shown. */
@@ -19,7 +18,7 @@ async function defragDirectory(world: World, dataDir: string, timeoutMs: number)
   const path = `${dataDir.replace(/\/+$/, "")}/member/snap/db`;
   const { disk } = world;
   const file = await openLocked(world, { path, timeoutMs, write: true });
-  const progress = new Progress(world);
+  const progress = newProgress(world);
   try {
     const { bytesBefore, bytesAfter } = defragment({
       disk,
@@ -46,8 +45,7 @@ async function run({ flags, world }: Invocation): Promise<number> {
     await defragDirectory(world, dataDir, flags.durationMs("timeout"));
     return Exit.ok;
   } catch (error) {
-    const text = error instanceof ToolError ? error.message : failureText(error);
-    if (text === null) throw error;
+    const text = toolErrorOf(error).message;
     throw new ToolError(Exit.error, `Failed to defragment etcd data[${dataDir}] (${text})`);
   }
 }

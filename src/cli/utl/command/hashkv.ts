@@ -6,10 +6,9 @@ import { CountedPages } from "../../../storage/restore/counted-pages.ts";
 import { SnapshotFileError } from "../../../storage/restore/snapshot-file.ts";
 import { ReadOnlyBackend } from "../../../storage/restore/read-only-backend.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import { type Command, type Invocation, textFlag } from "../world.ts";
+import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
 import { openLocked } from "../open-database.ts";
 import { formatOf, hashText, type KvHash } from "../print/print.ts";
-import { Progress } from "../progress.ts";
 import type { World } from "../world.ts";
 
 /** Changes that are hashed before the clock is read again. */
@@ -42,7 +41,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const path = args[0]!;
   const format = formatOf(textFlag(flags, "write-out"));
   const file = await openLocked(world, { path, timeoutMs: flags.durationMs("timeout") });
-  const progress = new Progress(world);
+  const progress = newProgress(world);
   try {
     const { disk, hashSeed } = world;
     let stage = "checking pages";

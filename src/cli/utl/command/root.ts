@@ -1,22 +1,10 @@
+import { builtinCommands } from "../../common/builtin-commands.ts";
+import { extension, lazy } from "../../common/command-tree.ts";
 import type { FlagSpec } from "../../common/flags.ts";
-import { unsupported } from "../../common/command-tree.ts";
-import type { Command } from "../world.ts";
-import { CHECK } from "./check.ts";
-import { DEFRAG } from "./defrag.ts";
-import { HASHKV } from "./hashkv.ts";
-import { RESTORE } from "./snapshot-restore.ts";
-import { STATUS } from "./snapshot-status.ts";
-
-/** The version of etcd whose files the tool supports. */
-const API_VERSION = "3.7";
+import { type Command, type Invocation, TIMEOUT_FLAG } from "../world.ts";
 
 const GLOBAL_FLAGS: readonly FlagSpec[] = [
-  {
-    name: "timeout",
-    type: "duration",
-    fallback: "10s",
-    usage: "how long to wait for the lock of the database file (0: for ever)",
-  },
+  TIMEOUT_FLAG,
   {
     name: "write-out",
     short: "w",
@@ -26,35 +14,33 @@ const GLOBAL_FLAGS: readonly FlagSpec[] = [
   },
 ];
 
-function versionCommand(version: string): Command {
-  return {
-    name: "version",
-    summary: "Shows the version of skeinutl",
-    run: ({ world }) => {
-      world.out(`skeinutl version: ${version}\nAPI version: ${API_VERSION}\n`);
-      return Promise.resolve(0);
-    },
-  };
-}
+/** The commands. Only the one that runs is loaded. Use `extension` for one that etcdutl lacks. */
+const COMMANDS: readonly Command[] = [
+  extension("check", async () => (await import("./check.ts")).CHECK),
+  lazy("defrag", async () => (await import("./defrag.ts")).DEFRAG),
+  lazy("hashkv", async () => (await import("./hashkv.ts")).HASHKV),
+  {
+    name: "snapshot",
+    summary: "Commands about snapshot files",
+    children: [
+      lazy("restore", async () => (await import("./snapshot-restore.ts")).RESTORE),
+      lazy("status", async () => (await import("./snapshot-status.ts")).STATUS),
+    ],
+  },
+];
 
-/** The tree of all commands, with those of etcdutl that are missing. */
+/** The tree of all commands. */
 export function rootCommand(version: string): Command {
-  return {
+  const builtins = builtinCommands<Invocation>({
+    root: () => root,
+    version,
+    streams: ({ world }) => world,
+  });
+  const root: Command = {
     name: "skeinutl",
     summary: "Works on data directories and snapshot files of Skein and etcd, offline",
     sharedFlags: GLOBAL_FLAGS,
-    children: [
-      CHECK,
-      unsupported("skeinutl", "completion", "Writes a completion script for a shell"),
-      DEFRAG,
-      HASHKV,
-      unsupported("skeinutl", "migrate", "Changes the storage version of a data directory"),
-      {
-        name: "snapshot",
-        summary: "Commands about snapshot files",
-        children: [RESTORE, STATUS],
-      },
-      versionCommand(version),
-    ],
+    children: [...COMMANDS, ...builtins],
   };
+  return root;
 }

@@ -2,12 +2,11 @@ import { DiskError } from "../../../platform/disk.ts";
 import { removeRestored, restore, type Restore } from "../../../storage/restore/restore.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import { type Command, type Invocation, textFlag } from "../world.ts";
+import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
 import { clusterOf } from "../initial-cluster.ts";
 import { logInfo } from "../log.ts";
 import { quoted } from "../print/print.ts";
 import { warnOfChecksums } from "../open-database.ts";
-import { Progress } from "../progress.ts";
 import type { World } from "../world.ts";
 import type { ClusterSettings } from "../../../proto/gen/skeinpb.ts";
 import { fromByteString, goQuote } from "../../go/go-text.ts";
@@ -108,7 +107,7 @@ function restoreOf({ args, flags, world }: Invocation): Restore {
   const dataDir = withoutSlash(textFlag(flags, "data-dir") || `${name}.etcd`);
   const walDir = withoutSlash(textFlag(flags, "wal-dir") || `${dataDir}/member/wal`);
   refuseExisting(world, dataDir, walDir);
-  const progress = new Progress(world);
+  const progress = newProgress(world);
   const { disk, clock, newDigest } = world;
   return {
     disk,

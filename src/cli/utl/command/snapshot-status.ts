@@ -6,15 +6,14 @@ import {
   type SnapshotStatus,
 } from "../../../storage/restore/snapshot-status.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
-import { type Command, type Invocation, textFlag } from "../world.ts";
+import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
 import { openLocked } from "../open-database.ts";
 import { formatOf, statusText } from "../print/print.ts";
-import { Progress } from "../progress.ts";
 import type { World } from "../world.ts";
 
 /** Reads the status. @throws SnapshotFileError with etcd's text when pages are damaged. */
 function statusOf(world: World, file: number, path: string): SnapshotStatus {
-  const progress = new Progress(world);
+  const progress = newProgress(world);
   const pagesOf = (what: string): CountedPages =>
     new CountedPages(world.disk, file, path, (done, total) => progress.show(what, done, total));
   try {

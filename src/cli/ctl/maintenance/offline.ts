@@ -1,0 +1,51 @@
+// The commands that etcdctl had until 3.5 and that work on files. They run skeinutl's code.
+import { ToolError } from "../../common/exit.ts";
+import { FlagSet } from "../../common/flags.ts";
+import { fromByteString, toByteString } from "../../go/go-text.ts";
+import { DEFRAG } from "../../utl/command/defrag.ts";
+import { RESTORE } from "../../utl/command/snapshot-restore.ts";
+import { STATUS } from "../../utl/command/snapshot-status.ts";
+import { toolErrorOf } from "../../utl/failure.ts";
+import { realWorld } from "../../utl/program.ts";
+import { type Command as UtlCommand, TIMEOUT_FLAG } from "../../utl/world.ts";
+import { applyEnvironment } from "../command/environment.ts";
+import type { Command, Invocation } from "../io.ts";
+
+async function runOffline(command: UtlCommand, { args, flags, io }: Invocation): Promise<number> {
+  applyEnvironment(flags, io);
+  const utlFlags = new FlagSet([...flags.specs, TIMEOUT_FLAG]);
+  for (const { name } of flags.specs) {
+    if (flags.changed(name)) utlFlags.set(name, flags.shown(name));
+  }
+  const world = {
+    ...realWorld(),
+    out: (text: string) => io.out(toByteString(text)),
+    err: (text: string) => io.err(toByteString(text)),
+    isTerminal: io.isTerminal,
+  };
+  try {
+    return await command.run!({ args: args.map(fromByteString), flags: utlFlags, world });
+  } catch (error) {
+    const { exitCode, message } = toolErrorOf(error);
+    throw new ToolError(exitCode, toByteString(message));
+  }
+}
+
+function adapted(command: UtlCommand): Command {
+  const { children: _children, load: _load, ...description } = command;
+  return {
+    ...description,
+    summary: `${command.summary}, as skeinutl does`,
+    run: (invocation) => runOffline(command, invocation),
+  };
+}
+
+/** The command `snapshot restore`. */
+export const SNAPSHOT_RESTORE = adapted(RESTORE);
+/** The command `snapshot status`. */
+export const SNAPSHOT_STATUS = adapted(STATUS);
+
+/** Runs `defrag --data-dir`. */
+export function defragOffline(invocation: Invocation): Promise<number> {
+  return runOffline(DEFRAG, invocation);
+}
