@@ -1,13 +1,7 @@
-// The public API of the package `skein`.
-
-// For users: one member inside this process.
-export { startMember } from "./member/start.ts";
-export type { StartOptions } from "./member/start.ts";
-export type { Member, MemberStatus } from "./member/member.ts";
-export type { MemberConfig } from "./replica/config.ts";
-export type { TlsConfig } from "./platform/tls.ts";
-export { httpUrl, memberConfig } from "./replica/config.ts";
+/** A member inside your process: `import { startMember } from "skein"`. See docs/embedding.md. */
+export { startMember } from "./embed/embedded-member.ts";
+export type { EmbeddedMember } from "./embed/embedded-member.ts";
+export type { FlagValue, LogEntry, MemberOptions } from "./embed/options.ts";
+export type { LocalClientOptions } from "./member/local-client.ts";
+export type { MemberStatus } from "./member/member.ts";
 export { StartError } from "./replica/start-error.ts";
-
-// For builders: the seams, to run a member in a world of your own.
-export type { Platform } from "./platform/platform.ts";

@@ -36,7 +36,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   // The peer API is not in the method table: its routes call the transport and services directly.
   "edge/peer": { values: [...BELOW_SERVICE, "service"] },
   replica: { values: [...BELOW_SERVICE, "service"] },
-  member: { values: [...BELOW_MEMBER, "platform/node"] },
+  member: { values: [...BELOW_MEMBER, "platform/node", "client"] },
   sim: { values: EVERYTHING },
   client: { values: ["base", "proto", "wire"] },
   tools: { values: BELOW_TOOLS },
@@ -58,11 +58,17 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
     ],
   },
   "cli/bench": { values: ["client", "base", "platform", "platform/node"] },
-  "index.ts": { values: [...EVERYTHING, "platform/node"] },
+  // It uses the server's flag parser, and the simulator's disk and network.
+  embed: { values: [...EVERYTHING, "platform/node", "client", "cli/server", "sim/world"] },
+  "index.ts": { values: [...EVERYTHING, "embed"] },
 };
 
 /** Folders and files where Node's own modules and the names of the outside world may be used. */
-const NODE_HOMES = [/^src\/platform\/node\//, /^src\/(cli|tools)\//, /^src\/client\/tls\.ts$/];
+const NODE_HOMES = [
+  /^src\/platform\/node\//,
+  /^src\/(cli|embed|tools)\//,
+  /^src\/client\/tls\.ts$/,
+];
 /** The socket adapters, files named `node-…`: of Node's modules only these. */
 const SOCKET_HOMES = [/^src\/(client|edge)\/([\w-]+\/)*node-[\w-]+\.ts$/];
 const SOCKET_MODULES = ["node:net", "node:tls"];
@@ -166,6 +172,7 @@ function findCycles(project: Project): readonly Finding[] {
 const ENTRIES = [
   /^src\/index\.ts$/,
   /^src\/client\/index\.ts$/,
+  /^src\/embed\/testing\.ts$/,
   /^src\/cli\/\w+\/(\w+-)?main\.ts$/,
 ];
 

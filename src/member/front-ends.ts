@@ -6,7 +6,12 @@ import { grpcLimits } from "../edge/grpc/limits.ts";
 import type { HealthSource, ReadKind } from "../edge/http/health-source.ts";
 import { Health } from "../edge/http/health.ts";
 import { Http1Server } from "../edge/http/http1-server.ts";
-import { type GatewayRoute, HttpRoutes, type HttpRoutesOptions } from "../edge/http/routes.ts";
+import {
+  type GatewayRoute,
+  type HttpMount,
+  HttpRoutes,
+  type HttpRoutesOptions,
+} from "../edge/http/routes.ts";
 import type { Takeover } from "../edge/sniffer.ts";
 import type { HttpHandler } from "../platform/http.ts";
 import { NodeGzip } from "../platform/node/gzip.ts";
@@ -35,6 +40,7 @@ export class FrontEnds {
   readonly #platform: ProcessPlatform;
   readonly #grpc: GrpcServer;
   readonly #http: Http1Server;
+  readonly #mounts: HttpMount[];
   #gateway: gatewayModule.Gateway | undefined;
   #profiler: Profiler | undefined;
 
@@ -43,8 +49,10 @@ export class FrontEnds {
     platform: ProcessPlatform,
     dispatcher: Dispatcher,
     host: ReplicaHost,
+    mounts: readonly HttpMount[],
   ) {
     this.#platform = platform;
+    this.#mounts = [...mounts];
     const { clock, metrics } = platform;
     const gateway: GatewayRoute = {
       isAuthEnabled: () => host.isOpen && host.replica.authStore.isEnabled,
@@ -53,7 +61,7 @@ export class FrontEnds {
     };
     const handlers = httpHandlers(config, platform, host, {
       gateway: config.enableGrpcGateway ? gateway : undefined,
-      profiles: () => this.#profiler?.handle,
+      mounts: this.#mounts,
       debugVars: () => ({ ...processVars(), "raft.status": raftStatus(host) }),
     });
     const isSplit = config.listenClientHttpUrls.length > 0;
@@ -73,6 +81,7 @@ export class FrontEnds {
     const module = await import("../platform/node/diagnostics/profiler.ts");
     this.#profiler = new module.Profiler();
     await this.#profiler.start();
+    this.#mounts.push({ path: "/debug/pprof", handle: this.#profiler.handle });
     this.#platform.logger.log("info", "pprof is enabled", { path: "/debug/pprof" });
   }
 
@@ -160,7 +169,7 @@ function httpHandlers(
   config: MemberConfig,
   { metrics, scheduler }: ProcessPlatform,
   host: ReplicaHost,
-  clientRoutes: Pick<HttpRoutesOptions, "gateway" | "profiles" | "debugVars">,
+  clientRoutes: Pick<HttpRoutesOptions, "gateway" | "mounts" | "debugVars">,
 ): Record<"client" | "metrics", HttpHandler> {
   const gzip = new NodeGzip();
   const source = healthSource(host);

@@ -1,7 +1,10 @@
 // The composition root: builds the parts of a process, and starts and stops them in order.
 
 import { Transport } from "../consensus/transport/transport.ts";
+import type { HttpMount } from "../edge/http/routes.ts";
 import { PeerPort } from "../edge/peer/peer-port.ts";
+import { socketPair } from "../platform/memory-socket.ts";
+import type { ByteSocket } from "../platform/network.ts";
 import type { Platform } from "../platform/platform.ts";
 import { type ProcessPlatform, withResources } from "../platform/sched/resources.ts";
 import { fetchCluster, firstCluster } from "../replica/bootstrap/first-cluster.ts";
@@ -10,6 +13,7 @@ import { publish } from "../replica/bootstrap/publish.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import { checkBeforeServing } from "../replica/corruption/initial-check.ts";
 import { faultFields } from "../replica/disk-fault.ts";
+import { guardedPlatform } from "../replica/guarded-platform.ts";
 import type { ReplicaTuning } from "../replica/replica.ts";
 import {
   learnersError,
@@ -20,7 +24,6 @@ import {
 import { prepareDirectories } from "../replica/storage/directories.ts";
 import { Dispatcher } from "../rpc/dispatcher.ts";
 import { FrontEnds } from "./front-ends.ts";
-import { guardedPlatform } from "./guarded-platform.ts";
 import { installInterceptors } from "./interceptors.ts";
 import { Listeners, logClientListeners } from "./listeners.ts";
 import { ReplicaHost } from "./replica-host.ts";
@@ -53,6 +56,11 @@ export interface Member {
   status(): MemberStatus;
   /** Bytes that gRPC calls in flight hold of the memory budget. */
   callBytes(): number;
+  /**
+   * Opens a connection to the client port in memory, for `localClient`. It has no TLS identity and
+   * no more rights than any other connection.
+   */
+  connect(): ByteSocket;
   /** Ends calls in flight, makes everything durable and closes. Idempotent. */
   close(): Promise<void>;
   /** Resolves when the member is closed; with the reason if it stopped by a fatal fault. */
@@ -63,6 +71,8 @@ export interface Member {
 export interface StartTuning extends ReplicaTuning {
   /** Aborts the start. Has no effect once the member serves. */
   readonly signal?: AbortSignal | undefined;
+  /** More HTTP routes for the client listeners. They get requests as soon as those are bound. */
+  readonly mounts?: readonly HttpMount[];
 }
 
 /**
@@ -111,7 +121,7 @@ class RunningMember implements Member {
   #fatal: Error | null = null;
 
   /** Builds the parts. Touches neither disk nor network. */
-  constructor(config: MemberConfig, world: Platform, tuning: ReplicaTuning) {
+  constructor(config: MemberConfig, world: Platform, { mounts = [], ...tuning }: StartTuning) {
     const onFatal = (error: Error): void => this.#fail(error);
     this.#tls = new MemberTls(config, world);
     // The guard goes below the scheduler, so that it also catches disk faults in scheduled tasks.
@@ -132,7 +142,7 @@ class RunningMember implements Member {
       // Deferred, because the entry is still being applied.
       onClusterChange: () => platform.clock.defer(() => this.#leaveIfRemoved()),
     });
-    this.#frontEnds = new FrontEnds(config, platform, dispatcher, this.#host);
+    this.#frontEnds = new FrontEnds(config, platform, dispatcher, this.#host, mounts);
     this.#clientListeners = new Listeners(
       platform.clientNetwork ?? platform.network,
       config.socketReusePort,
@@ -208,6 +218,13 @@ class RunningMember implements Member {
 
   callBytes(): number {
     return this.#frontEnds.callBytes;
+  }
+
+  connect(): ByteSocket {
+    const [client, server] = socketPair(this.#platform.clock, "in-process");
+    if (this.#closing === null) this.#frontEnds.clientPort.accept(server);
+    else server.destroy();
+    return client;
   }
 
   status(): MemberStatus {
@@ -286,6 +303,10 @@ class RunningMember implements Member {
   /** Publishes the member's attributes. Starts over if a Raft snapshot replaces the replica. */
   async #publish(): Promise<void> {
     const host = this.#host;
+    const urls = this.#config.advertiseClientUrls;
+    // No client can connect to port 0, so the ports that the system chose are advertised instead.
+    const isChosen = urls.some(({ address }) => address.kind === "tcp" && address.port === 0);
+    const clientUrls = isChosen ? this.clientUrls : urls.map(({ text }) => text);
     for (;;) {
       await this.#waits.until(() => host.isOpen && host.replica.isReady);
       const { replica } = host;
@@ -293,7 +314,7 @@ class RunningMember implements Member {
         await this.#waits.until(() => replica.isInstallingSnapshot || condition());
         return !replica.isInstallingSnapshot;
       };
-      await publish(replica, this.#config, { clock: this.#platform.clock, until });
+      await publish(replica, this.#config, clientUrls, { clock: this.#platform.clock, until });
       if (!replica.isInstallingSnapshot) return;
     }
   }

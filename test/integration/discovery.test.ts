@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { memberConfig, startMember } from "../../src/index.ts";
-import { httpUrl } from "../../src/replica/config.ts";
+import { httpUrl, memberConfig } from "../../src/replica/config.ts";
+import { startMember } from "../../src/member/member.ts";
 import { nodePlatform } from "../../src/platform/node/platform.ts";
 import { NodeResolver } from "../../src/platform/node/resolver.ts";
 import { SILENT } from "../sim/sim-member.ts";
@@ -29,7 +29,7 @@ test("members that DNS names begin one cluster", async () => {
           listenClientUrls: [httpUrl("127.0.0.1", 0)],
         });
         const resolver = new NodeResolver([dns.address]);
-        return startMember(config, { platform: { ...platforms[at]!, resolver } });
+        return startMember(config, { ...platforms[at]!, resolver });
       });
       const members = await Promise.all(starting);
       const clusters = new Set(members.map((member) => member.status().clusterId));

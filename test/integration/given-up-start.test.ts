@@ -5,7 +5,7 @@ import { existsSync } from "node:fs";
 import net from "node:net";
 import path from "node:path";
 import { test } from "node:test";
-import { startMember } from "../../src/index.ts";
+import { runMember } from "../../src/embed/run-member.ts";
 import { httpUrl, type MemberConfig, memberConfig } from "../../src/replica/config.ts";
 import { ROOT, withTempDir } from "./program.ts";
 import { freePorts } from "./server-process.ts";
@@ -57,7 +57,7 @@ test("a start that waits for a majority can be given up, and made again", async 
   await withLonely("new", async (config) => {
     for (let time = 0; time < 2; time += 1) {
       const controller = new AbortController();
-      const starting = startMember(config, { signal: controller.signal });
+      const starting = runMember(config, { signal: controller.signal });
       // Wait for its log; soon after that it asks the others for their votes.
       while (!existsSync(path.join(config.walDir, "0000000000000000-0000000000000000.wal"))) {
         await new Promise((resolve) => setImmediate(resolve));
@@ -71,7 +71,7 @@ test("a start that waits for a majority can be given up, and made again", async 
 test("who has given up before does not begin", async () => {
   await withLonely("new", async (config) => {
     const signal = AbortSignal.abort(new Error("no"));
-    await assert.rejects(startMember(config, { signal }), /^Error: no$/u);
+    await assert.rejects(runMember(config, { signal }), /^Error: no$/u);
     assert.equal(existsSync(path.join(config.dataDir, "member")), false);
   });
 });
@@ -79,7 +79,7 @@ test("who has given up before does not begin", async () => {
 test("a start says what ended it in its midst", async () => {
   const removed = "HTTP/1.1 410 Gone\r\nContent-Length: 0\r\n\r\n";
   const use = (config: MemberConfig): Promise<void> =>
-    assert.rejects(startMember(config), /has been permanently removed from the cluster/u);
+    assert.rejects(runMember(config), /has been permanently removed from the cluster/u);
   await withLonely("new", use, removed);
 });
 
@@ -87,9 +87,9 @@ for (const state of ["new", "existing"] as const) {
   test(`nothing of a start that is given up keeps a process alive: ${state}`, async () => {
     await withLonely(state, async (config) => {
       const script = `
-        const { startMember } = await import(${JSON.stringify(path.join(ROOT, "src/index.ts"))});
+        const { runMember } = await import(${JSON.stringify(`${ROOT}/src/embed/run-member.ts`)});
         const signal = AbortSignal.timeout(500);
-        const error = await startMember(${JSON.stringify(config)}, { signal }).catch((e) => e);
+        const error = await runMember(${JSON.stringify(config)}, { signal }).catch((e) => e);
         const givenUpMs = performance.now();
         process.on("exit", () => console.log(error.name, performance.now() - givenUpMs));`;
       const child = spawn(process.execPath, ["--input-type=module", "--eval", script], {

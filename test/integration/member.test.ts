@@ -4,8 +4,10 @@ import os from "node:os";
 import path from "node:path";
 import { test } from "node:test";
 import { Client, ops } from "../../src/client/index.ts";
-import { type Member, memberConfig, StartError, startMember } from "../../src/index.ts";
-import { httpUrl, type MemberConfig } from "../../src/replica/config.ts";
+import type { Member } from "../../src/member/member.ts";
+import { httpUrl, type MemberConfig, memberConfig } from "../../src/replica/config.ts";
+import { StartError } from "../../src/replica/start-error.ts";
+import { runMember } from "../../src/embed/run-member.ts";
 import { Proposer } from "../../src/service/propose/proposer.ts";
 
 /** A configuration with a free port and a directory that is removed after the test. */
@@ -31,7 +33,7 @@ async function withClient<T>(member: Member, use: (client: Client) => Promise<T>
 
 test("an embedded member serves clients, and has it all again after a restart", async (t) => {
   const config = testConfig(t);
-  const first = await startMember(config);
+  const first = await runMember(config);
   const revision = await withClient(first, async (client) => {
     await client.kv.put("a", "1");
     await client.kv.txn().then(ops.put("b", "2"), ops.put("c", "3")).commit();
@@ -42,7 +44,7 @@ test("an embedded member serves clients, and has it all again after a restart", 
   await first.close();
   assert.equal(await first.closed, null);
 
-  const second = await startMember(config);
+  const second = await runMember(config);
   const status = second.status();
   assert.equal(status.revision, 4);
   assert.equal(status.keys, 2);
@@ -68,13 +70,13 @@ test("a start whose first proposals are refused, as of one far behind, tries aga
       return refusals <= 2 ? "tooManyRequests" : proposeInternal.apply(this, args);
     },
   );
-  const member = await startMember(testConfig(t));
+  const member = await runMember(testConfig(t));
   assert.ok(refusals > 2);
   await member.close();
 });
 
 test("ids and first indexes are those that etcd 3.7 gives the same flags", async (t) => {
-  const member = await startMember(testConfig(t));
+  const member = await runMember(testConfig(t));
   const status = member.status();
   assert.equal(status.memberId.toString(16), "8e9e05c52164694d");
   assert.equal(status.clusterId.toString(16), "cdf818194e3a8c32");
@@ -86,7 +88,7 @@ test("ids and first indexes are those that etcd 3.7 gives the same flags", async
 });
 
 test("several members live in one process", async (t) => {
-  const [one, two] = await Promise.all([startMember(testConfig(t)), startMember(testConfig(t))]);
+  const [one, two] = await Promise.all([runMember(testConfig(t)), runMember(testConfig(t))]);
   await withClient(one, (client) => client.kv.put("k", "one"));
   assert.equal(one.status().revision, 2);
   assert.equal(two.status().revision, 1);
@@ -95,25 +97,25 @@ test("several members live in one process", async (t) => {
 
 test("a directory in use is refused, and free again after close", async (t) => {
   const config = testConfig(t);
-  const member = await startMember(config);
-  await assert.rejects(startMember(config), /lock/u);
+  const member = await runMember(config);
+  await assert.rejects(runMember(config), /lock/u);
   await member.close();
-  const again = await startMember(config);
+  const again = await runMember(config);
   await again.close();
 });
 
 test("a taken port says which and what to do, and leaves nothing open", async (t) => {
-  const member = await startMember(testConfig(t));
+  const member = await runMember(testConfig(t));
   const port = Number(new URL(member.clientUrls[0]!).port);
   const config = testConfig(t, { listenClientUrls: [httpUrl("127.0.0.1", port)] });
-  await assert.rejects(startMember(config), (error: unknown) => {
+  await assert.rejects(runMember(config), (error: unknown) => {
     assert.ok(error instanceof StartError);
     assert.match(error.message, new RegExp(`${port} is taken`, "u"));
     assert.match(error.remedy, /--listen-client-urls/u);
     return true;
   });
   await member.close();
-  const later = await startMember(config);
+  const later = await runMember(config);
   await later.close();
 });
 
@@ -122,9 +124,9 @@ test("a database that is none is refused; an empty file is what bbolt begins wit
   const db = path.join(config.dataDir, "member/snap/db");
   mkdirSync(path.dirname(db), { recursive: true });
   writeFileSync(db, "x".repeat(10_000));
-  await assert.rejects(startMember(config), /invalid database/u);
+  await assert.rejects(runMember(config), /invalid database/u);
   writeFileSync(db, "");
-  const member = await startMember(config);
+  const member = await runMember(config);
   await member.close();
   assert.ok(statSync(db).size > 0);
 });
@@ -132,7 +134,7 @@ test("a database that is none is refused; an empty file is what bbolt begins wit
 test("a directory that cannot be made is named", async (t) => {
   const config = testConfig(t);
   writeFileSync(path.join(config.dataDir, "member"), "not a directory");
-  await assert.rejects(startMember(config), (error: unknown) => {
+  await assert.rejects(runMember(config), (error: unknown) => {
     assert.ok(error instanceof StartError);
     assert.match(error.message, /cannot write to data directory/u);
     return true;
@@ -140,7 +142,7 @@ test("a directory that cannot be made is named", async (t) => {
 });
 
 test("calls in flight when the member closes are finished", async (t) => {
-  const member = await startMember(testConfig(t));
+  const member = await runMember(testConfig(t));
   await withClient(member, async (client) => {
     await client.kv.put("warm", "up");
     const puts = Array.from({ length: 100 }, (_, at) => client.kv.put(`k${at}`, "v"));

@@ -6,8 +6,8 @@ import { test, type TestContext } from "node:test";
 import type { Io, ProgramEnd } from "../../src/cli/ctl/io.ts";
 import { runCtl } from "../../src/cli/ctl/run.ts";
 import { Client } from "../../src/client/index.ts";
-import { memberConfig, startMember } from "../../src/index.ts";
-import { httpUrl } from "../../src/replica/config.ts";
+import { httpUrl, memberConfig } from "../../src/replica/config.ts";
+import { runMember } from "../../src/embed/run-member.ts";
 
 const DONE: Promise<ProgramEnd> = Promise.resolve({ exitCode: 0, error: "" });
 
@@ -85,7 +85,7 @@ async function stage(t: TestContext) {
   const dataDir = mkdtempSync(path.join(os.tmpdir(), "skein-ctl-"));
   t.after(() => rmSync(dataDir, { recursive: true, force: true }));
   const listenClientUrls = [httpUrl("127.0.0.1", 0)];
-  const member = await startMember(memberConfig({ dataDir, listenClientUrls, listenPeerUrls: [] }));
+  const member = await runMember(memberConfig({ dataDir, listenClientUrls, listenPeerUrls: [] }));
   t.after(() => member.close());
   const endpoint = member.clientUrls[0]!;
   const client = new Client({ endpoints: [endpoint] });

@@ -8,14 +8,10 @@ import path from "node:path";
 import { after, test, type TestContext } from "node:test";
 import { promisify } from "node:util";
 import { Client, type TlsOptions } from "../../src/client/index.ts";
-import {
-  httpUrl,
-  type Member,
-  type MemberConfig,
-  memberConfig,
-  StartError,
-  startMember,
-} from "../../src/index.ts";
+import { httpUrl, type MemberConfig, memberConfig } from "../../src/replica/config.ts";
+import type { Member } from "../../src/member/member.ts";
+import { StartError } from "../../src/replica/start-error.ts";
+import { runMember } from "../../src/embed/run-member.ts";
 import { TestAuthority } from "../../src/platform/node/testing/authority.ts";
 import { until } from "../compat/cluster/raft-snapshots.ts";
 import { needOracle } from "../compat/oracles/oracles.ts";
@@ -39,7 +35,7 @@ async function run(command: string, ...args: string[]): Promise<string> {
 
 async function start(t: TestContext, config: Partial<MemberConfig>): Promise<Member> {
   const dataDir = mkdtempSync(path.join(dir, "data-"));
-  const member = await startMember(
+  const member = await runMember(
     memberConfig({ dataDir, listenPeerUrls: [], listenClientUrls: [https()], ...config }),
   );
   t.after(() => member.close());
@@ -214,10 +210,10 @@ test("the first example of docs/tls.md works", async (t) => {
 
 test("a member without TLS loads neither node:tls nor the certificate library", async () => {
   const script = `
-    import { httpUrl, memberConfig, startMember } from "./src/index.ts";
-    const urls = [httpUrl("${HOST}", 0)];
+    import { startMember } from "./src/index.ts";
+    const urls = ["http://${HOST}:0"];
     const config = { dataDir: process.argv[2], listenClientUrls: urls, listenPeerUrls: urls };
-    await (await startMember(memberConfig(config))).close();
+    await (await startMember(config)).close();
     const hasTls = process.moduleLoadList.includes("NativeModule tls");
     console.log(String(hasTls || "metadata" in Reflect));`;
   const file = path.join(dir, "plain.mjs");

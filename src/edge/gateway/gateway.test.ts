@@ -13,7 +13,7 @@ import { VirtualClock } from "../../sim/world/clock.ts";
 import { GrpcCounters } from "../grpc/counters.ts";
 import { grpcLimits } from "../grpc/limits.ts";
 import { Http1Server } from "../http/http1-server.ts";
-import { socketPair } from "../testing/memory-socket.ts";
+import { socketPair } from "../../platform/memory-socket.ts";
 import { dispatcherFor, StubService } from "../testing/stub-service.ts";
 import { Gateway } from "./gateway.ts";
 

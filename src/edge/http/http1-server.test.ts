@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
-import { socketPair } from "../testing/memory-socket.ts";
+import { socketPair } from "../../platform/memory-socket.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { HTTP_IDLE_MS, Http1Server } from "./http1-server.ts";
 import type { Clock } from "../../platform/clock.ts";

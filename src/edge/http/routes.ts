@@ -30,6 +30,13 @@ export interface GatewayRoute {
   ): HttpListener | null;
 }
 
+/** A handler for the path `path`, such as `/debug/pprof`, and for all paths below it. */
+export interface HttpMount {
+  readonly path: string;
+  /** Called after the host check. `cors` are the headers that `--cors` gives this request. */
+  handle(request: HttpRequest, response: HttpResponse, cors: HttpHeaders): HttpListener | null;
+}
+
 export interface HttpRoutesOptions {
   readonly source: HealthSource;
   readonly versions: () => Versions;
@@ -54,8 +61,8 @@ export interface HttpRoutesOptions {
   readonly gateway?: GatewayRoute | undefined;
   /** The content of `/debug/vars`. Absent where that path is not served. */
   readonly debugVars?: () => object;
-  /** Returns the handler of `/debug/pprof/`, if profiles are enabled. */
-  readonly profiles?: () => HttpHandler | undefined;
+  /** Optional routes, such as `/debug/pprof`. The list may grow later. */
+  readonly mounts?: readonly HttpMount[];
   /** Runs the work for any other path. Default: at once. */
   readonly schedule?: (path: string, work: () => void) => void;
 }
@@ -87,8 +94,8 @@ export class HttpRoutes {
     if (gateway !== undefined && path.startsWith("/v3/") && cleanPath(path) === path) {
       return gateway.handle(unescapePath(path), request, response, cors);
     }
-    const profiles = /^\/debug\/pprof(\/|$)/.test(path) ? this.#options.profiles?.() : undefined;
-    if (profiles !== undefined) return profiles(request, response);
+    const mount = this.#options.mounts?.find((each) => `${path}/`.startsWith(`${each.path}/`));
+    if (mount !== undefined) return mount.handle(request, response, cors);
     const respond = (reply: HttpReply): void =>
       response.send({ ...reply, headers: [...cors, ...reply.headers] });
     if (schedule === undefined) this.#route(request, path, respond);

@@ -3,7 +3,7 @@ import { FrameType, readUint32 } from "../../wire/h2/frames.ts";
 import { HpackDecoder } from "../../wire/h2/hpack/decoder.ts";
 import { type FieldInput, encodeConstantBlock } from "../../wire/h2/hpack/encoder.ts";
 import { parseFrames, PREFACE, type RawFrame, settings } from "../../wire/h2/testing/raw-frames.ts";
-import { type MemorySocket, socketPair } from "./memory-socket.ts";
+import { type MemorySocket, socketPair } from "../../platform/memory-socket.ts";
 
 /** The header block of a gRPC request. */
 export function grpcBlock(path: string, ...more: readonly FieldInput[]): Uint8Array {

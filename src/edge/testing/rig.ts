@@ -6,7 +6,7 @@ import { ClientPort } from "../client-port.ts";
 import type { HttpHandler } from "../../platform/http.ts";
 import { GrpcServer } from "../grpc/server.ts";
 import { type GrpcLimits, grpcLimits } from "../grpc/limits.ts";
-import { socketPair } from "./memory-socket.ts";
+import { socketPair } from "../../platform/memory-socket.ts";
 import { RawClient } from "./raw-client.ts";
 import { StubService, dispatcherFor } from "./stub-service.ts";
 import type { ByteSocket } from "../../platform/network.ts";

@@ -1,5 +1,6 @@
 import { totalmem } from "node:os";
 import { MetricsRegistry } from "../../base/metrics/registry.ts";
+import type { Disk } from "../disk.ts";
 import type { Logger } from "../logger.ts";
 import type { Platform } from "../platform.ts";
 import { NodeClock } from "./clock.ts";
@@ -30,9 +31,9 @@ export interface NodePlatform extends Platform {
   close(): void;
 }
 
-/** The platform of the operating system, for one member. */
-export function nodePlatform(logger: Logger): NodePlatform {
-  const disk = new NodeDisk();
+/** The platform of the operating system, for one member. `givenDisk` replaces the file system. */
+export function nodePlatform(logger: Logger, givenDisk?: Disk): NodePlatform {
+  const disk = givenDisk ?? new NodeDisk();
   const metrics = new MetricsRegistry();
   const stopSampling = registerProcessMetrics(metrics);
   const descriptorsMax = maxDescriptors() || Infinity;
@@ -63,7 +64,7 @@ export function nodePlatform(logger: Logger): NodePlatform {
     close: () => {
       stopSampling();
       resolver.cancel();
-      disk.close(() => {});
+      if (disk instanceof NodeDisk) disk.close(() => {});
     },
   };
 }

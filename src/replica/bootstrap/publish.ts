@@ -23,12 +23,12 @@ export interface Waiting {
 export async function publish(
   { service, membership, start }: Replica,
   config: MemberConfig,
+  clientUrls: readonly string[],
   waiting: Waiting,
 ): Promise<void> {
-  const { name, advertiseClientUrls } = config;
   const attributes = encodeClusterMemberAttrSetRequestToBytes({
     memberID: start.memberId,
-    memberAttributes: { name, clientUrls: advertiseClientUrls.map((url) => url.text) },
+    memberAttributes: { name: config.name, clientUrls: [...clientUrls] },
   });
   const { proposer } = service;
   const { clusterMemberAttrSet, clusterVersionSet } = RequestField;

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { MetricsRegistry } from "../../../src/base/metrics/registry.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client } from "../../../src/client/index.ts";
-import { type Member, startMember } from "../../../src/index.ts";
+import { type Member, startMember } from "../../../src/member/member.ts";
 import { memberConfig, type MemberConfig, type MemberUrl } from "../../../src/replica/config.ts";
 import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
@@ -73,7 +73,7 @@ export class ThreeMembers {
       snapshotCatchupEntries: 2,
       ...flags,
     });
-    return startMember(config, { platform });
+    return startMember(config, platform);
   }
 
   /** A client of one member. */

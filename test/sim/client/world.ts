@@ -3,7 +3,7 @@ import { MetricsRegistry } from "../../../src/base/metrics/registry.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client, type ClientOptions, type ClientPlatform } from "../../../src/client/index.ts";
 import { httpUrl, memberConfig } from "../../../src/replica/config.ts";
-import { startMember } from "../../../src/index.ts";
+import { startMember } from "../../../src/member/member.ts";
 import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
 import type { ByteSocket } from "../../../src/platform/network.ts";
@@ -121,7 +121,7 @@ export class ClientWorld {
       logger: SILENT,
       metrics: this.#metrics,
     };
-    await startMember(config, { platform });
+    await startMember(config, platform);
   }
 }
 

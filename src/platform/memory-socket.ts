@@ -1,5 +1,6 @@
-import type { Clock } from "../../platform/clock.ts";
-import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
+import { joinBytes } from "../base/span.ts";
+import type { Clock } from "./clock.ts";
+import type { ByteSocket, SocketHandler } from "./network.ts";
 
 /** The maximum size of one delivery, like one read from the operating system. */
 const CHUNK_BYTES = 64 * 1024;
@@ -48,7 +49,8 @@ export class MemorySocket implements ByteSocket {
 
   write(bytes: Uint8Array): boolean {
     if (this.destroyed || this.#ending) return true;
-    this.#queue.push(bytes.slice());
+    // Not `slice`, which shares the memory of a Buffer.
+    this.#queue.push(new Uint8Array(bytes));
     this.#queuedBytes += bytes.length;
     this.pump();
     const full = this.queuedBytes() > this.highWaterBytes;
@@ -131,7 +133,7 @@ export class MemorySocket implements ByteSocket {
       this.#queue = [];
       this.#first = 0;
     }
-    const chunk = new Uint8Array(Buffer.concat(pieces));
+    const chunk = joinBytes(pieces);
     this.#queuedBytes -= chunk.length;
     return chunk;
   }
@@ -143,10 +145,13 @@ export class MemorySocket implements ByteSocket {
   }
 }
 
-/** The two ends of a connection: what one writes the other receives. */
-export function socketPair(clock: Clock): [client: MemorySocket, server: MemorySocket] {
+/** The two ends of a connection. The server's end reports `clientAddress` as its remote address. */
+export function socketPair(
+  clock: Clock,
+  clientAddress = "client:1",
+): [client: MemorySocket, server: MemorySocket] {
   const client = new MemorySocket(clock, "server");
-  const server = new MemorySocket(clock, "client:1");
+  const server = new MemorySocket(clock, clientAddress);
   client.other = server;
   server.other = client;
   return [client, server];

@@ -1,0 +1,45 @@
+import { Client, type ClientOptions } from "../client/client.ts";
+import { nodePlatform } from "../client/node-socket.ts";
+import type { ClientPlatform, ClientSocket, SocketHandler } from "../client/platform.ts";
+import type { Member } from "./member.ts";
+
+/** The options of `Client`, without those that say where and how to connect. */
+export type LocalClientOptions = Omit<ClientOptions, "endpoints" | "tls">;
+
+/**
+ * A client that reaches `member` in memory. It speaks gRPC like any other client, so permissions,
+ * limits and the audit log apply to it. The caller closes it.
+ */
+export function localClient(
+  member: Pick<Member, "connect">,
+  options: LocalClientOptions = {},
+): Client {
+  const base = options.platform ?? nodePlatform();
+  const platform: ClientPlatform = {
+    ...base,
+    connect: (_target, _tls, handler) => connect(member, base, handler),
+  };
+  return new Client({ ...options, endpoints: ["in-process"], platform });
+}
+
+function connect(
+  member: Pick<Member, "connect">,
+  platform: ClientPlatform,
+  handler: SocketHandler,
+): ClientSocket {
+  const socket = member.connect();
+  let isClosed = false;
+  platform.defer(() => {
+    if (!isClosed) handler.onOpen();
+  });
+  socket.attach({
+    onData: (chunk) => handler.onData(chunk),
+    onDrain: () => handler.onDrain(),
+    onEnd: () => socket.destroy(),
+    onClose: () => {
+      isClosed = true;
+      handler.onClose("the member is closed");
+    },
+  });
+  return socket;
+}
