@@ -1,5 +1,7 @@
 import * as pb from "../proto/gen/etcdserverpb.ts";
 import { EtcdError, GrpcCode } from "./errors.ts";
+import { string } from "./arguments.ts";
+import { withJson } from "./json.ts";
 import { selectKeys } from "./keys.ts";
 import type { CallOptions } from "./transport/channel.ts";
 import type { Policy } from "./transport/method.ts";
@@ -82,12 +84,15 @@ export class Auth {
   }
 
   /** Returns an auth token for a user. Requires no role. This client keeps its own identity. */
-  authenticate(
+  async authenticate(
     name: string,
     password: string,
     options: CallOptions = {},
   ): Promise<AuthResult & { readonly token: string }> {
-    const request = pb.encodeAuthenticateRequestToBytes({ name, password });
+    const request = pb.encodeAuthenticateRequestToBytes({
+      name: string(name, "name"),
+      password: string(password, "password"),
+    });
     return this.#call("Authenticate", "read", request, pb.decodeAuthenticateResponse, options);
   }
 
@@ -101,8 +106,8 @@ export class Auth {
     if (name === "")
       throw new EtcdError(GrpcCode.invalidArgument, "etcdserver: user name is empty");
     const request = pb.encodeAuthUserAddRequestToBytes({
-      name,
-      password: password ?? "",
+      name: string(name, "name"),
+      password: password === null ? "" : string(password, "password"),
       hashedPassword: "",
       options: { noPassword: password === null },
     });
@@ -111,7 +116,7 @@ export class Auth {
 
   /** Deletes a user and invalidates the user's simple tokens. */
   async userDelete(name: string, options: CallOptions = {}): Promise<AuthResult> {
-    const request = pb.encodeAuthUserDeleteRequestToBytes({ name });
+    const request = pb.encodeAuthUserDeleteRequestToBytes({ name: string(name, "name") });
     return this.#change("UserDelete", request, options);
   }
 
@@ -122,8 +127,8 @@ export class Auth {
     options: CallOptions = {},
   ): Promise<AuthResult> {
     const request = pb.encodeAuthUserChangePasswordRequestToBytes({
-      name,
-      password,
+      name: string(name, "name"),
+      password: string(password, "password"),
       hashedPassword: "",
     });
     return this.#change("UserChangePassword", request, options);
@@ -131,19 +136,25 @@ export class Auth {
 
   /** Grants a role to a user. The role must exist, unless it is `root`. */
   async userGrantRole(name: string, role: string, options: CallOptions = {}): Promise<AuthResult> {
-    const request = pb.encodeAuthUserGrantRoleRequestToBytes({ user: name, role });
+    const request = pb.encodeAuthUserGrantRoleRequestToBytes({
+      user: string(name, "name"),
+      role: string(role, "role"),
+    });
     return this.#change("UserGrantRole", request, options);
   }
 
   /** Revokes a role. Rejects with `RoleNotGranted` if the user does not have it. */
   async userRevokeRole(name: string, role: string, options: CallOptions = {}): Promise<AuthResult> {
-    const request = pb.encodeAuthUserRevokeRoleRequestToBytes({ name, role });
+    const request = pb.encodeAuthUserRevokeRoleRequestToBytes({
+      name: string(name, "name"),
+      role: string(role, "role"),
+    });
     return this.#change("UserRevokeRole", request, options);
   }
 
   /** Returns a user's roles. Users may read their own. */
-  userGet(name: string, options: CallOptions = {}): Promise<RolesResult> {
-    const request = pb.encodeAuthUserGetRequestToBytes({ name });
+  async userGet(name: string, options: CallOptions = {}): Promise<RolesResult> {
+    const request = pb.encodeAuthUserGetRequestToBytes({ name: string(name, "name") });
     return this.#call("UserGet", "read", request, pb.decodeAuthUserGetResponse, options);
   }
 
@@ -154,13 +165,13 @@ export class Auth {
 
   /** Adds a role without permissions. */
   async roleAdd(name: string, options: CallOptions = {}): Promise<AuthResult> {
-    const request = pb.encodeAuthRoleAddRequestToBytes({ name });
+    const request = pb.encodeAuthRoleAddRequestToBytes({ name: string(name, "name") });
     return this.#change("RoleAdd", request, options);
   }
 
   /** Deletes a role and revokes it from all users. */
   async roleDelete(name: string, options: CallOptions = {}): Promise<AuthResult> {
-    const request = pb.encodeAuthRoleDeleteRequestToBytes({ role: name });
+    const request = pb.encodeAuthRoleDeleteRequestToBytes({ role: string(name, "name") });
     return this.#change("RoleDelete", request, options);
   }
 
@@ -173,7 +184,10 @@ export class Auth {
     const permType = PERMISSION_TYPES.indexOf(permission.type);
     if (permType < 0) throw new RangeError("the permission type must be read, write or readwrite");
     const perm = { permType, ...selectKeys(permission.key, permission) };
-    const request = pb.encodeAuthRoleGrantPermissionRequestToBytes({ name, perm });
+    const request = pb.encodeAuthRoleGrantPermissionRequestToBytes({
+      name: string(name, "name"),
+      perm,
+    });
     return this.#change("RoleGrantPermission", request, options);
   }
 
@@ -184,13 +198,17 @@ export class Auth {
     options: CallOptions = {},
   ): Promise<AuthResult> {
     const { key, rangeEnd } = selectKeys(range.key, range);
-    const request = pb.encodeAuthRoleRevokePermissionRequestToBytes({ role: name, key, rangeEnd });
+    const request = pb.encodeAuthRoleRevokePermissionRequestToBytes({
+      role: string(name, "name"),
+      key,
+      rangeEnd,
+    });
     return this.#change("RoleRevokePermission", request, options);
   }
 
   /** Returns a role's permissions. Users may read the roles that they have. */
   async roleGet(name: string, options: CallOptions = {}): Promise<PermissionsResult> {
-    const request = pb.encodeAuthRoleGetRequestToBytes({ role: name });
+    const request = pb.encodeAuthRoleGetRequestToBytes({ role: string(name, "name") });
     const decode = pb.decodeAuthRoleGetResponse;
     const { header, perm } = await this.#call("RoleGet", "read", request, decode, options);
     const permissions = perm.flatMap(({ permType, key, rangeEnd }) => {
@@ -198,7 +216,7 @@ export class Auth {
       const type = PERMISSION_TYPES[permType];
       return type === undefined ? [] : [{ type, key, rangeEnd }];
     });
-    return { header, permissions };
+    return withJson({ header, permissions });
   }
 
   /** Lists all roles. */
@@ -221,6 +239,6 @@ export class Auth {
     const path = `/etcdserverpb.Auth/${method}`;
     const reply = await this.#rpc.unary({ path, policy }, request, options);
     const response = decode(reply, 0, reply.length);
-    return { ...response, header: response.header ?? pb.createResponseHeader() };
+    return withJson({ ...response, header: response.header ?? pb.createResponseHeader() });
   }
 }

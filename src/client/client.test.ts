@@ -157,7 +157,11 @@ test("a lost connection fails a write in doubt and repeats a read", async () => 
 test("calls wait for a member to come up; a write that was never sent waits too", async () => {
   const cluster = new FakeCluster(1);
   cluster.servers[0]!.up = false;
-  const client = new Client({ endpoints: cluster.endpoints, platform: cluster });
+  const client = new Client({
+    endpoints: cluster.endpoints,
+    platform: cluster,
+    timeoutMs: Infinity,
+  });
   const [write, read] = [client.kv.put("k", "v"), client.kv.get("k")].map(outcome);
   await cluster.advance(10_000);
   assert.equal(write!.state, undefined);
@@ -275,7 +279,7 @@ test("close ends everything and leaves nothing pending", async () => {
 
 test("a server that falls silent is found out by pings", async () => {
   const keepalive = { timeMs: 10_000, timeoutMs: 5000, withoutStream: false };
-  const { cluster, client } = await rig(1, { keepalive });
+  const { cluster, client } = await rig(1, { keepalive, timeoutMs: Infinity });
   cluster.servers[0]!.behaviour = silent;
   const write = outcome(client.kv.put("k", "v"));
   await cluster.run();

@@ -1,5 +1,6 @@
+import { checkLimits, string, wrongType } from "./arguments.ts";
 import { Auth } from "./auth.ts";
-import { Channel } from "./transport/channel.ts";
+import { Channel, closedError } from "./transport/channel.ts";
 import type { CallOptions, Credentials, RetryNotice } from "./transport/channel.ts";
 import { Cluster } from "./cluster.ts";
 import type { Keepalive } from "./transport/connection.ts";
@@ -9,13 +10,14 @@ import {
   PasswordCredentials,
 } from "./transport/credentials.ts";
 import { parseEndpoint } from "./transport/endpoint.ts";
-import { within } from "./transport/within.ts";
+import { waitingFor, within } from "./transport/within.ts";
 import { KeySpace } from "./key-space.ts";
 import type { Kv } from "./kv.ts";
 import { KeepAlives } from "./lease/keep-alives.ts";
 import type { Lease } from "./lease/lease.ts";
 import { Maintenance } from "./maintenance.ts";
 import { loadCertificates } from "./tls.ts";
+import { sharedAbortController } from "./node-signal.ts";
 import { nodePlatform } from "./node-socket.ts";
 import type { ClientPlatform, TlsOptions } from "./platform.ts";
 import { Pool } from "./transport/pool.ts";
@@ -26,6 +28,8 @@ import { Namespace } from "./view.ts";
 import type { ClientView } from "./view.ts";
 import { Settings } from "./settings.ts";
 
+/** Where a server with default settings listens. */
+const DEFAULT_ENDPOINT = "127.0.0.1:2379";
 /** Default request size limit. A server with default settings refuses larger requests. */
 const MAX_SEND_BYTES = 2 * 1024 * 1024;
 /** Default response size limit: the maximum that gRPC supports. */
@@ -35,10 +39,13 @@ const RETRIES_MAX = 100;
 /** A connection that takes longer to open is closed and dialled again. */
 const CONNECT_TIMEOUT_MS = 5000;
 
-/** Where and how to connect. Only `endpoints` is required. */
+/** Where and how to connect. */
 export interface ClientOptions {
-  /** `host:port`, `http://…`, `https://…`, `unix:…`. At least one. */
-  readonly endpoints: readonly string[];
+  /**
+   * `host:port`, `http://…`, `https://…` or `unix:…`, in an array or separated by commas. Default:
+   * `127.0.0.1:2379`.
+   */
+  readonly endpoints?: readonly string[] | string | undefined;
   /** Certificates. If this is given, endpoints without a scheme use TLS. */
   readonly tls?: TlsOptions;
   /**
@@ -48,8 +55,13 @@ export interface ClientOptions {
   readonly auth?: { readonly username: string; readonly password: string };
   /** A fixed auth token, such as a JWT. It takes precedence over `auth` and is never refreshed. */
   readonly token?: string;
-  /** Default timeout of calls, in ms. Without it, a call waits indefinitely for a member. */
+  /**
+   * Default timeout of calls, in ms; `Infinity` for none. Without it, a call fails after
+   * `connectTimeoutMs` if no endpoint can be reached, and after 30 s if no member responds.
+   * Streams, compaction, defragmentation, hashes and `call` are exempt from the second limit.
+   */
   readonly timeoutMs?: number;
+  /** How long a connection may take to open, in ms. Default: 5000. */
   readonly connectTimeoutMs?: number;
   /** HTTP/2 pings on idle connections; off by default. Servers allow one ping per 5 s. */
   readonly keepalive?: Keepalive | null;
@@ -63,11 +75,54 @@ export interface ClientOptions {
   readonly platform?: ClientPlatform;
 }
 
+const OPTION_NAMES: Readonly<Record<keyof ClientOptions, true>> = {
+  endpoints: true,
+  tls: true,
+  auth: true,
+  token: true,
+  timeoutMs: true,
+  connectTimeoutMs: true,
+  keepalive: true,
+  maxSendBytes: true,
+  maxReceiveBytes: true,
+  retriesMax: true,
+  onRetry: true,
+  platform: true,
+};
+
+/** Ignoring a misspelled option could mean the default endpoint, or no TLS. */
+function checkOptions(options: ClientOptions): void {
+  if (typeof options !== "object" || options === null || Array.isArray(options)) {
+    throw wrongType("options", `an object such as { endpoints: "${DEFAULT_ENDPOINT}" }`, options);
+  }
+  checkLimits(options);
+  const unknown = Object.keys(options).find((name) => !Object.hasOwn(OPTION_NAMES, name));
+  if (unknown !== undefined) {
+    const known = Object.keys(OPTION_NAMES).join(", ");
+    throw new TypeError(`unknown client option "${unknown}"; the options are ${known}`);
+  }
+  if (options.auth === undefined) return;
+  string(options.auth.username, "auth.username");
+  // The message must not quote the password.
+  if (typeof options.auth.password !== "string")
+    throw new TypeError("auth.password must be a string");
+}
+
+function endpointTexts({ endpoints = DEFAULT_ENDPOINT }: ClientOptions): readonly string[] {
+  if (typeof endpoints === "string")
+    return endpoints
+      .split(",")
+      .map((text) => text.trim())
+      .filter(Boolean);
+  if (!Array.isArray(endpoints)) throw wrongType("endpoints", "a string or an array", endpoints);
+  return endpoints.map((text: string) => string(text, "an endpoint"));
+}
+
 /**
  * A client of one cluster. It connects to all endpoints, distributes calls round-robin, and keeps
  * the process alive until `close`.
  */
-export class Client implements ClientView {
+export class Client implements ClientView, Disposable, AsyncDisposable {
   readonly kv: Kv;
   readonly lease: Lease;
   readonly maintenance: Maintenance;
@@ -83,12 +138,15 @@ export class Client implements ClientView {
   #rpc: Rpc;
   #all: Namespace;
   #watches: Watches;
+  readonly #closing = sharedAbortController();
 
-  /** @throws RangeError for missing or invalid endpoints; TlsConfigError for bad certificates. */
-  constructor(options: ClientOptions) {
-    if (options.endpoints.length === 0) throw new RangeError("no endpoints given");
+  /** @throws TypeError or RangeError for a wrong option; TlsConfigError for bad certificates. */
+  constructor(options: ClientOptions = {}) {
+    checkOptions(options);
+    const texts = endpointTexts(options);
+    if (texts.length === 0) throw new RangeError("no endpoints given");
     const tlsByDefault = options.tls !== undefined;
-    const endpoints = options.endpoints.map((text) => parseEndpoint(text, tlsByDefault));
+    const endpoints = texts.map((text) => parseEndpoint(text, tlsByDefault));
     if (options.tls !== undefined && options.platform === undefined) loadCertificates(options.tls);
     const platform = options.platform ?? nodePlatform();
     this.platform = platform;
@@ -128,11 +186,18 @@ export class Client implements ClientView {
     this.#channels.push(channel);
     this.#rpc = new Rpc(channel);
     // Watches have no time limit.
-    const longLived = new Channel({ ...shared, timeoutMs: undefined, credentials });
+    const longLived = new Channel({ ...shared, timeoutMs: Infinity, credentials });
     this.#channels.push(longLived);
     this.#watches = new Watches(new Rpc(longLived), platform);
     const keepAlives = new KeepAlives(this.#rpc, platform);
-    const parts = { rpc: this.#rpc, watches: this.#watches, platform, keepAlives };
+    const parts = {
+      rpc: this.#rpc,
+      watches: this.#watches,
+      platform,
+      keepAlives,
+      closed: this.closed,
+      connectionErrors: () => pool.connectionErrors(),
+    };
     this.#all = new Namespace(parts, new KeySpace(new Uint8Array(0)));
     this.prefix = this.#all.prefix;
     this.kv = this.#all.kv;
@@ -143,9 +208,14 @@ export class Client implements ClientView {
     this.settings = new Settings(this.#rpc);
   }
 
+  /** Aborts when the client is closed. */
+  get closed(): AbortSignal {
+    return this.#closing.signal;
+  }
+
   /**
    * Watches a key or a range. Events arrive exactly once and in order, even across connection and
-   * member failures. Leave the loop to cancel the watch.
+   * member failures. Leave the loop to cancel the watch. The loop ends when the client is closed.
    * @throws WatchCompactedError if the next revision was compacted; EtcdError if the server refuses
    * the watch.
    */
@@ -177,7 +247,7 @@ export class Client implements ClientView {
     options: { readonly read?: boolean } & CallOptions = {},
   ): Promise<Uint8Array> {
     const policy = options.read === true ? "read" : "write";
-    return this.#rpc.unary({ path, policy }, request, options);
+    return this.#rpc.unary({ path, policy, isSlow: true }, request, options);
   }
 
   /** Calls any server-streaming method with encoded messages. */
@@ -194,7 +264,11 @@ export class Client implements ClientView {
    * EtcdError if the credentials are wrong or no member responds within `connectTimeoutMs`.
    */
   login(): Promise<void> {
-    const limits = { platform: this.platform, timeoutMs: this.#connectTimeoutMs };
+    const limits = {
+      platform: this.platform,
+      timeoutMs: this.#connectTimeoutMs,
+      explain: waitingFor(`a login at ${this.#pool.names}`, this),
+    };
     return within(limits, (signal) => this.#rpc.renewToken(signal));
   }
 
@@ -203,8 +277,20 @@ export class Client implements ClientView {
     return this.#pool.connectionErrors();
   }
 
-  /** Fails in-flight calls with `Canceled` and releases all connections and timers. */
+  /**
+   * Ends all watch loops, fails in-flight calls with `Canceled`, and releases all connections and
+   * timers. Leases are not revoked; they expire.
+   */
   close(): void {
     for (const channel of this.#channels) channel.close();
+    this.#closing.abort(closedError());
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.close();
   }
 }

@@ -9,6 +9,8 @@ import {
   encodeMemberRemoveRequestToBytes,
   encodeMemberUpdateRequestToBytes,
 } from "../proto/gen/etcdserverpb.ts";
+import { id64, string, wrongType } from "./arguments.ts";
+import { withJson } from "./json.ts";
 import type { CallOptions } from "./transport/channel.ts";
 import { type Method, METHODS } from "./transport/method.ts";
 import type { Rpc } from "./transport/rpc.ts";
@@ -39,31 +41,42 @@ export class Cluster {
     options: { readonly isLearner?: boolean } & CallOptions = {},
   ): Promise<MemberAddResult> {
     const isLearner = options.isLearner === true;
-    const request = encodeMemberAddRequestToBytes({ peerURLs: [...peerUrls], isLearner });
+    const request = encodeMemberAddRequestToBytes({ peerURLs: urlsOf(peerUrls), isLearner });
     const reply = await this.#rpc.unary(METHODS.memberAdd, request, options);
     const response = decodeMemberAddResponse(reply, 0, reply.length);
     const { header = createResponseHeader(), member = createMember(), members } = response;
-    return { header, member, members };
+    return withJson({ header, member, members });
   }
 
   /** Removes a member. The member stops, and its id cannot be reused. */
-  memberRemove(id: bigint, options: CallOptions = {}): Promise<MemberListResult> {
-    return this.#members(METHODS.memberRemove, encodeMemberRemoveRequestToBytes({ id }), options);
+  async memberRemove(id: bigint, options: CallOptions = {}): Promise<MemberListResult> {
+    return this.#members(
+      METHODS.memberRemove,
+      encodeMemberRemoveRequestToBytes({ id: id64(id, "id") }),
+      options,
+    );
   }
 
   /** Replaces a member's peer URLs. */
-  memberUpdate(
+  async memberUpdate(
     id: bigint,
     peerUrls: readonly string[],
     options: CallOptions = {},
   ): Promise<MemberListResult> {
-    const request = encodeMemberUpdateRequestToBytes({ id, peerURLs: [...peerUrls] });
+    const request = encodeMemberUpdateRequestToBytes({
+      id: id64(id, "id"),
+      peerURLs: urlsOf(peerUrls),
+    });
     return this.#members(METHODS.memberUpdate, request, options);
   }
 
   /** Promotes a learner that has caught up to a voting member. */
-  memberPromote(id: bigint, options: CallOptions = {}): Promise<MemberListResult> {
-    return this.#members(METHODS.memberPromote, encodeMemberPromoteRequestToBytes({ id }), options);
+  async memberPromote(id: bigint, options: CallOptions = {}): Promise<MemberListResult> {
+    return this.#members(
+      METHODS.memberPromote,
+      encodeMemberPromoteRequestToBytes({ id: id64(id, "id") }),
+      options,
+    );
   }
 
   /** The list, remove, update and promote responses have the same wire format. */
@@ -75,6 +88,11 @@ export class Cluster {
     const reply = await this.#rpc.unary(method, request, options);
     const response = decodeMemberListResponse(reply, 0, reply.length);
     response.header ??= createResponseHeader();
-    return response as MemberListResult;
+    return withJson(response as MemberListResult);
   }
+}
+
+function urlsOf(peerUrls: readonly string[]): string[] {
+  if (!Array.isArray(peerUrls)) throw wrongType("peerUrls", "an array of URLs", peerUrls);
+  return peerUrls.map((url: string) => string(url, "a peer URL"));
 }

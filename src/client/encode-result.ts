@@ -52,14 +52,22 @@ import type {
 } from "./auth.ts";
 import type { WatchEvent } from "./watch.ts";
 
+function rangeResponse(result: RangeResult): RangeResponse {
+  return { ...result, kvs: [...result.kvs] };
+}
+
+function deleteResponse(result: DeleteResult): DeleteRangeResponse {
+  return { ...result, prevKvs: [...result.prevKvs] };
+}
+
 function responseOp(op: OpResult): ResponseOp {
   switch (op.kind) {
     case "range":
-      return { response: { case: "responseRange", value: op.result as RangeResponse } };
+      return { response: { case: "responseRange", value: rangeResponse(op.result) } };
     case "put":
       return { response: { case: "responsePut", value: op.result as PutResponse } };
     case "delete":
-      return { response: { case: "responseDeleteRange", value: op.result as DeleteRangeResponse } };
+      return { response: { case: "responseDeleteRange", value: deleteResponse(op.result) } };
     case "txn":
       return { response: { case: "responseTxn", value: txnResponse(op.result) } };
     case "unknown":
@@ -89,10 +97,10 @@ function watchEvent({ type, kv, prevKv }: WatchEvent): Event {
 
 /** Encodes results back into their protobuf messages. */
 export const encodeResult = {
-  range: (result: RangeResult): Uint8Array => encodeRangeResponseToBytes(result as RangeResponse),
+  range: (result: RangeResult): Uint8Array => encodeRangeResponseToBytes(rangeResponse(result)),
   put: (result: PutResult): Uint8Array => encodePutResponseToBytes(result as PutResponse),
   delete: (result: DeleteResult): Uint8Array =>
-    encodeDeleteRangeResponseToBytes(result as DeleteRangeResponse),
+    encodeDeleteRangeResponseToBytes(deleteResponse(result)),
   txn: (result: TxnResult): Uint8Array => encodeTxnResponseToBytes(txnResponse(result)),
   /** A batch, or how a watch was cancelled, as one response. */
   watch: ({ header = createResponseHeader(), events, ...others }: WatchAnswer): Uint8Array =>

@@ -96,9 +96,12 @@ export class EtcdError extends Error {
   readonly grpcCode: number;
   /** True when the text is one that etcd defines. */
   readonly isEtcd: boolean;
+  /** The text of the gRPC status: `message` without the details that the client adds. */
+  readonly grpcMessage: string;
 
-  constructor(grpcCode: number, message: string) {
-    super(message);
+  constructor(grpcCode: number, message: string, details = "") {
+    super(details === "" ? message : `${message}: ${details}`);
+    this.grpcMessage = message;
     const known = NAME_BY_MESSAGE[message];
     this.isEtcd = known !== undefined;
     this.code = known ?? CODE_NAMES[grpcCode] ?? "Unknown";
@@ -109,4 +112,9 @@ export class EtcdError extends Error {
 /** True if the server rejected the auth token. The call had no effect and can be retried. */
 export function isTokenError(error: unknown): boolean {
   return error instanceof EtcdError && TOKEN_ERRORS.includes(error.code);
+}
+
+/** For `catch` after a revocation: a lease that is already gone is no failure. */
+export function ignoreLeaseNotFound(error: unknown): void {
+  if (!(error instanceof EtcdError && error.code === "LeaseNotFound")) throw error;
 }

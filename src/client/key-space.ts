@@ -24,7 +24,7 @@ export class KeySpace {
 
   /** A nested key space. */
   below(prefix: Bytes): KeySpace {
-    return new KeySpace(this.#join(toBytes(prefix)));
+    return new KeySpace(this.#join(toBytes(prefix, "prefix")));
   }
 
   /** Prefixes a single-key request. @throws EtcdError for an empty key. */

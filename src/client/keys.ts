@@ -1,22 +1,18 @@
+import { toBytes, wrongType } from "./arguments.ts";
 import type { Bytes, KeySelector } from "./types.ts";
 
-const ENCODER = new TextEncoder();
+export { toBytes };
 
 /** One zero byte: as a range end it means "to the end of the key space". */
 const END_OF_KEYS = Uint8Array.of(0);
 const NONE = new Uint8Array(0);
-
-/** Text as UTF-8; bytes as they are. */
-export function toBytes(bytes: Bytes): Uint8Array {
-  return typeof bytes === "string" ? ENCODER.encode(bytes) : bytes;
-}
 
 /**
  * The exclusive range end for `prefix`: increments the last byte below 0xff and drops the bytes
  * after it. Returns `\0` (unbounded) if there is no such byte.
  */
 export function prefixEnd(prefix: Bytes): Uint8Array {
-  const bytes = toBytes(prefix);
+  const bytes = toBytes(prefix, "prefix");
   for (let at = bytes.length - 1; at >= 0; at--) {
     const byte = bytes[at] as number;
     if (byte === 0xff) continue;
@@ -35,11 +31,14 @@ export function selectKeys(
 ): { readonly key: Uint8Array; readonly rangeEnd: Uint8Array } {
   const bytes = toBytes(key);
   const { rangeEnd, prefix, fromKey } = selector;
+  if (prefix !== undefined && typeof prefix !== "boolean") {
+    throw wrongType("the prefix option", "true or false (pass the prefix as the key)", prefix);
+  }
   const chosen = [rangeEnd !== undefined, prefix === true, fromKey === true];
   if (chosen.filter(Boolean).length > 1) {
     throw new RangeError("only one of rangeEnd, prefix and fromKey can be given");
   }
-  if (rangeEnd !== undefined) return { key: bytes, rangeEnd: toBytes(rangeEnd) };
+  if (rangeEnd !== undefined) return { key: bytes, rangeEnd: toBytes(rangeEnd, "rangeEnd") };
   if (prefix !== true && fromKey !== true) return { key: bytes, rangeEnd: NONE };
   if (bytes.length === 0) return { key: END_OF_KEYS, rangeEnd: END_OF_KEYS };
   return { key: bytes, rangeEnd: prefix === true ? prefixEnd(bytes) : END_OF_KEYS };

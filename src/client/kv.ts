@@ -10,13 +10,13 @@ import {
   encodePutRequestToBytes,
   encodeRangeRequestToBytes,
   encodeTxnRequestToBytes,
-  createResponseHeader,
 } from "../proto/gen/etcdserverpb.ts";
 import type { CallOptions } from "./transport/channel.ts";
 import { METHODS } from "./transport/method.ts";
 import {
   deleteRequest,
   deleteResult,
+  headerOf,
   putRequest,
   putResult,
   rangeRequest,
@@ -24,6 +24,7 @@ import {
   txnRequest,
   txnResult,
 } from "./ops.ts";
+import { checkLimits, integer, jsonText, toBytes, valueBytes } from "./arguments.ts";
 import { EtcdError } from "./errors.ts";
 import type { Condition, Op, TxnParts } from "./ops.ts";
 import type { KeySpace } from "./key-space.ts";
@@ -40,9 +41,13 @@ import type {
   RangeOptions,
   RangeResult,
   TxnResult,
+  Value,
 } from "./types.ts";
 
 const MS_PER_S = 1000;
+
+/** How to read the keys under a prefix. */
+export type PrefixOptions = Omit<RangeOptions, "prefix" | "fromKey" | "rangeEnd"> & CallOptions;
 
 /** A piece of a streamed read. `header`, `more` and `count` come with the last one only. */
 export interface RangeChunk {
@@ -115,14 +120,17 @@ export class Kv {
    * Stores a value; `revision` of the header is that of the change.
    * @throws RangeError (by rejection) when both a lease and a ttl are given.
    */
-  async put(key: Bytes, value: Bytes, options: PutOptions & CallOptions = {}): Promise<PutResult> {
+  async put(key: Bytes, value: Value, options: PutOptions & CallOptions = {}): Promise<PutResult> {
+    checkLimits(options);
     const { ttl, ...others } = options;
     if (ttl === undefined) return this.#put(key, value, options);
     if (others.lease !== undefined)
       throw new RangeError("put: set either a lease or a ttl, not both");
+    // Check the arguments before a lease exists.
+    const [keyBytes, bytes] = [toBytes(key), valueBytes(value)];
     const { id } = await this.#lease.grant(ttl, options);
     try {
-      return await this.#put(key, value, { ...others, lease: id });
+      return await this.#put(keyBytes, bytes, { ...others, lease: id });
     } catch (error) {
       // After a timeout or cancellation, revoke the lease in the background.
       const isRefused = error instanceof EtcdError && error.isEtcd;
@@ -134,7 +142,16 @@ export class Kv {
     }
   }
 
-  async #put(key: Bytes, value: Bytes, options: PutOptions & CallOptions): Promise<PutResult> {
+  /** Stores `value` as JSON. */
+  async putJson(
+    key: Bytes,
+    value: unknown,
+    options: PutOptions & CallOptions = {},
+  ): Promise<PutResult> {
+    return this.put(key, jsonText(value), options);
+  }
+
+  async #put(key: Bytes, value: Value, options: PutOptions & CallOptions): Promise<PutResult> {
     const request = encodePutRequestToBytes(this.#space.one(putRequest(key, value, options)));
     const reply = await this.#rpc.unary(METHODS.put, request, options);
     const result = putResult(decodePutResponse(reply, 0, reply.length));
@@ -147,6 +164,29 @@ export class Kv {
     return (await this.range(key, options)).kvs[0] ?? null;
   }
 
+  /** The value as text, or null if the key does not exist. */
+  async getText(key: Bytes, options: RangeOptions & CallOptions = {}): Promise<string | null> {
+    return (await this.get(key, options))?.text() ?? null;
+  }
+
+  /** The value as JSON, or null. `T` is not checked. Rejects with SyntaxError if it is not JSON. */
+  async getJson<T = unknown>(
+    key: Bytes,
+    options: RangeOptions & CallOptions = {},
+  ): Promise<T | null> {
+    return (await this.get(key, options))?.json<T>() ?? null;
+  }
+
+  /** The value as a number, or null. Rejects with SyntaxError if it is not a decimal number. */
+  async getNumber(key: Bytes, options: RangeOptions & CallOptions = {}): Promise<number | null> {
+    return (await this.get(key, options))?.number() ?? null;
+  }
+
+  /** Whether the key exists. The value is not transferred. */
+  async exists(key: Bytes, options: RangeOptions & CallOptions = {}): Promise<boolean> {
+    return (await this.range(key, { ...options, countOnly: true })).count > 0;
+  }
+
   /** All keys that `key` and the options select, in one response. */
   async range(key: Bytes, options: RangeOptions & CallOptions = {}): Promise<RangeResult> {
     const request = encodeRangeRequestToBytes(this.#space.select(rangeRequest(key, options)));
@@ -157,11 +197,34 @@ export class Kv {
   }
 
   /** All keys that begin with `prefix` (the empty one: all keys), without the header. */
-  async getAll(
+  async getAll(prefix: Bytes, options: PrefixOptions = {}): Promise<readonly KeyValue[]> {
+    return (await this.range(toBytes(prefix, "prefix"), { ...options, prefix: true })).kvs;
+  }
+
+  /** The values under `prefix` as text, by their full keys. */
+  async getAllText(prefix: Bytes, options: PrefixOptions = {}): Promise<Record<string, string>> {
+    const kvs = await this.getAll(prefix, options);
+    return Object.fromEntries(kvs.map((kv) => [kv.keyText(), kv.text()]));
+  }
+
+  /** The values under `prefix` as JSON, by their full keys. Rejects like `getJson`. */
+  async getAllJson<T = unknown>(
     prefix: Bytes,
-    options: Omit<RangeOptions, "prefix" | "fromKey" | "rangeEnd"> & CallOptions = {},
-  ): Promise<readonly KeyValue[]> {
-    return (await this.range(prefix, { ...options, prefix: true })).kvs;
+    options: PrefixOptions = {},
+  ): Promise<Record<string, T>> {
+    const kvs = await this.getAll(prefix, options);
+    return Object.fromEntries(kvs.map((kv) => [kv.keyText(), kv.json<T>()]));
+  }
+
+  /** The keys that begin with `prefix`, as text. The values are not transferred. */
+  async keys(prefix: Bytes, options: PrefixOptions = {}): Promise<string[]> {
+    return (await this.getAll(prefix, { ...options, keysOnly: true })).map((kv) => kv.keyText());
+  }
+
+  /** The number of keys that begin with `prefix`. */
+  async count(prefix: Bytes, options: PrefixOptions = {}): Promise<number> {
+    const counting = { ...options, prefix: true, countOnly: true };
+    return (await this.range(toBytes(prefix, "prefix"), counting)).count;
   }
 
   /**
@@ -176,8 +239,9 @@ export class Kv {
     for await (const message of this.#rpc.stream(METHODS.rangeStream, request, options)) {
       const chunk = decodeRangeStreamResponse(message, 0, message.length).rangeResponse;
       if (chunk === undefined) continue;
-      this.#space.strip(chunk.kvs);
-      yield chunk;
+      const result = rangeResult(chunk);
+      this.#space.strip(result.kvs);
+      yield chunk.header === undefined ? { ...result, header: undefined } : result;
     }
   }
 
@@ -214,9 +278,11 @@ export class Kv {
     options: { readonly physical?: boolean } & CallOptions = {},
   ): Promise<CompactResult> {
     const physical = options.physical ?? false;
-    const request = encodeCompactionRequestToBytes({ revision, physical });
+    const request = encodeCompactionRequestToBytes({
+      revision: integer(revision, "revision"),
+      physical,
+    });
     const reply = await this.#rpc.unary(METHODS.compact, request, options);
-    const { header } = decodeCompactionResponse(reply, 0, reply.length);
-    return { header: header ?? createResponseHeader() };
+    return { header: headerOf(decodeCompactionResponse(reply, 0, reply.length)) };
   }
 }

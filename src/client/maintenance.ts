@@ -19,6 +19,8 @@ import {
   encodeMoveLeaderRequestToBytes,
   encodeStatusRequestToBytes,
 } from "../proto/gen/etcdserverpb.ts";
+import { id64, integer, oneOf } from "./arguments.ts";
+import { withJson } from "./json.ts";
 import type { CallOptions } from "./transport/channel.ts";
 import { METHODS } from "./transport/method.ts";
 import type { Rpc } from "./transport/rpc.ts";
@@ -51,16 +53,18 @@ export class Maintenance {
     const reply = await this.#rpc.unary(METHODS.status, request, options);
     const response = decodeStatusResponse(reply, 0, reply.length);
     response.header ??= createResponseHeader();
-    return response as StatusResult;
+    return withJson(response as StatusResult);
   }
 
   /** Hash of the history up to `revision` (0: all), to compare members with. */
   async hashKv(options: { readonly revision?: number } & CallOptions = {}): Promise<HashKvResult> {
-    const request = encodeHashKVRequestToBytes({ revision: options.revision ?? 0 });
+    const request = encodeHashKVRequestToBytes({
+      revision: integer(options.revision ?? 0, "revision"),
+    });
     const reply = await this.#rpc.unary(METHODS.hashKv, request, options);
     const response = decodeHashKVResponse(reply, 0, reply.length);
     response.header ??= createResponseHeader();
-    return response as HashKvResult;
+    return withJson(response as HashKvResult);
   }
 
   /**
@@ -79,7 +83,7 @@ export class Maintenance {
     const reply = await this.#rpc.unary(METHODS.hash, encodeHashRequestToBytes({}), options);
     const response = decodeHashResponse(reply, 0, reply.length);
     response.header ??= createResponseHeader();
-    return response as HashResult;
+    return withJson(response as HashResult);
   }
 
   /**
@@ -93,9 +97,9 @@ export class Maintenance {
 
   /** Transfers leadership to another voter. The call must reach the current leader. */
   async moveLeader(targetId: bigint, options: CallOptions = {}): Promise<MoveLeaderResult> {
-    const request = encodeMoveLeaderRequestToBytes({ targetID: targetId });
+    const request = encodeMoveLeaderRequestToBytes({ targetID: id64(targetId, "targetId") });
     const reply = await this.#rpc.unary(METHODS.moveLeader, request, options);
-    return decodeMoveLeaderResponse(reply, 0, reply.length);
+    return withJson(decodeMoveLeaderResponse(reply, 0, reply.length));
   }
 
   /**
@@ -108,11 +112,14 @@ export class Maintenance {
     options: CallOptions = {},
   ): Promise<DowngradeResult> {
     const { VALIDATE, ENABLE, CANCEL } = DowngradeRequestDowngradeAction;
-    const code = { validate: VALIDATE, enable: ENABLE, cancel: CANCEL }[action];
+    const code = oneOf({ validate: VALIDATE, enable: ENABLE, cancel: CANCEL }, action, "action");
     const request = encodeDowngradeRequestToBytes({ action: code, version });
     const reply = await this.#rpc.unary(METHODS.downgrade, request, options);
     const response = decodeDowngradeResponse(reply, 0, reply.length);
-    return { header: response.header ?? createResponseHeader(), version: response.version };
+    return withJson({
+      header: response.header ?? createResponseHeader(),
+      version: response.version,
+    });
   }
 
   /** Alarms that are raised. */
@@ -122,7 +129,7 @@ export class Maintenance {
     const reply = await this.#rpc.unary(METHODS.alarm, request, options);
     const response = decodeAlarmResponse(reply, 0, reply.length);
     response.header ??= createResponseHeader();
-    return response as AlarmResult;
+    return withJson(response as AlarmResult);
   }
 
   /**
@@ -135,7 +142,7 @@ export class Maintenance {
     const reply = await this.#rpc.unary(METHODS.alarmDisarm, request, options);
     const response = decodeAlarmResponse(reply, 0, reply.length);
     response.header ??= createResponseHeader();
-    return response as AlarmResult;
+    return withJson(response as AlarmResult);
   }
 
   /** The server only clears exact matches, so the client lists the alarms and clears each. */

@@ -18,19 +18,25 @@ import type {
   TxnRequest,
   TxnResponse,
 } from "../proto/gen/etcdserverpb.ts";
-import { selectKeys, toBytes } from "./keys.ts";
+import { integer, leaseId, oneOf, toBytes, valueBytes, wrongType } from "./arguments.ts";
+import { withJson } from "./json.ts";
+import { KeyValue, optionalKeyValue } from "./key-value.ts";
+import { selectKeys } from "./keys.ts";
 import type {
   Bytes,
   DeleteOptions,
   DeleteResult,
+  LeaseRef,
   OpResult,
   PutOptions,
   PutResult,
   RangeOptions,
   RangeResult,
+  ResponseHeader,
   SortOrder,
   SortTarget,
   TxnResult,
+  Value,
 } from "./types.ts";
 
 const SORT_ORDERS: Readonly<Record<SortOrder, number>> = {
@@ -76,26 +82,26 @@ export function rangeRequest(from: Bytes, options: RangeOptions): RangeRequest {
   return {
     key,
     rangeEnd,
-    limit: options.limit ?? 0,
-    revision: options.revision ?? 0,
-    sortOrder: SORT_ORDERS[options.sortOrder ?? "none"],
-    sortTarget: SORT_TARGETS[options.sortTarget ?? "key"],
+    limit: integer(options.limit ?? 0, "limit"),
+    revision: integer(options.revision ?? 0, "revision"),
+    sortOrder: oneOf(SORT_ORDERS, options.sortOrder ?? "none", "sortOrder"),
+    sortTarget: oneOf(SORT_TARGETS, options.sortTarget ?? "key", "sortTarget"),
     serializable: options.serializable ?? false,
     keysOnly: options.keysOnly ?? false,
     countOnly: options.countOnly ?? false,
-    minModRevision: options.minModRevision ?? 0,
-    maxModRevision: options.maxModRevision ?? 0,
-    minCreateRevision: options.minCreateRevision ?? 0,
-    maxCreateRevision: options.maxCreateRevision ?? 0,
+    minModRevision: integer(options.minModRevision ?? 0, "minModRevision"),
+    maxModRevision: integer(options.maxModRevision ?? 0, "maxModRevision"),
+    minCreateRevision: integer(options.minCreateRevision ?? 0, "minCreateRevision"),
+    maxCreateRevision: integer(options.maxCreateRevision ?? 0, "maxCreateRevision"),
   };
 }
 
 /** Builds a PutRequest. */
-export function putRequest(key: Bytes, value: Bytes, options: PutOptions): PutRequest {
+export function putRequest(key: Bytes, value: Value, options: PutOptions): PutRequest {
   return {
     key: toBytes(key),
-    value: toBytes(value),
-    lease: options.lease ?? 0n,
+    value: valueBytes(value),
+    lease: leaseId(options.lease ?? 0n),
     prevKv: options.prevKv ?? false,
     ignoreValue: options.ignoreValue ?? false,
     ignoreLease: options.ignoreLease ?? false,
@@ -110,11 +116,16 @@ export function deleteRequest(from: Bytes, options: DeleteOptions): DeleteRangeR
 
 /** Builds a TxnRequest. */
 export function txnRequest(parts: TxnParts): TxnRequest {
-  return {
-    compare: [...(parts.compare ?? [])],
-    success: [...(parts.success ?? [])],
-    failure: [...(parts.failure ?? [])],
-  };
+  const { compare: conditions = [], success = [], failure = [] } = parts;
+  for (const each of conditions) {
+    if (each?.key === undefined) throw wrongType("a condition", "made by `compare`", each);
+  }
+  for (const each of [...success, ...failure]) {
+    if (typeof each !== "object" || each === null || !("request" in each)) {
+      throw wrongType("an operation", "made by `ops`, such as ops.put(key, value)", each);
+    }
+  }
+  return { compare: [...conditions], success: [...success], failure: [...failure] };
 }
 
 /** The operations a transaction can hold. */
@@ -122,7 +133,10 @@ export const ops = {
   get(key: Bytes, options: RangeOptions = {}): Op {
     return { request: { case: "requestRange", value: rangeRequest(key, options) } };
   },
-  put(key: Bytes, value: Bytes, options: PutOptions = {}): Op {
+  put(key: Bytes, value: Value, options: PutOptions = {}): Op {
+    if (options.ttl !== undefined) {
+      throw new RangeError("ttl does not work in a transaction; grant a lease and pass that");
+    }
     return { request: { case: "requestPut", value: putRequest(key, value, options) } };
   },
   delete(key: Bytes, options: DeleteOptions = {}): Op {
@@ -139,48 +153,68 @@ function condition(
   relation: Relation,
   targetUnion: Compare["targetUnion"],
 ): Condition {
-  const result = RESULTS[relation];
+  const result = oneOf(RESULTS, relation, "relation");
   return { result, target, key: toBytes(key), targetUnion, rangeEnd: new Uint8Array(0) };
 }
 
 /** The conditions a transaction can have. An absent key has version and revisions 0, no value. */
 export const compare = {
   version: (key: Bytes, relation: Relation, value: number): Condition =>
-    condition(CompareCompareTarget.VERSION, key, relation, { case: "version", value }),
+    condition(CompareCompareTarget.VERSION, key, relation, {
+      case: "version",
+      value: integer(value, "version"),
+    }),
   createRevision: (key: Bytes, relation: Relation, value: number): Condition =>
-    condition(CompareCompareTarget.CREATE, key, relation, { case: "createRevision", value }),
+    condition(CompareCompareTarget.CREATE, key, relation, {
+      case: "createRevision",
+      value: integer(value, "createRevision"),
+    }),
   modRevision: (key: Bytes, relation: Relation, value: number): Condition =>
-    condition(CompareCompareTarget.MOD, key, relation, { case: "modRevision", value }),
-  value: (key: Bytes, relation: Relation, value: Bytes): Condition =>
+    condition(CompareCompareTarget.MOD, key, relation, {
+      case: "modRevision",
+      value: integer(value, "modRevision"),
+    }),
+  value: (key: Bytes, relation: Relation, value: Value): Condition =>
     condition(CompareCompareTarget.VALUE, key, relation, {
       case: "value",
-      value: toBytes(value),
+      value: valueBytes(value),
     }),
-  lease: (key: Bytes, relation: Relation, value: bigint): Condition =>
-    condition(CompareCompareTarget.LEASE, key, relation, { case: "lease", value }),
+  lease: (key: Bytes, relation: Relation, value: LeaseRef): Condition =>
+    condition(CompareCompareTarget.LEASE, key, relation, { case: "lease", value: leaseId(value) }),
   /** Extends a condition to every key in [key, rangeEnd). */
   withRange: (base: Condition, rangeEnd: Bytes): Condition => ({
     ...base,
-    rangeEnd: toBytes(rangeEnd),
+    rangeEnd: toBytes(rangeEnd, "rangeEnd"),
   }),
 } as const;
 
+/** The header of a response. */
+export function headerOf(response: {
+  readonly header: ResponseHeader | undefined;
+}): ResponseHeader {
+  return withJson(response.header ?? createResponseHeader());
+}
+
 /** The response to a read. */
 export function rangeResult(response: RangeResponse): RangeResult {
-  response.header ??= createResponseHeader();
-  return response as RangeResult;
+  const { more, count } = response;
+  return {
+    header: headerOf(response),
+    kvs: response.kvs.map((kv) => new KeyValue(kv)),
+    more,
+    count,
+  };
 }
 
 /** The response to a write. */
 export function putResult(response: PutResponse): PutResult {
-  response.header ??= createResponseHeader();
-  return response as PutResult;
+  return { header: headerOf(response), prevKv: optionalKeyValue(response.prevKv) };
 }
 
 /** The response to a deletion. */
 export function deleteResult(response: DeleteRangeResponse): DeleteResult {
-  response.header ??= createResponseHeader();
-  return response as DeleteResult;
+  const prevKvs = response.prevKvs.map((kv) => new KeyValue(kv));
+  return { header: headerOf(response), deleted: response.deleted, prevKvs };
 }
 
 function opResult({ response }: ResponseOp): OpResult {
@@ -201,7 +235,7 @@ function opResult({ response }: ResponseOp): OpResult {
 /** The response to a transaction. */
 export function txnResult(response: TxnResponse): TxnResult {
   return {
-    header: response.header ?? createResponseHeader(),
+    header: headerOf(response),
     succeeded: response.succeeded,
     responses: response.responses.map(opResult),
   };

@@ -1,6 +1,7 @@
 import { createResponseHeader } from "../proto/gen/etcdserverpb.ts";
 import * as pb from "../proto/gen/skeinpb.ts";
 import type { KeyRange } from "./auth.ts";
+import { withJson } from "./json.ts";
 import { selectKeys } from "./keys.ts";
 import type { CallOptions } from "./transport/channel.ts";
 import type { Policy } from "./transport/method.ts";
@@ -56,16 +57,16 @@ export class Settings {
     const request = pb.encodeGetRequestToBytes({ serializable: options.serializable ?? false });
     const reply = await this.#call("Get", "read", request, options);
     const { header, settings } = pb.decodeGetResponse(reply, 0, reply.length);
-    return {
+    return withJson({
       header: header ?? createResponseHeader(),
       ...(settings ?? pb.createClusterSettings()),
-    };
+    });
   }
 
   /** Asks every member which features it supports and has enabled. */
   async memberFeatures(options: CallOptions = {}): Promise<readonly MemberFeatures[]> {
     const reply = await this.#call("MemberFeatures", "read", new Uint8Array(0), options);
-    return pb.decodeMemberFeaturesResponse(reply, 0, reply.length).members;
+    return withJson(pb.decodeMemberFeaturesResponse(reply, 0, reply.length).members);
   }
 
   /**
@@ -109,7 +110,7 @@ export class Settings {
   ): Promise<SettingsChangeResult> {
     const reply = await this.#call(method, "write", request, options);
     const { header = createResponseHeader() } = pb.decodeChangeResponse(reply, 0, reply.length);
-    return { header };
+    return withJson({ header });
   }
 
   #call(

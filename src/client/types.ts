@@ -3,8 +3,18 @@
  * cluster assigned them, they are below 2^53. Ids (cluster, member, lease) are bigint, exact.
  */
 
+import type { KeyValue } from "./key-value.ts";
+
+export type { KeyValue };
+
 /** Bytes, or text that is sent as UTF-8. */
 export type Bytes = Uint8Array | string;
+
+/** What a key can be set to. A number is stored as decimal text. */
+export type Value = Bytes | number | bigint;
+
+/** A lease or session, or its id. */
+export type LeaseRef = bigint | { readonly id: bigint };
 
 /** The responding member, with its revision and Raft term. */
 export interface ResponseHeader {
@@ -12,16 +22,6 @@ export interface ResponseHeader {
   readonly memberId: bigint;
   readonly revision: number;
   readonly raftTerm: number;
-}
-
-/** One key as stored. `lease` is 0n when none is attached. */
-export interface KeyValue {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
-  readonly createRevision: number;
-  readonly modRevision: number;
-  readonly version: number;
-  readonly lease: bigint;
 }
 
 /** `none` leaves the order to the server: ascending by key. */
@@ -68,8 +68,8 @@ export interface RangeResult {
 
 /** How to write. */
 export interface PutOptions {
-  /** 0n detaches a lease the key had. */
-  readonly lease?: bigint;
+  /** The key is deleted when this lease ends. A put without one detaches the key's lease. */
+  readonly lease?: LeaseRef;
   /**
    * Seconds after which the key is deleted, unless it is put again. A lease is granted for it
    * first, and revoked if the put fails. Not together with `lease`.

@@ -15,6 +15,10 @@ export interface ClientView {
   readonly prefix: Uint8Array;
   /** Sockets and timers it runs on. */
   readonly platform: ClientPlatform;
+  /** Aborts when the client is closed. */
+  readonly closed: AbortSignal;
+  /** The last connection error of each unreachable endpoint; empty if there is none. */
+  connectionErrors(): string;
   watch(key: Bytes, options?: WatchOptions): AsyncGenerator<WatchBatch, void, undefined>;
   /**
    * A view that adds `prefix` to the keys of requests and strips it from responses, in reads,
@@ -29,6 +33,8 @@ export interface ViewParts {
   readonly watches: Watches;
   readonly platform: ClientPlatform;
   readonly keepAlives: KeepAlives;
+  readonly closed: AbortSignal;
+  connectionErrors(): string;
 }
 
 /** The keys below a prefix. */
@@ -50,6 +56,14 @@ export class Namespace implements ClientView {
 
   get prefix(): Uint8Array {
     return this.#space.prefix;
+  }
+
+  get closed(): AbortSignal {
+    return this.#parts.closed;
+  }
+
+  connectionErrors(): string {
+    return this.#parts.connectionErrors();
   }
 
   watch(key: Bytes, options: WatchOptions = {}): AsyncGenerator<WatchBatch, void, undefined> {

@@ -1,5 +1,4 @@
 import {
-  createResponseHeader,
   createWatchCreateRequest,
   decodeWatchResponse,
   encodeWatchRequestToBytes,
@@ -7,16 +6,19 @@ import {
 } from "../proto/gen/etcdserverpb.ts";
 import type { Event } from "../proto/gen/mvccpb.ts";
 import { CODE_NAMES } from "../wire/grpc/status.ts";
+import { integer, oneOf, positive } from "./arguments.ts";
 import { EtcdError, GrpcCode } from "./errors.ts";
 import type { KeySpace } from "./key-space.ts";
+import { KeyValue, optionalKeyValue } from "./key-value.ts";
 import { selectKeys } from "./keys.ts";
+import { headerOf } from "./ops.ts";
 import type { ClientPlatform, TimerHandle } from "./platform.ts";
 import { backoffMs } from "./transport/channel.ts";
 import { METHODS } from "./transport/method.ts";
 import { pause } from "./transport/pause.ts";
 import type { Rpc } from "./transport/rpc.ts";
 import type { StreamCall } from "./transport/stream-call.ts";
-import type { Bytes, KeySelector, KeyValue, ResponseHeader } from "./types.ts";
+import type { Bytes, KeySelector, ResponseHeader } from "./types.ts";
 
 const REASON_COMPACTED = "etcdserver: mvcc: required revision has been compacted";
 /** WatchCreateRequest.FilterType. */
@@ -45,8 +47,11 @@ export interface WatchOptions extends KeySelector {
   readonly without?: readonly ("put" | "delete")[];
   /** Periodically yield an empty batch while there are no events. */
   readonly progressNotify?: boolean;
+  /** Request a progress notification at this interval, and yield it as an empty batch. */
+  readonly progressIntervalMs?: number;
   /** Yield an empty batch as soon as the server has created the watch. */
   readonly createdNotify?: boolean;
+  /** Ends the watch with `Canceled` when it fires. */
   readonly signal?: AbortSignal;
 }
 
@@ -106,7 +111,7 @@ export class Watches {
   }
 
   /**
-   * Watches one key or a set of keys until the loop is left or `signal` says so. It throws
+   * Watches one key or a set of keys until the loop is left or the client closes. It throws
    * WatchCompactedError when what comes next was compacted, and EtcdError when it is refused.
    */
   async *watch(
@@ -116,16 +121,20 @@ export class Watches {
   ): AsyncGenerator<WatchBatch, void, undefined> {
     const range = space.select(selectKeys(key, options));
     const { prevKv = false, progressNotify = false, without = [], signal } = options;
-    const filters = without.map((kind) => FILTERS[kind]);
+    const filters = without.map((kind) => oneOf(FILTERS, kind, "without"));
     const isAnnounced = options.createdNotify !== true;
-    const progress = new WatchProgress(this.#platform, options.startRevision ?? 0, isAnnounced);
+    const first = integer(options.startRevision ?? 0, "startRevision");
+    const progress = new WatchProgress(this.#platform, first, isAnnounced);
+    const { progressIntervalMs } = options;
+    if (progressIntervalMs !== undefined)
+      progress.requestEvery(positive(progressIntervalMs, "progressIntervalMs"));
     // Always on: progress notifications keep an idle watch's resume revision ahead of compaction.
     const reports = { progressNotify: true };
     const created = { ...createWatchCreateRequest(), ...range, prevKv, ...reports, filters };
     this.#active.add(progress);
     const leave = (): void => {
       this.#active.delete(progress);
-      progress.end();
+      progress.close();
     };
     const forget = this.#rpc.onClose(leave);
     try {
@@ -152,6 +161,8 @@ export class Watches {
         }
         await pause(this.#platform, backoffMs(this.#platform), signal);
       }
+    } catch (error) {
+      if (!this.#rpc.isClosed) throw error;
     } finally {
       forget();
       leave();
@@ -194,6 +205,7 @@ class WatchProgress {
   readonly #platform: ClientPlatform;
   /** Repeats the progress request. */
   #timer: TimerHandle = 0;
+  #intervalTimer: TimerHandle = 0;
 
   constructor(platform: ClientPlatform, next: number, isAnnounced: boolean) {
     this.#platform = platform;
@@ -204,6 +216,18 @@ class WatchProgress {
   requestProgress(): void {
     this.#isReportDue = true;
     if (this.#call !== null) this.#sendRequest(this.#call, PROGRESS_RETRY_MS);
+  }
+
+  requestEvery(intervalMs: number): void {
+    this.#intervalTimer = this.#platform.startTimer(intervalMs, () => {
+      if (!this.#isReportDue) this.requestProgress();
+      this.requestEvery(intervalMs);
+    });
+  }
+
+  close(): void {
+    this.#platform.cancelTimer(this.#intervalTimer);
+    this.end();
   }
 
   /** Cancels the pending progress request. */
@@ -254,7 +278,7 @@ async function* batches(
   for await (const bytes of call) {
     const response = decodeWatchResponse(bytes, 0, bytes.length);
     if (response.canceled) throw canceledError(response);
-    const header = response.header ?? createResponseHeader();
+    const header = headerOf(response);
     if (response.created) {
       progress.created(call, header.revision);
       if (!progress.isAnnounced) yield { header, revision: progress.next - 1, events: [] };
@@ -281,5 +305,9 @@ function canceledError(response: WatchResponse): WatchCanceledError {
 }
 
 function watchEvent({ type, kv, prevKv }: Event): WatchEvent {
-  return { type: type === TYPE_DELETE ? "delete" : "put", kv: kv as KeyValue, prevKv };
+  return {
+    type: type === TYPE_DELETE ? "delete" : "put",
+    kv: new KeyValue(kv!),
+    prevKv: optionalKeyValue(prevKv),
+  };
 }

@@ -1,3 +1,4 @@
+import { string, toBytes } from "../arguments.ts";
 import type { Condition } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { Bytes, KeyValue, ResponseHeader } from "../types.ts";
@@ -6,7 +7,7 @@ import { WatchCompactedError } from "../watch.ts";
 import { FIRST, WaitQueue } from "./wait-queue.ts";
 import { Ownership } from "./ownership.ts";
 import type { OwnerKey } from "./ownership.ts";
-import type { Session } from "./session.ts";
+import { Session, type TtlOptions, withOwnSession } from "./session.ts";
 import { resumingWatch } from "./resuming-watch.ts";
 import type { ResumingWatchOptions } from "./resuming-watch.ts";
 import { within } from "../transport/within.ts";
@@ -29,19 +30,31 @@ export class Election {
   /** All keys under `NAME/` belong to the election. */
   constructor(client: ClientView, name: string) {
     this.#client = client;
-    this.#name = name;
+    this.#name = string(name, "name");
   }
 
   /**
    * Waits until the session is the leader; there is no default timeout. Observers see `value`.
    * Rejects like `Mutex.lock`.
    */
-  async campaign(session: Session, value: Bytes, options: CallOptions = {}): Promise<Leadership> {
-    const { ownership } = await new WaitQueue(this.#client, session, this.#name).acquire(
-      value,
-      options,
+  campaign(session: Session, value: Bytes, options?: CallOptions): Promise<Leadership>;
+  /** Campaigns with a lease of its own, of `options.ttl` seconds. Resigning revokes the lease. */
+  campaign(value: Bytes, options?: TtlOptions & CallOptions): Promise<Leadership>;
+  async campaign(
+    first: Session | Bytes,
+    second?: Bytes | (TtlOptions & CallOptions),
+    options: CallOptions = {},
+  ): Promise<Leadership> {
+    const value = toBytes((first instanceof Session ? second : first) as Bytes, "value");
+    const win = async (session: Session, limits: CallOptions): Promise<Ownership> =>
+      (await new WaitQueue(this.#client, session, this.#name).acquire(value, limits)).ownership;
+    if (first instanceof Session) return new Leadership(await win(first, options));
+    const what = `the election "${this.#name}"`;
+    const own = (second ?? {}) as TtlOptions & CallOptions;
+    const won = await withOwnSession(this.#client, what, own, (session, signal) =>
+      win(session, { signal }),
     );
-    return new Leadership(ownership);
+    return new Leadership(won.adoptSession());
   }
 
   /** Takes over a leadership that an earlier session won. `proclaim` fails if it is lost by now. */
@@ -57,12 +70,21 @@ export class Election {
 
   /**
    * Yields the current leader, every later leader, and every proclaimed value. A short-lived leader
-   * may be skipped, but never the latest. Throws EtcdError when `signal` aborts.
+   * may be skipped, but never the latest. Ends when the client is closed. Throws EtcdError when
+   * `signal` aborts.
    */
   async *observe(
     options: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<Leader, void, undefined> {
     const { signal = new AbortController().signal } = options;
+    try {
+      yield* this.#leaders(signal);
+    } catch (error) {
+      if (!this.#client.closed.aborted) throw error;
+    }
+  }
+
+  async *#leaders(signal: AbortSignal): AsyncGenerator<Leader, void, undefined> {
     const prefix = `${this.#name}/`;
     let lastYielded: KeyValue | undefined;
     for (;;) {
@@ -140,7 +162,7 @@ export class Leadership implements AsyncDisposable {
   async proclaim(value: Bytes, options: CallOptions = {}): Promise<void> {
     const { client, session } = this.#ownership;
     const limits = { ...options, platform: client.platform, parent: session.signal };
-    await within(limits, (signal) => this.#ownership.put(value, signal));
+    await within(limits, (signal) => this.#ownership.put(toBytes(value, "value"), signal));
   }
 
   /** Gives up the leadership. Idempotent. */

@@ -12,7 +12,8 @@ export class LocalMutexes {
   async acquire(key: string, signal: AbortSignal): Promise<void> {
     if (this.tryAcquire(key)) return;
     const waiting = this.#waiting.get(key)!;
-    const { promise, resolve } = Promise.withResolvers<void>();
+    let resolve!: () => void;
+    const promise = new Promise<void>((settle) => (resolve = settle));
     waiting.push(resolve);
     try {
       await orAborted(promise, signal);

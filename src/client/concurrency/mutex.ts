@@ -1,21 +1,31 @@
+import { string } from "../arguments.ts";
 import type { Condition } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { ResponseHeader } from "../types.ts";
+import type { ClientView } from "../view.ts";
 import { WaitQueue } from "./wait-queue.ts";
 import type { Acquired } from "./wait-queue.ts";
 import type { Ownership } from "./ownership.ts";
-import type { Session } from "./session.ts";
+import { Session, type TtlOptions, withOwnSession } from "./session.ts";
 
 /**
  * A distributed FIFO mutex, identified by its name. It is compatible with etcd's Go client and
  * `etcdctl lock`.
  */
 export class Mutex {
-  readonly #queue: WaitQueue;
+  readonly #owner: ClientView | Session;
+  readonly #name: string;
+  readonly #options: TtlOptions;
 
-  /** All keys under `NAME/` belong to the mutex, so do not use both `a` and `a/b` as names. */
-  constructor(session: Session, name: string) {
-    this.#queue = new WaitQueue(session.client, session, name);
+  /**
+   * With a client, each lock has a lease of its own, of `options.ttl` seconds. With a session,
+   * locks share its lease. All keys under `NAME/` belong to the mutex, so do not use both `a` and
+   * `a/b` as names.
+   */
+  constructor(owner: ClientView | Session, name: string, options: TtlOptions = {}) {
+    this.#owner = owner;
+    this.#name = string(name, "name");
+    this.#options = options;
   }
 
   /**
@@ -24,17 +34,46 @@ export class Mutex {
    * was deleted.
    */
   async lock(options: CallOptions = {}): Promise<Lock> {
-    return new Lock(await this.#queue.acquire("", options));
+    return new Lock(await this.#acquire(options, (queue, limits) => queue.acquire("", limits)));
   }
 
   /** The lock if it is free, else null. */
   async tryLock(options: CallOptions = {}): Promise<Lock | null> {
-    const acquired = await this.#queue.tryAcquire("", options);
+    const acquired = await this.#acquire(options, (queue, limits) => queue.tryAcquire("", limits));
     return acquired === null ? null : new Lock(acquired);
+  }
+
+  /** Locks, runs `work`, and unlocks even if `work` throws. `options` limit only the wait. */
+  async run<T>(work: (lock: Lock) => T | Promise<T>, options: CallOptions = {}): Promise<T> {
+    return holding(await this.lock(options), work);
+  }
+
+  #acquire<T extends Acquired | null>(
+    options: CallOptions,
+    acquire: (queue: WaitQueue, options: CallOptions) => Promise<T>,
+  ): Promise<T> {
+    const [owner, name] = [this.#owner, this.#name];
+    if (owner instanceof Session) return acquire(new WaitQueue(owner.client, owner, name), options);
+    const limits = { ...this.#options, ...options };
+    return withOwnSession(owner, `the lock "${name}"`, limits, async (session, signal) => {
+      const acquired = await acquire(new WaitQueue(owner, session, name), { signal });
+      acquired?.ownership.adoptSession();
+      return acquired;
+    });
   }
 }
 
-/** A mutex that this session has locked, until it is unlocked or the session is over. */
+/** Runs `work`, then unlocks. */
+export async function holding<T>(lock: Lock, work: (lock: Lock) => T | Promise<T>): Promise<T> {
+  try {
+    return await work(lock);
+  } finally {
+    // If the unlock fails, the lease expires. That must not hide the outcome of `work`.
+    await lock.unlock().catch(() => {});
+  }
+}
+
+/** A lock or permit that is held until it is unlocked or its session is over. */
 export class Lock implements AsyncDisposable {
   /** The header of the response that confirmed the ownership. */
   readonly header: ResponseHeader;

@@ -24,6 +24,7 @@ export class Ownership {
   readonly revision: number;
   readonly #onRelease: () => void;
   #released: Promise<void> | null = null;
+  #ownsSession = false;
 
   /** `onRelease` is called once, after the ownership is released. */
   constructor(
@@ -37,6 +38,12 @@ export class Ownership {
     this.key = key;
     this.revision = revision;
     this.#onRelease = onRelease;
+  }
+
+  /** Makes `release` close the session, which must hold nothing else. */
+  adoptSession(): this {
+    this.#ownsSession = true;
+    return this;
   }
 
   /** A transaction condition that holds while the key exists. */
@@ -68,6 +75,7 @@ export class Ownership {
   }
 
   async #release(): Promise<void> {
+    if (this.#ownsSession) return this.session[Symbol.asyncDispose]();
     const { signal } = this.session;
     const { kv, platform } = this.client;
     const removal = { compare: [this.isHeld()], success: [ops.delete(this.key)] };

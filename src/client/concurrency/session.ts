@@ -1,14 +1,27 @@
-import { EtcdError, GrpcCode } from "../errors.ts";
+import { EtcdError, GrpcCode, ignoreLeaseNotFound } from "../errors.ts";
 import type { KeptLease } from "../lease/kept-lease.ts";
+import { sharedAbortController } from "../node-signal.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { ClientView } from "../view.ts";
 import { LocalMutexes } from "./local-mutex.ts";
-import { within } from "../transport/within.ts";
+import { orAborted, waitingFor, within } from "../transport/within.ts";
 import { retry } from "./retry.ts";
 
 /** Default session TTL in seconds, as in etcd's client. */
 const TTL_S = 60;
 const MS_PER_S = 1000;
+
+/**
+ * How long a failed acquisition waits for its session to close, in ms. The caller may close the
+ * client next, and a key that is left behind blocks other waiters until the lease expires.
+ */
+const CLEANUP_MS = 1000;
+
+/** For an acquisition that opens a session of its own. */
+export interface TtlOptions {
+  /** Seconds after which others take over when this process has died. Default: 60. */
+  readonly ttl?: number;
+}
 
 /** How to open a session. */
 export interface SessionOptions extends CallOptions {
@@ -31,15 +44,13 @@ export class Session implements AsyncDisposable {
   readonly done: Promise<EtcdError | null>;
   /** Serializes callers in this process that contend for the same lock. */
   readonly localMutexes = new LocalMutexes();
-  readonly #over = new AbortController();
-  readonly #settle: (reason: EtcdError | null) => void;
+  readonly #over = sharedAbortController();
+  #settle!: (reason: EtcdError | null) => void;
 
   private constructor(client: ClientView, lease: KeptLease) {
     this.client = client;
     this.lease = lease;
-    const { promise, resolve } = Promise.withResolvers<EtcdError | null>();
-    this.done = promise;
-    this.#settle = resolve;
+    this.done = new Promise((resolve) => (this.#settle = resolve));
     lease.on("lost", (reason) => this.#end(reason, reason));
   }
 
@@ -83,7 +94,12 @@ export class Session implements AsyncDisposable {
     this.release();
     if (wasOver) return;
     const { lease, platform } = this.client;
-    const limits = { timeoutMs: this.lease.ttl * MS_PER_S, ...options, platform };
+    const limits = {
+      timeoutMs: this.lease.ttl * MS_PER_S,
+      ...options,
+      platform,
+      explain: waitingFor("the session to close", this.client),
+    };
     let attempts = 0;
     const revoke = async (signal: AbortSignal): Promise<void> => {
       attempts += 1;
@@ -103,11 +119,44 @@ export class Session implements AsyncDisposable {
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    return this.close();
+    return this.close().catch(ignoreLeaseNotFound);
   }
 
   #end(lost: EtcdError | null, reason: EtcdError): void {
     this.#settle(lost);
     this.#over.abort(reason);
+  }
+}
+
+/**
+ * Opens a session for one acquisition, and closes it if `acquire` fails or returns null. Otherwise
+ * the result owns the session. Revoking the lease removes all keys of the acquisition, and makes
+ * the server refuse a write that arrives late.
+ */
+export async function withOwnSession<T>(
+  client: ClientView,
+  what: string,
+  options: TtlOptions & CallOptions,
+  acquire: (session: Session, signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const { platform } = client;
+  const { ttl = TTL_S, ...call } = options;
+  let session: Session | undefined;
+  let result: T | null = null;
+  try {
+    const explain = waitingFor(what, client);
+    result = await within({ ...call, platform, explain }, async (signal) => {
+      const limit = call.timeoutMs === undefined ? {} : { timeoutMs: Infinity };
+      const own = await Session.open(client, { ttl, signal, ...limit });
+      session = own;
+      return within({ platform, signal, parent: own.signal }, (both) => acquire(own, both));
+    });
+    return result;
+  } finally {
+    if (result === null && session !== undefined) {
+      const closing = session.close().catch(() => {});
+      const limits = { platform, timeoutMs: CLEANUP_MS };
+      await within(limits, (signal) => orAborted(closing, signal)).catch(() => {});
+    }
   }
 }

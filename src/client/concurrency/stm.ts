@@ -1,12 +1,13 @@
 import { bytesToKeyText } from "../../base/text.ts";
 import { EtcdError } from "../errors.ts";
-import { toBytes } from "../keys.ts";
+import { jsonText, toBytes, valueBytes } from "../arguments.ts";
+import { parseJson, parseNumber, toText } from "../key-value.ts";
 import { compare, ops } from "../ops.ts";
 import type { Condition, Op } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
-import type { Bytes, KeyValue, OpResult, PutOptions, ResponseHeader } from "../types.ts";
+import type { Bytes, KeyValue, OpResult, PutOptions, ResponseHeader, Value } from "../types.ts";
 import type { ClientView } from "../view.ts";
-import { orAborted, within } from "../transport/within.ts";
+import { orAborted, waitingFor, within } from "../transport/within.ts";
 
 /**
  * Isolation levels, as in etcd's Go client:
@@ -33,13 +34,21 @@ export interface TransactOptions extends CallOptions {
 export interface Transaction {
   /** The value, or null. Sees what the transaction itself has written. Rejects with EtcdError. */
   get(key: Bytes): Promise<Uint8Array | null>;
+  /** Like `get`, as text. */
+  getText(key: Bytes): Promise<string | null>;
+  /** Like `get`, as JSON. `T` is not checked. Rejects with SyntaxError if it is not JSON. */
+  getJson<T = unknown>(key: Bytes): Promise<T | null>;
+  /** Like `get`, as a number. Rejects with SyntaxError if it is not a decimal number. */
+  getNumber(key: Bytes): Promise<number | null>;
   /**
    * The revision at which the key was changed last; 0 when it does not exist. Ignores what this
    * transaction has written.
    */
   revision(key: Bytes): Promise<number>;
   /** Buffers a put until the commit. */
-  put(key: Bytes, value: Bytes, options?: Pick<PutOptions, "lease">): void;
+  put(key: Bytes, value: Value, options?: Pick<PutOptions, "lease">): void;
+  /** Like `put`, as JSON. */
+  putJson(key: Bytes, value: unknown, options?: Pick<PutOptions, "lease">): void;
   /** Buffers a deletion until the commit. */
   delete(key: Bytes): void;
 }
@@ -68,7 +77,8 @@ export function transact<T>(
   options: TransactOptions = {},
 ): Promise<Transacted<T>> {
   const { isolation = "serializable-snapshot", keys = [], ...limits } = options;
-  return within({ ...limits, platform: client.platform }, async (signal) => {
+  const explain = waitingFor("the transaction to commit", client);
+  return within({ ...limits, platform: client.platform, explain }, async (signal) => {
     let before = keys.length === 0 ? null : await fetchAll(client, keys, signal);
     for (;;) {
       const attempt = new Attempt(client, { isolation, signal, before });
@@ -163,12 +173,38 @@ class Attempt implements Transaction {
     return markHandled(this.#read(key).then((kv) => kv?.value ?? null));
   }
 
+  getText(key: Bytes): Promise<string | null> {
+    return this.#getAs(key, toText);
+  }
+
+  getJson<T = unknown>(key: Bytes): Promise<T | null> {
+    return this.#getAs(key, parseJson) as Promise<T | null>;
+  }
+
+  getNumber(key: Bytes): Promise<number | null> {
+    return this.#getAs(key, parseNumber);
+  }
+
+  #getAs<T>(key: Bytes, parse: (value: Uint8Array, key: Uint8Array) => T): Promise<T | null> {
+    return markHandled(
+      this.get(key).then((value) => (value === null ? null : parse(value, toBytes(key)))),
+    );
+  }
+
   revision(key: Bytes): Promise<number> {
     return markHandled(this.#read(key).then((kv) => kv?.modRevision ?? 0));
   }
 
-  put(key: Bytes, value: Bytes, options: Pick<PutOptions, "lease"> = {}): void {
-    this.#writes.set(idOf(key), { key, value: toBytes(value), op: ops.put(key, value, options) });
+  put(key: Bytes, value: Value, options: Pick<PutOptions, "lease"> = {}): void {
+    this.#writes.set(idOf(key), {
+      key,
+      value: valueBytes(value),
+      op: ops.put(key, value, options),
+    });
+  }
+
+  putJson(key: Bytes, value: unknown, options: Pick<PutOptions, "lease"> = {}): void {
+    this.put(key, jsonText(value), options);
   }
 
   delete(key: Bytes): void {

@@ -10,7 +10,7 @@ import { WatchCompactedError } from "../watch.ts";
 import { NotOwnerError, Ownership } from "./ownership.ts";
 import type { Session } from "./session.ts";
 import { resumingWatch } from "./resuming-watch.ts";
-import { orAborted, within } from "../transport/within.ts";
+import { orAborted, waitingFor, within } from "../transport/within.ts";
 import { retry } from "./retry.ts";
 
 const HEX = 16;
@@ -102,7 +102,8 @@ export class WaitQueue {
 
   #within<T>(options: CallOptions, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const { platform } = this.#client;
-    return within({ ...options, platform, parent: this.#session.signal }, work);
+    const explain = waitingFor(`the owner of "${this.#prefix}"`, this.#client);
+    return within({ ...options, platform, explain, parent: this.#session.signal }, work);
   }
 
   #acquired(revision: number, header: ResponseHeader): Acquired {

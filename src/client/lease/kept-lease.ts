@@ -1,4 +1,4 @@
-import { EtcdError, GrpcCode } from "../errors.ts";
+import { EtcdError, GrpcCode, ignoreLeaseNotFound } from "../errors.ts";
 import type { KeepAlives } from "./keep-alives.ts";
 
 import type { ClientPlatform, TimerHandle } from "../platform.ts";
@@ -23,7 +23,7 @@ interface LeaseRevoker {
 }
 
 /** A lease that is kept alive in the background; `Lease.keep` makes one. */
-export class KeptLease {
+export class KeptLease implements AsyncDisposable {
   readonly id: bigint;
   /** The granted TTL, in seconds. */
   readonly ttl: number;
@@ -89,6 +89,15 @@ export class KeptLease {
   async revoke(): Promise<void> {
     this.release();
     await this.#lease.revoke(this.id);
+  }
+
+  /** Revokes the lease, unless it was already released or lost. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    if (!this.#isOver) await this.revoke().catch(ignoreLeaseNotFound);
+  }
+
+  toJSON(): { readonly id: string; readonly ttl: number } {
+    return { id: String(this.id), ttl: this.ttl };
   }
 
   /** Schedules the next attempt for `atMs`, but no later than the lease's expiry. */

@@ -11,12 +11,14 @@ import {
   encodeLeaseTimeToLiveRequestToBytes,
   createResponseHeader,
 } from "../../proto/gen/etcdserverpb.ts";
+import { id64, integer, leaseId } from "../arguments.ts";
+import { withJson } from "../json.ts";
 import { EtcdError, GrpcCode } from "../errors.ts";
 import type { KeepAlives } from "./keep-alives.ts";
 import { KeptLease, LEASE_NOT_FOUND } from "./kept-lease.ts";
 import type { KeySpace } from "../key-space.ts";
 import type { ClientPlatform } from "../platform.ts";
-import type { ResponseHeader } from "../types.ts";
+import type { LeaseRef, ResponseHeader } from "../types.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import { METHODS } from "../transport/method.ts";
 import type { Rpc } from "../transport/rpc.ts";
@@ -73,45 +75,60 @@ export class Lease {
     ttlSeconds: number,
     options: { readonly id?: bigint } & CallOptions = {},
   ): Promise<LeaseResult> {
-    const request = encodeLeaseGrantRequestToBytes({ ttl: ttlSeconds, id: options.id ?? 0n });
+    const request = encodeLeaseGrantRequestToBytes({
+      ttl: integer(ttlSeconds, "ttl (in seconds)"),
+      id: id64(options.id ?? 0n, "id"),
+    });
     const reply = await this.#rpc.unary(METHODS.leaseGrant, request, options);
     const { header, id, ttl } = decodeLeaseGrantResponse(reply, 0, reply.length);
-    return { header: header ?? createResponseHeader(), id, ttl };
+    return withJson({ header: header ?? createResponseHeader(), id, ttl });
   }
 
   /** Revokes a lease, which deletes its keys. */
-  async revoke(id: bigint, options: CallOptions = {}): Promise<{ header: ResponseHeader }> {
+  async revoke(lease: LeaseRef, options: CallOptions = {}): Promise<{ header: ResponseHeader }> {
+    const id = leaseId(lease);
     const request = encodeLeaseRevokeRequestToBytes({ id });
     const reply = await this.#rpc.unary(METHODS.leaseRevoke, request, options);
     const { header } = decodeLeaseRevokeResponse(reply, 0, reply.length);
-    return { header: header ?? createResponseHeader() };
+    return withJson({ header: header ?? createResponseHeader() });
   }
 
   async timeToLive(
-    id: bigint,
+    lease: LeaseRef,
     options: { readonly keys?: boolean } & CallOptions = {},
   ): Promise<TimeToLiveResult> {
+    const id = leaseId(lease);
     const request = encodeLeaseTimeToLiveRequestToBytes({ id, keys: options.keys ?? false });
     const reply = await this.#rpc.unary(METHODS.leaseTimeToLive, request, options);
     const answer = decodeLeaseTimeToLiveResponse(reply, 0, reply.length);
     const { header = createResponseHeader(), ttl, grantedTTL } = answer;
-    return { header, id, ttl, grantedTtl: grantedTTL, keys: this.#space.within(answer.keys) };
+    return withJson({
+      header,
+      id,
+      ttl,
+      grantedTtl: grantedTTL,
+      keys: this.#space.within(answer.keys),
+    });
   }
 
   async list(options: CallOptions = {}): Promise<LeaseListResult> {
     const request = encodeLeaseLeasesRequestToBytes({});
     const reply = await this.#rpc.unary(METHODS.leaseLeases, request, options);
     const { header, leases } = decodeLeaseLeasesResponse(reply, 0, reply.length);
-    return { header: header ?? createResponseHeader(), leases: leases.map(({ id }) => id) };
+    return withJson({
+      header: header ?? createResponseHeader(),
+      leases: leases.map(({ id }) => id),
+    });
   }
 
   /** Renews a lease once. Rejects with `LeaseNotFound` when it does not exist. */
-  async keepAliveOnce(id: bigint, options: CallOptions = {}): Promise<LeaseResult> {
+  async keepAliveOnce(lease: LeaseRef, options: CallOptions = {}): Promise<LeaseResult> {
+    const id = leaseId(lease);
     const request = encodeLeaseKeepAliveRequestToBytes({ id });
     for await (const reply of this.#rpc.stream(METHODS.leaseKeepAlive, request, options)) {
       const { header, ttl } = decodeLeaseKeepAliveResponse(reply, 0, reply.length);
       if (ttl <= 0) throw new EtcdError(GrpcCode.notFound, LEASE_NOT_FOUND);
-      return { header: header ?? createResponseHeader(), id, ttl };
+      return withJson({ header: header ?? createResponseHeader(), id, ttl });
     }
     throw new EtcdError(GrpcCode.unavailable, "the keep-alive ended without an answer");
   }
@@ -130,9 +147,9 @@ export class Lease {
   }
 
   /** Like `keep`, for an existing lease. Rejects with `LeaseNotFound` if it does not exist. */
-  async resume(id: bigint, options: CallOptions = {}): Promise<KeptLease> {
+  async resume(lease: LeaseRef, options: CallOptions = {}): Promise<KeptLease> {
     const grantedMs = this.#platform.monotonicMs();
-    const { ttl } = await this.keepAliveOnce(id, options);
+    const { id, ttl } = await this.keepAliveOnce(lease, options);
     return new KeptLease(this, this.#keepAlives, this.#platform, { id, ttl, grantedMs });
   }
 }

@@ -23,7 +23,8 @@ export function outcome(promise: Promise<unknown>): { state: string | undefined 
   promise.then(
     () => (result.state = "done"),
     (error: unknown) => {
-      result.state = error instanceof EtcdError ? `${error.code}: ${error.message}` : String(error);
+      result.state =
+        error instanceof EtcdError ? `${error.code}: ${error.grpcMessage}` : String(error);
     },
   );
   return result;

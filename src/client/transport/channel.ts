@@ -10,7 +10,7 @@ import type { Pool } from "./pool.ts";
 
 /** Options that every call takes. */
 export interface CallOptions {
-  /** The call fails with `DeadlineExceeded` after this time, retries included, ms. */
+  /** Time limit in ms, retries included; `Infinity` for none. Then: `DeadlineExceeded`. */
   readonly timeoutMs?: number;
   /** Ends the call with `Canceled` when it fires. */
   readonly signal?: AbortSignal;
@@ -38,6 +38,10 @@ export interface Credentials {
   renew(done: (error: EtcdError | null) => void): () => void;
 }
 
+type Done = (error: EtcdError | null) => void;
+/** Ends a call for which no endpoint can be reached; null if the call keeps waiting. */
+type GiveUp = ((error: EtcdError) => void) | null;
+
 export interface ChannelOptions {
   readonly platform: ClientPlatform;
   readonly pool: Pool;
@@ -59,8 +63,8 @@ export function backoffMs(platform: ClientPlatform): number {
 }
 
 /** The error of a call that ran out of time. */
-export function deadlineExceeded(): EtcdError {
-  return new EtcdError(GrpcCode.deadlineExceeded, "context deadline exceeded");
+export function deadlineExceeded(details = ""): EtcdError {
+  return new EtcdError(GrpcCode.deadlineExceeded, "context deadline exceeded", details);
 }
 
 /** The error of a call that its caller ended. */
@@ -110,16 +114,70 @@ export class Channel {
     if (token !== undefined) extraFields.push(["token", token]);
     const methodBlock = this.#blockOf(connection, method.path);
     const isOpen = method.isOpen ?? false;
-    return connection.start(
+    const call = connection.start(
       { methodBlock, extraFields, message, isOpen, hasBackpressure: how.hasBackpressure },
       handler,
     );
+    if (call !== null) call.endpoint = connection.endpoint.text;
+    return call;
   }
 
-  /** The error of a call that timed out. Its `cause` says why endpoints are unreachable. */
-  timeoutError(): EtcdError {
-    const error = deadlineExceeded();
-    const reasons = this.options.pool.connectionErrors();
+  /**
+   * Calls `onReady` once when a connection may be ready, or `giveUp` if no endpoint is connected
+   * after the connect timeout. Returns a function that cancels both.
+   */
+  whenReady(onReady: () => void, giveUp: GiveUp): () => void {
+    return this.#wait((done) => this.options.pool.whenReady(() => done(null)), onReady, giveUp);
+  }
+
+  /** Like `whenReady`, but waits for a new token. */
+  whenLoggedIn(credentials: Credentials, onDone: Done, giveUp: GiveUp): () => void {
+    return this.#wait((done) => credentials.renew(done), onDone, giveUp);
+  }
+
+  #wait(start: (done: Done) => () => void, onDone: Done, giveUp: GiveUp): () => void {
+    if (giveUp === null) return start(onDone);
+    const { platform, pool } = this.options;
+    const check = (): void => {
+      // A connection that is only busy will take the call later.
+      if (pool.isConnected) timer = platform.startTimer(pool.connectTimeoutMs, check);
+      else giveUp(new EtcdError(GrpcCode.unavailable, "cannot connect", pool.diagnosis()));
+    };
+    let timer = platform.startTimer(pool.connectTimeoutMs, check);
+    const cancel = start((error) => {
+      platform.cancelTimer(timer);
+      onDone(error);
+    });
+    return () => {
+      platform.cancelTimer(timer);
+      cancel();
+    };
+  }
+
+  /**
+   * The error of a call that timed out. `live` is its attempt in flight, and `failure` the outcome
+   * of the attempt before. The error's `cause` says why endpoints are unreachable.
+   */
+  timeoutError(
+    method: Method,
+    timeoutMs: number,
+    live: LiveCall | null,
+    failure: string,
+  ): EtcdError {
+    const { pool, credentials } = this.options;
+    let reason: string;
+    if (live !== null) {
+      reason = `no response from ${live.endpoint}`;
+      if (method.policy === "write") reason += ", which may have applied the write";
+    } else if (!pool.isConnected) reason = `cannot connect: ${pool.diagnosis()}`;
+    else if (credentials?.ready === false) reason = `no response to the login from ${pool.names}`;
+    else reason = `still waiting for ${pool.names}`;
+    if (failure !== "") reason += ` (the last attempt failed at ${failure})`;
+    const name = method.path.slice(method.path.lastIndexOf("/") + 1);
+    const error = deadlineExceeded(
+      `${name} timed out after ${Math.round(timeoutMs)} ms: ${reason}`,
+    );
+    const reasons = pool.connectionErrors();
     if (reasons !== "") error.cause = new Error(reasons);
     return error;
   }

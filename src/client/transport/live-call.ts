@@ -62,6 +62,8 @@ export class LiveCall implements MessageHandler {
   status: CallStatus | null = null;
   /** The client ended the call, so the stream must be reset. */
   mustReset = false;
+  /** Where the call went, for error messages. */
+  endpoint = "";
   #owner: CallOwner;
   #maxBytes: number;
   #hasBackpressure: boolean;

@@ -11,6 +11,8 @@ export interface Method {
   /** `/package.Service/Name`. */
   readonly path: string;
   readonly policy: Policy;
+  /** Its duration grows with the database, so it has no default time limit. */
+  readonly isSlow?: boolean;
   /** More requests may follow the first: the caller's side of the stream stays open. */
   readonly isOpen?: boolean;
   /** Sends `hasleader`, so that a member without a leader ends the call instead of stalling it. */
@@ -21,6 +23,10 @@ function method(path: string, policy: Policy): Method {
   return { path, policy };
 }
 
+function slow(path: string, policy: Policy): Method {
+  return { path, policy, isSlow: true };
+}
+
 /** The methods the typed part of the client uses; policies are those of etcd's own client. */
 export const METHODS = {
   range: method("/etcdserverpb.KV/Range", "read"),
@@ -28,17 +34,17 @@ export const METHODS = {
   put: method("/etcdserverpb.KV/Put", "write"),
   deleteRange: method("/etcdserverpb.KV/DeleteRange", "write"),
   txn: method("/etcdserverpb.KV/Txn", "write"),
-  compact: method("/etcdserverpb.KV/Compact", "write"),
+  compact: slow("/etcdserverpb.KV/Compact", "write"),
   watch: { path: "/etcdserverpb.Watch/Watch", policy: "read", isOpen: true, needsLeader: true },
   status: method("/etcdserverpb.Maintenance/Status", "read"),
   alarm: method("/etcdserverpb.Maintenance/Alarm", "read"),
   alarmDisarm: method("/etcdserverpb.Maintenance/Alarm", "write"),
-  defragment: method("/etcdserverpb.Maintenance/Defragment", "write"),
+  defragment: slow("/etcdserverpb.Maintenance/Defragment", "write"),
   downgrade: method("/etcdserverpb.Maintenance/Downgrade", "write"),
   moveLeader: method("/etcdserverpb.Maintenance/MoveLeader", "write"),
   snapshot: method("/etcdserverpb.Maintenance/Snapshot", "read"),
-  hash: method("/etcdserverpb.Maintenance/Hash", "read"),
-  hashKv: method("/etcdserverpb.Maintenance/HashKV", "read"),
+  hash: slow("/etcdserverpb.Maintenance/Hash", "read"),
+  hashKv: slow("/etcdserverpb.Maintenance/HashKV", "read"),
   leaseGrant: method("/etcdserverpb.Lease/LeaseGrant", "write"),
   leaseRevoke: method("/etcdserverpb.Lease/LeaseRevoke", "write"),
   leaseTimeToLive: method("/etcdserverpb.Lease/LeaseTimeToLive", "read"),

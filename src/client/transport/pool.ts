@@ -64,6 +64,28 @@ export class Pool {
     return this.#slots.length;
   }
 
+  get connectTimeoutMs(): number {
+    return this.#options.connectTimeoutMs;
+  }
+
+  /** True if some endpoint has completed its handshake, even if it takes no more calls now. */
+  get isConnected(): boolean {
+    return this.#slots.some((slot) => slot.connection !== null && slot.readyAtMs !== null);
+  }
+
+  /** The endpoints, for messages. */
+  get names(): string {
+    return this.#slots.map((slot) => slot.endpoint.text).join(", ");
+  }
+
+  /** Explains to a user why no endpoint is connected. */
+  diagnosis(): string {
+    const reasons = this.#slots.map(
+      ({ endpoint, lastError }) => `${endpoint.text}: ${lastError || "no handshake yet"}`,
+    );
+    return `${reasons.join("; ")}. Check that the server runs, and the endpoints and tls options`;
+  }
+
   /** The next ready connection, or null. */
   pick(): Connection | null {
     const count = this.#slots.length;

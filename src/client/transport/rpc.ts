@@ -1,3 +1,4 @@
+import { checkLimits } from "../arguments.ts";
 import type { CallOptions, Channel } from "./channel.ts";
 import { DuplexCall } from "./duplex-call.ts";
 import type { DuplexHandler } from "./duplex-call.ts";
@@ -13,15 +14,21 @@ export class Rpc {
     this.#channel = channel;
   }
 
+  get isClosed(): boolean {
+    return this.#channel.closed;
+  }
+
   /** One request, one reply. Rejects with EtcdError. */
   unary(method: Method, request: Uint8Array, options: CallOptions): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
+      checkLimits(options);
       new UnaryCall(this.#channel, { method, request, options }, resolve, reject);
     });
   }
 
   /** One request, many replies. The iterator throws EtcdError. */
   stream(method: Method, request: Uint8Array, options: CallOptions): StreamCall {
+    checkLimits(options);
     return new StreamCall(this.#channel, method, request, options);
   }
 

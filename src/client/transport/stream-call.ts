@@ -30,6 +30,8 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
   #error: EtcdError | null = null;
   #received = false;
   #attempts = 0;
+  /** Ends a call without a time limit when no endpoint can be reached. */
+  #giveUp: ((error: EtcdError) => void) | null = null;
   #forget: (() => void)[] = [];
 
   constructor(channel: Channel, method: Method, request: Uint8Array, options: CallOptions) {
@@ -112,9 +114,12 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
   #arm(options: CallOptions): void {
     const { platform, timeoutMs: defaultMs } = this.#channel.options;
     const timeoutMs = options.timeoutMs ?? defaultMs;
-    if (timeoutMs !== undefined) {
+    if (timeoutMs === undefined) this.#giveUp = (error) => this.#stop(error);
+    else if (timeoutMs !== Infinity) {
       this.#deadlineMs = platform.monotonicMs() + timeoutMs;
-      this.#timer = platform.startTimer(timeoutMs, () => this.#stop(this.#channel.timeoutError()));
+      this.#timer = platform.startTimer(timeoutMs, () =>
+        this.#stop(this.#channel.timeoutError(this.#method, timeoutMs, this.#live, "")),
+      );
     }
     const signal = options.signal;
     if (signal === undefined) return;
@@ -124,9 +129,9 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
   }
 
   #renew(credentials: Credentials): void {
-    this.#forget.push(
-      credentials.renew((reason) => (reason === null ? this.#try() : this.#stop(reason))),
-    );
+    const done = (reason: EtcdError | null): void =>
+      reason === null ? this.#try() : this.#stop(reason);
+    this.#forget.push(this.#channel.whenLoggedIn(credentials, done, this.#giveUp));
   }
 
   #try(): void {
@@ -134,7 +139,7 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     const how = { deadlineMs: this.#deadlineMs, hasBackpressure: true };
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
     if (this.#live === null) {
-      this.#forget.push(this.#channel.options.pool.whenReady(() => this.#try()));
+      this.#forget.push(this.#channel.whenReady(() => this.#try(), this.#giveUp));
     }
   }
 

@@ -6,6 +6,12 @@ import type { Method } from "./method.ts";
 import type { TimerHandle } from "../platform.ts";
 
 /**
+ * Time limit of a call that was given none, in ms. A member gives up on a request after 7 s by
+ * default, so this leaves time for an election and retries, and only ends calls to a hung cluster.
+ */
+const TIMEOUT_DEFAULT_MS = 30_000;
+
+/**
  * A unary call with its retries:
  * - An attempt that the server certainly did not process is always retried.
  * - After `Unavailable`, only reads are retried.
@@ -23,6 +29,10 @@ export class UnaryCall implements CallHandler {
   #live: LiveCall | null = null;
   #reply: Uint8Array | null = null;
   #attempt = 0;
+  /** The limit that the caller or the client's options set. */
+  #timeoutMs: number | undefined;
+  /** The endpoint and error of the last attempt that was retried. */
+  #failure = "";
   #done = false;
   #forget: (() => void)[] = [];
 
@@ -59,6 +69,7 @@ export class UnaryCall implements CallHandler {
   }
 
   onEnd(status: CallStatus): void {
+    const live = this.#live;
     this.#live = null;
     if (this.#done) return;
     if (status.code === GrpcCode.ok) {
@@ -67,16 +78,25 @@ export class UnaryCall implements CallHandler {
       return;
     }
     this.#reply = null;
+    if (status.code === GrpcCode.deadlineExceeded && this.#deadlineMs !== null) {
+      // The server noticed the deadline first.
+      const error = this.#timeoutError(this.#timeoutMs!, live);
+      if (error.grpcMessage === status.message) return this.#fail(error);
+    }
+    this.#failure = `${live?.endpoint}: ${status.message}`;
     this.#failed(statusError(status.code, status.message), status.unprocessed);
   }
 
   #arm(options: CallOptions): void {
     const { platform, timeoutMs: defaultMs } = this.#channel.options;
-    const timeoutMs = options.timeoutMs ?? defaultMs;
-    if (timeoutMs !== undefined) {
-      this.#deadlineMs = platform.monotonicMs() + timeoutMs;
+    this.#timeoutMs = options.timeoutMs ?? defaultMs;
+    const timeoutMs =
+      this.#timeoutMs ?? (this.#method.isSlow === true ? Infinity : TIMEOUT_DEFAULT_MS);
+    if (timeoutMs !== Infinity) {
+      // Only a deadline that the user chose is sent to the server.
+      if (this.#timeoutMs !== undefined) this.#deadlineMs = platform.monotonicMs() + timeoutMs;
       this.#deadlineTimer = platform.startTimer(Math.max(0, timeoutMs), () => {
-        this.#stop(this.#channel.timeoutError());
+        this.#stop(this.#timeoutError(timeoutMs, this.#live));
       });
     }
     const signal = options.signal;
@@ -86,19 +106,25 @@ export class UnaryCall implements CallHandler {
     this.#forget.push(() => signal.removeEventListener("abort", abort));
   }
 
+  #timeoutError(timeoutMs: number, live: LiveCall | null): EtcdError {
+    return this.#channel.timeoutError(this.#method, timeoutMs, live, this.#failure);
+  }
+
   #try(): void {
     if (this.#done) return;
     const how = { deadlineMs: this.#deadlineMs, hasBackpressure: false };
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
     if (this.#live === null) {
-      this.#forget.push(this.#channel.options.pool.whenReady(() => this.#try()));
+      const giveUp = this.#timeoutMs === undefined ? (error: EtcdError) => this.#fail(error) : null;
+      this.#forget.push(this.#channel.whenReady(() => this.#try(), giveUp));
     }
   }
 
   #renew(credentials: Credentials): void {
-    this.#forget.push(
-      credentials.renew((reason) => (reason === null ? this.#try() : this.#fail(reason))),
-    );
+    const giveUp = this.#timeoutMs === undefined ? (error: EtcdError) => this.#fail(error) : null;
+    const done = (reason: EtcdError | null): void =>
+      reason === null ? this.#try() : this.#fail(reason);
+    this.#forget.push(this.#channel.whenLoggedIn(credentials, done, giveUp));
   }
 
   #failed(error: EtcdError, unprocessed: boolean): void {

@@ -1,3 +1,5 @@
+import { checkLimits } from "../arguments.ts";
+import { sharedAbortController } from "../node-signal.ts";
 import type { ClientPlatform } from "../platform.ts";
 import { type CallOptions, canceled, deadlineExceeded } from "./channel.ts";
 
@@ -6,6 +8,8 @@ export interface Limits extends CallOptions {
   readonly platform: ClientPlatform;
   /** The signal of an enclosing operation. When it aborts, this one fails with the same reason. */
   readonly parent?: AbortSignal;
+  /** Says what the operation waits for, in the message of a timeout. */
+  readonly explain?: () => string;
 }
 
 /**
@@ -13,17 +17,22 @@ export interface Limits extends CallOptions {
  * `DeadlineExceeded` or the reason of `parent`. `work` must stop when its signal aborts.
  */
 export async function within<T>(
-  { platform, parent, signal, timeoutMs }: Limits,
+  limits: Limits,
   work: (signal: AbortSignal) => Promise<T>,
 ): Promise<T> {
-  const end = new AbortController();
+  checkLimits(limits);
+  const { platform, parent, signal, timeoutMs, explain } = limits;
+  const end = sharedAbortController();
   const stop = (): void => end.abort(canceled());
   const finish = (): void => end.abort(parent?.reason);
   signal?.addEventListener("abort", stop, { once: true });
   parent?.addEventListener("abort", finish, { once: true });
   if (parent?.aborted === true) finish();
   if (signal?.aborted === true) stop();
-  const expire = (): void => end.abort(deadlineExceeded());
+  const expire = (): void =>
+    end.abort(
+      deadlineExceeded(explain === undefined ? "" : `timed out after ${timeoutMs} ms ${explain()}`),
+    );
   const timer = timeoutMs === undefined ? 0 : platform.startTimer(timeoutMs, expire);
   try {
     end.signal.throwIfAborted();
@@ -35,6 +44,14 @@ export async function within<T>(
     parent?.removeEventListener("abort", finish);
     platform.cancelTimer(timer);
   }
+}
+
+/** An `explain` for `within`: what the client waited for, and the endpoints it cannot reach. */
+export function waitingFor(what: string, client: { connectionErrors(): string }): () => string {
+  return () => {
+    const errors = client.connectionErrors();
+    return `waiting for ${what}${errors === "" ? "" : ` (cannot connect: ${errors})`}`;
+  };
 }
 
 /** Resolves with the promise; rejects with the signal's reason when that fires first. */

@@ -119,7 +119,7 @@ export class Campaign {
   /** Writes and compacts, and kills the server after some time. */
   async #liveAndDie(): Promise<void> {
     const server = this.#server!;
-    const client = new Client({ endpoints: [server.endpoint] });
+    const client = new Client({ endpoints: [server.endpoint], timeoutMs: Infinity });
     const ends: Promise<void>[] = [];
     let acks = 0;
     const onAck = (): void => {

@@ -46,7 +46,7 @@ export class Writers {
     const { onAck = () => {}, mayWrite = () => true } = hooks;
     const clients = Array.from(
       { length: CONNECTIONS },
-      () => new Client({ endpoints: [endpoint] }),
+      () => new Client({ endpoints: [endpoint], timeoutMs: Infinity }),
     );
     let left = acks;
     this.#isOver = false;
@@ -83,7 +83,7 @@ export class Writers {
    * To be called after a restart: reads the changes of revisions for which no acknowledgement came.
    */
   async resolve(endpoint: string): Promise<void> {
-    const client = new Client({ endpoints: [endpoint] });
+    const client = new Client({ endpoints: [endpoint], timeoutMs: Infinity });
     try {
       const { header } = await client.kv.range(PREFIX);
       if (header.revision < this.#ledger.newest) {

@@ -35,8 +35,8 @@ export interface Session {
 export function errorText(error: unknown): string {
   if (!(error instanceof EtcdError)) return toByteString(String(error));
   if (error.isEtcd) return toByteString(error.message);
-  if (["context deadline exceeded", "context canceled"].includes(error.message)) {
-    return error.message;
+  if (["context deadline exceeded", "context canceled"].includes(error.grpcMessage)) {
+    return error.grpcMessage;
   }
   const name = CODE_NAMES[error.grpcCode] ?? `Code(${error.grpcCode})`;
   return toByteString(`rpc error: code = ${name} desc = ${error.message}`);
@@ -77,6 +77,8 @@ export async function withSession(
       ...(tls === undefined ? {} : { tls }),
       ...(maxSendBytes > 0 ? { maxSendBytes } : {}),
       ...(maxReceiveBytes > 0 ? { maxReceiveBytes } : {}),
+      // As in etcdctl, a command without a time limit waits for the cluster.
+      timeoutMs: Infinity,
       connectTimeoutMs: flags.durationMs("dial-timeout"),
       keepalive: {
         timeMs: Math.max(flags.durationMs("keepalive-time"), KEEPALIVE_MIN_MS),

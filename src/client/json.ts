@@ -1,0 +1,41 @@
+/** Gives results a JSON form. `JSON.stringify` throws on a bigint, and lists bytes one by one. */
+import { bytesToKeyText } from "../base/text.ts";
+
+const STRICT_DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+/** Not enumerable, so that spreading and comparing a result see only its data. */
+const TO_JSON: PropertyDescriptor = { value: toJSON, configurable: true, writable: true };
+
+/** Bytes in JSON: a string if they are valid UTF-8, otherwise Base64. */
+export type JsonBytes = string | { readonly base64: string };
+
+/** The JSON form of a key or value. It loses nothing. */
+export function jsonBytes(bytes: Uint8Array): JsonBytes {
+  try {
+    return STRICT_DECODER.decode(bytes);
+  } catch {
+    return { base64: btoa(bytesToKeyText(bytes)) };
+  }
+}
+
+function jsonField(value: unknown): unknown {
+  if (typeof value === "bigint") return String(value);
+  return value instanceof Uint8Array ? jsonBytes(value) : value;
+}
+
+function toJSON(this: object): unknown {
+  if (Array.isArray(this)) return this.map(jsonField);
+  return Object.fromEntries(Object.entries(this).map(([name, each]) => [name, jsonField(each)]));
+}
+
+/**
+ * Lets `result` and every part of it pass through `JSON.stringify`: ids become decimal strings, and
+ * bytes become `JsonBytes`. Changes `result` in place.
+ */
+export function withJson<T extends object>(result: T): T {
+  let isPlain = true;
+  for (const field of Object.values(result) as unknown[]) {
+    if (typeof field === "bigint" || field instanceof Uint8Array) isPlain = false;
+    else if (typeof field === "object" && field !== null) withJson(field);
+  }
+  return isPlain ? result : Object.defineProperty(result, "toJSON", TO_JSON);
+}

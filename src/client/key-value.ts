@@ -1,0 +1,97 @@
+import type * as pb from "../proto/gen/mvccpb.ts";
+import { type JsonBytes, jsonBytes } from "./json.ts";
+
+const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
+/** `Number` alone would also take empty text, hex and `Infinity`. */
+const DECIMAL = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
+
+/** Decodes UTF-8. Invalid bytes become U+FFFD. */
+export function toText(bytes: Uint8Array): string {
+  return DECODER.decode(bytes);
+}
+
+/** Parses the value of `key`. @throws SyntaxError that names the key. */
+export function parseJson(value: Uint8Array, key: Uint8Array): unknown {
+  try {
+    return JSON.parse(toText(value));
+  } catch (cause) {
+    const reason = (cause as Error).message;
+    throw new SyntaxError(`the value of "${toText(key)}" is not JSON: ${reason}`, { cause });
+  }
+}
+
+/** Parses the value of `key`. @throws SyntaxError that names the key. */
+export function parseNumber(value: Uint8Array, key: Uint8Array): number {
+  const text = toText(value).trim();
+  if (!DECIMAL.test(text)) throw new SyntaxError(`the value of "${toText(key)}" is not a number`);
+  return Number(text);
+}
+
+/** A `KeyValue` in JSON. The lease id is decimal. */
+export interface KeyValueJson {
+  readonly key: JsonBytes;
+  readonly value: JsonBytes;
+  readonly createRevision: number;
+  readonly modRevision: number;
+  readonly version: number;
+  readonly lease: string;
+}
+
+/** One key as stored. `key` and `value` are views into the response's buffer. */
+export class KeyValue {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  /** The revision that created the key. */
+  readonly createRevision: number;
+  /** The revision that last changed the key. */
+  readonly modRevision: number;
+  /** The number of puts since the key was created. */
+  readonly version: number;
+  /** The id of the key's lease; 0n if it has none. */
+  readonly lease: bigint;
+
+  constructor(fields: Readonly<pb.KeyValue>) {
+    this.key = fields.key;
+    this.value = fields.value;
+    this.createRevision = fields.createRevision;
+    this.modRevision = fields.modRevision;
+    this.version = fields.version;
+    this.lease = fields.lease;
+  }
+
+  /** The key as text. */
+  keyText(): string {
+    return toText(this.key);
+  }
+
+  /** The value as text. */
+  text(): string {
+    return toText(this.value);
+  }
+
+  /** The value as JSON. `T` is not checked. @throws SyntaxError that names the key. */
+  json<T = unknown>(): T {
+    return parseJson(this.value, this.key) as T;
+  }
+
+  /** The value as a decimal number. @throws SyntaxError that names the key. */
+  number(): number {
+    return parseNumber(this.value, this.key);
+  }
+
+  toJSON(): KeyValueJson {
+    const { createRevision, modRevision, version } = this;
+    const [key, value] = [jsonBytes(this.key), jsonBytes(this.value)];
+    return { key, value, createRevision, modRevision, version, lease: String(this.lease) };
+  }
+
+  /** `console.log` shows text instead of lists of bytes. */
+  [Symbol.for("nodejs.util.inspect.custom")](): unknown {
+    return { ...this.toJSON(), lease: this.lease };
+  }
+}
+
+/** Wraps a decoded key that may be absent. */
+export function optionalKeyValue(fields: pb.KeyValue | undefined): KeyValue | undefined {
+  return fields === undefined ? undefined : new KeyValue(fields);
+}
