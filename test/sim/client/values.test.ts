@@ -1,17 +1,10 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
 import { inspect } from "node:util";
-import { type Client, Election, Mutex, ops, transact } from "../../../src/client/index.ts";
-import { ClientWorld } from "./world.ts";
+import { Election, Mutex, ops, transact } from "../../../src/client/index.ts";
+import { scenario } from "./scenario.ts";
 
-function scenario(name: string, body: (client: Client, world: ClientWorld) => Promise<void>): void {
-  test(name, async () => {
-    const world = await ClientWorld.start(1);
-    await world.until(body(world.connect(), world));
-  });
-}
-
-scenario("text, numbers and JSON come back as they were put", async (client) => {
+scenario("text, numbers and JSON come back as they were put", async ({ connect }) => {
+  const client = connect();
   const { kv } = client.namespace("n/");
   await kv.put("a/text", "\uFEFFgrüße");
   await kv.put("a/empty", "");
@@ -38,7 +31,8 @@ scenario("text, numbers and JSON come back as they were put", async (client) => 
   assert.deepEqual(value, ["1.5", '{"list":[1]}', null]);
 });
 
-scenario("every result, and every part of it, survives JSON.stringify", async (client) => {
+scenario("every result, and every part of it, survives JSON.stringify", async ({ connect }) => {
+  const client = connect();
   const { kv, auth, maintenance } = client;
   const lease = await client.lease.keep(60, { id: 2n ** 62n + 1n });
   await kv.put("k", Uint8Array.of(0xff, 0), { lease });
@@ -85,26 +79,31 @@ scenario("every result, and every part of it, survives JSON.stringify", async (c
   assert.deepEqual((await client.lease.list()).leases, []);
 });
 
-scenario("a lock without a session excludes others and leaves no lease", async (client, world) => {
-  const mutex = new Mutex(client, "m", { ttl: 5 });
-  const other = new Mutex(world.connect(), "m");
-  const leases = async (): Promise<number> => (await client.lease.list()).leases.length;
-  const failing = mutex.run(async () => {
-    assert.equal(await mutex.tryLock(), null);
-    await assert.rejects(other.lock({ timeoutMs: 500 }), /500 ms waiting for the lock "m"/);
-    assert.equal(await leases(), 1);
-    throw new Error("the work failed");
-  });
-  await assert.rejects(failing, /the work failed/);
-  assert.equal(await leases(), 0);
-  const lock = await mutex.lock();
-  world.isolate(1);
-  assert.equal(await other.run(() => lock.signal.aborted), true);
-});
+scenario(
+  "a lock without a session excludes others and leaves no lease",
+  async ({ connect, world }) => {
+    const client = connect();
+    const mutex = new Mutex(client, "m", { ttl: 5 });
+    const other = new Mutex(connect(), "m");
+    const leases = async (): Promise<number> => (await client.lease.list()).leases.length;
+    const failing = mutex.run(async () => {
+      assert.equal(await mutex.tryLock(), null);
+      await assert.rejects(other.lock({ timeoutMs: 500 }), /500 ms waiting for the lock "m"/);
+      assert.equal(await leases(), 1);
+      throw new Error("the work failed");
+    });
+    await assert.rejects(failing, /the work failed/);
+    assert.equal(await leases(), 0);
+    const lock = await mutex.lock();
+    world.isolate(1);
+    assert.equal(await other.run(() => lock.signal.aborted), true);
+  },
+);
 
-scenario("a campaign without a session ends with its lease", async (client, world) => {
+scenario("a campaign without a session ends with its lease", async ({ connect, world }) => {
+  const client = connect();
   const first = await new Election(client, "e").campaign("a", { ttl: 5 });
-  const election = new Election(world.connect(), "e");
+  const election = new Election(connect(), "e");
   const second = election.campaign("b");
   await world.sleep(20_000);
   assert.equal((await election.leader())?.kv.text(), "a");
@@ -113,5 +112,5 @@ scenario("a campaign without a session ends with its lease", async (client, worl
   assert.ok(first.signal.aborted);
   await leadership.resign();
   assert.equal(await election.leader(), null);
-  assert.deepEqual((await world.connect().lease.list()).leases, []);
+  assert.deepEqual((await connect().lease.list()).leases, []);
 });

@@ -1,0 +1,80 @@
+import { nonEmpty, positive } from "../arguments.ts";
+import { NotOwnerError } from "../concurrency/ownership.ts";
+import { retry } from "../concurrency/retry.ts";
+import { type Session, type TtlOptions, withOwnSession } from "../concurrency/session.ts";
+import { compare, ops } from "../ops.ts";
+import type { CallOptions } from "../transport/channel.ts";
+import type { ClientView } from "../view.ts";
+import { follow, keysUnder } from "./follow.ts";
+
+const HEX = 16;
+const WAITERS = "waiters/";
+const RELEASED = "released";
+
+/**
+ * Holds callers back until `parties` of them are waiting, then releases exactly those. It can be
+ * used again at once. A waiter whose lease has expired no longer counts.
+ *
+ * Invariant: a waiter is released if its key's create revision is at most the value of
+ * `NAME/released`. That value only rises, so a slow waiter cannot miss its release.
+ */
+export class Barrier {
+  readonly #client: ClientView;
+  readonly #name: string;
+  readonly #parties: number;
+  readonly #options: TtlOptions;
+
+  /** All keys under `NAME/` belong to the barrier. One of them remains after use. */
+  constructor(client: ClientView, name: string, parties: number, options: TtlOptions = {}) {
+    this.#client = client;
+    this.#name = nonEmpty(name, "name");
+    this.#parties = positive(parties, "parties");
+    this.#options = options;
+  }
+
+  /**
+   * Waits for the other parties; there is no default timeout. Rejects like `Mutex.lock`, and with
+   * RangeError if an earlier waiter expects a different number of parties.
+   */
+  async wait(options: CallOptions = {}): Promise<void> {
+    const what = `the barrier "${this.#name}"`;
+    const limits = { ...this.#options, ...options };
+    await withOwnSession(this.#client, what, limits, async (session, signal) => {
+      await this.#wait(session, signal);
+      // Nothing is held afterwards, so the session is closed.
+      return null;
+    });
+  }
+
+  async #wait(session: Session, signal: AbortSignal): Promise<void> {
+    const { kv, platform } = this.#client;
+    const prefix = `${this.#name}/`;
+    const ownName = WAITERS + session.id.toString(HEX);
+    await retry(platform, signal, (attempt) =>
+      kv.put(prefix + ownName, this.#parties, { lease: session, signal: attempt }),
+    );
+    for await (const { state } of follow(this.#client, keysUnder(this.#client, prefix), signal)) {
+      const own = state.get(ownName);
+      if (own === undefined) throw new NotOwnerError(`${prefix}${ownName} was deleted`);
+      const marker = state.get(RELEASED);
+      const released = marker?.number() ?? 0;
+      if (own.createRevision <= released) return;
+      const waiting = [...state.values()]
+        .filter((each) => each !== marker && each.createRevision > released)
+        .sort((one, other) => one.createRevision - other.createRevision);
+      const expected = waiting[0]!.number();
+      if (expected !== this.#parties) {
+        throw new RangeError(
+          `parties is ${this.#parties}, but the barrier "${this.#name}" waits for ${expected}`,
+        );
+      }
+      // Only the last of a group writes. If it dies first, a later waiter completes the group.
+      if (waiting.filter((each) => each.number() === expected)[expected - 1] !== own) continue;
+      const parts = {
+        compare: [compare.modRevision(prefix + RELEASED, "=", marker?.modRevision ?? 0)],
+        success: [ops.put(prefix + RELEASED, own.createRevision)],
+      };
+      await retry(platform, signal, (attempt) => kv.runTxn(parts, { signal: attempt }));
+    }
+  }
+}

@@ -1,0 +1,99 @@
+import { describe, jsonText, string, wrongType } from "../arguments.ts";
+import { type Op, ops } from "../ops.ts";
+import type { CallOptions } from "../transport/channel.ts";
+import type { PutOptions } from "../types.ts";
+import type { ClientView } from "../view.ts";
+import { type Keys, keysUnder } from "./follow.ts";
+import { type BackgroundOptions, Live, type LiveStart } from "./live.ts";
+
+export interface ConfigOptions<T> extends BackgroundOptions, CallOptions {
+  /**
+   * The fields, with the values that apply while their keys do not exist. A field with a string
+   * default is stored as plain text. Any other is stored as JSON, and must have its default's type.
+   */
+  readonly defaults: T;
+  /** Throws to refuse a configuration. It must be synchronous; its result is ignored. */
+  readonly validate?: (config: T) => unknown;
+}
+
+/**
+ * Typed configuration that follows the cluster. Each field is the key `PREFIX + FIELD`. An invalid
+ * update is reported and ignored as a whole, until it is corrected.
+ */
+export class Config<T extends object> extends Live<Readonly<T>> {
+  readonly #client: ClientView;
+  readonly #prefix: string;
+  readonly #options: ConfigOptions<T>;
+
+  private constructor(client: ClientView, start: LiveStart<T>, options: ConfigOptions<T>) {
+    super(client, start, options);
+    this.#client = client;
+    this.#prefix = start.source.prefix;
+    this.#options = options;
+  }
+
+  /** Reads the configuration and follows it. Rejects if what is stored now is invalid. */
+  static async open<T extends object>(
+    client: ClientView,
+    prefix: string,
+    options: ConfigOptions<T>,
+  ): Promise<Config<T>> {
+    const defaults: unknown = options?.defaults;
+    if (kindOf(defaults) !== "an object") throw wrongType("defaults", "an object", defaults);
+    jsonText(defaults, "defaults");
+    const source = keysUnder(client, string(prefix, "prefix"));
+    const view = (keys: Keys): T => parse(keys, prefix, options);
+    return new Config(client, { source, view, first: await source.read(options) }, options);
+  }
+
+  /**
+   * Changes fields in one transaction; `undefined` restores a field's default. With `lease`, the
+   * defaults return when the lease ends. `value` follows shortly after this resolves. Rejects
+   * without writing if `value` with these changes would be invalid.
+   */
+  async set(
+    changes: { readonly [K in keyof T]?: T[K] | undefined },
+    options: Pick<PutOptions, "lease"> & CallOptions = {},
+  ): Promise<void> {
+    const defaults = this.#options.defaults as Record<string, unknown>;
+    const next: Record<string, unknown> = { ...this.value };
+    const success = Object.entries(changes).map(([field, value]: [string, unknown]): Op => {
+      const key = this.#prefix + field;
+      if (!Object.hasOwn(defaults, field)) {
+        throw new TypeError(`${describe(field)} is not a field; add it to the defaults`);
+      }
+      next[field] = value === undefined ? defaults[field] : checked(key, value, defaults[field]);
+      if (value === undefined) return ops.delete(key);
+      const text = typeof defaults[field] === "string" ? (value as string) : jsonText(value, key);
+      return ops.put(key, text, options);
+    });
+    this.#options.validate?.(next as T);
+    await this.#client.kv.runTxn({ success }, options);
+  }
+}
+
+function parse<T extends object>(keys: Keys, prefix: string, options: ConfigOptions<T>): T {
+  const fields = Object.entries(options.defaults).map(([field, fallback]: [string, unknown]) => {
+    const kv = keys.get(field);
+    if (kv === undefined) return [field, fallback];
+    if (typeof fallback === "string") return [field, kv.text()];
+    return [field, checked(prefix + field, kv.json(), fallback)];
+  });
+  const config = Object.freeze(Object.fromEntries(fields)) as T;
+  options.validate?.(config);
+  return config;
+}
+
+/** A default of null or undefined says nothing about the type, and allows any JSON value. */
+function checked(key: string, value: unknown, fallback: unknown): unknown {
+  if (fallback === null || fallback === undefined || kindOf(value) === kindOf(fallback))
+    return value;
+  throw wrongType(`the value of "${key}"`, kindOf(fallback), value);
+}
+
+function kindOf(value: unknown): string {
+  // JSON would turn NaN and Infinity into null.
+  if (value === null || (typeof value === "number" && !Number.isFinite(value))) return "null";
+  if (Array.isArray(value)) return "an array";
+  return typeof value === "object" ? "an object" : `a ${typeof value}`;
+}

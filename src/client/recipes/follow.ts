@@ -1,0 +1,130 @@
+/** Read, then watch from the next revision: the mechanism below every recipe that waits. */
+import { resumingWatch } from "../concurrency/resuming-watch.ts";
+import { ATTEMPT_MS, retry } from "../concurrency/retry.ts";
+import type { CallOptions } from "../transport/channel.ts";
+import { within } from "../transport/within.ts";
+import type { KeyValue } from "../types.ts";
+import type { ClientView } from "../view.ts";
+import { WatchCompactedError, type WatchEvent } from "../watch.ts";
+
+/**
+ * A watch resumes elsewhere after `ATTEMPT_MS` of silence. Progress requests keep a healthy, idle
+ * watch below that, and keep its revision ahead of compaction.
+ */
+const PROGRESS_INTERVAL_MS = ATTEMPT_MS / 2;
+
+/** What is known about the keys under a prefix at one revision. */
+export interface Snapshot<T> {
+  readonly state: T;
+  readonly revision: number;
+}
+
+/** How to read the state of a prefix, and keep it up to date. */
+export interface Source<T> {
+  readonly prefix: string;
+  read(options: CallOptions): Promise<Snapshot<T>>;
+  /** Changes `state` in place. Returns false if the state has to be read again instead. */
+  apply(state: T, event: WatchEvent): boolean;
+}
+
+/** Keys by their text after the prefix. */
+export type Keys = Map<string, KeyValue>;
+
+/** A source of all keys and values under `prefix`. */
+export function keysUnder(client: ClientView, prefix: string): Source<Keys> {
+  const nameOf = (kv: KeyValue): string => kv.keyText().slice(prefix.length);
+  return {
+    prefix,
+    async read(options) {
+      const { header, kvs } = await client.kv.range(prefix, { ...options, prefix: true });
+      return { state: new Map(kvs.map((kv) => [nameOf(kv), kv])), revision: header.revision };
+    },
+    apply(keys, { type, kv }) {
+      if (type === "put") keys.set(nameOf(kv), kv);
+      else keys.delete(nameOf(kv));
+      return true;
+    },
+  };
+}
+
+/**
+ * Yields the state now and after each change, and outlasts outages and compactions. It continues
+ * from `first` if that is given. A yielded state is valid until the next is requested. Throws
+ * EtcdError when `signal` aborts, the client closes, or the server refuses access.
+ *
+ * Invariant: every yielded state existed at its revision; no transaction is seen in part.
+ */
+export async function* follow<T>(
+  client: ClientView,
+  source: Source<T>,
+  signal: AbortSignal,
+  first?: Snapshot<T>,
+): AsyncGenerator<Snapshot<T>, never, undefined> {
+  const { platform } = client;
+  const read = (): Promise<Snapshot<T>> =>
+    within({ platform, signal }, (own) =>
+      retry(platform, own, (attempt) => source.read({ signal: attempt })),
+    );
+  for (let snapshot = first ?? (await read()); ; snapshot = await read()) {
+    yield snapshot;
+    const { state } = snapshot;
+    for await (const events of changes(client, source.prefix, snapshot.revision, signal)) {
+      if (!events.every((event) => source.apply(state, event))) break;
+      yield { state, revision: events.at(-1)!.kv.modRevision };
+    }
+  }
+}
+
+/**
+ * Yields the events under `prefix` after `revision`, in batches that are never empty. Ends when the
+ * history cannot be continued, so that the caller reads again.
+ */
+export async function* changes(
+  client: ClientView,
+  prefix: string,
+  revision: number,
+  signal: AbortSignal,
+): AsyncGenerator<readonly WatchEvent[], void, undefined> {
+  const batches = resumingWatch(client, prefix, {
+    prefix: true,
+    startRevision: revision + 1,
+    progressIntervalMs: PROGRESS_INTERVAL_MS,
+    createdNotify: true,
+    signal,
+  });
+  let seen = revision;
+  try {
+    for await (const batch of batches) {
+      if (batch.events.length > 0) yield batch.events;
+      // The member lags, or the cluster was restored from an older backup.
+      else if (batch.header.revision < seen) return;
+      seen = Math.max(seen, batch.revision);
+    }
+  } catch (error) {
+    if (!(error instanceof WatchCompactedError)) throw error;
+  }
+}
+
+/**
+ * `follow` for a user's loop: yields `view` of the state whenever its JSON form changes, and ends
+ * quietly when the client closes. `options.timeoutMs` limits only the first read.
+ */
+export async function* followChanges<T, V>(
+  client: ClientView,
+  source: Source<T>,
+  view: (state: T) => V,
+  options: CallOptions,
+): AsyncGenerator<V, void, undefined> {
+  let last: string | undefined;
+  try {
+    const first = await source.read(options);
+    for await (const { state } of follow(client, source, options.signal ?? client.closed, first)) {
+      const value = view(state);
+      const text = JSON.stringify(value);
+      if (text !== last) yield value;
+      last = text;
+    }
+  } catch (error) {
+    if (!client.closed.aborted) throw error;
+  }
+}

@@ -1,0 +1,193 @@
+import { positive, wrongType } from "../arguments.ts";
+import { ATTEMPT_MS } from "../concurrency/retry.ts";
+import { Session } from "../concurrency/session.ts";
+import { EtcdError } from "../errors.ts";
+import type { CallOptions } from "../transport/channel.ts";
+import { pause } from "../transport/pause.ts";
+import { orAborted, within } from "../transport/within.ts";
+import type { ClientView } from "../view.ts";
+import { type BackgroundOptions, report } from "./live.ts";
+
+/** Outlasts an election, but clients soon stop calling a dead instance. */
+const TTL_S = 10;
+/** A third of the default TTL, like the renewals. */
+const CHECK_INTERVAL_MS = 3000;
+/** A single failed check is often only a pause of the instance. */
+const FAILURES_MAX = 2;
+
+export interface HealthOptions extends BackgroundOptions {
+  /** Seconds after which the instance is removed when this process has died. Default: 10. */
+  readonly ttl?: number;
+  /**
+   * A health check. It fails if it returns false or a response whose `ok` is false, if it throws,
+   * or if it takes longer than the interval, which aborts `signal`.
+   */
+  readonly check?: (signal: AbortSignal) => unknown;
+  /** Pause between checks, in ms. Default: 3000. */
+  readonly checkIntervalMs?: number;
+  /** Failed checks in a row that remove the instance. One success restores it. Default: 2. */
+  readonly failuresMax?: number;
+}
+
+/** `reconnecting`: the lease was lost, and the instance is listed again as soon as possible. */
+export type RegistrationStatus = "registered" | "unhealthy" | "reconnecting" | "closed";
+
+interface Entry {
+  readonly key: string;
+  readonly value: string;
+}
+
+/**
+ * Keeps an instance listed while it is healthy, and restores its key if the lease expired or the
+ * key was deleted. The key is only ever removed by revoking its lease. So a process that stops
+ * cannot remove a successor with the same id.
+ */
+export class Registration implements AsyncDisposable {
+  readonly #client: ClientView;
+  readonly #entry: Entry;
+  readonly #options: HealthOptions;
+  readonly #ttl: number;
+  readonly #intervalMs: number;
+  readonly #failuresMax: number;
+  readonly #closing = new AbortController();
+  #running: Promise<void> = Promise.resolve();
+  #session: Session | null = null;
+  #isListed = false;
+  #failures: number;
+
+  private constructor(client: ClientView, entry: Entry, options: HealthOptions) {
+    const { check } = options;
+    if (check !== undefined && typeof check !== "function")
+      throw wrongType("check", "a function", check);
+    this.#client = client;
+    this.#entry = entry;
+    this.#options = options;
+    this.#ttl = positive(options.ttl ?? TTL_S, "ttl");
+    this.#intervalMs = positive(options.checkIntervalMs ?? CHECK_INTERVAL_MS, "checkIntervalMs");
+    this.#failuresMax = positive(options.failuresMax ?? FAILURES_MAX, "failuresMax");
+    // An instance is unhealthy until its first check passes.
+    this.#failures = this.#failuresMax;
+  }
+
+  /** Use `Registry.register`. */
+  static async open(
+    client: ClientView,
+    entry: Entry,
+    options: HealthOptions & CallOptions,
+  ): Promise<Registration> {
+    const registration = new Registration(client, entry, options);
+    const { platform, closed } = client;
+    const { signal } = options;
+    try {
+      await within({ platform, parent: closed, ...(signal && { signal }) }, (own) =>
+        registration.#check(own),
+      );
+      if (registration.#isHealthy) await registration.#publish(limitsOf(options));
+    } catch (error) {
+      registration.#withdraw().catch(() => {});
+      throw error;
+    }
+    const limits = { platform, parent: closed, signal: registration.#closing.signal };
+    registration.#running = within(limits, (own) => registration.#run(own)).catch(() => {});
+    return registration;
+  }
+
+  /** The instance's key in the cluster. */
+  get key(): string {
+    return this.#entry.key;
+  }
+
+  get status(): RegistrationStatus {
+    if (this.#closing.signal.aborted || this.#client.closed.aborted) return "closed";
+    if (!this.#isHealthy) return "unhealthy";
+    return this.#isListed && this.#session?.signal.aborted === false
+      ? "registered"
+      : "reconnecting";
+  }
+
+  /**
+   * Removes the instance. Call it before closing the client, or the instance stays listed for its
+   * TTL. Rejects if the cluster cannot be reached within the TTL. Idempotent.
+   */
+  close(): Promise<void> {
+    if (!this.#closing.signal.aborted) {
+      this.#closing.abort();
+      this.#running = this.#running.then(() => this.#withdraw());
+    }
+    return this.#running;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  get #isHealthy(): boolean {
+    return this.#failures < this.#failuresMax;
+  }
+
+  async #run(signal: AbortSignal): Promise<void> {
+    for (;;) {
+      await pause(this.#client.platform, this.#intervalMs, signal);
+      if (signal.aborted) return;
+      try {
+        await this.#check(signal);
+        if (this.#isHealthy) await this.#publish({ signal, timeoutMs: ATTEMPT_MS });
+        else await this.#withdraw();
+      } catch (error) {
+        if (!signal.aborted) report(this.#client, this.#options, error);
+      }
+    }
+  }
+
+  /** Runs the health check. Rejects only when `parent` aborts. */
+  async #check(parent: AbortSignal): Promise<void> {
+    const { platform } = this.#client;
+    const explain = (): string => `waiting for the health check of ${this.key}`;
+    try {
+      await within({ platform, parent, timeoutMs: this.#intervalMs, explain }, async (signal) => {
+        const result: unknown = await orAborted(
+          Promise.resolve(this.#options.check?.(signal)),
+          signal,
+        );
+        if (result === false || (result as { ok?: unknown } | null)?.ok === false) {
+          throw new Error(`the health check of ${this.key} failed`);
+        }
+      });
+      this.#failures = 0;
+    } catch (error) {
+      parent.throwIfAborted();
+      this.#failures += 1;
+      report(this.#client, this.#options, error);
+    }
+  }
+
+  /** Makes sure that the key exists. A key that a successor has overwritten is left alone. */
+  async #publish(options: CallOptions): Promise<void> {
+    const { key, value } = this.#entry;
+    const { kv } = this.#client;
+    if (this.#session?.signal.aborted !== false) {
+      this.#isListed = false;
+      this.#session = await Session.open(this.#client, { ...options, ttl: this.#ttl });
+    }
+    if (this.#isListed && (await kv.exists(key, options))) return;
+    this.#isListed = false;
+    try {
+      await kv.put(key, value, { ...options, lease: this.#session });
+      this.#isListed = true;
+    } catch (error) {
+      if (error instanceof EtcdError && error.code === "LeaseNotFound") this.#session.release();
+      throw error;
+    }
+  }
+
+  async #withdraw(): Promise<void> {
+    const session = this.#session;
+    this.#session = null;
+    await session?.[Symbol.asyncDispose]();
+  }
+}
+
+/** Only the limits: a registration's `id` and `ttl` mean something else to `grant` and `put`. */
+function limitsOf({ signal, timeoutMs }: CallOptions): CallOptions {
+  return { ...(signal && { signal }), ...(timeoutMs !== undefined && { timeoutMs }) };
+}

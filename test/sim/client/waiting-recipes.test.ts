@@ -1,0 +1,184 @@
+/** The recipes in which clients wait for each other: queue, barrier and shared locks. */
+import assert from "node:assert/strict";
+import {
+  Barrier,
+  NotOwnerError,
+  ops,
+  Queue,
+  ReadWriteLock,
+  Semaphore,
+} from "../../../src/client/index.ts";
+import { outcome } from "../../../src/client/testing/rig.ts";
+import { again, scenario, withResets } from "./scenario.ts";
+
+const TTL = { ttl: 5 };
+const upTo = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
+
+scenario("semaphore: competing clients use all permits and no more", async ({ world, connect }) => {
+  let [holders, most] = [0, 0];
+  const work = async (): Promise<void> => {
+    most = Math.max(most, ++holders);
+    await world.sleep(100);
+    holders -= 1;
+  };
+  const workers = upTo(5).map(async () => {
+    const semaphore = new Semaphore(connect(), "s", 2);
+    for (const _ of upTo(4)) await again(() => semaphore.run(work));
+  });
+  await withResets(world, 5, Promise.all(workers));
+  assert.equal(most, 2);
+  assert.equal(await connect().kv.count("s/"), 0);
+});
+
+scenario("semaphore: an expired permit goes to the oldest waiter", async ({ world, connect }) => {
+  const lost = await new Semaphore(connect(), "s", 2, TTL).acquire();
+  const client = connect();
+  const semaphore = new Semaphore(client, "s", 2, TTL);
+  assert.notEqual(await semaphore.tryAcquire(), null);
+  assert.equal(await semaphore.tryAcquire(), null);
+  await assert.rejects(semaphore.acquire({ timeoutMs: 100 }), { code: "DeadlineExceeded" });
+  await assert.rejects(new Semaphore(client, "s", 3).acquire(), /permits is 3, .* with "2"/);
+  const first = semaphore.acquire();
+  await world.sleep(100);
+  const second = outcome(semaphore.acquire());
+  world.isolate(1);
+  const permit = await first;
+  assert.ok(lost.signal.aborted && permit.revision > lost.revision);
+  assert.equal((await client.kv.txn().if(lost.isOwner()).commit()).succeeded, false);
+  await world.sleep(1000);
+  assert.equal(second.state, undefined);
+  await permit.unlock();
+  await world.sleep(100);
+  assert.equal(second.state, "done");
+});
+
+scenario(
+  "read-write lock: competing readers overlap, and writers are alone",
+  async ({ world, connect }) => {
+    let [readers, writers, mostReaders] = [0, 0, 0];
+    const workers = upTo(5).map(async () => {
+      const shared = new ReadWriteLock(connect(), "rw");
+      for (const _ of upTo(6)) {
+        const writes = world.prng.float() < 0.3;
+        await using _lock = await again(() => (writes ? shared.writeLock() : shared.readLock()));
+        assert.equal(writes ? readers + writers++ : writers, 0);
+        if (!writes) mostReaders = Math.max(mostReaders, ++readers);
+        await world.sleep(100);
+        if (writes) writers -= 1;
+        else readers -= 1;
+      }
+    });
+    await withResets(world, 5, Promise.all(workers));
+    assert.ok(mostReaders > 1);
+  },
+);
+
+scenario(
+  "read-write lock: a waiting writer holds later readers back",
+  async ({ world, connect }) => {
+    const [one, two, three] = upTo(3).map(() => new ReadWriteLock(connect(), "rw", TTL));
+    const reading = await one.readLock();
+    assert.equal(await three.tryWriteLock(), null);
+    const writing = two.writeLock();
+    await world.sleep(100);
+    assert.equal(await three.tryReadLock(), null);
+    const later = three.readLock();
+    world.isolate(1);
+    const lock = await writing;
+    assert.ok(reading.signal.aborted);
+    world.isolate(2);
+    await later;
+    assert.ok(lock.signal.aborted);
+  },
+);
+
+scenario("barrier: no party is ever a round ahead", async ({ world, connect }) => {
+  const arrived = upTo(4).map(() => 0);
+  const parties = upTo(3).map(async () => {
+    const barrier = new Barrier(connect(), "b", 3);
+    for (const round of upTo(4)) {
+      await world.sleep(world.prng.float() * 50);
+      arrived[round] += 1;
+      await again(() => barrier.wait());
+      assert.equal(arrived[round], 3);
+    }
+  });
+  await withResets(world, 3, Promise.all(parties));
+});
+
+scenario(
+  "barrier: an expired waiter does not count, and extra ones wait",
+  async ({ world, connect }) => {
+    const dead = outcome(new Barrier(connect(), "b", 2, TTL).wait());
+    const client = connect();
+    const barrier = new Barrier(client, "b", 2);
+    await world.sleep(100);
+    await assert.rejects(new Barrier(client, "b", 3).wait(), /parties is 3, .* waits for 2/);
+    world.isolate(1);
+    await world.sleep(10_000);
+    assert.equal(dead.state, "DeadlineExceeded: lease was not renewed in time");
+    const waits = upTo(5).map(() => outcome(barrier.wait()));
+    await world.sleep(1000);
+    assert.equal(waits.filter(({ state }) => state === "done").length, 4);
+    await barrier.wait();
+    await world.sleep(100);
+    assert.ok(waits.every(({ state }) => state === "done"));
+    assert.deepEqual(await client.kv.keys("b/"), ["b/released"]);
+  },
+);
+
+scenario("queue: competing consumers get each item once", async ({ world, connect }) => {
+  const taken: number[] = [];
+  const consumers = upTo(4).map(async () => {
+    const queue = new Queue<number>(connect(), "q");
+    for (;;) {
+      const job = await again(() => queue.take());
+      const { value } = job;
+      await job.ack(ops.put(`done/${value}`, ""));
+      if (value < 0) return;
+      taken.push(value);
+    }
+  });
+  const client = connect();
+  const queue = new Queue<number>(client, "q");
+  const producing = async (): Promise<void> => {
+    await Promise.all(upTo(40).map((value) => queue.push(value)));
+    for (const at of upTo(4)) await queue.push(-1 - at);
+  };
+  await withResets(world, 4, Promise.all([producing(), ...consumers]));
+  assert.deepEqual(
+    taken.sort((a, b) => a - b),
+    upTo(40),
+  );
+  const versions = (await client.kv.getAll("done/")).map(({ version }) => version);
+  assert.deepEqual(versions, Array(44).fill(1));
+  assert.equal(await client.kv.count("q/"), 0);
+});
+
+scenario(
+  "queue: items keep their order, and return when a consumer dies",
+  async ({ world, connect }) => {
+    const dying = new Queue<number>(connect(), "q", TTL);
+    const client = connect();
+    const queue = new Queue<number>(client, "q");
+    assert.equal(await queue.tryTake(), null);
+    for (const value of upTo(20)) await queue.push(value);
+    const lost = await dying.take();
+    await (await queue.take()).release();
+    const jobs = [];
+    for (const _ of upTo(19)) jobs.push(await queue.take());
+    assert.deepEqual(
+      [lost, ...jobs].map(({ value }) => value),
+      upTo(20),
+    );
+    assert.deepEqual([await queue.tryTake(), await queue.size()], [null, 20]);
+    world.isolate(1);
+    const retried = await queue.take();
+    assert.deepEqual([retried.id, lost.signal.aborted], [lost.id, true]);
+    await assert.rejects(lost.ack(), NotOwnerError);
+    // The consumer has not noticed yet that its lease is gone.
+    await client.lease.revoke((await client.kv.get(`q/claims/${retried.id}`))!.lease);
+    await assert.rejects(retried.ack(ops.put("done", "")), NotOwnerError);
+    assert.deepEqual([await client.kv.exists("done"), await queue.size()], [false, 20]);
+  },
+);
