@@ -29,7 +29,7 @@ function dial(t: TestContext, target: string, options: grpc.ChannelOptions = {})
   t.after(() => stub.close());
   const call = (): Promise<string> =>
     new Promise((resolve) => {
-      stub.makeUnaryRequest(PATH, encode, String, "", (error, name) =>
+      stub.makeUnaryRequest(PATH, encode, String, "?", (error, name) =>
         resolve(error?.message ?? name!),
       );
     });
