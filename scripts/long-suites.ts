@@ -55,6 +55,16 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     inCi: true,
     isLoadSensitive: true,
   },
+  chart: {
+    module: "test/deploy/suite.ts",
+    what: "the Helm chart's entry script: scaling, lost volumes and restore; --only REGEX",
+    inCi: true,
+  },
+  deploy: {
+    module: "test/deploy/tools-suite.ts",
+    what: "deploy/ with Helm, the Kubernetes API server, kubeadm and systemd; --only REGEX",
+    inCi: false,
+  },
   handover: {
     module: "test/compat/handover/suite.ts",
     what: "one data directory that etcd and Skein use in turn, stopped or killed",

@@ -33,7 +33,7 @@ export function tidy(texts: ReadonlyMap<string, string>): readonly Finding[] {
 /** The files of the clone: texts of code and documents, other files only by name. */
 function readClone(): ReadonlyMap<string, string> {
   const texts = new Map<string, string>();
-  const files = globSync("{*,{src,test,bench,scripts,docs,examples,proto,.ci}/**/*}", {
+  const files = globSync("{*,{src,test,bench,scripts,docs,deploy,examples,proto,.ci}/**/*}", {
     cwd: root,
     withFileTypes: true,
     exclude: (entry) => entry.name === "node_modules" || entry.name.endsWith(".etcd"),

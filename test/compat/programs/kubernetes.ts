@@ -14,7 +14,8 @@ const COMPONENT_FLAGS = [
   "--leader-elect-lease-duration=120s",
   "--leader-elect-renew-deadline=100s",
 ];
-const KUBECONFIG = "--kubeconfig=etc/kubernetes/super-admin.conf";
+/** The flag that connects kubectl or Helm to the API server. */
+export const KUBECONFIG = "--kubeconfig=etc/kubernetes/super-admin.conf";
 const LABELS = { app: "web" };
 /** There is no kubelet: pods are bound to the node, but never run. */
 const NODE = {
@@ -41,13 +42,10 @@ const DEPLOYMENT = {
 
 /** A control plane with kubeadm's flags and certificates schedules pods through a leader kill. */
 export async function kubernetes(harness: Harness): Promise<void> {
-  const [port] = await freePorts(1);
-  await runKubeadm(harness, port!);
-  const urls = (await startMembers(harness)).map((endpoint) => `https://${endpoint}`);
+  await startApiServer(harness);
   const kubectl = (line: string) => harness.run("kubectl", KUBECONFIG, ...line.split(" "));
   const startComponent = (name: string, flags: readonly string[]): void => {
-    const command = commandOf(harness, name).filter((flag) => !flag.startsWith("--etcd-servers="));
-    harness.start(name, [...command, ...flags]);
+    harness.start(name, [...commandOf(harness, name), ...flags]);
   };
   const untilScheduled = (count: number) =>
     harness.until(`${count} scheduled pods`, async () => {
@@ -58,8 +56,6 @@ export async function kubernetes(harness: Harness): Promise<void> {
       return pods.length === count && pods;
     });
 
-  startComponent("kube-apiserver", ["--bind-address=127.0.0.1", `--etcd-servers=${urls.join()}`]);
-  await harness.until("the API server", () => kubectl("get --raw /readyz"));
   startComponent("kube-controller-manager", [
     ...COMPONENT_FLAGS,
     "--flex-volume-plugin-dir=plugins",
@@ -90,6 +86,21 @@ export async function kubernetes(harness: Harness): Promise<void> {
   await untilScheduled(0);
   await harness.until("all watch events", () => events("ADDED") === 20 && events("DELETED") === 20);
   await harness.until("the API server's health checks", () => kubectl("get --raw /readyz"));
+}
+
+/** Starts three members, and an API server that stores its data in them. */
+export async function startApiServer(harness: Harness): Promise<void> {
+  const [port] = await freePorts(1);
+  await runKubeadm(harness, port!);
+  const urls = (await startMembers(harness)).map((endpoint) => `https://${endpoint}`);
+  harness.start("kube-apiserver", [
+    ...commandOf(harness, "kube-apiserver").filter((flag) => !flag.startsWith("--etcd-servers=")),
+    "--bind-address=127.0.0.1",
+    `--etcd-servers=${urls.join()}`,
+  ]);
+  await harness.until("the API server", () =>
+    harness.run("kubectl", KUBECONFIG, "get", "--raw", "/readyz"),
+  );
 }
 
 /** Generates certificates, kubeconfigs and static pod manifests under the harness's directory. */

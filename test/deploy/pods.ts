@@ -1,0 +1,163 @@
+/** Does the work of Kubernetes for the chart: each pod is a directory, a process and an address. */
+import assert from "node:assert/strict";
+import { execFile, execFileSync, spawn, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+
+/** The domain of a release named `skein` in the namespace `default`. */
+export const DOMAIN = "skein-peers.default.svc.cluster.local";
+/** The tests have addresses for this many pods. */
+const PODS_MAX = 4;
+const POLL_MS = 200;
+/** Ends a wait that hangs. */
+const WAIT_MS = 180_000;
+
+/** A container, as in a pod template. */
+export interface Container {
+  readonly command: readonly string[];
+  readonly env: Readonly<Record<string, string>>;
+}
+
+/** What the chart renders for one set of values. */
+export interface Release {
+  /** The mounted files, by their path from the working directory. */
+  readonly files: Readonly<Record<string, string>>;
+  readonly member: Container;
+  readonly hook: Container;
+}
+
+/** The pods of one release. Use it only inside namespaces: it replaces /etc/hosts. */
+export class Pods {
+  #release: Release;
+  readonly #running = new Map<number, ChildProcess>();
+  readonly #logs = new Map<number, string>();
+
+  constructor(release: Release) {
+    this.#release = release;
+    const lines = Array.from({ length: PODS_MAX }, (_, at) => `${addressOf(at)} ${hostOf(at)}\n`);
+    writeFileSync("hosts", `127.0.0.1 localhost\n${lines.join("")}`);
+    execFileSync("mount", ["--bind", "hosts", "/etc/hosts"]);
+    this.apply(release);
+  }
+
+  /** Updates the ConfigMap. Secrets keep their first content, as with Helm's `lookup`. */
+  apply(release: Release): void {
+    const isFirst = release === this.#release;
+    this.#release = release;
+    for (const [file, text] of Object.entries(release.files)) {
+      if (!isFirst && file.startsWith("tls/")) continue;
+      mkdirSync(path.dirname(file), { recursive: true });
+      writeFileSync("next", text);
+      renameSync("next", file);
+    }
+  }
+
+  /** Creates pod `at` with a new emptyDir. Its container restarts whenever it exits. */
+  create(at: number): void {
+    rmSync(`pod-${at}/tmp`, { recursive: true, force: true });
+    mkdirSync(`pod-${at}/tmp`, { recursive: true });
+    mkdirSync(`pod-${at}/data`, { recursive: true });
+    for (const mount of ["config", "tls"]) {
+      rmSync(`pod-${at}/${mount}`, { force: true });
+      symlinkSync(`../${mount}`, `pod-${at}/${mount}`);
+    }
+    this.#logs.set(at, "");
+    this.#startContainer(at);
+  }
+
+  #startContainer(at: number): void {
+    // As in a container, the entry script is process 1, and its children end with it.
+    const args = ["--pid", "--kill-child", ...this.#release.member.command];
+    const child = spawn("unshare", args, this.#options(at));
+    this.#running.set(at, child);
+    child.stderr.setEncoding("utf8").on("data", (text: string) => {
+      this.#logs.set(at, this.log(at) + text);
+    });
+    child.once("close", () => {
+      if (this.#running.get(at) === child) this.#startContainer(at);
+    });
+  }
+
+  #options(at: number): { cwd: string; env: NodeJS.ProcessEnv } {
+    const own = { POD_NAME: `skein-${at}`, LISTEN_HOST: addressOf(at) };
+    const env = { ...process.env, ...this.#release.member.env, ...own };
+    const endpoint = this.#release.member.env["ETCDCTL_ENDPOINTS"]!;
+    const ETCDCTL_ENDPOINTS = endpoint.replace("127.0.0.1", hostOf(at));
+    return { cwd: `pod-${at}`, env: { ...env, ETCDCTL_ENDPOINTS } };
+  }
+
+  /** Kills the pods with SIGKILL. */
+  async delete(...ordinals: number[]): Promise<void> {
+    for (const at of ordinals) {
+      const child = this.#running.get(at)!;
+      this.#running.delete(at);
+      child.kill("SIGKILL");
+      await once(child, "close");
+    }
+  }
+
+  /** Kills the pods, and deletes their volumes. */
+  async destroy(...ordinals: number[]): Promise<void> {
+    await this.delete(...ordinals);
+    for (const at of ordinals) rmSync(`pod-${at}`, { recursive: true });
+  }
+
+  /** As `kubectl exec`. Returns the trimmed output. @throws Error when the command fails. */
+  async exec(at: number, line: string): Promise<string> {
+    const [program, ...args] = line.split(" ");
+    return (await promisify(execFile)(program!, args, this.#options(at))).stdout.trim();
+  }
+
+  /** Starts the Helm hook of `release`. */
+  hook({ hook }: Release): { readonly log: () => string; readonly done: Promise<void> } {
+    const [program, ...args] = hook.command;
+    const child = spawn(program!, args, { env: { ...process.env, ...hook.env } });
+    let log = "";
+    child.stderr.setEncoding("utf8").on("data", (text: string) => (log += text));
+    const done = once(child, "close").then(([code]) => assert.equal(code, 0, log));
+    return { log: () => log, done };
+  }
+
+  /** What pod `at` has logged since it was created. */
+  log(at: number): string {
+    return this.#logs.get(at) ?? "";
+  }
+
+  async logged(at: number, pattern: RegExp): Promise<void> {
+    await this.until(`pod ${at} to log ${pattern}`, () => pattern.test(this.log(at)));
+  }
+
+  /** Waits until the readiness probes of these pods pass. */
+  async ready(...ordinals: number[]): Promise<void> {
+    for (const at of ordinals) {
+      await this.until(`pod ${at} to be ready`, () => this.probe(at, "/readyz"));
+    }
+  }
+
+  async probe(at: number, route: string): Promise<boolean> {
+    return (await fetch(`http://${addressOf(at)}:2381${route}`).catch(() => null))?.ok === true;
+  }
+
+  /** Polls `condition`. @throws Error with the pods' logs when it never holds. */
+  async until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
+    const deadline = AbortSignal.timeout(WAIT_MS);
+    while (!(await condition())) {
+      if (deadline.aborted) {
+        const tails = [...this.#logs].map(([at, log]) => `--- pod ${at}\n${log.slice(-3000)}`);
+        throw new Error(`timed out waiting for ${what}\n${tails.join("\n")}`);
+      }
+      await sleep(POLL_MS);
+    }
+  }
+}
+
+function addressOf(at: number): string {
+  return `127.0.1.${at + 1}`;
+}
+
+function hostOf(at: number): string {
+  return `skein-${at}.${DOMAIN}`;
+}

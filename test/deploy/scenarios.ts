@@ -1,0 +1,118 @@
+/** `node scenarios.ts NAME helm|plain`: one scenario for the chart's entry script. */
+import assert from "node:assert/strict";
+import { readdirSync } from "node:fs";
+import { Pods, type Release } from "./pods.ts";
+import { helmRelease, plainRelease } from "./releases.ts";
+
+type Render = (replicas: number, bootstrap?: boolean) => Release;
+
+/** Each scenario starts with three ready pods that hold one key. */
+export const SCENARIOS: Record<string, (pods: Pods, render: Render) => Promise<void>> = {
+  async "the first pod loses its volume while the others are down"(pods) {
+    const before = await voters(pods, 0);
+    await pods.delete(1, 2);
+    await pods.destroy(0);
+    pods.create(0);
+    await pods.logged(0, /skein-1, skein-2 may have data/);
+    assert.ok(await pods.probe(0, "/livez"));
+    // One member without a quorum is no reason to create a cluster either.
+    await pods.delete(0);
+    pods.create(1);
+    await pods.until("pod 1 to listen", () => pods.probe(1, "/livez"));
+    pods.create(0);
+    await pods.logged(0, /skein-1, skein-2 may have data/);
+    pods.create(2);
+    await pods.ready(0, 1, 2);
+    const after = await voters(pods, 0);
+    assert.notEqual(after["skein-0"], before["skein-0"]);
+    assert.deepEqual(after, { ...before, "skein-0": after["skein-0"] });
+    await assertKept(pods, 0);
+  },
+
+  async "the cluster shrinks to one member, and grows again on the old volumes"(pods, render) {
+    await pods.delete(0);
+    const refused = pods.hook(render(2));
+    await pods.until("the hook to wait", () => refused.log().includes("skein-0 must be ready"));
+    assert.equal(Object.keys(await voters(pods, 1)).length, 3);
+    pods.create(0);
+    await refused.done;
+    await pods.hook(render(1)).done;
+    for (const at of [1, 2]) await pods.logged(at, /removed; delete this pod/);
+    pods.apply(render(1));
+    await pods.delete(1, 2);
+    assert.deepEqual(Object.keys(await voters(pods, 0)), ["skein-0"]);
+
+    pods.create(1);
+    await pods.logged(1, /beyond `replicas`/);
+    await pods.hook(render(3)).done;
+    pods.apply(render(3));
+    pods.create(2);
+    await pods.ready(1, 2);
+    assert.equal(Object.keys(await voters(pods, 2)).length, 3);
+    assert.match(readdirSync("pod-2/data").join(), /^removed-\d+,skein$/);
+    await assertKept(pods, 2);
+  },
+
+  async "two volumes are lost, and the cluster is restored from a snapshot"(pods, render) {
+    await pods.exec(0, "skeinctl snapshot save ../backup.db");
+    const restore = () => pods.exec(0, "node config/entry.mts restore ../backup.db");
+    await assert.rejects(restore(), /this volume has data/);
+    await pods.destroy(0, 1);
+    for (const at of [0, 1]) pods.create(at);
+    await pods.logged(0, /and skein-2 may have data/);
+    await assert.rejects(restore(), /skein-2 may have data/);
+
+    pods.apply(render(3, false));
+    await pods.logged(0, /`bootstrap` is false/);
+    await pods.destroy(2);
+    pods.create(2);
+    await pods.logged(2, /no other pod has a quorum/);
+    await restore();
+    await pods.ready(0, 1, 2);
+    assert.equal(Object.keys(await voters(pods, 1)).length, 3);
+    await assertKept(pods, 1);
+  },
+
+  async "a volume is lost while authentication is enabled"(pods, render) {
+    await pods.exec(0, "skeinctl user add root:secret");
+    await pods.exec(0, "skeinctl auth enable");
+    const { member, ...release } = render(3);
+    // With TLS, the certificate identifies root.
+    const login = "ETCDCTL_CERT" in member.env ? {} : { ETCDCTL_USER: "root:secret" };
+    pods.apply({ ...release, member: { ...member, env: { ...member.env, ...login } } });
+    await pods.destroy(1);
+    pods.create(1);
+    await pods.ready(1);
+    assert.equal(Object.keys(await voters(pods, 1)).length, 3);
+    await assertKept(pods, 1);
+  },
+};
+
+/** The ids of the members by name. Fails if one is a learner. */
+async function voters(pods: Pods, via: number): Promise<Record<string, string>> {
+  const list = await pods.exec(via, "skeinctl member list --command-timeout=60s");
+  assert.doesNotMatch(list, /true$/m);
+  const rows = list.split("\n").map((line) => line.split(", "));
+  return Object.fromEntries(rows.map(([id, , name]) => [name!, id!]));
+}
+
+async function assertKept(pods: Pods, via: number): Promise<void> {
+  assert.equal(await pods.exec(via, "skeinctl get key --command-timeout=60s"), "key\nkept");
+}
+
+async function main(name: string, source: string): Promise<void> {
+  const render: Render = (replicas, bootstrap = true) =>
+    (source === "helm" ? helmRelease : plainRelease)({ replicas, bootstrap });
+  const pods = new Pods(render(3));
+  for (const at of [0, 1, 2]) pods.create(at);
+  await pods.ready(0, 1, 2);
+  for (const at of [1, 2]) assert.match(pods.log(at), /joining as a learner/);
+  await pods.exec(2, "skeinctl put key kept --command-timeout=60s");
+  await SCENARIOS[name]!(pods, render);
+}
+
+if (import.meta.main) {
+  await main(process.argv[2]!, process.argv[3]!);
+  // The pods end with the PID namespace.
+  process.exit(0);
+}
