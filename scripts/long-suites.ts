@@ -55,6 +55,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     inCi: true,
     isLoadSensitive: true,
   },
+  docs: {
+    module: "test/docs/suite.ts",
+    what: "the commands of the README, tutorial and guides; --only REGEX, --package TARBALL",
+    inCi: true,
+    isLoadSensitive: true,
+  },
   chart: {
     module: "test/deploy/suite.ts",
     what: "the Helm chart's entry script: scaling, lost volumes and restore; --only REGEX",

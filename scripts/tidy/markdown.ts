@@ -19,8 +19,9 @@ export function checkMarkdown(project: Project): readonly Finding[] {
         findings.push({ path: file, line: index + 1, rule, message });
       };
       if (FENCE.test(line.trim())) inFence = !inFence;
-      else if (inFence) checkCommand(line, project, scripts, report);
-      else {
+      else if (inFence) {
+        if (!runsOwnFile(line, text)) checkCommand(line, project, scripts, report);
+      } else {
         for (const match of line.replaceAll(/`[^`]*`/g, "").matchAll(LINK)) {
           checkLink(file, match[1]!, project, report);
         }
@@ -48,6 +49,12 @@ export function checkCitations(project: Project): readonly Finding[] {
     }
   }
   return findings;
+}
+
+/** Whether `line` runs a file that its page shows, in a block with `file=NAME`. */
+function runsOwnFile(line: string, page: string): boolean {
+  const name = /\bnode (\S+)/.exec(line)?.[1];
+  return name !== undefined && page.includes(` file=${name}`);
 }
 
 function scriptNames(project: Project): ReadonlySet<string> {

@@ -1,38 +1,18 @@
 /** The chart's entry script, with local processes as pods. See deploy/README.md. */
-import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../scripts/long.ts";
-import { cleanEnv, ROOT, withTempDir } from "../integration/program.ts";
+import { withTempDir } from "../integration/program.ts";
+import { linkClone } from "../linked-clone.ts";
 import { runInNamespaces, whyNoNamespaces } from "../namespaces.ts";
 import { variantsFor } from "../sample.ts";
 import { SCENARIOS } from "./scenarios.ts";
-
-const PROGRAMS = {
-  skein: "scripts/start.cjs",
-  skeinctl: "src/cli/ctl/main.ts",
-  skeinutl: "src/cli/utl/main.ts",
-};
-
-/** Writes the three programs to `dir`/bin. Returns an environment that has them on the PATH. */
-export function envWithPrograms(dir: string): NodeJS.ProcessEnv {
-  const bin = path.join(dir, "bin");
-  mkdirSync(bin);
-  for (const [name, file] of Object.entries(PROGRAMS)) {
-    const script = `#!/bin/sh\nexec node '${path.join(ROOT, file)}' "$@"\n`;
-    writeFileSync(path.join(bin, name), script, { mode: 0o755 });
-  }
-  return cleanEnv({
-    PATH: [bin, path.dirname(process.execPath), process.env["PATH"]].join(":"),
-    NODE_COMPILE_CACHE: path.join(ROOT, "node_modules/.cache/skein"),
-  });
-}
 
 /** Runs one scenario. With `helm`, Helm renders the release and must be on the PATH. */
 export async function runScenario(name: string, source: "helm" | "plain"): Promise<boolean> {
   const command = [process.execPath, path.join(import.meta.dirname, "scenarios.ts"), name, source];
   const isOk = await withTempDir((cwd) =>
-    runInNamespaces(command, { cwd, env: envWithPrograms(cwd) }),
+    runInNamespaces(command, { cwd, env: linkClone(cwd) }),
   );
   console.log(`${isOk ? "ok" : "FAILED"} ${name}`);
   return isOk;

@@ -14,7 +14,7 @@ import { freePort, ServerProcess } from "./server-process.ts";
 
 const SECRET = "top-secret";
 const PAGE = readFileSync(`${ROOT}/docs/diagnostics.md`, "utf8");
-const [LOGS, TRACES, PROFILES] = [...PAGE.matchAll(/npm start -- (.*)/g)].map(([, line]) => line);
+const [LOGS, TRACES, PROFILES] = [...PAGE.matchAll(/^skein (.*)/gm)].map(([, line]) => line);
 
 /** Resolves with the output, after a graceful shutdown. */
 function serve(flags: string, use: (client: Client, url: string) => Promise<void>) {

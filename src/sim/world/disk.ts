@@ -54,7 +54,7 @@ interface Machine {
 }
 
 /**
- * A disk in memory that fails in the ways of real ones, which docs/simulator.md describes. Each
+ * A disk in memory that fails in the ways of real ones, which docs/internals/simulator.md describes. Each
  * object is the disk of one process; `crash` ends that process and returns the disk for the next.
  */
 export class VirtualDisk implements Disk {

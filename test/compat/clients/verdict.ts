@@ -36,7 +36,7 @@ export function count(lines: Report): LongResult {
 }
 
 /**
- * Formats a judged report for docs/clients.md: the methods by type, and those that are not
+ * Formats a judged report for docs/internals/clients.md: the methods by type, and those that are not
  * supported by the reason.
  */
 export function describe(title: string, report: Report): string {

@@ -4,7 +4,7 @@ import { FAULT_KINDS } from "../../../src/sim/workload/all-faults.ts";
 import { runSeeds } from "../seeds/suite.ts";
 import { runPlan, TROUBLE_MS_MAX } from "./run.ts";
 
-/** Runs a Raft group with all kinds of faults for each seed; see docs/simulator.md. */
+/** Runs a Raft group with all kinds of faults for each seed; see docs/internals/simulator.md. */
 export function run(options: LongOptions): Promise<LongResult> {
   const suite = {
     name: "sim",

@@ -63,7 +63,7 @@ function rangeOf(suite: SeedSuite, { seed, size, args }: LongOptions): Range {
   return { from, to, twiceEvery, without, troubleMsMax: number("--ms", suite.troubleMsMax) };
 }
 
-/** Runs the seeds in several processes and prints all failures; see docs/simulator.md. */
+/** Runs the seeds in several processes and prints all failures; see docs/internals/simulator.md. */
 export async function runSeeds(suite: SeedSuite, options: LongOptions): Promise<LongResult> {
   const range = rangeOf(suite, options);
   const tally = new Tally();

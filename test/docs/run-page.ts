@@ -1,0 +1,91 @@
+/** `node run-page.ts PAGE LOG_DIR`: runs the steps of one page in the working directory. */
+import { spawn } from "node:child_process";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { matches, type Step, stepsOf } from "./page.ts";
+
+/** Ends a step that hangs, or that never gives the expected output. */
+const STEP_MS = 120_000;
+const RETRY_MS = 500;
+/** How much of each log a failure shows. */
+const TAIL_CHARS = 1500;
+
+const [page, logDir] = process.argv.slice(2) as [string, string];
+const shell = spawn("bash", { stdio: ["pipe", "pipe", "ignore"] });
+const replies = createInterface(shell.stdout)[Symbol.asyncIterator]();
+/** The log file of each background block. */
+const backgrounds = new Map<string, string>();
+let scriptCount = 0;
+let lastLog = "/dev/null";
+
+/** Returns the shell's answer to `line`, or undefined if the shell has exited. */
+async function ask(line: string): Promise<string | undefined> {
+  shell.stdin.write(`${line}\n`);
+  return (await replies.next()).value as string | undefined;
+}
+
+/** A command that runs `text` in the session, with its output in a new `lastLog`. */
+function sourcing(text: string): string {
+  const script = path.join(logDir, String((scriptCount += 1)));
+  lastLog = `${script}.log`;
+  writeFileSync(script, text);
+  writeFileSync(lastLog, "");
+  return `source '${script}' >'${lastLog}' 2>&1 </dev/null`;
+}
+
+async function printsExpected({ text, expected }: Step & { kind: "command" }): Promise<boolean> {
+  const hasFailed = (await ask(`${sourcing(text)}; echo $?`)) !== "0";
+  const output = readFileSync(lastLog, "utf8");
+  return hasFailed === expected.includes("Error") && matches(expected, output, "whole");
+}
+
+async function succeeds(step: Step): Promise<boolean> {
+  switch (step.kind) {
+    case "script":
+      return (await ask(`set -e; ${sourcing(step.text)}; set +e; echo 0`)) === "0";
+    case "command":
+      while (!(await printsExpected(step))) {
+        if (!step.retries) return false;
+        await sleep(RETRY_MS);
+      }
+      return true;
+    case "background":
+      // Job control gives the block its own process group, and leaves SIGINT enabled. With the
+      // trap, `wait` returns only after the block's program has exited.
+      await ask(
+        `set -m; (trap exit INT TERM; ${sourcing(step.text)}) & ${step.name}=$!; set +m; echo 0`,
+      );
+      backgrounds.set(step.name, lastLog);
+      return true;
+    case "output":
+      while (!matches(step.text, readFileSync(backgrounds.get(step.name)!, "utf8"), "part")) {
+        await sleep(RETRY_MS);
+      }
+      return true;
+    case "file": {
+      const file = path.join((await ask("pwd"))!, step.name);
+      mkdirSync(path.dirname(file), { recursive: true });
+      writeFileSync(file, step.text);
+      return true;
+    }
+  }
+}
+
+function fail(step: Step, why: string): never {
+  const tail = (file: string): string => readFileSync(file, "utf8").slice(-TAIL_CHARS);
+  for (const [name, log] of backgrounds) console.error(`--- background ${name}\n${tail(log)}`);
+  console.error(`--- ${page}:${step.line} ${why}\n${step.text}`);
+  if (step.kind === "command") console.error(`--- expected\n${step.expected}`);
+  console.error(`--- last output\n${tail(lastLog)}`);
+  process.exit(1);
+}
+
+for (const step of stepsOf(readFileSync(page, "utf8"))) {
+  const timer = setTimeout(() => fail(step, "timed out"), STEP_MS);
+  if (!(await succeeds(step))) fail(step, "failed");
+  clearTimeout(timer);
+}
+// Background processes end with the PID namespace.
+process.exit(0);

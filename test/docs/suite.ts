@@ -1,0 +1,60 @@
+/** Runs the commands in the documentation. See test/docs/README.md. */
+import { execFileSync } from "node:child_process";
+import { globSync, mkdirSync, readFileSync } from "node:fs";
+import path from "node:path";
+import { parseArgs } from "node:util";
+import type { LongOptions, LongResult } from "../../scripts/long.ts";
+import { oraclePath } from "../compat/oracles/oracles.ts";
+import { ROOT, withTempDir } from "../integration/program.ts";
+import { envOfProject, linkClone } from "../linked-clone.ts";
+import { runInNamespaces, whyNoNamespaces } from "../namespaces.ts";
+import { MARKER } from "./page.ts";
+
+/** The longest page takes about half a minute. */
+const CI_PAGES = 3;
+const OPTIONS = { only: { type: "string" }, package: { type: "string" } } as const;
+
+/** The pages that have the marker, as paths from the root. */
+export function testedPages(): string[] {
+  const pages = globSync(["*.md", "docs/*.md"], { cwd: ROOT }).sort();
+  return pages.filter((page) => MARKER.test(readFileSync(path.join(ROOT, page), "utf8")));
+}
+
+/** Runs one page in a new directory below `project`, where the package is installed. */
+export function runPage(page: string, project: string): Promise<boolean> {
+  const dir = path.join(project, `page-${path.basename(page)}`);
+  const [cwd, logs] = [path.join(dir, "home"), path.join(dir, "logs")];
+  for (const each of [cwd, logs]) mkdirSync(each, { recursive: true });
+  const ORACLES = path.dirname(oraclePath("etcd") ?? "/missing/etcd");
+  const env = { ...envOfProject(project), CLONE: ROOT, ORACLES };
+  const command = [process.execPath, path.join(import.meta.dirname, "run-page.ts"), page, logs];
+  return runInNamespaces(command, { cwd, env });
+}
+
+function select(only: string | undefined, { seed, size }: LongOptions): string[] {
+  const pages = testedPages();
+  if (only !== undefined) return pages.filter((page) => RegExp(only).test(page));
+  return pages.filter((_, at) => size === "full" || (at + seed) % pages.length < CI_PAGES);
+}
+
+/** `--only REGEX` selects pages. `--package TARBALL` installs that instead of linking the clone. */
+export async function run(options: LongOptions): Promise<LongResult> {
+  const { only, package: tarball } = parseArgs({ args: [...options.args], options: OPTIONS }).values;
+  const pages = select(only, options);
+  const obstacle = whyNoNamespaces();
+  if (obstacle !== undefined) {
+    console.log(`skipped: ${obstacle}`);
+    return { passed: 0, failed: 0, uncounted: pages.length };
+  }
+  return withTempDir(async (project) => {
+    if (tarball === undefined) linkClone(project);
+    else execFileSync("npm", ["install", `--prefix=${project}`, path.resolve(tarball)]);
+    let passed = 0;
+    for (const page of pages) {
+      const isOk = await runPage(path.join(ROOT, page), project);
+      console.log(`${isOk ? "ok" : "FAILED"} ${page}`);
+      if (isOk) passed += 1;
+    }
+    return { passed, failed: pages.length - passed };
+  });
+}
