@@ -16,6 +16,8 @@ interface Row {
 
 interface Section {
   readonly title: string;
+  /** The conditions, for the footnote. */
+  readonly note: string;
   readonly rows: readonly Row[];
 }
 
@@ -38,7 +40,7 @@ function readJson(file: string): unknown {
 /** Point this at bench/results.json once `npm run bench` records the everyday table. */
 function everyday(): Section {
   const { rows } = readJson("bench/everyday.json") as { rows: Row[] };
-  return { title: "Everyday load", rows };
+  return { title: "Everyday load", note: "Everyday: one run, 1 KiB values on one key.", rows };
 }
 
 function saturated(): Section {
@@ -54,7 +56,9 @@ function saturated(): Section {
     row("CPU per request, mixed", "mixed 16×8", "cpuUsPerOp"),
     row("Memory during puts", "put 16×8", "rssMib"),
   ];
-  return { title: "Saturated: 128 requests in flight", rows };
+  const [one, three] = [full, cluster].map(({ keys }) => keys.toLocaleString("en"));
+  const note = `Saturated: 256-byte values; ${one} keys on one member, ${three} on three.`;
+  return { title: "Saturated: 128 requests in flight", note, rows };
 }
 
 const xOf = (ratio: number): number => Math.round(PARITY_X + Math.log2(ratio) * DOUBLING_PX);
@@ -87,7 +91,12 @@ function header(): string[] {
   ];
   const side = (fill: string): string => `font-weight="bold" fill="${fill}"`;
   return [
-    text(MARGIN, 30, "Skein's cost as a multiple of etcd 3.7.1's", 'font-size="17" font-weight="bold"'),
+    text(
+      MARGIN,
+      30,
+      "Skein's cost as a multiple of etcd 3.7.1's",
+      'font-size="17" font-weight="bold"',
+    ),
     ...key(MARGIN, 0, "one member"),
     ...key(MARGIN + 140, 1, "three members"),
     text(PARITY_X - 10, 76, "← Skein uses less", `text-anchor="end" ${side(COLOURS.skein[0])}`),
@@ -111,7 +120,8 @@ function grid(bottom: number): string[] {
 export function chart(): string {
   const body: string[] = [];
   let y = TOP;
-  for (const { title, rows } of [everyday(), saturated()]) {
+  const sections = [everyday(), saturated()];
+  for (const { title, rows } of sections) {
     body.push(text(MARGIN, y + 18, title, 'font-weight="bold"'));
     y += 28;
     for (const { label, oneMember, threeMembers } of rows) {
@@ -120,16 +130,20 @@ export function chart(): string {
       y += ROW_PX;
     }
   }
-  const note = "Logarithmic scale. Two cores, shared by the members and the load generator.";
-  const size = `width="${WIDTH}" height="${y + 36}"`;
+  const notes = [
+    "Logarithmic scale. Two cores, shared by the members and the load generator.",
+    ...sections.map(({ note }) => note),
+  ];
+  const height = y + 20 + 16 * notes.length;
+  const size = `width="${WIDTH}" height="${height}"`;
   return [
-    `<svg xmlns="http://www.w3.org/2000/svg" ${size} viewBox="0 0 ${WIDTH} ${y + 36}"`,
+    `<svg xmlns="http://www.w3.org/2000/svg" ${size} viewBox="0 0 ${WIDTH} ${height}"`,
     ' font-family="Helvetica, Arial, sans-serif" font-size="14" fill="#1f2328">',
     `<rect ${size} rx="6" fill="#fff"/>`,
     ...header(),
     ...grid(y),
     ...body,
-    text(MARGIN, y + 22, note, 'font-size="12" fill="#666"'),
+    ...notes.map((note, at) => text(MARGIN, y + 22 + 16 * at, note, 'font-size="12" fill="#666"')),
     "</svg>\n",
   ].join("\n");
 }

@@ -11,9 +11,7 @@ import { SCENARIOS } from "./scenarios.ts";
 /** Runs one scenario. With `helm`, Helm renders the release and must be on the PATH. */
 export async function runScenario(name: string, source: "helm" | "plain"): Promise<boolean> {
   const command = [process.execPath, path.join(import.meta.dirname, "scenarios.ts"), name, source];
-  const isOk = await withTempDir((cwd) =>
-    runInNamespaces(command, { cwd, env: linkClone(cwd) }),
-  );
+  const isOk = await withTempDir((cwd) => runInNamespaces(command, { cwd, env: linkClone(cwd) }));
   console.log(`${isOk ? "ok" : "FAILED"} ${name}`);
   return isOk;
 }

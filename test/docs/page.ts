@@ -19,12 +19,14 @@ const ATTRIBUTES = new Set<string>([...NAMED_KINDS, "retry", "skip"]);
 
 /** @throws Error for a block that would otherwise go untested by mistake. */
 export function stepsOf(page: string): Step[] {
-  return [...page.matchAll(BLOCK)].flatMap(({ 1: indent, 2: language, 3: info, 4: body, index }) => {
-    const line = page.slice(0, index).split("\n").length;
-    const text = body!.replaceAll(new RegExp(`^${indent}`, "gm"), "");
-    const attributes = new Map([...info!.matchAll(ATTRIBUTE)].map(([, k, v]) => [k!, v ?? ""]));
-    return stepsOfBlock(language!, attributes, { line, text });
-  });
+  return [...page.matchAll(BLOCK)].flatMap(
+    ({ 1: indent, 2: language, 3: info, 4: body, index }) => {
+      const line = page.slice(0, index).split("\n").length;
+      const text = body!.replaceAll(new RegExp(`^${indent}`, "gm"), "");
+      const attributes = new Map([...info!.matchAll(ATTRIBUTE)].map(([, k, v]) => [k!, v ?? ""]));
+      return stepsOfBlock(language!, attributes, { line, text });
+    },
+  );
 }
 
 function stepsOfBlock(

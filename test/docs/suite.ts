@@ -39,7 +39,10 @@ function select(only: string | undefined, { seed, size }: LongOptions): string[]
 
 /** `--only REGEX` selects pages. `--package TARBALL` installs that instead of linking the clone. */
 export async function run(options: LongOptions): Promise<LongResult> {
-  const { only, package: tarball } = parseArgs({ args: [...options.args], options: OPTIONS }).values;
+  const { only, package: tarball } = parseArgs({
+    args: [...options.args],
+    options: OPTIONS,
+  }).values;
   const pages = select(only, options);
   const obstacle = whyNoNamespaces();
   if (obstacle !== undefined) {

@@ -54,8 +54,9 @@ interface Machine {
 }
 
 /**
- * A disk in memory that fails in the ways of real ones, which docs/internals/simulator.md describes. Each
- * object is the disk of one process; `crash` ends that process and returns the disk for the next.
+ * A disk in memory that fails in the ways of real ones, which docs/internals/simulator.md
+ * describes. Each object is the disk of one process; `crash` ends that process and returns the disk
+ * for the next.
  */
 export class VirtualDisk implements Disk {
   readonly #machine: Machine;

@@ -153,8 +153,8 @@ async function withServer(
 }
 
 /**
- * Compares the lists in docs/internals/clients.md with the reports, or writes them when `mayWrite`. Clients
- * that did not run keep their list. Returns a line with the result.
+ * Compares the lists in docs/internals/clients.md with the reports, or writes them when `mayWrite`.
+ * Clients that did not run keep their list. Returns a line with the result.
  */
 function keepDocs(listed: ReadonlyMap<string, Report>, mayWrite: boolean): Report {
   const page = path.join(import.meta.dirname, "../../../docs/internals/clients.md");
@@ -170,5 +170,9 @@ function keepDocs(listed: ReadonlyMap<string, Report>, mayWrite: boolean): Repor
   const wanted = `${parts.map((part) => part.trim()).join("\n\n")}\n`;
   if (mayWrite) writeFileSync(page, wanted);
   const isKept = mayWrite || wanted === text;
-  return [isKept ? "ok docs/internals/clients.md" : "FAIL docs/internals/clients.md: run this again with --write-docs"];
+  return [
+    isKept
+      ? "ok docs/internals/clients.md"
+      : "FAIL docs/internals/clients.md: run this again with --write-docs",
+  ];
 }

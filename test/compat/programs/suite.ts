@@ -1,4 +1,6 @@
-/** Runs unmodified third-party programs on a three-member cluster. See docs/internals/programs.md. */
+/**
+ * Runs unmodified third-party programs on a three-member cluster. See docs/internals/programs.md.
+ */
 import { rmSync } from "node:fs";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
