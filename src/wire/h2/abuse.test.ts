@@ -130,6 +130,20 @@ describe("streams opened to be reset", () => {
     assert.ok(times <= limits.RESETS_BURST, `${times} went through`);
   });
 
+  test("a stream that has had a response may be reset, as watches are", () => {
+    const rig = server();
+    const parts = { prefix: new Uint8Array(5), bytes: new Uint8Array(0), start: 0, end: 0 };
+    rig.recorder.on.onHeaders = (id) => {
+      rig.connection.sendHeaders(id, answer, false);
+      rig.connection.sendMessage(id, parts, false);
+    };
+    for (let id = 1; id < 4 * limits.RESETS_BURST; id += 2) {
+      rig.connection.receive(join([headers(id, requestBlock(), false), rstStream(id, 8)]));
+      rig.connection.takeOutput();
+    }
+    assert.ok(!rig.recorder.events.some((event) => event.startsWith("onConnectionError")));
+  });
+
   test("streams that end well pay for some that do not", () => {
     const rig = server();
     rig.recorder.on.onHeaders = (id) => {

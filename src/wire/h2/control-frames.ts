@@ -89,10 +89,11 @@ export class ControlFrames {
     const stream = core.streams.get(streamId);
     if (stream === undefined) return this.spend(1);
     const code = readUint32(frame.bytes, frame.start);
-    const answered = stream.sendEnded;
+    const answered = stream.sendEnded || stream.dataSent;
     core.closeStream(stream, ClosedHow.resetByPeer);
     core.handler.onReset(streamId, code);
-    // Resetting a stream whose answer was complete has cost nothing.
+    // A stream that has been answered cost no more than one that ends normally. A reset is the only
+    // way to end a Watch call, and a proxy ends thousands on one connection.
     if (!answered) core.chargeReset();
   }
 

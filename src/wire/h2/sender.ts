@@ -293,6 +293,7 @@ export class Sender {
     copyBytes(parts.bytes, parts.start, parts.end, out.bytes, out.end + prefix.length);
     out.end += size;
     stream.sendWindow -= size;
+    stream.dataSent = true;
     this.window -= size;
   }
 
@@ -421,6 +422,7 @@ export class Sender {
   #sent(stream: H2Stream, size: number): void {
     this.out.end += size;
     stream.sendWindow -= size;
+    stream.dataSent = true;
     this.window -= size;
     this.#traffic();
   }

@@ -34,6 +34,8 @@ export class H2Stream {
   receiveEnded = false;
   /** We sent END_STREAM. */
   sendEnded = false;
+  /** We sent DATA. */
+  dataSent = false;
   /** END_STREAM is sent or queued: nothing may follow. */
   endQueued = false;
   /** True when the owner knows of the stream: `onHeaders` was called, or the owner opened it. */
@@ -72,6 +74,7 @@ export class H2Stream {
     this.id = id;
     this.receiveEnded = false;
     this.sendEnded = false;
+    this.dataSent = false;
     this.endQueued = false;
     this.reported = false;
     this.headersSeen = false;
