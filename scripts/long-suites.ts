@@ -122,6 +122,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "a Raft group in one process, with all kinds of faults; --from N --to M: these seeds",
     inCi: true,
   },
+  "differential-proxy": {
+    module: "test/compat/differential/proxy-suite.ts",
+    what: "the same through skein grpc-proxy",
+    inCi: true,
+    isLoadSensitive: true,
+  },
   "differential-cluster": {
     module: "test/compat/differential/cluster-suite.ts",
     what: "the same to clusters of three members, each request to any of them",

@@ -50,7 +50,17 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
     values: [...EVERYTHING, "client", "platform/node", "cli/go", "cli/common", "cli/tools"],
   },
   "cli/cluster": { values: ["platform/node", "cli/common", "cli/server"], types: ["platform"] },
-  "cli/ctl": { values: ["client", "base", "platform/node", "cli/go", "cli/common", "cli/utl"] },
+  "cli/ctl": {
+    values: [
+      "client",
+      "base",
+      "platform/resolver.ts",
+      "platform/node",
+      "cli/go",
+      "cli/common",
+      "cli/utl",
+    ],
+  },
   "cli/utl": {
     values: [
       ...["storage", "state", "base", "proto", "platform", "platform/node"],

@@ -59,7 +59,7 @@ export class KeySpace {
   }
 
   /** Takes the prefix off the keys of a response. */
-  strip(kvs: readonly KeyValue[]): void {
+  strip(kvs: readonly Pick<KeyValue, "key">[]): void {
     if (this.prefix.length === 0) return;
     for (const kv of kvs as readonly { key: Uint8Array }[]) {
       kv.key = kv.key.subarray(this.prefix.length);
@@ -67,7 +67,7 @@ export class KeySpace {
   }
 
   /** Strips the prefix from an optional key. */
-  stripOne(kv: KeyValue | undefined): void {
+  stripOne(kv: Pick<KeyValue, "key"> | undefined): void {
     if (kv !== undefined) this.strip([kv]);
   }
 

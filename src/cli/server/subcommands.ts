@@ -12,4 +12,14 @@ export interface Subcommand {
 /** The subcommands of `skein`. Invariant: this file has no static import of values. */
 export const SUBCOMMANDS: readonly Subcommand[] = [
   // Keep the table sorted by name.
+  {
+    name: "gateway",
+    summary: "Forward TCP connections to the members of a cluster.",
+    load: () => import("../tools/gateway.ts"),
+  },
+  {
+    name: "grpc-proxy",
+    summary: "Serve a cluster's API, with merged watches and a cache.",
+    load: () => import("../tools/grpc-proxy.ts"),
+  },
 ];

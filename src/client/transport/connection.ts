@@ -183,6 +183,11 @@ export class Connection implements H2Handler {
     this.#scheduleFlush();
   }
 
+  /** Takes no new calls, and closes when the running ones have ended. */
+  drain(): void {
+    this.#leave("the endpoint was removed");
+  }
+
   /** Closes at once; running calls end as cancelled. */
   close(): void {
     this.#reason = "client is closed";

@@ -32,6 +32,10 @@ interface Slot {
   lastError: string;
 }
 
+function newSlot(endpoint: Endpoint): Slot {
+  return { endpoint, connection: null, failures: 0, readyAtMs: null, timer: 0, lastError: "" };
+}
+
 /**
  * Keeps a connection to every endpoint, and redials when one ends. Calls go round-robin over the
  * ready connections, and wait if there is none.
@@ -47,14 +51,7 @@ export class Pool {
 
   constructor(options: PoolOptions) {
     this.#options = options;
-    this.#slots = options.endpoints.map((endpoint) => ({
-      endpoint,
-      connection: null,
-      failures: 0,
-      readyAtMs: null,
-      timer: 0,
-      lastError: "",
-    }));
+    this.#slots = options.endpoints.map(newSlot);
     // Each client begins at a random endpoint, so that their first calls are spread.
     this.#next = Math.floor(options.platform.random() * this.#slots.length);
     for (const slot of this.#slots) this.#connect(slot);
@@ -84,6 +81,23 @@ export class Pool {
       ({ endpoint, lastError }) => `${endpoint.text}: ${lastError || "no handshake yet"}`,
     );
     return `${reasons.join("; ")}. Check that the server runs, and the endpoints and tls options`;
+  }
+
+  /** Replaces the endpoints. Calls in flight on a dropped endpoint go on until they end. */
+  setEndpoints(endpoints: readonly Endpoint[]): void {
+    if (this.#closed) return;
+    const keyOf = ({ target, tls }: Endpoint): string => JSON.stringify([target, tls]);
+    const before = this.#slots;
+    this.#slots = endpoints.map(
+      (endpoint) =>
+        before.find((slot) => keyOf(slot.endpoint) === keyOf(endpoint)) ?? newSlot(endpoint),
+    );
+    for (const slot of this.#slots) if (!before.includes(slot)) this.#connect(slot);
+    for (const slot of before) {
+      if (this.#slots.includes(slot)) continue;
+      slot.connection?.drain();
+      this.#options.platform.cancelTimer(slot.timer);
+    }
   }
 
   /** The next ready connection, or null. */

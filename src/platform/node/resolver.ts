@@ -28,7 +28,14 @@ export class NodeResolver implements Resolver {
     this.#search(name, (client, full) => [client.resolveSrv(full)]).then(
       (records) => {
         records.sort((a, b) => a.priority - b.priority || b.weight - a.weight);
-        done(records.map(({ name: host, port }) => ({ host, port })));
+        done(
+          records.map(({ name: host, port, priority, weight }) => ({
+            host,
+            port,
+            priority,
+            weight,
+          })),
+        );
       },
       (error: Error) => done(this.#describe(name, error)),
     );

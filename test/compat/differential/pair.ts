@@ -100,8 +100,9 @@ export class Pair {
     skein = skeinProgram(),
     members = 1,
     tokens: TokenKind = "simple",
+    isProxied = false,
   ): Promise<Pair> {
-    const pair = new Pair(await startSides(skein, members, tokens));
+    const pair = new Pair(await startSides(skein, members, tokens, isProxied));
     // The watchers must exist before the first write.
     await pair.#watching.settle(pair.#revisions);
     return pair;

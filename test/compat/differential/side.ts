@@ -52,6 +52,8 @@ interface Endpoint {
  * servers have chosen.
  */
 export class Side {
+  /** True if its gRPC calls go through `skein grpc-proxy`. */
+  readonly isProxied: boolean;
   readonly #endpoints: readonly Endpoint[];
   readonly #names = new Map<bigint, string>();
   /** The last token that a program obtained for each user. */
@@ -61,22 +63,23 @@ export class Side {
   #chosen = 0n;
   #elected = 0n;
 
-  private constructor(endpoints: readonly Endpoint[]) {
+  private constructor(endpoints: readonly Endpoint[], isProxied: boolean) {
+    this.isProxied = isProxied;
     this.#endpoints = endpoints;
   }
 
   /** Connects to all servers. @throws Error when one of them does not accept connections. */
-  static async connect(servers: readonly RunningServer[]): Promise<Side> {
+  static async connect(servers: readonly RunningServer[], proxy?: string): Promise<Side> {
     const endpoints = servers.map(async (server): Promise<Endpoint> => {
-      const wire = await Wire.connect(server.endpoint);
+      const wire = await Wire.connect(proxy ?? server.endpoint);
       return {
         server,
         wire,
-        client: new RawClient(server.endpoint),
+        client: new RawClient(proxy ?? server.endpoint),
         gateway: new Gateway(server.endpoint),
       };
     });
-    return new Side(await Promise.all(endpoints));
+    return new Side(await Promise.all(endpoints), proxy !== undefined);
   }
 
   /** Number of members. */

@@ -32,6 +32,7 @@ interface Work {
   readonly skein: ServerProgram;
   /** Size of each of the two clusters; 1 for single servers. */
   readonly members: number;
+  readonly isProxied: boolean;
   readonly replay: string;
   readonly tally: Tally;
   /** True when there are enough failures or the time is over. */
@@ -45,18 +46,21 @@ interface Work {
  * - `--from A --to B`: run programs A to B (inclusive) on one pair, to repeat a reported difference
  * - `--programs N`: number of programs
  * - `--members N`: use clusters, where each step goes to one of the members
+ * - `--proxy`: put `skein grpc-proxy` before a single Skein
  * - `--minutes N`: start no program after this time
  * - `--skein DIR`: test the Skein in another clone
  */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const members = Number(argument(args, "--members") ?? 1);
-  const counts = members === 1 ? PROGRAMS : CLUSTER_PROGRAMS;
+  const isProxied = args.includes("--proxy");
+  if (isProxied && members !== 1) throw new Error("--proxy needs --members 1");
+  const counts = members === 1 && !isProxied ? PROGRAMS : CLUSTER_PROGRAMS;
   const count = Number(argument(args, "--programs") ?? counts[size]);
   const from = Number(argument(args, "--from") ?? 0);
   const to = Number(argument(args, "--to") ?? count - 1);
   const isReplay = args.includes("--from");
   const programs = programsOf(seed, to + 1, members);
-  const option = members === 1 ? "" : ` --members ${members}`;
+  const option = isProxied ? " --proxy" : members === 1 ? "" : ` --members ${members}`;
   const replay = `npm run long -- differential${option} --seed ${seed}`;
   const tally: Tally = { passed: 0, failed: 0, steps: 0, etcdDeaths: 0, silent: 0 };
   const minutes = argument(args, "--minutes");
@@ -64,7 +68,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const endMs = performance.now() + limitMs;
   const isOver = (): boolean => tally.failed >= FAILURES_MAX || performance.now() >= endMs;
   const skein = skeinAt(argument(args, "--skein") ?? path.join(import.meta.dirname, "../../.."));
-  const work: Work = { seed, skein, programs, members, replay, tally, isOver };
+  const work: Work = { seed, skein, programs, members, isProxied, replay, tally, isOver };
   let next = from;
   const lane = async (): Promise<void> => {
     while (next <= to && !isOver()) {
@@ -98,7 +102,7 @@ function argument(args: readonly string[], name: string): string | undefined {
 async function runBlock(work: Work, first: number, last: number): Promise<void> {
   const { programs, skein, members, replay, tally, isOver } = work;
   const tokens = TOKEN_KINDS[(work.seed + Math.floor(first / BLOCK_PROGRAMS)) % TOKEN_KINDS.length];
-  const startPair = (): Promise<Pair> => Pair.start(skein, members, tokens);
+  const startPair = (): Promise<Pair> => Pair.start(skein, members, tokens, work.isProxied);
   let pair = await startPair();
   let pairFirst = first;
   const ran: (readonly Step[])[] = [];

@@ -332,10 +332,6 @@ test("help and version win over what comes with them", () => {
   assert.equal(read(["--version=false"]).kind, "run");
 });
 
-test("etcd's other programs are named as not supported", () => {
-  assert.match(reasonOf(["gateway", "start"]), /gateway is not supported/);
-});
-
 test("max-cluster-version is one of three, in a file also without quotes", () => {
   const inFile = (value: string) => ({ file: `max-cluster-version: ${value}` });
   assert.equal(configOf(["--max-cluster-version=3.6"]).maxClusterVersion, "3.6");

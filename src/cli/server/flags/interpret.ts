@@ -62,9 +62,6 @@ export type Interpretation =
 
 /** Reads the whole configuration of the server, with etcd's order of precedence and of errors. */
 export function interpret(argv: readonly string[], around: Surroundings): Interpretation {
-  if (argv[0] === "gateway" || argv[0] === "grpc-proxy") {
-    return { kind: "plain", message: `skein ${argv[0]} is not supported` };
-  }
   const line = parseCommandLine(argv);
   if (line.kind === "help") return { kind: "help" };
   if (line.kind === "error") return { kind: "usage", message: line.message, hint: line.hint };

@@ -1,4 +1,4 @@
-import { CIPHER_SUITES } from "../../../platform/tls.ts";
+import { checkTlsVersions } from "./tls-versions.ts";
 import { MAX_CLUSTER_VERSIONS } from "../../../replica/config.ts";
 import type { MemberUrl } from "../../../replica/config.ts";
 import { goDuration } from "../../go/go-text.ts";
@@ -16,7 +16,6 @@ const LISTEN_FLAGS = [
 ] as const;
 
 const ELECTION_MAX_MS = 50_000;
-const TLS_VERSIONS = ["", "TLS1.2", "TLS1.3"];
 const TRACING_RATE_MAX = 1_000_000;
 
 /**
@@ -150,25 +149,8 @@ function checkFeatures(settings: Settings): string | null {
 }
 
 function checkTls(settings: Settings): string | null {
-  const min = settings.text("tls-min-version");
-  const max = settings.text("tls-max-version");
-  for (const version of [min, max]) {
-    if (!TLS_VERSIONS.includes(version)) {
-      return `unexpected TLS version "${version}" (must be one of: TLS1.2, TLS1.3)`;
-    }
-  }
-  if (max !== "" && min > max) {
-    return `min version (${min}) is greater than max version (${max})`;
-  }
-  if (min === "TLS1.3" && settings.list("cipher-suites").length > 0) {
-    return "cipher suites cannot be configured when only TLS1.3 is enabled";
-  }
-  const unknown = settings
-    .list("cipher-suites")
-    .find((name) => !Object.hasOwn(CIPHER_SUITES, name));
-  if (unknown === undefined) return null;
-  const remedy = "--cipher-suites takes Go's names, such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
-  return `unexpected TLS cipher suite "${unknown}"; ${remedy}`;
+  const [min, max] = [settings.text("tls-min-version"), settings.text("tls-max-version")];
+  return checkTlsVersions(min, max, settings.list("cipher-suites"), "--cipher-suites");
 }
 
 function checkHttpApart(settings: Settings): string | null {

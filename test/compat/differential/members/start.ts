@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { startProxy } from "../../../integration/proxies/start-proxy.ts";
 import { type RunningServer, type ServerProgram, startServer } from "../../ctl/servers.ts";
 import { oraclePath } from "../../oracles/oracles.ts";
 import { Side } from "../side.ts";
@@ -48,6 +49,7 @@ export async function startSides(
   skein: ServerProgram,
   members: number,
   tokens: TokenKind,
+  isProxied = false,
 ): Promise<Both<Side>> {
   const command = oraclePath("etcd", "3.7");
   if (command === undefined) throw new Error("etcd 3.7 is missing: npm run oracles");
@@ -55,7 +57,7 @@ export async function startSides(
   const start = members === 1 ? startAlone : startCluster;
   const starts = await Promise.allSettled([
     start(oracle, [...QUIET, ...COMMON, TOKEN_FLAGS[tokens]], members),
-    start(skein, [...COMMON, TOKEN_FLAGS[tokens]], members),
+    (isProxied ? startProxied : start)(skein, [...COMMON, TOKEN_FLAGS[tokens]], members),
   ]);
   const sides = starts.flatMap((each) => (each.status === "fulfilled" ? [each.value] : []));
   const [etcd, ours] = sides;
@@ -69,6 +71,18 @@ export async function startSides(
 
 async function startAlone(program: ServerProgram, flags: readonly string[]): Promise<Side> {
   return Side.connect([await startServer(program, [...flags, ...ALONE])]);
+}
+
+/** gRPC calls go through the proxy. JSON calls go past it, which its cache must notice. */
+async function startProxied(program: ServerProgram, flags: readonly string[]): Promise<Side> {
+  const server = await startServer(program, [...flags, ...ALONE]);
+  const proxyFlags = [`--endpoints=${server.endpoint}`, "--advertise-client-url="];
+  const proxy = await startProxy("grpc-proxy", proxyFlags, program).catch(async (error) => {
+    await server.kill();
+    throw error;
+  });
+  const stop = async (): Promise<void> => void (await Promise.all([proxy.kill(), server.kill()]));
+  return Side.connect([{ ...server, stop }], proxy.endpoint);
 }
 
 /**

@@ -206,7 +206,11 @@ export class StreamPair {
   }
 
   #agree(etcd: Said, skein: Said): boolean {
-    if (typeof etcd === "string" || typeof skein === "string") return etcd === skein;
+    if (typeof etcd === "string" || typeof skein === "string") {
+      // The proxy confirms a cancellation itself, with the last revision that the watcher has seen.
+      const isCancel = (said: Said): boolean => /^cancelled, at revision \d+$/.test(String(said));
+      return etcd === skein || (this.#sides[1].isProxied && isCancel(etcd) && isCancel(skein));
+    }
     if (Buffer.compare(etcd, skein) === 0) return true;
     return this.#print(0, etcd).join("\n") === this.#print(1, skein).join("\n");
   }

@@ -1,0 +1,175 @@
+// The handlers of methods that have one request, and of LeaseKeepAlive.
+
+import { Queue } from "../../base/queue.ts";
+import { copyOf } from "../../base/span.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import * as pb from "../../proto/gen/etcdserverpb.ts";
+import type { Handler } from "../../rpc/call.ts";
+import type { WireError } from "../../rpc/errors.ts";
+import type { MethodPath } from "../../rpc/methods.ts";
+import { type CallId, Code } from "../../rpc/rpc.ts";
+import { Outbox, type Outboxes } from "./outbox.ts";
+import {
+  type Metadata,
+  metadataOf,
+  type Reply,
+  type Responder,
+  type Upstream,
+} from "./upstream.ts";
+
+/** Renewals of one stream that are in flight at once. */
+const RENEWALS_IN_FLIGHT_MAX = 256;
+/** The memory of a renewal that waits behind those. */
+const WAITING_RENEWAL_BYTES = 48;
+
+/** Ends a stream whose requests pile up beyond the proxy's memory. */
+export const TOO_MANY_REQUESTS: WireError = {
+  code: Code.resourceExhausted,
+  message: "skein: too many requests wait in the proxy; read the responses before sending more",
+};
+
+/** Serves a unary method with `respond`. */
+export function unaryHandler(outboxes: Outboxes, respond: Responder): Handler {
+  const { calls } = outboxes;
+  const cancels = new Map<CallId, () => void>();
+  return {
+    request(callId, bytes, start, end) {
+      const cancel = respond(copyOf(bytes, start, end), metadataOf(calls, callId), (reply) => {
+        cancels.delete(callId);
+        if (reply instanceof Uint8Array) outboxes.reply(callId, reply);
+        else calls.finish(callId, reply.code, reply.message);
+      });
+      cancels.set(callId, cancel);
+    },
+    cancel(callId) {
+      cancels.get(callId)?.();
+      cancels.delete(callId);
+    },
+  };
+}
+
+/** The state of one streaming call. */
+export interface Stream {
+  /** @throws ProtoError */
+  message?(bytes: Uint8Array): void;
+  halfClose?(): void;
+  writable(): void;
+  /** The call has ended, for whatever reason. */
+  close(): void;
+}
+
+/** Serves a streaming method. `request` is empty if the client streams. */
+export function streamHandler(open: (callId: CallId, request: Uint8Array) => Stream): Handler {
+  const streams = new Map<CallId, Stream>();
+  return {
+    request: (id, bytes, start, end) => void streams.set(id, open(id, copyOf(bytes, start, end))),
+    open: (id) => void streams.set(id, open(id, new Uint8Array(0))),
+    message: (id, bytes, start, end) => streams.get(id)?.message?.(copyOf(bytes, start, end)),
+    halfClose: (id) => streams.get(id)?.halfClose?.(),
+    writable: (id) => streams.get(id)?.writable(),
+    cancel(id) {
+      const stream = streams.get(id);
+      streams.delete(id);
+      stream?.close();
+    },
+  };
+}
+
+/** Forwards a server-streaming method. A slow client slows the member down. */
+export function forwardStream(outboxes: Outboxes, upstream: Upstream, path: MethodPath): Handler {
+  return streamHandler((callId, request) => {
+    const outbox = new Outbox(outboxes, callId);
+    const call = upstream.start(path, request, metadataOf(outboxes.calls, callId), {
+      onMessage: (message) => outbox.push([message]),
+      wantsMore: () => !outbox.isBlocked,
+      onEnd: (status) => outbox.finish(status),
+    });
+    return {
+      writable() {
+        if (outbox.writable()) call.release();
+      },
+      close() {
+        call.cancel();
+        outbox.close();
+      },
+    };
+  });
+}
+
+interface Renewal {
+  reply: Reply | null;
+  cancel: () => void;
+}
+
+/** One LeaseKeepAlive call. As on a member, responses are in order, and an error ends the call. */
+export class KeepAliveStream implements Stream {
+  readonly #outboxes: Outboxes;
+  readonly #callId: CallId;
+  readonly #renew: Responder;
+  readonly #memory: MemoryAccount;
+  readonly #metadata: Metadata;
+  readonly #outbox: Outbox;
+  readonly #waiting = new Queue<bigint>();
+  readonly #inFlight = new Queue<Renewal>();
+  #isHalfClosed = false;
+  #isHeld = false;
+
+  constructor(outboxes: Outboxes, callId: CallId, renew: Responder, memory: MemoryAccount) {
+    this.#outboxes = outboxes;
+    this.#callId = callId;
+    this.#renew = renew;
+    this.#memory = memory;
+    this.#metadata = metadataOf(outboxes.calls, callId);
+    this.#outbox = new Outbox(outboxes, callId);
+  }
+
+  message(bytes: Uint8Array): void {
+    const { id } = pb.decodeLeaseKeepAliveRequest(bytes, 0, bytes.length);
+    if (!this.#memory.tryTake(WAITING_RENEWAL_BYTES)) return this.#outbox.abort(TOO_MANY_REQUESTS);
+    this.#waiting.push(id);
+    this.#advance();
+  }
+
+  halfClose(): void {
+    this.#isHalfClosed = true;
+    this.#advance();
+  }
+
+  writable(): void {
+    if (this.#outbox.writable()) this.#advance();
+  }
+
+  close(): void {
+    this.#outbox.close();
+    this.#memory.release(this.#waiting.size * WAITING_RENEWAL_BYTES);
+    this.#waiting.clear();
+    while (this.#inFlight.size > 0) this.#inFlight.shift()!.cancel();
+  }
+
+  #advance(): void {
+    const [inFlight, waiting, outbox] = [this.#inFlight, this.#waiting, this.#outbox];
+    while (inFlight.peek()?.reply) {
+      const reply = inFlight.shift()!.reply!;
+      if (reply instanceof Uint8Array) outbox.push([reply]);
+      else return outbox.finish(reply);
+    }
+    while (waiting.size > 0 && inFlight.size < RENEWALS_IN_FLIGHT_MAX && !outbox.isBlocked) {
+      this.#memory.release(WAITING_RENEWAL_BYTES);
+      const request = pb.encodeLeaseKeepAliveRequestToBytes({ id: waiting.shift()! });
+      const renewal: Renewal = {
+        reply: null,
+        cancel: this.#renew(request, this.#metadata, (reply) => {
+          renewal.reply = reply;
+          this.#advance();
+        }),
+      };
+      inFlight.push(renewal);
+    }
+    if (this.#isHeld !== waiting.size > 0) {
+      this.#isHeld = !this.#isHeld;
+      this.#outboxes.calls.holdInput(this.#callId, this.#isHeld);
+    }
+    const isDone = this.#isHalfClosed && waiting.size + inFlight.size === 0;
+    if (isDone) outbox.finish({ code: Code.ok, message: "" });
+  }
+}

@@ -1,0 +1,118 @@
+import { EtcdError } from "../../client/errors.ts";
+import { KeySpace } from "../../client/key-space.ts";
+import * as pb from "../../proto/gen/etcdserverpb.ts";
+import { ProtoError } from "../../proto/wire.ts";
+import { unreadableRequest, WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
+import type { MethodPath } from "../../rpc/methods.ts";
+import { Code } from "../../rpc/rpc.ts";
+
+/** In a watch, an empty key stands for the lowest key. */
+const LOWEST_KEY = Uint8Array.of(0);
+
+/**
+ * `--namespace`: adds a prefix to the keys of encoded requests, and strips it from responses. As in
+ * etcd, it applies to KV, Watch and Lease, and not to Lock, Election and Auth.
+ */
+export class Namespace {
+  readonly #keys: KeySpace;
+
+  constructor(prefix: Uint8Array) {
+    this.#keys = new KeySpace(prefix);
+  }
+
+  /** The request for the cluster, or the error that a member would give for it. */
+  request(path: MethodPath, bytes: Uint8Array): Uint8Array | WireError {
+    try {
+      return this.#request(path, bytes, bytes.length);
+    } catch (error) {
+      if (error instanceof EtcdError) return WIRE_ERRORS.emptyKey;
+      // The stack overflows on a transaction that is nested thousands of levels deep.
+      if (error instanceof RangeError) return WIRE_ERRORS.tooManyOps;
+      if (!(error instanceof ProtoError)) throw error;
+      return { code: Code.internal, message: unreadableRequest(error) };
+    }
+  }
+
+  #request(path: string, bytes: Uint8Array, end: number): Uint8Array {
+    const keys = this.#keys;
+    switch (path) {
+      case "etcdserverpb.KV/Range":
+      case "etcdserverpb.KV/RangeStream":
+        return pb.encodeRangeRequestToBytes(keys.select(pb.decodeRangeRequest(bytes, 0, end)));
+      case "etcdserverpb.KV/Put":
+        return pb.encodePutRequestToBytes(keys.one(pb.decodePutRequest(bytes, 0, end)));
+      case "etcdserverpb.KV/DeleteRange": {
+        const request = pb.decodeDeleteRangeRequest(bytes, 0, end);
+        return pb.encodeDeleteRangeRequestToBytes(keys.select(request));
+      }
+      case "etcdserverpb.KV/Txn":
+        return pb.encodeTxnRequestToBytes(keys.txn(pb.decodeTxnRequest(bytes, 0, end)));
+      case "etcdserverpb.Watch/Watch": {
+        const { requestUnion: request } = pb.decodeWatchRequest(bytes, 0, end);
+        if (request?.case !== "createRequest") return bytes;
+        if (request.value.key.length === 0) request.value.key = LOWEST_KEY;
+        const value = keys.select(request.value);
+        return pb.encodeWatchRequestToBytes({ requestUnion: { ...request, value } });
+      }
+      default:
+        return bytes;
+    }
+  }
+
+  /** The response for the client. */
+  response(path: string, bytes: Uint8Array): Uint8Array {
+    const keys = this.#keys;
+    const end = bytes.length;
+    switch (path) {
+      case "etcdserverpb.KV/Range": {
+        const response = pb.decodeRangeResponse(bytes, 0, end);
+        keys.strip(response.kvs);
+        return pb.encodeRangeResponseToBytes(response);
+      }
+      case "etcdserverpb.KV/RangeStream": {
+        const response = pb.decodeRangeStreamResponse(bytes, 0, end);
+        keys.strip(response.rangeResponse?.kvs ?? []);
+        return pb.encodeRangeStreamResponseToBytes(response);
+      }
+      case "etcdserverpb.KV/Put": {
+        const response = pb.decodePutResponse(bytes, 0, end);
+        keys.stripOne(response.prevKv);
+        return pb.encodePutResponseToBytes(response);
+      }
+      case "etcdserverpb.KV/DeleteRange": {
+        const response = pb.decodeDeleteRangeResponse(bytes, 0, end);
+        keys.strip(response.prevKvs);
+        return pb.encodeDeleteRangeResponseToBytes(response);
+      }
+      case "etcdserverpb.KV/Txn": {
+        const response = pb.decodeTxnResponse(bytes, 0, end);
+        this.#stripTxn(response);
+        return pb.encodeTxnResponseToBytes(response);
+      }
+      case "etcdserverpb.Watch/Watch": {
+        const response = pb.decodeWatchResponse(bytes, 0, end);
+        for (const { kv, prevKv } of response.events) {
+          keys.stripOne(kv);
+          keys.stripOne(prevKv);
+        }
+        return pb.encodeWatchResponseToBytes(response);
+      }
+      case "etcdserverpb.Lease/LeaseTimeToLive": {
+        const response = pb.decodeLeaseTimeToLiveResponse(bytes, 0, end);
+        response.keys = [...keys.within(response.keys)];
+        return pb.encodeLeaseTimeToLiveResponseToBytes(response);
+      }
+      default:
+        return bytes;
+    }
+  }
+
+  #stripTxn({ responses }: pb.TxnResponse): void {
+    for (const { response } of responses) {
+      if (response?.case === "responseRange") this.#keys.strip(response.value.kvs);
+      else if (response?.case === "responsePut") this.#keys.stripOne(response.value.prevKv);
+      else if (response?.case === "responseDeleteRange") this.#keys.strip(response.value.prevKvs);
+      else if (response?.case === "responseTxn") this.#stripTxn(response.value);
+    }
+  }
+}

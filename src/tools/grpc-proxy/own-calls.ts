@@ -1,0 +1,188 @@
+// What the proxy does on its own behalf: health checks, registration, and endpoint updates.
+
+import { setTimeout as sleep } from "node:timers/promises";
+import { EtcdError, isTokenError } from "../../client/errors.ts";
+import { prefixEnd, toBytes } from "../../client/keys.ts";
+import type { Logger } from "../../platform/logger.ts";
+import * as pb from "../../proto/gen/etcdserverpb.ts";
+import type { MethodPath } from "../../rpc/methods.ts";
+import { Code } from "../../rpc/rpc.ts";
+import type { Upstream } from "./upstream.ts";
+
+const CALL_TIMEOUT_MS = 5000;
+/** The time limit of a health check, as in etcd. */
+const HEALTH_TIMEOUT_MS = 1000;
+const RETRY_DELAY_MS = 1000;
+/** These errors prove that a member has handled the call. */
+const HEALTHY_ERRORS = ["PermissionDenied", "UserEmpty"];
+
+/** The proxy's own user. */
+export interface Login {
+  readonly username: string;
+  readonly password: string;
+}
+
+/** How a proxy announces itself to the other proxies' clients. */
+export interface Registration {
+  readonly prefix: string;
+  readonly ttlSeconds: number;
+  readonly name: string;
+  readonly address: string;
+}
+
+/** Invariant: the proxy's own token is never used for a client's call. */
+export class OwnCalls {
+  readonly #upstream: Upstream;
+  readonly #login: Login | undefined;
+  readonly #logger: Logger;
+  #token: string | undefined;
+
+  constructor(upstream: Upstream, login: Login | undefined, logger: Logger) {
+    this.#upstream = upstream;
+    this.#login = login;
+    this.#logger = logger;
+  }
+
+  /** Null if a linearizable read gets an answer, else the reason in etcd's form. */
+  async health(): Promise<string | null> {
+    const request = pb.encodeRangeRequestToBytes({ ...pb.createRangeRequest(), key: toBytes("a") });
+    try {
+      await this.#send("etcdserverpb.KV/Range", request, undefined, HEALTH_TIMEOUT_MS);
+      return null;
+    } catch (error) {
+      const { code, message } = error as EtcdError;
+      return HEALTHY_ERRORS.includes(code) ? null : `GET ERROR:${message}`;
+    }
+  }
+
+  /** Passes the client URLs of the voting members to `use`, at every interval until `signal`. */
+  async followMembers(
+    intervalMs: number,
+    use: (urls: readonly string[]) => void,
+    signal: AbortSignal,
+  ): Promise<void> {
+    while (await pause(intervalMs, signal)) {
+      try {
+        const request = pb.encodeMemberListRequestToBytes({ linearizable: true });
+        const reply = await this.#call("etcdserverpb.Cluster/MemberList", request);
+        const { members } = pb.decodeMemberListResponse(reply, 0, reply.length);
+        const urls = members.flatMap((member) => (member.isLearner ? [] : member.clientURLs));
+        if (urls.length > 0) use(urls);
+      } catch (error) {
+        this.#warn("cannot update the endpoints", error);
+      }
+    }
+  }
+
+  /** Keeps the proxy registered until `signal`, and then removes its key. */
+  async register(registration: Registration, signal: AbortSignal): Promise<void> {
+    const { prefix, ttlSeconds: ttl, name, address } = registration;
+    const key = toBytes(`${prefix}/${address}`);
+    const json = JSON.stringify({ Op: 0, Addr: address, Metadata: JSON.stringify({ name }) });
+    let id = 0n;
+    do {
+      try {
+        const grant = pb.encodeLeaseGrantRequestToBytes({ ttl, id: 0n });
+        const granted = await this.#call("etcdserverpb.Lease/LeaseGrant", grant);
+        id = pb.decodeLeaseGrantResponse(granted, 0, granted.length).id;
+        const put = { ...pb.createPutRequest(), key, value: toBytes(json), lease: id };
+        await this.#call("etcdserverpb.KV/Put", pb.encodePutRequestToBytes(put));
+        this.#logger.log("info", "registered the proxy", { prefix, address });
+        await this.#keepAlive(id, (ttl * 1000) / 3, signal);
+      } catch (error) {
+        this.#warn("cannot register the proxy", error);
+      }
+    } while (await pause(RETRY_DELAY_MS, signal));
+    if (id === 0n) return;
+    await this.#call("etcdserverpb.Lease/LeaseRevoke", pb.encodeLeaseRevokeRequestToBytes({ id }))
+      // The lease expires by itself.
+      .catch(() => {});
+  }
+
+  /** The proxies that are registered under `prefix`; none if they cannot be read. */
+  async registered(prefix: string): Promise<pb.Member[]> {
+    const key = toBytes(`${prefix}/`);
+    const range = { ...pb.createRangeRequest(), key, rangeEnd: prefixEnd(key), serializable: true };
+    try {
+      const reply = await this.#call("etcdserverpb.KV/Range", pb.encodeRangeRequestToBytes(range));
+      return pb
+        .decodeRangeResponse(reply, 0, reply.length)
+        .kvs.flatMap(({ value }) => parse(value));
+    } catch (error) {
+      this.#warn("cannot list the registered proxies", error);
+      return [];
+    }
+  }
+
+  async #keepAlive(id: bigint, intervalMs: number, signal: AbortSignal): Promise<void> {
+    const request = pb.encodeLeaseKeepAliveRequestToBytes({ id });
+    while (await pause(intervalMs, signal)) {
+      const reply = await this.#call("etcdserverpb.Lease/LeaseKeepAlive", request);
+      if (pb.decodeLeaseKeepAliveResponse(reply, 0, reply.length).ttl <= 0) return;
+    }
+  }
+
+  #warn(message: string, error: unknown): void {
+    const remedy = isTokenError(error) ? "Give the proxy a user with --user." : undefined;
+    this.#logger.log("warn", message, { error: (error as Error).message, remedy });
+  }
+
+  /** Logs in when the cluster asks for it. Rejects with EtcdError. */
+  async #call(path: MethodPath, request: Uint8Array): Promise<Uint8Array> {
+    try {
+      return await this.#send(path, request, this.#token);
+    } catch (error) {
+      if (this.#login === undefined || !isTokenError(error)) throw error;
+    }
+    const { username: name, password } = this.#login;
+    const login = pb.encodeAuthenticateRequestToBytes({ name, password });
+    this.#token = undefined;
+    const reply = await this.#send("etcdserverpb.Auth/Authenticate", login, undefined);
+    this.#token = pb.decodeAuthenticateResponse(reply, 0, reply.length).token;
+    return this.#send(path, request, this.#token);
+  }
+
+  #send(
+    path: MethodPath,
+    request: Uint8Array,
+    token: string | undefined,
+    timeoutMs = CALL_TIMEOUT_MS,
+  ): Promise<Uint8Array> {
+    const { clock } = this.#upstream.options;
+    return new Promise((resolve, reject) => {
+      const timer = clock.startTimer(timeoutMs, () => {
+        cancel();
+        reject(new EtcdError(Code.deadlineExceeded, "context deadline exceeded"));
+      });
+      const cancel = this.#upstream.responder(path)(
+        request,
+        { token, needsLeader: false },
+        (reply) => {
+          clock.cancelTimer(timer);
+          if (reply instanceof Uint8Array) resolve(reply);
+          else reject(new EtcdError(reply.code, reply.message));
+        },
+      );
+    });
+  }
+}
+
+/** Resolves with false as soon as `signal` is aborted. */
+function pause(delayMs: number, signal: AbortSignal): Promise<boolean> {
+  return sleep(delayMs, true, { signal }).catch(() => false);
+}
+
+/** Reads a registration in etcd's format. Other values are skipped. */
+function parse(value: Uint8Array): pb.Member[] {
+  try {
+    const { Addr, Metadata } = JSON.parse(new TextDecoder().decode(value)) as Record<
+      string,
+      string
+    >;
+    const { name } = JSON.parse(Metadata!) as Record<string, unknown>;
+    if (typeof Addr !== "string" || typeof name !== "string") return [];
+    return [{ ...pb.createMember(), name, clientURLs: [Addr] }];
+  } catch {
+    return [];
+  }
+}

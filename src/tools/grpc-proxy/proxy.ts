@@ -1,0 +1,177 @@
+// The gRPC proxy as a service of the dispatcher: which handler serves which method.
+
+import type { Pool } from "../../client/transport/pool.ts";
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import * as pb from "../../proto/gen/etcdserverpb.ts";
+import type { Handler, RpcService } from "../../rpc/call.ts";
+import type { Dispatcher } from "../../rpc/dispatcher.ts";
+import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
+import type { MethodPath, RpcMethod } from "../../rpc/methods.ts";
+import { Code } from "../../rpc/rpc.ts";
+import { coalesce } from "./coalesce.ts";
+import { forwardStream, KeepAliveStream, streamHandler, unaryHandler } from "./handlers.ts";
+import { Namespace } from "./namespace.ts";
+import { Outboxes } from "./outbox.ts";
+import { type Login, OwnCalls } from "./own-calls.ts";
+import { headerOf, RangeCache } from "./range-cache.ts";
+import { isRead, type Responder, Upstream } from "./upstream.ts";
+import { WatchHub } from "./watch-hub.ts";
+import { WatchStream } from "./watch-stream.ts";
+
+/** What a member adds to its request limit for the size of a watch fragment. */
+const FRAGMENT_EXTRA_BYTES = 512 * 1024;
+/** Attempts per endpoint to find a member that is not behind. */
+const ORDERING_ATTEMPTS_PER_ENDPOINT = 5;
+const NO_GREATER_REVISION: WireError = {
+  code: Code.unknown,
+  message:
+    "etcdclient: no cluster members have a revision higher than the previously received revision",
+};
+
+export interface GrpcProxyOptions {
+  readonly pool: Pool;
+  /** The prefix of all keys; may be empty. */
+  readonly namespace: string;
+  readonly maxSendBytes: number;
+  /** 0 turns the cache off. */
+  readonly cacheEntriesMax: number;
+  readonly cacheStalenessMaxMs: number;
+  /** Serializable reads never go back in revision. */
+  readonly ordersReads: boolean;
+  /** What MemberList shows instead of the members. Null: the members. */
+  readonly advertised: { readonly name: string; readonly url: string } | null;
+  /** If not empty, MemberList shows the proxies that are registered under it. */
+  readonly resolverPrefix: string;
+  readonly login: Login | undefined;
+}
+
+/** Serves etcd's API from a cluster. Attach it to the dispatcher that it was created with. */
+export class GrpcProxy implements RpcService {
+  readonly handlers: readonly (Handler | null)[];
+  readonly own: OwnCalls;
+  readonly #platform: ProcessPlatform;
+  readonly #options: GrpcProxyOptions;
+  readonly #upstream: Upstream;
+  readonly #outboxes: Outboxes;
+  readonly #hub: WatchHub;
+  readonly #cache: RangeCache | null = null;
+  /** The highest revision that a read has returned, with `ordersReads`. */
+  #readRevision = 0;
+
+  constructor(platform: ProcessPlatform, dispatcher: Dispatcher, options: GrpcProxyOptions) {
+    const { clock, memory, metrics, logger } = platform;
+    const { pool, maxSendBytes, cacheEntriesMax: entriesMax } = options;
+    this.#platform = platform;
+    this.#options = options;
+    const prefix = new TextEncoder().encode(options.namespace);
+    const namespace = prefix.length === 0 ? null : new Namespace(prefix);
+    this.#upstream = new Upstream({ clock, pool, namespace, maxSendBytes });
+    this.own = new OwnCalls(this.#upstream, options.login, logger);
+    this.#outboxes = new Outboxes(dispatcher.calls, memory.account("replies"));
+    this.#hub = new WatchHub(this.#upstream, metrics);
+    if (entriesMax > 0) {
+      const limits = { entriesMax, stalenessMaxMs: options.cacheStalenessMaxMs };
+      const account = memory.account("ranges");
+      this.#cache = new RangeCache({ hub: this.#hub, metrics, memory: account, ...limits });
+    }
+    this.handlers = dispatcher.methods.map((method) => this.#handlerOf(method));
+  }
+
+  /** Ends the calls that a graceful shutdown cannot wait for, so that their clients move on. */
+  endLongLivedCalls(): void {
+    const { calls } = this.#outboxes;
+    for (const callId of calls.select(({ method }) => method.isLongLived)) {
+      if (!calls.pulled.has(callId)) calls.abort(callId, WIRE_ERRORS.stopped);
+    }
+  }
+
+  #handlerOf(method: RpcMethod): Handler | null {
+    const { clock, memory, metrics } = this.#platform;
+    const outboxes = this.#outboxes;
+    const path = method.path as MethodPath;
+    if (method.kind === "unary") return unaryHandler(outboxes, this.#responderOf(path));
+    if (method.kind === "serverStream") return forwardStream(outboxes, this.#upstream, path);
+    if (path === "etcdserverpb.Watch/Watch") {
+      const fragmentBytes = this.#options.maxSendBytes + FRAGMENT_EXTRA_BYTES;
+      const context = {
+        hub: this.#hub,
+        outboxes,
+        memory: memory.account("watchers"),
+        fragmentBytes,
+      };
+      return streamHandler((callId) => new WatchStream(context, callId));
+    }
+    if (path !== "etcdserverpb.Lease/LeaseKeepAlive") return null;
+    const merged = metrics.counter({
+      name: "skein_grpc_proxy_renewals_coalesced_total",
+      help: "Lease renewals that shared the call of another renewal.",
+    });
+    const renew = coalesce(clock, this.#upstream.responder(path), () => merged.add(1));
+    const account = memory.account("keepAlives");
+    return streamHandler((callId) => new KeepAliveStream(outboxes, callId, renew, account));
+  }
+
+  #responderOf(path: MethodPath): Responder {
+    const forward = this.#upstream.responder(path);
+    if (path === "etcdserverpb.Cluster/MemberList") return this.#listingProxies(forward);
+    if (path === "etcdserverpb.KV/Range") {
+      return this.#ordered(this.#cache?.respond ?? forward, () => true);
+    }
+    if (isRead(path)) return forward;
+    const write: Responder = (request, metadata, done) =>
+      forward(request, metadata, (reply) => {
+        this.#cache?.forgetChecks();
+        done(reply);
+      });
+    return path === "etcdserverpb.KV/Txn" ? this.#ordered(write, isReadOnlyTxn) : write;
+  }
+
+  /** With `ordersReads`, repeats a read whose revision is below that of an earlier reply. */
+  #ordered(respond: Responder, mayRepeat: (request: Uint8Array) => boolean): Responder {
+    if (!this.#options.ordersReads) return respond;
+    return (request, metadata, done) => {
+      const least = this.#readRevision;
+      let attemptsLeft = ORDERING_ATTEMPTS_PER_ENDPOINT * this.#options.pool.size;
+      const attempt = (): (() => void) =>
+        respond(request, metadata, (reply) => {
+          if (!(reply instanceof Uint8Array)) return done(reply);
+          const { revision } = headerOf(reply);
+          this.#readRevision = Math.max(this.#readRevision, revision);
+          if (revision >= least || !mayRepeat(request)) done(reply);
+          else if (--attemptsLeft === 0) done(NO_GREATER_REVISION);
+          else cancel = attempt();
+        });
+      let cancel = attempt();
+      return () => cancel();
+    };
+  }
+
+  /** Lists proxies, so that clients that follow the member list stay with them. */
+  #listingProxies(forward: Responder): Responder {
+    const { advertised, resolverPrefix } = this.#options;
+    if (advertised === null) return forward;
+    const self = { ...pb.createMember(), name: advertised.name, clientURLs: [advertised.url] };
+    // The call goes to a member all the same, which checks the token.
+    return (request, metadata, done) => {
+      let isCanceled = false;
+      const answer = async (reply: Uint8Array): Promise<void> => {
+        const found = resolverPrefix === "" ? [] : await this.own.registered(resolverPrefix);
+        const list = { header: headerOf(reply), members: found.length > 0 ? found : [self] };
+        if (!isCanceled) done(pb.encodeMemberListResponseToBytes(list));
+      };
+      const cancel = forward(request, metadata, (reply) =>
+        reply instanceof Uint8Array ? void answer(reply) : done(reply),
+      );
+      return () => {
+        isCanceled = true;
+        cancel();
+      };
+    };
+  }
+}
+
+/** `request` is one that a member has accepted. */
+function isReadOnlyTxn(request: Uint8Array): boolean {
+  const { success, failure } = pb.decodeTxnRequest(request, 0, request.length);
+  return [...success, ...failure].every((op) => op.request?.case === "requestRange");
+}

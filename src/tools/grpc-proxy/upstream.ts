@@ -1,0 +1,264 @@
+// The proxy's calls to the cluster. Each carries the token of the client that it is made for.
+
+import type { CallHandler, CallStatus, LiveCall } from "../../client/transport/live-call.ts";
+import { encodeMethodBlock } from "../../client/transport/method.ts";
+import type { Pool } from "../../client/transport/pool.ts";
+import type { Clock } from "../../platform/clock.ts";
+import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
+import type { MethodPath } from "../../rpc/methods.ts";
+import { type CallId, Code, needsLeader, type ReplySink } from "../../rpc/rpc.ts";
+import type { Namespace } from "./namespace.ts";
+
+/** How long a call waits while no member is reachable. */
+const CONNECT_WAIT_MS = 30_000;
+/** Concurrent calls share the round robin, so a retry may reach the same member again. */
+const ATTEMPTS_PER_ENDPOINT = 3;
+/**
+ * A member closes a connection that resets too many unanswered calls. All clients share that
+ * connection, so the proxy resets at half of the member's rate, unless too many calls wait for it.
+ */
+const RESETS = { perInterval: 500, intervalMs: 5000, waitingMax: 10_000 } as const;
+/** Larger than any real token. A huge header could make the member close the shared connection. */
+const TOKEN_PATTERN = /^(?:[!-~](?:[ -~]{0,16384}[!-~])?)?$/;
+
+/** Methods that change nothing, so that they may be repeated when the outcome is unknown. */
+const READS: ReadonlySet<MethodPath> = new Set<MethodPath>([
+  "etcdserverpb.KV/Range",
+  "etcdserverpb.KV/RangeStream",
+  "etcdserverpb.Watch/Watch",
+  "etcdserverpb.Lease/LeaseKeepAlive",
+  "etcdserverpb.Lease/LeaseTimeToLive",
+  "etcdserverpb.Lease/LeaseLeases",
+  "etcdserverpb.Cluster/MemberList",
+  "etcdserverpb.Maintenance/Status",
+  "etcdserverpb.Maintenance/Snapshot",
+  "etcdserverpb.Auth/Authenticate",
+  "etcdserverpb.Auth/AuthStatus",
+]);
+
+/** True if the method changes neither keys nor permissions. */
+export function isRead(path: MethodPath): boolean {
+  return READS.has(path);
+}
+
+/** The metadata of a client's call that is passed on to the cluster. */
+export interface Metadata {
+  readonly token: string | undefined;
+  readonly needsLeader: boolean;
+}
+
+/** Reads the metadata of a call. A token that cannot be valid becomes a short invalid one. */
+export function metadataOf(sink: ReplySink, callId: CallId): Metadata {
+  const given = sink.metadata(callId, "token") ?? sink.metadata(callId, "authorization");
+  const token = given === undefined || TOKEN_PATTERN.test(given) ? given : "invalid";
+  return { token, needsLeader: needsLeader(sink, callId) };
+}
+
+/** An encoded response, which must not be changed, or the error of the call. */
+export type Reply = Uint8Array | WireError;
+
+/**
+ * Answers a unary request: calls `done` once, never before it returns. Returns a function that
+ * cancels the call and the callback.
+ */
+export type Responder = (
+  request: Uint8Array,
+  metadata: Metadata,
+  done: (reply: Reply) => void,
+) => () => void;
+
+/** Receives the events of an upstream call. None comes inside `start`, or after `cancel`. */
+export interface UpstreamHandler {
+  onMessage(message: Uint8Array): void;
+  /** Return false to hold the member back until `UpstreamCall.release`. */
+  wantsMore?(): boolean;
+  onEnd(status: WireError): void;
+}
+
+export interface UpstreamOptions {
+  readonly clock: Clock;
+  readonly pool: Pool;
+  readonly namespace: Namespace | null;
+  readonly maxSendBytes: number;
+}
+
+/** Starts calls on the connections to the cluster. Requests and responses have clients' keys. */
+export class Upstream {
+  readonly options: UpstreamOptions;
+  /** Cancelled calls that wait for their reset, oldest first. */
+  readonly unwanted = new Set<LiveCall>();
+  readonly #blocks = new Map<string, Uint8Array>();
+  #resetsLeft: number = RESETS.perInterval;
+
+  constructor(options: UpstreamOptions) {
+    this.options = options;
+  }
+
+  /** Starts a call. Only a Watch call stays open for further requests. */
+  start(
+    path: MethodPath,
+    request: Uint8Array,
+    metadata: Metadata,
+    handler: UpstreamHandler,
+  ): UpstreamCall {
+    const { namespace, maxSendBytes } = this.options;
+    let mapped = namespace?.request(path, request) ?? request;
+    if (mapped instanceof Uint8Array && mapped.length > maxSendBytes) {
+      const sizes = `${mapped.length} vs. ${maxSendBytes}`;
+      const message = `trying to send message larger than max (${sizes})`;
+      mapped = { code: Code.resourceExhausted, message };
+    }
+    return new UpstreamCall(this, { path, request: mapped, metadata }, handler);
+  }
+
+  /** Forwards the calls of a method that has one response. */
+  responder(path: MethodPath): Responder {
+    return (request, metadata, done) => {
+      let reply: Reply = { code: Code.internal, message: "skein: the member sent no response" };
+      const call = this.start(path, request, metadata, {
+        onMessage: (message) => (reply = message),
+        onEnd: (status) => done(status.code === Code.ok ? reply : status),
+      });
+      return () => call.cancel();
+    };
+  }
+
+  /** Starts one attempt; null if no connection is ready. */
+  attempt({ path, request, metadata }: Request, handler: CallHandler): LiveCall | null {
+    const connection = this.options.pool.pick();
+    if (connection === null) return null;
+    const { authority, tls } = connection.endpoint;
+    const scheme = tls ? "https" : "http";
+    const url = `${scheme}://${authority}/${path}`;
+    const methodBlock = this.#blocks.get(url) ?? encodeMethodBlock(`/${path}`, authority, scheme);
+    this.#blocks.set(url, methodBlock);
+    // With this field, a member never takes the name in the proxy's certificate for the user.
+    const extraFields: [string, string][] = [["grpcgateway-accept", "*/*"]];
+    if (metadata.token !== undefined) extraFields.push(["token", metadata.token]);
+    if (metadata.needsLeader) extraFields.push(["hasleader", "true"]);
+    const isOpen = path === "etcdserverpb.Watch/Watch";
+    const message = request as Uint8Array;
+    const start = { methodBlock, extraFields, message, isOpen, hasBackpressure: true };
+    return connection.start(start, handler);
+  }
+
+  /** Resets a call that has no answer yet, as soon as `RESETS` allows it. */
+  reset(live: LiveCall): void {
+    const mustWait = this.#resetsLeft <= 0 && this.unwanted.size < RESETS.waitingMax;
+    if (mustWait) return void this.unwanted.add(live);
+    if (this.#resetsLeft-- === RESETS.perInterval) {
+      this.options.clock.startTimer(RESETS.intervalMs, this.#refill);
+    }
+    this.unwanted.delete(live);
+    live.abandon();
+  }
+
+  readonly #refill = (): void => {
+    this.#resetsLeft = RESETS.perInterval;
+    for (const live of [...this.unwanted].slice(0, RESETS.perInterval)) this.reset(live);
+  };
+}
+
+interface Request {
+  readonly path: MethodPath;
+  /** An error if the request cannot be sent. */
+  readonly request: Reply;
+  readonly metadata: Metadata;
+}
+
+/**
+ * One call to the cluster. Until its first response, it fails over to other members.
+ *
+ * Invariant: a write is repeated only if the member certainly did not apply it.
+ */
+export class UpstreamCall implements CallHandler {
+  readonly #upstream: Upstream;
+  readonly #request: Request;
+  #handler: UpstreamHandler | null;
+  #live: LiveCall | null = null;
+  #stopWaiting: (() => void) | null = null;
+  #attempts = 0;
+  #isAnswered = false;
+
+  constructor(upstream: Upstream, request: Request, handler: UpstreamHandler) {
+    this.#upstream = upstream;
+    this.#request = request;
+    this.#handler = handler;
+    const refusal = request.request;
+    if (refusal instanceof Uint8Array) this.#try();
+    else upstream.options.clock.defer(() => this.#end(refusal));
+  }
+
+  /** Sends a further request on a Watch call that has had a response. */
+  send(message: Uint8Array): void {
+    this.#live?.send(message);
+  }
+
+  /** Lets the member go on after `wantsMore` returned false. */
+  release(): void {
+    this.#live?.release();
+  }
+
+  cancel(): void {
+    if (this.#handler === null) return;
+    this.#handler = null;
+    this.#stopWaiting?.();
+    if (this.#live === null) return;
+    if (this.#isAnswered) this.#abandon();
+    else this.#upstream.reset(this.#live);
+  }
+
+  onMessage(message: Uint8Array): void {
+    this.#isAnswered = true;
+    if (this.#handler === null) return this.#abandon();
+    const { namespace } = this.#upstream.options;
+    this.#handler.onMessage(namespace?.response(this.#request.path, message) ?? message);
+  }
+
+  wantsMore(): boolean {
+    return this.#handler !== null && (this.#handler.wantsMore?.() ?? true);
+  }
+
+  onEnd({ code, message, unprocessed }: CallStatus): void {
+    this.#upstream.unwanted.delete(this.#live!);
+    this.#live = null;
+    const mayRepeat =
+      unprocessed ||
+      message === WIRE_ERRORS.learnerUnsupported.message ||
+      (code === Code.unavailable && isRead(this.#request.path));
+    const { clock, pool } = this.#upstream.options;
+    if (mayRepeat && !this.#isAnswered && ++this.#attempts < ATTEMPTS_PER_ENDPOINT * pool.size) {
+      clock.defer(() => this.#try());
+    } else this.#end({ code: code as Code, message });
+  }
+
+  #abandon(): void {
+    this.#upstream.unwanted.delete(this.#live!);
+    this.#live?.abandon();
+    this.#live = null;
+  }
+
+  #try(): void {
+    this.#stopWaiting?.();
+    if (this.#handler === null) return;
+    this.#live = this.#upstream.attempt(this.#request, this);
+    if (this.#live !== null) return;
+    const { clock, pool } = this.#upstream.options;
+    const forget = pool.whenReady(() => this.#try());
+    const timer = clock.startTimer(CONNECT_WAIT_MS, () => {
+      const message = `skein: the proxy cannot reach any member: ${pool.connectionErrors()}`;
+      this.#end({ code: Code.unavailable, message });
+    });
+    this.#stopWaiting = () => {
+      forget();
+      clock.cancelTimer(timer);
+    };
+  }
+
+  #end(status: WireError): void {
+    const handler = this.#handler;
+    this.#handler = null;
+    this.#stopWaiting?.();
+    handler?.onEnd(status);
+  }
+}

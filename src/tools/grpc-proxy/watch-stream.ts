@@ -1,0 +1,292 @@
+// One Watch call of a client, served from the subscriptions of the hub.
+
+import { Queue } from "../../base/queue.ts";
+import type { TimerHandle } from "../../platform/clock.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import * as pb from "../../proto/gen/etcdserverpb.ts";
+import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
+import { type CallId, Code } from "../../rpc/rpc.ts";
+import { type Stream, TOO_MANY_REQUESTS } from "./handlers.ts";
+import { Outbox, type Outboxes } from "./outbox.ts";
+import { type Metadata, metadataOf } from "./upstream.ts";
+import {
+  type Events,
+  NO_WATCH_ID,
+  type Subscriber,
+  type Subscription,
+  type WatchHub,
+} from "./watch-hub.ts";
+
+/** The memory of a watcher with a feed of its own, or of a waiting request, without its keys. */
+const WATCHER_BYTES = 2048;
+/** With more unread bytes, watchers are parked: twice what a feed sends after it is held back. */
+const PARK_BYTES = 8 * 1024 * 1024;
+/** The pause before a watcher that lost its member subscribes again. */
+const RESUME_DELAY_MS = 200;
+const REASON_DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream";
+
+/** What all Watch calls share. */
+export interface WatchContext {
+  readonly hub: WatchHub;
+  readonly outboxes: Outboxes;
+  readonly memory: MemoryAccount;
+  /** A larger response is split, if the client asked for fragments. */
+  readonly fragmentBytes: number;
+}
+
+/** Handles the requests of a Watch call one at a time, because clients match answers by order. */
+export class WatchStream implements Stream {
+  readonly context: WatchContext;
+  readonly metadata: Metadata;
+  readonly outbox: Outbox;
+  /** Watchers that wait for the client to catch up. */
+  readonly held = new Set<Watcher>();
+  readonly #callId: CallId;
+  readonly #watchers = new Map<bigint, Watcher>();
+  readonly #requests = new Queue<{ readonly bytes: number; readonly request: pb.WatchRequest }>();
+  /** Watchers whose feeds have not answered the client's last progress request. */
+  #awaitingProgress = new Set<Watcher>();
+  #creating: Watcher | null = null;
+  #nextId = 0n;
+  #chargedBytes = 0;
+  #isInputHeld = false;
+
+  constructor(context: WatchContext, callId: CallId) {
+    this.context = context;
+    this.#callId = callId;
+    this.metadata = metadataOf(context.outboxes.calls, callId);
+    this.outbox = new Outbox(context.outboxes, callId);
+  }
+
+  message(message: Uint8Array): void {
+    const request = pb.decodeWatchRequest(message, 0, message.length);
+    const bytes = WATCHER_BYTES + 2 * message.length;
+    if (!this.context.memory.tryTake(bytes)) return this.outbox.abort(TOO_MANY_REQUESTS);
+    this.#chargedBytes += bytes;
+    this.#requests.push({ bytes, request });
+    this.#advance();
+  }
+
+  writable(): void {
+    if (!this.outbox.writable()) return;
+    const held = [...this.held];
+    this.held.clear();
+    for (const watcher of held) watcher.resume();
+    this.#advance();
+  }
+
+  close(): void {
+    this.outbox.close();
+    this.#requests.clear();
+    this.#creating?.stop();
+    for (const watcher of this.#watchers.values()) watcher.stop();
+    this.#watchers.clear();
+    this.#release(this.#chargedBytes);
+  }
+
+  /** Sends a response. `body` holds its encoded events. */
+  send(fields: Partial<pb.WatchResponse>, body?: Uint8Array): void {
+    const head = pb.encodeWatchResponseToBytes({ ...pb.createWatchResponse(), ...fields });
+    this.outbox.push(body === undefined ? [head] : [head, body]);
+  }
+
+  /** A member has answered the create request in progress; `refusal` is its reason, if any. */
+  answered(header: pb.ResponseHeader | undefined, refusal: string | null): void {
+    const watcher = this.#creating!;
+    this.#creating = null;
+    const isDuplicate = watcher.id !== 0n && this.#watchers.has(watcher.id);
+    const cancelReason = refusal ?? (isDuplicate ? REASON_DUPLICATE_ID : null);
+    if (cancelReason === null) {
+      if (watcher.id === 0n) watcher.id = this.#autoId();
+      this.#watchers.set(watcher.id, watcher);
+      this.#awaitingProgress.clear();
+      this.send({ header, watchId: watcher.id, created: true });
+    } else {
+      watcher.stop();
+      this.#release(watcher.bytes);
+      this.send({ header, watchId: NO_WATCH_ID, created: true, canceled: true, cancelReason });
+    }
+    this.#advance();
+  }
+
+  /** Answers the client's progress request, once the feeds of all watchers have answered. */
+  progressed(watcher: Watcher): void {
+    if (!this.#awaitingProgress.delete(watcher) || this.#awaitingProgress.size > 0) return;
+    const watchers = [...this.#watchers.values()];
+    if (!watchers.every((each) => each.canReportProgress)) return;
+    const revision = watchers.reduce((least, each) => Math.min(least, each.next - 1), Infinity);
+    if (watchers.every((each) => each.reportedRevision <= revision)) {
+      for (const each of watchers) each.reportedRevision = revision;
+      return this.send({ header: { ...watcher.header, revision }, watchId: NO_WATCH_ID });
+    }
+    // One watcher has had a later event. Its client would resume too early after a common revision.
+    for (const each of watchers) each.reportProgress();
+  }
+
+  #advance(): void {
+    while (this.#creating === null && !this.outbox.isBlocked && this.#requests.size > 0) {
+      const { bytes, request } = this.#requests.shift()!;
+      const { requestUnion: union } = request;
+      if (union?.case === "createRequest") this.#creating = new Watcher(this, union.value, bytes);
+      else this.#release(bytes);
+      if (union?.case === "cancelRequest") this.#cancel(union.value.watchId);
+      else if (union?.case === "progressRequest") this.#requestProgress();
+    }
+    if (this.#isInputHeld === this.#requests.size > 0) return;
+    this.#isInputHeld = !this.#isInputHeld;
+    this.context.outboxes.calls.holdInput(this.#callId, this.#isInputHeld);
+  }
+
+  #cancel(watchId: bigint): void {
+    const watcher = this.#watchers.get(watchId);
+    if (watcher === undefined) return;
+    this.#watchers.delete(watchId);
+    this.#awaitingProgress.clear();
+    watcher.stop();
+    this.#release(watcher.bytes);
+    this.send({ header: watcher.header, watchId, canceled: true });
+  }
+
+  #requestProgress(): void {
+    this.#awaitingProgress = new Set(this.#watchers.values());
+    for (const watcher of this.#awaitingProgress) watcher.requestProgress();
+  }
+
+  #autoId(): bigint {
+    while (this.#watchers.has(this.#nextId)) this.#nextId += 1n;
+    return this.#nextId++;
+  }
+
+  #release(bytes: number): void {
+    this.#chargedBytes -= bytes;
+    this.context.memory.release(bytes);
+  }
+}
+
+/**
+ * A client's watcher. After it was parked or lost its member, it subscribes again where it stopped,
+ * and a member checks its token again.
+ */
+class Watcher implements Subscriber {
+  id: bigint;
+  /** Its charge to the memory account. */
+  readonly bytes: number;
+  /** The header of the last response from a member. */
+  header = pb.createResponseHeader();
+  /** The revision of the last event or progress notification that the client got. */
+  reportedRevision = 0;
+  readonly #stream: WatchStream;
+  readonly #request: pb.WatchCreateRequest;
+  #subscription: Subscription;
+  #state: "creating" | "running" | "parked" | "stopped" = "creating";
+  #timer: TimerHandle = 0;
+
+  constructor(stream: WatchStream, request: pb.WatchCreateRequest, bytes: number) {
+    this.#stream = stream;
+    this.#request = request;
+    this.id = request.watchId;
+    this.bytes = bytes;
+    this.#subscription = this.#subscribe(request.startRevision);
+  }
+
+  get next(): number {
+    return this.#subscription.next;
+  }
+
+  /** As on a member, there is no progress before the start revision. */
+  get canReportProgress(): boolean {
+    return this.#state === "running" && this.next > this.#request.startRevision;
+  }
+
+  requestProgress(): void {
+    this.#subscription.requestProgress();
+  }
+
+  reportProgress(): void {
+    const revision = (this.reportedRevision = this.next - 1);
+    this.#stream.send({ header: { ...this.header, revision }, watchId: this.id });
+  }
+
+  /** Goes on after the client has caught up, or after a lost member. */
+  resume(): void {
+    if (this.#state !== "parked") return this.#subscription.release();
+    this.#stream.context.hub.clock.cancelTimer(this.#timer);
+    this.#state = "running";
+    this.#subscription = this.#subscribe(this.next);
+  }
+
+  stop(): void {
+    this.#state = "stopped";
+    this.#subscription.cancel();
+    this.#stream.held.delete(this);
+    this.#stream.context.hub.clock.cancelTimer(this.#timer);
+  }
+
+  wantsMore(): boolean {
+    const { outbox, held } = this.#stream;
+    if (outbox.isBlocked) held.add(this);
+    return !outbox.isBlocked;
+  }
+
+  onCreated(header: pb.ResponseHeader): void {
+    this.header = header;
+    if (this.#state !== "creating") return;
+    this.#state = "running";
+    this.#stream.answered(header, null);
+  }
+
+  onEvents({ header, body, index }: Events, first: number): void {
+    const stream = this.#stream;
+    this.header = header;
+    this.reportedRevision = index.at(-1)!.revision;
+    let start = index[first - 1]?.end ?? 0;
+    for (let at = first; this.#request.fragment && at + 1 < index.length; at++) {
+      if (index[at + 1]!.end - start <= stream.context.fragmentBytes) continue;
+      const { end } = index[at]!;
+      stream.send({ header, watchId: this.id, fragment: true }, body.subarray(start, end));
+      start = end;
+    }
+    stream.send({ header, watchId: this.id }, body.subarray(start));
+    if (this.#state !== "running" || stream.outbox.queuedBytes <= PARK_BYTES) return;
+    this.#subscription.cancel();
+    this.#state = "parked";
+    stream.held.add(this);
+  }
+
+  onProgress(header: pb.ResponseHeader, isPeriodic: boolean): void {
+    this.header = header;
+    if (!isPeriodic) return this.#stream.progressed(this);
+    const isWanted = this.#request.progressNotify && !this.#stream.outbox.isBlocked;
+    if (isWanted && this.canReportProgress) this.reportProgress();
+  }
+
+  onCanceled(response: pb.WatchResponse): void {
+    if (this.#state === "creating") {
+      return this.#stream.answered(response.header, response.cancelReason);
+    }
+    this.stop();
+    if (!response.created) return this.#stream.send({ ...response, watchId: this.id });
+    // As after the loss of a direct connection, the client watches again with its current token.
+    const message = `skein: the proxy could not resume a watch: ${response.cancelReason}`;
+    this.#stream.outbox.finish({ code: Code.unavailable, message });
+  }
+
+  onLost(error: WireError): void {
+    const { metadata, outbox, context } = this.#stream;
+    const isAwaited = metadata.needsLeader && error.message === WIRE_ERRORS.noLeader.message;
+    if (isAwaited || error.code !== Code.unavailable) {
+      this.stop();
+      return outbox.finish(error);
+    }
+    this.#timer = context.hub.clock.startTimer(RESUME_DELAY_MS, () => {
+      this.#subscription = this.#subscribe(
+        this.#state === "creating" ? this.#request.startRevision : this.next,
+      );
+    });
+  }
+
+  #subscribe(startRevision: number): Subscription {
+    const { context, metadata } = this.#stream;
+    return context.hub.subscribe(this.#request, startRevision, metadata.token, this);
+  }
+}

@@ -1,0 +1,211 @@
+// The layer-4 proxy behind `skein gateway`: forwards each connection to one endpoint.
+
+import { joinHostPort } from "../../base/address.ts";
+import { copyOf } from "../../base/span.ts";
+import type { Clock, TimerHandle } from "../../platform/clock.ts";
+import type { Counter } from "../../platform/metrics.ts";
+import type { ByteSocket } from "../../platform/network.ts";
+import type { Platform } from "../../platform/platform.ts";
+import type { ServiceRecord } from "../../platform/resolver.ts";
+
+/** After one side has ended, the other has this long to read what is left and to end. */
+const LINGER_MS = 30_000;
+/** Beside weighted endpoints, those with weight 0 get this part of the connections (RFC 2782). */
+const UNWEIGHTED_SHARE = 0.01;
+
+type World = Pick<Platform, "clock" | "network" | "random" | "logger" | "metrics">;
+
+interface Endpoint extends Required<ServiceRecord> {
+  isActive: boolean;
+  timer: TimerHandle;
+}
+
+/** Spreads connections over endpoints. One that refuses is left out until a probe reaches it. */
+export class TcpProxy {
+  readonly #world: World;
+  readonly #endpoints: readonly Endpoint[];
+  readonly #retryDelayMs: number;
+  readonly #pipes = new Set<Pipe>();
+  readonly #accepted: Counter;
+  readonly #unserved: Counter;
+  #turn = 0;
+  #drained: (() => void) | null = null;
+
+  constructor(world: World, endpoints: readonly ServiceRecord[], retryDelayMs: number) {
+    this.#world = world;
+    this.#retryDelayMs = retryDelayMs;
+    const initial = { priority: 0, weight: 0, isActive: true, timer: 0 };
+    this.#endpoints = endpoints.map((endpoint) => ({ ...initial, ...endpoint }));
+    const { metrics } = world;
+    const named = (name: string, help: string) => ({ name: `skein_gateway_${name}`, help });
+    this.#accepted = metrics.counter(named("connections_total", "Accepted connections."));
+    this.#unserved = metrics.counter(
+      named("unserved_connections_total", "Connections that no endpoint took."),
+    );
+    const open = named("open_connections", "Connections that are open.");
+    metrics.sampled({ ...open, type: "gauge" }, () => this.#pipes.size);
+    const up = named("endpoint_active", "0 if the last attempt to connect failed, else 1.");
+    metrics.collected({ ...up, type: "gauge", labels: ["endpoint"] }, (emit) => {
+      for (const [name, [first]] of Map.groupBy(this.#endpoints, nameOf)) {
+        emit(Number(first!.isActive), [name]);
+      }
+    });
+  }
+
+  /** Serves a newly accepted connection. */
+  accept(client: ByteSocket): void {
+    this.#accepted.add(1);
+    const pipe = new Pipe(this.#world.clock, client, () => {
+      this.#pipes.delete(pipe);
+      if (this.#pipes.size === 0) this.#drained?.();
+    });
+    this.#pipes.add(pipe);
+    this.#connect(pipe, this.#endpoints);
+  }
+
+  /** Dials all endpoints. Resolves with true as soon as one accepts. */
+  canConnect(): Promise<boolean> {
+    const dials = this.#endpoints.map(
+      (endpoint) =>
+        new Promise<boolean>((resolve, reject) => {
+          this.#dial(endpoint, (socket) => {
+            socket?.destroy();
+            if (socket === null) reject(new Error(nameOf(endpoint)));
+            else resolve(true);
+          });
+        }),
+    );
+    return Promise.any(dials).catch(() => false);
+  }
+
+  /** Calls `drained` when the last connection has closed. */
+  shutdown(drained: () => void): void {
+    this.#drained = drained;
+    if (this.#pipes.size === 0) drained();
+  }
+
+  /** Closes all connections, and stops probing. */
+  close(): void {
+    for (const pipe of this.#pipes) pipe.close();
+    for (const { timer } of this.#endpoints) this.#world.clock.cancelTimer(timer);
+  }
+
+  #connect(pipe: Pipe, untried: readonly Endpoint[]): void {
+    if (!this.#pipes.has(pipe)) return;
+    if (untried.length === 0) {
+      this.#unserved.add(1);
+      return pipe.close();
+    }
+    // Inactive endpoints come last. Otherwise a cluster restart would cost a whole retry delay.
+    const active = untried.filter(({ isActive }) => isActive);
+    const endpoint = this.#pick(active.length > 0 ? active : untried);
+    this.#dial(endpoint, (socket) => {
+      if (socket !== null) return pipe.join(socket);
+      this.#connect(
+        pipe,
+        untried.filter((each) => each !== endpoint),
+      );
+    });
+  }
+
+  /** Among the endpoints of the lowest priority value: by weight, or in turn if they have none. */
+  #pick(candidates: readonly Endpoint[]): Endpoint {
+    const best = Math.min(...candidates.map(({ priority }) => priority));
+    const peers = candidates.filter(({ priority }) => priority === best);
+    const unweighted = peers.filter(({ weight }) => weight === 0);
+    const total = peers.reduce((sum, { weight }) => sum + weight, 0);
+    const random = (): number => this.#world.random.uint32() / 2 ** 32;
+    if (total === 0 || (unweighted.length > 0 && random() < UNWEIGHTED_SHARE)) {
+      return unweighted[this.#turn++ % unweighted.length]!;
+    }
+    let left = random() * total;
+    return peers.find(({ weight }) => (left -= weight) < 0)!;
+  }
+
+  /** Connects, and records whether that worked. A failure schedules the next probe. */
+  #dial(endpoint: Endpoint, done: (socket: ByteSocket | null) => void): void {
+    const { network, clock, logger } = this.#world;
+    const address = nameOf(endpoint);
+    const connected = (socket: ByteSocket): void => {
+      if (!endpoint.isActive) logger.log("info", "activated endpoint", { address });
+      endpoint.isActive = true;
+      clock.cancelTimer(endpoint.timer);
+      done(socket);
+    };
+    network.connect(
+      { kind: "tcp", host: endpoint.host, port: endpoint.port },
+      connected,
+      (error) => {
+        if (endpoint.isActive) {
+          logger.log("warn", "deactivated endpoint", { address, error: error.message });
+        }
+        endpoint.isActive = false;
+        clock.cancelTimer(endpoint.timer);
+        endpoint.timer = clock.startTimer(this.#retryDelayMs, () => {
+          this.#dial(endpoint, (socket) => socket?.destroy());
+        });
+        done(null);
+      },
+    );
+  }
+}
+
+function nameOf({ host, port }: ServiceRecord): string {
+  return joinHostPort(host, port);
+}
+
+/** Copies bytes both ways. A side is read only as fast as the other side takes the bytes. */
+class Pipe {
+  readonly #clock: Clock;
+  /** The client, then the endpoint once it is connected. */
+  readonly #sockets: ByteSocket[] = [];
+  /** What the client sent before that; null stands for its end. */
+  readonly #early: (Uint8Array | null)[] = [];
+  #onClose: (() => void) | null;
+  #closedSockets = 0;
+  #timer: TimerHandle = 0;
+
+  constructor(clock: Clock, client: ByteSocket, onClose: () => void) {
+    this.#clock = clock;
+    this.#onClose = onClose;
+    this.#attach(client);
+    client.pause();
+  }
+
+  /** Starts copying between the client and `endpoint`. */
+  join(endpoint: ByteSocket): void {
+    if (this.#onClose === null) return endpoint.destroy();
+    this.#attach(endpoint);
+    this.#sockets[0]!.resume();
+    for (const chunk of this.#early.splice(0)) this.#pass(0, chunk);
+  }
+
+  close(): void {
+    const onClose = this.#onClose;
+    this.#onClose = null;
+    this.#clock.cancelTimer(this.#timer);
+    for (const socket of this.#sockets) socket.destroy();
+    onClose?.();
+  }
+
+  #attach(socket: ByteSocket): void {
+    const side = this.#sockets.push(socket) - 1;
+    socket.attach({
+      onData: (chunk) => this.#pass(side, copyOf(chunk)),
+      onDrain: () => this.#sockets[1 - side]?.resume(),
+      onEnd: () => this.#pass(side, null),
+      onClose: (error) => {
+        if (error !== null || ++this.#closedSockets === this.#sockets.length) this.close();
+      },
+    });
+  }
+
+  #pass(side: number, chunk: Uint8Array | null): void {
+    const other = this.#sockets[1 - side];
+    if (other === undefined) this.#early.push(chunk);
+    else if (chunk === null) {
+      other.end();
+      this.#timer ||= this.#clock.startTimer(LINGER_MS, () => this.close());
+    } else if (!other.write(chunk)) this.#sockets[side]!.pause();
+  }
+}

@@ -1,0 +1,32 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import path from "node:path";
+import { test } from "node:test";
+import { runHere } from "../../compat/ctl/in-process.ts";
+import { skeinProgram, startServer } from "../../compat/ctl/servers.ts";
+import { ROOT } from "../program.ts";
+import { startProxy } from "./start-proxy.ts";
+
+for (const kind of ["gateway", "grpc-proxy"] as const) {
+  test(`the commands in docs/${kind}.md print what the page shows`, async (t) => {
+    const server = await startServer(skeinProgram());
+    t.after(() => server.kill());
+    const words = (line: string, proxyEndpoint: string): string[] =>
+      line
+        .replace(/127\.0\.0\.1:2379(0?)/g, (_, zero) => (zero ? proxyEndpoint : server.endpoint))
+        .split(" ");
+    const page = readFileSync(path.join(ROOT, `docs/${kind}.md`), "utf8");
+    const proxy = await startProxy(
+      kind,
+      words(/^skein \S+ start (.*)/m.exec(page)![1]!, "127.0.0.1:0"),
+    );
+    t.after(() => proxy.kill());
+    const steps = [...page.matchAll(/^\$ skeinctl (.*)\n([^$`]*)/gmu)];
+    assert.ok(steps.length >= 2);
+    for (const [, line, expected] of steps) {
+      const args = ["--command-timeout=60s", ...words(line!, proxy.endpoint)];
+      const { stdout, stderr } = await runHere({ args }, args);
+      assert.equal(`${stdout.toString()}${stderr.toString()}`, expected, line);
+    }
+  });
+}
