@@ -67,16 +67,15 @@ export class Sandbox {
     symlinkSync(requireOracle("etcdutl"), path.join(this.#bin, "etcdutl"));
     symlinkSync(requireOracle("etcd", "3.6"), path.join(this.#bin, "etcd-last-release"));
     // start.cjs turns on Node's compile cache, which all servers of this checkout share.
-    const skein = [
-      process.execPath,
-      path.join(ROOT, "scripts/start.cjs"),
-      "--max-cluster-version=3.7",
-    ];
+    const skein = [process.execPath, path.join(ROOT, "scripts/start.cjs")];
     const words = server === "etcd" ? [requireOracle("etcd")] : skein;
     const command = words.map((word) => `'${word.replaceAll("'", "'\\''")}'`).join(" ");
-    writeFileSync(path.join(this.#bin, "etcd"), `#!/bin/sh\nexec ${command} "$@"\n`, {
-      mode: 0o755,
-    });
+    const script = [
+      "#!/bin/sh",
+      `case "$1" in gateway | grpc-proxy) exec ${command} "$@" ;; esac`,
+      `exec ${command} ${server === "etcd" ? "" : "--max-cluster-version=3.7"} "$@"`,
+    ];
+    writeFileSync(path.join(this.#bin, "etcd"), `${script.join("\n")}\n`, { mode: 0o755 });
   }
 
   /** Runs one test of `listTests`. The output includes that of its servers. */
