@@ -18,5 +18,9 @@ test("Node 24 is not given an option that it does not know, as it would not star
 });
 
 test("an old Node is refused with a remedy", () => {
-  assert.throws(() => argumentsFor("node", "20.20.2"), /20.20.2 is too old; use "npm start"/);
+  assert.throws(
+    () => argumentsFor("node", "20.20.2"),
+    /needs Node 24.12 .* this is 20.20.2.*npm start/,
+  );
+  assert.throws(() => argumentsFor("node", "24.11.1"), /needs Node 24.12/);
 });

@@ -1,11 +1,16 @@
 import { SUBCOMMANDS } from "./subcommands.ts";
 
 // Both branches import dynamically: a tool does not load the server, nor the server a tool.
-const subcommand = SUBCOMMANDS.find(({ name }) => name === process.argv[2]);
-if (subcommand === undefined) {
-  const { runProgram } = await import("./program.ts");
-  await runProgram();
-} else {
-  const { runSubcommand } = await import("../tools/command.ts");
-  await runSubcommand((await subcommand.load()).COMMAND);
+async function main(): Promise<void> {
+  const subcommand = SUBCOMMANDS.find(({ name }) => name === process.argv[2]);
+  if (subcommand === undefined) {
+    const { runProgram } = await import("./program.ts");
+    await runProgram();
+  } else {
+    const { runSubcommand } = await import("../tools/command.ts");
+    await runSubcommand((await subcommand.load()).COMMAND);
+  }
 }
+
+// The bundle is CommonJS, which has no top-level await.
+void main();

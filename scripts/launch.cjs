@@ -1,0 +1,117 @@
+// Starts the programs, in a clone, in the package and in the single executable. It must load on an
+// old Node, to say that it is too old. The figures behind the server's options are in
+// docs/decisions/0008-one-process-and-its-memory.md.
+"use strict";
+const modules = require("node:module");
+const path = require("node:path");
+
+const ROOT = path.join(__dirname, "..");
+/** Covers the time before the program has installed its own SIGUSR1 listener. */
+const NO_DEBUGGER = "--disable-sigusr1";
+
+function fail(message) {
+  process.stderr.write(`${message}\n`);
+  process.exit(1);
+}
+
+/** Ends the process if Node is older than `oldest`, such as "24.12". */
+function requireNode(program, oldest) {
+  const [major, minor] = process.versions.node.split(".").map(Number);
+  const [oldestMajor, oldestMinor] = oldest.split(".").map(Number);
+  if (major > oldestMajor || (major === oldestMajor && minor >= oldestMinor)) return;
+  fail(
+    `${program}: needs Node ${oldest} or newer, and this is ${process.versions.node}. Install a ` +
+      `newer Node, or use the single executable. In a clone, "npm start" brings its own Node.`,
+  );
+}
+
+/**
+ * Keeps compiled code for the next start, and returns the folder, if any. Node's default folder is
+ * in /tmp, where another user could plant code.
+ */
+function enableCompileCache() {
+  const { XDG_CACHE_HOME, HOME } = process.env;
+  const userCache = XDG_CACHE_HOME || (HOME && path.join(HOME, ".cache"));
+  for (const cache of [path.join(ROOT, "node_modules", ".cache"), userCache]) {
+    const directory = cache && modules.enableCompileCache?.(path.join(cache, "skein")).directory;
+    if (directory) return path.join(cache, "skein");
+  }
+  return undefined;
+}
+
+/**
+ * The memory limit in MiB: `--memory-limit`, or else the cgroup's or the machine's. V8 needs it
+ * before the server parses its flags, and the server reports a malformed value.
+ */
+function memoryLimitMib() {
+  const flags = [...process.argv.join("\0").matchAll(/\0--?memory-limit[=\0]([^\0]*)/g)];
+  const text = flags.at(-1)?.[1] ?? process.env.ETCD_MEMORY_LIMIT ?? "";
+  const [, amount, unit = " ", binary] =
+    /^([\d.]+)(?:([KMGT])(I)?)?B?$/.exec(text.toUpperCase()) ?? [];
+  const bytes = Number(amount) * (binary ? 1024 : 1000) ** " KMGT".indexOf(unit);
+  return (
+    (bytes || Math.min(process.constrainedMemory() || Infinity, require("node:os").totalmem())) /
+    2 ** 20
+  );
+}
+
+function heapOptions() {
+  const limitMib = memoryLimitMib();
+  // Below the advised minimum (docs/memory.md), staying alive matters more than speed.
+  const isTight = limitMib < 256;
+  // Below 512 MiB, a smaller heap is worth the more frequent collections.
+  const semiSpaceMib = isTight ? 1 : limitMib < 512 ? 4 : 16;
+  return [
+    // Start with a large heap: each step of growth under load costs a full collection.
+    `--initial-old-space-size=${4 * semiSpaceMib}`,
+    `--min-semi-space-size=${semiSpaceMib}`,
+    // Under load V8 would double it, and there are two such spaces.
+    `--max-semi-space-size=${semiSpaceMib}`,
+    // Buffers count against the heap's limit. Without this V8 has a second limit for them, 64 MiB
+    // after the last collection: beyond it each new buffer starts a full collection, five a second.
+    "--external-memory-accounted-in-global-limit",
+    // Node 24, with V8 13, does not know this one, and would not start.
+    ...(parseInt(process.versions.v8, 10) >= 14
+      ? ["--external-memory-max-growing-factor=1.15"]
+      : []),
+    // Its pause is 40 ms, at a moment of V8's choice; an idle server collects by itself, in 20.
+    "--no-memory-reducer",
+    // Grow the heap slowly, and skip the mid-tier compiler, which takes 18 MiB under load.
+    ...(isTight ? ["--optimize-for-size", "--no-maglev"] : []),
+  ];
+}
+
+/**
+ * Threads on which V8 compiles and marks. Node starts four however few cores there are; when all
+ * have work, as after a change of the cluster, requests get a fifth of a single core.
+ */
+function helpersOption() {
+  const cores = require("node:os").availableParallelism();
+  return `--v8-pool-size=${Math.max(1, Math.min(4, cores - 1))}`;
+}
+
+/**
+ * Replaces this process (exec) with a Node that is tuned for the server. V8 takes the sizes of its
+ * heap, and glibc those of malloc, only at the start of a process.
+ * @param argumentsFor Given Node's options, returns all that precedes the user's arguments.
+ */
+function execServer(argumentsFor) {
+  requireNode("skein", "24.12");
+  if (process.platform === "win32") {
+    fail('skein: the server needs Linux or macOS. On Windows, install WSL 2: "wsl --install".');
+  }
+  const cache = enableCompileCache();
+  const env = {
+    // glibc gives blocks of this size and more back when they are freed. By default it keeps what
+    // is smaller than the largest one that was ever freed: 100 MiB after a load of large batches.
+    MALLOC_MMAP_THRESHOLD_: String(128 * 1024),
+    // Unlike the function, the variable also reaches worker threads.
+    ...(cache && { NODE_COMPILE_CACHE: cache }),
+    ...process.env,
+  };
+  const options = [...heapOptions(), helpersOption(), NO_DEBUGGER, ...process.execArgv];
+  const args = [process.execPath, ...argumentsFor(options), ...process.argv.slice(2)];
+  process.execve(process.execPath, args, env);
+}
+
+module.exports = { enableCompileCache, execServer, NO_DEBUGGER, requireNode };

@@ -1,0 +1,71 @@
+/** The package.json of the tarball, derived from the clone's, whose exports name source files. */
+import { spawnSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import path from "node:path";
+import { bundleFileOf, PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
+
+type Table = Readonly<Record<string, string>>;
+
+/** The fields of a package.json that the build reads. */
+export interface Manifest {
+  readonly name: string;
+  readonly version: string;
+  readonly license?: string;
+  readonly bin: Table;
+  readonly exports: Table;
+  readonly optionalDependencies?: Table;
+  readonly peerDependencies?: Table;
+  readonly peerDependenciesMeta?: object;
+}
+
+/** What only a clone needs. The libraries under `dependencies` are in the bundle. */
+const CLONE_FIELDS = ["workspaces", "scripts", "dependencies", "devDependencies", "overrides"];
+
+/** Reads the package.json in `folder`. */
+export function readManifest(folder = PACKAGE_ROOT): Manifest {
+  return JSON.parse(readFileSync(path.join(folder, "package.json"), "utf8")) as Manifest;
+}
+
+/** The source files of the exports, as paths from the root. */
+export function exportedSources(manifest: Manifest): string[] {
+  return Object.values(manifest.exports).map((file) => path.posix.normalize(file));
+}
+
+/** The name in `dist` of an export's files, without the extension. */
+export function stemOf(source: string): string {
+  return path.basename(bundleFileOf(path.posix.normalize(source)), ".cjs");
+}
+
+/** The package.json that users get. */
+export function packedManifest(manifest: Manifest): object {
+  const exports = Object.entries(manifest.exports).map(([name, source]) => {
+    const stem = `./dist/${stemOf(source)}`;
+    const forms = {
+      import: { types: `${stem}.d.mts`, default: `${stem}.mjs` },
+      require: { types: `${stem}.d.cts`, default: `${stem}.cjs` },
+    };
+    return [name, forms] as const;
+  });
+  const subpaths = exports.filter(([name]) => name !== ".");
+  const main = new Map(exports).get(".")!.require;
+  const git = spawnSync("git", ["rev-parse", "HEAD"], { cwd: PACKAGE_ROOT, encoding: "utf8" });
+  return {
+    ...Object.fromEntries(Object.entries(manifest).filter(([key]) => !CLONE_FIELDS.includes(key))),
+    type: "commonjs",
+    bin: Object.fromEntries(Object.keys(manifest.bin).map((name) => [name, `dist/${name}.cjs`])),
+    exports: { ...Object.fromEntries(exports), "./package.json": "./package.json" },
+    // These three are for tools that do not read `exports`.
+    main: main.default,
+    types: main.types,
+    typesVersions: {
+      "*": Object.fromEntries(
+        subpaths.map(([name, forms]) => [name.slice(2), [forms.require.types]]),
+      ),
+    },
+    peerDependencies: { "@types/node": "*", ...manifest.peerDependencies },
+    peerDependenciesMeta: { "@types/node": { optional: true }, ...manifest.peerDependenciesMeta },
+    // For the client and the Raft library. The server checks for a newer Node when it starts.
+    engines: { node: ">=20" },
+    gitHead: git.status === 0 ? git.stdout.trim() : "unknown",
+  };
+}
