@@ -132,3 +132,14 @@ function decode(text: string): string {
     return text;
   }
 }
+
+/** How a dual-stack listener reports an IPv4 client. */
+const IPV4_MAPPED = "[::ffff:";
+
+/** Removes the port from a connection's remote address. The address of a unix socket has none. */
+export function hostOf(address: string): string {
+  const colon = address.lastIndexOf(":");
+  if (colon < 0) return address;
+  if (address.startsWith(IPV4_MAPPED)) return address.slice(IPV4_MAPPED.length, colon - 1);
+  return address.slice(0, colon);
+}

@@ -15,7 +15,8 @@ export async function installInterceptors(
   platform: ProcessPlatform,
   dispatcher: Dispatcher,
 ): Promise<() => Promise<void>> {
-  dispatcher.intercept(new SlowCalls(platform, config.warningUnaryRequestDurationMs));
+  const slowMs = config.warningUnaryRequestDurationMs;
+  dispatcher.intercept(new SlowCalls(platform, slowMs, dispatcher.slowCalls));
   if (config.rateLimitPerAddress > 0 || config.rateLimitPerUser > 0) {
     const { RateLimiter } = await import("../rpc/rate-limiter.ts");
     dispatcher.intercept(new RateLimiter(config, platform));

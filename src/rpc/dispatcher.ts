@@ -9,6 +9,7 @@ import type { Call, Handler, Interceptor, RpcService, Wait } from "./call.ts";
 import { UNREADABLE_MESSAGE, unreadableRequest, WIRE_ERRORS, type WireError } from "./errors.ts";
 import { isClientStreaming, METHODS, type RpcMethod } from "./methods.ts";
 import { type Caller, type CallId, Code, type FrontEnd, type ReplySink } from "./rpc.ts";
+import type { SlowCall } from "./slow-calls.ts";
 import { WaitingCalls } from "./waiting-calls.ts";
 
 const NO_BYTES = new Uint8Array(0);
@@ -36,6 +37,8 @@ export class Dispatcher {
   /** Indexed by method id. */
   readonly methods: readonly RpcMethod[];
   readonly calls: CallTable;
+  /** The latest slow calls, the oldest first. `SlowCalls` fills and bounds the list. */
+  readonly slowCalls: SlowCall[] = [];
   readonly #memory: MemoryAccount;
   readonly #waiting: WaitingCalls;
   #service: RpcService | null = null;
@@ -58,9 +61,15 @@ export class Dispatcher {
     return this.#service;
   }
 
-  /** Registers an interceptor for the life of the process. */
+  /** Registers an interceptor. It outlives services. */
   intercept(interceptor: Interceptor): void {
     this.calls.interceptors.push(interceptor);
+  }
+
+  /** Removes a registered interceptor. It does not see the end of the calls in flight. */
+  removeInterceptor(interceptor: Interceptor): void {
+    const { interceptors } = this.calls;
+    interceptors.splice(interceptors.indexOf(interceptor), 1);
   }
 
   /**

@@ -178,6 +178,17 @@ const RULES = {
     isLongLived: true,
     lane: "liveness",
   },
+  "skeinpb.Insight/Activity": {
+    decode: skein.decodeActivityRequest,
+    access: "root",
+    onLearner: "allowed",
+  },
+  "skeinpb.Insight/Sizes": {
+    decode: skein.decodeSizesRequest,
+    access: "root",
+    onLearner: "allowed",
+    lane: "bulk",
+  },
   "skeinpb.Settings/Get": { decode: skein.decodeGetRequest, access: "root", onLearner: "allowed" },
   "skeinpb.Settings/MemberFeatures": { decode: skein.decodeMemberFeaturesRequest, access: "root" },
   "skeinpb.Settings/FeatureEnable": { decode: skein.decodeFeatureRequest, access: "root" },

@@ -1,5 +1,6 @@
 // Request rates per client address and per user. See docs/rate-limits.md.
 
+import { hostOf } from "../base/address.ts";
 import type { Clock } from "../platform/clock.ts";
 import type { Counter, Metrics } from "../platform/metrics.ts";
 import type { Call, Interceptor } from "./call.ts";
@@ -112,15 +113,4 @@ export class RateLimiter implements Interceptor {
 /** An in-process call is part of a call that was counted. Refusing it could leave a lock held. */
 function applies({ perSecond }: Limit, { method, frontEnd }: Call): boolean {
   return perSecond > 0 && method.lane !== "liveness" && frontEnd!.isInProcess !== true;
-}
-
-/** How a dual-stack listener reports an IPv4 client. */
-const IPV4_MAPPED = "[::ffff:";
-
-/** Removes the port. The address of a unix socket has none. */
-function hostOf(address: string): string {
-  const colon = address.lastIndexOf(":");
-  if (colon < 0) return address;
-  if (address.startsWith(IPV4_MAPPED)) return address.slice(IPV4_MAPPED.length, colon - 1);
-  return address.slice(0, colon);
 }

@@ -7,12 +7,15 @@ import { durationText } from "../base/units.ts";
 import type { Platform } from "../platform/platform.ts";
 import type { Call, Interceptor } from "./call.ts";
 import { METHODS } from "./methods.ts";
-import type { Code } from "./rpc.ts";
+import type { Caller, Code } from "./rpc.ts";
 
 /** Longer keys are truncated. This covers the resource and namespace of a Kubernetes key. */
 const KEY_BYTES_MAX = 64;
 /** Keys that are kept, a power of two. With more calls in flight, some lines have no key. */
 const KEYS_MAX = 4096;
+
+/** Slow calls that are remembered for Insight: one screen. */
+const RECENT_MAX = 20;
 
 /** The key of a Range, Put or DeleteRange, and a compare of a Txn. */
 const TAG_FIRST_FIELD = 0x0a;
@@ -23,15 +26,32 @@ const TAG_COMPARE_KEY = 0x1a;
 const HAS_KEY = METHODS.map(({ path }) => /\.KV\/(Range|Put|DeleteRange|Txn)$/.test(path));
 const TXN_ID = METHODS.findIndex(({ path }) => path === "etcdserverpb.KV/Txn");
 
+/** A call that was slow. `timeMs` is its start, since the Unix epoch. */
+export interface SlowCall {
+  readonly timeMs: number;
+  readonly durationMs: number;
+  readonly method: string;
+  readonly key: Uint8Array;
+  readonly caller: Caller;
+  readonly responseBytes: number;
+  readonly error: string;
+}
+
 /** Always on. A call that is not slow costs two clock reads and a copy of its key. */
 export class SlowCalls implements Interceptor {
   readonly #platform: Pick<Platform, "clock" | "logger">;
   readonly #thresholdMs: number;
+  readonly #recent: SlowCall[];
   readonly #keys = new Uint8Array(KEYS_MAX * KEY_BYTES_MAX);
   readonly #keyLengths = new Uint16Array(KEYS_MAX);
   readonly #keyCallIds = new Float64Array(KEYS_MAX);
 
-  constructor(platform: Pick<Platform, "clock" | "logger">, thresholdMs: number) {
+  constructor(
+    platform: Pick<Platform, "clock" | "logger">,
+    thresholdMs: number,
+    recent: SlowCall[],
+  ) {
+    this.#recent = recent;
     this.#platform = platform;
     this.#thresholdMs = thresholdMs;
   }
@@ -80,26 +100,33 @@ export class SlowCalls implements Interceptor {
     this.#keyCallIds[slot] = call.id;
   }
 
-  #content({ id }: Call): string {
+  /** A copy of the kept part of the call's key, and its text for the log. */
+  #keyOf({ id }: Call): { key: Uint8Array; content: string } {
     const slot = id & (KEYS_MAX - 1);
-    if (this.#keyCallIds[slot] !== id) return "";
+    if (this.#keyCallIds[slot] !== id) return { key: new Uint8Array(0), content: "" };
     const length = this.#keyLengths[slot];
     const start = slot * KEY_BYTES_MAX;
-    const key = this.#keys.subarray(start, start + Math.min(length, KEY_BYTES_MAX));
+    const key = this.#keys.slice(start, start + Math.min(length, KEY_BYTES_MAX));
     const quoted = JSON.stringify(new TextDecoder().decode(key));
-    return `key:${quoted}${length > key.length ? "..." : ""}`;
+    return { key, content: `key:${quoted}${length > key.length ? "..." : ""}` };
   }
 
   #log(call: Call, tookMs: number, error: string): void {
     const { clock, logger } = this.#platform;
+    const { key, content } = this.#keyOf(call);
+    const startMs = clock.wallMs() - tookMs;
+    const { caller, responseBytes, method } = call;
+    const times = { timeMs: Math.round(startMs), durationMs: Math.round(tookMs) };
+    this.#recent.push({ ...times, method: method.path, key, caller, responseBytes, error });
+    if (this.#recent.length > RECENT_MAX) this.#recent.shift();
     logger.log("warn", "request stats", {
-      "start time": utcText(clock.wallMs() - tookMs),
+      "start time": utcText(startMs),
       "time spent": durationText(tookMs),
       remote: call.caller.address,
       "response type": `/${call.method.path}`,
       "request size": call.requestBytes,
       "response size": call.responseBytes,
-      "request content": this.#content(call),
+      "request content": content,
       error: error || undefined,
     });
   }

@@ -4,6 +4,7 @@ import { type MethodPath, METHODS } from "../rpc/methods.ts";
 import type { AuthService } from "./auth/auth-service.ts";
 import type { ClusterCalls } from "./cluster/cluster-calls.ts";
 import type { HealthService } from "./health/health-service.ts";
+import type { InsightService } from "./insight/insight-service.ts";
 import type { CompactionWaits } from "./kv/compaction-waits.ts";
 import type { KvService } from "./kv/kv-service.ts";
 import type { LeaseCalls } from "./lease/lease-calls.ts";
@@ -35,6 +36,7 @@ export interface HandlerParts {
   readonly health: HealthService;
   readonly locks: LockCalls;
   readonly settings: SettingsService;
+  readonly insight: InsightService;
 }
 
 type Request = NonNullable<Handler["request"]>;
@@ -47,7 +49,7 @@ type Handlers<Prefix extends string = ""> = Record<
 
 /** Returns the handlers indexed by method id. */
 export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
-  const { kv, ranges, reads, maintenance, health, settings } = parts;
+  const { kv, ranges, reads, maintenance, health, settings, insight } = parts;
   const { unary: lease, keepAlives, lists } = parts.leases;
   const { unary: cluster, leader } = parts.cluster;
   const { locks, elections, waiters } = parts.locks;
@@ -95,6 +97,8 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
     "grpc.health.v1.Health/Check": { request: health.check.bind(health) },
     "grpc.health.v1.Health/List": { request: health.list.bind(health) },
     "grpc.health.v1.Health/Watch": health,
+    "skeinpb.Insight/Activity": { request: insight.activity.bind(insight) },
+    "skeinpb.Insight/Sizes": { request: insight.sizes.bind(insight) },
     "skeinpb.Settings/Get": afterRead(settings.get.bind(settings), settings),
     "skeinpb.Settings/MemberFeatures": afterRead(settings.memberFeatures.bind(settings), settings),
     "skeinpb.Settings/FeatureEnable": afterRead(settings.enable.bind(settings), settings),

@@ -24,6 +24,7 @@ import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
 import { InProcessFrontEnd } from "../rpc/in-process.ts";
 import { HeaderWriter } from "./header.ts";
 import { HealthService } from "./health/health-service.ts";
+import { InsightService } from "./insight/insight-service.ts";
 import { CompactionWaits } from "./kv/compaction-waits.ts";
 import { KvResults } from "./kv/kv-results.ts";
 import { KvService } from "./kv/kv-service.ts";
@@ -182,11 +183,8 @@ export class Service implements RpcService {
       keepAliveMemory: memory.account("keepAlives"),
       keeper: options.leaseKeeper,
     });
-    this.locks = new LockCalls({
-      ...context,
-      memory: memory.account("locks"),
-      hub: this.watch.hub,
-    });
+    const { hub } = this.watch;
+    this.locks = new LockCalls({ ...context, memory: memory.account("locks"), hub });
 
     // Administration is not on a hot path, so it uses the generated encoders and header objects.
     const header = (revision = store.currentRevision) => context.header.toObject(revision);
@@ -206,6 +204,7 @@ export class Service implements RpcService {
       locks: this.locks,
       cluster: this.cluster,
       settings: new SettingsService(admin),
+      insight: new InsightService({ ...admin, watch: this.watch }),
       backendHashes: this.backendHashes,
       defragmentation: new DefragmentCalls(admin),
       snapshots: new SnapshotStreams({ ...admin, writes: () => consensus.status() }),
@@ -273,6 +272,7 @@ export class Service implements RpcService {
     this.proposer.stop();
     this.#parts.snapshots.stop();
     this.#parts.settings.stop();
+    this.#parts.insight.stop();
     this.backendHashes.stop();
     this.hashes.stop();
     this.watch.stop();

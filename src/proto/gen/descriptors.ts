@@ -482,6 +482,56 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
   "skeinpb.ChangeResponse": [
     { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
   ],
+  "skeinpb.ActivityRequest": [
+  ],
+  "skeinpb.ActivityResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "window_ms", jsonName: "windowMs", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "requests", jsonName: "requests", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "keys", jsonName: "keys", number: 4, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.Traffic", values: undefined },
+    { name: "prefixes", jsonName: "prefixes", number: 5, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.Traffic", values: undefined },
+    { name: "clients", jsonName: "clients", number: 6, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.Traffic", values: undefined },
+    { name: "slow_requests", jsonName: "slowRequests", number: 7, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.SlowRequest", values: undefined },
+    { name: "lagging_watchers", jsonName: "laggingWatchers", number: 8, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.LaggingWatcher", values: undefined },
+  ],
+  "skeinpb.Traffic": [
+    { name: "key", jsonName: "key", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "client", jsonName: "client", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "address", jsonName: "address", number: 3, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "reads", jsonName: "reads", number: 4, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "writes", jsonName: "writes", number: 5, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.SlowRequest": [
+    { name: "time_ms", jsonName: "timeMs", number: 1, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "duration_ms", jsonName: "durationMs", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "method", jsonName: "method", number: 3, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "key", jsonName: "key", number: 4, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "client", jsonName: "client", number: 5, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "address", jsonName: "address", number: 6, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "response_bytes", jsonName: "responseBytes", number: 7, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "error", jsonName: "error", number: 8, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.LaggingWatcher": [
+    { name: "key", jsonName: "key", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "range_end", jsonName: "rangeEnd", number: 2, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "client", jsonName: "client", number: 3, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "address", jsonName: "address", number: 4, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "revisions_behind", jsonName: "revisionsBehind", number: 5, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.SizesRequest": [
+    { name: "prefix", jsonName: "prefix", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.SizesResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "keys", jsonName: "keys", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "bytes", jsonName: "bytes", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "children", jsonName: "children", number: 4, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.PrefixSize", values: undefined },
+  ],
+  "skeinpb.PrefixSize": [
+    { name: "prefix", jsonName: "prefix", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "keys", jsonName: "keys", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "bytes", jsonName: "bytes", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
   "v3electionpb.CampaignRequest": [
     { name: "name", jsonName: "name", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "lease", jsonName: "lease", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },

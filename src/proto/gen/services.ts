@@ -421,6 +421,22 @@ export const methodEntries: readonly MethodEntry[] = [
     paths: [],
   },
   {
+    service: "skeinpb.Insight",
+    name: "Activity",
+    kind: "unary",
+    request: "skeinpb.ActivityRequest",
+    response: "skeinpb.ActivityResponse",
+    paths: ["/v3/skein/insight/activity"],
+  },
+  {
+    service: "skeinpb.Insight",
+    name: "Sizes",
+    kind: "unary",
+    request: "skeinpb.SizesRequest",
+    response: "skeinpb.SizesResponse",
+    paths: ["/v3/skein/insight/sizes"],
+  },
+  {
     service: "v3electionpb.Election",
     name: "Campaign",
     kind: "unary",

@@ -16,6 +16,7 @@ import {
   leave,
   readBool,
   readBytes,
+  readInt,
   readString,
   readTag,
   readUint,
@@ -23,6 +24,7 @@ import {
   skipField,
   textSize,
   varint64Size,
+  varintSize,
   writeBytes,
   writeText,
   writeVarint,
@@ -893,5 +895,819 @@ export function encodeChangeResponse(m: ChangeResponse, into: Uint8Array, start:
 export function encodeChangeResponseToBytes(m: ChangeResponse): Uint8Array {
   const into = new Uint8Array(sizeChangeResponse(m));
   encodeChangeResponse(m, into, 0);
+  return into;
+}
+
+/** skeinpb.ActivityRequest */
+export interface ActivityRequest {
+}
+
+export function createActivityRequest(): ActivityRequest {
+  return {};
+}
+
+export function decodeActivityRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ActivityRequest {
+  const m = createActivityRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeActivityRequest(m, c);
+  return m;
+}
+
+export function mergeActivityRequest(_m: ActivityRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    skipField(c, tag);
+  }
+}
+
+export function sizeActivityRequest(_m: ActivityRequest): number {
+  return 0;
+}
+
+export function encodeActivityRequest(_m: ActivityRequest, _into: Uint8Array, at: number): number {
+  return at;
+}
+
+export function encodeActivityRequestToBytes(_m: ActivityRequest): Uint8Array {
+  return new Uint8Array(0);
+}
+
+/** skeinpb.ActivityResponse */
+export interface ActivityResponse {
+  header: ResponseHeader | undefined;
+  windowMs: number;
+  requests: number;
+  keys: Traffic[];
+  prefixes: Traffic[];
+  clients: Traffic[];
+  slowRequests: SlowRequest[];
+  laggingWatchers: LaggingWatcher[];
+}
+
+export function createActivityResponse(): ActivityResponse {
+  return {
+    header: undefined,
+    windowMs: 0,
+    requests: 0,
+    keys: [],
+    prefixes: [],
+    clients: [],
+    slowRequests: [],
+    laggingWatchers: [],
+  };
+}
+
+export function decodeActivityResponse(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ActivityResponse {
+  const m = createActivityResponse();
+  const c = new Cursor(bytes, start, end);
+  mergeActivityResponse(m, c);
+  return m;
+}
+
+export function mergeActivityResponse(m: ActivityResponse, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.header ??= createResponseHeader());
+        mergeResponseHeader(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 16:
+        m.windowMs = readInt(c);
+        break;
+      case 24:
+        m.requests = readInt(c);
+        break;
+      case 34: {
+        const outer = enter(c, readUint(c));
+        const value = createTraffic();
+        m.keys.push(value);
+        mergeTraffic(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 42: {
+        const outer = enter(c, readUint(c));
+        const value = createTraffic();
+        m.prefixes.push(value);
+        mergeTraffic(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 50: {
+        const outer = enter(c, readUint(c));
+        const value = createTraffic();
+        m.clients.push(value);
+        mergeTraffic(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 58: {
+        const outer = enter(c, readUint(c));
+        const value = createSlowRequest();
+        m.slowRequests.push(value);
+        mergeSlowRequest(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 66: {
+        const outer = enter(c, readUint(c));
+        const value = createLaggingWatcher();
+        m.laggingWatchers.push(value);
+        mergeLaggingWatcher(value, c);
+        leave(c, outer);
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeActivityResponse(m: ActivityResponse): number {
+  let n = 0;
+  if (m.header !== undefined) {
+    n += 1 + delimitedSize(sizeResponseHeader(m.header));
+  }
+  if (m.windowMs !== 0) {
+    n += 1 + varintSize(m.windowMs);
+  }
+  if (m.requests !== 0) {
+    n += 1 + varintSize(m.requests);
+  }
+  for (const v of m.keys) {
+    n += 1 + delimitedSize(sizeTraffic(v));
+  }
+  for (const v of m.prefixes) {
+    n += 1 + delimitedSize(sizeTraffic(v));
+  }
+  for (const v of m.clients) {
+    n += 1 + delimitedSize(sizeTraffic(v));
+  }
+  for (const v of m.slowRequests) {
+    n += 1 + delimitedSize(sizeSlowRequest(v));
+  }
+  for (const v of m.laggingWatchers) {
+    n += 1 + delimitedSize(sizeLaggingWatcher(v));
+  }
+  return n;
+}
+
+export function encodeActivityResponse(m: ActivityResponse, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.header !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizeResponseHeader(m.header), into, at);
+    at = encodeResponseHeader(m.header, into, at);
+  }
+  if (m.windowMs !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.windowMs, into, at);
+  }
+  if (m.requests !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.requests, into, at);
+  }
+  for (const v of m.keys) {
+    into[at++] = 34;
+    at = writeVarint(sizeTraffic(v), into, at);
+    at = encodeTraffic(v, into, at);
+  }
+  for (const v of m.prefixes) {
+    into[at++] = 42;
+    at = writeVarint(sizeTraffic(v), into, at);
+    at = encodeTraffic(v, into, at);
+  }
+  for (const v of m.clients) {
+    into[at++] = 50;
+    at = writeVarint(sizeTraffic(v), into, at);
+    at = encodeTraffic(v, into, at);
+  }
+  for (const v of m.slowRequests) {
+    into[at++] = 58;
+    at = writeVarint(sizeSlowRequest(v), into, at);
+    at = encodeSlowRequest(v, into, at);
+  }
+  for (const v of m.laggingWatchers) {
+    into[at++] = 66;
+    at = writeVarint(sizeLaggingWatcher(v), into, at);
+    at = encodeLaggingWatcher(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeActivityResponseToBytes(m: ActivityResponse): Uint8Array {
+  const into = new Uint8Array(sizeActivityResponse(m));
+  encodeActivityResponse(m, into, 0);
+  return into;
+}
+
+/** skeinpb.Traffic */
+export interface Traffic {
+  key: Uint8Array;
+  client: string;
+  address: string;
+  reads: number;
+  writes: number;
+}
+
+export function createTraffic(): Traffic {
+  return {
+    key: EMPTY_BYTES,
+    client: "",
+    address: "",
+    reads: 0,
+    writes: 0,
+  };
+}
+
+export function decodeTraffic(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Traffic {
+  const m = createTraffic();
+  const c = new Cursor(bytes, start, end);
+  mergeTraffic(m, c);
+  return m;
+}
+
+export function mergeTraffic(m: Traffic, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.key = readBytes(c);
+        break;
+      case 18:
+        m.client = readString(c);
+        break;
+      case 26:
+        m.address = readString(c);
+        break;
+      case 32:
+        m.reads = readInt(c);
+        break;
+      case 40:
+        m.writes = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeTraffic(m: Traffic): number {
+  let n = 0;
+  if (m.key.length !== 0) {
+    n += 1 + delimitedSize(m.key.length);
+  }
+  if (m.client.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.client));
+  }
+  if (m.address.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.address));
+  }
+  if (m.reads !== 0) {
+    n += 1 + varintSize(m.reads);
+  }
+  if (m.writes !== 0) {
+    n += 1 + varintSize(m.writes);
+  }
+  return n;
+}
+
+export function encodeTraffic(m: Traffic, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.key.length !== 0) {
+    into[at++] = 10;
+    at = writeBytes(m.key, into, at);
+  }
+  if (m.client.length !== 0) {
+    into[at++] = 18;
+    at = writeText(m.client, into, at);
+  }
+  if (m.address.length !== 0) {
+    into[at++] = 26;
+    at = writeText(m.address, into, at);
+  }
+  if (m.reads !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.reads, into, at);
+  }
+  if (m.writes !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.writes, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeTrafficToBytes(m: Traffic): Uint8Array {
+  const into = new Uint8Array(sizeTraffic(m));
+  encodeTraffic(m, into, 0);
+  return into;
+}
+
+/** skeinpb.SlowRequest */
+export interface SlowRequest {
+  timeMs: number;
+  durationMs: number;
+  method: string;
+  key: Uint8Array;
+  client: string;
+  address: string;
+  responseBytes: number;
+  error: string;
+}
+
+export function createSlowRequest(): SlowRequest {
+  return {
+    timeMs: 0,
+    durationMs: 0,
+    method: "",
+    key: EMPTY_BYTES,
+    client: "",
+    address: "",
+    responseBytes: 0,
+    error: "",
+  };
+}
+
+export function decodeSlowRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): SlowRequest {
+  const m = createSlowRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeSlowRequest(m, c);
+  return m;
+}
+
+export function mergeSlowRequest(m: SlowRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.timeMs = readInt(c);
+        break;
+      case 16:
+        m.durationMs = readInt(c);
+        break;
+      case 26:
+        m.method = readString(c);
+        break;
+      case 34:
+        m.key = readBytes(c);
+        break;
+      case 42:
+        m.client = readString(c);
+        break;
+      case 50:
+        m.address = readString(c);
+        break;
+      case 56:
+        m.responseBytes = readInt(c);
+        break;
+      case 66:
+        m.error = readString(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeSlowRequest(m: SlowRequest): number {
+  let n = 0;
+  if (m.timeMs !== 0) {
+    n += 1 + varintSize(m.timeMs);
+  }
+  if (m.durationMs !== 0) {
+    n += 1 + varintSize(m.durationMs);
+  }
+  if (m.method.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.method));
+  }
+  if (m.key.length !== 0) {
+    n += 1 + delimitedSize(m.key.length);
+  }
+  if (m.client.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.client));
+  }
+  if (m.address.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.address));
+  }
+  if (m.responseBytes !== 0) {
+    n += 1 + varintSize(m.responseBytes);
+  }
+  if (m.error.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.error));
+  }
+  return n;
+}
+
+export function encodeSlowRequest(m: SlowRequest, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.timeMs !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.timeMs, into, at);
+  }
+  if (m.durationMs !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.durationMs, into, at);
+  }
+  if (m.method.length !== 0) {
+    into[at++] = 26;
+    at = writeText(m.method, into, at);
+  }
+  if (m.key.length !== 0) {
+    into[at++] = 34;
+    at = writeBytes(m.key, into, at);
+  }
+  if (m.client.length !== 0) {
+    into[at++] = 42;
+    at = writeText(m.client, into, at);
+  }
+  if (m.address.length !== 0) {
+    into[at++] = 50;
+    at = writeText(m.address, into, at);
+  }
+  if (m.responseBytes !== 0) {
+    into[at++] = 56;
+    at = writeVarint(m.responseBytes, into, at);
+  }
+  if (m.error.length !== 0) {
+    into[at++] = 66;
+    at = writeText(m.error, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeSlowRequestToBytes(m: SlowRequest): Uint8Array {
+  const into = new Uint8Array(sizeSlowRequest(m));
+  encodeSlowRequest(m, into, 0);
+  return into;
+}
+
+/** skeinpb.LaggingWatcher */
+export interface LaggingWatcher {
+  key: Uint8Array;
+  rangeEnd: Uint8Array;
+  client: string;
+  address: string;
+  revisionsBehind: number;
+}
+
+export function createLaggingWatcher(): LaggingWatcher {
+  return {
+    key: EMPTY_BYTES,
+    rangeEnd: EMPTY_BYTES,
+    client: "",
+    address: "",
+    revisionsBehind: 0,
+  };
+}
+
+export function decodeLaggingWatcher(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): LaggingWatcher {
+  const m = createLaggingWatcher();
+  const c = new Cursor(bytes, start, end);
+  mergeLaggingWatcher(m, c);
+  return m;
+}
+
+export function mergeLaggingWatcher(m: LaggingWatcher, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.key = readBytes(c);
+        break;
+      case 18:
+        m.rangeEnd = readBytes(c);
+        break;
+      case 26:
+        m.client = readString(c);
+        break;
+      case 34:
+        m.address = readString(c);
+        break;
+      case 40:
+        m.revisionsBehind = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeLaggingWatcher(m: LaggingWatcher): number {
+  let n = 0;
+  if (m.key.length !== 0) {
+    n += 1 + delimitedSize(m.key.length);
+  }
+  if (m.rangeEnd.length !== 0) {
+    n += 1 + delimitedSize(m.rangeEnd.length);
+  }
+  if (m.client.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.client));
+  }
+  if (m.address.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.address));
+  }
+  if (m.revisionsBehind !== 0) {
+    n += 1 + varintSize(m.revisionsBehind);
+  }
+  return n;
+}
+
+export function encodeLaggingWatcher(m: LaggingWatcher, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.key.length !== 0) {
+    into[at++] = 10;
+    at = writeBytes(m.key, into, at);
+  }
+  if (m.rangeEnd.length !== 0) {
+    into[at++] = 18;
+    at = writeBytes(m.rangeEnd, into, at);
+  }
+  if (m.client.length !== 0) {
+    into[at++] = 26;
+    at = writeText(m.client, into, at);
+  }
+  if (m.address.length !== 0) {
+    into[at++] = 34;
+    at = writeText(m.address, into, at);
+  }
+  if (m.revisionsBehind !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.revisionsBehind, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeLaggingWatcherToBytes(m: LaggingWatcher): Uint8Array {
+  const into = new Uint8Array(sizeLaggingWatcher(m));
+  encodeLaggingWatcher(m, into, 0);
+  return into;
+}
+
+/** skeinpb.SizesRequest */
+export interface SizesRequest {
+  prefix: Uint8Array;
+}
+
+export function createSizesRequest(): SizesRequest {
+  return {
+    prefix: EMPTY_BYTES,
+  };
+}
+
+export function decodeSizesRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): SizesRequest {
+  const m = createSizesRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeSizesRequest(m, c);
+  return m;
+}
+
+export function mergeSizesRequest(m: SizesRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.prefix = readBytes(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeSizesRequest(m: SizesRequest): number {
+  let n = 0;
+  if (m.prefix.length !== 0) {
+    n += 1 + delimitedSize(m.prefix.length);
+  }
+  return n;
+}
+
+export function encodeSizesRequest(m: SizesRequest, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.prefix.length !== 0) {
+    into[at++] = 10;
+    at = writeBytes(m.prefix, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeSizesRequestToBytes(m: SizesRequest): Uint8Array {
+  const into = new Uint8Array(sizeSizesRequest(m));
+  encodeSizesRequest(m, into, 0);
+  return into;
+}
+
+/** skeinpb.SizesResponse */
+export interface SizesResponse {
+  header: ResponseHeader | undefined;
+  keys: number;
+  bytes: number;
+  children: PrefixSize[];
+}
+
+export function createSizesResponse(): SizesResponse {
+  return {
+    header: undefined,
+    keys: 0,
+    bytes: 0,
+    children: [],
+  };
+}
+
+export function decodeSizesResponse(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): SizesResponse {
+  const m = createSizesResponse();
+  const c = new Cursor(bytes, start, end);
+  mergeSizesResponse(m, c);
+  return m;
+}
+
+export function mergeSizesResponse(m: SizesResponse, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.header ??= createResponseHeader());
+        mergeResponseHeader(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 16:
+        m.keys = readInt(c);
+        break;
+      case 24:
+        m.bytes = readInt(c);
+        break;
+      case 34: {
+        const outer = enter(c, readUint(c));
+        const value = createPrefixSize();
+        m.children.push(value);
+        mergePrefixSize(value, c);
+        leave(c, outer);
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeSizesResponse(m: SizesResponse): number {
+  let n = 0;
+  if (m.header !== undefined) {
+    n += 1 + delimitedSize(sizeResponseHeader(m.header));
+  }
+  if (m.keys !== 0) {
+    n += 1 + varintSize(m.keys);
+  }
+  if (m.bytes !== 0) {
+    n += 1 + varintSize(m.bytes);
+  }
+  for (const v of m.children) {
+    n += 1 + delimitedSize(sizePrefixSize(v));
+  }
+  return n;
+}
+
+export function encodeSizesResponse(m: SizesResponse, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.header !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizeResponseHeader(m.header), into, at);
+    at = encodeResponseHeader(m.header, into, at);
+  }
+  if (m.keys !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.keys, into, at);
+  }
+  if (m.bytes !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.bytes, into, at);
+  }
+  for (const v of m.children) {
+    into[at++] = 34;
+    at = writeVarint(sizePrefixSize(v), into, at);
+    at = encodePrefixSize(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeSizesResponseToBytes(m: SizesResponse): Uint8Array {
+  const into = new Uint8Array(sizeSizesResponse(m));
+  encodeSizesResponse(m, into, 0);
+  return into;
+}
+
+/** skeinpb.PrefixSize */
+export interface PrefixSize {
+  prefix: Uint8Array;
+  keys: number;
+  bytes: number;
+}
+
+export function createPrefixSize(): PrefixSize {
+  return {
+    prefix: EMPTY_BYTES,
+    keys: 0,
+    bytes: 0,
+  };
+}
+
+export function decodePrefixSize(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): PrefixSize {
+  const m = createPrefixSize();
+  const c = new Cursor(bytes, start, end);
+  mergePrefixSize(m, c);
+  return m;
+}
+
+export function mergePrefixSize(m: PrefixSize, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.prefix = readBytes(c);
+        break;
+      case 16:
+        m.keys = readInt(c);
+        break;
+      case 24:
+        m.bytes = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizePrefixSize(m: PrefixSize): number {
+  let n = 0;
+  if (m.prefix.length !== 0) {
+    n += 1 + delimitedSize(m.prefix.length);
+  }
+  if (m.keys !== 0) {
+    n += 1 + varintSize(m.keys);
+  }
+  if (m.bytes !== 0) {
+    n += 1 + varintSize(m.bytes);
+  }
+  return n;
+}
+
+export function encodePrefixSize(m: PrefixSize, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.prefix.length !== 0) {
+    into[at++] = 10;
+    at = writeBytes(m.prefix, into, at);
+  }
+  if (m.keys !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.keys, into, at);
+  }
+  if (m.bytes !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.bytes, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodePrefixSizeToBytes(m: PrefixSize): Uint8Array {
+  const into = new Uint8Array(sizePrefixSize(m));
+  encodePrefixSize(m, into, 0);
   return into;
 }

@@ -9,7 +9,16 @@ import { bytesField } from "./fields.ts";
 import { summarizeRequest } from "./summaries.ts";
 
 const TXN = METHODS[methodIdOf("etcdserverpb.KV/Txn")]!;
-const PUBLIC_FIELDS = new Set(["key", "rangeEnd", "name", "user", "role", "peerURLs", "version"]);
+const PUBLIC_FIELDS = new Set([
+  "prefix",
+  "key",
+  "rangeEnd",
+  "name",
+  "user",
+  "role",
+  "peerURLs",
+  "version",
+]);
 
 function summary(method: RpcMethod, bytes: Uint8Array): string {
   return JSON.stringify(summarizeRequest(method, bytes, 0, bytes.length).fields ?? null);

@@ -84,6 +84,11 @@ export class WatchService implements Handler {
     return this.#streams.size;
   }
 
+  /** The open calls. The iterator stays valid while calls begin and end. */
+  openStreams(): Iterable<WatchStream> {
+    return this.#streams.values();
+  }
+
   /** The store has a new revision. */
   published(): void {
     this.hub.published(this.#options.clock.monotonicMs());

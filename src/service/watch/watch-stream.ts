@@ -101,6 +101,11 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     return this.#wantsProgress;
   }
 
+  /** Its watchers, or none if all of them receive new changes as they happen. */
+  watchersUnlessAllLive(): Iterable<StreamWatcher> {
+    return this.liveWatchers === this.#watchers.size ? [] : this.#watchers.values();
+  }
+
   get isClosed(): boolean {
     return this.#isClosed;
   }

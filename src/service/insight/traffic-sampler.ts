@@ -1,0 +1,192 @@
+// Finds the busiest keys, prefixes and clients from a random sample of the requests.
+//
+// Invariant: only a key is copied from a request, never a value or a password.
+
+import { hostOf } from "../../base/address.ts";
+import { bytesToKeyText } from "../../base/text.ts";
+import type { Clock } from "../../platform/clock.ts";
+import type { Random } from "../../platform/random.ts";
+import type { ActivityResponse, Traffic } from "../../proto/gen/skeinpb.ts";
+import { ProtoError } from "../../proto/wire.ts";
+import { TxnSummary } from "../../rpc/audit/txn-summary.ts";
+import type { Call, Interceptor } from "../../rpc/call.ts";
+import type { RpcMethod } from "../../rpc/methods.ts";
+import type { Caller } from "../../rpc/rpc.ts";
+import { type Counts, HeavyHitters } from "./heavy-hitters.ts";
+
+/** Items in each list of a response: one screen. */
+export const ITEMS_MAX = 20;
+/** Longer keys are cut, which bounds the sketches and the response. */
+export const KEY_BYTES_MAX = 256;
+/** A report covers the current period and the one before it. */
+const PERIOD_MS = 10_000;
+/** A sample takes some microseconds, so this rate costs under 1 % of a core. */
+const SAMPLES_PER_SECOND = 1000;
+/** The sampling interval follows the load after this many samples, or after one second. */
+const ADAPT_AFTER_SAMPLES = 100;
+/** A key's prefix has at most this many segments, as in /registry/pods/default/. */
+const PREFIX = /^\/?(?:[^/]*\/){1,3}/;
+
+/** Methods whose request names a key or a lock in the field `key` or `name`. */
+const HAS_KEY = /\/(Range|RangeStream|Put|DeleteRange|Lock|Unlock|Campaign|Leader|Observe)$/;
+const IS_READ = /\/(Range|Hash|Leader)|Health|Insight|(Observe|Watch|Get|List|Status|Leases|Live)$/;
+
+/** The name of a client in reports. A client's port changes with every connection. */
+export function clientName({ user, address }: Caller): string {
+  return user === null || user === "" ? hostOf(address) : `${user}@${hostOf(address)}`;
+}
+
+/** The sketches of one period. A pair is a key or prefix together with a client. */
+class Period {
+  readonly startMs: number;
+  requests = 0;
+  readonly keys = new HeavyHitters();
+  readonly prefixes = new HeavyHitters();
+  readonly clients = new HeavyHitters();
+  readonly keyPairs = new HeavyHitters();
+  readonly prefixPairs = new HeavyHitters();
+
+  constructor(startMs: number) {
+    this.startMs = startMs;
+  }
+}
+
+/** Keys are Latin-1 text, so this character cannot occur in one. */
+const PAIR_SEPARATOR = "\u0100";
+
+/** A request that is not sampled costs one decrement. */
+export class TrafficSampler implements Interceptor {
+  readonly #clock: Clock;
+  readonly #random: Random;
+  /** The oldest first; one or two. */
+  #periods: Period[];
+  /** On average, one of this many requests is sampled. */
+  #interval = 1;
+  #untilSample = 1;
+  #adaptedMs: number;
+  #samplesSinceAdapted = 0;
+
+  constructor(clock: Clock, random: Random) {
+    this.#clock = clock;
+    this.#random = random;
+    this.#adaptedMs = clock.monotonicMs();
+    this.#periods = [new Period(this.#adaptedMs)];
+  }
+
+  admit(call: Call, bytes: Uint8Array, start: number, end: number): null {
+    if (--this.#untilSample > 0) return null;
+    const nowMs = this.#clock.monotonicMs();
+    // A lock's own reads and writes are not requests of its client.
+    if (call.frontEnd!.isInProcess !== true) {
+      this.#record(this.#periodAt(nowMs), call.caller, describe(call.method, bytes, start, end));
+    }
+    this.#adapt(nowMs);
+    // A fixed distance could miss a client whose requests come in a fixed order.
+    this.#untilSample = 1 + (this.#random.uint32() % (2 * this.#interval - 1));
+    return null;
+  }
+
+  report(): Pick<ActivityResponse, "windowMs" | "requests" | "keys" | "prefixes" | "clients"> {
+    const nowMs = this.#clock.monotonicMs();
+    this.#periodAt(nowMs);
+    const periods = this.#periods;
+    const top = (name: Exclude<keyof Period, "startMs" | "requests">): Counts[] =>
+      HeavyHitters.merge(periods.map((period) => period[name]));
+    const keyPairs = top("keyPairs").map(splitPair);
+    const withClient = (pairs: readonly Pair[]) => (counts: Counts) => {
+      const { client = "", address = "" } = pairs.find(({ key }) => key === counts.item) ?? {};
+      return traffic(counts, { key: counts.item, client, address });
+    };
+    const withKey = (counts: Counts): Traffic => {
+      const key = keyPairs.find(({ client }) => client === counts.item)?.key ?? "";
+      return traffic(counts, { key, client: counts.item, address: counts.address });
+    };
+    const prefixPairs = top("prefixPairs").map(splitPair);
+    return {
+      windowMs: Math.round(nowMs - periods[0]!.startMs),
+      requests: periods.reduce((sum, { requests }) => sum + requests, 0),
+      keys: top("keys").slice(0, ITEMS_MAX).map(withClient(keyPairs)),
+      prefixes: top("prefixes").slice(0, ITEMS_MAX).map(withClient(prefixPairs)),
+      clients: top("clients").slice(0, ITEMS_MAX).map(withKey),
+    };
+  }
+
+  #record(period: Period, caller: Caller, { key, isWrite }: Request): void {
+    const sample = { isWrite, weight: this.#interval, address: caller.address };
+    const client = clientName(caller).slice(0, KEY_BYTES_MAX);
+    period.requests += sample.weight;
+    period.clients.add(client, sample);
+    if (key === undefined || key.length === 0) return;
+    const text = bytesToKeyText(key.subarray(0, KEY_BYTES_MAX));
+    period.keys.add(text, sample);
+    period.keyPairs.add(text + PAIR_SEPARATOR + client, sample);
+    const prefix = PREFIX.exec(text)?.[0];
+    if (prefix === undefined) return;
+    period.prefixes.add(prefix, sample);
+    period.prefixPairs.add(prefix + PAIR_SEPARATOR + client, sample);
+  }
+
+  /** Returns the current period, and forgets those that are too old. */
+  #periodAt(nowMs: number): Period {
+    const latest = this.#periods.at(-1)!;
+    const passed = Math.floor((nowMs - latest.startMs) / PERIOD_MS);
+    if (passed === 0) return latest;
+    const startMs = latest.startMs + passed * PERIOD_MS;
+    this.#periods = [passed === 1 ? latest : new Period(startMs - PERIOD_MS), new Period(startMs)];
+    return this.#periods[1]!;
+  }
+
+  #adapt(nowMs: number): void {
+    const seconds = Math.max(nowMs - this.#adaptedMs, 1) / 1000;
+    if (++this.#samplesSinceAdapted < ADAPT_AFTER_SAMPLES && seconds < 1) return;
+    const requestsPerSecond = (this.#samplesSinceAdapted * this.#interval) / seconds;
+    this.#interval = Math.max(1, Math.round(requestsPerSecond / SAMPLES_PER_SECOND));
+    this.#adaptedMs = nowMs;
+    this.#samplesSinceAdapted = 0;
+  }
+}
+
+interface Request {
+  readonly key: Uint8Array | undefined;
+  readonly isWrite: boolean;
+}
+
+/** A transaction counts for the key of its first comparison, or else of its first operation. */
+function describe(method: RpcMethod, bytes: Uint8Array, start: number, end: number): Request {
+  const isWrite = !IS_READ.test(method.path);
+  try {
+    if (method.path === "etcdserverpb.KV/Txn") {
+      const { decoded, isWrite } = new TxnSummary(bytes, start, end);
+      const first = decoded.compare[0] ?? decoded.success[0]?.request?.value;
+      return { key: first !== undefined && "key" in first ? first.key : undefined, isWrite };
+    }
+    if (!HAS_KEY.test(method.path)) return { key: undefined, isWrite };
+    const { key, name } = method.decode(bytes, start, end) as Partial<Record<string, Uint8Array>>;
+    return { key: key ?? name, isWrite };
+  } catch (error) {
+    // The handler reports a malformed request, with etcd's text.
+    if (error instanceof ProtoError) return { key: undefined, isWrite };
+    throw error;
+  }
+}
+
+interface Pair {
+  readonly key: string;
+  readonly client: string;
+  readonly address: string;
+}
+
+function splitPair({ item, address }: Counts): Pair {
+  const at = item.indexOf(PAIR_SEPARATOR);
+  return { key: item.slice(0, at), client: item.slice(at + 1), address };
+}
+
+function traffic({ reads, writes }: Counts, { key, client, address }: Pair): Traffic {
+  return {
+    key: Uint8Array.from(key, (char) => char.charCodeAt(0)),
+    client,
+    address,
+    reads,
+    writes,
+  };
+}
