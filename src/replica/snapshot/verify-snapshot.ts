@@ -3,8 +3,10 @@ import type { ReceivedSnapshot } from "../../consensus/transport/snapshot-receiv
 import type { Disk } from "../../platform/disk.ts";
 import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
 import type { Message } from "../../raft/message.ts";
+import { newStoredFields } from "../../state/mvcc/key-value.ts";
 import { readCompactionMarks } from "../../state/mvcc/store/compaction.ts";
-import type { ChangeId } from "../../storage/backend/backend.ts";
+import { HistoryChecker } from "../../state/mvcc/store/restore.ts";
+import type { ChangeSink } from "../../storage/backend/backend.ts";
 import { checkingDatabase } from "../../storage/bolt/pages/check.ts";
 import { PageFile } from "../../storage/bolt/pages/page-file.ts";
 import { ChangeLeaves } from "../../storage/bolt/tree/change-leaves.ts";
@@ -18,30 +20,37 @@ const CACHE_BYTES = 1024 * 1024;
 /**
  * Checks a received database without modifying it: pages, stored changes, leases and schema. It
  * builds no key index, because the member still holds the index of its old database.
+ *
+ * These are the checks of startup, which would fail only after the old database is gone.
  * @throws Error for the first problem.
  */
 export function* verifyingSnapshot(disk: Disk, { path, message }: ReceivedSnapshot): Sliced<void> {
   const file = disk.openSync(path, {});
   try {
     const pages = new PageFile(disk, file, "received database", CACHE_BYTES);
-    const changes = new ChangeLeaves({ add: verifyChange, flush: () => {} });
+    const history = new HistoryChecker();
+    const changes = new ChangeLeaves(verifyingSink(history));
     const { problems } = yield* checkingDatabase(pages, changes);
     if (problems.length > 0) throw new Error(problems[0]);
     const backend = new ReadOnlyBackend(pages);
     verifyMetadata(readSchema(backend), message);
-    readCompactionMarks(backend);
+    history.finish(readCompactionMarks(backend).scheduled);
     yield* readLeases(backend, () => {});
   } finally {
     disk.closeSync(file);
   }
 }
 
-function verifyChange(change: ChangeId, bytes: Uint8Array, start: number, end: number): void {
-  // `--bump-revision` writes a change with an empty value.
-  if (start === end) return;
-  const { modRevision } = decodeKeyValue(bytes, start, end);
-  if (change.isTombstone || modRevision === change.main) return;
-  throw new Error(`revision ${change.main} has the value of revision ${modRevision}`);
+function verifyingSink(history: HistoryChecker): ChangeSink {
+  const fields = newStoredFields();
+  return {
+    add: (change, bytes, start, end) => {
+      // Clients decode the whole value, while the history check reads only some of its fields.
+      decodeKeyValue(bytes, start, end);
+      history.read(change, bytes, start, end, fields);
+    },
+    flush: () => {},
+  };
 }
 
 function verifyMetadata(

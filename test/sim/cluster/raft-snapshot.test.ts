@@ -285,6 +285,15 @@ const DAMAGES: readonly [string, RegExp, (database: Buffer) => Buffer][] = [
     },
   ],
   [
+    "a gap in its history",
+    /stored change 2\.1 is without the one before it/u,
+    (bytes) => {
+      const revisionKey = Buffer.from(`${"2".padStart(16, "0")}5f${"0".repeat(16)}`, "hex");
+      const at = bytes.indexOf(revisionKey) + revisionKey.length - 1;
+      return bytes.fill(1, at, at + 1);
+    },
+  ],
+  [
     "an outdated database",
     /ends at entry 0/u,
     (bytes) => {

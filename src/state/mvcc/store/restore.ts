@@ -34,39 +34,16 @@ interface Anomaly {
   readonly problem: string;
 }
 
-/** Changes prefetched together: about one page of small changes. */
-const BATCH_CHANGES = 64;
-
-/**
- * Builds the index from the stored changes, which it takes in revision order, in one pass. A
- * tombstone of a key that is not there is kept, so that watchers from its revision see it
- * (etcd ≥ 3.5.18).
- */
-export class IndexBuilder implements ChangeSink {
-  readonly #index: KeyIndex;
-  readonly #load: BulkLoad;
-  readonly #key = newSpan();
-  /** Changes added since the last `flush`, and the hashes of their keys. */
-  readonly #changes: (IndexChange & StoredFields)[] = [];
-  readonly #hashes = new Uint32Array(BATCH_CHANGES);
-  #count = 0;
+/** Checks that the stored changes, taken in revision order, form a possible history. */
+export class HistoryChecker {
   #lastMain = 0;
   #lastSub = 0;
   #damage: string | null = null;
   #anomaly: Anomaly | null = null;
-  /** Accumulates the prefetch reads, so that the compiler cannot remove them. */
-  touched = 0;
 
-  constructor(hashSeed: number) {
-    this.#index = new KeyIndex(hashSeed);
-    this.#load = this.#index.startLoading();
-    for (let i = 0; i < BATCH_CHANGES; i++) {
-      this.#changes.push({ main: 0, sub: 0, flags: 0, sizeBytes: 0, ...newStoredFields() });
-    }
-  }
-
-  add(id: ChangeId, bytes: Uint8Array, start: number, end: number): void {
-    if (this.#damage !== null) return;
+  /** Decodes the next change into `out`. Returns false from the first damaged change on. */
+  read(id: ChangeId, bytes: Uint8Array, start: number, end: number, out: StoredFields): boolean {
+    if (this.#damage !== null) return false;
     const { main, sub, isTombstone } = id;
     // Only a compaction leaves gaps between revisions.
     if (main > Math.max(this.#lastMain, FIRST_REVISION) + 1) {
@@ -84,18 +61,62 @@ export class IndexBuilder implements ChangeSink {
     // it belongs to the empty key, so compactions keep it and HashKV includes it.
     const isBump = start === end;
     if (isBump) this.#anomaly = { main, problem: `${main}.${sub} is of revision 0` };
-    const change = this.#changes[this.#count]!;
-    if (!readStored(bytes, start, end, change)) {
+    if (!readStored(bytes, start, end, out)) {
       this.#damage = `${main}.${sub} is not a KeyValue`;
-    } else if (!isTombstone && !isBump && change.mod !== main) {
-      this.#damage = `${main}.${sub} is of revision ${change.mod}`;
-    } else {
-      change.main = main;
-      change.sub = sub;
-      change.flags = (isTombstone ? FLAG_TOMBSTONE : 0) | (change.hasLease ? FLAG_LEASE : 0);
-      change.sizeBytes = end - start;
-      this.#add(change, bytes);
+    } else if (!isTombstone && !isBump && out.mod !== main) {
+      this.#damage = `${main}.${sub} is of revision ${out.mod}`;
     }
+    return this.#damage === null;
+  }
+
+  /**
+   * Returns the last revision, or 0. `compacted`: the revision of the last compaction, or −1.
+   * @throws DamagedStoreError when the changes contradict each other.
+   */
+  finish(compacted: number): number {
+    const isUnexplained = this.#anomaly !== null && this.#anomaly.main > compacted;
+    const problem = this.#damage ?? (isUnexplained ? this.#anomaly!.problem : null);
+    if (problem !== null) throw new DamagedStoreError(`stored change ${problem}`);
+    return this.#lastMain;
+  }
+}
+
+/** Changes prefetched together: about one page of small changes. */
+const BATCH_CHANGES = 64;
+
+/**
+ * Builds the index from the stored changes, which it takes in revision order, in one pass. A
+ * tombstone of a key that is not there is kept, so that watchers from its revision see it
+ * (etcd ≥ 3.5.18).
+ */
+export class IndexBuilder implements ChangeSink {
+  readonly #index: KeyIndex;
+  readonly #load: BulkLoad;
+  readonly #key = newSpan();
+  /** Changes added since the last `flush`, and the hashes of their keys. */
+  readonly #changes: (IndexChange & StoredFields)[] = [];
+  readonly #hashes = new Uint32Array(BATCH_CHANGES);
+  #count = 0;
+  readonly #checker = new HistoryChecker();
+  /** Accumulates the prefetch reads, so that the compiler cannot remove them. */
+  touched = 0;
+
+  constructor(hashSeed: number) {
+    this.#index = new KeyIndex(hashSeed);
+    this.#load = this.#index.startLoading();
+    for (let i = 0; i < BATCH_CHANGES; i++) {
+      this.#changes.push({ main: 0, sub: 0, flags: 0, sizeBytes: 0, ...newStoredFields() });
+    }
+  }
+
+  add(id: ChangeId, bytes: Uint8Array, start: number, end: number): void {
+    const change = this.#changes[this.#count]!;
+    if (!this.#checker.read(id, bytes, start, end, change)) return;
+    change.main = id.main;
+    change.sub = id.sub;
+    change.flags = (id.isTombstone ? FLAG_TOMBSTONE : 0) | (change.hasLease ? FLAG_LEASE : 0);
+    change.sizeBytes = end - start;
+    this.#add(change, bytes);
   }
 
   /** Adds everything that `backend` holds. */
@@ -143,12 +164,10 @@ export class IndexBuilder implements ChangeSink {
    * @throws DamagedStoreError when the changes contradict each other.
    */
   *finish(compacted: number): Sliced<RestoredIndex> {
-    const isUnexplained = this.#anomaly !== null && this.#anomaly.main > compacted;
-    const problem = this.#damage ?? (isUnexplained ? this.#anomaly!.problem : null);
-    if (problem !== null) throw new DamagedStoreError(`stored change ${problem}`);
+    const lastMain = this.#checker.finish(compacted);
     assert(this.#count === 0, "restore: changes were not flushed");
     yield* this.#load.finish();
-    return { index: this.#index, lastMain: this.#lastMain };
+    return { index: this.#index, lastMain };
   }
 }
 
