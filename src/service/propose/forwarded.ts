@@ -13,7 +13,10 @@ import {
 import { ConfChangeType } from "../../raft/conf-change.ts";
 import { decodeV1 } from "../../raft/conf-change-codec.ts";
 import { type Entry, EntryType, NO_DATA, NONE } from "../../raft/types.ts";
+import { isPlainText } from "../../state/apply/auth-entries.ts";
+import { readKnownChange } from "../../state/apply/settings-entries.ts";
 import { readV2Put } from "../../state/apply/v2-entry.ts";
+import { isNameTooLong } from "../../state/auth/auth-store.ts";
 import { decodeMemberContext } from "../../state/membership/membership.ts";
 import { readPeerUrls } from "../../state/membership/peer-urls.ts";
 import { parseVersion } from "../../storage/schema/version.ts";
@@ -80,6 +83,17 @@ function requestProblem(data: Uint8Array): string | null {
       return versionProblem(request.value.ver);
     case "downgradeInfoSet":
       return request.value.enabled ? versionProblem(request.value.ver) : null;
+    case "settingsChange":
+      return readKnownChange(request.value) === null ? "unknown settings change" : null;
+    case "authUserAdd":
+      if (isNameTooLong(request.value.name)) return "name too long";
+      // etcd forwards the unused password of such a user unchanged.
+      if (request.value.options?.noPassword === true) return null;
+      return isPlainText(request.value) ? "password in plain text" : null;
+    case "authUserChangePassword":
+      return isPlainText(request.value) ? "password in plain text" : null;
+    case "authRoleAdd":
+      return isNameTooLong(request.value.name) ? "name too long" : null;
     default:
       return null;
   }

@@ -5,6 +5,11 @@ import { fromBase64 } from "../../proto/json/base64.ts";
 
 type Request = NonNullable<InternalRaftRequest["request"]>;
 
+interface PasswordFields {
+  readonly password: string;
+  readonly hashedPassword: string;
+}
+
 /** An entry about users, roles or authentication. */
 export type AuthRequest = Extract<Request, { case: `auth${string}` }>;
 
@@ -61,18 +66,20 @@ export function applyAuth(
   }
 }
 
+/** True for a password that its proposer did not hash, as in entries of etcd before 3.5. */
+export function isPlainText({ password, hashedPassword }: PasswordFields): boolean {
+  return hashedPassword === "" && password !== "";
+}
+
 /** Since etcd 3.5 the proposer hashes a password, and the entry has that hash in base64. */
-function hashIn(
-  index: number,
-  { password, hashedPassword }: { password: string; hashedPassword: string },
-): Uint8Array | null {
-  if (hashedPassword === "" && password !== "") {
+function hashIn(index: number, fields: PasswordFields): Uint8Array | null {
+  if (isPlainText(fields)) {
     throw new Error(
       `entry ${index} of the log has a password in plain text, which this server cannot hash. ` +
         "Start the directory with etcd, shut it down gracefully once it is ready, and try again.",
     );
   }
   // Stricter than base64 in JSON: only the standard alphabet, and always with padding.
-  const text = hashedPassword.replaceAll(/[\r\n]/gu, "");
+  const text = fields.hashedPassword.replaceAll(/[\r\n]/gu, "");
   return text.length % 4 !== 0 || /[-_]/u.test(text) ? null : (fromBase64(text) ?? null);
 }

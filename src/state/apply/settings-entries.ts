@@ -52,6 +52,12 @@ export function planChange(reader: BackendReader, membership: Membership, change
   }
 }
 
+/** Decodes a SettingsChange; null if it needs a newer binary. @throws ProtoError */
+export function readKnownChange(bytes: Uint8Array): Change | null {
+  const { change = null } = decodeSettingsChange(bytes, 0, bytes.length);
+  return change?.case === "enable" && !CAPABILITIES.includes(change.value.name) ? null : change;
+}
+
 /**
  * Applies the encoded SettingsChange of entry `index`. Returns the error, or null on success.
  * @throws Error if the change needs a newer binary. The member must then stop.
@@ -61,9 +67,8 @@ export function applySettingsChange(
   index: number,
   bytes: Uint8Array,
 ): RequestError | null {
-  const { change } = decodeSettingsChange(bytes, 0, bytes.length);
-  const isUnknown = change?.case === "enable" && !CAPABILITIES.includes(change.value.name);
-  if (change === undefined || isUnknown) {
+  const change = readKnownChange(bytes);
+  if (change === null) {
     throw new Error(
       `entry ${index} of the log uses a feature that this version does not support. ` +
         "Start the directory with a newer version of Skein.",

@@ -32,6 +32,13 @@ const MALFORMED: Record<string, [EntryType, Uint8Array]> = {
   "unknown request": request(999, NO_DATA),
   "too deep": request(6, replacedDeepTxn(9998)),
   "invalid version": request(1300, field(1, "three")),
+  "new user with a plain-text password": request(1100, message([1, "ann"], [2, "secret"])),
+  "change to a plain-text password": request(1103, message([1, "ann"], [2, "secret"])),
+  "user name beyond bbolt's key size": request(1100, field(1, "x".repeat(40_000))),
+  "role name beyond bbolt's key size": request(1200, field(1, "x".repeat(40_000))),
+  "truncated settings change": request(2047, Uint8Array.of(0x0a, 5, 1)),
+  "empty settings change": request(2047, NO_DATA),
+  "unknown feature": request(2047, field(1, field(1, "unknown"))),
   "invalid UTF-8": [
     EntryType.normal,
     message([4, putBytes("k", "v")], [100, field(2, Uint8Array.of(0xff))]),
