@@ -100,7 +100,7 @@ export class RawNode {
   }
 
   /**
-   * Call forevery configuration entry when it is applied. If the application refuses the
+   * Call for every configuration entry when it is applied. If the application refuses the
    * change, pass one that does nothing. Returns the configuration that snapshots must contain.
    * @throws AssertionError for a change that is not possible.
    */

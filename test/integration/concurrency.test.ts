@@ -175,8 +175,8 @@ for (const label of ["skein", "etcd"]) {
     await t.test("mutexes that share a session exclude each other", (each) =>
       oneSession(each, server),
     );
-    await t.test("many who want it at once", (each) => contended(each, server));
-    await t.test("all see who leads", (each) => leaders(each, server));
+    await t.test("many concurrent waiters", (each) => contended(each, server));
+    await t.test("all see the leader", (each) => leaders(each, server));
     await t.test("etcdctl lock", async (each) => {
       if (needOracle(each, "etcdctl", "3.7") !== undefined) await lockWithGo(each, server);
     });

@@ -68,7 +68,7 @@ test("a start that waits for a majority can be given up, and made again", async 
   });
 });
 
-test("who has given up before does not begin", async () => {
+test("a start that is already aborted does not begin", async () => {
   await withLonely("new", async (config) => {
     const signal = AbortSignal.abort(new Error("no"));
     await assert.rejects(runMember(config, { signal }), /^Error: no$/u);

@@ -196,7 +196,7 @@ test("lock says so when its session is lost", async (t) => {
   assert.match(run.err, /Error: session expired\n$/);
 });
 
-test("elect: those who listen see each leader", async (t) => {
+test("elect: observers see each leader", async (t) => {
   const { client, ctl } = await stage(t);
   const first = ctl("elect", "e", "one");
   await first.shows("e/", "\none\n");

@@ -90,7 +90,7 @@ test("no call that may last for ever begins when the member is about to stop", (
   assert.ok(outcome!.ok);
 });
 
-test("who closes a member that is closing already hears of it when it is closed", () => {
+test("a second close of a member also completes when the member is closed", () => {
   const { clock, member } = running();
   const closed: string[] = [];
   member.replica.close(() => closed.push("first"));

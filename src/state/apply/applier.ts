@@ -64,7 +64,7 @@ export interface ApplierOptions {
   readonly memberId: bigint;
   readonly clock: Clock;
   readonly store: KvStore;
-  /** The database below the store, foreverything that is not a key. */
+  /** The database below the store, for everything that is not a key. */
   readonly backend: Backend;
   readonly committer: Committer;
   readonly membership: Membership;

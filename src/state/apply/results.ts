@@ -51,7 +51,7 @@ export interface ApplyEvents extends LeaseEvents {
   onTermBegun(term: number): void;
 }
 
-/** Observes apply for metrics. It is called forevery entry, so it must be cheap. */
+/** Observes apply for metrics. It is called for every entry, so it must be cheap. */
 export interface ApplyObserver {
   /** A put begins; `requestId` is 0 when another member proposed it. */
   beginPut(requestId: number): void;

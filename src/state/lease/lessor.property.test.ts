@@ -18,7 +18,7 @@ interface DumbLease {
   isTold: boolean;
 }
 
-/** Reference model: leases in a Map, with a linear scan forevery query. */
+/** Reference model: leases in a Map, with a linear scan for every query. */
 class DumbLessor {
   readonly leases = new Map<bigint, DumbLease>();
   readonly leaseOf = new Map<number, bigint>();

@@ -66,7 +66,7 @@ test("a write that was given up and comes late does not keep the lock for ever",
   await world.until(new Mutex(other, "m").lock({ timeoutMs: 20_000 }));
 });
 
-test("who gives up while the answer is in flight leaves no key behind", async () => {
+test("a waiter cancelled while the answer is in flight leaves no key behind", async () => {
   const world = await ClientWorld.start(2);
   const [one, two] = [world.connect(), world.connect()];
   const session = await world.until(Session.open(one, { ttl: 30 }));
@@ -81,7 +81,7 @@ test("who gives up while the answer is in flight leaves no key behind", async ()
   assert.notEqual(again, null);
 });
 
-test("who gives up leaves no key behind when calls overtake each other", async () => {
+test("a cancelled waiter leaves no key behind when calls overtake each other", async () => {
   const world = await ClientWorld.start(10);
   const [endpoint] = ["server:2379"];
   const client = world.connect({ endpoints: [endpoint!, endpoint!, endpoint!] });
@@ -98,7 +98,7 @@ test("who gives up leaves no key behind when calls overtake each other", async (
   assert.deepEqual(await keysOf(world, client), []);
 });
 
-test("of those who wait one gives up, one loses its session, one its key", async () => {
+test("of three waiters one gives up, one loses its session, one its key", async () => {
   const world = await ClientWorld.start(3);
   const client = world.connect();
   const sessions = await world.until(
@@ -143,7 +143,7 @@ test("when a lock is free one session is woken, not all", async () => {
   assert.equal(world.served("Txn") - before, 2, "the deletion and one look");
 });
 
-test("a campaign and those who observe it outlive broken connections", async () => {
+test("a campaign and its observers outlive broken connections", async () => {
   const world = await ClientWorld.start(5);
   const [one, two, three] = [world.connect(), world.connect(), world.connect()];
   const a = await world.until(Session.open(one, { ttl: 20 }));

@@ -46,7 +46,7 @@ test("a member whose state is replaced while it serves is opened anew", async ()
   for (const member of members) assert.equal(await member.closed, null);
 });
 
-test("who closes such a member can start it again at once", async () => {
+test("such a member can be closed and started again at once", async () => {
   const world = new ThreeMembers();
   const { members, late, name } = await withLate(world);
   const lines = world.lines.get(name)!;

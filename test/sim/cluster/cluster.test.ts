@@ -60,7 +60,7 @@ test("a follower that needs compacted entries receives a Raft snapshot and conti
   assert.deepEqual(world.fatal, []);
 });
 
-test("under load, too, one state is enough for who was away", () => {
+test("under load, too, one Raft snapshot is enough for a lagging member", () => {
   const world = new ClusterWorld(6, 3, { config: { snapshotCatchupEntries: 2 } });
   world.start();
   const leader = world.newLeader();

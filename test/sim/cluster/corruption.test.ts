@@ -96,7 +96,7 @@ test("a follower that lost a change is named; nobody writes any more, everybody 
   assert.equal(world.get(whole, "k8"), "v18");
 });
 
-test("who was away when the others compacted is not taken for damaged", () => {
+test("a member that missed a compaction is not reported as corrupt", () => {
   const world = cluster(32, { ...PERIODIC, ...AT_COMPACTION });
   const [away] = followers(world);
   world.kill(away, "kill");
@@ -121,7 +121,7 @@ test("a compaction shows that the leader lost a change: the majority is right", 
   assert.deepEqual(alarmsOf(world), [`${idOf(leader)} CORRUPT`]);
 });
 
-test("three members, three contents: nobody knows who is right", () => {
+test("three members, three contents: no majority decides which is right", () => {
   const world = cluster(34, AT_COMPACTION);
   const [one, other] = followers(world);
   lose(one, 15);
@@ -219,7 +219,7 @@ function restartChecked(world: ClusterWorld, machine: Machine): string | null {
   return outcome!;
 }
 
-test("whatever is compacted and whoever restarts, only who is damaged is named", () => {
+test("whatever is compacted and whoever restarts, only the corrupt member is named", () => {
   for (let seed = 61; seed <= 63; seed += 1) {
     const prng = new Prng(seed);
     const checks = { ...AT_COMPACTION, corruptCheckTimeMs: 170, compactHashCheckTimeMs: 130 };

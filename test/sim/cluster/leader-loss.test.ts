@@ -148,7 +148,7 @@ test("the leader is removed while clients write and disks are slow: that does no
   }
 });
 
-test("who removes a dead leader as soon as the next one leads need not ask again", () => {
+test("a dead leader can be removed right after the election, without a retry", () => {
   for (const at of [0, 1]) {
     const { world, leader, others } = start(55, 20);
     const request = encodeMemberRemoveRequestToBytes({ id: leader.member!.replica.start.memberId });

@@ -37,7 +37,7 @@ function withLease(
   return { world, leader };
 }
 
-test("who asks a new leader about a lease waits until it keeps the time", () => {
+test("a lease request to a new leader waits until that leader tracks expiry", () => {
   const { world, leader } = withLease(71, 10);
   world.kill(leader, "kill");
   const next = world.newLeader(leader);
@@ -170,7 +170,7 @@ test("a change of membership that is refused gives no lease its time anew", () =
   assert.ok(livedMs < 10_500, `a lease of 10 s lived ${livedMs} ms`);
 });
 
-test("who waits for the end of a lease that the next leader keeps is answered", () => {
+test("a call that waits for an expiry is answered if the next leader keeps the lease", () => {
   const { world, leader } = withLease(78, 2);
   world.clock.runFor(1500);
   const others = world.machines.filter((machine) => machine !== leader);
@@ -192,7 +192,7 @@ test("who waits for the end of a lease that the next leader keeps is answered", 
   assert.deepEqual(ttls, [2]);
 });
 
-test("a member without a leader says so to who asks it about a lease", () => {
+test("a member without a leader says so in response to a lease request", () => {
   const { world, leader } = withLease(79, 60);
   const cutOff = world.machines.find((machine) => machine !== leader)!;
   const others = world.machines.filter((machine) => machine !== cutOff);

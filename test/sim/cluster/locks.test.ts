@@ -205,7 +205,7 @@ test("a call that was not told in time that its key is there leaves none", () =>
   assert.equal(world.get(leader, "l/2"), undefined);
 });
 
-test("who waits for a leadership whose key is gone does not lead", () => {
+test("a candidate whose key is gone does not lead", () => {
   const { world, leader, other } = worldOf(89);
   const holder = campaign(leader, 1n);
   assert.ok(world.clock.runUntil(() => holder.outcome !== null, 5000));
@@ -243,7 +243,7 @@ test("a member that stops as a lock comes free answers once", () => {
   assert.deepEqual(world.fatal, []);
 });
 
-test("who observes at a member that is behind is told no leader of the past", () => {
+test("Observe on a lagging member reports no former leader", () => {
   const { world, leader, other } = worldOf(82);
   assert.ok(world.put(leader, "e/1", "old").ok);
   world.clock.runFor(1000);

@@ -116,7 +116,7 @@ test("a member that is gone is replaced; it is told so when it comes back", () =
   assert.equal(textOf(remove(world, leader, lostId)), "etcdserver: member not found");
 });
 
-test("who is the only one left tells the removed member, also after a start", () => {
+test("the last remaining member tells the removed member, also after a start", () => {
   const world = new ClusterWorld(13, 2);
   world.start();
   const leader = world.newLeader();
@@ -330,7 +330,7 @@ test("the last voter stays, also without strict checks and when two removals rac
   assert.ok(world.put(leader, "a", "1").ok);
 });
 
-test("who was not added, or names another cluster, cannot join", () => {
+test("a member that was not added, or names another cluster, cannot join", () => {
   const world = new ClusterWorld(18, 2);
   world.start();
   const leader = world.newLeader();
@@ -401,7 +401,7 @@ test("a newcomer with a higher --max-learners does not take a learner that was r
   );
 });
 
-test("a member that lost its disk and joins as who it was stops, and says what to do", () => {
+test("a member that lost its disk and joins with its old id stops, and says what to do", () => {
   const world = new ClusterWorld(21, 3);
   world.start();
   const leader = world.newLeader();

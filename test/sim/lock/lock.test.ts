@@ -37,7 +37,7 @@ test("a lock goes from one holder to the next in the order in which they came", 
   assert.equal(world.member.replica.service.locks.queues.size, 0);
 });
 
-test("who gives up waiting leaves no key, and those behind go on", () => {
+test("a cancelled waiter leaves no key, and those behind go on", () => {
   const world = worldWith(3);
   const [first, second, third] = [1n, 2n, 3n].map((lease) => world.lock("l", lease));
   world.settle(first!);

@@ -84,7 +84,7 @@ test("without memory to buffer its event, a stalled watcher loses what was compa
   }
 });
 
-test("who does not read for long goes on when nothing was compacted", () => {
+test("a stalled watcher continues when nothing was compacted", () => {
   const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
   const callId = inFlight(world);
   world.sink.take(callId, 300_000);
@@ -204,7 +204,7 @@ test("nothing comes between fragments: clients put together what follows each ot
   assert.equal(events.length, 12_000);
 });
 
-test("who does not read a large delivery is not asked for more", () => {
+test("a client that does not read a large delivery is sent no more", () => {
   const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
   const callId = inFlight(world);
   assert.ok(world.reader(callId).isInputHeld);

@@ -177,7 +177,7 @@ test("progress is told on request when all are caught up, and never before their
   assert.equal(world.responses(callId).length, responses.length + 1, "one is to begin later");
 });
 
-test("progress is told from time to time to those who had no event", () => {
+test("progress is told from time to time to watchers without events", () => {
   const config = { watchProgressNotifyIntervalMs: 1000 };
   const world = new WatchWorld({ seed: SEED, config });
   const callId = world.open();
@@ -212,7 +212,7 @@ test("a call that ends takes its watchers with it", () => {
   world.put("k1", "v");
 });
 
-test("who does not read its answers is not answered without end", () => {
+test("a client that does not read its answers is not answered without end", () => {
   const world = new WatchWorld({ seed: SEED });
   const callId = world.open();
   for (let i = 0; !world.reader(callId).isInputHeld; i += 1) {

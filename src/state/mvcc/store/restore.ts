@@ -181,7 +181,7 @@ export function rebuildIndex(backend: Backend, hashSeed: number, compacted: numb
 /** Records in one step; each one with a lease costs a read. */
 const REPORT_STEP_RECORDS = 4096;
 
-/** Calls `onLeaseChange` forevery existing key with a lease, in steps. */
+/** Calls `onLeaseChange` for every existing key with a lease, in steps. */
 export function* reportLeases(
   backend: Backend,
   index: KeyIndex,
