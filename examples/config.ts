@@ -1,22 +1,21 @@
-import { Client } from "skein/client";
+import { Client, Config } from "skein/client";
 
-const client = new Client({ endpoints: ["127.0.0.1:2379"] });
-await client.kv.put("config/level", "info");
+const client = new Client();
+const config = await Config.open(client, "config/web/", {
+  defaults: { level: "info", poolSize: 10 },
+  validate: ({ poolSize }) => {
+    if (poolSize < 1) throw new Error("poolSize must be at least 1");
+  },
+  onError: (error) => console.error("configuration not updated:", error.message),
+});
 
-// Read the current keys, then watch from the next revision, so that no change is missed.
-const text = new TextDecoder();
-const { header, kvs } = await client.kv.range("config/", { prefix: true });
-const config = new Map(kvs.map(({ key, value }) => [text.decode(key), text.decode(value)]));
-console.log("level:", config.get("config/level"));
-
-await client.kv.put("config/level", "debug");
-const startRevision = header.revision + 1;
-for await (const { events } of client.watch("config/", { prefix: true, startRevision })) {
-  for (const { type, kv } of events) {
-    if (type === "put") config.set(text.decode(kv.key), text.decode(kv.value));
-    else config.delete(text.decode(kv.key));
-  }
-  console.log("level:", config.get("config/level"));
-  break;
+// `config.value` is always at hand. A loop also sees each change.
+for await (const { level, poolSize } of config) {
+  console.log(level, poolSize);
+  if (level === "debug") break;
+  // An operator could run: skeinctl put config/web/level debug
+  await config.set({ level: "debug", poolSize: 20 });
 }
+
+await client.kv.delete("config/web/", { prefix: true });
 client.close();

@@ -1,15 +1,26 @@
-import { Client } from "skein/client";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { Client, Registry } from "skein/client";
 
-const client = new Client({ endpoints: ["127.0.0.1:2379"] });
-const services = client.namespace("services/");
+const client = new Client();
+const registry = new Registry(client);
 
-// The entry expires at most ten seconds after this process dies.
-const lease = await client.lease.keep(10);
-lease.on("lost", () => process.exit(1));
-await services.kv.put("web/1", "http://10.0.0.1:8080", { lease: lease.id });
+// The service registers itself.
+const server = createServer((_request, response) => response.end("hello")).listen(0, "127.0.0.1");
+await once(server, "listening");
+const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+const registration = await registry.register("web", {
+  address,
+  metadata: { version: "1.0" },
+  check: (signal) => fetch(`http://${address}/health`, { method: "HEAD", signal }),
+});
 
-for (const { key, value } of await services.kv.getAll("web/")) {
-  console.log(new TextDecoder().decode(key), new TextDecoder().decode(value));
-}
-await lease.revoke();
+// A caller keeps a live list of the instances, and picks one for each request.
+const web = await registry.discover("web");
+const response = await fetch(`http://${web.pick().address}/`);
+console.log(await response.text(), "from", web.value.length, "instance");
+
+await registration.close();
+server.close();
 client.close();

@@ -1,47 +1,73 @@
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
-import { test } from "node:test";
-import { pathToFileURL } from "node:url";
-import { promisify } from "node:util";
-import { skeinProgram, startServer } from "../compat/ctl/servers.ts";
-import { cleanEnv, ROOT, withTempDir } from "./program.ts";
+import { test, type TestContext } from "node:test";
+import { type ServerProgram, skeinProgram, startServer } from "../compat/ctl/servers.ts";
+import { needOracle } from "../compat/oracles/oracles.ts";
+import { cleanEnv, ROOT } from "./program.ts";
 
-/** What each program in `examples/` must print before it ends by itself. */
+/** What each program in `examples/` must print before it ends. */
 const OUTPUT: Readonly<Record<string, string>> = {
-  "config.ts": "level: info\nlevel: debug\n",
+  "barrier.ts": "loaded\n".repeat(3) + "indexed\n".repeat(3),
+  "basics.ts": "hello\n3\n{ name: 'Ann' }\n[ 'app/greeting', 'app/owner', 'app/retries' ]\ntrue\n",
+  "children.ts": "[ 'rack-1' ]\n[ 'berlin', 'tokyo' ]\n[ 'tokyo' ]\n[]\n",
+  "config.ts": "info 10\ndebug 20\n",
+  "ephemeral.ts": "created: true\nworkers/w-0000000001\n[]\n",
+  "grpc.ts": "hello, Ann\n",
   "leader.ts": "leader: node-1\nnot the leader any more\n",
   "lock.ts": "written: true\n",
-  "registry.ts": "web/1 http://10.0.0.1:8080\n",
+  "queue.ts": "mail to ann\nmail to bob\n",
+  "read-write-lock.ts": "writer beside two readers: null\nreader beside a writer: null\n",
+  "registry.ts": "hello from 1 instance\n",
+  "semaphore.ts": "a third permit: null\n",
   "transfer.ts": "left: 70\n",
+  "watch.ts": "put lights/hall on\ndelete lights/hall \nstopped\n",
 };
+/** The output after which the test presses Ctrl-C, for the program that runs until then. */
+const INTERRUPT_AFTER = "delete lights/hall \n";
+const OPTIONS = { timeout: 300_000 };
 
-const dir = path.join(ROOT, "examples");
-const library = pathToFileURL(path.join(ROOT, "src/client/index.ts")).href;
+const read = (file: string): string => readFileSync(path.join(ROOT, file), "utf8");
 
-test("docs/client.md shows the examples as they are", () => {
-  const page = readFileSync(path.join(ROOT, "docs/client.md"), "utf8");
+test("the docs show the examples as they are", () => {
+  const pages = read("docs/client.md") + read("docs/recipes.md");
   // test/compat/ctl/security.test.ts runs users.ts, which needs TLS.
-  const names = [...Object.keys(OUTPUT), "users.ts"];
-  assert.deepEqual(readdirSync(dir).sort(), names);
+  const names = [...Object.keys(OUTPUT), "users.ts"].sort();
+  const files = readdirSync(path.join(ROOT, "examples")).filter((name) => name.endsWith(".ts"));
+  assert.deepEqual(files.sort(), names);
   for (const name of names) {
-    const program = readFileSync(path.join(dir, name), "utf8");
-    assert.ok(page.includes(`\`\`\`ts\n${program}\`\`\`\n`), `${name} is not there, or another`);
+    const block = `\`\`\`ts\n${read(`examples/${name}`)}\`\`\`\n`;
+    assert.ok(pages.includes(block), `${name} is missing from the docs, or differs`);
   }
 });
 
-test("the examples of the client library do what they say, and end", async (t) => {
-  const server = await startServer(skeinProgram());
+async function runExamples(t: TestContext, program: ServerProgram): Promise<void> {
+  const server = await startServer(program);
   t.after(() => server.kill());
-  await withTempDir(async (copies) => {
-    for (const [name, expected] of Object.entries(OUTPUT)) {
-      const program = readFileSync(path.join(dir, name), "utf8");
-      const file = path.join(copies, name.replace(".ts", ".mts"));
-      const own = program.replace("127.0.0.1:2379", server.endpoint);
-      writeFileSync(file, own.replace('"skein/client"', JSON.stringify(library)));
-      const run = promisify(execFile)(process.execPath, [file], { env: cleanEnv() });
-      assert.equal((await run).stdout, expected, name);
+  for (const [name, expected] of Object.entries(OUTPUT)) {
+    const source = read(`examples/${name}`);
+    assert.ok(source.includes("new Client()"), `${name} must use the default endpoint`);
+    const own = source.replace("new Client()", `new Client({ endpoints: "${server.endpoint}" })`);
+    const args = ["--input-type=module-typescript", "--eval", own];
+    const child = spawn(process.execPath, args, { cwd: ROOT, env: cleanEnv() });
+    t.after(() => child.kill("SIGKILL"));
+    let output = "";
+    for (const stream of [child.stdout, child.stderr]) {
+      stream.on("data", (chunk: Buffer) => {
+        output += String(chunk);
+        if (output.endsWith(INTERRUPT_AFTER)) child.kill("SIGINT");
+      });
     }
-  });
+    const [code] = await once(child, "close");
+    assert.deepEqual({ name, output, code }, { name, output: expected, code: 0 });
+  }
+}
+
+test("the examples do what they say, and end", OPTIONS, (t) => runExamples(t, skeinProgram()));
+
+test("the examples do the same with etcd", OPTIONS, async (t) => {
+  const command = needOracle(t, "etcd", "3.7");
+  if (command !== undefined) await runExamples(t, { label: "etcd", command, prefix: [] });
 });
