@@ -3,7 +3,7 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { checkServerIdentity, type ConnectionOptions } from "node:tls";
-import { getSystemErrorMessage } from "node:util";
+import { getSystemErrorMap } from "node:util";
 import type { Target, TlsOptions } from "./platform.ts";
 
 /** A certificate, key or CA cannot be used. The message names the file or option. */
@@ -26,7 +26,7 @@ function readPem(tls: TlsOptions, option: "ca" | "cert" | "key"): Pem | undefine
     return { text: readFileSync(path, "utf8"), source: path };
   } catch (cause) {
     const { errno, message } = cause as NodeJS.ErrnoException;
-    const reason = errno === undefined ? message : getSystemErrorMessage(errno);
+    const reason = getSystemErrorMap().get(errno ?? 0)?.[1] ?? message;
     throw new TlsConfigError(`open ${path}: ${reason}`, { cause });
   }
 }

@@ -42,7 +42,15 @@ export function registerGrpcResolver(
   if (!("statusOrFromValue" in (grpc?.experimental ?? {}))) {
     throw new TypeError("grpc must be the module @grpc/grpc-js, version 1.14 or newer");
   }
-  class Resolver {
+  grpc.experimental.registerResolver(
+    options.scheme ?? "skein",
+    resolverClass(grpc, registry) as never,
+  );
+}
+
+/** grpc-js constructs one resolver for each channel. */
+function resolverClass(grpc: GrpcModule, registry: Registry): unknown {
+  return class Resolver {
     readonly #service: string;
     readonly #listener: Listener;
     readonly #config: Outcome | null;
@@ -101,8 +109,7 @@ export function registerGrpcResolver(
         await pause(platform, RETRY_MS, signal);
       }
     }
-  }
-  grpc.experimental.registerResolver(options.scheme ?? "skein", Resolver as never);
+  };
 }
 
 /** Empty for an address that cannot be dialled, so that it does not affect the other instances. */
