@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import type { Client } from "../../../src/client/index.ts";
+import { skeinProgram, startServer } from "../../compat/ctl/servers.ts";
+import { freePort } from "../server-process.ts";
 import { clientOf, proxied, proxyMetric, RawWatch, watchersAt } from "./rig.ts";
-import { type RunningProxy, until } from "./start-proxy.ts";
+import { type RunningProxy, startProxy, until } from "./start-proxy.ts";
 
 const SECRET = { key: "secret", prefix: true } as const;
 const read = (client: Client): Promise<string | null> =>
@@ -136,4 +138,32 @@ test("--cache-max-staleness: an old check unlocks no new data and no other user"
   const [rootVia] = await login(t, proxy.endpoint, "root");
   await rootVia.auth.roleRevokePermission("carol", SECRET);
   await assert.rejects(read(carol), { code: "PermissionDenied" });
+});
+
+test("a resumed watch is checked again, and learns of a compaction behind it", async (t) => {
+  const server = await startServer(skeinProgram(), ["--bcrypt-cost=4"]);
+  t.after(() => server.kill());
+  // The gateway is a link to the member that the test can cut.
+  const link = [`--endpoints=${server.endpoint}`, `--listen-addr=127.0.0.1:${await freePort()}`];
+  let gateway = await startProxy("gateway", link);
+  t.after(() => gateway.kill());
+  const proxy = await startProxy("grpc-proxy", [`--endpoints=${gateway.endpoint}`]);
+  t.after(() => proxy.kill());
+  const root = await secure(t, clientOf(t, server.endpoint), server.endpoint);
+  const watchAs = async (name: string): Promise<RawWatch> => {
+    const watch = await RawWatch.open(t, proxy.endpoint, (await login(t, proxy.endpoint, name))[1]);
+    assert.equal((await watch.create("secret")).canceled, false);
+    return watch;
+  };
+  const [alice, carol] = [await watchAs("alice"), await watchAs("carol")];
+  await gateway.kill();
+  await root.auth.roleRevokePermission("alice", SECRET);
+  await root.kv.put("secret", "1");
+  const { revision } = (await root.kv.put("secret", "2")).header;
+  await root.kv.compact(revision);
+  gateway = await startProxy("gateway", link);
+  await until("both outcomes", () => alice.status !== null && carol.responses.length > 1);
+  assert.match(alice.status!, /^14 .*could not resume.*permission denied/);
+  assert.equal(alice.responses.length, 1);
+  assert.equal(carol.responses[1]!.compactRevision, revision);
 });
