@@ -27,6 +27,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     inCi: true,
     isLoadSensitive: true,
   },
+  package: {
+    module: "test/package/suite.ts",
+    what: "a release is built; its tarball and its executable are installed and used",
+    inCi: true,
+  },
   clients: {
     module: "test/compat/clients/suite.ts",
     what: "every method of third-party clients: Go, Node, Python, Java; full: against etcd too",

@@ -2,7 +2,7 @@
 // included (docs/decisions/0001-node-from-the-registry.md), and returns at once when done before.
 "use strict";
 const { createHash } = require("node:crypto");
-const { existsSync, readFileSync, writeFileSync } = require("node:fs");
+const { existsSync, readFileSync, rmSync, writeFileSync } = require("node:fs");
 const { spawnSync } = require("node:child_process");
 const path = require("node:path");
 
@@ -33,28 +33,32 @@ function install() {
   const args = ["install", "--no-save", "--no-audit", "--no-fund", "--loglevel=error"];
   const npm = process.env.npm_execpath;
   const stdio = ["ignore", 2, 2];
-  if (!npm)
-    return spawnSync("npm", args, { cwd: ROOT, stdio, shell: process.platform === "win32" });
+  if (!npm) return spawnSync("npm", args, { cwd: ROOT, stdio });
   const node = process.env.npm_node_execpath || process.execPath;
   return spawnSync(node, [npm, ...args], { cwd: ROOT, stdio });
 }
 
 function hasNewNode() {
-  if (existsSync(packagedNode) || existsSync(`${packagedNode}.cmd`)) return true;
+  if (existsSync(packagedNode)) return true;
   const [major, minor] = process.versions.node.split(".").map(Number);
   return major > OLDEST_NODE[0] || (major === OLDEST_NODE[0] && minor >= OLDEST_NODE[1]);
 }
 
+if (process.platform === "win32") {
+  fail('a clone needs Linux or macOS. On Windows, install WSL 2 ("wsl --install") and work there');
+}
 if (!isInstalled()) {
   process.stderr.write("skein: installing what it needs, once (some seconds) ...\n");
   if (install().status !== 0) {
     fail("npm install failed; see the lines above, then run the command again");
   }
+  // It needs a recent glibc and libatomic. If it cannot run, it must not hide the system's Node.
+  if (spawnSync(packagedNode, ["--version"]).status !== 0) rmSync(packagedNode, { force: true });
   writeFileSync(marker, fingerprint);
 }
 if (!hasNewNode()) {
   fail(
     `Node ${OLDEST_NODE.join(".")} or newer is needed, this is ${process.versions.node}, and ` +
-      `there is no packaged one for ${process.platform}-${process.arch}; install a newer Node`,
+      `no packaged one runs on this ${process.platform}-${process.arch} system; install a newer Node`,
   );
 }

@@ -12,7 +12,10 @@ const NPM = `
   const fs = require("node:fs");
   console.log("npm " + process.argv[2]);
   fs.mkdirSync("node_modules/.bin", { recursive: true });
-  if (process.env.BRINGS_NODE === "true") fs.writeFileSync("node_modules/.bin/node", "");
+  const script = "#!/bin/sh\\nexit " + process.env.NODE_STATUS;
+  if (process.env.BRINGS_NODE === "true") {
+    fs.writeFileSync("node_modules/.bin/node", script, { mode: 0o755 });
+  }
   process.exit(Number(process.env.STATUS));`;
 const OLD_NODE = `Object.defineProperty(process.versions, "node", { value: "20.0.0" });`;
 
@@ -28,9 +31,9 @@ function newClone(t: TestContext) {
   mkdirSync(path.dirname(script));
   copyFileSync(path.join(import.meta.dirname, "setup.cjs"), script);
   write("package-lock.json", "1");
-  const setUp = ({ npmStatus = 0, bringsNode = true } = {}): string => {
+  const setUp = ({ npmStatus = 0, bringsNode = true, nodeStatus = 0 } = {}): string => {
     const npm = { STATUS: String(npmStatus), BRINGS_NODE: String(bringsNode) };
-    const env = { ...npm, npm_execpath: write("npm.cjs", NPM) };
+    const env = { ...npm, NODE_STATUS: String(nodeStatus), npm_execpath: write("npm.cjs", NPM) };
     const args = ["--require", write("old.cjs", OLD_NODE), script];
     const { status, stdout, stderr } = spawnSync(process.execPath, args, { env, encoding: "utf8" });
     assert.equal(stdout, "", "the output of the command that follows stays clean");
@@ -55,4 +58,8 @@ test("a failed install is reported and retried", (t) => {
 
 test("where no packaged Node fits, an old one is refused with a remedy", (t) => {
   assert.match(newClone(t).setUp({ bringsNode: false }), /install a newer Node\nexit 1$/);
+});
+
+test("a packaged Node that cannot run, as on Alpine, counts as none", (t) => {
+  assert.match(newClone(t).setUp({ nodeStatus: 127 }), /install a newer Node\nexit 1$/);
 });

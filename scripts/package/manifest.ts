@@ -13,6 +13,7 @@ export interface Manifest {
   readonly license?: string;
   readonly bin: Table;
   readonly exports: Table;
+  readonly dependencies?: Table;
   readonly optionalDependencies?: Table;
   readonly peerDependencies?: Table;
   readonly peerDependenciesMeta?: object;

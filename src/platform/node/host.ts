@@ -2,7 +2,7 @@
 
 import { execFileSync } from "node:child_process";
 import { closeSync, readFileSync, writeFileSync } from "node:fs";
-import { flushCompileCache } from "node:module";
+import modules from "node:module";
 import { networkInterfaces } from "node:os";
 import type { Logger } from "../logger.ts";
 import { callLibc } from "./libc.ts";
@@ -18,7 +18,8 @@ const NOTIFY_TIMEOUT_MS = 5000;
  * no supervisor restarts a process that is still alive.
  */
 export function exitProcess(code: number): never {
-  flushCompileCache();
+  // Node 20, which can run skeinctl, has no compile cache.
+  modules.flushCompileCache?.();
   callLibc("_exit", code);
   process.exit(code);
 }

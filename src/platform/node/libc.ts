@@ -19,6 +19,7 @@ interface Ffi {
 
 const SIGNATURES = {
   _exit: { arguments: ["i32"], return: "void" },
+  fcntl: { arguments: ["i32", "i32", "pointer"], return: "i32" },
   flock: { arguments: ["i32", "i32"], return: "i32" },
   socket: { arguments: ["i32", "i32", "i32"], return: "i32" },
   sendto: { arguments: ["i32", "pointer", "u64", "i32", "pointer", "u32"], return: "i64" },

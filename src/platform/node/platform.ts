@@ -31,8 +31,16 @@ export interface NodePlatform extends Platform {
   close(): void;
 }
 
+/** The package also installs on older Nodes, for its client. */
+function requireServerNode(): void {
+  const version = process.versions.node;
+  if (version.localeCompare("24.12", "en", { numeric: true }) >= 0) return;
+  throw new Error(`a Skein member needs Node 24.12 or newer, and this is ${version}`);
+}
+
 /** The platform of the operating system, for one member. `givenDisk` replaces the file system. */
 export function nodePlatform(logger: Logger, givenDisk?: Disk): NodePlatform {
+  requireServerNode();
   const disk = givenDisk ?? new NodeDisk();
   const metrics = new MetricsRegistry();
   const stopSampling = registerProcessMetrics(metrics);

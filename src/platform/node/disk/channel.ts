@@ -61,7 +61,11 @@ export class DiskChannel {
       resourceLimits: HEAP_LIMITS,
       name: "disk",
     });
-    this.#worker.on("error", () => this.#die());
+    this.#worker.on("error", (error) => {
+      // Callers see only EIO, which would blame the disk.
+      process.emitWarning(`Skein's disk thread failed, so all disk I/O fails: ${String(error)}`);
+      this.#die();
+    });
     this.#worker.on("exit", () => this.#die());
     this.#worker.unref();
   }

@@ -6,6 +6,7 @@ import { callLibc } from "../libc.ts";
 
 /** LOCK_EX | LOCK_NB of flock(2). */
 const EXCLUSIVE_NONBLOCKING = 6;
+const F_OFD_SETLK = 37;
 
 /**
  * A command that locks descriptor 3. Node has neither flock(2) nor fcntl(2), but both kinds of lock
@@ -50,11 +51,25 @@ export interface NativeLock {
   tryLock(fd: number): boolean;
 }
 
-function loadNative(): NativeLock | null {
+function loadNative(path: string): NativeLock {
   try {
     return loadModule("fs-native-extensions") as NativeLock;
   } catch {
-    return null;
+    // The single executable has no native packages, and may run where there is no Perl.
+    return { tryLock: (fd) => tryRecordLock(fd) ?? tryLockByChild(fd, "record", path) };
+  }
+}
+
+/** Returns null if this Node cannot call fcntl(2). */
+function tryRecordLock(fd: number): boolean | null {
+  // A struct flock for the whole file: F_WRLCK (1), and all other fields 0.
+  const lock = Buffer.alloc(32);
+  lock.writeInt16LE(1);
+  try {
+    return callLibc("fcntl", fd, F_OFD_SETLK, lock) === null ? null : true;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "EAGAIN") return false;
+    throw error;
   }
 }
 
@@ -78,7 +93,7 @@ const PERL_NO_SUCH_LOCK = 3;
  */
 export function tryLock(fd: number, kind: LockKind, path: string): boolean {
   if (kind === "flock") return tryFlock(fd, path);
-  const native = process.platform === "linux" ? loadNative() : null;
+  const native = process.platform === "linux" ? loadNative(path) : null;
   return native === null ? tryLockByChild(fd, kind, path) : tryLockBy(native, fd, path);
 }
 

@@ -1,0 +1,51 @@
+/** `npm run release`: writes the files of a release for this platform into `release`. */
+import { createHash } from "node:crypto";
+import { copyFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
+import { run, withPackage, writeExecutable } from "./executable.ts";
+import { readManifest } from "./manifest.ts";
+import { type Component, licenseTexts, noticesText, sbomText } from "./notices.ts";
+
+const RELEASE = path.join(PACKAGE_ROOT, "release");
+const NOTICES = "THIRD-PARTY-NOTICES.txt";
+const manifest = readManifest();
+
+/** The Node in the executable. Its licence file also covers V8, OpenSSL and its other parts. */
+function nodeComponent(): Component {
+  const home = path.join(process.execPath, "../..");
+  const texts = licenseTexts(home);
+  if (texts.length === 0) throw new Error(`the release needs Node's LICENSE file in ${home}`);
+  const version = process.versions.node;
+  return { name: "node", version, license: "MIT", purl: `pkg:generic/node@${version}`, texts };
+}
+
+function writeArchive(folder: string, notices: string): void {
+  const name = `skein-${manifest.version}-${process.platform}-${process.arch}`;
+  const contents = path.join(folder, "..", name);
+  mkdirSync(contents);
+  writeExecutable(folder, contents);
+  copyFileSync(path.join(folder, "LICENSE"), path.join(contents, "LICENSE"));
+  writeFileSync(path.join(contents, NOTICES), notices);
+  run("tar", ["-czf", path.join(RELEASE, `${name}.tar.gz`), name], path.dirname(contents));
+}
+
+function checksumLine(name: string): string {
+  const hash = createHash("sha256").update(readFileSync(path.join(RELEASE, name)));
+  return `${hash.digest("hex")}  ${name}\n`;
+}
+
+rmSync(RELEASE, { recursive: true, force: true });
+mkdirSync(RELEASE);
+withPackage(PACKAGE_ROOT, (tarball, folder) => {
+  const libraries = readFileSync(path.join(PACKAGE_ROOT, "dist/.components.json"), "utf8");
+  const components = [...(JSON.parse(libraries) as Component[]), nodeComponent()];
+  const notices = noticesText(components);
+  copyFileSync(tarball, path.join(RELEASE, path.basename(tarball)));
+  writeArchive(folder, notices);
+  writeFileSync(path.join(RELEASE, NOTICES), notices);
+  writeFileSync(path.join(RELEASE, "sbom.cdx.json"), sbomText(manifest, components));
+});
+const checksums = readdirSync(RELEASE).sort().map(checksumLine).join("");
+writeFileSync(path.join(RELEASE, "SHA256SUMS"), checksums);
+process.stdout.write(checksums);

@@ -1,0 +1,25 @@
+// A user's program. The suite copies it into another project, and there compiles and runs it.
+import assert from "node:assert/strict";
+import { startMember } from "skein";
+import { Client } from "skein/client";
+import { RawNode } from "skein/raft";
+import { testMember } from "skein/testing";
+
+async function main(): Promise<void> {
+  const member = await startMember({ dataDir: process.argv[2]! });
+  const client: Client = member.client();
+  await client.kv.put("a", "1");
+  assert.equal((await client.kv.range("a")).count, 1);
+  await member.close();
+
+  const server = await testMember();
+  assert.ok(client instanceof Client && server.client instanceof Client);
+  await server.close();
+
+  assert.equal(typeof RawNode, "function");
+  // @ts-expect-error The types are not `any`.
+  assert.equal(client.noSuchMember, undefined);
+  console.log("done");
+}
+
+void main();

@@ -1,0 +1,92 @@
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { createInterface } from "node:readline";
+import { promisify } from "node:util";
+import { freePorts } from "../integration/server-process.ts";
+
+/** Ends a process that hangs. A whole release build takes far less, even on a busy machine. */
+const TIMEOUT_MS = 600_000;
+
+/** Returns a program's standard output. Rejects, with all its output, if it fails. */
+export async function output(
+  cwd: string,
+  [command, ...args]: readonly string[],
+  env = process.env,
+): Promise<string> {
+  const options = { cwd, env, timeout: TIMEOUT_MS };
+  const { stdout } = await promisify(execFile)(command!, args, options).catch((error: Error) => {
+    throw new Error(`${error.message}\n${Reflect.get(error, "stdout")}`);
+  });
+  return stdout;
+}
+
+/** Runs the three programs in `bin`, with every feature that loads code or files late. */
+export async function usePrograms(bin: string, cwd: string, env: NodeJS.ProcessEnv): Promise<void> {
+  mkdirSync(cwd);
+  const tool = (name: string, ...args: string[]) =>
+    output(cwd, [path.join(bin, name), ...args], env);
+  const [client, peer] = await freePorts(2);
+  const url = `http://127.0.0.1:${client}`;
+  const ctl = (...args: string[]) =>
+    tool("skeinctl", `--endpoints=${url}`, "--dial-timeout=60s", "--command-timeout=60s", ...args);
+  const config = [
+    `listen-client-urls: ${url}`,
+    `advertise-client-urls: ${url}`,
+    `listen-peer-urls: https://127.0.0.1:${peer}`,
+    "peer-transport-security: { auto-tls: true }",
+    "enable-grpc-gateway: true",
+    "enable-pprof: true",
+  ];
+  writeFileSync(path.join(cwd, "skein.yml"), config.join("\n"));
+  assert.match(await tool("skein", "--version"), /^Skein Version: \d/);
+  assert.match(await tool("skein", "grpc-proxy", "--help"), /grpc-proxy/);
+  const options = { cwd, env, timeout: TIMEOUT_MS };
+  const server = spawn(path.join(bin, "skein"), ["--config-file=skein.yml"], options);
+  const exit = once(server, "exit");
+  try {
+    await untilReady(server.stderr);
+    assert.match(readFileSync(`/proc/${server.pid}/comm`, "utf8"), /^skein$/m);
+    assert.equal(await ctl("put", "a", "1"), "OK\n");
+    assert.equal(await ctl("get", "a"), "a\n1\n");
+    await useHttp(url);
+    await ctl("snapshot", "save", "saved.db");
+    const status = await tool("skeinutl", "snapshot", "status", "saved.db", "-w", "json");
+    assert.match(status, /"revision":2\b/);
+    await ctl("user", "add", "root:secret");
+    await ctl("user", "grant-role", "root", "root");
+    await ctl("auth", "enable");
+    assert.equal(await ctl("--user=root:secret", "get", "a"), "a\n1\n");
+    await assert.rejects(ctl("--user=root:wrong", "get", "a"), /authentication failed/);
+    server.kill("SIGTERM");
+    const [code, signal] = (await exit) as [number | null, string | null];
+    assert.ok(code === 0 || signal === "SIGTERM", `the server ended with ${code ?? signal}`);
+  } finally {
+    server.kill("SIGKILL");
+    await exit;
+  }
+}
+
+function untilReady(log: NodeJS.ReadableStream): Promise<void> {
+  const lines: string[] = [];
+  return new Promise((resolve, reject) => {
+    createInterface(log)
+      .on("line", (line) => (line.includes("ready to serve client") ? resolve() : lines.push(line)))
+      .on("close", () => reject(new Error(`the server did not start:\n${lines.join("\n")}`)));
+  });
+}
+
+async function useHttp(url: string): Promise<void> {
+  const body = JSON.stringify({ key: btoa("a") });
+  const range = await fetch(`${url}/v3/kv/range`, { method: "POST", body });
+  assert.match(await range.text(), /"value":"MQ=="/);
+  const socket = new WebSocket(`${url.replace("http", "ws")}/v3/watch`);
+  socket.onopen = () => socket.send(`{"create_request":${body}}\n`);
+  const [message] = (await once(socket, "message", {
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  })) as [MessageEvent];
+  socket.close();
+  assert.match(String(message.data), /"created":true/);
+}

@@ -1,0 +1,146 @@
+/** Builds a release from a copy of the clone, and uses its files as docs/install.md describes. */
+import assert from "node:assert/strict";
+import { cpSync, existsSync, globSync, mkdirSync, readFileSync } from "node:fs";
+import { symlinkSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import type { LongResult } from "../../scripts/long.ts";
+import { readManifest } from "../../scripts/package/manifest.ts";
+import { cleanEnv, withTempDir } from "../integration/program.ts";
+import { lintTarball } from "./lint.ts";
+import { output, usePrograms } from "./programs.ts";
+
+const ROOT = path.join(import.meta.dirname, "../..");
+const { version, exports } = readManifest();
+const NPM_INSTALL = ["npm", "install", "--prefer-offline", "--no-audit", "--no-fund"];
+
+/** Where the release is, and the empty project that has installed its tarball. */
+interface Setting {
+  readonly clone: string;
+  readonly release: string;
+  readonly tarball: string;
+  readonly project: string;
+}
+
+/** A copy, because `npm pack` replaces package.json for a moment, and other suites read it. */
+async function releaseAndInstall(dir: string): Promise<Setting> {
+  const [clone, project] = [path.join(dir, "clone"), path.join(dir, "project")];
+  const files = await output(ROOT, ["git", "ls-files", "-zco", "--exclude-standard"]);
+  for (const file of files.split("\0").filter(Boolean)) {
+    if (existsSync(path.join(ROOT, file))) cpSync(path.join(ROOT, file), path.join(clone, file));
+  }
+  symlinkSync(path.join(ROOT, "node_modules"), path.join(clone, "node_modules"));
+  await output(clone, ["npm", "run", "release"]);
+  const release = path.join(clone, "release");
+  const tarball = path.join(release, `skein-${version}.tgz`);
+  mkdirSync(project);
+  writeFileSync(path.join(project, "package.json"), "{}");
+  await output(project, [...NPM_INSTALL, tarball]);
+  return { clone, release, tarball, project };
+}
+
+/** A script that checks that `import` and `require` give the same objects for these exports. */
+function loadExports(names: readonly string[]): string {
+  return `(async () => {
+    for (const name of ${JSON.stringify(names.map((name) => path.posix.join("skein", name)))}) {
+      const [imported, required] = [await import(name), require(name)];
+      assert.notEqual(Object.keys(required).length, 0, name);
+      for (const key of Object.keys(required)) assert.equal(imported[key], required[key], key);
+    }
+  })()`;
+}
+
+/** The machine's own Node 20, or else one from the registry. */
+async function node20(dir: string): Promise<string> {
+  for (const folder of process.env["PATH"]!.split(path.delimiter)) {
+    const node = path.join(folder, "node");
+    if (existsSync(node) && (await output(dir, [node, "-v"])).startsWith("v20.")) return node;
+  }
+  const name = `node-${process.platform}-${process.arch}`;
+  await output(dir, [...NPM_INSTALL, "--prefix=node20", `${name}@20.20.2`]);
+  return path.join(dir, "node20/node_modules", name, "bin/node");
+}
+
+const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> = {
+  "the tarball has source maps, and no tests, scripts or dependencies": async (setting) => {
+    const names = await output(setting.project, ["tar", "-tzf", setting.tarball]);
+    assert.match(names, /dist\/index\.cjs\.map|chunk-.*\.cjs\.map/);
+    assert.doesNotMatch(names, /\.test\.|^package\/(src|test|scripts)\//m);
+    const installed = readManifest(path.join(setting.project, "node_modules/skein"));
+    assert.ok(!("scripts" in installed) && !("dependencies" in installed));
+    assert.deepEqual(readManifest(setting.clone), readManifest(ROOT), "package.json is restored");
+    for (const asset of globSync("console/dist/*", { cwd: setting.clone })) {
+      assert.ok(names.includes(`package/${asset}\n`), asset);
+    }
+  },
+  "publint and attw find nothing": ({ tarball }) => lintTarball(tarball),
+  "the installed programs work": ({ project }) =>
+    usePrograms(path.join(project, "node_modules/.bin"), path.join(project, "run"), cleanEnv()),
+  "import and require give the same objects": ({ project }) =>
+    output(project, [process.execPath, "-e", loadExports(Object.keys(exports))]),
+  "a program compiles under strict tsc, and embeds a member": async ({ project }) => {
+    for (const file of ["esm.mts", "cjs.cts"]) {
+      cpSync(path.join(import.meta.dirname, "consumer.ts"), path.join(project, file));
+    }
+    const tsc = [process.execPath, path.join(ROOT, "node_modules/typescript/bin/tsc"), "--strict"];
+    const types = ["--types", "node", "--typeRoots", path.join(ROOT, "node_modules/@types")];
+    const target = ["--module", "nodenext", "--target", "es2022"];
+    await output(project, [...tsc, ...types, ...target, "esm.mts", "cjs.cts"]);
+    for (const file of ["esm.mjs", "cjs.cjs"]) {
+      assert.equal(await output(project, [process.execPath, file, `${file}.data`]), "done\n");
+    }
+  },
+  "Node 20 runs the client, and the server asks for a newer one": async ({ project }) => {
+    const node = await node20(project);
+    const run = (...args: string[]) => output(project, [node, ...args]);
+    await run("-e", loadExports(["client", "raft"]));
+    await assert.rejects(run("node_modules/.bin/skein"), /needs Node 24\.12 or newer/);
+    const embed = 'require("skein").startMember({ dataDir: "old" })';
+    await assert.rejects(run("-e", embed), /needs Node 24\.12 or newer/);
+    const useOldCtl = `(async () => {
+      const server = await require("skein/testing").testMember();
+      const execFile = util.promisify(child_process.execFile);
+      const ctl = ["node_modules/.bin/skeinctl", "--command-timeout=60s", "--dial-timeout=60s"];
+      ctl.push("--endpoints", server.endpoints[0]);
+      await execFile(process.argv[1], [...ctl, "put", "a", "1"]);
+      assert.equal((await server.client.kv.range("a")).count, 1);
+      await server.close();
+    })()`;
+    await output(project, [process.execPath, "-e", useOldCtl, node]);
+  },
+  "the executable works without any other program": async ({ project, release }) => {
+    const name = `skein-${version}-${process.platform}-${process.arch}`;
+    await output(project, ["tar", "-xzf", path.join(release, `${name}.tar.gz`)]);
+    const env = { PATH: "/nowhere", HOME: project };
+    await usePrograms(path.join(project, name), path.join(project, "run-executable"), env);
+  },
+  "the checksums match, and SBOM and notices name what is bundled": async ({ release }) => {
+    const verified = await output(release, ["sha256sum", "--check", "SHA256SUMS"]);
+    assert.equal(verified.match(/: OK$/gm)?.length, 4);
+    const read = (name: string): string => readFileSync(path.join(release, name), "utf8");
+    const { components } = JSON.parse(read("sbom.cdx.json")) as { components: { name: string }[] };
+    for (const name of ["node", "yaml", "ws", "jose", "bcryptjs", "@peculiar/x509", "asn1js"]) {
+      assert.ok(
+        components.some((component) => component.name === name),
+        name,
+      );
+      assert.match(read("THIRD-PARTY-NOTICES.txt"), new RegExp(`^${name} \\d.*\\n\\n[^=]`, "m"));
+    }
+  },
+};
+
+/** The suite has no randomness, and one size. */
+export function run(): Promise<LongResult> {
+  return withTempDir(async (dir) => {
+    const setting = await releaseAndInstall(dir);
+    const outcomes = await Promise.all(
+      Object.entries(CHECKS).map(([name, check]) =>
+        check(setting).then(
+          () => (console.log(`ok: ${name}`), true),
+          (error: unknown) => (console.log(`FAILED: ${name}\n`, error), false),
+        ),
+      ),
+    );
+    const passed = outcomes.filter(Boolean).length;
+    return { passed, failed: outcomes.length - passed };
+  });
+}
