@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFile, execFileSync, spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -32,6 +32,7 @@ export interface Release {
 /** The pods of one release. Use it only inside namespaces: it replaces /etc/hosts. */
 export class Pods {
   #release: Release;
+  #configDir: string | undefined;
   readonly #running = new Map<number, ChildProcess>();
   readonly #logs = new Map<number, string>();
 
@@ -40,18 +41,28 @@ export class Pods {
     const lines = Array.from({ length: PODS_MAX }, (_, at) => `${addressOf(at)} ${hostOf(at)}\n`);
     writeFileSync("hosts", `127.0.0.1 localhost\n${lines.join("")}`);
     execFileSync("mount", ["--bind", "hosts", "/etc/hosts"]);
+    // Secrets keep their first content, as with Helm's `lookup`.
+    this.#write("tls/", "tls");
     this.apply(release);
   }
 
-  /** Updates the ConfigMap. Secrets keep their first content, as with Helm's `lookup`. */
+  /** Updates the ConfigMap as the kubelet does: it writes a new directory, and moves a symlink. */
   apply(release: Release): void {
-    const isFirst = release === this.#release;
     this.#release = release;
-    for (const [file, text] of Object.entries(release.files)) {
-      if (!isFirst && file.startsWith("tls/")) continue;
-      mkdirSync(path.dirname(file), { recursive: true });
-      writeFileSync("next", text);
-      renameSync("next", file);
+    const previous = this.#configDir;
+    this.#configDir = mkdtempSync("config-");
+    this.#write("config/", this.#configDir);
+    symlinkSync(this.#configDir, "next");
+    renameSync("next", "config");
+    if (previous !== undefined) rmSync(previous, { recursive: true });
+  }
+
+  #write(mount: string, dir: string): void {
+    for (const [file, text] of Object.entries(this.#release.files)) {
+      if (!file.startsWith(mount)) continue;
+      const target = path.join(dir, file.slice(mount.length));
+      mkdirSync(path.dirname(target), { recursive: true });
+      writeFileSync(target, text);
     }
   }
 

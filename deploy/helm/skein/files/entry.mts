@@ -221,7 +221,8 @@ async function start(extraFlags: string[]): Promise<void> {
     cluster = await retry(findCluster);
   }
   writeFileSync(STARTED_FILE, "");
-  spawn(process.execPath, [import.meta.filename, "promote"], { stdio: "inherit" });
+  // Not the resolved path of this file: that disappears when the ConfigMap is updated.
+  spawn(process.execPath, ["config/entry.mts", "promote"], { stdio: "inherit" });
   const flags = [
     `--data-dir=${DATA_DIR}`,
     `--listen-client-urls=${scheme()}://${LISTEN_HOST}:2379`,
