@@ -17,7 +17,7 @@ function page(name: string): string {
 
 /** The flags of the example that begins with `flag`. Its log file is moved into `dir`. */
 function exampleFlags(name: string, flag: string, dir: string): string[] {
-  const flags = new RegExp(`npm start -- (${flag}.*)`).exec(page(name))![1]!.split(" ");
+  const flags = new RegExp(`^skein (${flag}.*)`, "m").exec(page(name))![1]!.split(" ");
   return flags.map((each) => each.replaceAll("'", "").replace(/\w+\.log$/, `${dir}/$&`));
 }
 
