@@ -55,7 +55,7 @@ test("the examples of the audit log and of log rotation", () =>
     ];
     fs.writeFileSync(`${dir}/skein.log`, "\n".repeat(2 ** 20));
     await serve(dir, flags, (_connect, endpoint) => {
-      const words = /skeinctl -- (.*)/.exec(page("audit.md"))![1]!.split(" ");
+      const words = /^skeinctl (.*)/m.exec(page("audit.md"))![1]!.split(" ");
       execFileSync(process.execPath, [
         `${ROOT}/src/cli/ctl/main.ts`,
         `--endpoints=${endpoint}`,
