@@ -1,6 +1,5 @@
 import { connect as netConnect, Socket } from "node:net";
-import { connect as tlsConnect } from "node:tls";
-import { socketErrorText, tlsConnectOptions } from "./tls.ts";
+import { nodeTls, socketErrorText, tlsConnectOptions } from "./tls.ts";
 import type {
   ClientPlatform,
   ClientSocket,
@@ -58,7 +57,7 @@ function connectPlain(target: Target, handler: SocketHandler): ClientSocket {
 function connectTls(target: Target, tls: TlsOptions, handler: SocketHandler): ClientSocket {
   let socket: Socket;
   try {
-    socket = tlsConnect({ ...addressOf(target), ...tlsConnectOptions(target, tls) });
+    socket = nodeTls().connect({ ...addressOf(target), ...tlsConnectOptions(target, tls) });
   } catch (error) {
     // The files may be in the middle of a rotation. Fail this attempt; the pool dials again.
     socket = new Socket().destroy(error as Error);

@@ -1,14 +1,24 @@
 // Loads and validates the client's certificates, and builds the options of a TLS connection.
-import { createPrivateKey, X509Certificate } from "node:crypto";
+import type * as Crypto from "node:crypto";
 import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { isIP } from "node:net";
-import { checkServerIdentity, type ConnectionOptions } from "node:tls";
+import type * as Tls from "node:tls";
 import { getSystemErrorMap } from "node:util";
 import type { Target, TlsOptions } from "./platform.ts";
 
 /** A certificate, key or CA cannot be used. The message names the file or option. */
 export class TlsConfigError extends Error {
   override readonly name = "TlsConfigError";
+}
+
+/** Loads `node:tls` on first use, so that a plaintext client starts without it. */
+export function nodeTls(): typeof Tls {
+  return createRequire(process.execPath)("node:tls") as typeof Tls;
+}
+
+function nodeCrypto(): typeof Crypto {
+  return createRequire(process.execPath)("node:crypto") as typeof Crypto;
 }
 
 interface Pem {
@@ -46,8 +56,8 @@ function parsePem<T>(
   }
 }
 
-function parseCertificate(pem: Pem): X509Certificate {
-  return parsePem(pem, "certificate", (text) => new X509Certificate(text));
+function parseCertificate(pem: Pem): Crypto.X509Certificate {
+  return parsePem(pem, "certificate", (text) => new (nodeCrypto().X509Certificate)(text));
 }
 
 /**
@@ -63,7 +73,9 @@ export function loadCertificates(
     if (source !== undefined) {
       throw new TlsConfigError(`tls: set both a certificate and its key, not only ${source}`);
     }
-  } else if (!parseCertificate(cert).checkPrivateKey(parsePem(key, "key", createPrivateKey))) {
+  } else if (
+    !parseCertificate(cert).checkPrivateKey(parsePem(key, "key", nodeCrypto().createPrivateKey))
+  ) {
     const detail = `${key.source} is not the key of ${cert.source}`;
     throw new TlsConfigError(`tls: private key does not match public key: ${detail}`);
   }
@@ -82,14 +94,14 @@ function hostOf(target: Target): string {
  * The TLS options for one connection. Files are read each time, so that a reconnect picks up
  * rotated certificates. @throws TlsConfigError
  */
-export function tlsConnectOptions(target: Target, tls: TlsOptions): ConnectionOptions {
+export function tlsConnectOptions(target: Target, tls: TlsOptions): Tls.ConnectionOptions {
   // SNI allows neither IP addresses nor the trailing dot of SRV targets (RFC 6066 §3).
   const name = (tls.serverName ?? hostOf(target)).replace(/\.$/, "");
   return {
     ...loadCertificates(tls),
     ALPNProtocols: ["h2"],
     servername: isIP(name) === 0 ? name : "",
-    checkServerIdentity: (_host, certificate) => checkServerIdentity(name, certificate),
+    checkServerIdentity: (_host, certificate) => nodeTls().checkServerIdentity(name, certificate),
     rejectUnauthorized: tls.insecureSkipVerify !== true,
   };
 }

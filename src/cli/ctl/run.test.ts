@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import type { Io } from "./io.ts";
 import { renderTable } from "../common/table.ts";
@@ -189,6 +190,17 @@ test("every command is listed under the name that its module gives it", async ()
   for (const command of rootCommand("").children!) {
     assert.equal(((await command.load?.()) ?? command).name, command.name);
   }
+});
+
+test("a plaintext get loads neither TLS nor what other commands need", () => {
+  const argv = JSON.stringify(["get", "k", ...NOWHERE]);
+  const program = `
+    import { runCtl } from ${JSON.stringify(import.meta.resolve("./run.ts"))};
+    await runCtl(${argv}, { env: {}, err() {}, wallMs: Date.now }, "");
+    console.log(process.moduleLoadList.join());`;
+  const loaded = String(execFileSync(process.execPath, ["--input-type=module", "-e", program]));
+  assert.match(loaded, /NativeModule net,/);
+  assert.doesNotMatch(loaded, /NativeModule (tls|child_process|readline|https?),/);
 });
 
 test("commands that etcdctl lacks do not take its abbreviations", async () => {
