@@ -19,6 +19,7 @@ const COMMANDS: readonly Command[] = [
   extension("check", async () => (await import("./check.ts")).CHECK),
   lazy("defrag", async () => (await import("./defrag.ts")).DEFRAG),
   lazy("hashkv", async () => (await import("./hashkv.ts")).HASHKV),
+  lazy("migrate", async () => (await import("./migrate.ts")).MIGRATE),
   {
     name: "snapshot",
     summary: "Commands about snapshot files",
