@@ -49,7 +49,10 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   "cli/server": {
     values: [...EVERYTHING, "client", "platform/node", "cli/go", "cli/common", "cli/tools"],
   },
-  "cli/cluster": { values: ["platform/node", "cli/common", "cli/server"], types: ["platform"] },
+  "cli/cluster": {
+    values: ["client", "platform/node", "cli/common", "cli/server"],
+    types: ["platform"],
+  },
   "cli/ctl": {
     values: [
       "client",
@@ -66,6 +69,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
       ...["storage", "state", "base", "proto", "platform", "platform/node"],
       ...["cli/go", "cli/common"],
     ],
+    types: ["raft"],
   },
   "cli/bench": { values: ["client", "base", "platform", "platform/node"] },
   // It uses the server's flag parser, and the simulator's disk and network.

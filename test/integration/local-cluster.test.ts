@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { existsSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import net from "node:net";
 import path from "node:path";
 import { test } from "node:test";
@@ -47,6 +47,9 @@ test("a cluster ends with its program, also when that is killed, and goes on wit
     const first = run(command);
     const endpoints = await endpointsOf(first);
     assert.deepEqual(endpoints, expected);
+    await first.saw(/^m\d: leader$/m);
+    assert.doesNotMatch(first.stdout, /ready to serve/);
+    assert.match(readFileSync(path.join(dir, "m1.log"), "utf8"), /ready to serve/);
     let client = new Client({ endpoints, timeoutMs: CALL_MS });
     await client.kv.put("greeting", "hello");
     client.close();
@@ -79,17 +82,17 @@ test("where a default port is taken it uses others; its own directory goes with 
 test("keys stop a member, cut one off, and end all", { skip: process.platform !== "linux" }, () =>
   withTempDir(async (dir) => {
     await prepare(dir, 3);
-    const command = [process.execPath, MAIN, "3", "--data-dir", dir].join(" ");
+    const command = ["TERM=xterm", process.execPath, MAIN, "3", "--data-dir", dir].join(" ");
     // `script` runs the program in a terminal of its own.
     const program = run(["script", "--quiet", "--flush", "--command", command, "/dev/null"]);
     const endpoints = await endpointsOf(program);
     const press = (key: string): void => void program.child.stdin!.write(key);
     press("1");
-    await program.saw(/m1\S* ended/);
+    await program.saw(/m1 .*stopped.*\[1\] start/);
     press("1");
-    await program.saw(/m1\S* ended[^]*m1\S* .*ready to serve/);
-    press("s");
-    await program.saw(/m2\S* cut off/);
+    await program.saw(/m1 .*stopped[^]*m1 .*m(follower|leader) /);
+    press("b");
+    await program.saw(/m2 .*no leader, isolated.*\[b\] reconnect/);
     const others = [endpoints[0]!, endpoints[2]!];
     const client = new Client({ endpoints: others, timeoutMs: CALL_MS });
     const alone = new Client({ endpoints: [endpoints[1]!], timeoutMs: 1000 });
@@ -101,7 +104,7 @@ test("keys stop a member, cut one off, and end all", { skip: process.platform !=
     const stale = await until("stale read", () => alone.kv.range("a", { serializable: true }));
     assert.deepEqual(stale.kvs, []);
     await assert.rejects(alone.kv.get("a"));
-    press("s");
+    press("b");
     await until("read from it", async () => (await alone.kv.get("a")) !== null);
     client.close();
     alone.close();

@@ -4,8 +4,10 @@ import net from "node:net";
 import path from "node:path";
 import { UsageError } from "../common/flags.ts";
 
+/** Where clients look for a member unless they are told otherwise. */
+export const DEFAULT_CLIENT_PORT = 2379;
 /** The client ports of etcd's own example of a local cluster: 2379, 22379, 32379 … */
-const DEFAULT_PORTS = [2379, 22_379, 32_379, 42_379, 52_379, 62_379, 12_379];
+const DEFAULT_PORTS = [DEFAULT_CLIENT_PORT, 22_379, 32_379, 42_379, 52_379, 62_379, 12_379];
 const FILE = "cluster.json";
 
 /** The name and the ports of a member. */
@@ -16,8 +18,8 @@ export interface MemberPorts {
 }
 
 /**
- * Chooses ports for `count` members: those saved in `dir`, else the default ports if all are free,
- * else any free ports.
+ * Chooses ports for `count` members: those saved in `dir`, else each default port that is free,
+ * and any free port in place of the others.
  * @throws UsageError if `dir` belongs to a cluster of another size, or with another scheme.
  */
 export async function layOut(
@@ -39,29 +41,26 @@ export async function layOut(
       `${dir} is of a cluster of ${layout.length}; use that size or another directory`,
     );
   }
-  const layout = (await defaultLayout(count)) ?? (await freeLayout(count));
+  const layout = await newLayout(count);
   // Members know each other by their addresses, so these must stay the same.
   writeFileSync(file, JSON.stringify(layout.map((ports) => ({ ...ports, usesTls }))));
   return layout;
 }
 
-async function defaultLayout(count: number): Promise<readonly MemberPorts[] | null> {
-  const layout = DEFAULT_PORTS.slice(0, count).map((port, at) => portsOf(at, port, port + 1));
-  for (const { clientPort, peerPort } of layout) {
-    for (const port of [clientPort, peerPort]) if ((await listenAt(port)) === null) return null;
+async function newLayout(count: number): Promise<readonly MemberPorts[]> {
+  const chosen = new Set<number>();
+  const choose = async (wanted: number): Promise<number> => {
+    let port = await listenAt(wanted);
+    while (port === null || chosen.has(port)) port = await listenAt(0);
+    chosen.add(port);
+    return port;
+  };
+  const layout: MemberPorts[] = [];
+  for (const [at, port] of DEFAULT_PORTS.slice(0, count).entries()) {
+    const [clientPort, peerPort] = [await choose(port), await choose(port + 1)];
+    layout.push({ name: `m${at + 1}`, clientPort, peerPort });
   }
   return layout;
-}
-
-async function freeLayout(count: number): Promise<readonly MemberPorts[]> {
-  const ports = new Set<number>();
-  while (ports.size < 2 * count) ports.add((await listenAt(0))!);
-  const all = [...ports];
-  return Array.from({ length: count }, (_, at) => portsOf(at, all[2 * at]!, all[2 * at + 1]!));
-}
-
-function portsOf(at: number, clientPort: number, peerPort: number): MemberPorts {
-  return { name: `m${at + 1}`, clientPort, peerPort };
 }
 
 /** Returns the port if it is free now, else null; for 0, any free port. */
@@ -69,7 +68,8 @@ async function listenAt(port: number): Promise<number | null> {
   const server = net.createServer().listen(port, "127.0.0.1");
   try {
     await once(server, "listening");
-  } catch {
+  } catch (error) {
+    if (port === 0) throw error;
     return null;
   }
   const taken = (server.address() as net.AddressInfo).port;

@@ -28,10 +28,24 @@ export class LocalMember {
   readonly #options: LocalMemberOptions;
   #child: ChildProcess | null = null;
   #isCutOff = false;
+  #isReady = false;
 
   constructor(options: LocalMemberOptions) {
     this.#options = options;
     this.ports = options.ports;
+  }
+
+  get isRunning(): boolean {
+    return this.#child !== null;
+  }
+
+  /** True once the running process has begun to serve clients. */
+  get isReady(): boolean {
+    return this.isRunning && this.#isReady;
+  }
+
+  get isCutOff(): boolean {
+    return this.isRunning && this.#isCutOff;
   }
 
   /**
@@ -57,14 +71,17 @@ export class LocalMember {
     const child = spawn(process.execPath, args, { stdio: ["pipe", "ignore", "pipe"] });
     this.#child = child;
     this.#isCutOff = false;
+    this.#isReady = false;
     // The process may have ended when something is written to it.
     child.stdin.on("error", () => {});
     return new Promise((resolve) => {
       createInterface(child.stderr).on("line", (line) => {
         onLine(line);
-        if (line.includes(READY_TEXT)) resolve(true);
+        if (!line.includes(READY_TEXT)) return;
+        this.#isReady = true;
+        resolve(true);
       });
-      child.once("exit", (code, signal) => {
+      child.once("close", (code, signal) => {
         if (this.#child === child) this.#child = null;
         onLine(`ended: ${signal ?? `code ${code}`}`);
         resolve(false);
@@ -76,7 +93,7 @@ export class LocalMember {
   async stop(): Promise<void> {
     const child = this.#child;
     if (child === null) return;
-    const gone = once(child, "exit");
+    const gone = once(child, "close");
     const timer = setTimeout(() => child.kill("SIGKILL"), STOP_MS);
     child.kill("SIGTERM");
     await gone;
@@ -92,7 +109,7 @@ export class LocalMember {
   toggleNetwork(): void {
     if (this.#child === null) return;
     this.#isCutOff = !this.#isCutOff;
-    this.#options.onLine(this.#isCutOff ? "cut off" : "back");
+    this.#options.onLine(this.#isCutOff ? "isolated" : "reconnected");
     this.#child.stdin!.write(".");
   }
 }

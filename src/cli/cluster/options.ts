@@ -1,5 +1,6 @@
 import { flagTable } from "../common/flag-help.ts";
 import { type FlagSpec, FlagSet, UsageError } from "../common/flags.ts";
+import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
 
 const SIZES = [1, 3, 5, 7];
 const SIZE_DEFAULT = 3;
@@ -16,10 +17,16 @@ const FLAGS: readonly FlagSpec[] = [
     fallback: "false",
     usage: "use mutual TLS for clients and peers, with generated certificates",
   },
+  {
+    name: "logs",
+    type: "bool",
+    fallback: "false",
+    usage: "print the members' logs instead of a table",
+  },
 ];
 
 /** Keyboard commands. `stop` and `cutOff` have one toggle key per member. */
-export const KEYS = { stop: "1234567", cutOff: "asdfghj", end: "q" } as const;
+export const KEYS = { stop: "1234567", cutOff: "abcdefg", end: "q" } as const;
 
 /** The text of `--help`. */
 export const HELP = `Runs a cluster of Skein on this machine, for trying things out.
@@ -27,15 +34,15 @@ export const HELP = `Runs a cluster of Skein on this machine, for trying things 
 Usage:
   npm run cluster -- [MEMBERS] [flags]
 
-MEMBERS is 1, 3, 5 or 7; 3 by default. They listen on 2379, 22379, 32379 and so on, or on free ports
-where one of those is taken. The cluster ends with this program.
+MEMBERS is 1, 3, 5 or 7; 3 by default. They listen on 2379, 22379, 32379 and so on, or on a free
+port in place of one that is taken. The cluster ends with this program.
 
 Flags:
 ${flagTable(FLAGS)}
 Keys, on a terminal:
   1 2 3 …   stops a member, or starts it again; a leader hands over first
-  a s d …   cuts a member off from the others, or lets it back; clients still reach it
-  q         ends all
+  a b c …   isolates a member from its peers, or reconnects it; clients still reach it
+  q         stops the cluster
 `;
 
 /** The options from a valid command line. */
@@ -44,15 +51,22 @@ export interface ClusterOptions {
   /** Null: a temporary directory. */
   readonly dataDir: string | null;
   readonly usesTls: boolean;
+  readonly printsLogs: boolean;
 }
 
-/** Reads the command line. @throws UsageError, and HelpRequest for `--help`. */
+/** Reads the command line. @throws UsageError, ToolError, and HelpRequest for `--help`. */
 export function readOptions(argv: readonly string[]): ClusterOptions {
   const flags = new FlagSet(FLAGS);
   const [text = String(SIZE_DEFAULT), ...more] = flags.parse(argv);
+  refuseFlagsTakenByNpm("cluster", flags, process.env);
   const size = Number(text);
   if (!SIZES.includes(size)) throw new UsageError(`${text} members: 1, 3, 5 or 7`);
-  if (more.length > 0) throw new UsageError(`what is ${more.join(" ")}?`);
+  if (more.length > 0) throw new UsageError(`unexpected argument: ${more.join(" ")}`);
   const dataDir = flags.text("data-dir");
-  return { size, dataDir: dataDir === "" ? null : dataDir, usesTls: flags.flag("tls") };
+  return {
+    size,
+    dataDir: dataDir === "" ? null : dataDir,
+    usesTls: flags.flag("tls"),
+    printsLogs: flags.flag("logs"),
+  };
 }

@@ -1,18 +1,28 @@
-import { mkdtempSync, rmSync } from "node:fs";
+import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { NodeDisk } from "../../platform/node/disk.ts";
 import { Exit, ToolError } from "../common/exit.ts";
-import { layOut } from "./layout.ts";
+import { DEFAULT_CLIENT_PORT, layOut } from "./layout.ts";
 import { LocalMember } from "./local-member.ts";
 import { type ClusterOptions, KEYS } from "./options.ts";
 import { prepareSecurity, type Security } from "./security.ts";
+import { showStatus } from "./status-view.ts";
 
 const STOP_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 /** Ctrl-C as a terminal in raw mode sends it. */
 const INTERRUPT = "\u0003";
 /** Colours for the members' names in the log: cyan, yellow, green, magenta, blue, red, white. */
 const COLOURS = [36, 33, 32, 35, 34, 31, 37];
+/** Lines of its log that are shown when a member does not start. */
+const LOG_TAIL_LINES = 10;
+
+/** One run of the cluster. */
+interface Run {
+  readonly options: ClusterOptions;
+  readonly dir: string;
+  readonly security: Security;
+}
 
 /**
  * Runs the cluster until a signal or a key ends it. Returns the signal, or null for the key.
@@ -23,10 +33,10 @@ export async function runCluster(options: ClusterOptions): Promise<NodeJS.Signal
   const { size, dataDir } = options;
   if (dataDir !== null) makeDataDir(dataDir);
   const dir = dataDir ?? mkdtempSync(path.join(tmpdir(), "skein-cluster-"));
-  process.stdout.write(`${size} members, data in ${dir}\n`);
+  process.stdout.write(`Starting ${size === 1 ? "1 member" : `${size} members`}, data in ${dir}\n`);
   try {
-    const security = await prepareSecurity(dir, options.usesTls);
-    return await runMembers(await newMembers(size, dir, security), security, ending);
+    const run = { options, dir, security: await prepareSecurity(dir, options.usesTls) };
+    return await runMembers(await newMembers(run), run, ending);
   } finally {
     if (dataDir === null) rmSync(dir, { recursive: true, force: true });
   }
@@ -40,56 +50,84 @@ function makeDataDir(dataDir: string): void {
   }
 }
 
+function logPath({ dir }: Run, name: string): string {
+  return path.join(dir, `${name}.log`);
+}
+
+/** @throws ToolError with the end of the member's log if it exits before it is ready. */
+async function startMember(member: LocalMember, run: Run): Promise<void> {
+  if (await member.start()) return;
+  const { name } = member.ports;
+  const tail = readFileSync(logPath(run, name), "utf8")
+    .trimEnd()
+    .split("\n")
+    .slice(-LOG_TAIL_LINES);
+  throw new ToolError(Exit.error, `${name} did not start:\n${tail.join("\n")}`);
+}
+
 async function runMembers<T>(
   members: readonly LocalMember[],
-  security: Security,
+  run: Run,
   ending: Promise<T>,
 ): Promise<T> {
+  const view = new AbortController();
   try {
-    const starting = Promise.all(members.map((member) => member.start()));
-    const started = await Promise.race([starting, ending.then(() => null)]);
-    if (started?.includes(false) === true) {
-      throw new ToolError(Exit.error, "a member did not start: see above");
-    }
-    if (started !== null) printBanner(members, security);
+    const starting = Promise.all(members.map((member) => startMember(member, run)));
+    if ((await Promise.race([starting, ending.then(() => null)])) === null) return await ending;
+    printBanner(members, run.security);
+    const isTable =
+      process.stdout.isTTY && process.env["TERM"] !== "dumb" && !run.options.printsLogs;
+    const hints = hintsOf(run, isTable);
+    showStatus(members, { hints, isTable, tls: run.security.clientTls }, view.signal);
     listen(members);
     return await ending;
   } finally {
+    view.abort();
     await Promise.all(members.map((member) => member.stop()));
   }
 }
 
-async function newMembers(
-  size: number,
-  dir: string,
-  security: Security,
-): Promise<readonly LocalMember[]> {
-  const layout = await layOut(size, dir, security.scheme === "https");
+async function newMembers(run: Run): Promise<readonly LocalMember[]> {
+  const { options, dir, security } = run;
+  const layout = await layOut(options.size, dir, options.usesTls);
   const cluster = layout
     .map(({ name, peerPort }) => `${name}=${security.scheme}://127.0.0.1:${peerPort}`)
     .join(",");
   return layout.map((ports, at) => {
     const { name } = ports;
     const label = process.stdout.isTTY ? `\u001B[${COLOURS[at]}m${name}\u001B[0m` : name;
-    const onLine = (line: string): void => void process.stdout.write(`${label} ${line}\n`);
+    writeFileSync(logPath(run, name), "");
+    const onLine = (line: string): void => {
+      appendFileSync(logPath(run, name), `${line}\n`);
+      if (options.printsLogs) process.stdout.write(`${label} ${line}\n`);
+    };
     return new LocalMember({ ports, dataDir: path.join(dir, name), cluster, security, onLine });
   });
 }
 
-/** Prints the members' addresses, a command to try, and the keys. */
-function printBanner(members: readonly LocalMember[], { scheme, clientFlags }: Security): void {
+/** Prints commands to try. */
+function printBanner(members: readonly LocalMember[], { clientFlags }: Security): void {
   const endpoints = members.map(({ ports }) => `127.0.0.1:${ports.clientPort}`);
   const flags = [`--endpoints=${endpoints.join(",")}`, ...clientFlags];
   const tool =
     process.env["npm_lifecycle_event"] === undefined ? "skeinctl" : "npm run -s skeinctl --";
-  const lines = members.map(({ ports }, at) => `  ${ports.name}  ${scheme}://${endpoints[at]}`);
-  const [stop, cutOff] = [KEYS.stop, KEYS.cutOff].map((keys) => keys.slice(0, members.length));
-  const keys = `keys: ${stop} stop or start, ${cutOff} cut off or let back, ${KEYS.end} ends all`;
-  process.stdout.write(
-    `\nThe cluster serves:\n${lines.join("\n")}\n\n` +
-      `  ${tool} ${flags.join(" ")} endpoint status -w table\n\n` +
-      `${process.stdin.isTTY ? keys : "Ctrl-C ends it"}\n\n`,
-  );
+  const isDefault = members[0]!.ports.clientPort === DEFAULT_CLIENT_PORT;
+  const lines = [
+    "",
+    ...(isDefault ? [] : [`Port ${DEFAULT_CLIENT_PORT} was taken, so clients need --endpoints.`]),
+    "The cluster is ready. Try this in another terminal:",
+    "",
+    ...(isDefault && clientFlags.length === 0 ? [`  ${tool} put greeting hello`] : []),
+    `  ${tool} ${flags.join(" ")} endpoint status -w table`,
+  ];
+  process.stdout.write(`${lines.join("\n")}\n\n`);
+}
+
+function hintsOf(run: Run, isTable: boolean): string[] {
+  const logs = `Logs: ${logPath(run, "m*")}`;
+  if (!process.stdin.isTTY) return [logs, "Press Ctrl-C to stop the cluster."];
+  const keys = "Press 1, 2, … to stop or start a member, and a, b, … to isolate or reconnect it.";
+  return [logs, ...(isTable ? [] : [keys]), `Press ${KEYS.end} to stop the cluster.`];
 }
 
 /** Handles the keys for single members. */

@@ -1,5 +1,6 @@
 import { existsSync, writeFileSync } from "node:fs";
 import path from "node:path";
+import type { TlsOptions } from "../../client/index.ts";
 
 /** The CA's key is not saved, so the certificates must outlast any local experiment. */
 const VALIDITY_DAYS = 3650;
@@ -9,6 +10,7 @@ export interface Security {
   readonly scheme: "http" | "https";
   readonly serverFlags: readonly string[];
   readonly clientFlags: readonly string[];
+  readonly clientTls?: TlsOptions;
 }
 
 /** With `usesTls`, creates a CA and certificates in `dir/tls` unless they exist. */
@@ -24,6 +26,7 @@ export async function prepareSecurity(dir: string, usesTls: boolean): Promise<Se
       `${prefix}trusted-ca-file=${file("ca.crt")}`,
       `${prefix}client-cert-auth`,
     ]),
+    clientTls: { caFile: file("ca.crt"), certFile: file("root.crt"), keyFile: file("root.key") },
     clientFlags: [
       `--cacert=${file("ca.crt")}`,
       `--cert=${file("root.crt")}`,
