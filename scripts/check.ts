@@ -46,6 +46,11 @@ function steps(): readonly Step[] {
       command: node("docs-flags.ts", "--check"),
       remedy: "node scripts/docs-flags.ts",
     },
+    {
+      name: "command docs",
+      command: node("docs-commands.ts", "--check"),
+      remedy: "node scripts/docs-commands.ts",
+    },
   ];
   if (existsSync(path.join(ROOT, "scripts", "proto-gen.ts"))) {
     all.push({

@@ -32,7 +32,7 @@ function ioOf({ stdin = "", env = {} }: Step, out: Buffer[], err: Buffer[]): Io 
     newFile,
     promptSecret: needsProcess,
     runProgram: needsProcess,
-    interruption: needsProcess,
+    interruption: () => new AbortController().signal,
   };
 }
 
@@ -40,9 +40,17 @@ function ioOf({ stdin = "", env = {} }: Step, out: Buffer[], err: Buffer[]): Io 
  * Runs skeinctl with these arguments, and with the input and environment of `step`. Returns its
  * output and exit code.
  */
-export async function runHere(step: Step, args: readonly string[]): Promise<Outcome> {
+export async function runHere(
+  step: Step,
+  args: readonly string[],
+  overrides: Partial<Io> = {},
+): Promise<Outcome> {
   const out: Buffer[] = [];
   const err: Buffer[] = [];
-  const exitCode = await runCtl(args.map(toByteString), ioOf(step, out, err), VERSION);
+  const exitCode = await runCtl(
+    args.map(toByteString),
+    { ...ioOf(step, out, err), ...overrides },
+    VERSION,
+  );
   return { exitCode, stdout: Buffer.concat(out), stderr: Buffer.concat(err) };
 }

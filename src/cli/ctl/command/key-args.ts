@@ -16,6 +16,14 @@ export function saturated(value: bigint): number {
   return value < -EXACT_MAX ? -Number(EXACT_MAX) : Number(value);
 }
 
+/** The value of an integer flag. @throws ToolError unless it is in [min, max]. */
+export function boundedFlag(flags: FlagSet, name: string, min: number, max = Infinity): number {
+  const value = saturated(flags.number(name));
+  if (value >= min && value <= max) return value;
+  const allowed = max === Infinity ? `at least ${min}` : `from ${min} to ${max}`;
+  throw new ToolError(Exit.badArgs, `--${name} must be ${allowed}`);
+}
+
 /** @throws ToolError when both `--prefix` and `--from-key` are given. */
 export function checkRangeFlags(flags: FlagSet): void {
   if (!flags.flag("prefix") || !flags.flag("from-key")) return;

@@ -17,6 +17,9 @@ const COMMANDS: readonly Command[] = [
   lazy("put", async () => (await import("./put.ts")).PUT),
   lazy("txn", async () => (await import("./txn.ts")).TXN),
   lazy("watch", async () => (await import("../watch/watch.ts")).WATCH),
+  extension("diff", async () => (await import("../explore/diff.ts")).DIFF),
+  extension("history", async () => (await import("../explore/history.ts")).HISTORY),
+  extension("tree", async () => (await import("../explore/tree.ts")).TREE),
   lazy("alarm", async () => (await import("./alarm.ts")).ALARM),
   lazy("defrag", async () => (await import("../maintenance/defrag.ts")).DEFRAG),
   lazy("downgrade", async () => (await import("../maintenance/downgrade.ts")).DOWNGRADE),
@@ -32,6 +35,8 @@ const COMMANDS: readonly Command[] = [
   lazy("auth", async () => (await import("../auth/auth.ts")).AUTH),
   lazy("role", async () => (await import("../auth/role.ts")).ROLE),
   lazy("user", async () => (await import("../auth/user.ts")).USER),
+  extension("bench", async () => (await import("../load/bench.ts")).BENCH),
+  lazy("check", async () => (await import("../load/check.ts")).CHECK),
   lazy("make-mirror", async () => (await import("../mirror/make-mirror.ts")).MAKE_MIRROR),
 ];
 

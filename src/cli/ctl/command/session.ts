@@ -42,6 +42,15 @@ export function errorText(error: unknown): string {
   return toByteString(`rpc error: code = ${name} desc = ${error.message}`);
 }
 
+/** Runs `body`, and turns an EtcdError into a ToolError with etcdctl's text and exit code 1. */
+export async function withErrorTexts<T>(body: () => Promise<T>): Promise<T> {
+  try {
+    return await body();
+  } catch (error) {
+    throw error instanceof EtcdError ? new ToolError(Exit.error, errorText(error)) : error;
+  }
+}
+
 function warnOfRetry(io: Io, notice: RetryNotice): void {
   const { method, attempt, error } = notice;
   log(io, "warn", "attempt failed, trying again", { method, attempt, error: error.message });
@@ -54,7 +63,7 @@ function warnOfRetry(io: Io, notice: RetryNotice): void {
 export async function withSession(
   invocation: Invocation,
   body: (session: Session) => Promise<number>,
-  options: { readonly valueOnly?: boolean } = {},
+  options: { readonly valueOnly?: boolean; readonly maxReceiveBytes?: number } = {},
 ): Promise<number> {
   const { flags, io } = invocation;
   applyEnvironment(flags, io);
@@ -68,7 +77,7 @@ export async function withSession(
   const valueOnly = options.valueOnly ?? false;
   const printer = newPrinter(flags.text("write-out"), io, { hex: flags.flag("hex"), valueOnly });
   const maxSendBytes = Number(flags.number("max-request-bytes"));
-  const maxReceiveBytes = Number(flags.number("max-recv-bytes"));
+  const maxReceiveBytes = Number(flags.number("max-recv-bytes")) || (options.maxReceiveBytes ?? 0);
   const opened: Client[] = [];
   const client = async (wanted: readonly string[] = endpoints): Promise<Client> => {
     const made = new Client({

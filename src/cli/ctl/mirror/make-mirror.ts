@@ -1,10 +1,8 @@
-import { Client } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
-import { fromByteString } from "../../go/go-text.ts";
-import { certificates, identity } from "../access.ts";
 import { rawBytes, saturated } from "../command/key-args.ts";
 import { errorText, withSession } from "../command/session.ts";
+import { DESTINATION_FLAGS, destinationClient } from "../destination.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import { Copier } from "./copier.ts";
 
@@ -17,34 +15,8 @@ const FLAGS: readonly FlagSpec[] = [
   { name: "max-txn-ops", type: "int64", fallback: "128", usage: "operations per transaction" },
   { name: "dest-prefix", type: "string", fallback: "", usage: "key prefix at the destination" },
   { name: "no-dest-prefix", type: "bool", fallback: "false", usage: "copies without the prefix" },
-  { name: "dest-cert", type: "string", fallback: "", usage: "--cert for the destination" },
-  { name: "dest-key", type: "string", fallback: "", usage: "--key for the destination" },
-  { name: "dest-cacert", type: "string", fallback: "", usage: "--cacert for the destination" },
-  {
-    name: "dest-insecure-transport",
-    type: "bool",
-    fallback: "true",
-    usage: "allow a plain text connection to the destination",
-  },
-  { name: "dest-user", type: "string", fallback: "", usage: "--user for the destination" },
-  { name: "dest-password", type: "string", fallback: "", usage: "--password for the destination" },
+  ...DESTINATION_FLAGS,
 ];
-
-/**
- * A client for the cluster that gets the copies. Its calls have a time limit, so that a mirror that
- * no longer works ends with an error.
- */
-async function destination(
-  endpoint: string,
-  flags: FlagSet,
-  io: Io,
-  timeoutMs: number,
-): Promise<Client> {
-  const tls = certificates(flags, "dest-");
-  const login = await identity(flags, io, "dest-");
-  const endpoints = [fromByteString(endpoint)];
-  return new Client({ ...login, endpoints, timeoutMs, ...(tls === undefined ? {} : { tls }) });
-}
 
 /** The prefix of the copied keys. @throws ToolError when both flags for it are given. */
 function newPrefix(flags: FlagSet): string {
@@ -75,7 +47,8 @@ function runMirror(invocation: Invocation): Promise<number> {
   const txnOpsMax = Math.max(1, saturated(flags.number("max-txn-ops")));
   const startRevision = saturated(flags.number("rev"));
   return withSession(invocation, async ({ client, timeoutMs }) => {
-    const to = await destination(endpoint, flags, io, timeoutMs);
+    // With a time limit, a mirror that no longer works ends with an error.
+    const to = await destinationClient(invocation, [endpoint], { timeoutMs });
     try {
       const copier = new Copier({ ...prefixes, txnOpsMax, from: await client(), to });
       void report(copier, io);

@@ -84,13 +84,14 @@ export function header(value: ResponseHeader): string {
   return object(headerFields(value));
 }
 
-function keyValue(kv: KeyValue): string {
+/** A key with its value and revisions. */
+export function keyValue(kv: KeyValue, hasValue = true): string {
   return object([
     ["key", bytes(kv.key)],
     ["create_revision", number(kv.createRevision)],
     ["mod_revision", number(kv.modRevision)],
     ["version", number(kv.version)],
-    ["value", bytes(kv.value)],
+    ["value", hasValue ? bytes(kv.value) : null],
     ["lease", number(kv.lease)],
   ]);
 }
@@ -98,7 +99,7 @@ function keyValue(kv: KeyValue): string {
 function range(result: RangeResult): string {
   return object([
     ["header", header(result.header)],
-    ["kvs", list(result.kvs.map(keyValue))],
+    ["kvs", list(result.kvs.map((kv) => keyValue(kv)))],
     ["more", bool(result.more)],
     ["count", number(result.count)],
   ]);
@@ -115,7 +116,7 @@ function deletion(result: DeleteResult): string {
   return object([
     ["header", header(result.header)],
     ["deleted", number(result.deleted)],
-    ["prev_kvs", list(result.prevKvs.map(keyValue))],
+    ["prev_kvs", list(result.prevKvs.map((kv) => keyValue(kv)))],
   ]);
 }
 

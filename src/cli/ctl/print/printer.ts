@@ -11,6 +11,7 @@ import type {
   WatchEvent,
 } from "../../../client/index.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
+import type { FlagSet } from "../../common/flags.ts";
 
 /** The result of `endpoint health` for one endpoint. */
 export interface EndpointHealth {
@@ -65,6 +66,13 @@ export interface PrintOptions {
   readonly hex: boolean;
   /** The flag `get --print-value-only`. */
   readonly valueOnly: boolean;
+}
+
+/** For commands that print only `simple` and `json`. @throws ToolError for another format. */
+export function wantsJson(flags: FlagSet): boolean {
+  const format = flags.text("write-out");
+  if (format !== "simple" && format !== "json") unsupported(format);
+  return format === "json";
 }
 
 /** @throws ToolError, as the format does not support this response. */
