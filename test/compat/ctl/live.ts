@@ -180,7 +180,22 @@ async function elections(stage: Stage): Promise<readonly string[]> {
   return given;
 }
 
-const SCENES = { "watch in all formats": watchFormats, "watch -i": watchInteractive } as const;
+async function mirror({ client, identity, run }: Stage): Promise<readonly string[]> {
+  await client.kv.put("original/old", "1");
+  const tool = run("make-mirror", identity.endpoint, "--prefix=original/", "--dest-prefix=copy/");
+  await keysBelow(client, "copy", 1);
+  await client.kv.put("original/new", "2");
+  await keysBelow(client, "copy", 2);
+  await client.kv.delete("original/old");
+  await keysBelow(client, "copy", 1);
+  return [String((await client.kv.get("copy/new"))?.value), await tool.end(identity, "SIGINT")];
+}
+
+const SCENES = {
+  "watch in all formats": watchFormats,
+  "watch -i": watchInteractive,
+  "make-mirror": mirror,
+} as const;
 /** Scenes in which two tools can take part. */
 const SHARED_SCENES = { lock: locks, elect: elections } as const;
 

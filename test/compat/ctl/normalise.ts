@@ -16,6 +16,8 @@ export interface Identity {
   readonly peer: string;
   readonly memberId: bigint;
   readonly clusterId: bigint;
+  /** The id of the member that the script has added last. */
+  readonly addedId?: bigint;
   /** Directory in which the tool may create files. */
   readonly directory: string;
 }
@@ -39,6 +41,9 @@ function protobufText(bytes: Uint8Array, drop: readonly number[], nested = false
   }
   return lines.join("\n");
 }
+
+/** The size of a refused response. It depends on the length of the ids in its header. */
+const RESPONSE_SIZE = /(?<=received message larger than max \()\d+/;
 
 /** Replacements for numbers that change from run to run, such as times and sizes. */
 const VARIABLE: readonly (readonly [RegExp, string])[] = [
@@ -105,7 +110,12 @@ export function normalise(step: Step, outcome: Outcome, identity: Identity): str
   text = unnamed(text, identity);
   lines.push(step.args[0] === "lease" ? withoutLeases(text) : text);
   const errors = unnamed(outcome.stderr.toString("latin1"), identity);
-  lines.push("stderr:", errorLines(errors).replace(/took (= )?\d\S*s\b/g, "took $1T"));
+  lines.push(
+    "stderr:",
+    errorLines(errors)
+      .replace(/took (= )?\d\S*s\b/g, "took $1T")
+      .replace(RESPONSE_SIZE, "N"),
+  );
   return lines.join("\n");
 }
 
@@ -117,15 +127,23 @@ function withoutLeases(text: string): string {
 }
 
 function unnamed(text: string, identity: Identity): string {
-  const { endpoint, peer, memberId, clusterId, directory } = identity;
-  return text
-    .replaceAll(memberId.toString(), "MEMBER")
-    .replaceAll(memberId.toString(16), "MEMBER")
-    .replaceAll(clusterId.toString(), "CLUSTER")
-    .replaceAll(clusterId.toString(16), "CLUSTER")
-    .replaceAll(endpoint, "ENDPOINT")
-    .replaceAll(peer, "PEER")
-    .replaceAll(directory, "DIRECTORY");
+  const { endpoint, peer, memberId, clusterId, directory, addedId = memberId } = identity;
+  return (
+    text
+      .replaceAll(memberId.toString(), "MEMBER")
+      .replaceAll(memberId.toString(16), "MEMBER")
+      .replaceAll(addedId.toString(), "ADDED")
+      .replaceAll(addedId.toString(16), "ADDED")
+      .replaceAll(clusterId.toString(), "CLUSTER")
+      .replaceAll(clusterId.toString(16), "CLUSTER")
+      .replaceAll(endpoint, "ENDPOINT")
+      .replaceAll(peer, "PEER")
+      .replaceAll(directory, "DIRECTORY")
+      // Ids are padded with blanks, and members are listed in the order of their ids.
+      .replace(/ +(MEMBER|ADDED|CLUSTER)\b/g, " $1")
+      .replace(/(\{"ID":ADDED[^}]*\}),(\{"ID":MEMBER[^}]*\})/, "$2,$1")
+      .replace(/"(m2=[^,"]*),(m1=[^"]*)"/, '"$2,$1"')
+  );
 }
 
 /** The lines of standard error that are meant for the user, without log lines and usage texts. */

@@ -392,6 +392,62 @@ const USAGE: readonly Step[] = [
   step("endpoint status --endpoints 127.0.0.1:1 --command-timeout 300ms", { ownEndpoints: true }),
 ];
 
+/** Flags that only tune the connection, and the commands whose text is each tool's own. */
+const OPTIONS: readonly Step[] = [
+  ...steps(
+    "get foo --dial-timeout 50s --keepalive-time 30s --keepalive-timeout 50s",
+    "get foo --insecure-transport --insecure-discovery=false --discovery-srv-name x",
+    "put foo too-long-for-the-limit --max-request-bytes 10",
+    "get k/ --prefix --max-recv-bytes 10",
+    "watch foo --rev 5 --prev-kv --progress-notify",
+  ),
+  ...[
+    "get foo --debug",
+    // The resolver's text names the DNS server. A label this long fails without a query.
+    `get foo --discovery-srv ${"x".repeat(64)}.invalid`,
+    ...["help", "help member add", "help nope", "completion", "completion nope"],
+    ...["bash", "zsh", "fish", "powershell"].map((shell) => `completion ${shell}`),
+  ].map((line) => step(line, { exitOnly: true, ownEndpoints: line.includes("--discovery-srv") })),
+];
+
+/** `MEMBER` is the server's id, and `ADDED` that of the learner, which never starts. */
+const MEMBERS: readonly Step[] = [
+  // An id is derived from the URL and the second, and a removed id cannot be used again.
+  ...["simple", "json"].flatMap((format, at) =>
+    [
+      `member add m2 --learner --peer-urls http://127.0.0.1:${3 + at}`,
+      "member update ADDED --peer-urls http://127.0.0.1:2",
+      "member promote ADDED",
+      "member remove ADDED",
+      "move-leader MEMBER",
+      "downgrade validate 3.6",
+    ].map((line) => step(`${line} -w ${format}`)),
+  ),
+  ...steps("member remove 1234", "member promote MEMBER", "move-leader 1234", "member add m2"),
+  ...steps("downgrade validate 3.5", "downgrade enable 3.5", "downgrade enable x"),
+  ...steps("downgrade enable", "downgrade cancel"),
+];
+
+/** The checks and mirrors end before they write. The key `k/1` exists; revision 5 is compacted. */
+const UTILITIES: readonly Step[] = [
+  ...["perf", "datascale"].flatMap((check) =>
+    steps(`check ${check} --load xxl`, `check ${check} --prefix k/ --auto-compact --auto-defrag`),
+  ),
+  ...steps(
+    "make-mirror",
+    "make-mirror ENDPOINT --dest-prefix a --no-dest-prefix",
+    "make-mirror ENDPOINT --prefix k/ --dest-prefix copy/ --rev 5 --max-txn-ops 2",
+    "endpoint hashkv --rev 11",
+    "endpoint hashkv --rev 11 -w json",
+    "endpoint hashkv --rev 99999",
+  ),
+];
+
+/** These take over a minute and need an idle machine, so they run only at full size. */
+export const MEASUREMENTS: readonly Step[] = ["perf", "datascale"].map((check) =>
+  step(`check ${check} --auto-compact --auto-defrag`, { exitOnly: true }),
+);
+
 const SORTS = ["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"];
 
 /** Random `get` commands with any combination of flags; the same for the same seed. */
@@ -434,5 +490,8 @@ export function script(seed: number, randomCount: number): readonly Step[] {
     ...MAINTENANCE,
     ...ALARMS,
     ...USAGE,
+    ...OPTIONS,
+    ...UTILITIES,
+    ...MEMBERS,
   ];
 }

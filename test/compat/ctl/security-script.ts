@@ -96,9 +96,17 @@ export function securityScript(tlsAddress: string): readonly Step[] {
     ...READS,
     ...LOGINS,
     ...overTls.map((line) => step(line, { ownEndpoints: true })),
+    // The destination refuses the copy, which shows that the connection and the login work.
+    ...["", " --dest-user=jö --dest-password=pä"].map((login) =>
+      step(
+        `make-mirror ${tlsAddress} --user=root:pw --prefix=k --dest-prefix=other ` +
+          `${`${ca} ${pair}`.replaceAll("--", "--dest-")} --dest-insecure-transport=false${login}`,
+      ),
+    ),
     step("get k --cacert=DIRECTORY/missing"),
     step("get k --cert=DIRECTORY/client.crt --key=DIRECTORY/server.key", { exitOnly: true }),
     ...steps(
+      "downgrade enable 3.6 --user=root:pw",
       "auth disable",
       "auth disable --user=root:pw",
       "user revoke-role root root",

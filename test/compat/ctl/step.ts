@@ -1,6 +1,6 @@
 /** One command to run. */
 export interface Step {
-  /** Arguments. `DIRECTORY` is replaced by a directory in which files may be created. */
+  /** Arguments. `DIRECTORY`, `ENDPOINT`, `MEMBER` and `ADDED` are replaced; see `Identity`. */
   readonly args: readonly string[];
   readonly stdin?: string;
   readonly env?: Readonly<Record<string, string>>;

@@ -13,7 +13,7 @@ import { playScenes, SCENE_TITLES } from "./live.ts";
 import type { Tool } from "./live.ts";
 import { normalise } from "./normalise.ts";
 import type { Identity, Outcome } from "./normalise.ts";
-import { script } from "./script.ts";
+import { MEASUREMENTS, script } from "./script.ts";
 import type { Step } from "./step.ts";
 import { skeinProgram, startServer } from "./servers.ts";
 import type { RunningServer, ServerProgram } from "./servers.ts";
@@ -53,7 +53,7 @@ const LONG_LIVED: ReadonlySet<string> = new Set(["watch", "lock", "elect", "make
  */
 const PROCESS_EVERY = 5;
 /** A command that takes longer than this hangs and is killed. */
-const STEP_TIMEOUT_MS = 60_000;
+const STEP_TIMEOUT_MS = 120_000;
 /** Number of random reads in addition to the written script. */
 const RANDOM_STEPS = { ci: 20, full: 200 } as const;
 /** Number of differences that are printed for one comparison. */
@@ -69,7 +69,13 @@ export function skeinctl(): Tool {
 export function runTool(tool: Tool, step: Step, identity: Identity, at: number): Promise<Outcome> {
   const { endpoint, directory } = identity;
   const endpoints = step.ownEndpoints === true ? [] : [`--endpoints=${endpoint}`];
-  const own = [...endpoints, ...step.args.map((arg) => arg.replace("DIRECTORY", directory))];
+  const filled = (arg: string): string =>
+    arg
+      .replace("DIRECTORY", directory)
+      .replace("ENDPOINT", endpoint)
+      .replace("MEMBER", identity.memberId.toString(16))
+      .replace("ADDED", identity.addedId?.toString(16) ?? "");
+  const own = [...endpoints, ...step.args.map(filled)];
   const isHere = tool.partner !== undefined && at % PROCESS_EVERY !== 0;
   if (isHere && !step.args.some((arg) => LONG_LIVED.has(arg))) return runHere(step, own);
   const args = [...tool.prefix, ...own];
@@ -98,9 +104,10 @@ export async function identityOf(server: RunningServer, directory: string): Prom
   const client = new Client({ endpoints: [server.endpoint], timeoutMs: STEP_TIMEOUT_MS });
   try {
     const { header, members } = await client.cluster.memberList();
-    const peer = members[0]?.peerURLs[0] ?? "no peer";
     const { memberId, clusterId } = header;
-    return { endpoint: server.endpoint, peer, memberId, clusterId, directory };
+    const peer = members.find(({ id }) => id === memberId)?.peerURLs[0] ?? "no peer";
+    const addedId = members.find(({ id }) => id !== memberId)?.id ?? memberId;
+    return { endpoint: server.endpoint, peer, memberId, clusterId, directory, addedId };
   } finally {
     client.close();
   }
@@ -114,22 +121,28 @@ async function raiseAlarm(server: RunningServer, memberId: bigint, kind: number)
   if (code !== 0) throw new Error(`${server.label} does not raise an alarm: ${text}`);
 }
 
-/** Runs all steps and then the live scenes on a fresh server. Returns the normalised outputs. */
+/** Runs `steps`, the live scenes and `last` on a fresh server. Returns the normalised outputs. */
 async function play(
   tool: Tool,
   program: ServerProgram,
   steps: readonly Step[],
+  last: readonly Step[],
 ): Promise<readonly string[]> {
   const server = await startServer(program);
   const directory = mkdtempSync(path.join(tmpdir(), "skein-ctl-"));
   try {
-    const identity = await identityOf(server, directory);
+    let identity = await identityOf(server, directory);
     const answers: string[] = [];
     for (const [at, step] of steps.entries()) {
       if (step.raise !== undefined) await raiseAlarm(server, identity.memberId, step.raise);
-      answers.push(normalise(step, await runTool(tool, step, identity, at), identity));
+      const outcome = await runTool(tool, step, identity, at);
+      if (step.args.includes("--learner")) identity = await identityOf(server, directory);
+      answers.push(normalise(step, outcome, identity));
     }
-    return [...answers, ...(await playScenes(identity, tool))];
+    answers.push(...(await playScenes(identity, tool)));
+    for (const step of last)
+      answers.push(normalise(step, await runTool(tool, step, identity, 0), identity));
+    return answers;
   } finally {
     await server.stop();
     rmSync(directory, { recursive: true, force: true });
@@ -192,12 +205,13 @@ export async function run(options: LongOptions): Promise<LongResult> {
   const etcd = { label: "etcd 3.7.1", command: etcdPath, prefix: [] };
   const withoutSkein = options.args.includes("etcd");
   const steps = script(options.seed, RANDOM_STEPS[options.size]);
-  const titles = [...steps, ...SCENE_TITLES.map((title): Step => ({ args: [title] }))];
+  const last = options.size === "full" ? MEASUREMENTS : [];
+  const titles = [...steps, ...SCENE_TITLES.map((title): Step => ({ args: [title] })), ...last];
   const played = new Map<string, Promise<readonly string[]>>();
   const lanes = new Lanes(PLAYS_AT_ONCE);
   const answers = async ([tool, program]: readonly [Tool, ServerProgram]) => {
     const key = `${tool.label} against ${program.label}`;
-    const known = played.get(key) ?? lanes.run(() => play(tool, program, steps));
+    const known = played.get(key) ?? lanes.run(() => play(tool, program, steps, last));
     played.set(key, known);
     return { key, known: await known };
   };

@@ -7,6 +7,7 @@ import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { variantsFor } from "../../sample.ts";
 import { compareDirectories, pairsOf, withKeyOutOfOrder } from "./directories.ts";
 import { makeFiles, type MadeFiles } from "./make-files.ts";
+import { compareScript } from "./script.ts";
 import { expectEqual, skeinStartedOn, startedOn } from "./started.ts";
 import { bboltCheck, etcdutl, type Outcome, skeinutl, type Tool } from "./tools.ts";
 
@@ -104,6 +105,13 @@ class Scenario {
       "bump a tombstone": () => this.#restoreTombstone(),
       "three members": () => this.#restoreThree(),
       defrag: () => this.#defrag(),
+      script: () =>
+        compareScript(
+          this.#both.ours,
+          this.#both.theirs,
+          this.#files,
+          path.join(this.#dir, "script"),
+        ),
       program: () => this.#program(),
     };
     let [passed, failed] = [0, 0];
