@@ -14,6 +14,8 @@ export interface CallOptions {
   readonly timeoutMs?: number;
   /** Ends the call with `Canceled` when it fires. */
   readonly signal?: AbortSignal;
+  /** For a proxy: the auth token of this unary call, on a client without credentials of its own. */
+  readonly token?: string;
 }
 
 /** Describes a failed attempt that will be retried. */
@@ -99,7 +101,11 @@ export class Channel {
   attempt(
     method: Method,
     message: Uint8Array | null,
-    how: { readonly deadlineMs: number | null; readonly hasBackpressure: boolean },
+    how: {
+      readonly deadlineMs: number | null;
+      readonly hasBackpressure: boolean;
+      readonly token?: string | undefined;
+    },
     handler: CallHandler,
   ): LiveCall | null {
     const connection = this.options.pool.pick();
@@ -110,7 +116,7 @@ export class Channel {
       extraFields.push(["grpc-timeout", encodeGrpcTimeout(leftMs)]);
     }
     if (method.needsLeader === true) extraFields.push(["hasleader", "true"]);
-    const token = this.options.credentials?.token;
+    const token = how.token ?? this.options.credentials?.token;
     if (token !== undefined) extraFields.push(["token", token]);
     const methodBlock = this.#blockOf(connection, method.path);
     const isOpen = method.isOpen ?? false;

@@ -29,6 +29,7 @@ export class UnaryCall implements CallHandler {
   #live: LiveCall | null = null;
   #reply: Uint8Array | null = null;
   #attempt = 0;
+  #token: string | undefined;
   /** The limit that the caller or the client's options set. */
   #timeoutMs: number | undefined;
   /** The endpoint and error of the last attempt that was retried. */
@@ -46,6 +47,7 @@ export class UnaryCall implements CallHandler {
     this.#channel = channel;
     this.#method = what.method;
     this.#request = what.request;
+    this.#token = what.options.token;
     this.#resolve = resolve;
     this.#reject = reject;
     const refusal = channel.refusal(what.request, what.options.signal);
@@ -112,7 +114,7 @@ export class UnaryCall implements CallHandler {
 
   #try(): void {
     if (this.#done) return;
-    const how = { deadlineMs: this.#deadlineMs, hasBackpressure: false };
+    const how = { deadlineMs: this.#deadlineMs, hasBackpressure: false, token: this.#token };
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
     if (this.#live === null) {
       const giveUp = this.#timeoutMs === undefined ? (error: EtcdError) => this.#fail(error) : null;
