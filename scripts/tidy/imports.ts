@@ -47,7 +47,15 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   // Flags, tables and exit codes in Go's manner.
   "cli/common": { values: ["base", "cli/go"], types: ["replica"] },
   "cli/server": {
-    values: [...EVERYTHING, "client", "platform/node", "cli/go", "cli/common", "cli/tools"],
+    values: [
+      ...EVERYTHING,
+      "client",
+      "platform/node",
+      "cli/go",
+      "cli/common",
+      "cli/tools",
+      "tools/v2",
+    ],
   },
   "cli/cluster": {
     values: ["client", "platform/node", "cli/common", "cli/server"],

@@ -86,7 +86,7 @@ const CHECKS: Readonly<Record<keyof MemberOptions, Check>> = {
 
 /** Flags that concern the `skein` program, and not the member that it runs. */
 const PROGRAM_FLAGS =
-  /^(version|config-file|logger|log-(outputs|format|rotation-config-json)|enable-log-rotation)$/;
+  /^(version|config-file|logger|log-(outputs|format|rotation-config-json)|enable-(log-rotation|v2))$/;
 
 /** The data directory on the disk in memory. */
 const MEMORY_DATA_DIR = "/memory";

@@ -57,10 +57,12 @@ export interface Member {
   /** Bytes that gRPC calls in flight hold of the memory budget. */
   callBytes(): number;
   /**
-   * Opens a connection to the client port in memory, for `localClient`. It has no TLS identity and
-   * no more rights than any other connection.
+   * Opens a connection to the client port in memory, for `localClient`. It has the rights of
+   * `user`, as if by a client certificate; by default no more than any other connection.
    */
-  connect(): ByteSocket;
+  connect(user?: string): ByteSocket;
+  /** The memory budget of the process. */
+  readonly memory: ProcessPlatform["memory"];
   /** Ends calls in flight, makes everything durable and closes. Idempotent. */
   close(): Promise<void>;
   /** Resolves when the member is closed; with the reason if it stopped by a fatal fault. */
@@ -220,8 +222,13 @@ class RunningMember implements Member {
     return this.#frontEnds.callBytes;
   }
 
-  connect(): ByteSocket {
+  get memory(): ProcessPlatform["memory"] {
+    return this.#platform.memory;
+  }
+
+  connect(user?: string): ByteSocket {
     const [client, server] = socketPair(this.#platform.clock, "in-process");
+    if (user !== undefined) Object.assign(server, { tls: { commonName: user } });
     if (this.#closing === null) this.#frontEnds.clientPort.accept(server);
     else server.destroy();
     return client;

@@ -23,6 +23,7 @@ import { startFields } from "./start-line.ts";
 /** A complete configuration of the program. */
 export interface ServerSettings {
   readonly config: MemberConfig;
+  readonly enableV2: boolean;
   readonly log: LogSettings;
   /** Log lines from reading the flags. */
   readonly notes: readonly Note[];
@@ -58,7 +59,7 @@ export async function openLog(log: LogSettings): Promise<NodeLogger> {
  * graceful shutdown. `newPlatform` creates the member's platform.
  */
 export async function runServer(
-  { config, log, notes }: ServerSettings,
+  { config, enableV2, log, notes }: ServerSettings,
   newPlatform: (logger: NodeLogger) => NodePlatform,
 ): Promise<void> {
   ignoreUserSignals();
@@ -80,7 +81,8 @@ export async function runServer(
   const limitBytes = config.memoryLimitBytes || platform.memoryLimitBytes;
   logMemoryBudget(logger, limitBytes);
   const signal = nextStopSignal();
-  const starting = startMember(config, platform);
+  const v2 = enableV2 ? await import("./member-with-v2.ts") : undefined;
+  const starting = (v2?.startMemberWithV2 ?? startMember)(config, platform);
   const started = starting.catch((error: unknown) => failToStart(error, logger));
   const member = await Promise.race([signal, started]);
   if (typeof member === "string") {

@@ -22,4 +22,9 @@ export const SUBCOMMANDS: readonly Subcommand[] = [
     summary: "Serve a cluster's API, with merged watches and a cache.",
     load: () => import("../tools/grpc-proxy.ts"),
   },
+  {
+    name: "v2-proxy",
+    summary: "Serve etcd's v2 API, and store its keys in a v3 cluster.",
+    load: () => import("../tools/v2-proxy.ts"),
+  },
 ];

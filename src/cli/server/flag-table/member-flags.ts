@@ -116,6 +116,7 @@ export const MEMBER_FLAGS = section("Member", [
     "Node always listens with SO_REUSEADDR.",
     { status: "ignored", file: "socket-options.reuse-address" },
   ],
+  ["enable-v2", "bool", "false", "Serves the v2 API under /v2, stored in v3 keys."],
   ["enable-grpc-gateway", "bool", "true", "Serves the JSON gateway under /v3."],
   [
     "raft-read-timeout",

@@ -56,6 +56,7 @@ export type Interpretation =
   | {
       readonly kind: "run";
       readonly config: MemberConfig;
+      readonly enableV2: boolean;
       readonly log: LogSettings;
       readonly notes: readonly Note[];
     };
@@ -128,6 +129,7 @@ function fromSettings(
   return {
     kind: "run",
     config: buildConfig(settings, cluster.value, advertised.value, auth.value),
+    enableV2: settings.bool("enable-v2"),
     log: {
       outputs: outputs.length === 0 ? ["default"] : outputs,
       level: settings.text("log-level").toLowerCase().replace("warning", "warn") || "info",

@@ -1,0 +1,107 @@
+import { Heap } from "../../base/heap.ts";
+import { type Client, compare, EtcdError, type Op, ops } from "../../client/index.ts";
+import type { Clock } from "../../platform/clock.ts";
+import { encodeNode, guard, keyOf, type TreeNode } from "./layout.ts";
+import { removeAs } from "./store.ts";
+
+/** The longest sleep, so that a step of the wall clock is noticed. Also the pause after errors. */
+const TICK_MS = 500;
+/** Deletions in flight. They share the cluster's disk syncs. */
+const BATCH_MAX = 64;
+/** A deletion that takes longer is tried again. */
+const TIMEOUT_MS = 5000;
+
+interface Deadline {
+  /** Without its value. */
+  readonly node: TreeNode;
+  heapIndex: number;
+}
+
+export interface ExpirerOptions {
+  /** May write the whole reserved prefix. */
+  readonly client: Client;
+  readonly clock: Clock;
+  readonly onExpired: () => void;
+  readonly onError: (error: EtcdError) => void;
+}
+
+/**
+ * Deletes nodes at the end of their TTL. Every server of the v2 API does that, with a guard, so
+ * exactly one succeeds and a node that was renewed meanwhile stays.
+ */
+export class Expirer {
+  readonly #options: ExpirerOptions;
+  readonly #deadlines = new Map<string, Deadline>();
+  readonly #heap = new Heap<Deadline>(
+    (a, b) => a.node.expiresMs! - b.node.expiresMs! || a.node.revision - b.node.revision,
+    (deadline, index) => (deadline.heapIndex = index),
+  );
+  #timer = 0;
+  #isDeleting = false;
+
+  constructor(options: ExpirerOptions) {
+    this.#options = options;
+  }
+
+  /** Records the current state of a path; null if its node was removed. */
+  update(path: string, node: TreeNode | null): void {
+    const old = this.#deadlines.get(path);
+    if (old !== undefined && old.heapIndex >= 0) this.#heap.removeAt(old.heapIndex);
+    this.#deadlines.delete(path);
+    if (node === null || node.expiresMs === null) return;
+    const deadline = { node: { ...node, value: "" }, heapIndex: -1 };
+    this.#deadlines.set(path, deadline);
+    this.#heap.push(deadline);
+    if (this.#heap.peek() === deadline) this.#schedule(0);
+  }
+
+  /** Forgets all nodes, which leaves no timer. */
+  clear(): void {
+    for (const path of this.#deadlines.keys()) this.update(path, null);
+    this.#options.clock.cancelTimer(this.#timer);
+  }
+
+  #schedule(delayMinMs: number): void {
+    const { clock } = this.#options;
+    const first = this.#heap.peek();
+    if (first === undefined || this.#isDeleting) return;
+    const delayMs = Math.min(Math.max(first.node.expiresMs! - clock.wallMs(), delayMinMs), TICK_MS);
+    clock.cancelTimer(this.#timer);
+    this.#timer = clock.startTimer(delayMs, () => void this.#deleteDue());
+  }
+
+  async #deleteDue(): Promise<void> {
+    const nowMs = this.#options.clock.wallMs();
+    const due: Deadline[] = [];
+    while (due.length < BATCH_MAX && (this.#heap.peek()?.node.expiresMs ?? Infinity) <= nowMs) {
+      due.push(this.#heap.pop()!);
+    }
+    this.#isDeleting = true;
+    const results = await Promise.all(due.map((deadline) => this.#delete(deadline)));
+    this.#isDeleting = false;
+    this.#schedule(results.includes(false) ? TICK_MS : 0);
+  }
+
+  /** Returns false after an error. If the guard fails, `update` will bring the newer state. */
+  async #delete(deadline: Deadline): Promise<boolean> {
+    const { client, onExpired, onError } = this.#options;
+    const { node } = deadline;
+    const key = keyOf(node.path);
+    // In-order keys rewrite their directory with the same value, which must not delay its expiry.
+    const isSame = node.isDirectory && node.action === null;
+    const guards = [isSame ? compare.value(key, "=", encodeNode(node)) : guard.unchanged(node)];
+    const run = (success: Op[]) =>
+      client.kv.runTxn({ compare: guards, success }, { timeoutMs: TIMEOUT_MS });
+    try {
+      const removal = ops.delete(key, { prefix: node.isDirectory });
+      if ((await removeAs("expire", [removal], run)).succeeded) onExpired();
+      return true;
+    } catch (error) {
+      if (!(error instanceof EtcdError)) throw error;
+      if (this.#deadlines.get(node.path) !== deadline) return true;
+      this.#heap.push(deadline);
+      onError(error);
+      return false;
+    }
+  }
+}

@@ -1,0 +1,285 @@
+// etcd's v2 HTTP API on top of the v3 client API. See docs/v2-api.md and ADR 0030.
+
+import { posix } from "node:path";
+import { type Client, EtcdError, type ResponseHeader } from "../../client/index.ts";
+import { errorReply, jsonReply, notFound, redirect } from "../../edge/http/reply.ts";
+import type { HttpMount } from "../../edge/http/routes.ts";
+import type { Clock } from "../../platform/clock.ts";
+import type { HttpHeaders, HttpReply } from "../../platform/http.ts";
+import type { Logger } from "../../platform/logger.ts";
+import type { Metrics } from "../../platform/metrics.ts";
+import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
+import { HttpError, KeyError } from "./errors.ts";
+import { Exchange, type ExchangeParts } from "./exchange.ts";
+import { Expirer } from "./expirer.ts";
+import { Follower } from "./follower.ts";
+import { History } from "./history.ts";
+import { errorJson, eventJson, jsonLine, listingJson } from "./json.ts";
+import { type KeyRequest, parseKeyRequest, unescape } from "./key-request.ts";
+import { RESERVED_PREFIX } from "./layout.ts";
+import { Logins } from "./logins.ts";
+import { type ClusterRequest, leaderStats, machines, members, selfStats } from "./members.ts";
+import { hasCode } from "./snapshot.ts";
+import { Stats } from "./stats.ts";
+import { Store } from "./store.ts";
+import { serveWatch } from "./watch.ts";
+
+/** `X-Raft-Index` comes from a status call, which is made at most this often. */
+const STATUS_INTERVAL_MS = 1000;
+/** An error of the background work is logged at most this often. */
+const WARN_INTERVAL_MS = 10_000;
+const RIGHTS_REMEDY = `give v2-proxy a --user that may read and write ${RESERVED_PREFIX}`;
+const RIGHTS_ERRORS = ["PermissionDenied", "UserEmpty", "AuthFailed", "InvalidAuthToken"];
+const AUTH_REMEDY = "v2 callers log in as v3 users; manage them with skeinctl user, role and auth";
+
+export interface V2ApiOptions {
+  /** Makes the calls of v2 callers, with their tokens. Must not log in by itself. */
+  readonly callers: Client;
+  /** Follows the tree and deletes expired nodes. May read and write the reserved prefix. */
+  readonly service: Client;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly metrics: Metrics;
+  /** For requests in flight. */
+  readonly memory: MemoryAccount;
+  /**
+   * Set by a proxy: the URLs that it reports as those of every member, so that clients keep using
+   * it. If empty, the URL of each request.
+   */
+  readonly proxyUrls?: readonly string[];
+}
+
+/** Serves `/v2`. Any number of instances may serve the same cluster. */
+export class V2Api {
+  readonly #options: V2ApiOptions;
+  readonly #stopping = new AbortController();
+  readonly #parts: ExchangeParts;
+  readonly #store: Store;
+  readonly #history: History;
+  readonly #follower: Follower;
+  readonly #stats: Stats;
+  readonly #startMs: number;
+  #clusterId = "";
+  #status = { raftIndex: 0, askedMs: -Infinity };
+  #leader = { id: 0n, sinceMs: 0 };
+  #warnedMs = -Infinity;
+
+  constructor(options: V2ApiOptions) {
+    const { callers, service: client, clock, memory } = options;
+    this.#options = options;
+    this.#startMs = clock.wallMs();
+    this.#parts = { logins: new Logins(callers), memory, platform: callers.platform };
+    this.#store = new Store(clock);
+    this.#stats = new Stats(options.metrics);
+    const history = new History(memory.capBytes / 4);
+    this.#history = history;
+    const onError = (error: EtcdError): void => this.#warn(error);
+    const onExpired = (): void => void this.#stats.expireCount++;
+    const expirer = new Expirer({ client, clock, onExpired, onError });
+    const { signal } = this.#stopping;
+    this.#follower = new Follower({ client, history, expirer, signal, onError });
+    this.#refreshStatus();
+  }
+
+  /** Answers a request for `/v2` or a path below it. */
+  readonly handle: HttpMount["handle"] = (request, response, cors) => {
+    const exchange = new Exchange(this.#parts, request, response, cors);
+    void this.#serve(exchange);
+    return exchange;
+  };
+
+  /** Resolves with null if watches and TTLs work, or else with the reason. */
+  async problem(): Promise<string | null> {
+    const error = await this.#follower.problem();
+    if (error === null) return null;
+    const remedy = hasCode(error, ...RIGHTS_ERRORS) ? `; ${RIGHTS_REMEDY}` : "";
+    return `cannot follow the v2 keys: ${error.message}${remedy}`;
+  }
+
+  /** Ends watches and background work. Other requests go on until the clients are closed. */
+  close(): void {
+    this.#stopping.abort();
+    this.#history.close();
+  }
+
+  async #serve(exchange: Exchange): Promise<void> {
+    const isKeys = exchange.request.target.startsWith("/v2/keys");
+    let reply: HttpReply | null;
+    try {
+      reply = await this.#route(exchange, await exchange.body());
+    } catch (error) {
+      reply = isKeys ? keyErrorReply(error) : httpErrorReply(error);
+    }
+    if (reply !== null) exchange.send({ ...reply, headers: this.#withId(reply.headers) });
+    exchange.close();
+  }
+
+  /** Returns null if the response has been sent. */
+  async #route(exchange: Exchange, body: string): Promise<HttpReply | null> {
+    const { request: http } = exchange;
+    const [, escaped, query = ""] = /^([^?]*)(?:\?(.*))?$/s.exec(http.target)!;
+    const path = unescape(escaped!);
+    const clean = posix.normalize(path);
+    if (clean !== path) return redirectTo(clean, query, http.method);
+    const allow = (...methods: string[]): HttpReply | null =>
+      methods.includes(http.method) ? null : methodNotAllowed(methods);
+    const ask = (work: (request: ClusterRequest) => Promise<HttpReply>): Promise<HttpReply> => {
+      const { proxyUrls = null } = this.#options;
+      const own = [`${http.secure ? "https" : "http"}://${http.host}`];
+      const clientUrls = proxyUrls?.length === 0 ? own : proxyUrls;
+      return exchange.asCaller((access) => work({ ...access, http, body, clientUrls }));
+    };
+    const [, area, rest = ""] = /^\/v2\/([^/]*)(\/.*)?$/s.exec(path) ?? [];
+    if (area === "keys") {
+      const isForm = /^application\/x-www-form-urlencoded\s*(;|$)/i;
+      const hasForm =
+        http.method.startsWith("P") && isForm.test(http.headers.get("content-type") ?? "");
+      const forms = hasForm ? [body, query] : [query];
+      return (
+        allow("HEAD", "GET", "PUT", "POST", "DELETE") ??
+        this.#keys(exchange, parseKeyRequest(http.method, rest.replace(/\/$/, ""), forms))
+      );
+    }
+    if (area === "members") {
+      return allow("GET", "POST", "DELETE", "PUT") ?? ask((each) => members(each, rest.slice(1)));
+    }
+    if (path === "/v2/machines") return allow("GET", "HEAD") ?? ask(machines);
+    if (path === "/v2/stats/store") return allow("GET") ?? jsonReply(200, this.#stats.json());
+    if (path === "/v2/stats/leader") return allow("GET") ?? ask(leaderStats);
+    if (path === "/v2/stats/self") return allow("GET") ?? ask((each) => this.#selfStats(each));
+    if (area === "auth") throw new HttpError(501, AUTH_REMEDY);
+    return notFound();
+  }
+
+  async #keys(exchange: Exchange, request: KeyRequest): Promise<HttpReply | null> {
+    const { action } = request;
+    // Without the follower, no event would arrive and a TTL might never end.
+    if (request.wait || request.ttl !== null) {
+      const problem = await this.problem();
+      if (problem !== null) throw new KeyError("internal", problem);
+    }
+    if (request.wait) return this.#watch(exchange, request);
+    try {
+      const reply = await (action === "get" ? this.#get : this.#write).call(
+        this,
+        exchange,
+        request,
+      );
+      this.#stats.count(action, true);
+      return reply;
+    } catch (error) {
+      this.#stats.count(action, false);
+      if (error instanceof KeyError) this.#store.observe(error.index);
+      throw error;
+    }
+  }
+
+  async #get(exchange: Exchange, request: KeyRequest): Promise<HttpReply> {
+    const charge = (bytes: number): void => exchange.charge(bytes);
+    const listing = await exchange.asCaller((access) => this.#store.get(access, request, charge));
+    const body = listingJson(listing, this.#options.clock.wallMs());
+    return { status: 200, headers: this.#headersOf(listing.header), body };
+  }
+
+  async #write(exchange: Exchange, request: KeyRequest): Promise<HttpReply> {
+    const { header, event } = await exchange.asCaller((each) => this.#store.write(each, request));
+    const { action, node, previous } = event;
+    const isBare = request.noValueOnSuccess && node !== null;
+    const body = isBare ? jsonLine({ action }) : eventJson(event, this.#options.clock.wallMs());
+    return { status: previous === null ? 201 : 200, headers: this.#headersOf(header), body };
+  }
+
+  async #watch(exchange: Exchange, request: KeyRequest): Promise<null> {
+    const parts = {
+      history: this.#history,
+      headersOf: (header: ResponseHeader) => this.#withId(this.#headersOf(header)),
+      wallMs: () => this.#options.clock.wallMs(),
+      observe: (index: number) => this.#store.observe(index),
+    };
+    this.#stats.watchers++;
+    await serveWatch(parts, exchange, request).finally(() => this.#stats.watchers--);
+    return null;
+  }
+
+  #selfStats(request: ClusterRequest): Promise<HttpReply> {
+    const nowMs = this.#options.clock.wallMs();
+    const leaderMs = (id: bigint): number => this.#observeLeader(id);
+    return selfStats(request, { startMs: this.#startMs, nowMs, leaderMs });
+  }
+
+  /** Returns when this server first saw the current leader, in Unix ms. */
+  #observeLeader(id: bigint): number {
+    if (id !== this.#leader.id) this.#leader = { id, sinceMs: this.#options.clock.wallMs() };
+    return this.#leader.sinceMs;
+  }
+
+  #headersOf({ clusterId, revision, raftTerm }: ResponseHeader): HttpHeaders {
+    this.#clusterId = clusterId.toString(16);
+    this.#refreshStatus();
+    return [
+      ["Content-Type", "application/json"],
+      ["X-Etcd-Index", String(revision)],
+      ["X-Raft-Index", String(this.#status.raftIndex)],
+      ["X-Raft-Term", String(raftTerm)],
+    ];
+  }
+
+  #withId(headers: HttpHeaders): HttpHeaders {
+    return this.#clusterId === "" ? headers : [...headers, ["X-Etcd-Cluster-Id", this.#clusterId]];
+  }
+
+  #refreshStatus(): void {
+    const { service, clock } = this.#options;
+    if (clock.monotonicMs() - this.#status.askedMs < STATUS_INTERVAL_MS) return;
+    this.#status.askedMs = clock.monotonicMs();
+    service.maintenance.status({ timeoutMs: WARN_INTERVAL_MS }).then(
+      ({ header, raftIndex, leader }) => {
+        this.#clusterId = header.clusterId.toString(16);
+        this.#status.raftIndex = Math.max(this.#status.raftIndex, raftIndex);
+        this.#observeLeader(leader);
+      },
+      // The header keeps its old value.
+      () => {},
+    );
+  }
+
+  #warn(error: EtcdError): void {
+    const { clock, logger } = this.#options;
+    if (clock.monotonicMs() - this.#warnedMs < WARN_INTERVAL_MS) return;
+    this.#warnedMs = clock.monotonicMs();
+    const remedy = hasCode(error, ...RIGHTS_ERRORS) ? RIGHTS_REMEDY : undefined;
+    logger.log("warn", "v2 watches and TTLs are delayed", { error: error.message, remedy });
+  }
+}
+
+/** etcd 3.4 answers a path with `//` or `..` with 301. */
+function redirectTo(path: string, query: string, method: string): HttpReply {
+  const escape = (sign: string): string => `%${sign.charCodeAt(0).toString(16).padStart(2, "0")}`;
+  const location = path.replace(/[^\w/.~$&+,:;=@-]/g, escape) + (query === "" ? "" : `?${query}`);
+  return { ...redirect(location, method), status: 301, body: "" };
+}
+
+function methodNotAllowed(methods: readonly string[]): HttpReply {
+  const reply = errorReply(405, "Method Not Allowed");
+  return { ...reply, headers: [["Allow", methods.join(",")], ...reply.headers] };
+}
+
+function causeOf(error: EtcdError): string {
+  return error.code === "DeadlineExceeded" ? "etcdserver: request timed out" : error.message;
+}
+
+function keyErrorReply(thrown: unknown): HttpReply {
+  const error = thrown instanceof EtcdError ? new KeyError("internal", causeOf(thrown)) : thrown;
+  if (!(error instanceof KeyError)) throw thrown;
+  const { status, headers, body } = jsonReply(error.status, errorJson(error));
+  return { status, headers: [...headers, ["X-Etcd-Index", String(error.index)]], body };
+}
+
+function httpErrorReply(error: unknown): HttpReply {
+  const reply = (status: number, message: string): HttpReply =>
+    jsonReply(status, JSON.stringify({ message }));
+  if (error instanceof HttpError) return reply(error.status, error.message);
+  if (error instanceof KeyError) return reply(error.status, error.cause);
+  if (error instanceof EtcdError) return reply(500, causeOf(error));
+  throw error;
+}
