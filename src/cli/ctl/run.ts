@@ -4,15 +4,23 @@ import { ToolError } from "../common/exit.ts";
 import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
 import type { Io } from "./io.ts";
 
+/** The error line of a command that exists only in v2 mode. */
+const V2_ONLY =
+  /^Error: unknown command "(ls|set|mk|rm|update|(set|mk|rm|update)dir|exec-watch|cluster-health)"/;
+const V2_HINT = "This is a v2 command. Set ETCDCTL_API=2, and start the server with --enable-v2.\n";
+
 /**
  * Runs skeinctl once. `argv` and all texts of `io` are byte strings. @returns the exit code; only
  * bugs are thrown.
  */
 export async function runCtl(argv: readonly string[], io: Io, version: string): Promise<number> {
   try {
+    if (io.env["ETCDCTL_API"] === "2") {
+      return await (await import("./v2/run.ts")).runV2(argv, io, version);
+    }
     return await execute(rootCommand(version), argv, {
       out: (text) => io.out(text),
-      usageError: (line, help) => io.err(line + help),
+      usageError: (line, help) => io.err(line + (V2_ONLY.test(line) ? V2_HINT : help)),
       invocation: (args, flags) => {
         refuseFlagsTakenByNpm("skeinctl", flags, io.env);
         return { args, flags, io };
