@@ -122,6 +122,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "Kubernetes, Patroni, tooz, Vault and CoreDNS through a leader kill; --only, --etcd",
     inCi: false,
   },
+  v2: {
+    module: "test/compat/v2/suite.ts",
+    what: "the v2 API beside etcd 3.4: random programs, etcdctl, python-etcd, flannel's requests",
+    inCi: false,
+  },
   sim: {
     module: "test/sim/raft/suite.ts",
     what: "a Raft group in one process, with all kinds of faults; --from N --to M: these seeds",
