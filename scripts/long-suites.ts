@@ -43,6 +43,21 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "clusters of whole members in virtual time, with all kinds of faults; --from N --to M",
     inCi: true,
   },
+  "repair-sim": {
+    module: "test/sim/repair/suite.ts",
+    what: "clusters in virtual time repair flipped bits, lost files and wrong values; --from --to",
+    inCi: false,
+  },
+  "mutation-repair": {
+    module: "test/sim/repair/mutation.ts",
+    what: "mutants of self-repair: which seed of repair-sim finds each; --only PATTERN",
+    inCi: false,
+  },
+  repair: {
+    module: "test/integration/repair/suite.ts",
+    what: "processes under load repair damaged members; --megabytes N times the repair of N MiB",
+    inCi: false,
+  },
   campaign: {
     module: "test/integration/campaign/suite.ts",
     what: "clusters under load: leaders killed, members restarted and replaced; --members N",

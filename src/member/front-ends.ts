@@ -40,6 +40,7 @@ export class FrontEnds {
   readonly #platform: ProcessPlatform;
   readonly #grpc: GrpcServer;
   readonly #http: Http1Server;
+  #refusesGrpc = false;
   readonly #mounts: HttpMount[];
   #gateway: gatewayModule.Gateway | undefined;
   #profiler: Profiler | undefined;
@@ -69,7 +70,7 @@ export class FrontEnds {
     this.#grpc.counters.register(metrics);
     if (config.hasExtensiveMetrics) this.#grpc.counters.timeCalls(metrics);
     this.#http = new Http1Server(platform);
-    const http2: Takeover = (socket) => this.#grpc.accept(socket);
+    const http2: Takeover = (socket) => (this.#refusesGrpc ? null : this.#grpc.accept(socket));
     const http1: Takeover = (socket) => this.#http.accept(socket, handlers.client);
     this.clientPort = new ClientPort(isSplit ? { clock, http2 } : { clock, http2, http1 });
     this.httpPort = this.#httpOnlyPort(handlers.client);
@@ -103,6 +104,11 @@ export class FrontEnds {
     const { clock, scheduler, memory } = this.#platform;
     const { dispatcher, counters, limits } = this.#grpc.core;
     return new Gateway({ clock, scheduler, memory, dispatcher, counters, limits, overWebSocket });
+  }
+
+  /** While `isRefused`, closes new HTTP/2 connections to the client port. */
+  refuseGrpc(isRefused: boolean): void {
+    this.#refusesGrpc = isRefused;
   }
 
   /** Bytes that gRPC calls in flight hold. */

@@ -14,6 +14,9 @@ import type { MemberConfig } from "../replica/config.ts";
 import { checkBeforeServing } from "../replica/corruption/initial-check.ts";
 import { faultFields } from "../replica/disk-fault.ts";
 import { guardedPlatform } from "../replica/guarded-platform.ts";
+import { joinedBefore, pendingDamage, reasonOf } from "../replica/repair/damage.ts";
+import { Repairs } from "../replica/repair/repair.ts";
+import { restartConfig, Restarts } from "../replica/repair/restarts.ts";
 import type { ReplicaTuning } from "../replica/replica.ts";
 import {
   learnersError,
@@ -88,25 +91,32 @@ export async function startMember(
   { signal, ...tuning }: StartTuning = {},
 ): Promise<Member> {
   signal?.throwIfAborted();
-  const running = new RunningMember(config, platform, tuning);
-  const abort = (): void => running.abort(signal!.reason);
+  let lastStatus: MemberStatus;
+  const runs: Restarts<RunningMember> = new Restarts(platform, (own, isRestart) => {
+    if (!isRestart) return new RunningMember(config, own, tuning);
+    if (runs.hasServed) lastStatus = runs.run.status();
+    return new RunningMember(restartConfig(config, runs.run.clientUrls), own, tuning);
+  });
+  const abort = (): void => runs.abort(signal!.reason);
   signal?.addEventListener("abort", abort);
-  try {
-    await running.start();
-    signal?.throwIfAborted();
-  } catch (error) {
-    await running.close();
-    throw error;
-  } finally {
-    signal?.removeEventListener("abort", abort);
-  }
-  return running;
+  await runs.start().finally(() => signal?.removeEventListener("abort", abort));
+  const { clientUrls, repaired } = runs.run;
+  return {
+    ...{ clientUrls, repaired, closed: runs.closed, close: () => runs.close() },
+    status: () => (runs.hasServed ? runs.run.status() : lastStatus),
+    callBytes: () => runs.run.callBytes(),
+    connect: (...args) => runs.run.connect(...args),
+    get memory() {
+      return runs.run.memory;
+    },
+  };
 }
 
 /** Owns everything that exists once per process. */
 class RunningMember implements Member {
   readonly closed: Promise<Error | null>;
   clientUrls: readonly string[] = [];
+  wantsRestart = false;
   readonly #config: MemberConfig;
   readonly #platform: ProcessPlatform;
   readonly #tls: MemberTls;
@@ -117,6 +127,7 @@ class RunningMember implements Member {
   readonly #clientListeners: Listeners;
   readonly #peerListeners: Listeners;
   readonly #waits: StartWaits;
+  readonly #repairs: Repairs;
   #closeInterceptors: (() => Promise<void>) | null = null;
   #closing: Promise<void> | null = null;
   #resolveClosed: (reason: Error | null) => void = () => {};
@@ -134,6 +145,7 @@ class RunningMember implements Member {
     this.#platform = platform;
     this.#dispatcher = dispatcher;
     this.#peerPort = new PeerPort(platform);
+    this.#repairs = new Repairs(platform, this.#peerPort);
     this.#host = new ReplicaHost({
       ...tuning,
       platform,
@@ -169,6 +181,7 @@ class RunningMember implements Member {
     // answer during the steps below, which can take any time.
     await this.#bind();
     prepareDirectories(this.#platform.disk, this.#config);
+    await this.#repair(this.#config, pendingDamage(this.#platform.disk, this.#config));
     // A new WAL begins with the member id and the cluster id, so these must be known before it.
     await this.#openReplica(await this.#findCluster());
     // A member with bad data must not vote. A forced start has no peers to compare with.
@@ -177,6 +190,7 @@ class RunningMember implements Member {
     // Calls wait until the member has applied an entry of its own, and so has caught up.
     await this.#publish();
     this.#host.serve();
+    this.#frontEnds.refuseGrpc(false);
     this.#platform.logger.log("info", "ready to serve client requests", {
       "member-id": this.#host.replica.start.memberId.toString(16),
       "listen-client-urls": this.clientUrls,
@@ -212,6 +226,7 @@ class RunningMember implements Member {
   /** Ends a start that is waiting: `start` rejects with `reason`. Only the first call counts. */
   abort(reason: unknown): void {
     this.#waits.abort(reason);
+    this.#repairs.stop();
   }
 
   get repaired(): boolean {
@@ -266,15 +281,23 @@ class RunningMember implements Member {
    * For a member without a WAL: discovers the initial cluster through DNS if so configured, and
    * fetches the member's id from an existing cluster. Resolves with the completed configuration.
    */
-  #findCluster(): Promise<MemberConfig> {
-    return this.#waits.request(async (platform) => {
-      const config = await firstCluster(platform, this.#config);
-      const error = await new Promise<StartError | null>((resolve) => {
-        joinCluster(platform, config, resolve);
-      });
-      if (error !== null) throw error;
-      return config;
+  async #findCluster(): Promise<MemberConfig> {
+    const config = await this.#waits.request((platform) => firstCluster(platform, this.#config));
+    const refusal = await this.#waits.request((platform) => {
+      return new Promise<StartError | null>((resolve) => joinCluster(platform, config, resolve));
     });
+    await this.#repair(config, refusal ?? joinedBefore(this.#platform.disk, config));
+    return config;
+  }
+
+  /** Resolves at once without a `cause`. Rejects unless a repair has cured it. */
+  async #repair(config: MemberConfig, cause: Error | null): Promise<void> {
+    if (cause === null) return;
+    // Until this member serves again, gRPC clients should send their calls to the others.
+    this.#frontEnds.refuseGrpc(true);
+    const error = await new Promise((resolve) => this.#repairs.repair(config, cause, resolve));
+    await this.#waits.check();
+    if (error !== null) throw error;
   }
 
   async #openReplica(config: MemberConfig): Promise<void> {
@@ -285,7 +308,10 @@ class RunningMember implements Member {
         await this.#waits.request((platform) => fetchCluster(platform, config)),
       );
     }
-    if (error !== null) throw error;
+    if (error !== null) {
+      await this.#repair(config, error);
+      return this.#openReplica(config);
+    }
     // Opening cannot be interrupted, so an abort takes effect only now.
     await this.#waits.check();
   }
@@ -304,7 +330,9 @@ class RunningMember implements Member {
     });
     await this.#waits.until(() => outcomes.length > 0);
     const [error = null] = outcomes;
-    if (error !== null) throw error;
+    if (error === null) return;
+    this.wantsRestart = this.#host.fail(this.#config, error);
+    throw error;
   }
 
   /** Publishes the member's attributes. Starts over if a Raft snapshot replaces the replica. */
@@ -339,10 +367,12 @@ class RunningMember implements Member {
     if (this.#fatal !== null) return;
     this.#fatal = error;
     this.abort(error);
-    this.#host.fail();
+    this.wantsRestart = this.#host.fail(this.#config, error);
     const { logger } = this.#platform;
     if (error instanceof RemovedError) {
       logger.log("warn", "data-dir used by this member must be removed", { error: error.message });
+    } else if (this.wantsRestart) {
+      logger.log("error", "member stops serving to repair itself", { error: reasonOf(error) });
     } else {
       const fields = { error: error.message, ...faultFields(error) };
       logger.log("error", "member stops after a fatal fault", fields);

@@ -17,6 +17,7 @@ import {
   type ReplicaEvents,
   type ReplicaTuning,
 } from "../replica/replica.ts";
+import { markForRepair } from "../replica/repair/damage.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/emulated-version.ts";
 import { newTokenProvider } from "../replica/token-provider.ts";
@@ -133,10 +134,15 @@ export class ReplicaHost {
     if (this.isOpen) this.replica.service.endStreams();
   }
 
-  /** Call after a fatal fault: nothing more is committed, sent or applied. */
-  fail(): void {
+  /**
+   * Call after a fatal fault: nothing more is committed, sent or applied. Returns true if a restart
+   * will repair the member.
+   */
+  fail(config: MemberConfig, error: Error): boolean {
     this.#isStopping = true;
-    this.#replica?.failed();
+    if (this.#replica === null) return false;
+    this.#replica.failed();
+    return markForRepair(this.#options.platform.disk, config, this.#replica, error);
   }
 
   /** Closes the replica in any phase. `done` gets the error of the last WAL write, if any. */
@@ -206,6 +212,7 @@ export class ReplicaHost {
       changes: service.cluster.changes,
       hashes: service.hashes,
       reads: service.reads,
+      repairHelper: replica.selfCheck,
       versions: () => this.versions(),
       isRemoved: (id) => membership.isRemoved(id),
       verifySnapshot: (snapshot, done) => replica.verifySnapshot(snapshot, done),

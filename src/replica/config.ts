@@ -128,6 +128,10 @@ export interface MemberConfig {
   /** 0 is off. */
   readonly corruptCheckTimeMs: number;
   readonly compactHashCheckTimeMs: number;
+  /** `auto` leaves differing hashes to the alarm beside etcd's checks or members; `on` does not. */
+  readonly selfRepair: "auto" | "on" | "off";
+  /** The pause between two rounds of comparing hashes and verifying files. */
+  readonly selfRepairIntervalMs: number;
   /** Acknowledges writes that a power loss can take back. For tests only. */
   readonly unsafeNoFsync: boolean;
 
@@ -277,6 +281,8 @@ const DEFAULT_BEHAVIOUR = {
   compactionSleepIntervalMs: 10,
   corruptCheckTimeMs: 0,
   compactHashCheckTimeMs: 60_000,
+  selfRepair: "auto",
+  selfRepairIntervalMs: 300_000,
   unsafeNoFsync: false,
   maxTxnOps: 128,
   maxRequestBytes: 1_572_864,

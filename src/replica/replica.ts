@@ -44,6 +44,7 @@ import { pollMembers } from "../service/settings/member-reports.ts";
 import { restoreDowngrade } from "./storage/version-mark.ts";
 import { lastSettingsIndex } from "../state/apply/settings-entries.ts";
 import { readSettings } from "../storage/schema/settings.ts";
+import { SelfCheck } from "./repair/self-check.ts";
 import { membershipLog } from "./membership-log.ts";
 
 /** What a replica reports to its process. */
@@ -125,6 +126,8 @@ export class Replica {
   readonly service: Service;
   readonly group: Group;
   readonly lateHeartbeats: LateHeartbeats;
+  /** Null if self-repair is off. */
+  readonly selfCheck: SelfCheck | null;
   readonly #platform: ProcessPlatform;
   readonly #config: MemberConfig;
   readonly #events: ReplicaEvents;
@@ -162,6 +165,8 @@ export class Replica {
     this.#peers = this.#newPeers(transport);
     this.service = this.#newService(options);
     this.group = this.#newGroup();
+    const parts = { ...options, replica: this, onFatal: this.#stopFor };
+    this.selfCheck = config.selfRepair === "off" ? null : new SelfCheck(parts);
   }
 
   /**
@@ -176,6 +181,7 @@ export class Replica {
     this.#peers.start();
     this.group.start();
     this.storage.resume();
+    this.selfCheck?.start();
   }
 
   /** Call after each WAL sync. */
@@ -225,6 +231,7 @@ export class Replica {
   /** To be called after a fatal fault: nothing more is committed, sent or applied. */
   failed(): void {
     this.storage.seal();
+    this.selfCheck?.stop();
     this.#peers.stop();
     this.group.stop();
   }
@@ -239,6 +246,7 @@ export class Replica {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.storage.stopCleaning();
+    this.selfCheck?.stop();
     // After a fatal fault the group is stopped, so leadership cannot be transferred.
     if (this.storage.committer.isSealed) this.#stop();
     else this.service.cluster.leader.handOver(() => this.#stop());
@@ -283,6 +291,7 @@ export class Replica {
       group: () => this.group,
       isReached: (id) => this.#peers.transport.activeSinceMs(id) !== null,
       onBegin: () => {
+        this.selfCheck?.stop();
         this.group.stop();
         this.#peers.stop();
         this.storage.toBeReplaced();
@@ -304,6 +313,7 @@ export class Replica {
       group: () => this.group,
       service: () => this.service,
       openSnapshot: () => this.#transfer.openSnapshot(),
+      onMismatch: () => this.selfCheck?.differed(),
       onPeerService: (isOn) => this.#events.onPeerService(isOn),
       onFatal: this.#stopFor,
     });

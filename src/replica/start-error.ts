@@ -10,6 +10,26 @@ export class StartError extends Error {
   }
 }
 
+/** The log stands for the term and the vote too, because the WAL holds all three. */
+export type DamagedPart = "database" | "log";
+
+/** A part of this member's data is lost or wrong. Self-repair may be able to replace it. */
+export class DamageError extends StartError {
+  readonly part: DamagedPart;
+
+  constructor(part: DamagedPart, message: string, remedy: string) {
+    super(message, remedy);
+    this.part = part;
+  }
+}
+
+/** A running member has found a damaged WAL segment. A start shows whether it is needed. */
+export class RecheckError extends StartError {
+  constructor(message: string) {
+    super(message, "Check the disk, and start the member again.");
+  }
+}
+
 /** A member must bootstrap, but its initial cluster has not been discovered yet. */
 export class UnknownClusterError extends StartError {
   constructor() {

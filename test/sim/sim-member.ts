@@ -27,6 +27,8 @@ import { VirtualResolver } from "../../src/sim/world/resolver.ts";
 import { ReplicaHost } from "../../src/member/replica-host.ts";
 import { PeerPort } from "../../src/edge/peer/peer-port.ts";
 import { Transport } from "../../src/consensus/transport/transport.ts";
+import { guardedPlatform } from "../../src/replica/guarded-platform.ts";
+import { BoltError } from "../../src/storage/bolt/pages/error.ts";
 import { virtualPasswords } from "../../src/sim/world/passwords.ts";
 
 /** The outcome of a call. */
@@ -132,6 +134,8 @@ export interface SimMemberOptions {
   readonly disk: Disk;
   readonly seed: number;
   readonly onFatal?: (error: Error) => void;
+  /** As in a real member, a damaged page goes to `onFatal`. By default it fails the test. */
+  readonly isGuarded?: boolean;
   /** A scheduler and a budget shared with other replicas. Default: its own. */
   readonly resources?: Resources;
   /** Called when a Raft snapshot is durable, before the replica is reopened. */
@@ -208,6 +212,7 @@ export class SimMember {
   readonly dispatcher: Dispatcher;
   readonly #clock: ProcessClock;
   readonly #sink: SimSink;
+  readonly #onDamage: (error: Error) => void;
   readonly #metrics = new MetricsRegistry();
 
   /** Opens and starts the member. @throws Error when its log cannot be opened. */
@@ -234,11 +239,14 @@ export class SimMember {
       ...(autoCompaction === undefined ? {} : { autoCompaction }),
     });
     prepareDirectories(options.disk, config);
-    const shared = { ...withResources(platform, config.memoryLimitBytes), ...options.resources };
+    const { onFatal = rethrow } = options;
+    this.#onDamage = options.isGuarded === true ? onFatal : rethrow;
+    const guarded = options.isGuarded === true ? guardedPlatform(platform, onFatal) : platform;
+    const shared = { ...withResources(guarded, config.memoryLimitBytes), ...options.resources };
     const dispatcher = new Dispatcher(shared);
     this.dispatcher = dispatcher;
     const peerPort = new PeerPort(shared);
-    const { beforeRun = (_replica, _surroundings, run) => run(), onFatal = rethrow } = options;
+    const { beforeRun = (_replica, _surroundings, run) => run() } = options;
     this.host = new ReplicaHost({
       ...options,
       platform: shared,
@@ -300,7 +308,12 @@ export class SimMember {
     // With a byte before and after the request, as in the buffer of a socket.
     const buffer = new Uint8Array(request.length + 2).fill(0xee);
     buffer.set(request, 1);
-    this.dispatcher.request(callId, buffer, 1, request.length + 1);
+    try {
+      this.dispatcher.request(callId, buffer, 1, request.length + 1);
+    } catch (error) {
+      if (!(error instanceof BoltError)) throw error;
+      this.#onDamage(error);
+    }
     buffer.fill(0xdd);
     return callId;
   }

@@ -37,6 +37,7 @@ const KEY_SEPARATOR = "\u{ffff}";
  * are unique; registering one twice throws. A labelled series exists from its first `with` on.
  */
 export class MetricsRegistry {
+  #parent: MetricsRegistry | null = null;
   #families = new Map<string, Registration>();
 
   /**
@@ -46,6 +47,7 @@ export class MetricsRegistry {
   scope(): MetricsRegistry {
     const scope = new MetricsRegistry();
     scope.#families = this.#families;
+    scope.#parent = this;
     return scope;
   }
 
@@ -55,6 +57,17 @@ export class MetricsRegistry {
       if (family.owner !== this) continue;
       family.owner = null;
       if (family.series instanceof Collected) family.series.freeze();
+    }
+  }
+
+  /** Like `release`, also for nested scopes, when their owners have failed: callbacks may throw. */
+  abandon(): void {
+    for (const family of this.#families.values()) {
+      let scope = family.owner;
+      while (scope !== null && scope !== this) scope = scope.#parent;
+      if (scope === null) continue;
+      family.owner = null;
+      if (family.series instanceof Collected) family.series.abandon();
     }
   }
 
@@ -154,6 +167,14 @@ class Collected implements Cell {
   freeze(): void {
     this.#frozen = this.#values();
     this.#collect = null;
+  }
+
+  abandon(): void {
+    try {
+      this.freeze();
+    } catch {
+      this.#collect = null;
+    }
   }
 
   write(name: string, _labels: string, lines: string[]): void {

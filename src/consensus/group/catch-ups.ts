@@ -83,6 +83,13 @@ export class CatchUps {
     this.#checkedMs = Number.NEGATIVE_INFINITY;
   }
 
+  /** Like `began`, for a snapshot that the Raft core did not ask for. It must not send another. */
+  requested({ tracker }: Raft, id: bigint, index: number): void {
+    const progress = tracker.progress(id);
+    if (progress !== undefined && progress.match < index) progress.becomeSnapshot(index);
+    this.began(id, index);
+  }
+
   /** Records that the snapshot for follower `id` was delivered or lost. */
   ended(id: bigint, isDelivered: boolean): void {
     const state = this.#snapshots.get(id);

@@ -271,6 +271,11 @@ export class Group {
     this.#schedule();
   }
 
+  /** Call when a snapshot of the applied state is sent to member `id` at its own request. */
+  sendsSnapshot(id: bigint): void {
+    if (this.isLeader) this.#catchUps.requested(this.#node.core, id, this.appliedIndex);
+  }
+
   /** Lets at least `ticks` of the election timeout count as passed, unless a leader is known. */
   advanceElection(ticks: number): void {
     const { core } = this.#node;

@@ -4,7 +4,16 @@ import type { HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import { wholeBody } from "../../wire/http1/whole-body.ts";
 import { plainError, wrongMethod } from "../../consensus/transport/raft-routes.ts";
-import { encodeHashAnswer, readPeerHashRequest } from "../../service/maintenance/hash-messages.ts";
+import {
+  COMPARE_FIELD,
+  compareText,
+  encodeHashAnswer,
+  readPeerHashRequest,
+  type RepairHelper,
+  WITNESS_FIELD,
+  witnessText,
+} from "../../service/maintenance/hash-messages.ts";
+import type { PendingReads } from "../../service/reads.ts";
 
 /** A request holds one number. */
 const REQUEST_BYTES_MAX = 4096;
@@ -18,12 +27,20 @@ const REFUSALS = {
   compacted: "mvcc: required revision has been compacted",
   future: "mvcc: required revision is a future revision",
 } as const;
+const BUSY = "too many hashes are being computed";
+
+/** What a hash request of self-repair needs. */
+export interface Comparing {
+  readonly helper: RepairHelper;
+  readonly reads: Pick<PendingReads, "add">;
+}
 
 /** Serves `/members/hashkv`, which members use for corruption checks. */
 export function serveHash(
   exchange: Exchange,
   clusterId: bigint,
   hashes: KvHashes,
+  comparing: Comparing | null = null,
 ): ReturnType<Serve> {
   const { line, fields } = exchange.head;
   const cluster = clusterId.toString(16);
@@ -36,7 +53,9 @@ export function serveHash(
     } else if (revision === null) {
       exchange.reply(...plainError(400, "error unmarshalling request"));
     } else if (hashes.inFlight >= IN_FLIGHT_MAX) {
-      exchange.reply(...plainError(503, "too many hashes are being computed"));
+      exchange.reply(...plainError(503, BUSY));
+    } else if (comparing !== null && fields.has(COMPARE_FIELD)) {
+      serveComparison(exchange, revision, hashes, comparing);
     } else {
       hashes.at(revision, (result) => {
         if (typeof result === "string") exchange.reply(...plainError(400, REFUSALS[result]));
@@ -44,6 +63,33 @@ export function serveHash(
       });
     }
   });
+}
+
+/** Answers after a read index, so that only a member that is in touch with a leader counts. */
+function serveComparison(
+  { head, reply }: Exchange,
+  revision: number,
+  hashes: KvHashes,
+  { helper, reads }: Comparing,
+): void {
+  const theirs = head.fields.get(COMPARE_FIELD)!;
+  const answer: Parameters<KvHashes["fresh"]>[1] = (own) => {
+    if (typeof own === "string") return reply(...plainError(400, REFUSALS[own]));
+    const witness = helper.witness();
+    const fields = answerFields(witness.clusterId.toString(16));
+    const body = encodeHashAnswer(hashes.revision, own);
+    reply(200, [...fields, [WITNESS_FIELD, witnessText(witness)]], body);
+    if (revision <= 0 || !theirs.startsWith(`${own.compactRevision}/`)) return;
+    if (theirs === compareText(own)) helper.agreed(revision);
+    else helper.differed();
+  };
+  reads.add(
+    () => {
+      if (hashes.inFlight >= IN_FLIGHT_MAX) reply(...plainError(503, BUSY));
+      else hashes.fresh(revision, answer);
+    },
+    () => reply(...plainError(503, "this member has no leader")),
+  );
 }
 
 function answerFields(cluster: string): readonly HeadField[] {

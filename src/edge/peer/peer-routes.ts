@@ -7,10 +7,15 @@ import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import type { MemberChanges } from "../../service/cluster/member-changes.ts";
 import type { KvHashes } from "../../service/maintenance/kv-hashes.ts";
 import type { PendingReads } from "../../service/reads.ts";
-import { HASH_PATH } from "../../service/maintenance/hash-messages.ts";
+import {
+  HASH_PATH,
+  type RepairHelper,
+  SNAPSHOT_REQUEST_PATH,
+} from "../../service/maintenance/hash-messages.ts";
 import { serveHash } from "./hash-route.ts";
 import { serveLeases } from "./lease-routes.ts";
 import { PROMOTE_PATH, servePromote } from "./promote-route.ts";
+import { serveSnapshotRequest } from "./snapshot-route.ts";
 import {
   plainError,
   RaftRoutes,
@@ -32,6 +37,8 @@ export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly hashes: KvHashes;
   readonly reads: Pick<PendingReads, "add">;
   readonly versions: () => Versions;
+  /** Null if self-repair is off. */
+  readonly repairHelper: RepairHelper | null;
 }
 
 type Route = (exchange: Exchange) => void;
@@ -66,8 +73,11 @@ export class PeerRoutes {
     if (path === "/leases" || path === "/leases/internal") {
       return serveLeases(exchange, this.#options.leases);
     }
-    if (path === HASH_PATH) {
-      return serveHash(exchange, this.#options.clusterId, this.#options.hashes);
+    const { clusterId, hashes, reads, repairHelper: helper } = this.#options;
+    if (path === HASH_PATH)
+      return serveHash(exchange, clusterId, hashes, helper && { helper, reads });
+    if (path === SNAPSHOT_REQUEST_PATH && helper !== null) {
+      return { onBody: () => {}, onEnd: () => serveSnapshotRequest(exchange, helper, reads) };
     }
     if (path.startsWith(PROMOTE_PATH)) {
       const { changes } = this.#options;

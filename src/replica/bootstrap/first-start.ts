@@ -1,7 +1,8 @@
-import { memberId } from "../../state/membership/identity.ts";
+import type { PeerResponse } from "../../consensus/transport/http-client.ts";
+import { clusterId, memberId } from "../../state/membership/identity.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { MemberConfig } from "../config.ts";
-import { StartError } from "../start-error.ts";
+import { DamageError, type StartError } from "../start-error.ts";
 import { tryUrls } from "./try-urls.ts";
 import { readMemberList } from "./member-list.ts";
 
@@ -31,18 +32,29 @@ export function checkFirstStart(
     path: "/members",
     timeoutMs: RESPONSE_TIMEOUT_MS,
   } as const;
-  const read = ({ body }: { body: Uint8Array }): ReturnType<typeof readMemberList> =>
-    readMemberList(new TextDecoder().decode(body));
-  tryUrls(platform, request, read, (members) => {
-    const id = memberId(platform.crypto, own.peerUrls, initialClusterToken);
-    const known = members?.find((member) => member.id === id);
+  const idOf = (peerUrls: readonly string[]): bigint =>
+    memberId(platform.crypto, peerUrls, initialClusterToken);
+  const ids = initialCluster.map(({ peerUrls }) => idOf(peerUrls));
+  const read = ({ fields, body }: PeerResponse) => {
+    const members = readMemberList(new TextDecoder().decode(body));
+    const isOurs = fields.get("x-etcd-cluster-id") === clusterId(platform.crypto, ids).toString(16);
+    return members && { members, isOurs };
+  };
+  tryUrls(platform, request, read, (reported) => {
+    // A member that has rejoined since the bootstrap has another id, at the same URLs.
+    const known = reported?.members.find(
+      ({ id, peerUrls }) =>
+        id === idOf(own.peerUrls) || (reported.isOurs && peerUrls.join() === own.peerUrls.join()),
+    );
     // A member that has run before has published its client URLs.
-    done(known === undefined || known.clientUrls.length === 0 ? null : alreadyBootstrapped(id));
+    const hasRun = known !== undefined && known.clientUrls.length > 0;
+    done(hasRun ? alreadyBootstrapped(known.id) : null);
   });
 }
 
 function alreadyBootstrapped(id: bigint): StartError {
-  return new StartError(
+  return new DamageError(
+    "log",
     `member ${id.toString(16)} has already been bootstrapped`,
     "Give it the data directory that it had. If that is lost, remove the member from the " +
       "cluster, add it again, and start it with --initial-cluster-state existing.",

@@ -2,17 +2,17 @@ import type { Platform } from "../../platform/platform.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import type { MemberConfig } from "../config.ts";
 import type { Replica } from "../replica.ts";
-import { StartError } from "../start-error.ts";
+import { DamageError, StartError } from "../start-error.ts";
 import { requestHashes } from "./peer-hashes.ts";
 import { differs } from "./verdicts.ts";
 
 /**
  * Compares this member's key hash with its peers' (etcd's gate InitialCorruptCheck). `done` gets an
- * error only if a reachable peer has a different hash.
+ * error only if a reachable peer has a different hash; with `--self-repair`, if most members do.
  */
 export function checkBeforeServing(
   platform: Platform,
-  { electionTimeoutMs }: MemberConfig,
+  { electionTimeoutMs, selfRepair }: MemberConfig,
   { start, membership, service }: Replica,
   done: (error: StartError | null) => void,
 ): void {
@@ -36,13 +36,14 @@ export function checkBeforeServing(
         return;
       }
       const ids = differing.map(({ id }) => id.toString(16)).join(", ");
-      done(
-        new StartError(
-          `${memberId.toString(16)} found data inconsistency with peers`,
-          `Its keys differ from those of ${ids}: find the bad one (skeinctl endpoint hashkv), ` +
-            "remove that member, and add it again with an empty directory.",
-        ),
-      );
+      const message = `${memberId.toString(16)} found data inconsistency with peers`;
+      const remedy =
+        `Its keys differ from those of ${ids}: find the bad one (skeinctl endpoint hashkv), ` +
+        "remove that member, and add it again with an empty directory.";
+      if (selfRepair !== "on") done(new StartError(message, remedy));
+      // Self-repair needs a majority against this member. Another member that differs finds out.
+      else if (differing.length * 2 <= membership.list().length) done(null);
+      else done(new DamageError("database", message, remedy));
     });
   });
 }

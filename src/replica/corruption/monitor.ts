@@ -9,12 +9,15 @@ import type { Service } from "../../service/service.ts";
 import type { MemberConfig } from "../config.ts";
 import { type Requester, requestHashes } from "./peer-hashes.ts";
 import { judgeCompaction, suspectOf, WHOLE_CLUSTER } from "./verdicts.ts";
+import type { Logger } from "../../platform/logger.ts";
 import type { Clock } from "../../platform/clock.ts";
 
 export interface CorruptionMonitorOptions extends Requester {
   readonly config: MemberConfig;
   readonly isLeader: () => boolean;
   readonly service: () => Service;
+  /** Called instead of raising the alarm if `--self-repair` is given. */
+  readonly onMismatch: () => void;
 }
 
 /**
@@ -97,17 +100,23 @@ export class CorruptionMonitor {
   }
 
   #raise(id: bigint, reason: string): void {
-    const { platform, service } = this.#options;
-    const member = id === WHOLE_CLUSTER ? "unknown" : id.toString(16);
-    platform.logger.log("error", "members differ; raising alarm CORRUPT", { member, reason });
-    const alarm = encodeAlarmRequestToBytes({
-      action: AlarmRequestAlarmAction.ACTIVATE,
-      memberID: id,
-      alarm: AlarmType.corrupt,
-    });
-    // If the alarm is not raised now, the next check does it.
-    service().proposer.proposeInternal(RequestField.alarm, alarm, () => {});
+    const { platform, config, service, onMismatch } = this.#options;
+    if (config.selfRepair === "on") onMismatch();
+    else raiseCorrupt(platform.logger, service(), id, reason);
   }
+}
+
+/** Proposes the CORRUPT alarm for member `id`, or for WHOLE_CLUSTER. */
+export function raiseCorrupt(logger: Logger, service: Service, id: bigint, reason: string): void {
+  const member = id === WHOLE_CLUSTER ? "unknown" : id.toString(16);
+  logger.log("error", "members differ; raising alarm CORRUPT", { member, reason });
+  const alarm = encodeAlarmRequestToBytes({
+    action: AlarmRequestAlarmAction.ACTIVATE,
+    memberID: id,
+    alarm: AlarmType.corrupt,
+  });
+  // If the alarm is not raised now, the next check does it.
+  service.proposer.proposeInternal(RequestField.alarm, alarm, () => {});
 }
 
 /** A periodic task whose runs never overlap. */

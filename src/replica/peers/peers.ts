@@ -14,7 +14,7 @@ import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
 import type { Service } from "../../service/service.ts";
 import type { MemberConfig } from "../config.ts";
 import { CorruptionMonitor } from "../corruption/monitor.ts";
-import { RemovedError, StartError } from "../start-error.ts";
+import { DamageError, RemovedError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 import { newControl } from "./control.ts";
 import { RemoteLeases } from "../../service/lease/remote-leases.ts";
@@ -42,6 +42,8 @@ export interface PeersOptions {
   readonly openSnapshot: () => OutgoingSnapshot | null;
   /** See `ReplicaEvents.onPeerService`. */
   readonly onPeerService: (isOn: boolean) => void;
+  /** One of etcd's corruption checks has found a difference, and self-repair takes over. */
+  readonly onMismatch: () => void;
   /** This member cannot be part of the cluster any more. */
   readonly onFatal: (error: Error) => void;
 }
@@ -89,6 +91,7 @@ export class Peers {
     });
     this.#corruption = new CorruptionMonitor({
       ...{ platform, config, memberId, clusterId, membership, timeoutMs, isLeader, service },
+      onMismatch: options.onMismatch,
     });
     this.#versions = new VersionMonitor({
       platform,
@@ -142,7 +145,7 @@ export class Peers {
     if (type === MessageType.heartbeat && term >= group.term && commit > group.lastIndex) {
       const text = `this member has acknowledged entry ${commit}, and its log ends before`;
       const remedy = "Its data were lost or replaced: remove it from the cluster, and add it anew.";
-      this.#options.onFatal(new StartError(text, remedy));
+      this.#options.onFatal(new DamageError("log", text, remedy));
     } else group.receive(message);
   }
 

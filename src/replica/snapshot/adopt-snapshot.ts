@@ -2,6 +2,7 @@ import type { Disk } from "../../platform/disk.ts";
 import { checksumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts";
 import { parseSnapDatabaseName } from "../../storage/snap/names.ts";
 import { lastDurableSnapshot } from "../../storage/wal/wal.ts";
+import { Marks } from "../repair/marks.ts";
 
 /** The directories of a member. */
 export interface MemberDirectories {
@@ -32,7 +33,7 @@ export function adoptReceivedSnapshot(directories: MemberDirectories): void {
 }
 
 function adoptOne(
-  { disk, walDir }: MemberDirectories,
+  { disk, dataDir, walDir }: MemberDirectories,
   dir: string,
   received: readonly string[],
 ): void {
@@ -41,6 +42,7 @@ function adoptOne(
   // The newest file may be another snapshot that arrived during the install.
   const adopted = received.find((name) => parseSnapDatabaseName(name) === index);
   if (adopted !== undefined) {
+    new Marks(disk, dataDir).set("copied");
     // The checksums belong to the old database.
     const checksums = checksumsPathOf(`${dir}/db`);
     if (disk.existsSync(checksums)) disk.unlinkSync(checksums);

@@ -6,7 +6,7 @@ import type { SchemaState } from "../../storage/schema/open-schema.ts";
 import { SnapDirectory } from "../../storage/snap/snap-directory.ts";
 import type { SnapFile } from "../../storage/snap/snap-file.ts";
 import type { MemberConfig } from "../config.ts";
-import { StartError } from "../start-error.ts";
+import { DamageError, StartError } from "../start-error.ts";
 import { type StartState, termAt } from "./open-log.ts";
 import { membershipTree } from "./snapshotter.ts";
 
@@ -62,12 +62,12 @@ export function refuseDatabaseAhead(
   if (index <= start.lastIndex && !isReplaced) return;
   const end = isReplaced ? "has an entry of an earlier leader there" : `ends at ${start.lastIndex}`;
   const missing = "Acknowledged writes are missing in the log: put the segments back, or restore.";
+  const message = `${path} has entries up to ${index}, and the log in ${walDir} ${end}`;
+  if (wasOurs || !isOneOfSeveral(start, schema)) throw new DamageError("log", message, missing);
   throw new StartError(
-    `${path} has entries up to ${index}, and the log in ${walDir} ${end}`,
-    wasOurs || !isOneOfSeveral(start, schema)
-      ? missing
-      : "An etcd that crashes while it catches up may leave that: start it, let it catch up, " +
-          `and shut it down gracefully. Otherwise: ${missing}`,
+    message,
+    "An etcd that crashes while it catches up may leave that: start it, let it catch up, " +
+      `and shut it down gracefully. Otherwise: ${missing}`,
   );
 }
 

@@ -19,7 +19,7 @@ import {
 } from "../../storage/wal/wal.ts";
 import type { MemberConfig } from "../config.ts";
 import { forgetJoining, type Joining, readJoining } from "../bootstrap/joining.ts";
-import { StartError, UnknownClusterError } from "../start-error.ts";
+import { DamageError, StartError, UnknownClusterError } from "../start-error.ts";
 
 /** Term of the entries that begin a new cluster, one for each first member (as in etcd). */
 const BOOTSTRAP_TERM = 1;
@@ -95,7 +95,8 @@ function stateOf(platform: Platform, config: MemberConfig, opened: OpenedWal): S
   // An entry is always written before the commit index that covers it, so this is no torn tail:
   // entries are lost.
   if (hardState.commit > lastIndex) {
-    throw new StartError(
+    throw new DamageError(
+      "log",
       `the log in ${config.walDir} ends at entry ${lastIndex}; ` +
         `${hardState.commit} entries were committed`,
       "Acknowledged writes are missing: put the segments back, or restore from a backup.",

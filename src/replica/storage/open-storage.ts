@@ -30,7 +30,7 @@ import { adoptReceivedSnapshot } from "../snapshot/adopt-snapshot.ts";
 import { forcedAlone, forceRemovedBefore, refuseHalfForced } from "../bootstrap/forced-cluster.ts";
 import type { MemberConfig } from "../config.ts";
 import { forgetJoining } from "../bootstrap/joining.ts";
-import { RemovedError, StartError } from "../start-error.ts";
+import { DamageError, RemovedError, StartError } from "../start-error.ts";
 import { joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
 import { IndexFile } from "./index-file.ts";
 import { openingLog, type StartState, termAt } from "./open-log.ts";
@@ -176,7 +176,8 @@ function refuseHalfRestored(disk: Disk, dataDir: string): void {
 
 function refuseWithoutLog(path: string, walDir: string, consistentIndex: number): void {
   if (consistentIndex === 0) return;
-  throw new StartError(
+  throw new DamageError(
+    "log",
     `${path} has entries up to ${consistentIndex}, and ${walDir} has no log`,
     "Put the segments back (--wal-dir), or restore the member from a snapshot.",
   );
@@ -196,13 +197,15 @@ function newestSnapshot(
     snapshotEntries: snapshotCount,
     choose: (newest) => {
       if (newest === undefined) {
-        throw new StartError(
+        throw new DamageError(
+          "log",
           `the log in ${walDir} does not reach back to its beginning, and names no snapshot`,
           "Segments are missing: put them back, or restore the member from a snapshot.",
         );
       }
       if (consistentIndex >= newest.index) return newest;
-      throw new StartError(
+      throw new DamageError(
+        "database",
         `database file (${path} index ${consistentIndex}) does not match with snapshot ` +
           `(index ${newest.index}): ` +
           "failed to find database snapshot file (snap: snapshot file doesn't exist)",

@@ -3,6 +3,55 @@ import type { KvHash } from "./kv-hashes.ts";
 /** The peer HTTP path for hash requests. */
 export const HASH_PATH = "/members/hashkv";
 
+/** The peer HTTP path at which a damaged member requests a Raft snapshot. etcd answers 404. */
+export const SNAPSHOT_REQUEST_PATH = "/skein/snapshot";
+/** Marks a hash request of self-repair. Holds the requester's own `compareText`, or `-`. */
+export const COMPARE_FIELD = "x-skein-compare";
+/** The response field with a `Witness`. etcd never sends it. */
+export const WITNESS_FIELD = "x-skein-witness";
+
+/** What a member that takes part in self-repair says about itself, along with its hash. */
+export interface Witness {
+  readonly id: bigint;
+  readonly clusterId: bigint;
+  /** Its database came from another member, and no comparison has confirmed it since. */
+  readonly isCopy: boolean;
+  readonly isLeader: boolean;
+  readonly databaseBytes: number;
+}
+
+/** The part of self-repair that other members reach through the peer port. */
+export interface RepairHelper {
+  witness(): Witness;
+  /** A peer claims to have this member's hash at `revision`. */
+  agreed(revision: number): void;
+  /** A peer claims to have another hash. This member then makes its own comparison. */
+  differed(): void;
+  /** Sends a Raft snapshot to member `id`. False if there is none, or if it is connected. */
+  sendSnapshot(id: bigint): boolean;
+}
+
+/** A text that is equal for two members exactly if their hashes are comparable and the same. */
+export function compareText(of: Pick<HashAnswer, "hash" | "compactRevision">): string {
+  return `${of.compactRevision}/${of.hash}`;
+}
+
+/** The value of WITNESS_FIELD, such as `8e9e05c52164694d cdf818194e3a8c32 copy leader 20480`. */
+export function witnessText({ id, clusterId, isCopy, isLeader, databaseBytes }: Witness): string {
+  const roles = `${isCopy ? "copy" : "original"} ${isLeader ? "leader" : "follower"}`;
+  return `${id.toString(16)} ${clusterId.toString(16)} ${roles} ${databaseBytes}`;
+}
+
+/** Parses `witnessText`; null if the field is absent or malformed. */
+export function readWitness(text = ""): Witness | null {
+  const match = /^([0-9a-f]{1,16}) ([0-9a-f]{1,16}) (\w+) (\w+) (\d{1,13})/u.exec(text);
+  if (match === null) return null;
+  const [, id, clusterId, origin, role, bytes] = match;
+  const ids = { id: BigInt(`0x${id}`), clusterId: BigInt(`0x${clusterId}`) };
+  const roles = { isCopy: origin !== "original", isLeader: role === "leader" };
+  return { ...ids, ...roles, databaseBytes: Number(bytes) };
+}
+
 /** The hash of a member's keys, as it answers it. */
 export interface HashAnswer {
   /** The member's newest revision. */

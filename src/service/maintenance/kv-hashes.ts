@@ -51,11 +51,18 @@ export class KvHashes {
    * returned; otherwise a function that cancels it. After `stop` nothing is called.
    */
   at(revision: number, done: (result: KvHash | RevisionError) => void): (() => void) | null {
+    const known = this.#isStopped ? null : this.#options.store.compactedHash(revision);
+    if (known === null) return this.fresh(revision, done);
+    done(known);
+    return null;
+  }
+
+  /** Like `at`, but always reads the store: a member that has restarted remembers no hashes. */
+  fresh(revision: number, done: (result: KvHash | RevisionError) => void): (() => void) | null {
     if (this.#isStopped) return null;
     const { store, clock } = this.#options;
-    const known = store.compactedHash(revision) ?? this.#beforeAll(revision);
     const asked = revision === 0 ? store.currentRevision : revision;
-    const result = known ?? store.checkRevision(asked);
+    const result = this.#beforeAll(revision) ?? store.checkRevision(asked);
     if (result === null) return this.#compute(store.newHash(asked, clock.monotonicMs()), done);
     done(result);
     return null;

@@ -17,9 +17,12 @@ import type { HeldSegment } from "./writer.ts";
 
 /** The first segment, until it is complete. */
 const FIRST_TEMPORARY = "first.tmp";
+/** The subdirectory in which a repair keeps the files that it has replaced. */
+export const DAMAGED_DIRECTORY = "damaged";
 /** Names that an unused directory may hold: from an interrupted start, or from mkfs. */
 const HARMLESS_NAMES: ReadonlySet<string> = new Set([
   FIRST_TEMPORARY,
+  DAMAGED_DIRECTORY,
   ".touch",
   ".touch-skein",
   "lost+found",

@@ -15,7 +15,7 @@ export type { OpenedWal, Wal, WalContent, WalObserver, WalOptions } from "./type
 export type { WalSnapshot, WalStart } from "./types.ts";
 export { SEGMENT_BYTES, SLOW_SYNC_MS, WalError } from "./types.ts";
 export { encodeMetadata } from "./codec.ts";
-export { createWal, openingWal, openWal } from "./open.ts";
+export { createWal, DAMAGED_DIRECTORY, openingWal, openWal } from "./open.ts";
 
 type WalLocation = Pick<WalOptions, "disk" | "dir">;
 

@@ -67,9 +67,9 @@ export class Ledger {
   /**
    * Compares the record with all changes up to `revision`, which `client` reads through a watch.
    * @throws Error when a write is missing, happened twice or was never requested, or when the
-   * history is not linearizable.
+   * history is not linearizable. Revisions before `from` may hold other keys.
    */
-  async verify(client: Client, prefix: string, revision: number): Promise<void> {
+  async verify(client: Client, prefix: string, revision: number, from = 2): Promise<void> {
     const changes = new Map<number, Change[]>();
     for await (const batch of client.watch(prefix, { prefix: true, startRevision: 1 })) {
       for (const { kv } of batch.events) {
@@ -82,7 +82,7 @@ export class Ledger {
       currentRevision: revision,
       changesAt: (at: number): readonly Change[] => changes.get(at) ?? [],
     };
-    const problems = this.#history.check(shown);
+    const problems = this.#history.check(shown, from);
     for (const [key, operations] of this.#operations) {
       const violation = findViolation(operations, NOTHING);
       if (violation !== null) problems.push(`${key}: no order explains ${show(violation)}`);

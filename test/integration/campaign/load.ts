@@ -51,10 +51,10 @@ export class Load {
    * Checks that all acknowledged writes exist. Returns the current revision. @throws Error as
    * `Ledger.verify`.
    */
-  async verify(): Promise<number> {
+  async verify(from?: number): Promise<number> {
     const client = this.#clients[0]!;
     const { revision } = (await client.kv.range(PREFIX)).header;
-    await this.ledger.verify(client, PREFIX, revision);
+    await this.ledger.verify(client, PREFIX, revision, from);
     return revision;
   }
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../src/base/prng.ts";
 import { alarmName } from "../../../src/state/membership/alarms.ts";
-import { DEFAULT_FEATURE_GATES } from "../../../src/replica/config.ts";
+import { DEFAULT_FEATURE_GATES, type MemberConfig } from "../../../src/replica/config.ts";
 import { serveHash } from "../../../src/edge/peer/hash-route.ts";
 import { checkBeforeServing } from "../../../src/replica/corruption/initial-check.ts";
 import { Code } from "../../../src/rpc/rpc.ts";
@@ -27,7 +27,7 @@ const AT_COMPACTION = {
 const CORRUPT = { ok: false, code: Code.dataLoss, text: "etcdserver: corrupt cluster" };
 
 /** Three members with ten keys, each written twice, at the revisions 2 to 21. */
-function cluster(seed: number, config: typeof PERIODIC | typeof AT_COMPACTION): ClusterWorld {
+function cluster(seed: number, config: Partial<MemberConfig>): ClusterWorld {
   const world = new ClusterWorld(seed, 3, { config });
   world.start();
   const leader = world.newLeader();
@@ -113,7 +113,7 @@ test("a member that missed a compaction is not reported as corrupt", () => {
 });
 
 test("a compaction shows that the leader lost a change: the majority is right", () => {
-  const world = cluster(33, AT_COMPACTION);
+  const world = cluster(33, { ...AT_COMPACTION, selfRepair: "off" });
   const leader = world.leader!;
   lose(leader, 15);
   assert.deepEqual(alarmsOf(world), [], "no compaction, no check");

@@ -62,7 +62,7 @@ export class ClusterWorld {
   /** Options for members from their next start on. */
   tuning: Partial<SimMemberOptions> = {};
   readonly #seed: number;
-  readonly #logger: Logger | undefined;
+  readonly logger: Logger | undefined;
   #lives = 0;
 
   /** Configuration of all members from their next start on. */
@@ -76,7 +76,7 @@ export class ClusterWorld {
     this.#diskBytes = options.diskBytes ?? Number.POSITIVE_INFINITY;
     this.#diskMs = diskMs;
     this.#seed = seed;
-    this.#logger = logger;
+    this.logger = logger;
     this.network = new VirtualSwitch({ clock: this.clock, seed });
     const cluster = Array.from({ length: size }, (_, at) => `m${at}`);
     for (let at = 0; at < size; at += 1) this.newMachine(cluster);
@@ -144,9 +144,9 @@ export class ClusterWorld {
       network: this.network.host(machine.name),
       resolver,
       crypto: nodeCrypto,
-      logger: this.#logger ?? SILENT,
+      logger: this.logger ?? SILENT,
     };
-    const config = memberConfig({ dataDir: "data", ...this.#configOf(machine) });
+    const config = memberConfig({ dataDir: "data", ...this.configOf(machine) });
     prepareDirectories(machine.disk, config);
     joinCluster(platform, config, done);
   }
@@ -194,15 +194,16 @@ export class ClusterWorld {
         seed: this.#seed * 1000 + this.#lives,
         onFatal: (error) => this.onFatal(machine, error),
         onSnapshotInstalled: () => this.#snapshotInstalled(machine),
-        ...(this.#logger === undefined ? {} : { logger: this.#logger.with({ m: machine.name }) }),
+        ...(this.logger === undefined ? {} : { logger: this.logger.with({ m: machine.name }) }),
         ...this.tuning,
-        config: this.#configOf(machine),
+        config: this.configOf(machine),
       });
       machine.member.process.setRate(machine.rate);
     }
   }
 
-  #configOf({ name, cluster, state }: Machine) {
+  /** The settings with which the member of a machine starts. */
+  configOf({ name, cluster, state }: Machine) {
     const url = {
       scheme: "http" as const,
       address: { kind: "tcp" as const, host: name, port: PEER_PORT },

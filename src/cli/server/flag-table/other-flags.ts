@@ -173,6 +173,13 @@ export const FEATURE_FLAGS = section("Features", [
     "1m0s",
     "Interval at which the leader compares the members' compaction hashes.",
   ],
+  [
+    "self-repair",
+    "bool",
+    "true",
+    "Repairs this member from a healthy majority. If given, also beside etcd's checks and members.",
+  ],
+  ["self-repair-interval", "duration", "5m0s", "Interval of comparing hashes and verifying files."],
   ["compaction-batch-limit", "int", "0", "Revisions per compaction batch; 0 is 1000."],
   ["compaction-sleep-interval", "duration", "0s", "Pause between batches; 0 is 10ms."],
   ["watch-progress-notify-interval", "duration", "0s", "Notification interval; 0 is 10m."],

@@ -252,8 +252,15 @@ function storageSettings(settings: Settings) {
     compactionSleepIntervalMs: settings.number("compaction-sleep-interval") || 10,
     corruptCheckTimeMs: settings.number("corrupt-check-time"),
     compactHashCheckTimeMs: settings.number("compact-hash-check-time"),
+    selfRepair: selfRepairMode(settings),
+    selfRepairIntervalMs: Math.max(settings.number("self-repair-interval") || 300_000, 100),
     unsafeNoFsync: settings.bool("unsafe-no-fsync"),
   };
+}
+
+function selfRepairMode(settings: Settings): MemberConfig["selfRepair"] {
+  if (!settings.bool("self-repair")) return "off";
+  return settings.isSet("self-repair") ? "on" : "auto";
 }
 
 /** Interval of watch progress notifications, in ms: at least 100; 0 means ten minutes. */

@@ -5,6 +5,7 @@ import type { Clock } from "../../../platform/clock.ts";
 import type { Disk, DiskError, DiskOp, FileId } from "../../../platform/disk.ts";
 import type { Scheduler } from "../../../platform/sched/scheduler.ts";
 import { ARENA_BYTES, PageArenas } from "../cache/page-arenas.ts";
+import { PageScrub } from "../checksums/page-scrub.ts";
 import { PageScan } from "../cache/page-scan.ts";
 import { pageChecksum } from "../checksums/page-checksum.ts";
 import type { PageChecksums } from "../checksums/page-checksums.ts";
@@ -298,6 +299,11 @@ export class PageStore implements TreePages, PageSource {
       isUsed: (id) => !unused.has(id),
       onClose: () => this.unpin(pin),
     });
+  }
+
+  newScrub(): PageScrub {
+    const isFree = (id: number): boolean => this.#free.has(id);
+    return new PageScrub({ ...this.#options, isFree, unwritten: this.#unwritten });
   }
 
   /**

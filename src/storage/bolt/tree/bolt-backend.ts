@@ -33,6 +33,7 @@ import { PageFile } from "../pages/page-file.ts";
 import { type CommitObserver, PageStore } from "../pages/page-store.ts";
 import { PageChecksums } from "../checksums/page-checksums.ts";
 import { ChecksumFile, type ChecksumFileOptions } from "../checksums/checksum-file.ts";
+import type { PageScrub } from "../checksums/page-scrub.ts";
 import { PlainOverlay } from "./plain-overlay.ts";
 import { RevisionBranches } from "./revision-branches.ts";
 import { KEY_BUCKET, readRevisionKey, REVISION_BYTES } from "../pages/revision-key.ts";
@@ -98,6 +99,8 @@ export interface BoltBackend extends Backend {
   newDefragmentation(): Defragmentation;
   /** Opens a database snapshot, readable until closed. Asserts that all writes are committed. */
   openSnapshot(): FileSnapshot;
+  /** Begins to verify the file while it is in use. */
+  newScrub(): PageScrub;
   /** Closes the file; what was not committed is lost. Call it only when `isIdle`. */
   close(): void;
 }
@@ -354,6 +357,10 @@ class FileBackend implements BoltBackend, BatchView {
   openSnapshot(): FileSnapshot {
     assert(!this.#isChanged && this.#pendingOps === 0, "bolt: snapshot with uncommitted writes");
     return this.#store.snapshot(this.#topPage);
+  }
+
+  newScrub(): PageScrub {
+    return this.#store.newScrub();
   }
 
   newDefragmentation(): Defragmentation {

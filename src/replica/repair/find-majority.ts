@@ -1,0 +1,148 @@
+// How a member without usable files finds its cluster, and a healthy majority in it.
+
+import type { PeerResponse } from "../../consensus/transport/http-client.ts";
+import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import type { Witness } from "../../service/maintenance/hash-messages.ts";
+import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
+import type { ClusterMember } from "../../state/membership/membership.ts";
+import type { Exchange, Serve } from "../../wire/http1/server.ts";
+import { readMemberList } from "../bootstrap/member-list.ts";
+import { tryUrls } from "../bootstrap/try-urls.ts";
+import type { MemberConfig } from "../config.ts";
+import { hasMajorityWithout } from "./damage.ts";
+import type { Routine, Steps } from "./routine.ts";
+import {
+  collectHashes,
+  hashTimeoutMs,
+  healthyMajority,
+  type MemberHash,
+  requestHash,
+} from "./witnesses.ts";
+
+/** Election timeouts to wait for a majority: enough for a cluster whose members start together. */
+const PATIENCE_ELECTIONS = 20;
+
+/** What a repair uses of the process. */
+export interface RepairContext {
+  readonly platform: ProcessPlatform;
+  readonly config: MemberConfig;
+  readonly routine: Routine;
+  /** The peer port, which no replica uses during a repair. */
+  readonly peerPort: {
+    attach(handler: (exchange: Exchange, connection: PeerConnection) => ReturnType<Serve>): void;
+    detach(): void;
+  };
+}
+
+/** A repair is impossible now. The message says why. */
+export class RepairRefused extends Error {}
+
+/** A cluster of these members can never repair this one. */
+export class RepairUnsupported extends RepairRefused {}
+
+/** What this member's own files say about its cluster. */
+export interface Contacts {
+  /** Null if the log is lost. */
+  readonly clusterId: bigint | null;
+  /** Peer URLs of other members, possibly outdated. */
+  readonly urls: readonly string[];
+  /**
+   * The members that may answer; null for any. After --force-new-cluster, the members left behind
+   * have the same cluster id, but lack this member's newer writes.
+   */
+  readonly ids: ReadonlySet<bigint> | null;
+}
+
+/** The cluster, as one of its members reports it after a read index. */
+export interface ClusterView {
+  readonly reporter: Witness;
+  readonly reporterUrl: string;
+  readonly revision: number;
+  readonly members: readonly ClusterMember[];
+}
+
+/** A cluster in which a healthy majority agrees. */
+export interface HealthyCluster extends ClusterView {
+  /** This member. */
+  readonly own: ClusterMember;
+  readonly majority: readonly MemberHash[];
+}
+
+/** Asks all contacts, and takes the first answer. Returns a reason if there is none. */
+export function* viewCluster(
+  { config, routine }: RepairContext,
+  { clusterId, urls, ids }: Contacts,
+): Steps<ClusterView | string> {
+  if (urls.length === 0) throw new RepairRefused("no other member is known");
+  const timeoutMs = proposalTimeoutMs(config.electionTimeoutMs);
+  let unable = 0;
+  const first = yield* routine.request<Omit<ClusterView, "members"> | null>((platform, done) => {
+    let pending = urls.length;
+    for (const url of urls) {
+      requestHash(platform, [url], { clusterId, revision: -1, timeoutMs }, (answer) => {
+        const reporter = answer?.witness ?? null;
+        if (answer !== null && reporter === null) unable += 1;
+        if (reporter !== null && ids?.has(reporter.id) !== false) {
+          done({ reporter, reporterUrl: url, revision: answer!.revision });
+        } else if ((pending -= 1) === 0) done(null);
+      });
+    }
+  });
+  if (unable === urls.length) throw new RepairUnsupported("no other member supports self-repair");
+  if (first === null) return "no other member has a leader";
+  const members = yield* routine.request<readonly ClusterMember[] | null>((platform, done) => {
+    const read = ({ body }: PeerResponse) => readMemberList(new TextDecoder().decode(body));
+    const request = { method: "GET", path: "/members", timeoutMs } as const;
+    tryUrls(platform, { ...request, urls: [first.reporterUrl] }, read, done);
+  });
+  return members === null ? "no other member lists the cluster" : { ...first, members };
+}
+
+/**
+ * Waits until a healthy majority of the other members has one hash. `isOwn` recognizes this member.
+ * @throws RepairRefused.
+ */
+export function* findMajority(
+  context: RepairContext,
+  contacts: Contacts,
+  isOwn: (member: ClusterMember) => boolean,
+): Steps<HealthyCluster> {
+  const { platform, config, routine } = context;
+  const endMs = platform.clock.monotonicMs() + PATIENCE_ELECTIONS * config.electionTimeoutMs;
+  for (;;) {
+    const isLast = platform.clock.monotonicMs() >= endMs;
+    const view = yield* viewCluster(context, contacts);
+    const found = typeof view === "string" ? view : yield* compare(context, view, isOwn);
+    if (typeof found !== "string") return found;
+    if (isLast) throw new RepairRefused(found);
+    yield* routine.sleep(config.electionTimeoutMs / 2);
+  }
+}
+
+function* compare(
+  { config, routine }: RepairContext,
+  view: ClusterView,
+  isOwn: (member: ClusterMember) => boolean,
+): Steps<HealthyCluster | string> {
+  const { members, reporter, revision } = view;
+  const own = members.find(isOwn);
+  if (own === undefined) throw new RepairRefused("the cluster does not list this member");
+  if (!hasMajorityWithout(members, own.id)) {
+    throw new RepairUnsupported("the other members are too few for a majority");
+  }
+  const requestMs = proposalTimeoutMs(config.electionTimeoutMs);
+  const timeoutMs = hashTimeoutMs(requestMs, reporter.databaseBytes);
+  const query = { clusterId: reporter.clusterId, revision, timeoutMs };
+  const others = members.filter((member) => member !== own);
+  // etcd refuses a revision that it has not applied yet.
+  yield* routine.sleep(config.heartbeatIntervalMs);
+  const majority = yield* routine.request<readonly MemberHash[] | null>((platform, done) => {
+    collectHashes(platform, others, query, (hashes, isComplete) => {
+      const found = healthyMajority(members, hashes);
+      const hasDonor = found?.some(({ witness }) => witness !== null) === true;
+      if (hasDonor || isComplete) done(hasDonor ? found : null);
+    });
+  });
+  return majority === null ? "no healthy majority has one hash" : { ...view, own, majority };
+}

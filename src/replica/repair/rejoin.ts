@@ -1,0 +1,231 @@
+// Repairs a member that has lost its log, term or vote. Its old id has made promises that it cannot
+// keep, so that id is removed, and the member joins as a learner with a new one.
+
+import { sendRequest } from "../../consensus/transport/http-client.ts";
+import { identityFields } from "../../consensus/transport/identity.ts";
+import { encodeMessage } from "../../consensus/transport/message-codec.ts";
+import type { Disk } from "../../platform/disk.ts";
+import { type ConfChange, ConfChangeType } from "../../raft/conf-change.ts";
+import { encodeConfChange } from "../../raft/conf-change-codec.ts";
+import { Message, MessageType } from "../../raft/message.ts";
+import { NO_DATA } from "../../raft/types.ts";
+import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
+import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
+import { memberId } from "../../state/membership/identity.ts";
+import { type ClusterMember, encodeMemberContext } from "../../state/membership/membership.ts";
+import { BoltError } from "../../storage/bolt/pages/error.ts";
+import { PageFile } from "../../storage/bolt/pages/page-file.ts";
+import { ReadOnlyBackend } from "../../storage/restore/read-only-backend.ts";
+import { SchemaError } from "../../storage/schema/error.ts";
+import { encodeMember, readMembers } from "../../storage/schema/members.ts";
+import { createWal, DAMAGED_DIRECTORY, encodeMetadata } from "../../storage/wal/wal.ts";
+import { saveJoining } from "../bootstrap/joining.ts";
+import { readMemberList } from "../bootstrap/member-list.ts";
+import { setAside, setDatabaseAside } from "./damage.ts";
+import {
+  type ClusterView,
+  type Contacts,
+  findMajority,
+  type RepairContext,
+  RepairRefused,
+  viewCluster,
+} from "./find-majority.ts";
+import { Marks } from "./marks.ts";
+import { snapFileMembers } from "./replace-database.ts";
+import type { Steps } from "./routine.ts";
+import { requestHash } from "./witnesses.ts";
+
+/** Only the member list is read from the old database. */
+const CACHE_BYTES = 1024 * 1024;
+/** The last line of the plan, once the old files are out of the way. */
+const SET_ASIDE = "set aside\n";
+
+/** A replacement, as the mark `rejoining` holds it. Every step of it can be repeated. */
+interface Plan {
+  readonly clusterId: bigint;
+  readonly oldId: bigint;
+  readonly newId: bigint;
+  /** The membership before the replacement. */
+  readonly members: readonly ClusterMember[];
+}
+
+/**
+ * Replaces this member in the membership, and leaves the files of a member that has just joined.
+ * Once it has begun, it waits for the cluster without a time limit.
+ * @throws RepairRefused before it has changed anything; DiskError.
+ */
+export function* rejoin(context: RepairContext): Steps<void> {
+  const { platform, config } = context;
+  const marks = new Marks(platform.disk, config.dataDir);
+  const plan = marks.has("rejoining") ? readPlan(marks) : yield* makePlan(context, marks);
+  platform.logger.log("warn", "replacing this member by a learner with a new id", {
+    "old-member-id": plan.oldId.toString(16),
+    "new-member-id": plan.newId.toString(16),
+  });
+  const members = yield* replaceMember(context, plan);
+  // A member that has published its URLs has run under the new id, so its files are in use.
+  const hasRun = members.some(({ id, clientUrls }) => id === plan.newId && clientUrls.length > 0);
+  if (!hasRun) yield* resetFiles(context, plan, members);
+  if (!oldMember(plan).isLearner) marks.set("promote");
+  marks.clear("needs-repair");
+  marks.clear("rejoining");
+}
+
+function* makePlan(context: RepairContext, marks: Marks): Steps<Plan> {
+  const { platform, config, routine } = context;
+  const advertised = urlsKey(config.initialAdvertisePeerUrls.map(({ text }) => text));
+  const isOwn = ({ peerUrls }: ClusterMember): boolean => urlsKey(peerUrls) === advertised;
+  const { own, members, reporter } = yield* findMajority(
+    context,
+    contactsOf(context, isOwn),
+    isOwn,
+  );
+  const { clusterId } = reporter;
+  if (!hasLearnerCapacity(context, members, own.id)) {
+    throw new RepairRefused("the cluster has --max-learners learners already");
+  }
+  const query = { clusterId, revision: -1, timeoutMs: config.electionTimeoutMs };
+  const rival = yield* routine.request((scoped, done) => {
+    requestHash(scoped, own.peerUrls, query, done);
+  });
+  if (rival !== null) throw new RepairRefused("another process serves this member's peer URLs");
+  const newId = memberId(platform.crypto, own.peerUrls, `${own.id}-${platform.random.uint32()}`);
+  const ids = [clusterId, own.id, newId].map((id) => id.toString(16)).join(" ");
+  marks.set("rejoining", `${ids}\n[${members.map(encodeMember).join(",")}]\n`);
+  return { clusterId, oldId: own.id, newId, members };
+}
+
+function readPlan(marks: Marks): Plan {
+  const [head = "", list = ""] = marks.read("rejoining").split("\n");
+  const ids = /^[0-9a-f]{1,16}( [0-9a-f]{1,16}){2}$/u.test(head) ? head.split(" ") : [];
+  const [clusterId = 0n, oldId = 0n, newId = 0n] = ids.map((id) => BigInt(`0x${id}`));
+  const members = readMemberList(list) ?? [];
+  if (members.some(({ id }) => id === oldId)) return { clusterId, oldId, newId, members };
+  throw new RepairRefused(`${marks.pathOf("rejoining")} is damaged`);
+}
+
+function oldMember({ members, oldId }: Plan): ClusterMember {
+  return members.find(({ id }) => id === oldId)!;
+}
+
+function urlsKey(urls: readonly string[]): string {
+  return urls.toSorted().join();
+}
+
+/** The other members according to the database. If it is lost too, files and flags name them. */
+function contactsOf(
+  { platform: { disk }, config }: RepairContext,
+  isOwn: (member: ClusterMember) => boolean,
+): Contacts {
+  const stored = storedMembers(disk, `${config.dataDir}/member/snap/db`);
+  const known = stored.length > 0 ? stored : snapFileMembers(disk, config.dataDir);
+  const others = known.filter((member) => !isOwn(member));
+  const named = config.initialCluster.filter(({ name }) => name !== config.name);
+  const urls = [...others, ...(stored.length > 0 ? [] : named)].flatMap((m) => m.peerUrls);
+  const ids = stored.length > 0 ? new Set(others.map(({ id }) => id)) : null;
+  return { clusterId: null, urls: [...new Set(urls)], ids };
+}
+
+function storedMembers(disk: Disk, path: string): readonly ClusterMember[] {
+  if (!disk.existsSync(path)) return [];
+  const file = disk.openSync(path, {});
+  try {
+    return readMembers(new ReadOnlyBackend(new PageFile(disk, file, path, CACHE_BYTES)));
+  } catch (error) {
+    if (error instanceof BoltError || error instanceof SchemaError) return [];
+    throw error;
+  } finally {
+    disk.closeSync(file);
+  }
+}
+
+function hasLearnerCapacity(
+  { config }: RepairContext,
+  members: readonly ClusterMember[],
+  oldId: bigint,
+): boolean {
+  const learners = members.filter(({ id, isLearner }) => isLearner && id !== oldId);
+  return learners.length < config.maxLearners;
+}
+
+/** Proposes the removal and then the addition, until the cluster lists the new id. */
+function* replaceMember(context: RepairContext, plan: Plan): Steps<readonly ClusterMember[]> {
+  const { platform, config, routine } = context;
+  const { clusterId, oldId, newId } = plan;
+  const { peerUrls } = oldMember(plan);
+  const urls = plan.members.filter(({ id }) => id !== oldId).flatMap((member) => member.peerUrls);
+  const learner = { id: newId, name: "", peerUrls, clientUrls: [], isLearner: true };
+  const removal = { type: ConfChangeType.removeNode, nodeId: oldId, context: NO_DATA };
+  const type = ConfChangeType.addLearnerNode;
+  const addition = { type, nodeId: newId, context: encodeMemberContext(learner) };
+  let obstacle = "";
+  for (let attempt = 1; ; attempt += 1) {
+    const view = yield* viewCluster(context, { clusterId, urls, ids: null });
+    let found = typeof view === "string" ? view : "";
+    if (typeof view !== "string") {
+      const holder = view.members.find((member) => urlsKey(member.peerUrls) === urlsKey(peerUrls));
+      if (holder?.id === newId) return view.members;
+      if (holder !== undefined && holder.id !== oldId) {
+        throw new RepairRefused("this member was added again by hand: empty its data directory");
+      }
+      if (!hasLearnerCapacity(context, view.members, oldId)) found = "too many learners";
+      else yield* propose(context, plan, view, holder === undefined ? addition : removal);
+    }
+    if (found !== "" && found !== obstacle) {
+      platform.logger.log("warn", "waiting to rejoin the cluster", { reason: found });
+    }
+    obstacle = found;
+    yield* routine.sleep(Math.min(attempt * config.heartbeatIntervalMs, config.electionTimeoutMs));
+  }
+}
+
+/** Forwards `change` as a follower would. The members refuse a duplicate when they apply it. */
+function* propose(
+  { platform, config, routine }: RepairContext,
+  { clusterId, newId }: Plan,
+  { reporter, reporterUrl: url }: ClusterView,
+  change: Omit<ConfChange, "id">,
+): Steps<void> {
+  const message = new Message(MessageType.prop, reporter.id);
+  message.from = newId;
+  // No call waits for this request id. It must not be 0, which marks forced changes.
+  const id = BigInt(platform.random.uint32()) + 1n;
+  message.entries = [{ ...encodeConfChange({ ...change, id }), term: 0, index: 0 }];
+  const identity = { memberId: newId, clusterId, serverVersion: EMULATED_VERSION, peerUrls: [] };
+  const post = { url, method: "POST", path: "/raft", body: encodeMessage(message) } as const;
+  const timeoutMs = proposalTimeoutMs(config.electionTimeoutMs);
+  yield* routine.request((scoped, done) => {
+    sendRequest(scoped, { ...post, fields: identityFields(identity), timeoutMs }, done);
+  });
+}
+
+/** Sets all data files aside, and creates the empty log of the new id. */
+function* resetFiles(
+  { platform, config, routine }: RepairContext,
+  { clusterId, newId }: Plan,
+  members: readonly ClusterMember[],
+): Steps<void> {
+  const { disk, clock } = platform;
+  const { dataDir, walDir: dir } = config;
+  const marks = new Marks(disk, dataDir);
+  const [memberDir, snapDir] = [`${dataDir}/member`, `${dataDir}/member/snap`];
+  const names = disk.existsSync(dir) ? disk.listSync(dir) : [];
+  const logFiles = names.filter((name) => name !== DAMAGED_DIRECTORY && name !== "lost+found");
+  const plan = marks.read("rejoining");
+  if (plan.endsWith(SET_ASIDE)) {
+    // These are files of the new id from before a crash. They must not replace the old ones.
+    for (const name of logFiles) disk.unlinkSync(`${dir}/${name}`);
+  } else {
+    setDatabaseAside(disk, dataDir);
+    setAside(disk, memberDir, snapDir, disk.listSync(snapDir));
+    // The WAL directory may be a mount point, so its files stay inside it.
+    setAside(disk, dir, dir, logFiles);
+    marks.clear("copied");
+    marks.set("rejoining", plan + SET_ASIDE);
+  }
+  saveJoining(disk, dataDir, { memberId: newId, clusterId, members });
+  const options = { disk, clock, dir, onDurable: () => {}, onFailure: () => {} };
+  const wal = createWal(options, encodeMetadata({ nodeId: newId, clusterId }));
+  const error = yield* routine.wait((done) => wal.close(done));
+  if (error !== null) throw error;
+}

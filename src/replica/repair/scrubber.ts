@@ -1,0 +1,128 @@
+import { DiskError } from "../../platform/disk.ts";
+import type { Counter } from "../../platform/metrics.ts";
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import type { Writes } from "../../platform/sched/transfer-throttle.ts";
+import type { PageScrub } from "../../storage/bolt/checksums/page-scrub.ts";
+import { listSegments } from "../../storage/wal/segments.ts";
+import { checkingSegment } from "../../storage/wal/wal.ts";
+import type { MemberConfig } from "../config.ts";
+import { DamageError } from "../start-error.ts";
+import type { ReplicaStorage } from "../storage/replica-storage.ts";
+import { damagedPart } from "./damage.ts";
+import type { Routine, Steps } from "./routine.ts";
+
+/** Database bytes per round: 50 ms of CPU, and 1 GiB in 80 minutes at the default interval. */
+const ROUND_BYTES = 64 * 1024 * 1024;
+
+export interface ScrubberOptions {
+  readonly platform: ProcessPlatform;
+  readonly config: MemberConfig;
+  readonly storage: ReplicaStorage;
+  /** WAL segments that no start needs any more. They are verified once, after the start. */
+  readonly oldSegments: readonly string[];
+  /** The writes that take precedence. */
+  readonly writes: () => Writes;
+}
+
+/** Reads a replica's files against their checksums, a part in each round. */
+export class Scrubber {
+  readonly #options: ScrubberOptions;
+  readonly #pages: PageScrub;
+  readonly #scrubbedBytes: Counter;
+  /** The segment that was verified last. */
+  #segment = "";
+
+  constructor(options: ScrubberOptions) {
+    this.#options = options;
+    this.#pages = options.storage.backend.newScrub();
+    this.#scrubbedBytes = options.platform.metrics.counter({
+      name: "skein_scrubbed_bytes_total",
+      help: "Bytes of the database that were read in the background against their checksums.",
+    });
+  }
+
+  /** Verifies the next part of the database and one WAL segment. Returns the damage, or null. */
+  *round(routine: Routine): Steps<Error | null> {
+    const { platform, storage } = this.#options;
+    const path = `${storage.snapDir}/db`;
+    try {
+      if (!platform.disk.existsSync(path)) {
+        return new DamageError("database", `${path} was deleted`, "Save a snapshot of the member.");
+      }
+      yield* this.#database(routine);
+      yield* this.#nextSegment(routine);
+    } catch (error) {
+      if (damagedPart(error) !== null) return error as Error;
+      if (!(error instanceof DiskError)) throw error;
+      // A segment may have been purged meanwhile.
+      if (error.code === "ENOENT") return null;
+      platform.logger.log("warn", "cannot verify a file of this member", { error: error.message });
+    }
+    return null;
+  }
+
+  *#database(routine: Routine): Steps<void> {
+    const pages = this.#pages;
+    let bytes = 0;
+    try {
+      yield* this.#throttled(routine, (onReady) => {
+        if (!pages.prepare(onReady)) return "waiting";
+        bytes += pages.verify();
+        return pages.isAtStart || bytes >= ROUND_BYTES ? "done" : "working";
+      });
+    } finally {
+      pages.pause();
+      this.#scrubbedBytes.add(bytes);
+    }
+  }
+
+  /** The last segment is left out, because a write in flight would look like damage. */
+  *#nextSegment(routine: Routine): Steps<void> {
+    const { platform, config, oldSegments } = this.#options;
+    const place = { disk: platform.disk, dir: config.walDir };
+    const names = listSegments(place.disk, place.dir)
+      .slice(0, -1)
+      .map(({ name }) => name)
+      .filter((name) => !oldSegments.includes(name));
+    const next = names.find((name) => name > this.#segment) ?? names[0];
+    if (next === undefined) return;
+    this.#segment = next;
+    const work = checkingSegment(place, next);
+    try {
+      yield* this.#throttled(routine, () => (work.next().done === true ? "done" : "working"));
+    } finally {
+      work.return();
+    }
+  }
+
+  /** Calls `step` in background time slices until it is done. Rethrows what it throws. */
+  *#throttled(
+    routine: Routine,
+    step: (onReady: () => void) => "working" | "waiting" | "done",
+  ): Steps<void> {
+    const scheduler = this.#options.platform.scheduler.throttled(this.#options.writes);
+    try {
+      const failure = yield* routine.request<unknown>((_platform, done) => {
+        const resume = (): void => scheduler.add(task);
+        const task = {
+          step: (): boolean => {
+            let outcome: unknown = null;
+            try {
+              const state = step(resume);
+              if (state !== "done") return state === "waiting";
+            } catch (error) {
+              outcome = error;
+            }
+            // Deferred, so that the scheduler is not stopped inside its own task.
+            this.#options.platform.clock.defer(() => done(outcome));
+            return true;
+          },
+        };
+        resume();
+      });
+      if (failure !== null) throw failure;
+    } finally {
+      scheduler.stop();
+    }
+  }
+}

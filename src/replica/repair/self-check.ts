@@ -1,0 +1,309 @@
+// The part of self-repair that runs in a healthy replica: it looks for damage, and helps others.
+
+import type { Group } from "../../consensus/group/group.ts";
+import type { Transport } from "../../consensus/transport/transport.ts";
+import type { Counter, Labelled } from "../../platform/metrics.ts";
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import { ConfChangeType } from "../../raft/conf-change.ts";
+import { Message, MessageType } from "../../raft/message.ts";
+import type { RepairHelper, Witness } from "../../service/maintenance/hash-messages.ts";
+import type { KvHash } from "../../service/maintenance/kv-hashes.ts";
+import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
+import type { Service } from "../../service/service.ts";
+import { encodePromoteContext, type Membership } from "../../state/membership/membership.ts";
+import type { MemberConfig } from "../config.ts";
+import { raiseCorrupt } from "../corruption/monitor.ts";
+import { WHOLE_CLUSTER } from "../corruption/verdicts.ts";
+import { DamageError, RecheckError } from "../start-error.ts";
+import type { StartState } from "../storage/open-log.ts";
+import type { ReplicaStorage } from "../storage/replica-storage.ts";
+import { damagedPart, hasMajorityWithout, reasonOf } from "./damage.ts";
+import { Marks } from "./marks.ts";
+import { Routine, type Steps } from "./routine.ts";
+import { Scrubber } from "./scrubber.ts";
+import { collectHashes, hashTimeoutMs, judge, type MemberHash, type Verdict } from "./witnesses.ts";
+
+/** The first comparison is early, because files are mostly changed while a member is down. */
+const FIRST_CHECK_MS = 15_000;
+/** A copy does not count towards a healthy majority, so it is confirmed as soon as it can be. */
+const COPY_CHECK_MS = 2000;
+/** Comparisons get one more interval apart for this many bytes: below 1 % of a core by default. */
+const BYTES_PER_INTERVAL = 256 * 1024 * 1024;
+/** The alarm stops all writes, so a difference must show in this many comparisons in a row. */
+const ATTEMPTS = 3;
+
+interface ReplicaParts {
+  readonly start: StartState;
+  readonly membership: Membership;
+  readonly storage: ReplicaStorage;
+  readonly group: Group;
+  readonly service: Service;
+}
+
+export interface SelfCheckOptions {
+  readonly platform: ProcessPlatform;
+  readonly config: MemberConfig;
+  readonly transport: Transport;
+  readonly replica: ReplicaParts;
+  /** This replica must stop. */
+  readonly onFatal: (error: Error) => void;
+}
+
+/**
+ * Compares hashes and scrubs files, on one timer. Each member decides only about itself: a peer's
+ * request can start a comparison here, but never supplies its result.
+ */
+export class SelfCheck implements RepairHelper {
+  readonly #options: SelfCheckOptions & ReplicaParts;
+  readonly #marks: Marks;
+  readonly #checks: Routine;
+  readonly #promotion: Routine;
+  readonly #scrubber: Scrubber;
+  readonly #comparisons: Labelled<Counter>;
+  readonly #damageFound: Counter;
+  #isCopy: boolean;
+  /** True until a comparison finds nothing to follow up. */
+  #isInDoubt = true;
+  /** The last comparison that this member took part in without a difference. */
+  #agreed = { revision: 0, atMs: 0 };
+  /** Ends the pause between two rounds; null during a round. */
+  #wake: (() => void) | null = null;
+  #isWoken = false;
+  #wokenMs = Number.NEGATIVE_INFINITY;
+
+  constructor(options: SelfCheckOptions) {
+    const { platform, config } = options;
+    const { start, membership, storage, group, service } = options.replica;
+    this.#options = { ...options, start, membership, storage, group, service };
+    this.#marks = new Marks(platform.disk, config.dataDir);
+    this.#isCopy = this.#marks.has("copied");
+    this.#checks = new Routine(platform);
+    this.#promotion = new Routine(platform);
+    const oldSegments = start.unread ?? [];
+    this.#scrubber = new Scrubber({ platform, config, storage, oldSegments, writes: () => group });
+    this.#comparisons = platform.metrics.counters({
+      name: "skein_hash_comparisons_total",
+      help: "Comparisons of key hashes that this member has made, by result.",
+      labels: ["result"],
+    });
+    this.#damageFound = platform.metrics.counter({
+      name: "skein_scrub_failures_total",
+      help: "Times that reading the files in the background found damage.",
+    });
+  }
+
+  start(): void {
+    const ended = (error: Error | null): void => {
+      if (error !== null) this.#options.onFatal(error);
+    };
+    this.#checks.run(this.#rounds(), ended);
+    if (this.#marks.has("promote")) this.#promotion.run(this.#promote(), ended);
+  }
+
+  /** Idempotent. */
+  stop(): void {
+    this.#checks.stop();
+    this.#promotion.stop();
+  }
+
+  witness(): Witness {
+    const { start, storage, group } = this.#options;
+    const { memberId: id, clusterId } = start;
+    const databaseBytes = storage.backend.sizeInUseBytes;
+    return { id, clusterId, isCopy: this.#isCopy, isLeader: group.isLeader, databaseBytes };
+  }
+
+  agreed(revision: number): void {
+    this.#agreed = { revision, atMs: this.#options.platform.clock.monotonicMs() };
+  }
+
+  differed(): void {
+    const { platform, config } = this.#options;
+    const nowMs = platform.clock.monotonicMs();
+    this.#isInDoubt = true;
+    // Two members that differ must not keep each other hashing.
+    if (nowMs - this.#wokenMs < config.selfRepairIntervalMs) return;
+    this.#wokenMs = nowMs;
+    this.#isWoken = true;
+    this.#wake?.();
+  }
+
+  sendSnapshot(id: bigint): boolean {
+    const { membership, start, transport, group } = this.#options;
+    // A member that is being repaired has no Raft connections.
+    if (id === start.memberId || membership.get(id) === undefined) return false;
+    if (transport.activeSinceMs(id) !== null) return false;
+    const message = new Message(MessageType.snap, id);
+    message.from = start.memberId;
+    message.term = group.term;
+    group.sendsSnapshot(id);
+    transport.send([message]);
+    return true;
+  }
+
+  *#rounds(): Steps<void> {
+    const { selfRepairIntervalMs } = this.#options.config;
+    const firstMs = this.#isCopy ? COPY_CHECK_MS : FIRST_CHECK_MS;
+    yield* this.#pause(Math.min(firstMs, selfRepairIntervalMs));
+    for (;;) {
+      if (this.#isComparisonDue()) yield* this.#compareAndAct();
+      yield* this.#pause(selfRepairIntervalMs);
+      yield* this.#scrub();
+    }
+  }
+
+  /** Pauses are a little random, so that one member's comparison usually serves all. */
+  *#pause(delayMs: number): Steps<void> {
+    const jitter = 1 + this.#options.platform.random.uint32() / 2 ** 32 / 10;
+    if (!this.#isWoken) {
+      yield* this.#checks.request<void>(({ clock }, done) => {
+        clock.startTimer(delayMs * jitter, done);
+        this.#wake = () => clock.defer(done);
+      });
+    }
+    this.#wake = null;
+    this.#isWoken = false;
+  }
+
+  #isComparisonDue(): boolean {
+    const { platform, config, membership, storage } = this.#options;
+    if (membership.list().length < 2 && !this.#isCopy) return false;
+    if (this.#isInDoubt) return true;
+    const intervals = Math.max(1, storage.backend.sizeInUseBytes / BYTES_PER_INTERVAL);
+    const ageMs = platform.clock.monotonicMs() - this.#agreed.atMs;
+    const hasChanged = storage.store.currentRevision > this.#agreed.revision;
+    return hasChanged && ageMs >= intervals * config.selfRepairIntervalMs;
+  }
+
+  *#compareAndAct(): Steps<void> {
+    const { platform, config, service } = this.#options;
+    let differences = 0;
+    for (let attempt = 1; attempt <= ATTEMPTS; attempt += 1) {
+      if (attempt > 1) yield* this.#checks.sleep(config.electionTimeoutMs);
+      const suspects = yield* this.#compare();
+      if (!this.#isInDoubt) return;
+      if (suspects.length > 0) differences += 1;
+      if (differences < ATTEMPTS) continue;
+      const reason = "its hash differs, and no repair is possible or allowed";
+      for (const id of suspects) raiseCorrupt(platform.logger, service, id, reason);
+    }
+  }
+
+  /** Makes one comparison. Returns the members for which the alarm is due. */
+  *#compare(): Steps<readonly bigint[]> {
+    const { config, membership, start, storage } = this.#options;
+    this.#isInDoubt = true;
+    const own = yield* this.#ownHash();
+    const members = membership.list();
+    const member = membership.get(start.memberId);
+    if (own === null || member === undefined) return [];
+    const requestMs = proposalTimeoutMs(config.electionTimeoutMs);
+    const timeoutMs = hashTimeoutMs(requestMs, storage.backend.sizeInUseBytes);
+    const query = { clusterId: start.clusterId, revision: own.hashRevision, own, timeoutMs };
+    const peers = members.filter((each) => each !== member);
+    const answers = yield* this.#checks.request<readonly MemberHash[]>((platform, done) => {
+      collectHashes(platform, peers, query, (hashes, isComplete) => {
+        if (isComplete) done(hashes);
+      });
+    });
+    // Without keys, etcd's hash depends on how far its compaction is.
+    const others = answers.filter(({ witness }) => witness !== null || own.hasKeys);
+    const verdict = judge(members, { ...own, member, witness: this.witness() }, others);
+    this.#comparisons.with(verdict.kind).add(1);
+    if (verdict.kind === "agreed") {
+      if (verdict.isConfirmed) this.#confirmed(own.hashRevision);
+      return [];
+    }
+    if (verdict.kind === "outvoted" && this.#mayRepair(answers, verdict.majority)) {
+      const message = `its keys differ from those of the majority at revision ${own.hashRevision}`;
+      const remedy = "Remove this member from the cluster, and add it again.";
+      yield* this.#leave(new DamageError("database", message, remedy));
+    }
+    return suspectsOf(verdict, member.id);
+  }
+
+  /** The hash at the cluster's newest revision; null if there is no leader. */
+  *#ownHash(): Steps<KvHash | null> {
+    const { service, config } = this.#options;
+    const { reads, hashes } = service;
+    const own = yield* this.#checks.request<KvHash | null>((_platform, done) => {
+      const hash = (): void =>
+        void hashes.fresh(0, (at) => done(typeof at === "string" ? null : at));
+      reads.add(hash, () => done(null));
+    });
+    // etcd refuses a revision that it has not applied yet.
+    yield* this.#checks.sleep(config.heartbeatIntervalMs);
+    return own;
+  }
+
+  #confirmed(revision: number): void {
+    this.#isInDoubt = false;
+    this.agreed(revision);
+    if (!this.#isCopy) return;
+    this.#marks.clear("copied");
+    this.#isCopy = false;
+    this.#options.platform.logger.log("info", "the other members confirm the received snapshot");
+  }
+
+  /** Beside etcd's checks or members, operators expect the alarm unless they say otherwise. */
+  #mayRepair(answers: readonly MemberHash[], majority: readonly MemberHash[]): boolean {
+    const { selfRepair, corruptCheckTimeMs, featureGates } = this.#options.config;
+    if (selfRepair === "on") return majority.some(({ witness }) => witness !== null);
+    const { CompactHashCheck, InitialCorruptCheck } = featureGates;
+    const hasEtcdChecks = corruptCheckTimeMs > 0 || CompactHashCheck || InitialCorruptCheck;
+    return !hasEtcdChecks && answers.every(({ witness }) => witness !== null);
+  }
+
+  *#scrub(): Steps<void> {
+    const { platform, membership, start, transport } = this.#options;
+    const damage = yield* this.#scrubber.round(this.#checks);
+    if (damage === null) return;
+    this.#damageFound.add(1);
+    const members = membership.list();
+    const isDown = (id: bigint): boolean => transport.activeSinceMs(id) === null;
+    const areOthersUp = members.every(({ id, isLearner }) => {
+      return id === start.memberId || isLearner || !isDown(id);
+    });
+    if (areOthersUp && hasMajorityWithout(members, start.memberId)) {
+      // Only a start can tell whether a WAL segment is still needed.
+      const isLog = damagedPart(damage) === "log";
+      yield* this.#leave(isLog ? new RecheckError(reasonOf(damage)) : damage);
+    }
+    // Damaged bytes are never served, so the member goes on while the cluster needs it.
+    platform.logger.log("error", "a file of this member is damaged", {
+      error: reasonOf(damage),
+      remedy: "It is repaired when all other voters are connected, and are a majority.",
+    });
+  }
+
+  /** Transfers leadership, so that writes need not wait for an election. Then throws `reason`. */
+  *#leave(reason: Error): Steps<never> {
+    const { cluster } = this.#options.service;
+    yield* this.#checks.request<unknown>((_platform, done) => cluster.leader.handOver(done));
+    throw reason;
+  }
+
+  /** Makes this learner a voter again. A completed read index shows that it has caught up. */
+  *#promote(): Steps<void> {
+    const { platform, config, membership, start, service } = this.#options;
+    const { memberId: nodeId } = start;
+    const change = { type: ConfChangeType.addNode, nodeId, context: encodePromoteContext(nodeId) };
+    while (membership.get(nodeId)?.isLearner !== false) {
+      yield* this.#promotion.sleep(config.heartbeatIntervalMs);
+      yield* this.#promotion.request<unknown>(({ clock }, done) => {
+        const { reads, proposer } = service;
+        const next = (): void => clock.defer(() => done(null));
+        reads.add(() => proposer.proposeChange(change, next), next);
+      });
+    }
+    this.#marks.clear("promote");
+    platform.logger.log("info", "this member is a voter again");
+  }
+}
+
+/** A Skein member outside the majority finds that out itself, and repairs or raises the alarm. */
+function suspectsOf(verdict: Verdict, ownId: bigint): readonly bigint[] {
+  if (verdict.kind === "outvoted") return [ownId];
+  if (verdict.kind !== "majority") return [WHOLE_CLUSTER];
+  return verdict.outsiders.filter(({ witness }) => witness === null).map(({ member }) => member.id);
+}

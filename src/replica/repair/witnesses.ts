@@ -1,0 +1,137 @@
+// Collects the members' key hashes, and finds the healthy majority among them.
+
+import type { PeerResponse } from "../../consensus/transport/http-client.ts";
+import type { Platform } from "../../platform/platform.ts";
+import {
+  COMPARE_FIELD,
+  compareText,
+  encodePeerHashRequest,
+  HASH_PATH,
+  type HashAnswer,
+  readHashAnswer,
+  readWitness,
+  type Witness,
+  WITNESS_FIELD,
+} from "../../service/maintenance/hash-messages.ts";
+import type { ClusterMember } from "../../state/membership/membership.ts";
+import type { HeadField } from "../../wire/http1/head.ts";
+import { tryUrls } from "../bootstrap/try-urls.ts";
+
+/** Even a busy member hashes 5 MB/s. */
+const HASHED_BYTES_PER_MS = 5000;
+/** An answer holds four numbers. */
+const ANSWER_BYTES_MAX = 4096;
+
+/** The hash of one member's keys. */
+export interface MemberHash extends Pick<HashAnswer, "hash" | "compactRevision"> {
+  readonly member: ClusterMember;
+  /** Null for etcd, and for a member with `--self-repair=false`. */
+  readonly witness: Witness | null;
+}
+
+/** What to ask the members. */
+export interface HashQuery {
+  /** Null accepts any cluster. */
+  readonly clusterId: bigint | null;
+  /** A negative revision gets an answer at once. */
+  readonly revision: number;
+  /** The requester's own hash, if it has one. A member that differs from it checks itself. */
+  readonly own?: Pick<HashAnswer, "hash" | "compactRevision">;
+  readonly timeoutMs: number;
+}
+
+/** The time limit for hashing a database of `databaseBytes`. */
+export function hashTimeoutMs(requestTimeoutMs: number, databaseBytes: number): number {
+  return requestTimeoutMs + databaseBytes / HASHED_BYTES_PER_MS;
+}
+
+/** Requests the hash of the member at `urls`. `done` gets null if it has none. */
+export function requestHash(
+  platform: Platform,
+  urls: readonly string[],
+  { clusterId, revision, own, timeoutMs }: HashQuery,
+  done: (answer: (HashAnswer & { readonly witness: Witness | null }) | null) => void,
+): void {
+  const fields: HeadField[] = [[COMPARE_FIELD, own === undefined ? "-" : compareText(own)]];
+  if (clusterId !== null) fields.push(["X-Etcd-Cluster-ID", clusterId.toString(16)]);
+  const read = ({ status, fields: answered, body }: PeerResponse): Parameters<typeof done>[0] => {
+    const answer = status === 200 ? readHashAnswer(body) : null;
+    return answer && { ...answer, witness: readWitness(answered.get(WITNESS_FIELD)) };
+  };
+  const body = encodePeerHashRequest(revision);
+  const limits = { timeoutMs, responseBytesMax: ANSWER_BYTES_MAX };
+  tryUrls(platform, { urls, method: "GET", path: HASH_PATH, fields, body, ...limits }, read, done);
+}
+
+/** Calls `onHashes` after each member's response or failure, with the hashes so far. */
+export function collectHashes(
+  platform: Platform,
+  members: readonly ClusterMember[],
+  query: HashQuery,
+  onHashes: (hashes: readonly MemberHash[], isComplete: boolean) => void,
+): void {
+  const hashes: MemberHash[] = [];
+  let pending = members.length;
+  if (pending === 0) onHashes(hashes, true);
+  for (const member of members) {
+    requestHash(platform, member.peerUrls, query, (answer) => {
+      // Another member may be listening at this URL.
+      if (answer !== null && (answer.witness?.id ?? member.id) === member.id) {
+        hashes.push({ ...answer, member });
+      }
+      pending -= 1;
+      onHashes([...hashes], pending === 0);
+    });
+  }
+}
+
+/** The size of a majority of the voters among `members`. */
+export function quorumOf(members: readonly ClusterMember[]): number {
+  return Math.floor(members.filter(({ isLearner }) => !isLearner).length / 2) + 1;
+}
+
+/**
+ * The members that share the hash of a healthy majority, or null if there is none. Only voters that
+ * computed their state themselves count. A copy adds nothing to the member that it came from: a
+ * leader with a wrong value would otherwise outvote the last good member.
+ */
+export function healthyMajority(
+  members: readonly ClusterMember[],
+  hashes: readonly MemberHash[],
+): readonly MemberHash[] | null {
+  const counts = ({ member, witness }: MemberHash): boolean =>
+    !member.isLearner && witness?.isCopy !== true;
+  const groups = [...Map.groupBy(hashes, compareText).values()];
+  return groups.find((group) => group.filter(counts).length >= quorumOf(members)) ?? null;
+}
+
+/** The result of a comparison, for the member that made it. */
+export type Verdict =
+  /** No member differs. `isConfirmed`: this member's state is known to be no bad copy. */
+  | { readonly kind: "agreed"; readonly isConfirmed: boolean }
+  /** A healthy majority has this member's hash, and `outsiders` have another. */
+  | { readonly kind: "majority"; readonly outsiders: readonly MemberHash[] }
+  /** A healthy majority has another hash. */
+  | { readonly kind: "outvoted"; readonly majority: readonly MemberHash[] }
+  /** Members differ, and no healthy majority says which is right. */
+  | { readonly kind: "undecided" };
+
+/** Judges the hash `own` by those of the `others`, all taken at one revision. */
+export function judge(
+  members: readonly ClusterMember[],
+  own: MemberHash,
+  others: readonly MemberHash[],
+): Verdict {
+  const hashes = [own, ...others.filter((each) => each.compactRevision === own.compactRevision)];
+  const majority = healthyMajority(members, hashes);
+  const outsiders = hashes.filter(({ hash }) => hash !== own.hash);
+  if (outsiders.length === 0) {
+    // If all voters agree, no better state exists that a copy could outvote.
+    const hasAnswered = ({ id }: ClusterMember): boolean =>
+      hashes.some(({ member }) => member.id === id);
+    const isUnanimous = members.every((member) => member.isLearner || hasAnswered(member));
+    return { kind: "agreed", isConfirmed: majority !== null || isUnanimous };
+  }
+  if (majority === null) return { kind: "undecided" };
+  return majority.includes(own) ? { kind: "majority", outsiders } : { kind: "outvoted", majority };
+}

@@ -1,0 +1,72 @@
+// Damages the files of a simulated member.
+
+import type { Prng } from "../../../src/base/prng.ts";
+import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
+import { listSegments } from "../../../src/storage/wal/segments.ts";
+import type { RepairHost } from "./host.ts";
+
+const DATABASE = "data/member/snap/db";
+const WAL = "data/member/wal";
+/** The two meta pages. Their damage is the subject of the suite `flip`. */
+const META_BYTES = 2 * 4096;
+
+/** A key that no client reads, so that its value can be made wrong on one member. */
+export const CANARY = { key: "z", value: "canary-0123456789" } as const;
+
+function contentOf(disk: VirtualDisk, path: string): Buffer {
+  if (!disk.existsSync(path)) return Buffer.alloc(0);
+  const file = disk.openSync(path, {});
+  const bytes = Buffer.alloc(disk.sizeSync(file));
+  disk.readSync(file, bytes, 0);
+  disk.closeSync(file);
+  return bytes;
+}
+
+/** Flips a bit in one of the bytes from `start` on that are not zero; false if there is none. */
+function flipIn(disk: VirtualDisk, path: string, start: number, prng: Prng): boolean {
+  const bytes = contentOf(disk, path);
+  const end = bytes.findLastIndex((byte) => byte !== 0) + 1;
+  if (end <= start) return false;
+  let offset = start + prng.below(end - start);
+  while (bytes[offset] === 0) offset += 1;
+  disk.flip(path, offset, 1 << prng.below(8));
+  return true;
+}
+
+/** Flips a few bits of the database, some of them in free pages. */
+export function flipDatabase({ machine: { disk } }: RepairHost, prng: Prng): void {
+  for (let left = prng.between(1, 6); left > 0; left -= 1) flipIn(disk, DATABASE, META_BYTES, prng);
+}
+
+/** Flips a bit of a WAL segment. `isComplete` leaves out the segment that is being written. */
+export function flipLog({ machine: { disk } }: RepairHost, prng: Prng, isComplete: boolean): void {
+  const names = listSegments(disk, WAL).slice(-3, isComplete ? -1 : undefined);
+  if (names.length > 0) flipIn(disk, `${WAL}/${names[prng.below(names.length)]!.name}`, 0, prng);
+}
+
+export function deleteDatabase({ machine: { disk } }: RepairHost): void {
+  disk.unlinkSync(DATABASE);
+  disk.syncDirSync("data/member/snap");
+}
+
+/** Deletes the WAL of a stopped member, or all its files. */
+export function deleteLog(host: RepairHost, isAll: boolean): void {
+  const { disk } = host.machine;
+  host.lostIds.add(host.id);
+  disk.removeTreeSync(isAll ? "data/member" : WAL);
+  disk.syncDirSync(isAll ? "data" : "data/member");
+}
+
+/**
+ * Changes the canary's value in the database of a stopped member, as a bug or a tool would: no
+ * checksum shows it.
+ */
+export function diverge({ machine: { disk } }: RepairHost): void {
+  const bytes = contentOf(disk, DATABASE);
+  const find = (from: number): number => bytes.indexOf(CANARY.value, from);
+  for (let at = find(0); at >= 0; at = find(at + 1)) disk.flip(DATABASE, at + 10, 1);
+  for (const name of ["db.sums", "db.index"]) {
+    if (disk.existsSync(`data/member/${name}`)) disk.unlinkSync(`data/member/${name}`);
+  }
+  disk.syncDirSync("data/member");
+}

@@ -1,0 +1,169 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { sendRequest } from "../../../src/consensus/transport/http-client.ts";
+import { DEFAULT_FEATURE_GATES, type MemberConfig } from "../../../src/replica/config.ts";
+import { ClusterWorld, peerUrl } from "../cluster/world.ts";
+import { RepairCluster, replicaOf } from "./cluster.ts";
+import { CANARY, deleteDatabase, deleteLog, diverge } from "./damage.ts";
+import type { RepairHost } from "./host.ts";
+import { runPlan, TROUBLE_MS } from "./run.ts";
+
+const SEED = Number(process.env["SEED"] ?? 1);
+/** Longer than the first check, and than a repair waits for a majority. */
+const LONG_MS = 40_000;
+
+/** A cluster with the canary. Returns its leader first. */
+function started(config: Partial<MemberConfig> = {}, size = 3) {
+  const small = { snapshotCount: 5, snapshotCatchupEntries: 1, selfRepairIntervalMs: 2000 };
+  const world = new ClusterWorld(7, size, { config: { ...small, ...config } });
+  const cluster = new RepairCluster(world, 7);
+  for (const host of cluster.machines) host.start();
+  assert.ok(world.put(world.newLeader(), CANARY.key, CANARY.value).ok);
+  cluster.canaryRevision = 2;
+  world.clock.runFor(500);
+  const leader = cluster.leader()!;
+  const hosts = [leader, ...cluster.machines.filter((host) => host !== leader)];
+  const wait = (isDone: () => boolean): boolean => {
+    const isReached = world.clock.runUntil(isDone, LONG_MS);
+    assert.deepEqual(cluster.problems, []);
+    return isReached;
+  };
+  const count = (what: string): number => cluster.tally.counts.get(what) ?? 0;
+  return { world, cluster, wait, count, hosts: hosts as [RepairHost, RepairHost, RepairHost] };
+}
+
+function restart(host: RepairHost, change: (host: RepairHost) => void): void {
+  host.crash("kill");
+  change(host);
+  host.start();
+}
+
+function alarmsOf(host: RepairHost): readonly bigint[] {
+  return (replicaOf(host)?.alarms.list(0) ?? []).map(({ memberId }) => memberId);
+}
+
+for (const [name, config, isRepaired] of [
+  ["by default", {}, true],
+  ["with etcd's periodic check", { corruptCheckTimeMs: 1000 }, false],
+  ["with a gate", { featureGates: { ...DEFAULT_FEATURE_GATES, CompactHashCheck: true } }, false],
+  ["with that check and --self-repair", { corruptCheckTimeMs: 1000, selfRepair: "on" }, true],
+] as const) {
+  test(`a wrong value ${isRepaired ? "is repaired" : "raises the alarm"} ${name}`, () => {
+    const { cluster, wait, count, hosts } = started(config);
+    const [leader, wrong] = hosts;
+    restart(wrong, diverge);
+    assert.equal(cluster.canaryOf(wrong), "wrong");
+    assert.ok(wait(() => count("database replaced") > 0 || alarmsOf(leader).length > 0));
+    assert.deepEqual(alarmsOf(leader), isRepaired ? [] : [wrong.id]);
+    assert.equal(cluster.canaryOf(wrong), isRepaired ? "right" : "wrong");
+  });
+}
+
+test("a wrong leader and its copy do not outvote the last good member", () => {
+  const { world, cluster, wait, count, hosts } = started({ selfRepairIntervalMs: 10_000 });
+  const [good, wrong, away] = hosts;
+  away.crash("kill");
+  restart(wrong, diverge);
+  for (let i = 0; i < 20; i += 1) assert.ok(world.put(good.machine, "k", `${i}`).ok);
+  replicaOf(good)!.group.transferLeadership(wrong.id);
+  assert.ok(wait(() => cluster.leader() === wrong));
+  away.start();
+  assert.ok(wait(() => alarmsOf(good).length > 0));
+  assert.deepEqual(alarmsOf(good), [0n]);
+  assert.deepEqual(
+    hosts.map((host) => cluster.canaryOf(host)),
+    ["right", "wrong", "wrong"],
+  );
+  assert.equal(count("found while running"), 0);
+});
+
+test("without a majority nothing is changed; with one, the leader sends one snapshot", () => {
+  const { world, cluster, wait, count, hosts } = started();
+  const [leader, damaged, away] = hosts;
+  for (let i = 0; i < 20; i += 1) assert.ok(world.put(leader.machine, "k", `${i}`).ok);
+  world.clock.runFor(500);
+  away.crash("kill");
+  restart(damaged, deleteDatabase);
+  const files = (): string[] => damaged.machine.disk.listSync("data/member/snap");
+  const before = files();
+  assert.ok(wait(() => count("repair refused") > 0));
+  assert.deepEqual(files(), before);
+  damaged.crash("kill");
+  away.start();
+  // The log of the new leader no longer reaches back to that of the damaged member.
+  for (let i = 0; i < 20; i += 1) assert.ok(world.put(world.newLeader(), "k", `${i}`).ok);
+  damaged.start();
+  assert.ok(wait(() => cluster.isWhole()));
+  assert.equal(world.replaced, 0);
+  assert.equal(world.get(damaged.machine, "k"), "19");
+});
+
+test("a member that was removed by an operator does not add itself again", () => {
+  const { cluster, wait, count, hosts } = started({ strictReconfigCheck: false }, 5);
+  const [leader, lost] = hosts;
+  lost.crash("kill");
+  const { service, membership } = replicaOf(leader)!;
+  service.cluster.changes.remove(lost.id, () => {});
+  assert.ok(wait(() => membership.isRemoved(lost.id)));
+  lost.marks.set("needs-repair", "log\nlost\n");
+  restart(lost, () => deleteLog(lost, false));
+  assert.ok(wait(() => count("repair refused") > 0));
+  assert.equal(membership.list().length, cluster.machines.length - 1);
+});
+
+for (const part of ["database", "log"]) {
+  test(`a forced new cluster does not fetch its ${part} from the members left behind`, () => {
+    const { world, wait, count, hosts } = started();
+    const [, forced] = hosts;
+    world.config = { ...world.config, forceNewCluster: true };
+    restart(forced, () => {});
+    world.config = { ...world.config, forceNewCluster: false };
+    assert.ok(world.put(forced.machine, "newer", "write").ok);
+    world.clock.runFor(500);
+    restart(forced, () => forced.marks.set("needs-repair", `${part}\nfor the test\n`));
+    assert.ok(wait(() => count("repair refused") > 0));
+    assert.equal(count("database replaced") + count("rejoined"), 0);
+  });
+}
+
+test("a stranger gets no snapshot, and cannot have one sent to a connected member", () => {
+  const { world, wait, hosts } = started();
+  const [leader, follower] = hosts;
+  const { clusterId } = replicaOf(leader)!.start;
+  const platform = { clock: world.clock, network: world.network.host("stranger") };
+  const statuses: unknown[] = [];
+  for (const [from, cluster] of [
+    [follower.id, 1n],
+    [0xbadn, clusterId],
+    [follower.id, clusterId],
+  ] as const) {
+    const fields = [
+      ["X-Server-From", from.toString(16)],
+      ["X-Etcd-Cluster-ID", cluster.toString(16)],
+      ["X-PeerURLs", peerUrl("stranger")],
+    ] as const;
+    const request = { url: peerUrl(leader.name), path: "/skein/snapshot", timeoutMs: 1000, fields };
+    const before = statuses.length;
+    sendRequest(platform, { ...request, method: "POST" }, (got) => statuses.push(got?.status));
+    assert.ok(wait(() => statuses.length > before));
+  }
+  assert.deepEqual(statuses, [412, 409, 409]);
+});
+
+test("an idle cluster stops comparing hashes", () => {
+  const { world, hosts } = started();
+  const comparisons = (): string[] =>
+    hosts.map(({ machine }) => /^skein_hash_comp.*/mu.exec(machine.member!.metricsText())![0]);
+  world.clock.runFor(5000);
+  const before = comparisons();
+  world.clock.runFor(10_000);
+  assert.deepEqual(comparisons(), before);
+  assert.ok(world.put(hosts[0].machine, "k", "v").ok);
+  world.clock.runFor(5000);
+  assert.notDeepEqual(comparisons(), before);
+});
+
+test(`a cluster with damaged members survives a seed (SEED=${SEED})`, () => {
+  const { wrong, message } = runPlan({ seed: SEED, without: [], troubleMsMax: TROUBLE_MS });
+  assert.equal(wrong, null, message);
+});

@@ -1,0 +1,255 @@
+import { Prng } from "../../../src/base/prng.ts";
+import type { Logger } from "../../../src/platform/logger.ts";
+import { encodeAlarmRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
+import { calm } from "../../../src/sim/cluster/nemesis-target.ts";
+import { blackout, crash, type Fault, isolate, stall } from "../../../src/sim/workload/nemeses.ts";
+import { every, mix, type Timeline } from "../../../src/sim/workload/timeline.ts";
+import { Calls } from "../cluster/simulation/calls.ts";
+import { Chronicle } from "../cluster/simulation/chronicle.ts";
+import { Clients } from "../cluster/simulation/clients.ts";
+import { LeaseBook } from "../cluster/simulation/lease-book.ts";
+import { callUp } from "../cluster/simulation/roll-call.ts";
+import { ClusterWorld } from "../cluster/world.ts";
+import type { Outcome, Plan } from "../seeds/plan.ts";
+import { Violation, type Wrong } from "../seeds/violation.ts";
+import { SILENT } from "../sim-member.ts";
+import { RepairCluster, replicaOf } from "./cluster.ts";
+import { CANARY } from "./damage.ts";
+import { DamageFaults } from "./faults.ts";
+
+/** How long faults happen, in virtual ms. */
+export const TROUBLE_MS = 10_000;
+const DAMAGE_GAP_MS = { minMs: 200, maxMs: 1200 } as const;
+const FAULT_GAP_MS = { minMs: 1500, maxMs: 7000 } as const;
+/** Time limit for all repairs after the faults. Each may need a refused attempt and a restart. */
+const CONVERGENCE_MS = 60_000;
+/** A run ends after this long without a healthy majority: longer than a repair waits for one. */
+const HOPELESS_MS = 22_000;
+const LOOK_MS = 50;
+const CLIENTS = 2;
+
+/** A cluster under load whose members' files are damaged, amid crashes and partitions. */
+class RepairSimulation {
+  readonly #plan: Plan;
+  readonly #prng: Prng;
+  readonly #cluster: RepairCluster;
+  readonly #chronicle = new Chronicle(new LeaseBook());
+  readonly #calls: Calls;
+  readonly #clients: Clients;
+  readonly #damage: DamageFaults;
+  readonly #ends = new Set<() => void>();
+  readonly #leaders = new Map<number, bigint>();
+  #isCalm = false;
+  /** Ordinary Raft snapshots have spread the wrong value to every member that could object. */
+  #isWrongEverywhere = false;
+  #hash = 0;
+
+  constructor(plan: Plan, log?: (line: string) => void) {
+    const prng = new Prng(plan.seed);
+    this.#plan = plan;
+    this.#prng = prng;
+    const world: ClusterWorld = newWorld(
+      prng,
+      log && loggerOf(log, () => world.clock.monotonicMs()),
+    );
+    world.tuning = {
+      walSegmentBytes: 32 * 1024,
+      ...(prng.chance(0.3) ? { msPerRead: 0.2 } : {}),
+      beforeRun: ({ service: { watch }, start, store }, _surroundings, run) => {
+        const published = watch.published.bind(watch);
+        watch.published = () => {
+          this.#chronicle.published(start.memberId.toString(16), store, world.clock.monotonicMs());
+          published();
+        };
+        run();
+      },
+    };
+    this.#cluster = new RepairCluster(world, plan.seed);
+    this.#calls = new Calls(world, prng.fork());
+    const { clock, tally } = this.#cluster;
+    const shared = { clock, calls: this.#calls, chronicle: this.#chronicle, tally };
+    this.#clients = new Clients({ ...shared, prng: prng.fork() });
+    this.#damage = new DamageFaults(this.#cluster, prng.fork());
+  }
+
+  run(): Outcome {
+    let wrong: Wrong | null = null;
+    let message = "";
+    try {
+      this.#live();
+    } catch (error) {
+      wrong = error instanceof Violation ? error.wrong : "crash";
+      message = error instanceof Violation ? error.message : String((error as Error).stack);
+    }
+    const { clock, tally } = this.#cluster;
+    const atMs = clock.monotonicMs();
+    return { wrong, message, atMs, counts: [...tally.counts], hash: this.#hash };
+  }
+
+  #live(): void {
+    const cluster = this.#cluster;
+    for (const host of cluster.machines) {
+      host.start();
+      host.onRepaired = () => {
+        if (cluster.canaryOf(host) !== "wrong" || this.#isWrongEverywhere) return;
+        cluster.problems.push(`the repair of ${host.name} has copied the wrong value`);
+      };
+    }
+    this.#writeCanary();
+    this.#look();
+    this.#clients.start(CLIENTS);
+    const others = [crash<object>("kill"), crash<object>("power"), stall(), isolate(), blackout()];
+    this.#play(every(this.#prng.fork(), FAULT_GAP_MS, mix(...others.map((f) => [1, f] as const))));
+    this.#play(every(this.#prng.fork(), DAMAGE_GAP_MS, this.#damage.draw));
+    this.#run(Math.min(TROUBLE_MS, this.#plan.troubleMsMax), () => false);
+    this.#isCalm = true;
+    for (const end of this.#ends) end();
+    this.#ends.clear();
+    calm(cluster);
+    this.#clients.stop();
+    const isRepaired = this.#converge();
+    const problems = this.#chronicle.check();
+    if (problems.length > 0) throw new Violation("answer", problems.slice(0, 5).join("\n"));
+    if (isRepaired) this.#judge();
+    cluster.tally.count(isRepaired ? "whole again" : "left to the operator");
+  }
+
+  #writeCanary(): void {
+    const { world } = this.#cluster;
+    const { key, value } = CANARY;
+    const write = this.#chronicle.began("canary", () => [{ key, value, lease: 0n }]);
+    if (!world.put(world.newLeader(), key, value).ok) throw new Error("no canary");
+    this.#cluster.canaryRevision = this.#chronicle.last;
+    this.#chronicle.wrote(write, this.#chronicle.last, true);
+    // Until all members have published their names, and have the canary in their files.
+    this.#run(500, () => false);
+  }
+
+  /** Checks regularly that each term has one leader, and that no alarm is raised without cause. */
+  #look(): void {
+    const cluster = this.#cluster;
+    for (const replica of cluster.machines.flatMap((host) => replicaOf(host) ?? [])) {
+      const { group, alarms } = replica;
+      if (alarms.list(0).length > 0 && !this.#damage.hasDiverged) {
+        cluster.problems.push("the alarm was raised, although no value is wrong");
+      }
+      if (!group.isLeader) continue;
+      const known = this.#leaders.get(group.term) ?? group.id;
+      this.#leaders.set(group.term, known);
+      if (known !== group.id) cluster.problems.push(`two members led in term ${group.term}`);
+    }
+    if (this.#damage.hasDiverged) {
+      this.#isWrongEverywhere ||= cluster.machines.every((h) => cluster.canaryOf(h) === "wrong");
+    }
+    cluster.clock.startTimer(LOOK_MS, () => this.#look());
+  }
+
+  #play(timeline: Timeline<Fault<object>>): void {
+    const { atMs, what } = timeline.next().value!;
+    const { clock, tally } = this.#cluster;
+    clock.startTimer(Math.max(0, atMs + 2000 - clock.monotonicMs()), () => {
+      if (this.#isCalm) return;
+      const end = this.#plan.without.includes(what.kind) ? null : what.begin(this.#cluster);
+      this.#play(timeline);
+      if (end === null) return;
+      tally.count(what.kind);
+      this.#ends.add(end);
+      clock.startTimer(what.forMs, () => {
+        if (this.#ends.delete(end)) end();
+      });
+    });
+  }
+
+  /** Waits for all repairs. Returns false if none is possible, for want of a healthy majority. */
+  #converge(): boolean {
+    const cluster = this.#cluster;
+    const { machines, clock } = cluster;
+    const hasRight = (host: (typeof machines)[number]): boolean =>
+      cluster.canaryOf(host) === (this.#isWrongEverywhere ? "wrong" : "right");
+    const isHealthy = (host: (typeof machines)[number]): boolean => {
+      const own = replicaOf(host)?.membership.get(host.id);
+      return own?.isLearner === false && hasRight(host) && !host.marks.has("copied");
+    };
+    const endMs = clock.monotonicMs() + CONVERGENCE_MS;
+    let healthyMs = clock.monotonicMs();
+    while (clock.monotonicMs() < endMs) {
+      this.#run(500, () => false);
+      if (machines.filter(isHealthy).length >= cluster.quorum) healthyMs = clock.monotonicMs();
+      if (this.#clients.busy === 0 && cluster.isWhole() && machines.every(hasRight)) {
+        // A restart finds the flipped bits that are still there.
+        const damaged = machines.find((host) => host.isDamaged);
+        if (damaged === undefined) return true;
+        damaged.crash("kill");
+        damaged.start();
+      } else if (clock.monotonicMs() - healthyMs > HOPELESS_MS) return false;
+    }
+    const states = machines.map((host) => {
+      const state = replicaOf(host)?.group.appliedIndex ?? "down";
+      return `${host.name}: ${state}, canary ${cluster.canaryOf(host)}`;
+    });
+    throw new Violation("liveness", `a healthy majority repaired nothing\n${states.join("\n")}`);
+  }
+
+  /** All members have all acknowledged writes and one hash, and the cluster takes writes. */
+  #judge(): void {
+    const { world, machines, tally } = this.#cluster;
+    const leader = world.newLeader();
+    for (const { memberId: memberID, type: alarm } of leader.member!.replica.alarms.list(0)) {
+      tally.count("alarm");
+      world.call(
+        leader,
+        "Maintenance/Alarm",
+        encodeAlarmRequestToBytes({ action: 2, memberID, alarm }),
+      );
+    }
+    const { store } = leader.member!.replica;
+    if (store.currentRevision < this.#chronicle.shown) {
+      throw new Violation("answer", `revision ${this.#chronicle.shown} is lost`);
+    }
+    const answers = machines.map(({ machine }) => callUp(machine.member!));
+    this.#run(CONVERGENCE_MS, () => answers.every(({ hash }) => hash !== null));
+    const hashes = answers.map(({ hash }) => hash);
+    const isRemembered = store.compactRevision === store.currentRevision;
+    if (new Set(hashes).size > 1 && !isRemembered) {
+      throw new Violation("answer", `hashes differ: ${hashes.join(", ")}`);
+    }
+  }
+
+  #run(limitMs: number, isDone: () => boolean): void {
+    const { clock, problems } = this.#cluster;
+    const untilMs = clock.monotonicMs() + limitMs;
+    const answers = this.#chronicle.problems;
+    while (!isDone() && clock.step(untilMs)) {
+      const whenUs = Math.round(clock.monotonicMs() * 1000);
+      this.#hash = (Math.imul(this.#hash, 31) + whenUs + clock.waiting) | 0;
+      if (problems.length > 0) throw new Violation("crash", problems[0]!);
+      if (answers.length > 0) throw new Violation("answer", answers[0]!);
+    }
+  }
+}
+
+function loggerOf(log: (line: string) => void, nowMs: () => number, own = {}): Logger {
+  return {
+    enabled: () => true,
+    log: (_level, message, fields) => {
+      log(`${nowMs().toFixed(0)} ${JSON.stringify({ ...own, ...fields })} ${message}`);
+    },
+    with: (fields) => loggerOf(log, nowMs, { ...own, ...fields }),
+  };
+}
+
+/** In half of the runs, a member that was away for a second needs a Raft snapshot. */
+function newWorld(prng: Prng, logger: Logger = SILENT): ClusterWorld {
+  const config = {
+    snapshotCount: prng.between(15, 100),
+    snapshotCatchupEntries: prng.chance(0.5) ? prng.between(1, 10) : 500,
+    selfRepairIntervalMs: prng.between(500, 4000),
+  };
+  const size = prng.chance(0.1) ? 5 : 3;
+  return new ClusterWorld(prng.uint32(), size, { config, logger, diskMs: { min: 0.5, max: 8 } });
+}
+
+/** Runs one simulation. The plan determines everything that happens. `log` gets all log lines. */
+export function runPlan(plan: Plan, log?: (line: string) => void): Outcome {
+  return new RepairSimulation(plan, log).run();
+}

@@ -1,0 +1,24 @@
+import path from "node:path";
+import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { runSeeds } from "../seeds/suite.ts";
+import { REPAIR_FAULTS } from "./faults.ts";
+import { runPlan, TROUBLE_MS } from "./run.ts";
+
+/** Damages members of simulated clusters under load; see docs/decisions/0035-self-repair.md. */
+export function run(options: LongOptions): Promise<LongResult> {
+  const suite = {
+    name: "repair-sim",
+    worker: path.join(import.meta.dirname, "worker.ts"),
+    runPlan,
+    seeds: { ci: 40, full: 1000 },
+    twiceEvery: { ci: 20, full: 50 },
+    troubleMsMax: TROUBLE_MS,
+    faults: REPAIR_FAULTS,
+    happenings: [
+      ...["put", "read", "read stale", "compact", "found while running", "segment scrubbed"],
+      ...["database replaced", "log kept", "rejoined", "repair cut off", "repair refused"],
+      ...["whole again", "left to the operator"],
+    ],
+  };
+  return runSeeds(suite, options);
+}
