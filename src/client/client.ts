@@ -26,6 +26,7 @@ import { type WatchBatch, Watches, type WatchOptions } from "./watch.ts";
 import type { Bytes } from "./types.ts";
 import { Namespace } from "./view.ts";
 import type { ClientView } from "./view.ts";
+import { Changes } from "./changes.ts";
 import { Settings } from "./settings.ts";
 
 /** Where a server with default settings listens. */
@@ -130,6 +131,8 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
   readonly auth: Auth;
   /** Skein's opt-in features and their rules. */
   readonly settings: Settings;
+  /** The stream of committed entries, for backups and copies. */
+  readonly changes: Changes;
   readonly platform: ClientPlatform;
   readonly prefix: Uint8Array;
   #channels: Channel[];
@@ -206,6 +209,7 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     this.cluster = new Cluster(this.#rpc);
     this.auth = new Auth(this.#rpc);
     this.settings = new Settings(this.#rpc);
+    this.changes = new Changes(this.#rpc);
   }
 
   /** Aborts when the client is closed. */

@@ -11,6 +11,13 @@ export type {
   RolesResult,
   UsersResult,
 } from "./auth.ts";
+export type {
+  ChangeBatch,
+  ChangePosition,
+  Changes,
+  CommittedEntry,
+  PositionedSnapshot,
+} from "./changes.ts";
 export { Client } from "./client.ts";
 export type { ClientOptions } from "./client.ts";
 export type { CallOptions, RetryNotice } from "./transport/channel.ts";

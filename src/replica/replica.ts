@@ -4,6 +4,7 @@ import { AuthStore } from "../state/auth/auth-store.ts";
 import type { Sliced } from "../base/sliced.ts";
 import { Alarms } from "../state/membership/alarms.ts";
 import { Membership } from "../state/membership/membership.ts";
+import { CommittedLog } from "../consensus/group/committed-log.ts";
 import { Group } from "../consensus/group/group.ts";
 import type { ReceivedSnapshot } from "../consensus/transport/snapshot-receiver.ts";
 import type { Transport } from "../consensus/transport/transport.ts";
@@ -326,6 +327,7 @@ export class Replica {
     const { clock, random, logger } = platform;
     const { memberId, clusterId } = this.start;
     const { maxTxnOps, maxRequestBytes, electionTimeoutMs } = this.#config;
+    const keptEntries = this.#config.snapshotCatchupEntries;
     return new Service({
       dispatcher,
       scheduler: platform.scheduler.scope(),
@@ -343,6 +345,7 @@ export class Replica {
       metrics: platform.metrics,
       watchProgressIntervalMs: this.#config.watchProgressNotifyIntervalMs,
       consensus: consensusOf(() => this.group),
+      log: new CommittedLog({ group: () => this.group, wal: storage.wal, keptEntries }),
       leaseKeeper: this.#peers.leases,
       control: this.#peers.control,
       pollMembers: (done) => pollMembers(platform, memberId, membership, done),

@@ -178,6 +178,18 @@ const RULES = {
     isLongLived: true,
     lane: "liveness",
   },
+  "skeinpb.Changes/Stream": {
+    decode: skein.decodeChangesRequest,
+    access: "root",
+    onLearner: "allowed",
+    isLongLived: true,
+  },
+  "skeinpb.Changes/Snapshot": {
+    decode: skein.decodeSeedRequest,
+    access: "root",
+    onLearner: "allowed",
+    lane: "bulk",
+  },
   "skeinpb.Insight/Activity": {
     decode: skein.decodeActivityRequest,
     access: "root",

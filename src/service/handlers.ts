@@ -1,7 +1,9 @@
 /** Binds each method of the method table to the code that implements it. */
+import { decodeSeedRequest } from "../proto/gen/skeinpb.ts";
 import type { Handler } from "../rpc/call.ts";
 import { type MethodPath, METHODS } from "../rpc/methods.ts";
 import type { AuthService } from "./auth/auth-service.ts";
+import type { ChangeStreams } from "./changes/change-streams.ts";
 import type { ClusterCalls } from "./cluster/cluster-calls.ts";
 import type { HealthService } from "./health/health-service.ts";
 import type { InsightService } from "./insight/insight-service.ts";
@@ -37,6 +39,7 @@ export interface HandlerParts {
   readonly locks: LockCalls;
   readonly settings: SettingsService;
   readonly insight: InsightService;
+  readonly changes: ChangeStreams;
 }
 
 type Request = NonNullable<Handler["request"]>;
@@ -49,7 +52,7 @@ type Handlers<Prefix extends string = ""> = Record<
 
 /** Returns the handlers indexed by method id. */
 export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
-  const { kv, ranges, reads, maintenance, health, settings, insight } = parts;
+  const { kv, ranges, reads, maintenance, health, settings } = parts;
   const { unary: lease, keepAlives, lists } = parts.leases;
   const { unary: cluster, leader } = parts.cluster;
   const { locks, elections, waiters } = parts.locks;
@@ -94,11 +97,11 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
     "etcdserverpb.Maintenance/MoveLeader": leader,
     "etcdserverpb.Maintenance/Downgrade": afterRead(maintenance.downgrade, maintenance),
     ...authHandlers(parts),
+    ...changeHandlers(parts),
+    ...insightHandlers(parts),
     "grpc.health.v1.Health/Check": { request: health.check.bind(health) },
     "grpc.health.v1.Health/List": { request: health.list.bind(health) },
     "grpc.health.v1.Health/Watch": health,
-    "skeinpb.Insight/Activity": { request: insight.activity.bind(insight) },
-    "skeinpb.Insight/Sizes": { request: insight.sizes.bind(insight) },
     "skeinpb.Settings/Get": afterRead(settings.get.bind(settings), settings),
     "skeinpb.Settings/MemberFeatures": afterRead(settings.memberFeatures.bind(settings), settings),
     "skeinpb.Settings/FeatureEnable": afterRead(settings.enable.bind(settings), settings),
@@ -138,6 +141,27 @@ function authHandlers({ auth }: HandlerParts): Handlers<"etcdserverpb.Auth/"> {
     "etcdserverpb.Auth/RoleGet": auth.proposing(RequestField.authRoleGet),
     "etcdserverpb.Auth/RoleGrantPermission": auth.proposing(RequestField.authRoleGrantPermission),
     "etcdserverpb.Auth/RoleRevokePermission": auth.proposing(RequestField.authRoleRevokePermission),
+  };
+}
+
+function insightHandlers({ insight }: HandlerParts): Handlers<"skeinpb.Insight/"> {
+  return {
+    "skeinpb.Insight/Activity": { request: insight.activity.bind(insight) },
+    "skeinpb.Insight/Sizes": { request: insight.sizes.bind(insight) },
+  };
+}
+
+function changeHandlers({ changes, snapshots }: HandlerParts): Handlers<"skeinpb.Changes/"> {
+  return {
+    "skeinpb.Changes/Stream": changes,
+    "skeinpb.Changes/Snapshot": {
+      request: (callId, bytes, start, end) => {
+        decodeSeedRequest(bytes, start, end);
+        snapshots.begin(callId, (totalBytes) => changes.describeSnapshot(totalBytes));
+      },
+      writable: snapshots.writable.bind(snapshots),
+      cancel: snapshots.cancel.bind(snapshots),
+    },
   };
 }
 

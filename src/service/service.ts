@@ -17,6 +17,8 @@ import type { Call, Handler, RpcService, Wait } from "../rpc/call.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type { BackendReader, BackendRoot } from "../storage/backend/backend.ts";
 import { AuthService } from "./auth/auth-service.ts";
+import type { CommittedLog } from "../consensus/group/committed-log.ts";
+import { ChangeStreams } from "./changes/change-streams.ts";
 import type { ClusterControl } from "./cluster/cluster-control.ts";
 import { ClusterCalls } from "./cluster/cluster-calls.ts";
 import type { Consensus } from "./consensus.ts";
@@ -64,6 +66,7 @@ export interface ServiceOptions {
   readonly random: Random;
   readonly store: KvStore;
   readonly consensus: Consensus;
+  readonly log: CommittedLog;
   readonly membership: Membership;
   readonly alarms: Alarms;
   readonly lessor: Lessor;
@@ -205,6 +208,7 @@ export class Service implements RpcService {
       cluster: this.cluster,
       settings: new SettingsService(admin),
       insight: new InsightService({ ...admin, watch: this.watch }),
+      changes: new ChangeStreams(admin),
       backendHashes: this.backendHashes,
       defragmentation: new DefragmentCalls(admin),
       snapshots: new SnapshotStreams({ ...admin, writes: () => consensus.status() }),
@@ -244,6 +248,7 @@ export class Service implements RpcService {
     this.reads.expire(nowMs - proposalTimeoutMs(electionTimeoutMs));
     store.expireViews(nowMs);
     this.#parts.snapshots.expire(nowMs);
+    this.#parts.changes.tick(nowMs);
     this.#unread.expire(nowMs);
     this.#parts.ranges.tick(nowMs);
     this.#parts.kv.tick();

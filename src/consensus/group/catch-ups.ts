@@ -136,7 +136,7 @@ export class CatchUps {
     const memory = this.#memory;
     // Other replicas of this process share the account.
     const keptBytesMax = Math.max(0, memory.capBytes - memory.usedBytes + memory.heldBytes);
-    recent.forget(applied, Math.max(usual, wanted), keptBytesMax);
+    recent.forget(applied, Math.max(usual, wanted, recent.entriesForReaders), keptBytesMax);
     // Anything beyond that is not applied yet, and is bounded by the `proposals` cap.
     memory.set(Math.min(recent.payloadBytes, keptBytesMax));
     if (nowMs - this.#checkedMs >= RETENTION_CHECK_MS) {

@@ -48,11 +48,11 @@ const ENTRY_BYTES = 128;
  */
 export class Group {
   readonly id: bigint;
+  readonly recent: RecentLog;
   /** How often this member has learnt of a new leader. */
   leaderChanges = 0;
   readonly #options: GroupOptions;
   readonly #node: RawNode;
-  readonly #recent: RecentLog;
   readonly #proposals: Proposals;
   readonly #proposalMemory: MemoryAccount;
   readonly #reads: ReadRounds;
@@ -73,14 +73,14 @@ export class Group {
     const { id, start, random, memory, scheduler } = options;
     this.id = id;
     this.#options = options;
-    this.#recent = new RecentLog(start, {
+    this.recent = new RecentLog(start, {
       entries: (low, high, maxBytes) => this.#catchUps.entries(low, high, maxBytes),
       // Only a placeholder: the transport substitutes a current snapshot when it sends the message.
       snapshot: () => this.#snapshot(),
     });
     this.#catchUps = new CatchUps({
       ...options,
-      recent: this.#recent,
+      recent: this.recent,
       writes: () => this,
       onFetched: (peer) => {
         this.#node.fetched(peer);
@@ -91,7 +91,7 @@ export class Group {
     this.#reads = new ReadRounds(random.uint32());
     this.#node = new RawNode({
       id,
-      storage: this.#recent,
+      storage: this.recent,
       applied: start.applied.index,
       electionTicks: options.electionTicks,
       heartbeatTicks: 1,
@@ -106,7 +106,7 @@ export class Group {
       logger: options.logger,
     });
     const { clock, stateMachine, log } = options;
-    this.#disk = new DurableLog({ log, start, recent: this.#recent, node: this.#node });
+    this.#disk = new DurableLog({ log, start, recent: this.recent, node: this.#node });
     this.#applying = new ApplyQueue({
       scheduler,
       clock,
@@ -308,7 +308,7 @@ export class Group {
    */
   #isFarBehind(): boolean {
     const waiting = this.commitIndex - this.#applying.index;
-    const heldBytes = this.#recent.payloadBytes + waiting * ENTRY_BYTES;
+    const heldBytes = this.recent.payloadBytes + waiting * ENTRY_BYTES;
     return waiting > 0 && heldBytes > this.#proposalMemory.capBytes;
   }
 

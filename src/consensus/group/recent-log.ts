@@ -43,17 +43,21 @@ export interface OlderLog {
 export class RecentLog implements Storage {
   /** Applied entries up to this one come from the older log, even if they are in memory. */
   throttledIndex = 0;
+  /** Applied entries that stay in memory for the cursors of `CommittedLog`. */
+  entriesForReaders = 0;
   readonly #start: LogStart;
   /** The entries; those below `#from` are forgotten. */
   #entries: Entry[];
   #from = 0;
   /** Index and term of the entry before the first one. */
   readonly #previous: { index: number; term: number };
+  /** That entry itself, if it was in memory. */
+  #previousEntry: Entry | null = null;
   #payloadBytes = 0;
   readonly #older: OlderLog;
   /** The first entry that the Raft core may ask for. */
   #offeredFrom: number;
-  /** The first index of each term of evicted entries, back to the entry before `#offeredFrom`. */
+  /** The first index of each term of evicted entries: one item per election since the start. */
   readonly #terms: { readonly index: number; readonly term: number }[];
 
   constructor(start: LogStart, older: OlderLog) {
@@ -66,6 +70,7 @@ export class RecentLog implements Storage {
     if (first === undefined || first.index === applied.index + 1) this.#previous = { ...applied };
     else {
       this.#previous = { index: first.index, term: first.term };
+      this.#previousEntry = first;
       this.#from = 1;
     }
     this.#offeredFrom = this.#previous.index + 1;
@@ -109,8 +114,24 @@ export class RecentLog implements Storage {
   }
 
   term(index: number): number {
-    if (index === this.#previous.index) return this.#previous.term;
     if (index < this.#offeredFrom - 1 || index > this.lastIndex()) return TERM_UNKNOWN;
+    return this.knownTerm(index);
+  }
+
+  /** The oldest entry whose term is known. */
+  get oldestKnown(): { readonly index: number; readonly term: number } {
+    return this.#terms[0]!;
+  }
+
+  /** The entry at `index`, if it is in memory. */
+  entry(index: number): Entry | null {
+    if (index > this.#previous.index) return this.#entries[this.#positionOf(index)] ?? null;
+    return index === this.#previous.index ? this.#previousEntry : null;
+  }
+
+  /** The term of an entry from `oldestKnown` on, even if it is not offered to followers. */
+  knownTerm(index: number): number {
+    if (index === this.#previous.index) return this.#previous.term;
     if (index > this.#previous.index) return this.#entries[this.#positionOf(index)]!.term;
     return this.#terms.findLast((begin) => begin.index <= index)!.term;
   }
@@ -154,6 +175,7 @@ export class RecentLog implements Storage {
       if (isWanted && this.#payloadBytes <= payloadBytesMax) break;
       const entry = entries[this.#from]!;
       this.#payloadBytes -= entry.data.length;
+      this.#previousEntry = entry;
       previous.index = entry.index;
       if (entry.term !== previous.term) {
         previous.term = entry.term;
@@ -171,10 +193,7 @@ export class RecentLog implements Storage {
   /** Followers that need an entry before `index` now get a Raft snapshot. The bound only rises. */
   offerFrom(index: number): void {
     const wanted = Math.min(index, this.#previous.index + 1);
-    if (wanted <= this.#offeredFrom) return;
-    this.#offeredFrom = wanted;
-    const terms = this.#terms;
-    while (terms.length > 1 && terms[1]!.index < wanted) terms.shift();
+    this.#offeredFrom = Math.max(this.#offeredFrom, wanted);
   }
 
   #positionOf(index: number): number {

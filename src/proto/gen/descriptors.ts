@@ -5,6 +5,7 @@ import * as authpb from "./authpb.ts";
 import * as etcdserverpb from "./etcdserverpb.ts";
 import * as grpc_health_v1 from "./grpc-health-v1.ts";
 import * as mvccpb from "./mvccpb.ts";
+import * as raftpb from "./raftpb.ts";
 import type { MessageDescriptor } from "../json/descriptor.ts";
 
 /** By full name: every message that a method takes or gives, and what is in them. */
@@ -447,6 +448,12 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "kv", jsonName: "kv", number: 2, kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
     { name: "prev_kv", jsonName: "prevKv", number: 3, kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
   ],
+  "raftpb.Entry": [
+    { name: "Type", jsonName: "Type", number: 1, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: raftpb.EntryType },
+    { name: "Term", jsonName: "Term", number: 2, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "Index", jsonName: "Index", number: 3, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "Data", jsonName: "Data", number: 4, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
   "skeinpb.ClusterSettings": [
     { name: "features", jsonName: "features", number: 1, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
     { name: "delete_denials", jsonName: "deleteDenials", number: 2, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.DeleteDenial", values: undefined },
@@ -531,6 +538,33 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "prefix", jsonName: "prefix", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "keys", jsonName: "keys", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "bytes", jsonName: "bytes", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.Position": [
+    { name: "cluster_id", jsonName: "clusterId", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "index", jsonName: "index", number: 2, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "term", jsonName: "term", number: 3, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "checksum", jsonName: "checksum", number: 4, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.ChangesRequest": [
+    { name: "after", jsonName: "after", number: 1, kind: "message", repeated: false, oneof: undefined, message: "skeinpb.Position", values: undefined },
+  ],
+  "skeinpb.ChangesResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "entries", jsonName: "entries", number: 2, kind: "message", repeated: true, oneof: undefined, message: "raftpb.Entry", values: undefined },
+    { name: "position", jsonName: "position", number: 3, kind: "message", repeated: false, oneof: undefined, message: "skeinpb.Position", values: undefined },
+    { name: "applied_index", jsonName: "appliedIndex", number: 4, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "time_ms", jsonName: "timeMs", number: 5, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "complete_ms", jsonName: "completeMs", number: 6, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.SeedRequest": [
+  ],
+  "skeinpb.SeedResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "remaining_bytes", jsonName: "remainingBytes", number: 2, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "blob", jsonName: "blob", number: 3, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "version", jsonName: "version", number: 4, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "position", jsonName: "position", number: 100, kind: "message", repeated: false, oneof: undefined, message: "skeinpb.Position", values: undefined },
+    { name: "time_ms", jsonName: "timeMs", number: 101, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
   "v3electionpb.CampaignRequest": [
     { name: "name", jsonName: "name", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },

@@ -437,6 +437,22 @@ export const methodEntries: readonly MethodEntry[] = [
     paths: ["/v3/skein/insight/sizes"],
   },
   {
+    service: "skeinpb.Changes",
+    name: "Stream",
+    kind: "serverStream",
+    request: "skeinpb.ChangesRequest",
+    response: "skeinpb.ChangesResponse",
+    paths: [],
+  },
+  {
+    service: "skeinpb.Changes",
+    name: "Snapshot",
+    kind: "serverStream",
+    request: "skeinpb.SeedRequest",
+    response: "skeinpb.SeedResponse",
+    paths: [],
+  },
+  {
     service: "v3electionpb.Election",
     name: "Campaign",
     kind: "unary",

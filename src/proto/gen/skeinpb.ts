@@ -8,6 +8,13 @@ import {
   sizeResponseHeader,
 } from "./etcdserverpb.ts";
 import {
+  type Entry,
+  createEntry,
+  encodeEntry,
+  mergeEntry,
+  sizeEntry,
+} from "./raftpb.ts";
+import {
   Cursor,
   EMPTY_BYTES,
   delimitedSize,
@@ -20,6 +27,7 @@ import {
   readString,
   readTag,
   readUint,
+  readUint32,
   readUint64,
   skipField,
   textSize,
@@ -1709,5 +1717,464 @@ export function encodePrefixSize(m: PrefixSize, into: Uint8Array, start: number)
 export function encodePrefixSizeToBytes(m: PrefixSize): Uint8Array {
   const into = new Uint8Array(sizePrefixSize(m));
   encodePrefixSize(m, into, 0);
+  return into;
+}
+
+/** skeinpb.Position */
+export interface Position {
+  clusterId: bigint;
+  index: number;
+  term: number;
+  checksum: number;
+}
+
+export function createPosition(): Position {
+  return {
+    clusterId: 0n,
+    index: 0,
+    term: 0,
+    checksum: 0,
+  };
+}
+
+export function decodePosition(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Position {
+  const m = createPosition();
+  const c = new Cursor(bytes, start, end);
+  mergePosition(m, c);
+  return m;
+}
+
+export function mergePosition(m: Position, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.clusterId = readUint64(c);
+        break;
+      case 16:
+        m.index = readUint(c);
+        break;
+      case 24:
+        m.term = readUint(c);
+        break;
+      case 32:
+        m.checksum = readUint32(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizePosition(m: Position): number {
+  let n = 0;
+  if (m.clusterId !== 0n) {
+    n += 1 + varint64Size(m.clusterId);
+  }
+  if (m.index !== 0) {
+    n += 1 + varintSize(m.index);
+  }
+  if (m.term !== 0) {
+    n += 1 + varintSize(m.term);
+  }
+  if (m.checksum !== 0) {
+    n += 1 + varintSize(m.checksum);
+  }
+  return n;
+}
+
+export function encodePosition(m: Position, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.clusterId !== 0n) {
+    into[at++] = 8;
+    at = writeVarint64(m.clusterId, into, at);
+  }
+  if (m.index !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.index, into, at);
+  }
+  if (m.term !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.term, into, at);
+  }
+  if (m.checksum !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.checksum, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodePositionToBytes(m: Position): Uint8Array {
+  const into = new Uint8Array(sizePosition(m));
+  encodePosition(m, into, 0);
+  return into;
+}
+
+/** skeinpb.ChangesRequest */
+export interface ChangesRequest {
+  after: Position | undefined;
+}
+
+export function createChangesRequest(): ChangesRequest {
+  return {
+    after: undefined,
+  };
+}
+
+export function decodeChangesRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ChangesRequest {
+  const m = createChangesRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeChangesRequest(m, c);
+  return m;
+}
+
+export function mergeChangesRequest(m: ChangesRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.after ??= createPosition());
+        mergePosition(value, c);
+        leave(c, outer);
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeChangesRequest(m: ChangesRequest): number {
+  let n = 0;
+  if (m.after !== undefined) {
+    n += 1 + delimitedSize(sizePosition(m.after));
+  }
+  return n;
+}
+
+export function encodeChangesRequest(m: ChangesRequest, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.after !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizePosition(m.after), into, at);
+    at = encodePosition(m.after, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeChangesRequestToBytes(m: ChangesRequest): Uint8Array {
+  const into = new Uint8Array(sizeChangesRequest(m));
+  encodeChangesRequest(m, into, 0);
+  return into;
+}
+
+/** skeinpb.ChangesResponse */
+export interface ChangesResponse {
+  header: ResponseHeader | undefined;
+  entries: Entry[];
+  position: Position | undefined;
+  appliedIndex: number;
+  timeMs: number;
+  completeMs: number;
+}
+
+export function createChangesResponse(): ChangesResponse {
+  return {
+    header: undefined,
+    entries: [],
+    position: undefined,
+    appliedIndex: 0,
+    timeMs: 0,
+    completeMs: 0,
+  };
+}
+
+export function decodeChangesResponse(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ChangesResponse {
+  const m = createChangesResponse();
+  const c = new Cursor(bytes, start, end);
+  mergeChangesResponse(m, c);
+  return m;
+}
+
+export function mergeChangesResponse(m: ChangesResponse, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.header ??= createResponseHeader());
+        mergeResponseHeader(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 18: {
+        const outer = enter(c, readUint(c));
+        const value = createEntry();
+        m.entries.push(value);
+        mergeEntry(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 26: {
+        const outer = enter(c, readUint(c));
+        const value = (m.position ??= createPosition());
+        mergePosition(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 32:
+        m.appliedIndex = readUint(c);
+        break;
+      case 40:
+        m.timeMs = readInt(c);
+        break;
+      case 48:
+        m.completeMs = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeChangesResponse(m: ChangesResponse): number {
+  let n = 0;
+  if (m.header !== undefined) {
+    n += 1 + delimitedSize(sizeResponseHeader(m.header));
+  }
+  for (const v of m.entries) {
+    n += 1 + delimitedSize(sizeEntry(v));
+  }
+  if (m.position !== undefined) {
+    n += 1 + delimitedSize(sizePosition(m.position));
+  }
+  if (m.appliedIndex !== 0) {
+    n += 1 + varintSize(m.appliedIndex);
+  }
+  if (m.timeMs !== 0) {
+    n += 1 + varintSize(m.timeMs);
+  }
+  if (m.completeMs !== 0) {
+    n += 1 + varintSize(m.completeMs);
+  }
+  return n;
+}
+
+export function encodeChangesResponse(m: ChangesResponse, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.header !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizeResponseHeader(m.header), into, at);
+    at = encodeResponseHeader(m.header, into, at);
+  }
+  for (const v of m.entries) {
+    into[at++] = 18;
+    at = writeVarint(sizeEntry(v), into, at);
+    at = encodeEntry(v, into, at);
+  }
+  if (m.position !== undefined) {
+    into[at++] = 26;
+    at = writeVarint(sizePosition(m.position), into, at);
+    at = encodePosition(m.position, into, at);
+  }
+  if (m.appliedIndex !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.appliedIndex, into, at);
+  }
+  if (m.timeMs !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.timeMs, into, at);
+  }
+  if (m.completeMs !== 0) {
+    into[at++] = 48;
+    at = writeVarint(m.completeMs, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeChangesResponseToBytes(m: ChangesResponse): Uint8Array {
+  const into = new Uint8Array(sizeChangesResponse(m));
+  encodeChangesResponse(m, into, 0);
+  return into;
+}
+
+/** skeinpb.SeedRequest */
+export interface SeedRequest {
+}
+
+export function createSeedRequest(): SeedRequest {
+  return {};
+}
+
+export function decodeSeedRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): SeedRequest {
+  const m = createSeedRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeSeedRequest(m, c);
+  return m;
+}
+
+export function mergeSeedRequest(_m: SeedRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    skipField(c, tag);
+  }
+}
+
+export function sizeSeedRequest(_m: SeedRequest): number {
+  return 0;
+}
+
+export function encodeSeedRequest(_m: SeedRequest, _into: Uint8Array, at: number): number {
+  return at;
+}
+
+export function encodeSeedRequestToBytes(_m: SeedRequest): Uint8Array {
+  return new Uint8Array(0);
+}
+
+/** skeinpb.SeedResponse */
+export interface SeedResponse {
+  header: ResponseHeader | undefined;
+  remainingBytes: number;
+  blob: Uint8Array;
+  version: string;
+  position: Position | undefined;
+  timeMs: number;
+}
+
+export function createSeedResponse(): SeedResponse {
+  return {
+    header: undefined,
+    remainingBytes: 0,
+    blob: EMPTY_BYTES,
+    version: "",
+    position: undefined,
+    timeMs: 0,
+  };
+}
+
+export function decodeSeedResponse(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): SeedResponse {
+  const m = createSeedResponse();
+  const c = new Cursor(bytes, start, end);
+  mergeSeedResponse(m, c);
+  return m;
+}
+
+export function mergeSeedResponse(m: SeedResponse, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.header ??= createResponseHeader());
+        mergeResponseHeader(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 16:
+        m.remainingBytes = readUint(c);
+        break;
+      case 26:
+        m.blob = readBytes(c);
+        break;
+      case 34:
+        m.version = readString(c);
+        break;
+      case 802: {
+        const outer = enter(c, readUint(c));
+        const value = (m.position ??= createPosition());
+        mergePosition(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 808:
+        m.timeMs = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeSeedResponse(m: SeedResponse): number {
+  let n = 0;
+  if (m.header !== undefined) {
+    n += 1 + delimitedSize(sizeResponseHeader(m.header));
+  }
+  if (m.remainingBytes !== 0) {
+    n += 1 + varintSize(m.remainingBytes);
+  }
+  if (m.blob.length !== 0) {
+    n += 1 + delimitedSize(m.blob.length);
+  }
+  if (m.version.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.version));
+  }
+  if (m.position !== undefined) {
+    n += 2 + delimitedSize(sizePosition(m.position));
+  }
+  if (m.timeMs !== 0) {
+    n += 2 + varintSize(m.timeMs);
+  }
+  return n;
+}
+
+export function encodeSeedResponse(m: SeedResponse, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.header !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizeResponseHeader(m.header), into, at);
+    at = encodeResponseHeader(m.header, into, at);
+  }
+  if (m.remainingBytes !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.remainingBytes, into, at);
+  }
+  if (m.blob.length !== 0) {
+    into[at++] = 26;
+    at = writeBytes(m.blob, into, at);
+  }
+  if (m.version.length !== 0) {
+    into[at++] = 34;
+    at = writeText(m.version, into, at);
+  }
+  if (m.position !== undefined) {
+    into[at++] = 162;
+    into[at++] = 6;
+    at = writeVarint(sizePosition(m.position), into, at);
+    at = encodePosition(m.position, into, at);
+  }
+  if (m.timeMs !== 0) {
+    into[at++] = 168;
+    into[at++] = 6;
+    at = writeVarint(m.timeMs, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeSeedResponseToBytes(m: SeedResponse): Uint8Array {
+  const into = new Uint8Array(sizeSeedResponse(m));
+  encodeSeedResponse(m, into, 0);
   return into;
 }

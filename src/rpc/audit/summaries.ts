@@ -109,6 +109,8 @@ const SUMMARIES: {
   "grpc.health.v1.Health/Check": () => read(),
   "grpc.health.v1.Health/List": () => read(),
   "grpc.health.v1.Health/Watch": () => read(),
+  "skeinpb.Changes/Stream": () => read(),
+  "skeinpb.Changes/Snapshot": () => read(),
   "skeinpb.Insight/Activity": () => read(),
   "skeinpb.Insight/Sizes": (r) => read(keyFields({ key: r.prefix })),
   "skeinpb.Settings/Get": () => read(),

@@ -115,6 +115,11 @@ export class AccessControl {
     return this.refuse(yield* this.#options.authorizer.checkAllLeases(info));
   }
 
+  /** Checks again that a long call has the root role. */
+  checkRoot(callId: CallId): WireError | null {
+    return this.isEnabled ? this.#require(callId, true) : null;
+  }
+
   /** Requires the root role of the token that another member has forwarded. */
   checkForwarded(token: string | undefined, done: (error: WireError | null) => void): void {
     if (!this.isEnabled) return done(null);

@@ -36,6 +36,8 @@ export interface DatabaseSnapshot {
   close(): void;
 }
 
+type Describe = (totalBytes: number) => Uint8Array;
+
 export interface SnapshotStreamsOptions {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
@@ -66,13 +68,18 @@ export class SnapshotStreams {
 
   request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeSnapshotRequest(bytes, start, end);
+    this.begin(callId, null);
+  }
+
+  /** Sends a snapshot. `describe` makes a message that goes first, when the snapshot is opened. */
+  begin(callId: CallId, describe: Describe | null): void {
     const features = this.#shared.membership?.features.join(",") ?? "";
     if (features !== "") {
       const text = "restoring this snapshot will disable Skein features and drop their rules";
       this.#shared.logger?.log("warn", text, { features });
     }
     const onEnd = (): void => void this.#streams.delete(callId);
-    const stream = new SnapshotStream(this.#shared, callId, onEnd);
+    const stream = new SnapshotStream(this.#shared, callId, onEnd, describe);
     this.#streams.set(callId, stream);
     this.#shared.scheduler.add(stream);
   }
@@ -151,6 +158,7 @@ class SnapshotStream implements Task {
   readonly #options: SharedByStreams;
   readonly #callId: CallId;
   readonly #onEnd: () => void;
+  readonly #describe: Describe | null;
   readonly #digest: Digest;
   readonly #piece: Piece;
   #version = "";
@@ -160,7 +168,13 @@ class SnapshotStream implements Task {
   #progressBytes = 0;
   #hasEnded = false;
 
-  constructor(options: SharedByStreams, callId: CallId, onEnd: () => void) {
+  constructor(
+    options: SharedByStreams,
+    callId: CallId,
+    onEnd: () => void,
+    describe: Describe | null,
+  ) {
+    this.#describe = describe;
     this.#options = options;
     this.#piece = options.piece;
     this.#callId = callId;
@@ -219,6 +233,8 @@ class SnapshotStream implements Task {
     this.#snapshot = snapshot;
     this.#leftBytes = snapshot.totalBytes;
     this.#version = this.#options.storageVersion();
+    const first = this.#describe?.(snapshot.totalBytes);
+    if (first !== undefined) this.#options.sink.send(this.#callId, first, 0, first.length);
     return true;
   }
 

@@ -1,9 +1,10 @@
 import type { Disk, FileId } from "../../platform/disk.ts";
 import type { Entry } from "../../raft/types.ts";
-import { decodeEntry, plainEntryIndex } from "./codec.ts";
+import { decodeEntry, decodeSnapshot, plainEntryIndex } from "./codec.ts";
 import { decode, Slabs } from "./content.ts";
 import { RecordType, type SegmentName } from "./format.ts";
 import { DAMAGED, RecordReader } from "./record-reader.ts";
+import { type EntryId, TermTable } from "./term-table.ts";
 import { type EntryReader, WalError } from "./types.ts";
 
 /** Where an `EntryReader` finds the log. */
@@ -21,6 +22,7 @@ export interface SegmentDirectory {
 export class WalEntryReader implements EntryReader {
   readonly #place: SegmentDirectory;
   readonly #slabs = new Slabs();
+  readonly #terms = new TermTable();
   /** Index of the next entry to return. */
   #next: number;
   #segment: SegmentName;
@@ -66,6 +68,26 @@ export class WalEntryReader implements EntryReader {
       this.#next += 1;
     }
     return entries;
+  }
+
+  scanTerms(anchor: EntryId, bytesMax: number): TermTable | null {
+    const terms = this.#terms;
+    for (let bytes = 0; bytes < bytesMax;) {
+      if (!this.#step()) {
+        this.#nextSegment();
+        continue;
+      }
+      const reader = this.#reader;
+      bytes += reader.dataEnd - reader.dataStart;
+      if (reader.type === RecordType.snapshot) terms.addSnapshot(decode(reader, decodeSnapshot));
+      else if (reader.type === RecordType.entry) {
+        const { index, term } = decode(reader, decodeEntry);
+        terms.addEntry(index, term);
+      }
+      // By Raft's log matching property, a log with a committed entry is committed up to it.
+      if (terms.termOf(anchor.index) === anchor.term) return terms;
+    }
+    return null;
   }
 
   close(): void {

@@ -2,6 +2,7 @@ import type { DiskError } from "../../platform/disk.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { ConfState, Entry, HardState } from "../../raft/types.ts";
+import type { EntryId, TermTable } from "./term-table.ts";
 
 /** A segment is cut after the write that reaches this offset (etcd: SegmentSizeBytes). */
 export const SEGMENT_BYTES = 64_000_000;
@@ -144,6 +145,12 @@ export interface EntryReader {
    * @throws WalError on corruption or a purged segment; DiskError.
    */
   read(last: number, termOf: (index: number) => number, bytesMax: number): readonly Entry[];
+  /**
+   * Instead of `read`: finds the terms of the entries up to the committed entry `anchor`, reading
+   * about `bytesMax` bytes per call. Returns null until it has reached that entry.
+   * @throws WalError on corruption or a purged segment; DiskError.
+   */
+  scanTerms(anchor: EntryId, bytesMax: number): TermTable | null;
   close(): void;
 }
 

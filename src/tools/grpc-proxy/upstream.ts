@@ -34,6 +34,8 @@ const READS: ReadonlySet<MethodPath> = new Set<MethodPath>([
   "etcdserverpb.Maintenance/Snapshot",
   "etcdserverpb.Auth/Authenticate",
   "etcdserverpb.Auth/AuthStatus",
+  "skeinpb.Changes/Stream",
+  "skeinpb.Changes/Snapshot",
 ]);
 
 /** True if the method changes neither keys nor permissions. */

@@ -10,6 +10,7 @@ import type { ByteSocket } from "../../../src/platform/network.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { VirtualSwitch } from "../../../src/sim/world/network.ts";
+import { virtualPasswords } from "../../../src/sim/world/passwords.ts";
 import { ProcessClock } from "../../../src/sim/world/process-clock.ts";
 import { SeededRandom } from "../../../src/sim/world/random.ts";
 import { VirtualResolver } from "../../../src/sim/world/resolver.ts";
@@ -117,7 +118,7 @@ export class ClientWorld {
       network: this.net.host(SERVER),
       resolver: new VirtualResolver(this.#serverClock),
       random: new SeededRandom(this.prng.uint32()),
-      crypto: nodeCrypto,
+      crypto: { ...nodeCrypto, passwords: virtualPasswords(this.#serverClock) },
       logger: SILENT,
       metrics: this.#metrics,
     };

@@ -1,0 +1,99 @@
+import * as pb from "../proto/gen/skeinpb.ts";
+import type { CallOptions } from "./transport/channel.ts";
+import type { Method } from "./transport/method.ts";
+import type { Rpc } from "./transport/rpc.ts";
+import type { ResponseHeader } from "./types.ts";
+
+const STREAM: Method = { path: "/skeinpb.Changes/Stream", policy: "read" };
+const SNAPSHOT: Method = { path: "/skeinpb.Changes/Snapshot", policy: "read" };
+
+/** Identifies a committed entry, and the state after it. Store all fields to continue later. */
+export interface ChangePosition {
+  readonly clusterId: bigint;
+  readonly index: number;
+  readonly term: number;
+  readonly checksum: number;
+}
+
+/** An entry of the Raft log, in etcd's format. */
+export interface CommittedEntry {
+  /** 0 for a request, 1 for a change of membership. */
+  readonly type: number;
+  readonly term: number;
+  readonly index: number;
+  readonly data: Uint8Array;
+}
+
+/** One message of a change stream. Times are the member's, in ms since the Unix epoch. */
+export interface ChangeBatch {
+  /** Its revision is the one at `appliedIndex`. */
+  readonly header: ResponseHeader;
+  /** They follow those of the previous batch without a gap. Empty in a progress message. */
+  readonly entries: readonly CommittedEntry[];
+  /** Where to continue after this batch. */
+  readonly position: ChangePosition;
+  /** The last entry that the member has applied. */
+  readonly appliedIndex: number;
+  /** The entries were committed before this time. */
+  readonly timeMs: number;
+  /** A quorum has confirmed that everything committed before this time was delivered; or 0. */
+  readonly completeMs: number;
+}
+
+/** A database snapshot that is being sent, and its exact place in the log. */
+export interface PositionedSnapshot {
+  /** Its revision is the snapshot's. */
+  readonly header: ResponseHeader;
+  readonly position: ChangePosition;
+  /** The member's clock when it opened the snapshot, in ms since the Unix epoch. */
+  readonly timeMs: number;
+  /** The size of the database. Its SHA-256 follows it. */
+  readonly totalBytes: number;
+  /** The same bytes as from `maintenance.snapshot`. Read them, or abort the call's signal. */
+  readonly chunks: AsyncIterable<Uint8Array>;
+}
+
+/**
+ * The committed entries of a Skein cluster, for backups and copies. While authentication is
+ * enabled, both methods require the root role. An etcd server answers `Unimplemented`.
+ */
+export class Changes {
+  readonly #rpc: Rpc;
+
+  constructor(rpc: Rpc) {
+    this.#rpc = rpc;
+  }
+
+  /** Begins a snapshot. The member gives it up if its chunks are not read for 30 s. */
+  async snapshot(options: CallOptions = {}): Promise<PositionedSnapshot> {
+    const call = this.#rpc.stream(SNAPSHOT, new Uint8Array(0), options);
+    const { value: message = new Uint8Array(0) } = await call.next();
+    const first = pb.decodeSeedResponse(message, 0, message.length);
+    const { header, position, timeMs, remainingBytes: totalBytes } = first;
+    if (header === undefined || position === undefined) {
+      await call.return();
+      throw new TypeError("the server sent a snapshot without a position");
+    }
+    async function* chunks(): AsyncGenerator<Uint8Array, void, undefined> {
+      for await (const each of call) yield pb.decodeSeedResponse(each, 0, each.length).blob;
+    }
+    return { header, position, timeMs, totalBytes, chunks: chunks() };
+  }
+
+  /**
+   * Yields the entries after a position, from one member, and a batch without entries about once a
+   * second. It ends only with an error. To continue, call it again with the last batch's position.
+   * @throws EtcdError with the code `OutOfRange` if that member no longer has the entries (another
+   * may), or `FailedPrecondition` if the position is not in this cluster's history. After other
+   * errors, try again.
+   */
+  async *stream(
+    after: ChangePosition,
+    options: CallOptions = {},
+  ): AsyncGenerator<ChangeBatch, void, undefined> {
+    const request = pb.encodeChangesRequestToBytes({ after });
+    for await (const message of this.#rpc.stream(STREAM, request, options)) {
+      yield pb.decodeChangesResponse(message, 0, message.length) as ChangeBatch;
+    }
+  }
+}
