@@ -23,6 +23,11 @@ export const SUBCOMMANDS: readonly Subcommand[] = [
     load: () => import("../tools/grpc-proxy.ts"),
   },
   {
+    name: "metad",
+    summary: "Serve each host its own metadata, by its IP address.",
+    load: () => import("../tools/metad.ts"),
+  },
+  {
     name: "v2-proxy",
     summary: "Serve etcd's v2 API, and store its keys in a v3 cluster.",
     load: () => import("../tools/v2-proxy.ts"),

@@ -1,0 +1,101 @@
+// Access rules. Of the rules for a path and its ancestors, the one with the highest priority
+// decides. Rules are compared name by name: an exact name beats `*`, and both beat the end of the
+// rule. For `/clusters/a/env`, the order is:
+//
+//   /clusters/a/env, /clusters/a, /clusters/*/env, /clusters/*, /clusters, /
+//
+// Invariant: a path that no rule covers is forbidden.
+
+import { parsePath, type Path, type Tree } from "./tree.ts";
+
+/** A rule as it is stored, and as the management API shows it. Mode 0 forbids; 1 allows reads. */
+export interface Rule {
+  readonly path: string;
+  readonly mode: 0 | 1;
+}
+
+/** A value, or a directory that is not empty. */
+export type Visible = string | Map<string, Visible>;
+
+interface Pattern {
+  readonly path: Path;
+  readonly allows: boolean;
+}
+
+/** The rules in parsed JSON; null unless all are valid. */
+export function checkRules(json: unknown): Rule[] | null {
+  if (!Array.isArray(json)) return null;
+  const rules: Rule[] = [];
+  for (const each of json) {
+    const { path, mode } = (each ?? {}) as Record<string, unknown>;
+    if (typeof path !== "string" || !path.startsWith("/")) return null;
+    if (mode !== 0 && mode !== 1) return null;
+    rules.push({ path, mode });
+  }
+  return rules;
+}
+
+/** The rules in a stored value. An invalid value has none, so it forbids everything. */
+export function storedRules(text: string): Rule[] {
+  try {
+    return checkRules(JSON.parse(text)) ?? [];
+  } catch {
+    return [];
+  }
+}
+
+/** What one caller may read. */
+export class Access {
+  /** Highest priority first. */
+  readonly #patterns: readonly Pattern[];
+
+  constructor(rules: readonly Rule[]) {
+    const patterns = rules.map(({ path, mode }) => ({ path: parsePath(path), allows: mode === 1 }));
+    this.#patterns = patterns.sort(byPriority);
+  }
+
+  /** The readable part of the node at `path`; undefined if there is none. */
+  read(root: Tree, path: Path): Visible | undefined {
+    const node = root.find(path);
+    return node && visible(node, path.reduce(matching, this.#patterns), path.length);
+  }
+}
+
+/** Of two rules for the same path, the one that forbids comes first. */
+function byPriority(a: Pattern, b: Pattern): number {
+  const rank = (name: string | undefined): number =>
+    name === undefined ? 0 : name === "*" ? 1 : 2;
+  for (let at = 0; at < Math.max(a.path.length, b.path.length); at++) {
+    const order = rank(b.path[at]) - rank(a.path[at]);
+    if (order !== 0) return order;
+  }
+  return Number(a.allows) - Number(b.allows);
+}
+
+/** The patterns that still apply below the child `name` of a node at `depth`. */
+function matching(patterns: readonly Pattern[], name: string, depth: number): readonly Pattern[] {
+  return patterns.filter(({ path }) => depth >= path.length || ["*", name].includes(path[depth]!));
+}
+
+function visible(node: Tree, patterns: readonly Pattern[], depth: number): Visible | undefined {
+  if (!patterns.some(({ allows }) => allows)) return undefined;
+  if (node.children === undefined) {
+    return patterns.find(({ path }) => path.length <= depth)?.allows ? node.value : undefined;
+  }
+  return directoryOf(node, (child, name) =>
+    visible(child, matching(patterns, name, depth), depth + 1),
+  );
+}
+
+/** The results of `read` for the children of `node`, sorted; undefined if there are none. */
+export function directoryOf(
+  node: Tree,
+  read: (child: Tree, name: string) => Visible | undefined,
+): Visible | undefined {
+  const entries: [string, Visible][] = [];
+  for (const [name, child] of node.children ?? []) {
+    const value = read(child, name);
+    if (value !== undefined) entries.push([name, value]);
+  }
+  return entries.length === 0 ? undefined : new Map(entries.sort(([a], [b]) => (a < b ? -1 : 1)));
+}
