@@ -211,6 +211,7 @@ export class ReplicaHost {
       leases: service.leases.peers,
       changes: service.cluster.changes,
       hashes: service.hashes,
+      statuses: service.cluster.statuses,
       reads: service.reads,
       repairHelper: replica.selfCheck,
       versions: () => this.versions(),

@@ -41,6 +41,7 @@ import {
 import type { WalOptions } from "../storage/wal/wal.ts";
 import { Authorizer } from "../state/kv/authorizer.ts";
 import type { TokenProvider } from "../service/auth/authenticator.ts";
+import { pollPeers } from "../service/cluster/peer-poll.ts";
 import { pollMembers } from "../service/settings/member-reports.ts";
 import { restoreDowngrade } from "./storage/version-mark.ts";
 import { lastSettingsIndex } from "../state/apply/settings-entries.ts";
@@ -348,6 +349,7 @@ export class Replica {
       log: new CommittedLog({ group: () => this.group, wal: storage.wal, keptEntries }),
       leaseKeeper: this.#peers.leases,
       control: this.#peers.control,
+      pollPeers: (poll) => pollPeers(platform, poll),
       pollMembers: (done) => pollMembers(platform, memberId, membership, done),
       isCompacting: () => storage.isCompacting,
       defragment: (done) => storage.defragment(done),

@@ -201,6 +201,12 @@ const RULES = {
     onLearner: "allowed",
     lane: "bulk",
   },
+  "skeinpb.Members/Statuses": {
+    decode: pb.decodeStatusRequest,
+    access: "authenticated",
+    onLearner: "allowed",
+  },
+  "skeinpb.Members/TransferLeader": { decode: pb.decodeMoveLeaderRequest, access: "root" },
   "skeinpb.Settings/Get": { decode: skein.decodeGetRequest, access: "root", onLearner: "allowed" },
   "skeinpb.Settings/MemberFeatures": { decode: skein.decodeMemberFeaturesRequest, access: "root" },
   "skeinpb.Settings/FeatureEnable": { decode: skein.decodeFeatureRequest, access: "root" },

@@ -99,6 +99,7 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
     ...authHandlers(parts),
     ...changeHandlers(parts),
     ...insightHandlers(parts),
+    ...membersHandlers(parts.cluster),
     "grpc.health.v1.Health/Check": { request: health.check.bind(health) },
     "grpc.health.v1.Health/List": { request: health.list.bind(health) },
     "grpc.health.v1.Health/Watch": health,
@@ -148,6 +149,13 @@ function insightHandlers({ insight }: HandlerParts): Handlers<"skeinpb.Insight/"
   return {
     "skeinpb.Insight/Activity": { request: insight.activity.bind(insight) },
     "skeinpb.Insight/Sizes": { request: insight.sizes.bind(insight) },
+  };
+}
+
+function membersHandlers({ leader, statuses }: ClusterCalls): Handlers<"skeinpb.Members/"> {
+  return {
+    "skeinpb.Members/Statuses": statuses,
+    "skeinpb.Members/TransferLeader": { request: leader.requestAnywhere.bind(leader) },
   };
 }
 

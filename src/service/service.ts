@@ -20,6 +20,7 @@ import { AuthService } from "./auth/auth-service.ts";
 import type { CommittedLog } from "../consensus/group/committed-log.ts";
 import { ChangeStreams } from "./changes/change-streams.ts";
 import type { ClusterControl } from "./cluster/cluster-control.ts";
+import type { MemberStatusesOptions } from "./cluster/member-statuses.ts";
 import { ClusterCalls } from "./cluster/cluster-calls.ts";
 import type { Consensus } from "./consensus.ts";
 import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
@@ -98,6 +99,7 @@ export interface ServiceOptions {
   /** Forwards lease requests to the leader while this member is not the primary lessor. */
   readonly leaseKeeper: LeaseKeeper;
   readonly control: ClusterControl;
+  readonly pollPeers: MemberStatusesOptions["pollPeers"];
   readonly pollMembers: SettingsServiceOptions["pollMembers"];
   /** The storage version of the database; empty when it has none. */
   readonly storageVersion: () => string;
@@ -192,7 +194,7 @@ export class Service implements RpcService {
     // Administration is not on a hot path, so it uses the generated encoders and header objects.
     const header = (revision = store.currentRevision) => context.header.toObject(revision);
     const admin = { ...context, header };
-    this.cluster = new ClusterCalls(admin);
+    this.cluster = new ClusterCalls({ ...admin, ownStatus: () => this.#parts.maintenance.own() });
     this.hashes = new KvHashes(admin);
     this.backendHashes = new BackendHashes(admin);
 

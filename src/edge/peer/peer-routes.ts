@@ -26,6 +26,8 @@ import type { PeerConnection } from "../../consensus/transport/snapshot-receiver
 import type { Versions } from "../http/health-source.ts";
 import { capabilityRefusal } from "../../consensus/transport/identity.ts";
 import { encodeMemberReportToBytes } from "../../proto/gen/skeinpb.ts";
+import { encodeStatusResponseToBytes } from "../../proto/gen/etcdserverpb.ts";
+import { type MemberStatuses, STATUS_PATH } from "../../service/cluster/member-statuses.ts";
 import { FEATURES_PATH, ownReport } from "../../service/settings/member-reports.ts";
 
 export interface PeerRoutesOptions extends RaftRoutesOptions {
@@ -35,6 +37,7 @@ export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly leases: PeerLeases;
   readonly changes: MemberChanges;
   readonly hashes: KvHashes;
+  readonly statuses: Pick<MemberStatuses, "own">;
   readonly reads: Pick<PendingReads, "add">;
   readonly versions: () => Versions;
   /** Null if self-repair is off. */
@@ -58,6 +61,7 @@ export class PeerRoutes {
       ["/version", (exchange) => this.#version(exchange)],
       ["/downgrade/enabled", (exchange) => this.#downgrade(exchange)],
       [FEATURES_PATH, (exchange) => this.#features(exchange)],
+      [STATUS_PATH, (exchange) => this.#status(exchange)],
     ]);
   }
 
@@ -101,6 +105,11 @@ export class PeerRoutes {
     const { memberId, membership } = this.#options;
     const report = ownReport(memberId, membership);
     this.#answerGet(exchange, "application/protobuf", encodeMemberReportToBytes(report));
+  }
+
+  #status(exchange: Exchange): void {
+    const body = encodeStatusResponseToBytes(this.#options.statuses.own());
+    this.#answerGet(exchange, "application/protobuf", body);
   }
 
   /** A joining etcd trusts the first answer that it gets, so the read is linearizable. */

@@ -454,6 +454,15 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "Index", jsonName: "Index", number: 3, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "Data", jsonName: "Data", number: 4, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
+  "skeinpb.StatusesResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "members", jsonName: "members", number: 2, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.MemberStatus", values: undefined },
+  ],
+  "skeinpb.MemberStatus": [
+    { name: "member", jsonName: "member", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.Member", values: undefined },
+    { name: "reachable", jsonName: "reachable", number: 2, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "status", jsonName: "status", number: 3, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.StatusResponse", values: undefined },
+  ],
   "skeinpb.ClusterSettings": [
     { name: "features", jsonName: "features", number: 1, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
     { name: "delete_denials", jsonName: "deleteDenials", number: 2, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.DeleteDenial", values: undefined },

@@ -421,6 +421,22 @@ export const methodEntries: readonly MethodEntry[] = [
     paths: [],
   },
   {
+    service: "skeinpb.Members",
+    name: "Statuses",
+    kind: "unary",
+    request: "etcdserverpb.StatusRequest",
+    response: "skeinpb.StatusesResponse",
+    paths: ["/v3/skein/members/statuses"],
+  },
+  {
+    service: "skeinpb.Members",
+    name: "TransferLeader",
+    kind: "unary",
+    request: "etcdserverpb.MoveLeaderRequest",
+    response: "etcdserverpb.MoveLeaderResponse",
+    paths: ["/v3/skein/members/transfer-leader"],
+  },
+  {
     service: "skeinpb.Insight",
     name: "Activity",
     kind: "unary",

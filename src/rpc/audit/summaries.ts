@@ -113,6 +113,8 @@ const SUMMARIES: {
   "skeinpb.Changes/Snapshot": () => read(),
   "skeinpb.Insight/Activity": () => read(),
   "skeinpb.Insight/Sizes": (r) => read(keyFields({ key: r.prefix })),
+  "skeinpb.Members/Statuses": () => read(),
+  "skeinpb.Members/TransferLeader": (r) => write({ member: hexId(r.targetID) }),
   "skeinpb.Settings/Get": () => read(),
   "skeinpb.Settings/MemberFeatures": () => read(),
   "skeinpb.Settings/FeatureEnable": (r) => write({ feature: truncate(r.name) }),

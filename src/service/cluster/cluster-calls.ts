@@ -9,9 +9,10 @@ import type { ClusterControl } from "./cluster-control.ts";
 import { ClusterService } from "./cluster-service.ts";
 import { LeaderMoves } from "./leader-moves.ts";
 import { MemberChanges } from "./member-changes.ts";
+import { MemberStatuses, type MemberStatusesOptions } from "./member-statuses.ts";
 import type { AccessControl } from "../auth/access-control.ts";
 
-export interface ClusterCallsOptions {
+export interface ClusterCallsOptions extends MemberStatusesOptions {
   readonly clock: Clock;
   readonly memberId: bigint;
   readonly membership: Membership;
@@ -30,6 +31,7 @@ export class ClusterCalls {
   readonly unary: ClusterService;
   readonly changes: MemberChanges;
   readonly leader: LeaderMoves;
+  readonly statuses: MemberStatuses;
   readonly #options: ClusterCallsOptions;
 
   constructor(options: ClusterCallsOptions) {
@@ -37,6 +39,7 @@ export class ClusterCalls {
     const timeoutMs = proposalTimeoutMs(options.electionTimeoutMs);
     this.leader = new LeaderMoves({ ...options, timeoutMs });
     this.changes = new MemberChanges({ ...options, leader: this.leader });
+    this.statuses = new MemberStatuses(options);
     this.unary = new ClusterService({ ...options, changes: this.changes });
   }
 

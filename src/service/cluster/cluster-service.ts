@@ -127,6 +127,7 @@ export class ClusterService {
   }
 }
 
-function asProto({ id, name, peerUrls, clientUrls, isLearner }: ClusterMember): Member {
+/** A member as the API shows it. */
+export function asProto({ id, name, peerUrls, clientUrls, isLearner }: ClusterMember): Member {
   return { id, name, peerURLs: [...peerUrls], clientURLs: [...clientUrls], isLearner };
 }

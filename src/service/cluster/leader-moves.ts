@@ -58,6 +58,16 @@ export class LeaderMoves {
   /** MoveLeader of the Maintenance service; its answer has no header. */
   request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { targetID } = decodeMoveLeaderRequest(bytes, start, end);
+    this.#move(callId, targetID, this.#leads() ? null : "notLeader");
+  }
+
+  /** skeinpb.Members/TransferLeader. On a follower, Raft forwards the transfer to the leader. */
+  requestAnywhere(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const { targetID } = decodeMoveLeaderRequest(bytes, start, end);
+    this.#move(callId, targetID, this.#options.consensus.hasLeader() ? null : "noLeader");
+  }
+
+  #move(callId: CallId, targetID: bigint, refusal: RequestError | null): void {
     const { clock, sink, membership, timeoutMs } = this.#options;
     const done = (error: RequestError | null): void => {
       if (error !== null) {
@@ -67,7 +77,7 @@ export class LeaderMoves {
       const reply = encodeMoveLeaderResponseToBytes({ header: undefined });
       sink.reply(callId, reply, 0, reply.length);
     };
-    if (!this.#leads()) done("notLeader");
+    if (refusal !== null) done(refusal);
     else if (membership.get(targetID)?.isLearner !== false) done("badLeaderTransferee");
     else {
       const endMs = clock.monotonicMs() + timeoutMs;

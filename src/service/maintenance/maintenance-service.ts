@@ -14,6 +14,7 @@ import {
   encodeHashKVResponseToBytes,
   encodeStatusResponseToBytes,
   type ResponseHeader,
+  type StatusResponse,
 } from "../../proto/gen/etcdserverpb.ts";
 import type { Consensus } from "../consensus.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
@@ -62,6 +63,11 @@ export class MaintenanceService {
   /** What this member knows of itself. */
   status(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeStatusRequest(bytes, start, end);
+    this.#reply(callId, encodeStatusResponseToBytes(this.own()));
+  }
+
+  /** The response of Status. */
+  own(): StatusResponse {
     const { store, consensus, backend, quotaBytes, header } = this.#options;
     const { clusterVersion, downgradeTarget } = this.#options.membership;
     const status = consensus.status();
@@ -85,7 +91,7 @@ export class MaintenanceService {
       enabled: downgradeTarget !== null,
       targetVersion: downgradeTarget ?? "",
     };
-    this.#reply(callId, encodeStatusResponseToBytes(response));
+    return response;
   }
 
   /** Alarm: read and changed through the log, as etcd does. */

@@ -1,5 +1,5 @@
 /** Asks the running members which features they support. */
-import { type PeerResponse, sendRequest } from "../../consensus/transport/http-client.ts";
+import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import { CAPABILITIES } from "../../proto/features.ts";
 import {
   createMemberReport,
@@ -8,13 +8,10 @@ import {
 } from "../../proto/gen/skeinpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import type { Membership } from "../../state/membership/membership.ts";
+import { pollPeers } from "../cluster/peer-poll.ts";
 
 /** The peer route that returns a member's own report. etcd answers 404. */
 export const FEATURES_PATH = "/skein/features";
-/** Short enough to name an unreachable member within skeinctl's default timeout of 5 s. */
-const REPORT_TIMEOUT_MS = 2000;
-/** A report holds a few names. */
-const REPORT_BYTES_MAX = 64 * 1024;
 
 /** The report of the local member `id`. */
 export function ownReport(id: bigint, membership: Membership): MemberReport {
@@ -32,7 +29,7 @@ export function ownReport(id: bigint, membership: Membership): MemberReport {
  * member can be restarted with another binary at any time. `done` may be called synchronously.
  */
 export function pollMembers(
-  platform: Parameters<typeof sendRequest>[0],
+  platform: Parameters<typeof pollPeers>[0],
   ownId: bigint,
   membership: Membership,
   done: (reports: MemberReport[]) => void,
@@ -41,25 +38,11 @@ export function pollMembers(
   const reports = members.map(({ id, name }) =>
     id === ownId ? ownReport(id, membership) : { ...createMemberReport(), id, name },
   );
-  const targets = members.flatMap(({ id, peerUrls }, at) =>
-    id === ownId ? [] : peerUrls.map((url) => ({ url, at })),
-  );
-  let pending = targets.length;
-  if (pending === 0) done(reports);
-  for (const { url, at } of targets) {
-    const request = {
-      url,
-      method: "GET",
-      path: FEATURES_PATH,
-      timeoutMs: REPORT_TIMEOUT_MS,
-      responseBytesMax: REPORT_BYTES_MAX,
-    } as const;
-    sendRequest(platform, request, (response) => {
-      reports[at] = updatedReport(reports[at]!, response);
-      pending -= 1;
-      if (pending === 0) done(reports);
-    });
-  }
+  const onResponse = (at: number, response: PeerResponse | null): void => {
+    reports[at] = updatedReport(reports[at]!, response);
+  };
+  const path = FEATURES_PATH;
+  pollPeers(platform, { path, members, ownId, onResponse, done: () => done(reports) });
 }
 
 function updatedReport(known: MemberReport, response: PeerResponse | null): MemberReport {

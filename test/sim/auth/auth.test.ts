@@ -59,6 +59,7 @@ test("only the listed methods answer a caller without a user, or without permiss
     "LeaseTimeToLive",
     "MemberList",
     "Status",
+    "Statuses",
   ]);
 });
 

@@ -1,0 +1,90 @@
+import type { PeerResponse } from "../../consensus/transport/http-client.ts";
+import {
+  decodeStatusRequest,
+  decodeStatusResponse,
+  type StatusResponse,
+} from "../../proto/gen/etcdserverpb.ts";
+import { encodeStatusesResponseToBytes, type MemberStatus } from "../../proto/gen/skeinpb.ts";
+import { ProtoError } from "../../proto/wire.ts";
+import type { CallId, ReplySink } from "../../rpc/rpc.ts";
+import type { Membership } from "../../state/membership/membership.ts";
+import { asProto } from "./cluster-service.ts";
+import type { PeerPoll } from "./peer-poll.ts";
+
+/** The peer route that returns a member's own StatusResponse. etcd answers 404. */
+export const STATUS_PATH = "/skein/status";
+
+export interface MemberStatusesOptions {
+  readonly memberId: bigint;
+  readonly membership: Membership;
+  readonly sink: Pick<ReplySink, "reply">;
+  readonly pollPeers: (poll: PeerPoll) => void;
+  readonly ownStatus: () => StatusResponse;
+}
+
+/**
+ * skeinpb.Members/Statuses. It needs no quorum, so that it can show why there is none.
+ *
+ * Invariant: at most one poll is in flight, however many clients call.
+ */
+export class MemberStatuses {
+  readonly #options: MemberStatusesOptions;
+  readonly #waiting = new Set<CallId>();
+  #isPolling = false;
+
+  constructor(options: MemberStatusesOptions) {
+    this.#options = options;
+  }
+
+  request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    decodeStatusRequest(bytes, start, end);
+    this.#waiting.add(callId);
+    if (!this.#isPolling) this.#poll();
+  }
+
+  cancel(callId: CallId): void {
+    this.#waiting.delete(callId);
+  }
+
+  /** The local member's status. */
+  own(): StatusResponse {
+    return this.#options.ownStatus();
+  }
+
+  /** Reads the replica only before it waits, because the replica may be closed afterwards. */
+  #poll(): void {
+    const { memberId: ownId, membership, pollPeers, sink } = this.#options;
+    const own = this.own();
+    const members = membership.list();
+    const statuses = members.map((member): MemberStatus => {
+      const isOwn = member.id === ownId;
+      return { member: asProto(member), reachable: isOwn, status: isOwn ? own : undefined };
+    });
+    const done = (): void => {
+      const reply = encodeStatusesResponseToBytes({ header: own.header, members: statuses });
+      const calls = [...this.#waiting];
+      this.#waiting.clear();
+      this.#isPolling = false;
+      for (const callId of calls) sink.reply(callId, reply, 0, reply.length);
+    };
+    const onResponse = (at: number, response: PeerResponse | null): void => {
+      statuses[at] = updatedStatus(statuses[at]!, response);
+    };
+    this.#isPolling = true;
+    pollPeers({ path: STATUS_PATH, members, ownId, onResponse, done });
+  }
+}
+
+function updatedStatus(known: MemberStatus, response: PeerResponse | null): MemberStatus {
+  if (response?.status === 404) return { ...known, reachable: true };
+  if (response?.status !== 200) return known;
+  try {
+    const status = decodeStatusResponse(response.body, 0, response.body.length);
+    // Another member may be listening at this URL.
+    if (status.header?.memberId !== known.member?.id) return known;
+    return { ...known, reachable: true, status };
+  } catch (error) {
+    if (error instanceof ProtoError) return known;
+    throw error;
+  }
+}
