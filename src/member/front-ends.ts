@@ -15,7 +15,7 @@ import {
 import type { Takeover } from "../edge/sniffer.ts";
 import type { HttpHandler } from "../platform/http.ts";
 import { NodeGzip } from "../platform/node/gzip.ts";
-import { loadModule } from "../platform/node/assets.ts";
+import { loadModule, readAsset } from "../platform/node/assets.ts";
 import type * as webSocketModule from "../platform/node/websocket.ts";
 import { WIRE_ERRORS } from "../rpc/errors.ts";
 import type { MetricsRegistry } from "../base/metrics/registry.ts";
@@ -63,6 +63,7 @@ export class FrontEnds {
     const handlers = httpHandlers(config, platform, host, {
       gateway: config.enableGrpcGateway ? gateway : undefined,
       mounts: this.#mounts,
+      console: config.enableGrpcGateway ? consoleOptions(config) : undefined,
       debugVars: () => ({ ...processVars(), "raft.status": raftStatus(host) }),
     });
     const isSplit = config.listenClientHttpUrls.length > 0;
@@ -171,11 +172,17 @@ function openGrpc(
   });
 }
 
+function consoleOptions({ enableConsole }: MemberConfig): HttpRoutesOptions["console"] {
+  if (enableConsole === false) return undefined;
+  const readPacked = (name: string) => readAsset(`console/dist/${name}.gz`);
+  return { isLoopbackOnly: enableConsole === "loopback", readPacked, gzip: new NodeGzip() };
+}
+
 function httpHandlers(
   config: MemberConfig,
   { metrics, scheduler }: ProcessPlatform,
   host: ReplicaHost,
-  clientRoutes: Pick<HttpRoutesOptions, "gateway" | "mounts" | "debugVars">,
+  clientRoutes: Pick<HttpRoutesOptions, "gateway" | "console" | "mounts" | "debugVars">,
 ): Record<"client" | "metrics", HttpHandler> {
   const gzip = new NodeGzip();
   const source = healthSource(host);

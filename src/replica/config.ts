@@ -81,6 +81,8 @@ export interface MemberConfig {
   readonly hostWhitelist: readonly string[];
   /** Whether the JSON gateway serves `/v3/`. */
   readonly enableGrpcGateway: boolean;
+  /** Which clients get the web console: all, none, or local ones. It needs the gateway. */
+  readonly enableConsole: boolean | "loopback";
 
   /** For the client and metrics listeners with an https or unixs URL. */
   readonly clientTls: TlsConfig;
@@ -243,6 +245,7 @@ const DEFAULT_BEHAVIOUR = {
   cors: ["*"],
   hostWhitelist: ["*"],
   enableGrpcGateway: true,
+  enableConsole: "loopback" as const,
   clientTls: {},
   peerTls: {},
   cipherSuites: [],

@@ -1,3 +1,5 @@
+import { addressOf, isLoopback } from "../../base/address.ts";
+import { CONSOLE_PATH } from "../../edge/http/console.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 
@@ -24,8 +26,20 @@ function tlsFlags(endpoint: string, { clientTls }: MemberConfig): string {
   return isMutual ? "--cacert=CA --cert=CERT --key=KEY " : "--cacert=CA ";
 }
 
+/** The banner's line for the web console; empty if a browser on this machine cannot open it. */
+function consoleLine({ config, clientUrls }: BannerOptions): string {
+  if (config.enableConsole === false || !config.enableGrpcGateway) return "";
+  const httpUrls = config.listenClientHttpUrls.map(({ text }) => text);
+  const url = (httpUrls.length > 0 ? httpUrls : clientUrls).map(reachable).find((each) => {
+    const address = addressOf(each);
+    return address?.kind === "tcp" && (config.enableConsole === true || isLoopback({ address }));
+  });
+  return url === undefined ? "" : `  console  ${url}${CONSOLE_PATH}\n`;
+}
+
 /** The startup banner: addresses, data directory and commands to try. */
-export function bannerText({ version, config, clientUrls, fromNpm }: BannerOptions): string {
+export function bannerText(options: BannerOptions): string {
+  const { version, config, clientUrls, fromNpm } = options;
   const endpoint = reachable(clientUrls[0] ?? "");
   const isDefault = endpoint === "http://127.0.0.1:2379";
   const where = isDefault ? "" : `--endpoints=${endpoint} ${tlsFlags(endpoint, config)}`;
@@ -33,7 +47,7 @@ export function bannerText({ version, config, clientUrls, fromNpm }: BannerOptio
   return `
 Skein ${version} runs as member "${config.name}" and speaks as etcd ${EMULATED_VERSION}.
   clients  ${clientUrls.join(", ")}
-  data     ${config.dataDir}
+${consoleLine(options)}  data     ${config.dataDir}
   stop     Ctrl-C
 
 Try in another terminal:

@@ -1,4 +1,4 @@
-import type { HttpReply } from "../../platform/http.ts";
+import type { HttpReply, HttpRequest } from "../../platform/http.ts";
 
 const PLAIN_TEXT = "text/plain; charset=utf-8";
 
@@ -53,4 +53,10 @@ export function redirect(location: string, method: string): HttpReply {
   headers.push(["Content-Type", "text/html; charset=utf-8"]);
   const link = location.replace(/[&<>"']/g, (sign) => HTML_ENTITIES[sign]!);
   return { status: 307, headers, body: `<a href="${link}">Temporary Redirect</a>.\n\n` };
+}
+
+/** True if the client can decompress a reply with gzip. */
+export function acceptsGzip({ headers }: HttpRequest): boolean {
+  const accepted = headers.get("accept-encoding") ?? "";
+  return /(^|,)\s*gzip\s*(;\s*q=(?!0(\.0*)?\s*(,|$))|,|$)/.test(accepted);
 }

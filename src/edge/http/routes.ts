@@ -7,9 +7,10 @@ import type {
   HttpResponse,
 } from "../../platform/http.ts";
 import type { Metrics } from "../../platform/metrics.ts";
+import { type ConsoleOptions, consoleReply } from "./console.ts";
 import { Health } from "./health.ts";
 import type { HealthSource, Versions } from "./health-source.ts";
-import { errorReply, jsonReply, methodNotAllowed, notFound, redirect } from "./reply.ts";
+import { acceptsGzip, errorReply, jsonReply, methodNotAllowed, notFound, redirect } from "./reply.ts";
 
 /** The content type of Prometheus' text format, as its Go client writes it. */
 export const METRICS_CONTENT_TYPE =
@@ -59,6 +60,8 @@ export interface HttpRoutesOptions {
   readonly metricsOnly?: boolean;
   /** Serves `/v3/`. Absent with `--enable-grpc-gateway=false`. */
   readonly gateway?: GatewayRoute | undefined;
+  /** Serves `/console/`. Absent where the console is off. */
+  readonly console?: ConsoleOptions | undefined;
   /** The content of `/debug/vars`. Absent where that path is not served. */
   readonly debugVars?: () => object;
   /** Optional routes, such as `/debug/pprof`. The list may grow later. */
@@ -135,8 +138,10 @@ export class HttpRoutes {
       const location = encoded + (cut < 0 ? "" : target.slice(cut));
       return respond(redirect(location, request.method));
     }
-    if (path === "/metrics")
-      return respond(this.#metrics(request.headers.get("accept-encoding") ?? ""));
+    if (path === "/metrics") return respond(this.#metrics(request));
+    if (this.#options.console !== undefined && /^\/console(\/|$)/.test(path)) {
+      return respond(consoleReply(this.#options.console, request, path));
+    }
     const { debugVars } = this.#options;
     if (path === "/debug/vars" && debugVars !== undefined) {
       if (request.method !== "GET") return respond(methodNotAllowed());
@@ -165,12 +170,10 @@ export class HttpRoutes {
     return jsonReply(200, JSON.stringify(body));
   }
 
-  #metrics(acceptEncoding: string): HttpReply {
+  #metrics(request: HttpRequest): HttpReply {
     const text = this.#options.exposeMetrics();
     const headers: [string, string][] = [["Content-Type", METRICS_CONTENT_TYPE]];
-    if (!/(^|,)\s*gzip\s*(;\s*q=(?!0(\.0*)?\s*(,|$))|,|$)/.test(acceptEncoding)) {
-      return { status: 200, headers, body: text };
-    }
+    if (!acceptsGzip(request)) return { status: 200, headers, body: text };
     headers.push(["Content-Encoding", "gzip"]);
     return { status: 200, headers, body: this.#options.gzip(text) };
   }

@@ -123,6 +123,12 @@ export const AUTH_FLAGS = section("Auth", [
 
 /** What the member reports about itself. */
 export const MONITORING_FLAGS = section("Monitoring", [
+  [
+    "enable-console",
+    "bool",
+    "false",
+    "Serves the web console to all clients, or with =false to none. If unset, to loopback only.",
+  ],
   ["enable-pprof", "bool", "false", "Serves profiles under /debug/pprof."],
   ["metrics", "string", "basic", "basic, or extensive for latencies of each method."],
   ["listen-metrics-urls", "urls", "", "More listeners for metrics and health."],

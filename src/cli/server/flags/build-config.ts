@@ -163,6 +163,7 @@ export function buildConfig(
     listenClientHttpUrls: settings.urls("listen-client-http-urls"),
     listenMetricsUrls: settings.urls("listen-metrics-urls"),
     enableGrpcGateway: settings.bool("enable-grpc-gateway"),
+    enableConsole: settings.isSet("enable-console") ? settings.bool("enable-console") : "loopback",
     cors: settings.list("cors"),
     hostWhitelist: settings.list("host-whitelist"),
     memoryLimitBytes: settings.number("memory-limit"),
