@@ -40,6 +40,7 @@ function steps(): readonly Step[] {
       remedy: "see the rule's name in .oxlintrc.json",
     },
     { name: "types", command: tool("tsc", "-p", "."), remedy: "fix the types" },
+    { name: "console", command: tool("tsc", "-p", "console"), remedy: "fix the types" },
     { name: "tidy", command: node("tidy.ts"), remedy: "the limits are in CONTRIBUTING.md" },
     {
       name: "flag docs",

@@ -91,6 +91,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "deploy/ with Helm, the Kubernetes API server, kubeadm and systemd; --only REGEX",
     inCi: false,
   },
+  console: {
+    module: "test/console/suite.ts",
+    what: "the web console in Chromium against three members; --only REGEX, --screenshots DIR",
+    inCi: true,
+    isLoadSensitive: true,
+  },
   handover: {
     module: "test/compat/handover/suite.ts",
     what: "one data directory that etcd and Skein use in turn, stopped or killed",

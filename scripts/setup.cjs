@@ -2,7 +2,7 @@
 // included (docs/decisions/0001-node-from-the-registry.md), and returns at once when done before.
 "use strict";
 const { createHash } = require("node:crypto");
-const { existsSync, readFileSync, rmSync, writeFileSync } = require("node:fs");
+const { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } = require("node:fs");
 const { spawnSync } = require("node:child_process");
 const path = require("node:path");
 
@@ -47,6 +47,20 @@ function hasNewNode() {
 if (process.platform === "win32") {
   fail('a clone needs Linux or macOS. On Windows, install WSL 2 ("wsl --install") and work there');
 }
+
+/** Builds the web console if it is missing, or older than its sources or the installed packages. */
+function updateConsole() {
+  const [sources, build] = ["src", "build.ts"].map((name) => path.join(ROOT, "console", name));
+  const changedMs = (file) => statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0;
+  const builtMs = changedMs(path.join(ROOT, "console", "dist", "index.html.gz"));
+  const inputs = readdirSync(sources, { recursive: true }).map((name) => path.join(sources, name));
+  if ([marker, build, ...inputs].every((file) => changedMs(file) <= builtMs)) return;
+  const node = existsSync(packagedNode) ? packagedNode : process.execPath;
+  if (spawnSync(node, [build], { stdio: ["ignore", 2, 2] }).status !== 0) {
+    process.stderr.write("skein: the web console could not be built; starting without it\n");
+  }
+}
+
 if (!isInstalled()) {
   process.stderr.write("skein: installing what it needs, once (some seconds) ...\n");
   if (install().status !== 0) {
@@ -62,3 +76,4 @@ if (!hasNewNode()) {
       `no packaged one runs on this ${process.platform}-${process.arch} system; install a newer Node`,
   );
 }
+if (process.argv.includes("--console")) updateConsole();

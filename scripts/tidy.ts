@@ -33,7 +33,8 @@ export function tidy(texts: ReadonlyMap<string, string>): readonly Finding[] {
 /** The files of the clone: texts of code and documents, other files only by name. */
 function readClone(): ReadonlyMap<string, string> {
   const texts = new Map<string, string>();
-  const files = globSync("{*,{src,test,bench,scripts,docs,deploy,examples,proto,.ci}/**/*}", {
+  const folders = "src,console,test,bench,scripts,docs,deploy,examples,proto,.ci";
+  const files = globSync(`{*,{${folders}}/**/*}`, {
     cwd: root,
     withFileTypes: true,
     exclude: (entry) => entry.name === "node_modules" || entry.name.endsWith(".etcd"),
@@ -41,7 +42,7 @@ function readClone(): ReadonlyMap<string, string> {
   for (const entry of files) {
     if (!entry.isFile()) continue;
     const file = path.relative(root, path.join(entry.parentPath, entry.name));
-    const isText = /\.(ts|cts|mts|md|json)$/.test(file);
+    const isText = /\.(tsx?|cts|mts|md|json)$/.test(file);
     texts.set(
       file.split(path.sep).join("/"),
       isText ? readFileSync(path.join(root, file), "utf8") : "",

@@ -54,7 +54,7 @@ export function isGenerated(file: string): boolean {
 export function parseProject(texts: ReadonlyMap<string, string>): Project {
   const sources: SourceFile[] = [];
   for (const [file, text] of texts) {
-    if (file.endsWith(".ts") && !file.endsWith(".d.ts")) sources.push(parseSource(file, text));
+    if (/\.tsx?$/.test(file) && !file.endsWith(".d.ts")) sources.push(parseSource(file, text));
   }
   return { sources, texts };
 }

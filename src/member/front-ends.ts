@@ -4,6 +4,7 @@ import type * as gatewayModule from "../edge/gateway/gateway.ts";
 import { GrpcServer } from "../edge/grpc/server.ts";
 import { grpcLimits } from "../edge/grpc/limits.ts";
 import type { HealthSource, ReadKind } from "../edge/http/health-source.ts";
+import { consoleMount } from "../edge/http/console.ts";
 import { Health } from "../edge/http/health.ts";
 import { Http1Server } from "../edge/http/http1-server.ts";
 import {
@@ -53,7 +54,7 @@ export class FrontEnds {
     mounts: readonly HttpMount[],
   ) {
     this.#platform = platform;
-    this.#mounts = [...mounts];
+    this.#mounts = [...mounts, ...consoleMounts(config)];
     const { clock, metrics } = platform;
     const gateway: GatewayRoute = {
       isAuthEnabled: () => host.isOpen && host.replica.authStore.isEnabled,
@@ -63,7 +64,6 @@ export class FrontEnds {
     const handlers = httpHandlers(config, platform, host, {
       gateway: config.enableGrpcGateway ? gateway : undefined,
       mounts: this.#mounts,
-      console: config.enableGrpcGateway ? consoleOptions(config) : undefined,
       debugVars: () => ({ ...processVars(), "raft.status": raftStatus(host) }),
     });
     const isSplit = config.listenClientHttpUrls.length > 0;
@@ -172,17 +172,18 @@ function openGrpc(
   });
 }
 
-function consoleOptions({ enableConsole }: MemberConfig): HttpRoutesOptions["console"] {
-  if (enableConsole === false) return undefined;
+function consoleMounts({ enableConsole, enableGrpcGateway }: MemberConfig): HttpMount[] {
+  if (enableConsole === false || !enableGrpcGateway) return [];
   const readPacked = (name: string) => readAsset(`console/dist/${name}.gz`);
-  return { isLoopbackOnly: enableConsole === "loopback", readPacked, gzip: new NodeGzip() };
+  const isLoopbackOnly = enableConsole === "loopback";
+  return [consoleMount({ isLoopbackOnly, readPacked, gzip: new NodeGzip() })];
 }
 
 function httpHandlers(
   config: MemberConfig,
   { metrics, scheduler }: ProcessPlatform,
   host: ReplicaHost,
-  clientRoutes: Pick<HttpRoutesOptions, "gateway" | "console" | "mounts" | "debugVars">,
+  clientRoutes: Pick<HttpRoutesOptions, "gateway" | "mounts" | "debugVars">,
 ): Record<"client" | "metrics", HttpHandler> {
   const gzip = new NodeGzip();
   const source = healthSource(host);

@@ -3,6 +3,7 @@ import { addressOf, isLoopback } from "../../base/address.ts";
 import type { Gzip } from "../../platform/gzip.ts";
 import type { HttpHeaders, HttpReply, HttpRequest } from "../../platform/http.ts";
 import { acceptsGzip, errorReply, methodNotAllowed, notFound, redirect } from "./reply.ts";
+import type { HttpMount } from "./routes.ts";
 
 /** The path of the page. */
 export const CONSOLE_PATH = "/console/";
@@ -51,8 +52,19 @@ export interface ConsoleOptions {
   readonly gzip: Pick<Gzip, "unpack">;
 }
 
-/** Answers a request for `/console` or a path below it. Keeps nothing in memory. */
-export function consoleReply(options: ConsoleOptions, request: HttpRequest, path: string): HttpReply {
+/** The route of `/console`. It keeps nothing in memory, and ignores `--cors`. */
+export function consoleMount(options: ConsoleOptions): HttpMount {
+  return {
+    path: CONSOLE_PATH.slice(0, -1),
+    handle: (request, response) => {
+      response.send(consoleReply(options, request));
+      return null;
+    },
+  };
+}
+
+function consoleReply(options: ConsoleOptions, request: HttpRequest): HttpReply {
+  const path = request.target.split("?", 1)[0]!;
   if (options.isLoopbackOnly && !isLocal(request.remoteAddress)) {
     return errorReply(404, "The console is served to loopback only. See --enable-console.");
   }

@@ -7,10 +7,16 @@ import type {
   HttpResponse,
 } from "../../platform/http.ts";
 import type { Metrics } from "../../platform/metrics.ts";
-import { type ConsoleOptions, consoleReply } from "./console.ts";
 import { Health } from "./health.ts";
 import type { HealthSource, Versions } from "./health-source.ts";
-import { acceptsGzip, errorReply, jsonReply, methodNotAllowed, notFound, redirect } from "./reply.ts";
+import {
+  acceptsGzip,
+  errorReply,
+  jsonReply,
+  methodNotAllowed,
+  notFound,
+  redirect,
+} from "./reply.ts";
 
 /** The content type of Prometheus' text format, as its Go client writes it. */
 export const METRICS_CONTENT_TYPE =
@@ -60,8 +66,6 @@ export interface HttpRoutesOptions {
   readonly metricsOnly?: boolean;
   /** Serves `/v3/`. Absent with `--enable-grpc-gateway=false`. */
   readonly gateway?: GatewayRoute | undefined;
-  /** Serves `/console/`. Absent where the console is off. */
-  readonly console?: ConsoleOptions | undefined;
   /** The content of `/debug/vars`. Absent where that path is not served. */
   readonly debugVars?: () => object;
   /** Optional routes, such as `/debug/pprof`. The list may grow later. */
@@ -139,9 +143,6 @@ export class HttpRoutes {
       return respond(redirect(location, request.method));
     }
     if (path === "/metrics") return respond(this.#metrics(request));
-    if (this.#options.console !== undefined && /^\/console(\/|$)/.test(path)) {
-      return respond(consoleReply(this.#options.console, request, path));
-    }
     const { debugVars } = this.#options;
     if (path === "/debug/vars" && debugVars !== undefined) {
       if (request.method !== "GET") return respond(methodNotAllowed());

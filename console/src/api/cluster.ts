@@ -1,0 +1,76 @@
+/** The state of the cluster, and the heartbeat that keeps all views live. */
+import { signal } from "@preact/signals";
+import { hexId } from "../lib/i18n.ts";
+import { call, type Header, needsLogin } from "./gateway.ts";
+
+export interface Status {
+  readonly header: Header;
+  readonly version: string;
+  readonly leader?: string;
+  readonly raftTerm?: string;
+  readonly raftIndex?: string;
+  readonly raftAppliedIndex?: string;
+  readonly dbSize?: string;
+  readonly dbSizeInUse?: string;
+  readonly dbSizeQuota?: string;
+  readonly errors?: readonly string[];
+}
+
+export interface Member {
+  readonly ID: string;
+  readonly name?: string;
+  readonly peerURLs?: readonly string[];
+  readonly clientURLs?: readonly string[];
+  readonly isLearner?: boolean;
+}
+
+export interface MemberStatus {
+  readonly member: Member;
+  readonly reachable?: boolean;
+  /** Absent if the member is not reachable, or runs etcd. */
+  readonly status?: Status;
+}
+
+/**
+ * Views reload when the revision changes. Unlike a watch, this costs the same at any write rate,
+ * and holds none of the browser's six connections.
+ */
+const HEARTBEAT_MS = 1000;
+const HEARTBEAT_TIMEOUT_MS = 8000;
+
+/** The status of the member that served the page; null until the first response. */
+export const status = signal<Status | null>(null);
+export const isConnected = signal(true);
+/** A hidden tab makes no calls. */
+export const isVisible = signal(!document.hidden);
+document.addEventListener("visibilitychange", () => (isVisible.value = !document.hidden));
+
+export async function heartbeat(): Promise<void> {
+  if (!needsLogin.peek() && (isVisible.peek() || status.peek() === null)) {
+    try {
+      status.value = await call<Status>("maintenance/status", {}, HEARTBEAT_TIMEOUT_MS);
+      isConnected.value = true;
+    } catch {
+      isConnected.value = needsLogin.peek();
+    }
+  }
+  setTimeout(() => void heartbeat(), HEARTBEAT_MS);
+}
+
+export function memberName({ name, ID }: Member): string {
+  return name ?? hexId(ID);
+}
+
+/** Sorted by name. */
+export async function memberStatuses(): Promise<MemberStatus[]> {
+  const { members } = await call<{ members: MemberStatus[] }>("skein/members/statuses");
+  return members.sort((a, b) => memberName(a.member).localeCompare(memberName(b.member)));
+}
+
+/** The raised alarms. The Alarm call would need a quorum, and write to the log. */
+export function alarmsOf({ errors = [] }: Status): { memberID: string; alarm: string }[] {
+  return errors.flatMap((text) => {
+    const [, memberID = "0", alarm] = /^(?:memberID:(\d+) )?alarm:(\w+)/.exec(text) ?? [];
+    return alarm === undefined ? [] : [{ memberID, alarm }];
+  });
+}

@@ -1,0 +1,77 @@
+import { useEffect, useMemo, useState } from "preact/hooks";
+import { readableRanges } from "../api/auth.ts";
+import { range } from "../api/kv.ts";
+import { type Bytes, escaped, type KeyRange, unescaped } from "../lib/bytes.ts";
+import { t } from "../lib/i18n.ts";
+import { param, setParams } from "../lib/route.ts";
+import { useQuery } from "../ui/hooks.ts";
+import { Loaded, Page, Search } from "../ui/parts.tsx";
+import { KeyDetail, PrefixDetail } from "./detail.tsx";
+import { Editor } from "./editor.tsx";
+import { importPrefix } from "./transfer.tsx";
+import { type Child, KeyTree } from "./tree-model.ts";
+import { Tree } from "./tree.tsx";
+
+/** A tree in which the folders that lead to `selected` are open. */
+function newTree(prefix: Bytes, allowed: readonly KeyRange[], selected: Bytes): KeyTree {
+  const tree = new KeyTree(prefix, allowed, (keys, more) =>
+    range(keys, { ...more, keys_only: true }),
+  );
+  for (const { index } of selected.matchAll(/\//g)) tree.open.add(selected.slice(0, index + 1));
+  return tree;
+}
+
+function select({ path, isFolder }: Pick<Child, "path" | "isFolder">): void {
+  setParams({ key: isFolder ? "" : escaped(path), folder: isFolder ? escaped(path) : "" });
+}
+
+function Browser({ allowed }: { allowed: readonly KeyRange[] }) {
+  const [prefix, key, folder] = ["prefix", "key", "folder"].map((name) => unescaped(param(name)));
+  const tree = useMemo(() => newTree(prefix, allowed, key || folder), [prefix, allowed]);
+  const [isCreating, setCreating] = useState(false);
+  useEffect(() => setCreating(false), [key, folder]);
+  const here = key.slice(0, key.lastIndexOf("/") + 1) || folder || prefix;
+  const onCreated = (path: Bytes | null): void => {
+    setCreating(false);
+    if (path !== null) select({ path, isFolder: false });
+  };
+  const tools = (
+    <>
+      <button onClick={() => importPrefix(here)}>{t("Import")}</button>
+      <button class="primary" onClick={() => setCreating(true)}>
+        {t("New key")}
+      </button>
+    </>
+  );
+  const isSelected = ({ path, isFolder }: Child) => path === (isFolder ? folder : key);
+  return (
+    <Page title={t("Keys")} tools={tools}>
+      <div class="split">
+        <section class="card">
+          <Search name="prefix" label={t("Search by prefix")} />
+          <Tree tree={tree} isSelected={isSelected} onSelect={select} />
+        </section>
+        <section class="card detail">
+          {isCreating ? (
+            <>
+              <h2>{t("New key")}</h2>
+              <Editor edit={{ base: null, key: here, value: "" }} onDone={onCreated} />
+            </>
+          ) : key === "" ? (
+            <PrefixDetail prefix={folder || prefix} allowed={allowed} />
+          ) : (
+            <KeyDetail key={key} name={key} />
+          )}
+        </section>
+      </div>
+    </Page>
+  );
+}
+
+export function Keys() {
+  return (
+    <Loaded query={useQuery(readableRanges, [])}>
+      {(allowed) => <Browser allowed={allowed} />}
+    </Loaded>
+  );
+}

@@ -1,0 +1,166 @@
+/** Draws only the rows of the key tree that are in view. */
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { revision } from "../api/gateway.ts";
+import type { Bytes } from "../lib/bytes.ts";
+import { number, t } from "../lib/i18n.ts";
+import { useQuery } from "../ui/hooks.ts";
+import { Icon } from "../ui/icon.tsx";
+import { Empty, Loaded, shortened } from "../ui/parts.tsx";
+import type { Child, KeyTree, Row } from "./tree-model.ts";
+
+/** The height of `.row` in the style sheet. */
+const ROW_PX = 28;
+const INDENT_PX = 16;
+/** Rows above and below the visible ones, so that fast scrolling shows no gaps. */
+const MARGIN_ROWS = 15;
+
+interface TreeOptions {
+  readonly tree: KeyTree;
+  readonly isSelected: (child: Child) => boolean;
+  readonly onSelect: (child: Child) => void;
+}
+
+function inView(rows: readonly Row[], scrollPx: number): { first: number; shown: Row[] } {
+  const count = Math.ceil(innerHeight / ROW_PX) + 2 * MARGIN_ROWS;
+  const first = Math.max(
+    0,
+    Math.min(Math.floor(scrollPx / ROW_PX) - MARGIN_ROWS, rows.length - count),
+  );
+  return { first, shown: rows.slice(first, first + count) };
+}
+
+export function Tree(options: TreeOptions) {
+  const { tree } = options;
+  const state = useMemo(() => ({ rows: tree.rows(), scrollPx: 0 }), [tree]);
+  const [, redraw] = useState({});
+  const update = (): void => {
+    state.rows = tree.rows();
+    redraw({});
+  };
+  const query = useQuery(
+    async () => {
+      const wanted = revision.peek();
+      while (await tree.step(inView(state.rows, state.scrollPx).shown, wanted)) update();
+      return true;
+    },
+    [tree],
+    { isLive: true },
+  );
+  const toggle = (path: Bytes): void => {
+    if (!tree.open.delete(path)) tree.open.add(path);
+    update();
+    query.reload();
+  };
+  const onScroll = (scrollPx: number): void => {
+    state.scrollPx = scrollPx;
+    redraw({});
+    query.reload();
+  };
+  const isEmpty = state.rows.length === 0;
+  return (
+    <Loaded query={{ ...query, data: state.rows[0]?.child === null ? undefined : true }}>
+      {() =>
+        isEmpty ? (
+          <Empty icon="keys" title={t("No keys")}>
+            {t("Create a key, or search for another prefix.")}
+          </Empty>
+        ) : (
+          <Rows key={tree} {...options} {...state} toggle={toggle} onScroll={onScroll} />
+        )
+      }
+    </Loaded>
+  );
+}
+
+interface RowsOptions extends TreeOptions {
+  readonly rows: readonly Row[];
+  readonly scrollPx: number;
+  readonly toggle: (path: Bytes) => void;
+  readonly onScroll: (scrollPx: number) => void;
+}
+
+/** The row that a key of the keyboard moves to, as in the ARIA tree pattern. */
+function movedTo(key: string, rows: readonly Row[], at: number): number | undefined {
+  const pageRows = Math.floor(innerHeight / ROW_PX / 2);
+  const parent = () =>
+    rows.findLastIndex((row, index) => index < at && row.depth < rows[at]!.depth);
+  if (key === "ArrowLeft") return rows[at]!.depth === 0 ? at : parent();
+  const steps = { ArrowDown: 1, ArrowRight: 1, ArrowUp: -1, PageDown: pageRows, PageUp: -pageRows };
+  const step = { ...steps, Home: -Infinity, End: Infinity }[key];
+  return step === undefined ? undefined : Math.max(0, Math.min(rows.length - 1, at + step));
+}
+
+function Rows(options: RowsOptions) {
+  const { tree, rows, scrollPx, toggle } = options;
+  const element = useRef<HTMLDivElement>(null);
+  const [cursor, setCursor] = useState(0);
+  const active = Math.min(cursor, rows.length - 1);
+  useEffect(() => {
+    const box = element.current!;
+    const lowest = (cursor + 2) * ROW_PX - box.clientHeight;
+    box.scrollTop = Math.min(cursor * ROW_PX, Math.max(box.scrollTop, lowest));
+  }, [cursor]);
+  const choose = (at: number): void => {
+    const { child } = rows[at]!;
+    setCursor(at);
+    if (child?.isFolder) toggle(child.path);
+    if (child) options.onSelect(child);
+  };
+  const onKeyDown = (event: KeyboardEvent): void => {
+    const { child } = rows[active]!;
+    const target = movedTo(event.key, rows, active);
+    const togglingKey = child && tree.open.has(child.path) ? "ArrowLeft" : "ArrowRight";
+    if (event.key === "Enter" || event.key === " ") choose(active);
+    else if (child?.isFolder && event.key === togglingKey) toggle(child.path);
+    else if (target !== undefined) setCursor(target);
+    else return;
+    event.preventDefault();
+  };
+  const { first, shown } = inView(rows, scrollPx);
+  return (
+    <div
+      ref={element}
+      class="tree"
+      role="tree"
+      tabIndex={0}
+      aria-label={t("Keys")}
+      aria-activedescendant={shown[active - first] && `row-${active}`}
+      onKeyDown={onKeyDown}
+      onScroll={(event) => options.onScroll(event.currentTarget.scrollTop)}
+    >
+      <div style={{ height: `${rows.length * ROW_PX}px`, paddingTop: `${first * ROW_PX}px` }}>
+        {shown.map((row, offset) => (
+          <TreeRow {...options} row={row} at={first + offset} active={active} choose={choose} />
+        ))}
+      </div>
+    </div>
+  );
+}
+
+function TreeRow(
+  props: TreeOptions & { row: Row; at: number; active: number; choose: (at: number) => void },
+) {
+  const { child, depth, prefix } = props.row;
+  const isOpen = child?.isFolder ? props.tree.open.has(child.path) : undefined;
+  // A key that equals its folder's path has no name of its own.
+  const name = child && (child.path.slice(depth === 0 ? 0 : prefix.length) || child.path);
+  return (
+    <div
+      id={`row-${props.at}`}
+      class={props.at === props.active ? "row active" : "row"}
+      role="treeitem"
+      aria-level={depth + 1}
+      aria-expanded={isOpen}
+      aria-selected={child !== null && props.isSelected(child)}
+      style={{ paddingLeft: `${8 + depth * INDENT_PX}px` }}
+      onClick={() => props.choose(props.at)}
+    >
+      <Icon name="chevron" />
+      {child && <Icon name={child.isFolder ? "folder" : "file"} />}
+      <span class={child ? "mono grow" : "muted"}>
+        {name === null ? t("Loading…") : shortened(name)}
+      </span>
+      {child?.isFolder && <small class="muted">{number(child.count)}</small>}
+    </div>
+  );
+}

@@ -1,0 +1,118 @@
+/** Shows values, and differences between them. Stored data only ever becomes text nodes. */
+import { diffLines } from "diff";
+import { useMemo, useState } from "preact/hooks";
+import { type Bytes, escaped, hexDump, toHex, toPlainText } from "../lib/bytes.ts";
+import { indentJson, PARSED_BYTES_MAX, parseJson, readable } from "../lib/formats.ts";
+import { t } from "../lib/i18n.ts";
+import { useQuery } from "../ui/hooks.ts";
+import { Choice, Loaded } from "../ui/parts.tsx";
+
+type Format = "text" | "json" | "yaml" | "hex";
+
+/** The browser needs about a second to lay out a megabyte. */
+const SHOWN_CHARACTERS_MAX = 64 * 1024;
+const DIFF_TIMEOUT_MS = 300;
+const CONTEXT_LINES = 3;
+/** Splits into plain text, a name, a string, and a literal, in turn. */
+const TOKENS = {
+  json: /("(?:[^"\\\n]|\\.)*"(?=:))|("(?:[^"\\\n]|\\.)*")|(-?\d[\d.e+-]*|true|false|null)/,
+  yaml: /(?<=^[ -]{0,80})([\w./-]{1,200})(?=:\s)|("[^"\n]*"$)|(?<=: )([\d.]+|true|false|null)$/m,
+};
+const TOKEN_CLASSES = ["", "token-name", "token-string", "token-literal"];
+
+async function formatted(value: Bytes, format: Format): Promise<string | null> {
+  if (format === "hex") return hexDump(value);
+  const text = toPlainText(value);
+  if (format === "text") return text ?? escaped(value);
+  if (text === null || value.length > PARSED_BYTES_MAX) return null;
+  const isJson = parseJson(value) !== null;
+  if (format === "json") return isJson ? indentJson(text) : null;
+  return (await import("../lib/yaml.ts")).toYaml(text, isJson);
+}
+
+function Listing({ text, format }: { text: string; format: Format }) {
+  const [isWhole, setWhole] = useState(false);
+  const shown = isWhole ? text : text.slice(0, SHOWN_CHARACTERS_MAX);
+  const pattern = !isWhole && (format === "json" || format === "yaml") ? TOKENS[format] : null;
+  const parts =
+    pattern &&
+    shown
+      .split(pattern)
+      .map((part, at) =>
+        part && at % 4 !== 0 ? <span class={TOKEN_CLASSES[at % 4]}>{part}</span> : part,
+      );
+  return (
+    <>
+      <pre class={`value ${format}`} tabIndex={0}>
+        {parts ?? shown}
+      </pre>
+      {shown.length < text.length && (
+        <button onClick={() => setWhole(true)}>{t("Only the start is shown. Show all")}</button>
+      )}
+    </>
+  );
+}
+
+export function Value({ value }: { value: Bytes }) {
+  const natural = useMemo(
+    () => (parseJson(value) !== null ? "json" : toPlainText(value) === null ? "hex" : "text"),
+    [value],
+  );
+  const [chosen, choose] = useState<Format | null>(null);
+  const format = chosen ?? natural;
+  const query = useQuery(() => formatted(value, format), [value, format]);
+  const formats = [
+    ["text", t("Text")],
+    ["json", "JSON"],
+    ["yaml", "YAML"],
+    ["hex", t("Hex")],
+  ] as const;
+  if (value === "") return <p class="muted">{t("The value is empty.")}</p>;
+  return (
+    <div class="stack">
+      <Choice options={formats} value={format} onChange={choose} />
+      <Loaded query={query}>
+        {(text) =>
+          text === null ? (
+            <p class="muted">{t("The value is not in this format, or too large to parse.")}</p>
+          ) : (
+            <Listing text={text} format={format} />
+          )
+        }
+      </Loaded>
+    </div>
+  );
+}
+
+/** Keeps only the lines near a change. */
+function context(text: string): string {
+  const lines = text.split("\n");
+  if (lines.length <= 3 * CONTEXT_LINES) return text;
+  return [...lines.slice(0, CONTEXT_LINES), "⋯", ...lines.slice(-CONTEXT_LINES - 1)].join("\n");
+}
+
+function changes(before: Bytes, after: Bytes) {
+  const [left, right] = [readable(before), readable(after)];
+  const [from, to] =
+    left === null || right === null ? [toHex(before), toHex(after)] : [left, right];
+  const whole = [
+    { value: from, added: false, removed: true },
+    { value: to, added: true, removed: false },
+  ];
+  return diffLines(from, to, { timeout: DIFF_TIMEOUT_MS }) ?? whole;
+}
+
+export function Diff({ before, after }: { before: Bytes; after: Bytes }) {
+  const parts = useMemo(() => changes(before, after), [before, after]);
+  if (before === after) return <p class="muted">{t("The values are equal.")}</p>;
+  return (
+    <pre class="value diff" tabIndex={0}>
+      {parts.map(({ value, added, removed }) => {
+        const Tag = added ? "ins" : removed ? "del" : "span";
+        const text = Tag === "span" ? context(value) : value;
+        const isCut = text.length > SHOWN_CHARACTERS_MAX;
+        return <Tag>{isCut ? `${text.slice(0, SHOWN_CHARACTERS_MAX)}…` : text}</Tag>;
+      })}
+    </pre>
+  );
+}

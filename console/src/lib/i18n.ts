@@ -1,0 +1,67 @@
+/** Language and theme, and the formats of numbers. */
+import { effect, signal, type Signal } from "@preact/signals";
+import chinese from "./zh.json" with { type: "json" };
+
+/** An English text. The compiler refuses one that has no translation. */
+export type Text = keyof typeof chinese;
+
+/** A signal whose value is kept in the browser once the user has changed it. */
+function preference(name: string, initial: string): Signal<string> {
+  const value = signal(localStorage.getItem(name) ?? initial);
+  value.subscribe((now) => {
+    if (now !== initial || localStorage.getItem(name) !== null) localStorage.setItem(name, now);
+  });
+  return value;
+}
+
+const prefersDark = matchMedia("(prefers-color-scheme: dark)").matches;
+export const theme = preference("skein.theme", prefersDark ? "dark" : "light");
+export const language = preference(
+  "skein.language",
+  navigator.language.startsWith("zh") ? "zh" : "en",
+);
+
+effect(() => {
+  document.documentElement.lang = language.value === "zh" ? "zh-CN" : "en";
+  document.documentElement.dataset["theme"] = theme.value;
+});
+
+/** Translates a text and fills in `{name}`. `{count|key|keys}` adds the singular or plural. */
+export function t(text: Text, values: Record<string, string | number> = {}): string {
+  const template = language.value === "zh" ? chinese[text] : text;
+  return template.replace(
+    /\{(\w+)(?:\|(.*?)\|(.*?))?\}/g,
+    (_, name: string, one?: string, many?: string) => {
+      const value = values[name] ?? "";
+      const shown = typeof value === "number" ? number(value) : value;
+      return one === undefined ? shown : `${shown} ${value === 1 ? one : many}`;
+    },
+  );
+}
+
+/** With thousands separators; small numbers keep two digits. */
+export function number(value: number): string {
+  return (value < 10 ? Number(value.toPrecision(2)) : Math.round(value)).toLocaleString("en");
+}
+
+export function size(bytes: number): string {
+  const power = Math.min(4, Math.max(0, Math.floor(Math.log2(bytes) / 10)));
+  return `${number(bytes / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
+export function duration(seconds: number): string {
+  if (seconds === 0) return "0 s";
+  if (seconds < 0.001) return `${number(seconds * 1e6)} µs`;
+  if (seconds < 1) return `${number(seconds * 1000)} ms`;
+  if (seconds < 120) return `${number(seconds)} s`;
+  return seconds < 7200 ? `${number(seconds / 60)} min` : `${number(seconds / 3600)} h`;
+}
+
+export function timeOfDay(epochMs: number): string {
+  return new Date(epochMs).toLocaleTimeString("en-GB");
+}
+
+/** A member, cluster or lease id, as skeinctl prints it. */
+export function hexId(decimal: string): string {
+  return BigInt(decimal).toString(16);
+}

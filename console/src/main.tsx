@@ -1,0 +1,185 @@
+/** The page: navigation, login, and the current view. */
+import { render } from "preact";
+import { useEffect } from "preact/hooks";
+import { heartbeat, isConnected, status } from "./api/cluster.ts";
+import { logIn, login, logOut, needsLogin } from "./api/gateway.ts";
+import { Keys } from "./keys/keys.tsx";
+import { language, t, theme } from "./lib/i18n.ts";
+import { link, view } from "./lib/route.ts";
+import { Overlays } from "./ui/dialog.tsx";
+import { useAction } from "./ui/hooks.ts";
+import { Icon } from "./ui/icon.tsx";
+import { Empty, Failure, Field, Loading, Notice } from "./ui/parts.tsx";
+import { Access } from "./views/access.tsx";
+import { Leases } from "./views/leases.tsx";
+import { Locks, Services } from "./views/locks-services.tsx";
+import { Operations } from "./views/operations.tsx";
+import { Overview } from "./views/overview.tsx";
+import { Watch } from "./views/watch.tsx";
+
+/** In the order of the navigation. `shortcut` is the key that follows `g`. */
+const VIEWS = [
+  { name: "overview", title: "Overview", shortcut: "o", View: Overview },
+  { name: "keys", title: "Keys", shortcut: "k", View: Keys },
+  { name: "watch", title: "Watch", shortcut: "w", View: Watch },
+  { name: "leases", title: "Leases", shortcut: "l", View: Leases },
+  { name: "locks", title: "Locks and elections", shortcut: "e", View: Locks },
+  { name: "services", title: "Services", shortcut: "s", View: Services },
+  { name: "access", title: "Users and roles", shortcut: "u", View: Access },
+  { name: "operations", title: "Operations", shortcut: "p", View: Operations },
+] as const;
+
+let lastKey = "";
+addEventListener("keydown", (event) => {
+  const isTyping = (event.target as Element).closest("input, textarea, select, dialog") !== null;
+  if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
+  const target = lastKey === "g" && VIEWS.find(({ shortcut }) => shortcut === event.key);
+  lastKey = event.key;
+  if (target) location.hash = link(target.name);
+  if (event.key !== "/") return;
+  event.preventDefault();
+  document.querySelector<HTMLElement>("input[type=search]")?.focus();
+});
+
+function Brand() {
+  return (
+    <div class="brand">
+      <img src="icon.svg" alt="" />
+      Skein
+    </div>
+  );
+}
+
+function Preferences() {
+  const isChinese = language.value === "zh";
+  const isDark = theme.value === "dark";
+  return (
+    <div class="tools">
+      <button class="quiet" onClick={() => (language.value = isChinese ? "en" : "zh")}>
+        {isChinese ? "English" : "中文"}
+      </button>
+      <button
+        class="quiet"
+        aria-label={t("Dark theme")}
+        aria-pressed={isDark}
+        onClick={() => (theme.value = isDark ? "light" : "dark")}
+      >
+        <Icon name="theme" />
+      </button>
+    </div>
+  );
+}
+
+function Login() {
+  const action = useAction();
+  const onSubmit = (event: SubmitEvent): void => {
+    event.preventDefault();
+    const data = new FormData(event.target as HTMLFormElement);
+    action.run(async () => {
+      await logIn(data.get("user") as string, data.get("password") as string);
+      needsLogin.value = false;
+    });
+  };
+  return (
+    <main class="login">
+      <form class="card" onSubmit={onSubmit}>
+        <Brand />
+        <h1>{t("Log in")}</h1>
+        <p class="muted">
+          {login.value
+            ? t("Your session has ended. Log in again.")
+            : t("Use your user name and password for this cluster.")}
+        </p>
+        {!isSecureContext && (
+          <Notice tone="warn" title={t("This connection is not encrypted")}>
+            {t("Others on the network can read your password.")}
+          </Notice>
+        )}
+        <Field label={t("User name")}>
+          <input name="user" required autofocus autocomplete="username" />
+        </Field>
+        <Field label={t("Password")}>
+          <input name="password" type="password" required autocomplete="current-password" />
+        </Field>
+        <Failure error={action.error} />
+        <button class="primary" aria-busy={action.isBusy}>
+          {t("Log in")}
+        </button>
+      </form>
+      <Preferences />
+    </main>
+  );
+}
+
+function Sidebar() {
+  return (
+    <aside>
+      <Brand />
+      <nav>
+        {VIEWS.map(({ name, title, shortcut }) => (
+          <a href={link(name)} aria-current={name === view.value ? "page" : undefined}>
+            <Icon name={name} />
+            {t(title)}
+            <kbd aria-hidden="true">g {shortcut}</kbd>
+          </a>
+        ))}
+      </nav>
+      <footer>
+        <p class="muted">
+          <span class={`dot ${isConnected.value ? "good" : "bad"}`} />
+          {location.host}
+        </p>
+        {login.value && (
+          <div class="tools">
+            <strong class="grow">{login.value.user}</strong>
+            <button class="quiet" onClick={logOut}>
+              {t("Log out")}
+            </button>
+          </div>
+        )}
+        <Preferences />
+      </footer>
+    </aside>
+  );
+}
+
+function Banner() {
+  if (!isConnected.value) {
+    return (
+      <Notice tone="bad" title={t("Disconnected")}>
+        {t("The member does not respond, so this page may be out of date. Reconnecting…")}
+      </Notice>
+    );
+  }
+  if (status.value === null || status.value.leader !== undefined) return null;
+  return (
+    <Notice tone="bad" title={t("No leader")}>
+      {t("Writes fail until a majority of the members can reach each other. Reads may be stale.")}
+    </Notice>
+  );
+}
+
+function Content() {
+  const current = VIEWS.find(({ name }) => name === view.value);
+  const title = current === undefined ? t("There is no such page") : t(current.title);
+  useEffect(() => void (document.title = `${title} · Skein`), [title]);
+  if (current === undefined) return <Empty icon="warning" title={title} />;
+  return status.value === null ? <Loading /> : <current.View />;
+}
+
+function App() {
+  if (needsLogin.value) return <Login />;
+  return (
+    <div class="shell">
+      <Sidebar />
+      <main>
+        <Banner />
+        <Content />
+        <Overlays />
+      </main>
+    </div>
+  );
+}
+
+void heartbeat();
+render(<App />, document.body);

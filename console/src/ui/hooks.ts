@@ -1,0 +1,91 @@
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { isConnected, isVisible } from "../api/cluster.ts";
+import { revision } from "../api/gateway.ts";
+
+export interface Query<T> {
+  /** The last result. It stays while the member is unreachable. */
+  readonly data: T | undefined;
+  readonly error: Error | undefined;
+  reload(): void;
+}
+
+export interface QueryOptions {
+  /** Reload at this interval. */
+  readonly everyMs?: number;
+  /** Reload when the store's revision changes. */
+  readonly isLive?: boolean;
+}
+
+const CHECK_MS = 100;
+/** After a load, wait this many times as long as it took, to bound the load on the member. */
+const REST_FACTOR = 2;
+
+/** Loads data, again whenever `inputs` change. At most one load is in flight. */
+export function useQuery<T>(
+  load: () => Promise<T>,
+  inputs: readonly unknown[],
+  { everyMs = Infinity, isLive = false }: QueryOptions = {},
+): Query<T> {
+  const [, redraw] = useState({});
+  const query = useMemo(
+    () => ({
+      data: undefined as T | undefined,
+      error: undefined as Error | undefined,
+      isDue: true,
+    }),
+    inputs,
+  );
+  useEffect(() => {
+    let [seen, loadedMs, restMs] = [0, 0, 0];
+    let [isLoading, wasConnected] = [false, true];
+    const check = async (): Promise<void> => {
+      if (!wasConnected && isConnected.peek()) query.isDue = true;
+      wasConnected = isConnected.peek();
+      const startMs = performance.now();
+      const ageMs = startMs - loadedMs;
+      const isStale = ageMs >= everyMs || (isLive && revision.peek() > seen);
+      if (isLoading || !(query.isDue || (isStale && ageMs >= restMs && isVisible.peek()))) return;
+      [isLoading, query.isDue, seen] = [true, false, revision.peek()];
+      try {
+        query.data = await load();
+        query.error = undefined;
+      } catch (error) {
+        query.error = error as Error;
+      }
+      [isLoading, loadedMs] = [false, performance.now()];
+      restMs = REST_FACTOR * (loadedMs - startMs);
+      redraw({});
+    };
+    void check();
+    const timer = setInterval(() => void check(), CHECK_MS);
+    return () => clearInterval(timer);
+  }, [query]);
+  return { data: query.data, error: query.error, reload: () => void (query.isDue = true) };
+}
+
+export interface Action {
+  readonly isBusy: boolean;
+  readonly error: Error | undefined;
+  /** Does nothing while earlier work is running. */
+  run(work: () => Promise<unknown>): void;
+}
+
+/** The state of something that the user started. */
+export function useAction(): Action {
+  const [state, setState] = useState<{ error?: Error }>({});
+  const isBusy = useRef(false);
+  const finish = (outcome: { error?: Error }): void => {
+    isBusy.current = false;
+    setState(outcome);
+  };
+  const run = (work: () => Promise<unknown>): void => {
+    if (isBusy.current) return;
+    isBusy.current = true;
+    setState({});
+    work().then(
+      () => finish({}),
+      (error: Error) => finish({ error }),
+    );
+  };
+  return { isBusy: isBusy.current, error: state.error, run };
+}

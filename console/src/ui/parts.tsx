@@ -1,0 +1,228 @@
+/** The building blocks of all views. */
+import type { ComponentChildren } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { Code, hasCode, login } from "../api/gateway.ts";
+import { type Bytes, escaped } from "../lib/bytes.ts";
+import { t } from "../lib/i18n.ts";
+import { link, param, setParams } from "../lib/route.ts";
+import type { Query } from "./hooks.ts";
+import { Icon, type IconName } from "./icon.tsx";
+
+export type Tone = "good" | "warn" | "bad" | "accent" | "plain";
+type Parent = { children?: ComponentChildren };
+
+/** A key can have a megabyte. Lists show only its start. */
+const SHOWN_KEY_BYTES_MAX = 512;
+const TYPING_PAUSE_MS = 200;
+
+export function shortened(bytes: Bytes, bytesMax = SHOWN_KEY_BYTES_MAX): string {
+  return escaped(bytes.slice(0, bytesMax)) + (bytes.length > bytesMax ? "…" : "");
+}
+
+export function Page(props: Parent & { title: string; hint?: string; tools?: ComponentChildren }) {
+  return (
+    <>
+      <header class="page-head">
+        <div>
+          <h1>{props.title}</h1>
+          {props.hint && <p class="muted">{props.hint}</p>}
+        </div>
+        <div class="tools">{props.tools}</div>
+      </header>
+      {props.children}
+    </>
+  );
+}
+
+export function Card(props: Parent & { title?: string; tools?: ComponentChildren }) {
+  return (
+    <section class="card">
+      {props.title !== undefined && (
+        <header>
+          <h2>{props.title}</h2>
+          <div class="tools">{props.tools}</div>
+        </header>
+      )}
+      {props.children}
+    </section>
+  );
+}
+
+export function Badge({ tone = "plain", children }: Parent & { tone?: Tone }) {
+  return <span class={`badge ${tone}`}>{children}</span>;
+}
+
+/** A bar for a fraction. The figure always stands beside it, so screen readers skip it. */
+export function Meter({ fraction, tone = "accent" }: { fraction: number; tone?: Tone }) {
+  return (
+    <span class={`meter ${tone}`} aria-hidden="true">
+      <span style={{ width: `${Math.min(100, Math.max(1, 100 * fraction || 0))}%` }} />
+    </span>
+  );
+}
+
+/** A table. A heading that begins with `>` is aligned right, and an empty one is for buttons. */
+export function Table({ head, children }: Parent & { head: readonly string[] }) {
+  const cells = head.map((text) => (
+    <th class={text.startsWith(">") ? "right" : ""}>
+      {text.replace(/^>/, "") || <span class="hidden">{t("Actions")}</span>}
+    </th>
+  ));
+  return (
+    <div class="table" tabIndex={0}>
+      <table>
+        <thead>
+          <tr>{cells}</tr>
+        </thead>
+        <tbody>{children}</tbody>
+      </table>
+    </div>
+  );
+}
+
+export function Empty(props: Parent & { icon: IconName; title: string }) {
+  return (
+    <div class="empty">
+      <Icon name={props.icon} />
+      <strong>{props.title}</strong>
+      <p>{props.children}</p>
+    </div>
+  );
+}
+
+export function Notice(props: Parent & { tone: Tone; title: string }) {
+  return (
+    <div class={`notice ${props.tone}`} role="alert">
+      <Icon name="warning" />
+      <div>
+        <strong>{props.title}</strong>
+        <div>{props.children}</div>
+      </div>
+    </div>
+  );
+}
+
+/** What the user can do about an error. */
+function remedyOf(error: Error, isChange: boolean): string {
+  if (hasCode(error, Code.denied)) {
+    const user = login.value?.user ?? "";
+    return t("The roles of {user} do not allow this. Ask an administrator for access.", { user });
+  }
+  if (/space exceeded/.test(error.message)) return t("The database is full. See the overview.");
+  if (!hasCode(error, Code.network) && !/timed out|deadline/.test(error.message)) return "";
+  return isChange
+    ? t("The change may still have been applied. Check before you try again.")
+    : t("Check that the member runs and has a leader.");
+}
+
+function messageOf(error: Error): string {
+  return hasCode(error, Code.network) ? t("The member does not respond") : error.message;
+}
+
+/** The error of a change, if there is one. */
+export function Failure({ error }: { error: Error | undefined }) {
+  if (error === undefined) return null;
+  return (
+    <Notice tone="bad" title={messageOf(error)}>
+      {remedyOf(error, true)}
+    </Notice>
+  );
+}
+
+/** The error of a read, in place of its data. */
+export function Unavailable({ error }: { error: Error }) {
+  const isDenied = hasCode(error, Code.denied);
+  return (
+    <Empty
+      icon={isDenied ? "locks" : "warning"}
+      title={isDenied ? t("Permission denied") : messageOf(error)}
+    >
+      {remedyOf(error, false)}
+    </Empty>
+  );
+}
+
+export function Loading() {
+  return (
+    <div class="empty loading" role="status">
+      {t("Loading…")}
+    </div>
+  );
+}
+
+/** Shows a query's data, or else its loading or error state. */
+export function Loaded<T>(props: { query: Query<T>; children: (data: T) => ComponentChildren }) {
+  const { data, error } = props.query;
+  // While the member is unreachable, a banner says that the data is old.
+  const keepsData = data !== undefined && hasCode(error, Code.network);
+  if (error !== undefined && !keepsData) return <Unavailable error={error} />;
+  return data === undefined ? <Loading /> : <>{props.children(data)}</>;
+}
+
+export function KeyLink({ name }: { name: Bytes }) {
+  return (
+    <a class="mono" href={link("keys", { key: escaped(name) })}>
+      {shortened(name)}
+    </a>
+  );
+}
+
+/** A choice among a few options, as a row of buttons. */
+export function Choice<T extends string>(props: {
+  options: readonly (readonly [value: T, label: string])[];
+  value: T;
+  onChange: (value: T) => void;
+}) {
+  return (
+    <div class="choice">
+      {props.options.map(([value, label]) => (
+        <button
+          type="button"
+          aria-pressed={value === props.value}
+          onClick={() => props.onChange(value)}
+        >
+          {label}
+        </button>
+      ))}
+    </div>
+  );
+}
+
+/** A search field for a parameter of the address. The key `/` focuses it. */
+export function Search({ name, label }: { name: string; label: string }) {
+  const value = param(name);
+  const [text, setText] = useState(value);
+  useEffect(() => setText(value), [value]);
+  useEffect(() => {
+    if (text === value) return undefined;
+    const timer = setTimeout(() => setParams({ [name]: text }, "replace"), TYPING_PAUSE_MS);
+    return () => clearTimeout(timer);
+  }, [text]);
+  return (
+    <input
+      type="search"
+      aria-label={label}
+      placeholder={label}
+      spellcheck={false}
+      value={text}
+      onInput={(event) => setText(event.currentTarget.value)}
+    />
+  );
+}
+
+export function Field({ label, children }: Parent & { label: string }) {
+  return (
+    <label class="field">
+      <span>{label}</span>
+      {children}
+    </label>
+  );
+}
+
+/** Lets the browser save `parts` as a file. */
+export function download(name: string, parts: BlobPart[]): void {
+  const href = URL.createObjectURL(new Blob(parts, { type: "application/octet-stream" }));
+  Object.assign(document.createElement("a"), { href, download: name }).click();
+  // The browser needs the URL until the user has chosen where to save the file.
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+}

@@ -1,0 +1,71 @@
+import type { ComponentChildren } from "preact";
+import { type Member, memberName, type MemberStatus, status } from "../api/cluster.ts";
+import { hexId, number, size, t } from "../lib/i18n.ts";
+import { Badge, Meter, Table } from "../ui/parts.tsx";
+
+/** Above this part of the quota, there is little time left to compact and defragment. */
+const QUOTA_WARNING_FRACTION = 0.8;
+
+function Role({ member, reachable }: MemberStatus) {
+  if (member.name === undefined) return <Badge tone="warn">{t("Not started")}</Badge>;
+  if (!reachable) return <Badge tone="bad">{t("Unreachable")}</Badge>;
+  if (member.ID === status.value?.leader) return <Badge tone="accent">{t("Leader")}</Badge>;
+  return <Badge>{member.isLearner ? t("Learner") : t("Follower")}</Badge>;
+}
+
+function Database({ status: own }: MemberStatus) {
+  if (own === undefined) return <>–</>;
+  const [bytes, quota] = [Number(own.dbSize), Number(own.dbSizeQuota)];
+  return (
+    <>
+      {size(bytes)} <span class="muted">/ {quota > 0 ? size(quota) : "∞"}</span>
+      <Meter
+        fraction={bytes / quota}
+        tone={bytes / quota > QUOTA_WARNING_FRACTION ? "bad" : "accent"}
+      />
+    </>
+  );
+}
+
+export function MemberTable(props: {
+  members: readonly MemberStatus[];
+  actions?: (member: Member) => ComponentChildren;
+}) {
+  const { members, actions } = props;
+  const committed = Math.max(...members.map((each) => Number(each.status?.raftIndex ?? 0)));
+  const head = [t("Member"), t("Role"), t("Client URLs"), `>${t("Lag")}`, t("Database size")];
+  return (
+    <Table head={actions ? [...head, ""] : [...head, `>${t("In use")}`]}>
+      {members.map((each) => {
+        const { member, status: own } = each;
+        const lag = committed - Number(own?.raftAppliedIndex ?? 0);
+        return (
+          <tr key={member.ID}>
+            <td class="nowrap">
+              <strong>{memberName(member)}</strong>{" "}
+              {member.ID === status.value?.header.member_id && (
+                <small class="muted">{t("this member")}</small>
+              )}
+              <small class="mono muted line">{hexId(member.ID)}</small>
+            </td>
+            <td>
+              <Role {...each} />
+            </td>
+            <td class="mono">{member.clientURLs?.join(" ")}</td>
+            <td class="right nowrap">{own ? t("{lag|entry|entries}", { lag }) : "–"}</td>
+            <td class="nowrap">
+              <Database {...each} />
+            </td>
+            <td class="right">
+              {actions
+                ? actions(member)
+                : own
+                  ? `${number((100 * Number(own.dbSizeInUse)) / Number(own.dbSize))} %`
+                  : "–"}
+            </td>
+          </tr>
+        );
+      })}
+    </Table>
+  );
+}

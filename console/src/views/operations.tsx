@@ -1,0 +1,228 @@
+import {
+  type Member,
+  memberName,
+  type MemberStatus,
+  memberStatuses,
+  status,
+} from "../api/cluster.ts";
+import { call, revision, stream } from "../api/gateway.ts";
+import { toArray } from "../lib/bytes.ts";
+import { size, t } from "../lib/i18n.ts";
+import { type Form, openDialog } from "../ui/dialog.tsx";
+import { useQuery } from "../ui/hooks.ts";
+import { Card, download, Field, Loaded, Page } from "../ui/parts.tsx";
+import { MemberTable } from "./members.tsx";
+
+const REFRESH_MS = 1000;
+/** Compaction and defragmentation take as long as the database is large. */
+const NO_TIMEOUT = 0;
+
+async function perform(path: string, request: object, timeoutMs?: number): Promise<string> {
+  await call(path, request, timeoutMs);
+  return t("Done");
+}
+
+function urlsField(value: readonly string[] = []) {
+  return (
+    <Field label={t("Peer URLs, separated by commas")}>
+      <input
+        class="mono"
+        name="urls"
+        required
+        defaultValue={value.join(",")}
+        placeholder="http://10.0.0.4:2380"
+      />
+    </Field>
+  );
+}
+
+function urlsOf(form: Form): string[] {
+  return form
+    .text("urls")
+    .split(/[\s,]+/)
+    .filter(Boolean);
+}
+
+function addMember(): void {
+  const submit = async (form: Form): Promise<void> => {
+    const [name, peerURLs] = [form.text("name"), urlsOf(form)];
+    const request = { peerURLs, isLearner: form.text("learner") !== "" };
+    const added = await call<{ member: Member; members: Member[] }>("cluster/member/add", request);
+    const cluster = added.members.flatMap((each) =>
+      each.peerURLs!.map(
+        (url) => `${each.ID === added.member.ID ? name : memberName(each)}=${url}`,
+      ),
+    );
+    const flags = [
+      `--name ${name}`,
+      `--initial-advertise-peer-urls ${peerURLs.join()}`,
+      `--initial-cluster ${cluster.join()}`,
+      "--initial-cluster-state existing",
+    ];
+    const body = (
+      <pre class="value" tabIndex={0}>
+        {flags.join(" \\\n")}
+      </pre>
+    );
+    openDialog({ title: t("Start the new member with these flags"), body });
+  };
+  const body = (
+    <>
+      <Field label={t("Name")}>
+        <input name="name" required />
+      </Field>
+      {urlsField()}
+      <label>
+        <input type="checkbox" name="learner" defaultChecked />{" "}
+        {t("Add as a learner, which does not count for the quorum until it is promoted")}
+      </label>
+    </>
+  );
+  openDialog({ title: t("Add member"), body, action: t("Add member"), submit });
+}
+
+function MemberActions({ member }: { member: Member }) {
+  const { ID } = member;
+  const name = memberName(member);
+  const ask = (action: string, options: Omit<Parameters<typeof openDialog>[0], "title">) => (
+    <button
+      class={options.confirmation ? "quiet danger" : "quiet"}
+      onClick={() => openDialog({ title: `${action}: ${name}`, action, ...options })}
+    >
+      {action}
+    </button>
+  );
+  return (
+    <>
+      {!member.isLearner &&
+        ID !== status.value?.leader &&
+        ask(t("Make leader"), {
+          body: <p>{t("Writes pause briefly while the leadership moves.")}</p>,
+          submit: () => perform("skein/members/transfer-leader", { targetID: ID }),
+        })}
+      {member.isLearner &&
+        ask(t("Promote"), {
+          body: <p>{t("The member will vote, and count for the quorum.")}</p>,
+          submit: () => perform("cluster/member/promote", { ID }),
+        })}
+      {ask(t("Edit"), {
+        body: urlsField(member.peerURLs),
+        submit: (form) => perform("cluster/member/update", { ID, peerURLs: urlsOf(form) }),
+      })}
+      {ask(t("Remove"), {
+        loss: t("The member stops, and its data directory can never join this cluster again."),
+        confirmation: name,
+        submit: () => perform("cluster/member/remove", { ID }),
+      })}
+    </>
+  );
+}
+
+function compact(): void {
+  openDialog({
+    title: t("Compact"),
+    loss: t("All older history will be lost, and watchers that still need it will be cancelled."),
+    body: (
+      <Field label={t("Oldest revision to keep")}>
+        <input
+          name="revision"
+          type="number"
+          min={1}
+          required
+          defaultValue={String(revision.peek())}
+        />
+      </Field>
+    ),
+    action: t("Compact"),
+    submit: (form) =>
+      perform("kv/compaction", { revision: form.text("revision"), physical: true }, NO_TIMEOUT),
+  });
+}
+
+function defragment(): void {
+  openDialog({
+    title: t("Defragment"),
+    body: (
+      <p>
+        {t("No data is lost. The member needs disk space for a second copy of its data meanwhile.")}
+      </p>
+    ),
+    action: t("Defragment"),
+    submit: () => perform("maintenance/defragment", {}, NO_TIMEOUT),
+  });
+}
+
+async function saveSnapshot(form: Form): Promise<string> {
+  const parts: Blob[] = [];
+  let bytes = 0;
+  await stream<{ blob?: string }>("maintenance/snapshot", {}, form.signal, ({ blob = "" }) => {
+    // The browser can keep blobs on its disk.
+    parts.push(new Blob([toArray(atob(blob))]));
+    bytes += parts.at(-1)!.size;
+    form.progress(size(bytes));
+  });
+  download(`skein-snapshot-${new Date().toISOString().slice(0, 19).replaceAll(":", "")}.db`, parts);
+  return t("Done");
+}
+
+function snapshot(): void {
+  const body = <p>{t("The file contains all keys, values and password hashes. Keep it safe.")}</p>;
+  openDialog({ title: t("Download snapshot"), body, action: t("Download"), submit: saveSnapshot });
+}
+
+/** Links to the consoles of the other members. Their URLs are data, so only HTTP is linked. */
+function OtherConsoles({ members }: { members: readonly MemberStatus[] }) {
+  const links = members.flatMap(({ member }) => {
+    const url = member.clientURLs?.find((each) => /^https?:\/\//.test(each));
+    if (url === undefined || member.ID === status.value?.header.member_id) return [];
+    return [
+      <a href={`${url}/console/#/operations`} target="_blank">
+        {memberName(member)}
+      </a>,
+    ];
+  });
+  return links.length === 0 ? null : (
+    <p class="tools muted">
+      {t("Other members:")} {links}
+    </p>
+  );
+}
+
+export function Operations() {
+  const query = useQuery(memberStatuses, [], { everyMs: REFRESH_MS });
+  const { dbSize, dbSizeInUse } = status.value!;
+  const free = size(Math.max(0, Number(dbSize) - Number(dbSizeInUse)));
+  return (
+    <Page title={t("Operations")}>
+      <Card title={t("Members")} tools={<button onClick={addMember}>{t("Add member")}</button>}>
+        <Loaded query={query}>
+          {(members) => (
+            <MemberTable
+              members={members}
+              actions={(member) => <MemberActions member={member} />}
+            />
+          )}
+        </Loaded>
+      </Card>
+      <div class="grid tasks">
+        <Card title={t("History")}>
+          <p>{t("Compaction removes old versions of keys, so that their space can be reused.")}</p>
+          <button onClick={compact}>{t("Compact")}</button>
+        </Card>
+        <Card title={t("Disk space")}>
+          <p>
+            {t("Defragmentation shrinks this member's database file, now by about {free}.", {
+              free,
+            })}
+          </p>
+          <OtherConsoles members={query.data ?? []} />
+          <button onClick={defragment}>{t("Defragment")}</button>
+        </Card>
+        <Card title={t("Backup")}>
+          <p>{t("A snapshot is a consistent copy of the database. Restore it with skeinutl.")}</p>
+          <button onClick={snapshot}>{t("Download snapshot")}</button>
+        </Card>
+      </div>
+    </Page>
+  );
+}

@@ -1,0 +1,208 @@
+import { useMemo } from "preact/hooks";
+import type uPlot from "uplot";
+import { alarmsOf, memberName, type MemberStatus, memberStatuses, status } from "../api/cluster.ts";
+import { ApiError, call, Code } from "../api/gateway.ts";
+import { duration, hexId, number, size, t, type Text } from "../lib/i18n.ts";
+import { increase, type Metrics, parseMetrics, quantile, total } from "../lib/metrics.ts";
+import { link } from "../lib/route.ts";
+import { Chart } from "../ui/chart.tsx";
+import { openDialog } from "../ui/dialog.tsx";
+import { useQuery } from "../ui/hooks.ts";
+import { Badge, Card, Loaded, Notice, Page } from "../ui/parts.tsx";
+import { MemberTable } from "./members.tsx";
+
+const REFRESH_MS = 2000;
+const SCRAPE_TIMEOUT_MS = 10_000;
+/** Five minutes. */
+const HISTORY_S = 300;
+
+/** Figures from one scrape. A tile whose metric is absent is not shown. */
+const TILES: readonly (readonly [Text, metric: string, format: (value: number) => string])[] = [
+  ["Keys", "etcd_debugging_mvcc_keys_total", number],
+  ["Revision", "etcd_debugging_mvcc_current_revision", number],
+  ["Watchers", "etcd_debugging_mvcc_watcher_total", number],
+  ["Memory", "process_resident_memory_bytes", size],
+];
+
+/** A line's value, from what the counters gained in `seconds`. */
+type Line = readonly [Text, (gain: Metrics, seconds: number) => number | null];
+const rate =
+  (series: RegExp): Line[1] =>
+  (gain, seconds) =>
+    total(gain, series) / seconds;
+const p99 =
+  (buckets: RegExp): Line[1] =>
+  (gain) =>
+    quantile(gain, buckets, 0.99);
+
+const CHARTS: readonly { title: Text; format: (value: number) => string; lines: Line[] }[] = [
+  {
+    title: "Operations per second",
+    format: number,
+    lines: [
+      ["Reads", rate(/^etcd_mvcc_range_total/)],
+      ["Writes", rate(/^etcd_mvcc_(put|delete)_total/)],
+    ],
+  },
+  {
+    title: "Request latency, 99th percentile",
+    format: duration,
+    lines: [
+      ["Reads", p99(/^etcd_server_request_duration_seconds_bucket.*"(Range|ReadonlyTxn)"/)],
+      ["Writes", p99(/^etcd_server_request_duration_seconds_bucket.*"(Put|Txn|DeleteRange)"/)],
+    ],
+  },
+  {
+    title: "Disk latency, 99th percentile",
+    format: duration,
+    lines: [
+      ["WAL sync", p99(/^etcd_disk_wal_fsync_duration_seconds_bucket/)],
+      ["Database commit", p99(/^etcd_disk_backend_commit_duration_seconds_bucket/)],
+    ],
+  },
+  {
+    title: "Client traffic per second",
+    format: size,
+    lines: [
+      ["Sent", rate(/^etcd_network_client_grpc_sent_bytes_total/)],
+      ["Received", rate(/^etcd_network_client_grpc_received_bytes_total/)],
+    ],
+  },
+];
+
+interface Point {
+  readonly seconds: number;
+  /** By chart and line. */
+  readonly values: (number | null)[][];
+}
+
+/** Outlives the view, so that the charts keep their past. */
+let recorded: readonly Point[] = [];
+let previous: { seconds: number; metrics: Metrics } | null = null;
+
+async function scrape(): Promise<Metrics> {
+  const response = await fetch("../metrics", {
+    signal: AbortSignal.timeout(SCRAPE_TIMEOUT_MS),
+  }).catch(() => null);
+  if (!response?.ok) throw new ApiError(Code.network, "no metrics");
+  const metrics = parseMetrics(await response.text());
+  const seconds = Date.now() / 1000;
+  if (previous !== null) {
+    const [gain, elapsed] = [increase(previous.metrics, metrics), seconds - previous.seconds];
+    const values = CHARTS.map(({ lines }) => lines.map(([, value]) => value(gain, elapsed)));
+    recorded = [
+      ...recorded.filter((point) => point.seconds > seconds - HISTORY_S),
+      { seconds, values },
+    ];
+  }
+  previous = { seconds, metrics };
+  return metrics;
+}
+
+function Charts({ points }: { points: readonly Point[] }) {
+  const data = useMemo(
+    () =>
+      CHARTS.map(({ lines }, chart): uPlot.AlignedData => [
+        points.map(({ seconds }) => seconds),
+        ...lines.map((_, line) => points.map(({ values }) => values[chart]![line])),
+      ]),
+    [points],
+  );
+  return (
+    <div class="grid">
+      {CHARTS.map(({ title, format, lines }, at) => (
+        <Chart
+          title={t(title)}
+          labels={lines.map(([label]) => t(label))}
+          data={data[at]!}
+          format={format}
+        />
+      ))}
+    </div>
+  );
+}
+
+const REMEDIES: Readonly<Record<string, Text>> = {
+  NOSPACE: "The database is full. Delete keys, compact, defragment each member, then disarm.",
+  CORRUPT: "Its data differs from the others'. Remove it, add it again without data, then disarm.",
+};
+
+function Alarm({ memberID, alarm, member }: { memberID: string; alarm: string; member: string }) {
+  const disarm = (): void =>
+    openDialog({
+      title: t("Disarm alarm"),
+      loss: t("The cluster will accept writes again. Remove the cause first."),
+      action: t("Disarm alarm"),
+      submit: async () =>
+        void (await call("maintenance/alarm", { action: "DEACTIVATE", memberID, alarm })),
+    });
+  return (
+    <Notice
+      tone="bad"
+      title={t("Alarm {alarm} on {member}: writes are refused", { alarm, member })}
+    >
+      <p>{alarm in REMEDIES && t(REMEDIES[alarm])}</p>
+      <div class="tools">
+        <a class="button" href={link("operations")}>
+          {t("Operations")}
+        </a>
+        <button onClick={disarm}>{t("Disarm alarm")}</button>
+      </div>
+    </Notice>
+  );
+}
+
+function Health({ members }: { members: readonly MemberStatus[] }) {
+  const own = status.value!;
+  if (own.leader === undefined) return <Badge tone="bad">{t("No leader")}</Badge>;
+  if (alarmsOf(own).length > 0) return <Badge tone="bad">{t("Alarm")}</Badge>;
+  const isWhole = members.every(({ reachable }) => reachable);
+  return <Badge tone={isWhole ? "good" : "warn"}>{isWhole ? t("Healthy") : t("Degraded")}</Badge>;
+}
+
+function Tile({ label, value }: { label: string; value: string }) {
+  return (
+    <div class="card">
+      <dt>{label}</dt>
+      <dd>{value}</dd>
+    </div>
+  );
+}
+
+export function Overview() {
+  const statuses = useQuery(memberStatuses, [], { everyMs: REFRESH_MS });
+  const metrics = useQuery(scrape, [], { everyMs: REFRESH_MS }).data;
+  const own = status.value!;
+  const members = statuses.data ?? [];
+  const nameOf = (id: string) =>
+    memberName(members.find(({ member }) => member.ID === id)?.member ?? { ID: id });
+  const hint = t("Cluster {id} · etcd API {version} · term {term}", {
+    id: hexId(own.header.cluster_id),
+    version: own.version,
+    term: own.raftTerm ?? "0",
+  });
+  const reachable = members.filter((each) => each.reachable).length;
+  return (
+    <Page title={t("Overview")} hint={hint} tools={statuses.data && <Health members={members} />}>
+      {alarmsOf(own).map((alarm) => (
+        <Alarm {...alarm} member={nameOf(alarm.memberID)} />
+      ))}
+      <dl class="tiles">
+        <Tile label={t("Leader")} value={own.leader && statuses.data ? nameOf(own.leader) : "–"} />
+        <Tile
+          label={t("Members reachable")}
+          value={statuses.data ? `${reachable} / ${members.length}` : "–"}
+        />
+        {TILES.map(
+          ([label, name, format]) =>
+            metrics?.has(name) && <Tile label={t(label)} value={format(metrics.get(name)!)} />,
+        )}
+      </dl>
+      <Card>
+        <Loaded query={statuses}>{(all) => <MemberTable members={all} />}</Loaded>
+      </Card>
+      <h2 class="muted">{t("Activity of {member}", { member: nameOf(own.header.member_id) })}</h2>
+      <Charts points={recorded} />
+    </Page>
+  );
+}

@@ -1,0 +1,176 @@
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { readFileSync } from "node:fs";
+import type { Page } from "playwright-core";
+import type { Process } from "../compat/cluster/processes.ts";
+import {
+  base64,
+  confirm,
+  downloaded,
+  eventually,
+  go,
+  press,
+  type Scenario,
+  see,
+  submit,
+  type World,
+} from "./world.ts";
+
+const SHA256_BYTES = 32;
+
+function voters(world: World): Process[] {
+  return world.cluster.members.slice(0, 3).filter(({ child }) => child !== null);
+}
+
+function leaderOf(world: World): Promise<Process> {
+  return eventually(async () => {
+    for (const member of voters(world)) {
+      const status = await world.call("maintenance/status", {}, member);
+      if (status["leader"] === status.header.member_id) return member;
+    }
+    throw new Error("no leader");
+  });
+}
+
+/** Pages opened from now on are served by a follower. */
+async function useFollower(world: World): Promise<{ leader: Process; other: Process }> {
+  const leader = await leaderOf(world);
+  const [home, other] = voters(world).filter((member) => member !== leader) as [Process, Process];
+  world.home = home;
+  return { leader, other };
+}
+
+async function seeRole(page: Page, member: Process, role: string): Promise<void> {
+  await page
+    .getByRole("row")
+    .filter({ hasText: member.endpoint })
+    .getByText(role, { exact: true })
+    .waitFor();
+}
+
+async function overview(world: World): Promise<void> {
+  const page = await world.open("overview");
+  await see(page, "Healthy");
+  const writes = page.locator(".u-series").filter({ hasText: "Writes" }).first();
+  const endMs = performance.now() + (world.screenshots === undefined ? 0 : 60_000);
+  await eventually(async () => {
+    do
+      await Promise.all([
+        world.put("load", "v"),
+        world.get("load"),
+        world.get("load"),
+        page.waitForTimeout(20),
+      ]);
+    while (performance.now() < endMs);
+    assert.match((await writes.textContent())!, /[1-9]/);
+  });
+  await world.look(page, "overview");
+  await press(page, "Dark theme");
+  await world.look(page, "overview-dark");
+  await press(page, "中文");
+  await page.reload();
+  await see(page, "健康");
+  for (const view of ["overview", "keys?key=load", "access", "operations"]) {
+    await go(page, view);
+    await world.look(page, `chinese-dark-${view.replace(/\?.*/, "")}`);
+  }
+  await page.setViewportSize({ width: 400, height: 800 });
+  await world.look(page, "narrow");
+  assert.equal(await page.evaluate("document.documentElement.scrollWidth"), 400);
+}
+
+async function maintenance(world: World): Promise<void> {
+  const { other } = await useFollower(world);
+  const page = await world.open("operations");
+  await press(page, "Make leader", other.endpoint);
+  await confirm(page);
+  await seeRole(page, other, "Leader");
+  assert.equal(await leaderOf(world), other);
+  await world.look(page, "operations");
+
+  await world.put("old", "x".repeat(1_000_000));
+  const { revision } = (await world.put("old", "y")).header;
+  await press(page, "Compact");
+  await confirm(page, { Oldest: revision });
+  const oldRead = { key: base64("old"), revision: Number(revision) - 1 };
+  await assert.rejects(world.call("kv/range", oldRead), /compacted/);
+  const size = async () => Number((await world.call("maintenance/status"))["dbSize"]);
+  const before = await size();
+  await press(page, "Defragment");
+  await confirm(page);
+  assert.ok((await size()) < before);
+
+  await press(page, "Download snapshot");
+  const snapshot = readFileSync(await downloaded(page));
+  const digest = createHash("sha256").update(snapshot.subarray(0, -SHA256_BYTES)).digest();
+  assert.deepEqual(snapshot.subarray(-SHA256_BYTES), digest);
+  await go(page, "keys?key=old&tab=history");
+  await see(page, "Older versions were removed by compaction");
+
+  const memberID = (await world.call("maintenance/status")).header.member_id;
+  await world.call("maintenance/alarm", { action: "ACTIVATE", alarm: "NOSPACE", memberID });
+  await go(page, "overview");
+  await see(page, `Alarm NOSPACE on ${world.home.id}`);
+  await world.look(page, "alarm");
+  await press(page, "Disarm alarm");
+  await confirm(page);
+  await world.put("old", "accepted again");
+}
+
+async function membership(world: World): Promise<void> {
+  const newcomer = world.cluster.members[3]!;
+  const page = await world.open("operations");
+  const members = async () =>
+    JSON.stringify(await world.call("cluster/member/list", { linearizable: true }));
+  // The cluster refuses a change until its members have been connected for a while.
+  const submitUntil = (fields: Record<string, string>, check: (list: string) => void) =>
+    eventually(async () => {
+      if (await page.locator("dialog button:not([type])").isVisible()) await submit(page, fields);
+      await page.locator("[aria-busy=true]").waitFor({ state: "detached" });
+      check(await members());
+    });
+  await press(page, "Add member");
+  await submitUntil({ Name: newcomer.id, Peer: newcomer.peerUrl }, (list) =>
+    assert.match(list, /isLearner/),
+  );
+  await see(page, `${newcomer.id}=${newcomer.peerUrl}`);
+  await press(page, "Close");
+  await see(page, "Not started");
+  world.cluster.join(newcomer, voters(world));
+  await press(page, "Promote", newcomer.endpoint);
+  await submitUntil({}, (list) => assert.doesNotMatch(list, /isLearner/));
+  await press(page, "Edit", newcomer.endpoint);
+  await confirm(page, { Peer: `${newcomer.peerUrl}, http://127.0.0.1:1` });
+  assert.match(await members(), /127\.0\.0\.1:1"/);
+  await press(page, "Remove", newcomer.endpoint);
+  await submit(page, { Type: "wrong" });
+  await see(page, "The text does not match");
+  await submitUntil({ Type: newcomer.id }, (list) => assert.ok(!list.includes(newcomer.peerUrl)));
+}
+
+async function leaderLoss(world: World): Promise<void> {
+  const { leader, other } = await useFollower(world);
+  const page = await world.open("overview");
+  await seeRole(page, leader, "Leader");
+  await world.cluster.end(leader, "SIGKILL");
+  await seeRole(page, leader, "Unreachable");
+  await seeRole(page, await leaderOf(world), "Leader");
+  await see(page, "Degraded");
+  await world.cluster.end(other, "SIGKILL");
+  await see(page, "Writes fail until a majority");
+  await world.look(page, "no-leader");
+  await world.cluster.end(world.home, "SIGKILL");
+  await see(page, "Disconnected");
+  await world.look(page, "disconnected");
+  // The restart makes the token invalid, so this also shows that the console renews it.
+  for (const member of [leader, other, world.home]) world.cluster.launch(member);
+  await page.getByText("Disconnected").waitFor({ state: "detached" });
+  await see(page, "Healthy");
+}
+
+export const CLUSTER_SCENARIOS: readonly Scenario[] = [
+  { name: "overview with charts; dark, Chinese and narrow", run: overview },
+  { name: "move leader, compact, defragment, snapshot, alarm", run: maintenance },
+  { name: "add, promote, update and remove a member", run: membership },
+  { name: "lose the leader, the quorum and the connection", run: leaderLoss },
+];

@@ -1,0 +1,47 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import { escaped, fromHex, fromText, toHex, unescaped } from "../../console/src/lib/bytes.ts";
+import { indentJson, kubernetesObject } from "../../console/src/lib/formats.ts";
+import { increase, parseMetrics, quantile } from "../../console/src/lib/metrics.ts";
+import { toYaml } from "../../console/src/lib/yaml.ts";
+
+const pieces = fc.oneof(
+  fc.integer({ min: 0, max: 255 }).map((byte) => String.fromCharCode(byte)),
+  fc.constantFrom("\\", "\\x41", "\xed\xa0\x80", fromText("\ufeff键\u202e")),
+);
+const bytes = fc.array(pieces).map((all) => all.join(""));
+
+test("any bytes survive being shown and typed in again", () => {
+  fc.assert(
+    fc.property(bytes, (any) => unescaped(escaped(any)) === any && fromHex(toHex(any)) === any),
+  );
+  assert.equal(escaped(`${fromText("键\u202e")}\xff\\`), String.raw`键\xe2\x80\xae\xff\\`);
+});
+
+test("JSON is indented like JSON.stringify, and keeps large numbers also as YAML", () => {
+  fc.assert(
+    fc.property(
+      fc.jsonValue(),
+      (value) => indentJson(JSON.stringify(value)) === JSON.stringify(value, null, 2),
+    ),
+  );
+  assert.equal(indentJson('{"id":9007199254740993}'), '{\n  "id": 9007199254740993\n}');
+  assert.equal(toYaml('{"id":9007199254740993}', true), "id: 9007199254740993\n");
+});
+
+test("a custom resource is recognized, and damaged protobuf does no harm", () => {
+  const json = '{"apiVersion":"a.io/v1","kind":"Widget","metadata":{"name":"w","namespace":"n"}}';
+  assert.deepEqual(kubernetesObject(json), { apiVersion: "a.io/v1", kind: "Widget", name: "n/w" });
+  fc.assert(fc.property(bytes, (any) => void kubernetesObject(`k8s\0${any}`)));
+});
+
+test("a quantile covers only what was observed between two scrapes", () => {
+  const scrape = (...counts: number[]) =>
+    parseMetrics(
+      ["1", "3", "+Inf"].map((le, at) => `h_bucket{le="${le}"} ${counts[at]}`).join("\n"),
+    );
+  const before = scrape(100, 100, 100);
+  assert.equal(quantile(increase(before, scrape(100, 110, 110)), /^h_bucket/, 0.5), 2);
+  assert.equal(quantile(increase(before, before), /^h_bucket/, 0.5), null);
+});

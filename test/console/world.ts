@@ -1,0 +1,233 @@
+/** Three members with authentication, and a Chromium to look at them. */
+import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import axe from "axe-core";
+import { type Browser, type BrowserContext, chromium, type Page } from "playwright-core";
+import { type Process, ProcessCluster } from "../compat/cluster/processes.ts";
+
+/** Only a failing test waits this long. */
+const WAIT_MS = 45_000;
+/** The default of --max-txn-ops. */
+const TXN_OPS = 128;
+export const PASSWORD = "secret";
+
+/** A response of the gateway, with the fields that the tests read. */
+export interface Answer {
+  readonly header: { readonly member_id: string; readonly revision: string };
+  readonly kvs?: readonly { readonly value?: string; readonly lease?: string }[];
+  readonly [field: string]: unknown;
+}
+
+export function base64(bytes: string | Buffer): string {
+  return Buffer.from(bytes).toString("base64");
+}
+
+/** Repeats `attempt` until it does not throw. */
+export async function eventually<T>(attempt: () => Promise<T> | T): Promise<T> {
+  for (const endMs = performance.now() + WAIT_MS; ; await sleep(100)) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (performance.now() > endMs) throw error;
+    }
+  }
+}
+
+function launchChromium(): Promise<Browser> {
+  const executablePath = (process.env["PATH"] ?? "")
+    .split(path.delimiter)
+    .flatMap((folder) =>
+      ["chromium", "chromium-browser", "google-chrome"].map((name) => path.join(folder, name)),
+    )
+    .find(existsSync);
+  if (executablePath === undefined)
+    throw new Error("Chromium is missing: apt-get install chromium");
+  return chromium.launch({
+    executablePath,
+    // Chromium's sandbox refuses to run as root.
+    chromiumSandbox: process.getuid?.() !== 0,
+    args: ["--disable-background-networking", "--disable-gpu", "--no-proxy-server"],
+  });
+}
+
+export class World {
+  readonly cluster: ProcessCluster;
+  /** Errors of scripts and violations of the content security policy, on any page. */
+  readonly problems: string[] = [];
+  /** Where `look` saves screenshots, if anywhere. */
+  screenshots: string | undefined;
+  /** The member that pages and calls use. */
+  home: Process;
+  readonly #browser: Browser;
+  #token = "";
+
+  private constructor(cluster: ProcessCluster, browser: Browser) {
+    this.cluster = cluster;
+    this.home = cluster.members[0]!;
+    this.#browser = browser;
+  }
+
+  static async start(): Promise<World> {
+    const browser = await launchChromium();
+    const flags = ["--bcrypt-cost=4", "--unsafe-no-fsync", "--election-timeout=2000"];
+    const cluster = await ProcessCluster.start(["skein", "skein", "skein"], {
+      flags,
+      newcomers: 1,
+    });
+    return new World(cluster, browser);
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all([this.#browser.close(), this.cluster.stop()]);
+  }
+
+  get origin(): string {
+    return `http://${this.home.endpoint}`;
+  }
+
+  /** Calls the gateway as root, as another client would. */
+  async call(method: string, request: object = {}, member = this.home): Promise<Answer> {
+    const response = await fetch(`http://${member.endpoint}/v3/${method}`, {
+      method: "POST",
+      body: JSON.stringify(request),
+      headers: this.#token === "" ? {} : { authorization: this.#token },
+    });
+    const text = await response.text();
+    if (response.ok) return JSON.parse(text) as Answer;
+    if (!/user name is empty|invalid auth token/.test(text)) throw new Error(`${method}: ${text}`);
+    this.#token = "";
+    const login = await this.call(
+      "auth/authenticate",
+      { name: "root", password: PASSWORD },
+      member,
+    );
+    this.#token = login["token"] as string;
+    return this.call(method, request, member);
+  }
+
+  put(key: string | Buffer, value: string | Buffer, lease = "0"): Promise<Answer> {
+    return this.call("kv/put", { key: base64(key), value: base64(value), lease });
+  }
+
+  async putAll(keys: readonly string[]): Promise<void> {
+    const puts = keys.map((key) => ({ request_put: { key: base64(key), value: base64("v") } }));
+    const lane = async (): Promise<void> => {
+      while (puts.length > 0) await this.call("kv/txn", { success: puts.splice(0, TXN_OPS) });
+    };
+    await Promise.all(Array.from({ length: 16 }, lane));
+  }
+
+  /** The value as Latin-1, or undefined if the key does not exist. */
+  async get(key: string | Buffer): Promise<string | undefined> {
+    const { kvs } = await this.call("kv/range", { key: base64(key) });
+    return kvs && atob(kvs[0]!.value ?? "");
+  }
+
+  /** Returns the lease's id in decimal and in hex. */
+  async grant(ttl = 3600): Promise<[string, string]> {
+    const id = (await this.call("lease/grant", { TTL: ttl }))["ID"] as string;
+    return [id, BigInt(id).toString(16)];
+  }
+
+  /** Adds a user with a role of the same name. */
+  async addUser(name: string, perm?: object): Promise<void> {
+    await this.call("auth/user/add", { name, password: PASSWORD });
+    await this.call("auth/role/add", { name });
+    await this.call("auth/user/grant", { user: name, role: name });
+    if (perm !== undefined) await this.call("auth/role/grant", { name, perm });
+  }
+
+  /** Opens an address such as `keys?key=a` in a new browser profile. */
+  async open(
+    address: string,
+    user: string | null = "root",
+    context?: BrowserContext,
+  ): Promise<Page> {
+    context ??= await this.#browser.newContext({
+      viewport: { width: 1280, height: 860 },
+      locale: "en-US",
+    });
+    const page = await context.newPage();
+    page.setDefaultTimeout(WAIT_MS);
+    page.on("pageerror", (error) => this.problems.push(String(error.stack)));
+    page.on("console", (message) => {
+      if (/Content Security Policy|Trusted/.test(message.text()))
+        this.problems.push(message.text());
+    });
+    await page.goto(`${this.origin}/console/#/${address}`);
+    if (user !== null) {
+      await logIn(page, user, PASSWORD);
+      await page.getByRole("navigation").waitFor();
+    }
+    return page;
+  }
+
+  async closePages(): Promise<void> {
+    await Promise.all(this.#browser.contexts().map((context) => context.close()));
+  }
+
+  /** Checks the accessibility of what the page shows, and saves a screenshot if so configured. */
+  async look(page: Page, name: string): Promise<void> {
+    await page.locator(".loading").first().waitFor({ state: "detached" });
+    if (this.screenshots !== undefined)
+      await page.screenshot({ path: path.join(this.screenshots, `${name}.png`) });
+    if (await page.evaluate("window.axe === undefined")) await page.evaluate(axe.source);
+    const { violations } = await page.evaluate<axe.AxeResults>(
+      "axe.run({ preload: false, resultTypes: ['violations'] })",
+    );
+    const serious = violations
+      .filter(({ impact }) => impact === "serious" || impact === "critical")
+      .map(({ id, nodes }) => `${id}: ${nodes[0]!.html} ${nodes[0]!.failureSummary}`);
+    assert.deepEqual(serious, [], `accessibility of ${name}`);
+  }
+}
+
+export async function logIn(page: Page, user: string, password: string): Promise<void> {
+  await page.getByLabel("User name").fill(user);
+  await page.getByLabel("Password").fill(password);
+  await page.keyboard.press("Enter");
+}
+
+export async function see(page: Page, text: string | RegExp): Promise<void> {
+  await page.getByText(text).first().waitFor();
+}
+
+/** Goes to another address without loading the page again. */
+export async function go(page: Page, address: string): Promise<void> {
+  await page.evaluate(`location.hash = ${JSON.stringify(`#/${address}`)}`);
+}
+
+/** Clicks a button, in the table row with the text `row` if that is given. */
+export async function press(page: Page, name: string, row?: string): Promise<void> {
+  const scope = row === undefined ? page : page.getByRole("row").filter({ hasText: row });
+  await scope.getByRole("button", { name, exact: true }).first().click();
+}
+
+/** Fills the open dialog's fields by label, and submits it. */
+export async function submit(page: Page, fields: Record<string, string> = {}): Promise<void> {
+  const dialog = page.getByRole("dialog");
+  for (const [label, text] of Object.entries(fields))
+    await dialog.getByLabel(new RegExp(`^${label}`)).fill(text);
+  await dialog.locator("button:not([type])").click();
+}
+
+/** Like `submit`, and waits for success. */
+export async function confirm(page: Page, fields: Record<string, string> = {}): Promise<void> {
+  await submit(page, fields);
+  await page.getByRole("dialog").waitFor({ state: "detached" });
+}
+
+/** Confirms the open dialog, and returns the path of the file that the browser downloads. */
+export async function downloaded(page: Page): Promise<string> {
+  const [download] = await Promise.all([page.waitForEvent("download"), confirm(page)]);
+  return download.path();
+}
+
+export interface Scenario {
+  readonly name: string;
+  /** Without it, CI runs the scenario for every third seed. */
+  readonly isAlwaysRun?: true;
+  run(world: World, isFull: boolean): Promise<void>;
+}
