@@ -2,7 +2,14 @@
 // included (docs/decisions/0001-node-from-the-registry.md), and returns at once when done before.
 "use strict";
 const { createHash } = require("node:crypto");
-const { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } = require("node:fs");
+const {
+  existsSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} = require("node:fs");
 const { spawnSync } = require("node:child_process");
 const path = require("node:path");
 

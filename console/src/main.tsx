@@ -11,6 +11,7 @@ import { useAction } from "./ui/hooks.ts";
 import { Icon } from "./ui/icon.tsx";
 import { Empty, Failure, Field, Loading, Notice } from "./ui/parts.tsx";
 import { Access } from "./views/access.tsx";
+import { Insight } from "./views/insight.tsx";
 import { Leases } from "./views/leases.tsx";
 import { Locks, Services } from "./views/locks-services.tsx";
 import { Operations } from "./views/operations.tsx";
@@ -25,6 +26,7 @@ const VIEWS = [
   { name: "leases", title: "Leases", shortcut: "l", View: Leases },
   { name: "locks", title: "Locks and elections", shortcut: "e", View: Locks },
   { name: "services", title: "Services", shortcut: "s", View: Services },
+  { name: "insight", title: "Insight", shortcut: "i", View: Insight },
   { name: "access", title: "Users and roles", shortcut: "u", View: Access },
   { name: "operations", title: "Operations", shortcut: "p", View: Operations },
 ] as const;

@@ -2,11 +2,11 @@
  * The `prepack` step of `npm pack`. The clone's package.json names source files, and npm cannot
  * pack another one. So this builds `dist` and replaces package.json, and `postpack` puts it back.
  */
-import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
+import { buildConsole } from "../../console/build.ts";
 import { PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
 import { writeBundle } from "./bundle.ts";
-import { run } from "./executable.ts";
 import { exportedSources, packedManifest, readManifest } from "./manifest.ts";
 import { bundledComponents, noticesText } from "./notices.ts";
 import { writeTypes } from "./types.ts";
@@ -18,8 +18,7 @@ const SAVED_MANIFEST = path.join(PACKAGE_ROOT, "package.clone.json");
 const manifest = readManifest();
 rmSync(DIST, { recursive: true, force: true });
 mkdirSync(DIST);
-const CONSOLE_BUILD = path.join(PACKAGE_ROOT, "console/build.ts");
-if (existsSync(CONSOLE_BUILD)) run(process.execPath, [CONSOLE_BUILD]);
+await buildConsole();
 const components = bundledComponents(await writeBundle(manifest, DIST));
 writeFileSync(path.join(DIST, "THIRD-PARTY-NOTICES.txt"), noticesText(components));
 // For release.ts.

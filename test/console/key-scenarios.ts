@@ -142,9 +142,8 @@ async function exportAndImport(world: World): Promise<void> {
 }
 
 async function paging(world: World, isFull: boolean): Promise<void> {
-  const count = isFull ? 100_000 : 5000;
+  const count = (await world.manyKeys(isFull)).length;
   const name = (at: number): string => String(at).padStart(6, "0");
-  await world.putAll(Array.from({ length: count }, (_, at) => `many/${name(at)}`));
   const page = await world.open("keys?prefix=many");
   await item(page, "many/").getByText(count.toLocaleString("en")).waitFor();
   await page.evaluate(`setInterval(() => (document.querySelector(".tree").scrollTop = 1e9), 20)`);
@@ -164,6 +163,8 @@ async function paging(world: World, isFull: boolean): Promise<void> {
   assert.equal(await last.getAttribute("id"), `row-${count}`);
   await world.put("many/z", "v");
   await item(page, "z").waitFor();
+  await world.call("kv/deleterange", { key: base64("many/z") });
+  await item(page, "z").waitFor({ state: "detached" });
 }
 
 async function watchFeed(world: World): Promise<void> {

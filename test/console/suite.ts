@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { buildConsole } from "../../console/build.ts";
 import type { LongOptions, LongResult } from "../../scripts/long.ts";
 import { CLUSTER_SCENARIOS } from "./cluster-scenarios.ts";
+import { INSIGHT_SCENARIOS } from "./insight-scenarios.ts";
 import { KEY_SCENARIOS } from "./key-scenarios.ts";
 import { SAFETY_SCENARIOS } from "./safety-scenarios.ts";
 import { confirm, eventually, go, logIn, PASSWORD, press, see, World } from "./world.ts";
@@ -9,6 +10,12 @@ import { confirm, eventually, go, logIn, PASSWORD, press, see, World } from "./w
 /** All files of the console together, compressed. */
 const ASSET_BYTES_MAX = 150_000;
 const CI_SHARE = 3;
+const SCENARIOS = [
+  ...KEY_SCENARIOS,
+  ...INSIGHT_SCENARIOS,
+  ...SAFETY_SCENARIOS,
+  ...CLUSTER_SCENARIOS,
+];
 
 /** Starts with an empty cluster, and leaves authentication enabled for all other scenarios. */
 async function firstVisit(world: World, isFull: boolean): Promise<void> {
@@ -48,7 +55,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const option = (name: string) => (args.includes(name) ? args[args.indexOf(name) + 1] : undefined);
   const only = new RegExp(option("--only") ?? "");
   const isFull = size === "full";
-  const scenarios = [...KEY_SCENARIOS, ...SAFETY_SCENARIOS, ...CLUSTER_SCENARIOS].filter(
+  const scenarios = SCENARIOS.filter(
     ({ name, isAlwaysRun }, at) =>
       only.test(name) && (isFull || isAlwaysRun || (at + seed) % CI_SHARE === 0),
   );

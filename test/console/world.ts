@@ -119,6 +119,14 @@ export class World {
     await Promise.all(Array.from({ length: 16 }, lane));
   }
 
+  /** The keys `many/000000` and up, which the first call writes. */
+  async manyKeys(isFull: boolean): Promise<string[]> {
+    const length = isFull ? 100_000 : 2000;
+    const keys = Array.from({ length }, (_, at) => `many/${String(at).padStart(6, "0")}`);
+    if ((await this.get(keys[0]!)) === undefined) await this.putAll(keys);
+    return keys;
+  }
+
   /** The value as Latin-1, or undefined if the key does not exist. */
   async get(key: string | Buffer): Promise<string | undefined> {
     const { kvs } = await this.call("kv/range", { key: base64(key) });

@@ -52,6 +52,7 @@ export async function usePrograms(bin: string, cwd: string, env: NodeJS.ProcessE
     assert.equal(await ctl("put", "a", "1"), "OK\n");
     assert.equal(await ctl("get", "a"), "a\n1\n");
     await useHttp(url);
+    await loadConsole(url);
     await ctl("snapshot", "save", "saved.db");
     const status = await tool("skeinutl", "snapshot", "status", "saved.db", "-w", "json");
     assert.match(status, /"revision":2\b/);
@@ -89,4 +90,16 @@ async function useHttp(url: string): Promise<void> {
   })) as [MessageEvent];
   socket.close();
   assert.match(String(message.data), /"created":true/);
+}
+
+/** Fetches the console's page, and every file that the page or one of its scripts names. */
+async function loadConsole(url: string): Promise<void> {
+  const names = new Set(["index.html"]);
+  for (const name of names) {
+    const response = await fetch(`${url}/console/${name}`);
+    assert.equal(response.status, 200, name);
+    const references = /(?:src="|href="|["`]\.\/)([\w-]+\.(?:js|css|svg))/g;
+    for (const [, found] of (await response.text()).matchAll(references)) names.add(found!);
+  }
+  for (const name of ["app.js", "app.css", "yaml.js"]) assert.ok(names.has(name), name);
 }

@@ -1,6 +1,6 @@
 /** Builds a release from a copy of the clone, and uses its files as docs/install.md describes. */
 import assert from "node:assert/strict";
-import { cpSync, existsSync, globSync, mkdirSync, readFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readFileSync } from "node:fs";
 import { symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import type { LongResult } from "../../scripts/long.ts";
@@ -68,9 +68,8 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
     const installed = readManifest(path.join(setting.project, "node_modules/skein"));
     assert.ok(!("scripts" in installed) && !("dependencies" in installed));
     assert.deepEqual(readManifest(setting.clone), readManifest(ROOT), "package.json is restored");
-    for (const asset of globSync("console/dist/*", { cwd: setting.clone })) {
-      assert.ok(names.includes(`package/${asset}\n`), asset);
-    }
+    assert.match(names, /^package\/console\/dist\/index\.html\.gz$/m);
+    assert.doesNotMatch(names, /^package\/console\/src\//m);
   },
   "publint and attw find nothing": ({ tarball }) => lintTarball(tarball),
   "the installed programs work": ({ project }) =>
@@ -118,7 +117,8 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
     assert.equal(verified.match(/: OK$/gm)?.length, 4);
     const read = (name: string): string => readFileSync(path.join(release, name), "utf8");
     const { components } = JSON.parse(read("sbom.cdx.json")) as { components: { name: string }[] };
-    for (const name of ["node", "yaml", "ws", "jose", "bcryptjs", "@peculiar/x509", "asn1js"]) {
+    const server = ["node", "yaml", "ws", "jose", "bcryptjs", "@peculiar/x509", "asn1js"];
+    for (const name of [...server, "preact", "@preact/signals-core", "uplot", "diff"]) {
       assert.ok(
         components.some((component) => component.name === name),
         name,

@@ -199,8 +199,9 @@ function permissionOf(form: Form): object {
   return { permType: form.text("access"), ...wireRange(keys) };
 }
 
-function scopeOf(permission: Permission): string {
-  const { start, end } = rangeOf(permission);
+/** A key range in short: `key`, `prefix*` or `[start, end)`. */
+export function scopeOf(keys: Pick<Permission, "key" | "range_end">): string {
+  const { start, end } = rangeOf(keys);
   if (start === "" && end === "") return t("All keys");
   if (end === singleKey(start).end) return shortened(start);
   if (end === prefixRange(start).end) return `${shortened(start)}*`;
