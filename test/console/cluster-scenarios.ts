@@ -17,6 +17,7 @@ import {
 } from "./world.ts";
 
 const SHA256_BYTES = 32;
+const VIEWS = "overview keys watch leases locks services insight access operations".split(" ");
 
 function voters(world: World): Process[] {
   return world.cluster.members.slice(0, 3).filter(({ child }) => child !== null);
@@ -48,35 +49,28 @@ async function seeRole(page: Page, member: Process, role: string): Promise<void>
     .waitFor();
 }
 
-async function overview(world: World): Promise<void> {
+async function overview(world: World, isFull: boolean): Promise<void> {
   const page = await world.open("overview");
   await see(page, "Healthy");
   const writes = page.locator(".u-series").filter({ hasText: "Writes" }).first();
-  const endMs = performance.now() + (world.screenshots === undefined ? 0 : 60_000);
   await eventually(async () => {
-    do
-      await Promise.all([
-        world.put("load", "v"),
-        world.get("load"),
-        world.get("load"),
-        page.waitForTimeout(20),
-      ]);
-    while (performance.now() < endMs);
+    await world.put("load", "v");
     assert.match((await writes.textContent())!, /[1-9]/);
   });
   await world.look(page, "overview");
   await press(page, "Dark theme");
-  await world.look(page, "overview-dark");
   await press(page, "中文");
   await page.reload();
   await see(page, "健康");
-  for (const view of ["overview", "keys?key=load", "access", "operations"]) {
-    await go(page, view);
-    await world.look(page, `chinese-dark-${view.replace(/\?.*/, "")}`);
+  for (const width of isFull ? [1280, 400] : [400]) {
+    await page.setViewportSize({ width, height: 860 });
+    for (const view of isFull ? VIEWS : VIEWS.slice(0, 1)) {
+      await go(page, `${view}?key=load`);
+      await page.locator(`[aria-current][href="#/${view}"]`).waitFor();
+      await world.look(page, `chinese-dark-${width}-${view}`);
+      assert.equal(await page.evaluate("document.documentElement.scrollWidth"), width, view);
+    }
   }
-  await page.setViewportSize({ width: 400, height: 800 });
-  await world.look(page, "narrow");
-  assert.equal(await page.evaluate("document.documentElement.scrollWidth"), 400);
 }
 
 async function maintenance(world: World): Promise<void> {

@@ -13,6 +13,8 @@ type Format = "text" | "json" | "yaml" | "hex";
 const SHOWN_CHARACTERS_MAX = 64 * 1024;
 const DIFF_TIMEOUT_MS = 300;
 const CONTEXT_LINES = 3;
+/** A longer run of changed lines is one element with one sign, which is quick to draw. */
+const SIGNED_LINES_MAX = 500;
 /** Splits into plain text, a name, a string, and a literal, in turn. */
 const TOKENS = {
   json: /("(?:[^"\\\n]|\\.)*"(?=:))|("(?:[^"\\\n]|\\.)*")|(-?\d[\d.e+-]*|true|false|null)/,
@@ -111,7 +113,10 @@ export function Diff({ before, after }: { before: Bytes; after: Bytes }) {
         const Tag = added ? "ins" : removed ? "del" : "span";
         const text = Tag === "span" ? context(value) : value;
         const isCut = text.length > SHOWN_CHARACTERS_MAX;
-        return <Tag>{isCut ? `${text.slice(0, SHOWN_CHARACTERS_MAX)}…` : text}</Tag>;
+        const shown = isCut ? `${text.slice(0, SHOWN_CHARACTERS_MAX)}…` : text;
+        const lines = shown.split(/(?<=\n)/);
+        // One element for each line gives each its sign.
+        return (lines.length > SIGNED_LINES_MAX ? [shown] : lines).map((line) => <Tag>{line}</Tag>);
       })}
     </pre>
   );
