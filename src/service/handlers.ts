@@ -56,6 +56,7 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
   const { unary: lease, keepAlives, lists } = parts.leases;
   const { unary: cluster, leader } = parts.cluster;
   const { locks, elections, waiters } = parts.locks;
+  const hashKv = maintenance.hashKv.bind(maintenance);
   /** For a call that may wait for a read index, and also holds state in `owner`. */
   const afterRead = (request: Request, owner: Cancellable): Handler => ({
     request,
@@ -89,10 +90,7 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
     "etcdserverpb.Maintenance/Status": { request: maintenance.status.bind(maintenance) },
     "etcdserverpb.Maintenance/Defragment": parts.defragmentation,
     "etcdserverpb.Maintenance/Hash": parts.backendHashes,
-    "etcdserverpb.Maintenance/HashKV": cancellable(
-      maintenance.hashKv.bind(maintenance),
-      maintenance,
-    ),
+    "etcdserverpb.Maintenance/HashKV": cancellable(hashKv, maintenance),
     "etcdserverpb.Maintenance/Snapshot": parts.snapshots,
     "etcdserverpb.Maintenance/MoveLeader": leader,
     "etcdserverpb.Maintenance/Downgrade": afterRead(maintenance.downgrade, maintenance),

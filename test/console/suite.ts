@@ -9,7 +9,8 @@ import { confirm, eventually, go, logIn, PASSWORD, press, see, World } from "./w
 
 /** All files of the console together, compressed. */
 const ASSET_BYTES_MAX = 150_000;
-const CI_SHARE = 3;
+/** CI runs one in this many scenarios, because Chromium needs several CPU seconds for each. */
+const CI_SHARE = 7;
 const SCENARIOS = [
   ...KEY_SCENARIOS,
   ...INSIGHT_SCENARIOS,

@@ -235,7 +235,7 @@ export async function downloaded(page: Page): Promise<string> {
 
 export interface Scenario {
   readonly name: string;
-  /** Without it, CI runs the scenario for every third seed. */
+  /** Without it, CI runs the scenario only for some seeds. */
   readonly isAlwaysRun?: true;
   run(world: World, isFull: boolean): Promise<void>;
 }
