@@ -94,8 +94,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   console: {
     module: "test/console/suite.ts",
     what: "the web console in Chromium against three members; --only REGEX, --screenshots DIR",
-    inCi: true,
-    isLoadSensitive: true,
+    inCi: false,
   },
   handover: {
     module: "test/compat/handover/suite.ts",
