@@ -42,6 +42,8 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   tools: { values: BELOW_TOOLS },
   // A restore writes a data directory.
   "tools/backup": { values: [...BELOW_TOOLS, "storage"] },
+  // Templates quote and parse as Go does. `cli/go` imports only `base`.
+  "tools/confd": { values: [...BELOW_TOOLS, "cli/go"] },
   "cli/tools": { values: [...BELOW_TOOLS, "tools", "cli/go", "cli/common", "cli/server"] },
   "cli/go": { values: ["base"] },
   // Flags, tables and exit codes in Go's manner.

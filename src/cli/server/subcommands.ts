@@ -13,6 +13,11 @@ export interface Subcommand {
 export const SUBCOMMANDS: readonly Subcommand[] = [
   // Keep the table sorted by name.
   {
+    name: "confd",
+    summary: "Keep configuration files up to date from keys and templates.",
+    load: () => import("../tools/confd.ts"),
+  },
+  {
     name: "gateway",
     summary: "Forward TCP connections to the members of a cluster.",
     load: () => import("../tools/gateway.ts"),

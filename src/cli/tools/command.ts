@@ -16,7 +16,10 @@ export interface Invocation {
 }
 
 /** A subcommand of `skein`, or one of its own subcommands. */
-export type ToolCommand = CommandNode<Invocation>;
+export interface ToolCommand extends CommandNode<Invocation> {
+  /** Translates another program's syntax of flags, before they are parsed. */
+  rewriteArgs?(args: readonly string[]): string[];
+}
 
 /** Declares a flag. `fallback` is the default, as a user would type it. */
 export function flag(
@@ -32,8 +35,9 @@ export function flag(
 export async function runSubcommand(command: ToolCommand): Promise<never> {
   setProcessName("skein");
   const root = { name: "skein", summary: "", children: [command] };
+  const given = process.argv.slice(2);
   try {
-    const code = await execute(root, process.argv.slice(2), {
+    const code = await execute(root, command.rewriteArgs?.(given) ?? given, {
       out: (text) => writeOut(STDOUT, Buffer.from(text)),
       usageError: (line, help) => writeOut(STDERR, Buffer.from(line + help)),
       invocation: (args, flags) => ({ args, flags }),

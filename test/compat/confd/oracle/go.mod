@@ -1,0 +1,3 @@
+module skein.test/compat/confd
+
+go 1.24
