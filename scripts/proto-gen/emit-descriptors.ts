@@ -2,7 +2,10 @@
 import { FileWriter, fileOf } from "./names.ts";
 import type { Enum, Field, Message, Schema } from "./schema.ts";
 
-/** The messages of all methods and what they contain, in declaration order. */
+/**
+ * All requests, the responses of methods with an HTTP path, and what they contain, in declaration
+ * order. Other responses may contain proto2 messages, which the JSON mapping does not cover.
+ */
 function rpcMessages(schema: Schema): Message[] {
   const all = [...schema.packages.values()].flatMap((p) => p.messages);
   const found = new Set<Message>();
@@ -11,7 +14,9 @@ function rpcMessages(schema: Schema): Message[] {
     found.add(message);
     for (const f of message.fields) if (f.kind === "message") add(f.type as Message);
   };
-  const named = new Set(schema.methods.flatMap((m) => [m.request, m.response]));
+  const named = new Set(
+    schema.methods.flatMap((m) => (m.paths.length > 0 ? [m.request, m.response] : [m.request])),
+  );
   for (const message of all) if (named.has(message.fullName)) add(message);
   return all.filter((m) => found.has(m));
 }
@@ -34,7 +39,7 @@ export function descriptorsText(schema: Schema): string {
     out.add(`import * as ${alias(pkg)} from "./${fileOf(pkg)}";`);
   }
   out.add('import type { MessageDescriptor } from "../json/descriptor.ts";', "");
-  out.add("/** By full name: every message that a method takes or gives, and what is in them. */");
+  out.add("/** By full name: all requests, the gateway's responses, and what is in them. */");
   out.add("export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {");
   for (const m of messages) {
     out.add(`  ${JSON.stringify(m.fullName)}: [`);

@@ -3,12 +3,10 @@
 
 import * as authpb from "./authpb.ts";
 import * as etcdserverpb from "./etcdserverpb.ts";
-import * as grpc_health_v1 from "./grpc-health-v1.ts";
 import * as mvccpb from "./mvccpb.ts";
-import * as raftpb from "./raftpb.ts";
 import type { MessageDescriptor } from "../json/descriptor.ts";
 
-/** By full name: every message that a method takes or gives, and what is in them. */
+/** By full name: all requests, the gateway's responses, and what is in them. */
 export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
   "authpb.UserAddOptions": [
     { name: "no_password", jsonName: "noPassword", number: 1, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
@@ -44,9 +42,6 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "kvs", jsonName: "kvs", number: 2, kind: "message", repeated: true, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
     { name: "more", jsonName: "more", number: 3, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "count", jsonName: "count", number: 4, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-  ],
-  "etcdserverpb.RangeStreamResponse": [
-    { name: "range_response", jsonName: "rangeResponse", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.RangeResponse", values: undefined },
   ],
   "etcdserverpb.PutRequest": [
     { name: "key", jsonName: "key", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
@@ -423,17 +418,7 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
   "grpc.health.v1.HealthCheckRequest": [
     { name: "service", jsonName: "service", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
-  "grpc.health.v1.HealthCheckResponse": [
-    { name: "status", jsonName: "status", number: 1, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: grpc_health_v1.HealthCheckResponseServingStatus },
-  ],
   "grpc.health.v1.HealthListRequest": [
-  ],
-  "grpc.health.v1.HealthListResponse": [
-    { name: "statuses", jsonName: "statuses", number: 1, kind: "message", repeated: true, oneof: undefined, message: "grpc.health.v1.HealthListResponse.StatusesEntry", values: undefined },
-  ],
-  "grpc.health.v1.HealthListResponse.StatusesEntry": [
-    { name: "key", jsonName: "key", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    { name: "value", jsonName: "value", number: 2, kind: "message", repeated: false, oneof: undefined, message: "grpc.health.v1.HealthCheckResponse", values: undefined },
   ],
   "mvccpb.KeyValue": [
     { name: "key", jsonName: "key", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
@@ -448,12 +433,6 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "kv", jsonName: "kv", number: 2, kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
     { name: "prev_kv", jsonName: "prevKv", number: 3, kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
   ],
-  "raftpb.Entry": [
-    { name: "Type", jsonName: "Type", number: 1, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: raftpb.EntryType },
-    { name: "Term", jsonName: "Term", number: 2, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    { name: "Index", jsonName: "Index", number: 3, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    { name: "Data", jsonName: "Data", number: 4, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-  ],
   "skeinpb.StatusesResponse": [
     { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
     { name: "members", jsonName: "members", number: 2, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.MemberStatus", values: undefined },
@@ -463,40 +442,18 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "reachable", jsonName: "reachable", number: 2, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "status", jsonName: "status", number: 3, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.StatusResponse", values: undefined },
   ],
-  "skeinpb.ClusterSettings": [
-    { name: "features", jsonName: "features", number: 1, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
-    { name: "delete_denials", jsonName: "deleteDenials", number: 2, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.DeleteDenial", values: undefined },
-  ],
   "skeinpb.DeleteDenial": [
     { name: "role", jsonName: "role", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "key", jsonName: "key", number: 2, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "range_end", jsonName: "rangeEnd", number: 3, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
-  "skeinpb.MemberReport": [
-    { name: "ID", jsonName: "ID", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    { name: "name", jsonName: "name", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    { name: "reachable", jsonName: "reachable", number: 3, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    { name: "capabilities", jsonName: "capabilities", number: 4, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
-    { name: "enabled", jsonName: "enabled", number: 5, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
-  ],
   "skeinpb.GetRequest": [
     { name: "serializable", jsonName: "serializable", number: 1, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
-  "skeinpb.GetResponse": [
-    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    { name: "settings", jsonName: "settings", number: 2, kind: "message", repeated: false, oneof: undefined, message: "skeinpb.ClusterSettings", values: undefined },
-  ],
   "skeinpb.MemberFeaturesRequest": [
-  ],
-  "skeinpb.MemberFeaturesResponse": [
-    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    { name: "members", jsonName: "members", number: 2, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.MemberReport", values: undefined },
   ],
   "skeinpb.FeatureRequest": [
     { name: "name", jsonName: "name", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-  ],
-  "skeinpb.ChangeResponse": [
-    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
   ],
   "skeinpb.ActivityRequest": [
   ],
@@ -557,23 +514,7 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
   "skeinpb.ChangesRequest": [
     { name: "after", jsonName: "after", number: 1, kind: "message", repeated: false, oneof: undefined, message: "skeinpb.Position", values: undefined },
   ],
-  "skeinpb.ChangesResponse": [
-    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    { name: "entries", jsonName: "entries", number: 2, kind: "message", repeated: true, oneof: undefined, message: "raftpb.Entry", values: undefined },
-    { name: "position", jsonName: "position", number: 3, kind: "message", repeated: false, oneof: undefined, message: "skeinpb.Position", values: undefined },
-    { name: "applied_index", jsonName: "appliedIndex", number: 4, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    { name: "time_ms", jsonName: "timeMs", number: 5, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    { name: "complete_ms", jsonName: "completeMs", number: 6, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-  ],
   "skeinpb.SeedRequest": [
-  ],
-  "skeinpb.SeedResponse": [
-    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
-    { name: "remaining_bytes", jsonName: "remainingBytes", number: 2, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    { name: "blob", jsonName: "blob", number: 3, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    { name: "version", jsonName: "version", number: 4, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
-    { name: "position", jsonName: "position", number: 100, kind: "message", repeated: false, oneof: undefined, message: "skeinpb.Position", values: undefined },
-    { name: "time_ms", jsonName: "timeMs", number: 101, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
   "v3electionpb.CampaignRequest": [
     { name: "name", jsonName: "name", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
