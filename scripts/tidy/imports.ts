@@ -47,7 +47,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   "cli/tools": { values: [...BELOW_TOOLS, "tools", "cli/go", "cli/common", "cli/server"] },
   "cli/go": { values: ["base"] },
   // Flags, tables and exit codes in Go's manner.
-  "cli/common": { values: ["base", "cli/go"], types: ["replica"] },
+  "cli/common": { values: ["base", "platform/node", "cli/go"], types: ["replica"] },
   "cli/server": {
     values: [
       ...EVERYTHING,

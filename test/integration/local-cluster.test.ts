@@ -82,7 +82,7 @@ test("where a default port is taken it uses others; its own directory goes with 
 test("keys stop a member, cut one off, and end all", { skip: process.platform !== "linux" }, () =>
   withTempDir(async (dir) => {
     await prepare(dir, 3);
-    const command = ["TERM=xterm", process.execPath, MAIN, "3", "--data-dir", dir].join(" ");
+    const command = `TERM=xterm ${process.execPath} ${MAIN} 3 --data-dir ${dir} && stty -a`;
     // `script` runs the program in a terminal of its own.
     const program = run(["script", "--quiet", "--flush", "--command", command, "/dev/null"]);
     const endpoints = await endpointsOf(program);
@@ -109,6 +109,8 @@ test("keys stop a member, cut one off, and end all", { skip: process.platform !=
     client.close();
     alone.close();
     press("q");
+    // The terminal has left raw mode.
+    await program.saw(/\sicanon\s/);
     assert.equal((await program.exited).code, 0);
     assert.ok(await allGone(endpoints));
   }),

@@ -1,4 +1,5 @@
 #!/usr/bin/env node
+import { exitProcess } from "../../platform/node/host.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import { HelpRequest, UsageError } from "../common/flags.ts";
 import { HELP, readOptions } from "./options.ts";
@@ -7,14 +8,14 @@ import { runCluster } from "./run.ts";
 try {
   const signal = await runCluster(readOptions(process.argv.slice(2)));
   if (signal !== null) process.kill(process.pid, signal);
-  process.exit(Exit.ok);
+  exitProcess(Exit.ok);
 } catch (error) {
   if (error instanceof HelpRequest) {
     process.stdout.write(HELP);
-    process.exit(Exit.ok);
+    exitProcess(Exit.ok);
   }
   const isWrongUse = error instanceof UsageError;
   if (!isWrongUse && !(error instanceof ToolError)) throw error;
   process.stderr.write(`Error: ${error.message}\n${isWrongUse ? `\n${HELP}` : ""}`);
-  process.exit(Exit.error);
+  exitProcess(Exit.error);
 }

@@ -29,7 +29,15 @@ interface Run {
  * @throws ToolError when a member does not start.
  */
 export async function runCluster(options: ClusterOptions): Promise<NodeJS.Signals | null> {
-  const ending = nextEnd();
+  try {
+    return await runUntil(nextEnd(), options);
+  } finally {
+    // Node restores the terminal only at a normal exit, not after a signal or `exitProcess`.
+    if (process.stdin.isTTY) process.stdin.setRawMode(false);
+  }
+}
+
+async function runUntil<T>(ending: Promise<T>, options: ClusterOptions): Promise<T> {
   const { size, dataDir } = options;
   if (dataDir !== null) makeDataDir(dataDir);
   const dir = dataDir ?? mkdtempSync(path.join(tmpdir(), "skein-cluster-"));

@@ -1,4 +1,5 @@
 import { writeSync } from "node:fs";
+import { exitProcess } from "../../platform/node/host.ts";
 import { Exit } from "./exit.ts";
 
 const STDERR = 2;
@@ -20,7 +21,7 @@ export function writeOut(descriptor: number, bytes: Uint8Array): void {
       rest = rest.subarray(writeSync(descriptor, rest));
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;
-      if (code === "EPIPE") process.exit(EXIT_PIPE);
+      if (code === "EPIPE") exitProcess(EXIT_PIPE);
       if (code !== "EAGAIN") giveUp(descriptor, (error as Error).message);
       Atomics.wait(SLEEP_CELL, 0, 0, RETRY_MS);
     }
@@ -36,5 +37,5 @@ function giveUp(descriptor: number, reason: string): never {
   if (descriptor !== STDERR) {
     writeOut(STDERR, Buffer.from(`Error: the output cannot be written: ${reason}\n`));
   }
-  process.exit(Exit.error);
+  exitProcess(Exit.error);
 }

@@ -1,5 +1,6 @@
 import { readFileSync } from "node:fs";
 import { ownManifest } from "../../platform/node/assets.ts";
+import { exitProcess } from "../../platform/node/host.ts";
 import { stderrIsTerminal, writeOut } from "../common/output.ts";
 import { fromByteString, toByteString } from "../go/go-text.ts";
 import type { Io } from "./io.ts";
@@ -9,7 +10,7 @@ import { runCtl } from "./run.ts";
 
 /**
  * After a longer run, V8's optimising compiler may be at work, and `process.exit` can deadlock with
- * it. Shorter runs save the time that loading `exitProcess` takes.
+ * it. Shorter runs save the milliseconds that `exitProcess` needs to load `node:ffi`.
  */
 const SHORT_RUN_MS = 250;
 
@@ -113,9 +114,7 @@ export async function main(): Promise<never> {
     interruption,
   };
   const exitCode = await runCtl(rawArguments(), io, ownManifest().version);
-  if (performance.now() > SHORT_RUN_MS) {
-    (await import("../../platform/node/host.ts")).exitProcess(exitCode);
-  }
+  if (performance.now() > SHORT_RUN_MS) exitProcess(exitCode);
   // This also ends the process when standard input is still open.
   process.exit(exitCode);
 }

@@ -195,6 +195,7 @@ test("every command is listed under the name that its module gives it", async ()
 test("a plaintext get loads neither TLS nor what other commands need", () => {
   const argv = JSON.stringify(["get", "k", ...NOWHERE]);
   const program = `
+    import ${JSON.stringify(import.meta.resolve("./program.ts"))};
     import { runCtl } from ${JSON.stringify(import.meta.resolve("./run.ts"))};
     await runCtl(${argv}, { env: {}, err() {}, wallMs: Date.now }, "");
     console.log(process.moduleLoadList.join());`;

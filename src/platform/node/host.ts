@@ -1,9 +1,8 @@
-// What a program tells its host and its supervisor, and what it reads from them.
+// What a program tells its host and its supervisor, and what it reads from them. Every skeinctl
+// command loads this file, so modules that are slow to load are loaded where they are used.
 
-import { execFileSync } from "node:child_process";
 import { closeSync, readFileSync, writeFileSync } from "node:fs";
 import modules from "node:module";
-import { networkInterfaces } from "node:os";
 import type { Logger } from "../logger.ts";
 import { callLibc } from "./libc.ts";
 
@@ -43,6 +42,7 @@ export function notifyReady(logger: Logger): void {
   try {
     // By default systemd accepts the message only from the main process.
     if (!sendDatagram(path, Buffer.from("READY=1"))) {
+      const { execFileSync } = process.getBuiltinModule("node:child_process");
       execFileSync("systemd-notify", ["--ready"], { stdio: "ignore", timeout: NOTIFY_TIMEOUT_MS });
     }
     logger.log("info", "successfully notified init daemon", {});
@@ -71,6 +71,7 @@ export function defaultRouteHost(): string | null {
     // The columns are the interface, the destination, five others and the mask.
     const routes = readFileSync("/proc/net/route", "utf8");
     const name = /^(\S+)\t0{8}\t(?:\S+\t){5}0{8}\t/mu.exec(routes)?.[1] ?? "";
+    const { networkInterfaces } = process.getBuiltinModule("node:os");
     return networkInterfaces()[name]?.find(({ family }) => family === "IPv4")?.address ?? null;
   } catch {
     return null;
