@@ -7,6 +7,8 @@ import type { Network } from "../platform/network.ts";
 import { nodePlatform } from "../platform/node/platform.ts";
 import { checkOptions, type LogEntry, type MemberOptions } from "./options.ts";
 import { runMember, SILENT } from "./run-member.ts";
+import type { Encryption } from "../cli/server/encryption-keys.ts";
+import { openEncryption } from "../cli/server/encryption.ts";
 
 const LOG_LEVELS = ["debug", "info", "warn", "error"];
 
@@ -24,6 +26,11 @@ export interface EmbeddedMember extends AsyncDisposable {
   client(options?: LocalClientOptions): Client;
   /** Ids, leader, term, indexes, revision and number of keys, as this member knows them now. */
   status(): MemberStatus;
+  /**
+   * Loads the encryption keys again, and resolves when all files need only the first one. Rejects
+   * if the keys cannot be loaded or do not open the files. The member keeps running either way.
+   */
+  reloadEncryptionKeys(): Promise<void>;
   /** Shuts down gracefully, and releases ports and files. Idempotent. */
   close(): Promise<void>;
   /**
@@ -59,10 +66,17 @@ export async function startEmbedded(
   if (options.inMemory === true) disk ??= (await import("./memory-disk.ts")).memoryDisk();
   const platform = nodePlatform(logger, disk);
   const network = world.network ?? platform.network;
-  return embedded(await runMember(config, { signal: options.signal }, { ...platform, network }));
+  const encryption = await openEncryption(config, platform).catch((error: unknown) => {
+    platform.close();
+    throw error;
+  });
+  const own = { ...platform, network, disk: encryption?.disk ?? platform.disk };
+  const member = await runMember(config, { signal: options.signal }, own);
+  encryption?.started(member.closed);
+  return embedded(member, encryption);
 }
 
-function embedded(member: Member): EmbeddedMember {
+function embedded(member: Member, encryption: Encryption | null): EmbeddedMember {
   const clients = new Set<Client>();
   let isClosed = false;
   const closeClients = (): void => {
@@ -88,6 +102,8 @@ function embedded(member: Member): EmbeddedMember {
       return client;
     },
     status: () => member.status(),
+    reloadEncryptionKeys: () =>
+      encryption?.reload() ?? Promise.reject(new Error("the member has no encryption key")),
     close,
     [Symbol.asyncDispose]: close,
   };

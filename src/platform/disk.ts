@@ -59,7 +59,10 @@ export interface OpenOptions {
   readonly exclusive?: boolean;
 }
 
-/** The largest `count` that `FileScan.bytesAt` accepts. */
+/**
+ * The largest `count` for callers of `FileScan.bytesAt`. An implementation accepts 32 bytes more,
+ * which decryption needs.
+ */
 export const SCAN_BYTES_MAX = 512 * 1024;
 
 /**

@@ -145,6 +145,8 @@ export interface MemberConfig {
   readonly rateLimitPerAddress: number;
   /** Requests per second of one authenticated user; 0 is unlimited. */
   readonly rateLimitPerUser: number;
+  /** Where the master keys come from; both are empty without encryption at rest. */
+  readonly encryptionKey: { readonly file: string; readonly command: string };
   /** The path of the audit log; empty for none. */
   readonly auditLog: string;
   readonly auditLogRotation: LogRotation;
@@ -267,6 +269,7 @@ const DEFAULT_BEHAVIOUR = {
   memoryLimitBytes: 0,
   rateLimitPerAddress: 0,
   rateLimitPerUser: 0,
+  encryptionKey: { file: "", command: "" },
   auditLog: "",
   auditLogRotation: {
     maxSizeBytes: 100 * 1024 * 1024,

@@ -42,6 +42,10 @@ const FAULTS: Readonly<Record<string, DiskFault>> = {
     kind: "other",
     remedy: "Something on that path is a file; choose another with --data-dir.",
   },
+  ENOKEY: {
+    kind: "other",
+    remedy: "The file is not encrypted with a given key. Add its key, or run skeinutl encrypt.",
+  },
   EMFILE: { kind: "other", remedy: "Raise the limit of open files (ulimit -n)." },
 };
 

@@ -1,6 +1,6 @@
 import { exitProcess, notifyReady } from "../../platform/node/host.ts";
 import type { MemberConfig } from "../../replica/config.ts";
-import { startMember } from "../../member/member.ts";
+import { type Member, startMember } from "../../member/member.ts";
 import { RemovedError } from "../../replica/start-error.ts";
 import type { NodeLogger } from "../../platform/node/logger.ts";
 import { createNodeLogger } from "../../platform/node/logger.ts";
@@ -19,6 +19,7 @@ import {
 import { explainFault, explainStartFailure } from "./start-failure.ts";
 import { ownVersion } from "./versions.ts";
 import { startFields } from "./start-line.ts";
+import { openEncryption } from "./encryption.ts";
 
 /** A complete configuration of the program. */
 export interface ServerSettings {
@@ -82,7 +83,7 @@ export async function runServer(
   logMemoryBudget(logger, limitBytes);
   const signal = nextStopSignal();
   const v2 = enableV2 ? await import("./member-with-v2.ts") : undefined;
-  const starting = (v2?.startMemberWithV2 ?? startMember)(config, platform);
+  const starting = startWithKeys(v2?.startMemberWithV2 ?? startMember, config, platform);
   const started = starting.catch((error: unknown) => failToStart(error, logger));
   const member = await Promise.race([signal, started]);
   if (typeof member === "string") {
@@ -118,6 +119,21 @@ export async function runServer(
   platform.close();
   await logger.close();
   exitWithSignal(end);
+}
+
+/** Starts the member on an encrypting disk if a key is configured. SIGHUP then reloads the keys. */
+async function startWithKeys(
+  start: (config: MemberConfig, platform: NodePlatform) => Promise<Member>,
+  config: MemberConfig,
+  platform: NodePlatform,
+): Promise<Member> {
+  const encryption = await openEncryption(config, platform);
+  if (encryption === null) return start(config, platform);
+  // `reload` logs its failures.
+  process.on("SIGHUP", () => void encryption.reload().catch(() => {}));
+  const member = await start(config, { ...platform, disk: encryption.disk });
+  encryption.started(member.closed);
+  return member;
 }
 
 /** Logs the size of the memory budget. Warns if the limit is too low. */

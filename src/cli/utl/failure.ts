@@ -6,6 +6,7 @@ import { SnapshotFileError } from "../../storage/restore/snapshot-file.ts";
 import { SchemaError } from "../../storage/schema/error.ts";
 import { WalError } from "../../storage/wal/wal.ts";
 import { Exit, ToolError } from "../common/exit.ts";
+import { EncryptionError } from "../../storage/encryption/directory.ts";
 
 /** Go's texts for errors of the system. */
 const SYSTEM_TEXTS: Readonly<Record<string, string>> = {
@@ -14,6 +15,7 @@ const SYSTEM_TEXTS: Readonly<Record<string, string>> = {
   EIO: "input/output error",
   EISDIR: "is a directory",
   ENOENT: "no such file or directory",
+  ENOKEY: "required key not available",
   ENOSPC: "no space left on device",
   ENOTDIR: "not a directory",
   EPERM: "operation not permitted",
@@ -36,6 +38,7 @@ export function toolErrorOf(error: unknown): ToolError {
  */
 function failureText(error: unknown): string | null {
   if (error instanceof DiskError) return diskText(error);
+  if (error instanceof EncryptionError) return `${error.message}. ${error.remedy}`;
   if (error instanceof BoltError) {
     if (error.code === "locked") return error.message;
     return `${error.message.slice(0, -error.remedy.length).trimEnd()} ${TAKE_ANOTHER}`;

@@ -5,6 +5,8 @@ import { checksumsPathOf } from "../../storage/bolt/checksums/load-checksums.ts"
 import { CountedPages } from "../../storage/restore/counted-pages.ts";
 import { ToolError, Exit } from "../common/exit.ts";
 import type { World } from "./world.ts";
+import { notEncrypted } from "../../storage/encryption/directory.ts";
+import { matchesKeys } from "./keys.ts";
 
 /** How often the lock is tried again, as by bbolt, ms. */
 const RETRY_MS = 50;
@@ -23,9 +25,23 @@ export interface OpenRequest {
  * Opens a database or snapshot and locks it, so that no server writes to it meanwhile. (Readers
  * with bbolt can share the lock; here it is exclusive, so two tools wait for each other.) If the
  * machine cannot lock files this is a warning, and for writing an error.
- * @throws ToolError when the lock cannot be had in time, DiskError.
+ * @throws ToolError when the lock cannot be had in time; EncryptionError, DiskError.
  */
 export async function openLocked(world: World, request: OpenRequest): Promise<FileId> {
+  const { path, write = false } = request;
+  const file = await lockFile(world, request);
+  try {
+    if (!matchesKeys(world, path) && write) throw notEncrypted(path);
+    warnOfChecksums(world, path);
+    return file;
+  } catch (error) {
+    world.disk.closeSync(file);
+    throw error;
+  }
+}
+
+/** As `openLocked`, without looking at the contents. */
+export async function lockFile(world: World, request: OpenRequest): Promise<FileId> {
   const { path, timeoutMs, write = false } = request;
   // Checked first, to have the error text of etcdutl.
   if (!world.disk.existsSync(path)) throw new DiskError("ENOENT", path, "stat");
@@ -36,7 +52,6 @@ export async function openLocked(world: World, request: OpenRequest): Promise<Fi
       if (world.clock.monotonicMs() >= deadlineMs) throw lockedError(path);
       await world.sleep(RETRY_MS);
     }
-    warnOfChecksums(world, path);
     return file;
   } catch (error) {
     world.disk.closeSync(file);

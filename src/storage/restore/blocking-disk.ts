@@ -29,7 +29,7 @@ export class BlockingDisk implements Disk {
   submit(ops: readonly DiskOp[], done: DiskDone): void {
     let failure: DiskError | null = null;
     try {
-      for (const op of ops) this.#perform(op);
+      for (const op of ops) performSync(this.#disk, op);
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       failure = error;
@@ -122,27 +122,28 @@ export class BlockingDisk implements Disk {
   tryLockSync(file: FileId, kind?: LockKind): boolean {
     return this.#disk.tryLockSync(file, kind);
   }
+}
 
-  #perform(op: DiskOp): void {
-    switch (op.op) {
-      case "write":
-        return this.#disk.writeSync(op.file, op.bytes.subarray(op.start, op.end), op.offset);
-      case "sync":
-        return this.#disk.syncSync(op.file);
-      case "truncate":
-        return this.#disk.truncateSync(op.file, op.lengthBytes);
-      case "allocate":
-        return this.#disk.allocateSync(op.file, op.lengthBytes);
-      case "rename":
-        return this.#disk.renameSync(op.from, op.to);
-      case "unlink":
-        return this.#disk.unlinkSync(op.path);
-      case "syncDir":
-        return this.#disk.syncDirSync(op.path);
-      case "close":
-        return this.#disk.closeSync(op.file);
-      default:
-        return unreachable(op);
-    }
+/** Runs one operation with blocking calls. @throws DiskError. */
+export function performSync(disk: Disk, op: DiskOp): void {
+  switch (op.op) {
+    case "write":
+      return disk.writeSync(op.file, op.bytes.subarray(op.start, op.end), op.offset);
+    case "sync":
+      return disk.syncSync(op.file);
+    case "truncate":
+      return disk.truncateSync(op.file, op.lengthBytes);
+    case "allocate":
+      return disk.allocateSync(op.file, op.lengthBytes);
+    case "rename":
+      return disk.renameSync(op.from, op.to);
+    case "unlink":
+      return disk.unlinkSync(op.path);
+    case "syncDir":
+      return disk.syncDirSync(op.path);
+    case "close":
+      return disk.closeSync(op.file);
+    default:
+      return unreachable(op);
   }
 }

@@ -2,7 +2,7 @@ import { execFile } from "node:child_process";
 import { closeSync, ftruncateSync, mkdtempSync, openSync, rmSync, writeSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
-import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
+import type { Disk } from "../../../src/platform/disk.ts";
 import { META_BYTES, readMeta } from "../../../src/storage/bolt/pages/meta.ts";
 import { oraclePath } from "../../compat/oracles/oracles.ts";
 
@@ -41,7 +41,7 @@ export class BboltChecks {
   }
 
   /** Adds the database on `disk`, of which a copy is made. Returns false when there is none. */
-  async add(disk: VirtualDisk, name: string): Promise<boolean> {
+  async add(disk: Disk, name: string): Promise<boolean> {
     if (!disk.existsSync(DB_PATH)) return false;
     const file = path.join(this.#dir, `${this.#count}.db`);
     copyDatabase(disk, file);
@@ -85,7 +85,7 @@ export class BboltChecks {
 }
 
 /** Copies the pages that the newer meta page counts. The rest of the file becomes a hole. */
-function copyDatabase(disk: VirtualDisk, to: string): void {
+function copyDatabase(disk: Disk, to: string): void {
   const source = disk.openSync(DB_PATH, {});
   const target = openSync(to, "w");
   const meta = new Uint8Array(META_PAGE_BYTES + META_BYTES);

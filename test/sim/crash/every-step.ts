@@ -16,6 +16,8 @@ import {
   STUCK_MS,
   type World,
 } from "./life.ts";
+import { memberDisk } from "../encryption.ts";
+import type { Disk } from "../../../src/platform/disk.ts";
 
 /** How copies crash, in turn. A loss of power is the harder case, so it comes twice as often. */
 const MODES: readonly CrashMode[] = ["power", "kill", "power"];
@@ -80,7 +82,7 @@ export async function crashAtEveryStep(options: ScenarioOptions): Promise<readon
     await lookAtAll();
     if (life.isOver) return life.problems;
     ledger = life.ledger;
-    defragmentOffline(world);
+    defragmentOffline({ disk: memberDisk(world.disk, options.shape.isEncrypted, step) });
     await lookAtAll();
   }
   return coverage.problems;
@@ -121,7 +123,7 @@ function begin(life: Life, method: string, request: Uint8Array = new Uint8Array(
 }
 
 /** Defragments the database as `skeinutl defrag` does, while no member runs. */
-export function defragmentOffline({ disk }: World): void {
+export function defragmentOffline({ disk }: { readonly disk: Disk }): void {
   const file = disk.openSync(DB_PATH, {});
   defragment({ disk, file, path: DB_PATH, onProgress: () => {} });
   disk.closeSync(file);

@@ -5,6 +5,7 @@ import { type CrashMode, VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { SimMember } from "../sim-member.ts";
 import { Clients } from "./clients.ts";
 import type { Ledger } from "./ledger.ts";
+import { memberDisk } from "../encryption.ts";
 
 /**
  * Virtual time in ms after which a member that is not ready, or does not answer, counts as stuck.
@@ -35,6 +36,7 @@ export interface Shape {
   readonly clients: number;
   /** Entries that are kept behind a snapshot. With few, a start passes over the oldest segments. */
   readonly catchupEntries?: number;
+  readonly isEncrypted?: boolean;
 }
 
 /** Options that all lives of a test share. */
@@ -124,7 +126,7 @@ export class Life {
     this.#options = options;
     this.member = new SimMember({
       clock: world.clock,
-      disk: wrapDisk?.(world.disk) ?? world.disk,
+      disk: memberDisk(wrapDisk?.(world.disk) ?? world.disk, shape.isEncrypted, seed),
       seed,
       snapshotCount,
       walSegmentBytes,

@@ -14,6 +14,8 @@ import { type Crashed, crashNow, Life, type LifeOptions, type Shape } from "./li
 import { Ledger } from "./ledger.ts";
 import { crashRestoring } from "./restore-steps.ts";
 import { runRandomWorld } from "./random-world.ts";
+import { isEncryptedSeed, memberDisk } from "../encryption.ts";
+import type { Disk } from "../../../src/platform/disk.ts";
 
 /** The sizes of a run. It fails with fewer than `crashesMin` crashes. */
 const SIZES = {
@@ -45,8 +47,8 @@ const SMALL: Shape = { snapshotCount: 20, walSegmentBytes: 8192, filesMax: 2, cl
  * acknowledged and nothing that was never requested, and HashKV must be that of a model. bbolt
  * checks each database file that a crash has left.
  */
-export async function run({ seed, size }: LongOptions): Promise<LongResult> {
-  const campaign = new Campaign();
+export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
+  const campaign = new Campaign(args);
   const { scenarios, answers, worlds: worldsMin, crashesMin } = SIZES[size];
   for (let at = 0; at < scenarios; at += 1) {
     await campaign.everyStep(seed + at, answers);
@@ -75,12 +77,22 @@ class Campaign {
   /** Number of crashes before the database existed. */
   #made = 0;
 
+  readonly #args: readonly string[];
+
+  constructor(args: readonly string[]) {
+    this.#args = args;
+  }
+
+  #shape(seed: number): Shape {
+    return { ...shapeOf(new Prng(seed)), isEncrypted: isEncryptedSeed(seed, this.#args) };
+  }
+
   get crashes(): number {
     return this.#crashes;
   }
 
   async everyStep(seed: number, answers: number): Promise<void> {
-    const shape = shapeOf(new Prng(seed));
+    const shape = this.#shape(seed);
     const look = (crash: Crashed): Promise<void> => this.#lookAtStep(crash, { seed, shape });
     const problems = await crashAtEveryStep({ seed, shape, answers, look });
     for (const problem of problems) this.#fail(`scenario ${seed}: ${problem}`);
@@ -99,11 +111,11 @@ class Campaign {
   }
 
   async randomWorld(seed: number): Promise<void> {
-    const shape = shapeOf(new Prng(seed));
+    const shape = this.#shape(seed);
     const crashes = CRASHES_PER_WORLD;
     const onCrash = async ({ disk, step }: Crashed): Promise<void> => {
       this.#crashes += 1;
-      const missing = missingSnapshot({ disk });
+      const missing = missingSnapshot({ disk }, shape);
       if (missing !== null) this.#fail(`world ${seed}, ${step}: ${missing}`);
       await this.#check(disk, `world ${seed}, ${step}`, shape);
     };
@@ -154,13 +166,13 @@ class Campaign {
    * makes.
    */
   async #check(disk: VirtualDisk, name: string, shape: Shape): Promise<void> {
-    if (await this.#bbolt.add(disk, name)) return;
+    if (await this.#bbolt.add(memberDisk(disk, shape.isEncrypted), name)) return;
     const copy = crashNow(disk, { mode: "kill", seed: 0 });
     const life = new Life(copy, new Ledger(), 0, { shape });
     life.verify();
     life.close();
     this.#made += 1;
-    await this.#bbolt.add(copy.disk, `${name}, then started`);
+    await this.#bbolt.add(memberDisk(copy.disk, shape.isEncrypted), `${name}, then started`);
   }
 
   async #lookAtStep(crash: Crashed, options: LifeOptions & { seed: number }): Promise<void> {
@@ -189,7 +201,7 @@ async function restart(
   onCrash: (disk: VirtualDisk) => Promise<void>,
 ): Promise<readonly string[]> {
   try {
-    const missing = missingSnapshot(crash);
+    const missing = missingSnapshot(crash, options.shape);
     if (missing !== null) return [missing];
     const life = new Life(crash, crash.ledger, place, options);
     life.verify();
@@ -216,18 +228,18 @@ async function restart(
  * Checks that the snapshot which the log refers to has its file. Otherwise etcd 3.5 and 3.6 would
  * not start on this directory.
  */
-function missingSnapshot({ disk }: Pick<Crashed, "disk">): string | null {
-  const newest = newestSnapshot(disk);
+function missingSnapshot({ disk }: Pick<Crashed, "disk">, { isEncrypted }: Shape): string | null {
+  const newest = newestSnapshot(memberDisk(disk, isEncrypted));
   if (newest === undefined || newest.index === 0) return null;
   // On a copy, because reading renames damaged files.
   const copy = crashNow(disk, { mode: "kill", seed: 0 });
-  const { snapshot } = new SnapDirectory(copy.disk, SNAP_DIR).loadNewest(
+  const { snapshot } = new SnapDirectory(memberDisk(copy.disk, isEncrypted), SNAP_DIR).loadNewest(
     (index, term) => index === newest.index && term === newest.term,
   );
   return snapshot === null ? `no .snap file for the log's snapshot at ${newest.index}` : null;
 }
 
-function newestSnapshot(disk: VirtualDisk): WalSnapshot | undefined {
+function newestSnapshot(disk: Disk): WalSnapshot | undefined {
   const place = { disk, dir: WAL_DIR };
   try {
     return walExists(place) ? validSnapshots(place).at(-1) : undefined;

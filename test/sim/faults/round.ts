@@ -9,6 +9,7 @@ import { Clients } from "../crash/clients.ts";
 import { Ledger } from "../crash/ledger.ts";
 import { SimMember } from "../sim-member.ts";
 import { VitalFailures, type VitalFile } from "./vital.ts";
+import { memberDisk } from "../encryption.ts";
 
 /**
  * Virtual time in ms after which a member that is not ready, or does not answer, counts as stuck.
@@ -39,6 +40,7 @@ export interface FaultRound {
   readonly lives: number;
   /** How processes end that have survived the fault. */
   readonly mode: CrashMode;
+  readonly isEncrypted?: boolean;
 }
 
 /** The result of a round. */
@@ -133,10 +135,11 @@ class Round {
 
   #start(onFatal: (error: Error) => void): SimMember {
     const { snapshotCount, walSegmentBytes, config } = SHAPE;
+    const seed = this.#prng.uint32();
     return new SimMember({
       clock: this.#clock,
-      disk: this.#disk,
-      seed: this.#prng.uint32(),
+      disk: memberDisk(this.#disk, this.#round.isEncrypted, seed),
+      seed,
       snapshotCount,
       walSegmentBytes,
       config,

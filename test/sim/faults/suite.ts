@@ -4,6 +4,7 @@ import { maintenanceRounds } from "./maintenance.ts";
 import { type FaultResult, type FaultRound, runFaultRound } from "./round.ts";
 import { slowSyncProblems } from "./slow-sync.ts";
 import { VITAL_FILES, type VitalFile } from "./vital.ts";
+import { isEncryptedSeed } from "../encryption.ts";
 
 /**
  * The errors with which operations fail. A failed write may have written a part. After a failed
@@ -31,12 +32,15 @@ const LIVES = 2;
  */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const { seeds, stride } = SIZES[size];
-  const isWanted = (part: string): boolean => args.length === 0 || args.includes(part);
+  const isWanted = (part: string): boolean =>
+    args.includes(part) || args.every((arg) => arg === "encrypted");
   const campaign = new Campaign();
   for (let at = 0; at < seeds; at += 1) {
     const first = size === "ci" ? seed % stride : 0;
+    const isEncrypted = isEncryptedSeed(seed + at, args);
+    const life = (round: FaultRound): FaultResult => runFaultRound({ ...round, isEncrypted });
     const plays = {
-      ...(isWanted("life") ? { life: runFaultRound } : {}),
+      ...(isWanted("life") ? { life } : {}),
       ...(isWanted("maintenance") ? maintenanceRounds(seed + at) : {}),
     };
     for (const [name, play] of Object.entries(plays)) {

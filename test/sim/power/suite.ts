@@ -1,5 +1,6 @@
 import type { LongOptions, LongResult } from "../../../scripts/long.ts";
 import { runPowerWorld, withoutSync } from "./round.ts";
+import { isEncryptedSeed, memberDisk } from "../encryption.ts";
 
 /**
  * Number of crashes. The project's goal is 300 in the full run, with at least 1,000 writes before
@@ -19,7 +20,7 @@ const MUTANT_ROUNDS_MAX = 20;
  * Crashes a member under load in simulated worlds. Then does the same without syncs, to prove that
  * lost writes are detected.
  */
-export async function run({ seed, size }: LongOptions): Promise<LongResult> {
+export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const rounds = ROUNDS[size];
   let failed = 0;
   let passed = 0;
@@ -33,6 +34,7 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
       acksMin: ACKS_MIN,
       acksMax: ACKS_MAX,
       modes: ["power", "power", "kill"],
+      wrapDisk: (disk) => memberDisk(disk, isEncryptedSeed(worldSeed, args), worldSeed),
     });
     acknowledged += result.acknowledged;
     passed += result.crashes;

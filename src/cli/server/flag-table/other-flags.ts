@@ -20,6 +20,8 @@ export const FILE_ONLY_SETTINGS = section("Security", [
 
 /** TLS, and the origins and hosts that HTTP accepts. */
 export const SECURITY_FLAGS = section("Security", [
+  ["encryption-key-file", "string", "", "Encrypts data and log with the base64 key in this file."],
+  ["encryption-key-command", "string", "", "Shell command that prints the encryption key instead."],
   ["cert-file", "string", "", "Certificate of the client listener.", tls("client", "cert-file")],
   ["key-file", "string", "", "Key of the client listener.", tls("client", "key-file")],
   [

@@ -272,6 +272,10 @@ function watchProgressInterval(settings: Settings): number {
 
 function requestSettings(settings: Settings) {
   return {
+    encryptionKey: {
+      file: settings.text("encryption-key-file"),
+      command: settings.text("encryption-key-command"),
+    },
     auditLog: settings.text("audit-log"),
     auditLogRotation: auditRotation(settings),
     rateLimitPerAddress: settings.number("rate-limit-per-address"),

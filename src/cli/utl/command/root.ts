@@ -14,18 +14,24 @@ const GLOBAL_FLAGS: readonly FlagSpec[] = [
   },
 ];
 
+async function keyed(command: Command): Promise<Command> {
+  return (await import("../keys.ts")).withKeys(command);
+}
+
 /** The commands. Only the one that runs is loaded. Use `extension` for one that etcdutl lacks. */
 const COMMANDS: readonly Command[] = [
-  extension("check", async () => (await import("./check.ts")).CHECK),
-  lazy("defrag", async () => (await import("./defrag.ts")).DEFRAG),
-  lazy("hashkv", async () => (await import("./hashkv.ts")).HASHKV),
-  lazy("migrate", async () => (await import("./migrate.ts")).MIGRATE),
+  extension("check", async () => keyed((await import("./check.ts")).CHECK)),
+  extension("decrypt", async () => (await import("./convert.ts")).DECRYPT),
+  lazy("defrag", async () => keyed((await import("./defrag.ts")).DEFRAG)),
+  extension("encrypt", async () => (await import("./convert.ts")).ENCRYPT),
+  lazy("hashkv", async () => keyed((await import("./hashkv.ts")).HASHKV)),
+  lazy("migrate", async () => keyed((await import("./migrate.ts")).MIGRATE)),
   {
     name: "snapshot",
     summary: "Commands about snapshot files",
     children: [
-      lazy("restore", async () => (await import("./snapshot-restore.ts")).RESTORE),
-      lazy("status", async () => (await import("./snapshot-status.ts")).STATUS),
+      lazy("restore", async () => keyed((await import("./snapshot-restore.ts")).RESTORE)),
+      lazy("status", async () => keyed((await import("./snapshot-status.ts")).STATUS)),
     ],
   },
 ];

@@ -10,6 +10,7 @@ import { warnOfChecksums } from "../open-database.ts";
 import type { World } from "../world.ts";
 import type { ClusterSettings } from "../../../proto/gen/skeinpb.ts";
 import { fromByteString, goQuote } from "../../go/go-text.ts";
+import { matchesKeys } from "../keys.ts";
 
 const FLAGS: readonly FlagSpec[] = [
   {
@@ -168,6 +169,7 @@ function run(invocation: Invocation): Promise<number> {
   const paths = { path: source, "wal-dir": walDir, "data-dir": dataDir };
   const places = { ...paths, "snap-dir": `${dataDir}/member/snap` };
   logInfo(world, "restoring snapshot", places);
+  if (world.disk.existsSync(source)) matchesKeys(world, source);
   warnOfChecksums(world, source);
   try {
     restore(work);

@@ -1,4 +1,5 @@
 import { createHash } from "node:crypto";
+import type { Disk } from "../../../platform/disk.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
 import { PageFile } from "../../bolt/pages/page-file.ts";
@@ -18,7 +19,7 @@ export function newDigest(): Digest {
 }
 
 /** All bytes of a file. */
-export function bytesOf(disk: VirtualDisk, path: string): Uint8Array {
+export function bytesOf(disk: Disk, path: string): Uint8Array {
   const file = disk.openSync(path, {});
   const bytes = new Uint8Array(disk.sizeSync(file));
   disk.readSync(file, bytes, 0);
@@ -27,7 +28,7 @@ export function bytesOf(disk: VirtualDisk, path: string): Uint8Array {
 }
 
 /** Makes or replaces a file. */
-export function writeFile(disk: VirtualDisk, path: string, bytes: Uint8Array): void {
+export function writeFile(disk: Disk, path: string, bytes: Uint8Array): void {
   if (disk.existsSync(path)) disk.unlinkSync(path);
   const file = disk.openSync(path, { write: true, create: true });
   disk.writeSync(file, bytes, 0);

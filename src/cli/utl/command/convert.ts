@@ -1,0 +1,57 @@
+import { type Conversion, convertMember } from "../../../storage/encryption/convert.ts";
+import { databasePathOf } from "../../../storage/encryption/directory.ts";
+import { Exit, ToolError } from "../../common/exit.ts";
+import { KEY_FLAGS, masterKeysOf } from "../keys.ts";
+import { logInfo } from "../log.ts";
+import { lockFile } from "../open-database.ts";
+import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
+
+async function run(direction: Conversion["direction"], { flags, world }: Invocation) {
+  const keys = await masterKeysOf(flags);
+  if (keys === null) {
+    const needed = "--encryption-key-file or --encryption-key-command";
+    throw new ToolError(Exit.badArgs, `${direction} requires ${needed}`);
+  }
+  const dataDir = textFlag(flags, "data-dir").replace(/\/+$/, "");
+  const walDir = textFlag(flags, "wal-dir").replace(/\/+$/, "") || `${dataDir}/member/wal`;
+  const path = databasePathOf({ dataDir, walDir });
+  const lock = await lockFile(world, { path, timeoutMs: flags.durationMs("timeout"), write: true });
+  const progress = newProgress(world);
+  try {
+    const files = convertMember({
+      ...{ disk: world.disk, keys, direction, dataDir, walDir },
+      onProgress: (file, done, total) => progress.show(file.split("/").at(-1)!, done, total),
+    });
+    progress.end();
+    logInfo(world, `${direction}ed directory`, { "data-dir": dataDir, "converted-files": files });
+    return Exit.ok;
+  } finally {
+    progress.end();
+    world.disk.closeSync(lock);
+  }
+}
+
+function conversion(name: Conversion["direction"], summary: string): Command {
+  return {
+    name,
+    summary,
+    flags: [
+      { name: "data-dir", type: "string", fallback: "", usage: "the member's data directory" },
+      {
+        name: "wal-dir",
+        type: "string",
+        fallback: "",
+        usage: "WAL directory, if outside the data directory",
+      },
+      ...KEY_FLAGS,
+    ],
+    required: ["data-dir"],
+    argCount: 0,
+    run: (invocation) => run(name, invocation),
+  };
+}
+
+/** The command `encrypt --data-dir DIR`, which etcdutl does not have. */
+export const ENCRYPT = conversion("encrypt", "Encrypts the files of a stopped member");
+/** The command `decrypt --data-dir DIR`, which etcdutl does not have. */
+export const DECRYPT = conversion("decrypt", "Decrypts a stopped member's files to etcd's format");

@@ -1,0 +1,63 @@
+import { checkFile } from "../../storage/encryption/directory.ts";
+import { EncryptedDisk } from "../../storage/encryption/encrypted-disk.ts";
+import { MasterKeys } from "../../storage/encryption/header.ts";
+import { Exit, ToolError } from "../common/exit.ts";
+import type { FlagSet, FlagSpec } from "../common/flags.ts";
+import { type Command, textFlag, type World } from "./world.ts";
+
+/** The flags that give the master keys, as for the server. */
+export const KEY_FLAGS: readonly FlagSpec[] = [
+  {
+    name: "encryption-key-file",
+    type: "string",
+    fallback: "",
+    usage: "file with the keys of an encrypted member",
+  },
+  {
+    name: "encryption-key-command",
+    type: "string",
+    fallback: "",
+    usage: "shell command that prints the keys of an encrypted member",
+  },
+];
+
+/** Loads the keys that `KEY_FLAGS` name; null if they name none. @throws ToolError. */
+export async function masterKeysOf(flags: FlagSet): Promise<MasterKeys | null> {
+  const [file, command] = KEY_FLAGS.map(({ name }) => textFlag(flags, name));
+  if (file === "" && command === "") return null;
+  const { KeyError, loadKeys } = await import("../../platform/node/encryption-key.ts");
+  const { nodeCiphers } = await import("../../platform/node/ciphers.ts");
+  try {
+    return new MasterKeys(nodeCiphers, (await loadKeys({ file, command }))!);
+  } catch (error) {
+    throw error instanceof KeyError ? new ToolError(Exit.error, error.message) : error;
+  }
+}
+
+/**
+ * Adds `KEY_FLAGS` to a command. With a key, the command reads encrypted and plain files, and
+ * encrypts all files that it creates.
+ */
+export function withKeys(command: Command): Command {
+  return {
+    ...command,
+    flags: [...(command.flags ?? []), ...KEY_FLAGS],
+    async run(invocation) {
+      const { world, flags } = invocation;
+      const keys = await masterKeysOf(flags);
+      if (keys === null) return command.run!(invocation);
+      const disk = new EncryptedDisk(world.disk, keys, { readsPlainFiles: true });
+      return command.run!({ ...invocation, world: { ...world, disk } });
+    },
+  };
+}
+
+/**
+ * Checks that the command has the key of `path`, if that is encrypted. Returns false for a plain
+ * file although a key was given. @throws EncryptionError, DiskError.
+ */
+export function matchesKeys({ disk }: World, path: string): boolean {
+  if (disk instanceof EncryptedDisk) return checkFile(disk.inner, path, disk.keys) !== "plain";
+  checkFile(disk, path, null);
+  return true;
+}

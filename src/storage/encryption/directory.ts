@@ -1,0 +1,113 @@
+// The files of a member as a whole. `disk` is always the disk that holds the ciphertext.
+
+import { type Disk, DiskError } from "../../platform/disk.ts";
+import { listSegments } from "../wal/segments.ts";
+import { headerAt, type MasterKeys } from "./header.ts";
+
+/** The copy that a conversion is writing, in the directory of the original. */
+export const CONVERSION_TEMPORARY = ".converting";
+
+/** Where a member keeps its files. */
+export interface MemberDirs {
+  readonly dataDir: string;
+  readonly walDir: string;
+}
+
+/** The keys do not fit the files. Nothing was changed. */
+export class EncryptionError extends Error {
+  override readonly name = "EncryptionError";
+  /** What the operator can do. */
+  readonly remedy: string;
+
+  constructor(message: string, remedy: string) {
+    super(message);
+    this.remedy = remedy;
+  }
+}
+
+/** The path of a member's database. */
+export function databasePathOf({ dataDir }: MemberDirs): string {
+  return `${dataDir}/member/snap/db`;
+}
+
+/** The paths of a member's WAL segments. @throws DiskError. */
+export function segmentPaths(disk: Disk, { walDir }: MemberDirs): string[] {
+  return listSegments(disk, walDir).map(({ name }) => `${walDir}/${name}`);
+}
+
+/** Everything in and below `member/` and the WAL directory. @throws DiskError. */
+export function listMember(disk: Disk, member: MemberDirs): { files: string[]; dirs: string[] } {
+  const [files, dirs] = [new Set<string>(), new Set<string>()];
+  const visit = (path: string): void => {
+    let names: string[];
+    try {
+      names = disk.listSync(path);
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      if (error.code === "ENOTDIR") files.add(path);
+      else if (error.code !== "ENOENT") throw error;
+      return;
+    }
+    dirs.add(path);
+    for (const name of names) if (name !== "lost+found") visit(`${path}/${name}`);
+  };
+  visit(`${member.dataDir}/member`);
+  visit(member.walDir);
+  return { files: [...files], dirs: [...dirs] };
+}
+
+/**
+ * Checks that the database and the WAL are encrypted with `keys`, or are plain if `keys` is null.
+ * It only reads. @throws EncryptionError, DiskError.
+ */
+export function checkMember(disk: Disk, member: MemberDirs, keys: MasterKeys | null): void {
+  // The first temporary file of a conversion is here. Later, the kinds of the files differ.
+  if (disk.existsSync(`${member.walDir}/${CONVERSION_TEMPORARY}`)) {
+    throw new EncryptionError(
+      `the conversion of ${member.dataDir} was interrupted`,
+      "Run skeinutl encrypt or skeinutl decrypt again.",
+    );
+  }
+  for (const path of [databasePathOf(member), ...segmentPaths(disk, member)]) {
+    try {
+      if (checkFile(disk, path, keys) === "plain" && keys !== null) throw notEncrypted(path);
+    } catch (error) {
+      if (!(error instanceof DiskError) || error.code !== "ENOENT") throw error;
+    }
+  }
+}
+
+/** Returns the kind of a file that can be read with `keys`. @throws EncryptionError, DiskError. */
+export function checkFile(
+  disk: Disk,
+  path: string,
+  keys: MasterKeys | null,
+): "blank" | "plain" | "open" {
+  const header = headerAt(disk, path, keys);
+  if (header.kind !== "locked") return header.kind;
+  const message = `${path} is encrypted with the key ${header.keyId}`;
+  if (keys === null) {
+    throw new EncryptionError(
+      `${message}, and no key was given`,
+      "Give --encryption-key-file or --encryption-key-command.",
+    );
+  }
+  if (keys.ids.includes(header.keyId)) {
+    throw new EncryptionError(
+      `${message}, but its header is damaged`,
+      "Restore the member from a snapshot, or remove it from the cluster and add it again.",
+    );
+  }
+  throw new EncryptionError(
+    `${message}, which is not among the given keys (${keys.ids.join(", ")})`,
+    "Add that key on a line of its own. A rotation needs the new key and the old one.",
+  );
+}
+
+/** The error for a plain file where an encrypted one is required. */
+export function notEncrypted(path: string): EncryptionError {
+  return new EncryptionError(
+    `${path} is not encrypted, but a key was given`,
+    "Run skeinutl encrypt on the stopped member's directory, or give no key.",
+  );
+}

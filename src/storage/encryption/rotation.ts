@@ -1,0 +1,63 @@
+import { type Disk, DiskError, type DiskOp } from "../../platform/disk.ts";
+import { listMember, type MemberDirs } from "./directory.ts";
+import type { EncryptedDisk } from "./encrypted-disk.ts";
+import { type MasterKeys, readHeader } from "./header.ts";
+
+/**
+ * Wraps the data key of each file with the first of `disk.keys`, while the member runs. After
+ * `done(null)`, no file needs one of the other keys. Only one rotation may run at a time.
+ *
+ * Each copy of a header lies in one sector, so after a crash it opens with the old or the new key.
+ * Headers that look finished are written too, because an earlier attempt may not have synced them.
+ */
+export function rotateKeys(
+  disk: EncryptedDisk,
+  member: MemberDirs,
+  done: (error: DiskError | null) => void,
+): void {
+  const { inner, keys } = disk;
+  if (disk.isRenaming) {
+    inner.submit([], () => rotateKeys(disk, member, done));
+    return;
+  }
+  let failure: DiskError | null = null;
+  const note = (error: DiskError | null): void => void (failure ??= error);
+  try {
+    const { files, dirs } = listMember(inner, member);
+    for (const path of files) rewrap(inner, path, keys, note);
+    // Otherwise a power loss could bring back a removed file that needs an old key.
+    inner.submit(
+      dirs.map((path): DiskOp => ({ op: "syncDir", path })),
+      note,
+    );
+  } catch (error) {
+    if (!(error instanceof DiskError)) throw error;
+    note(error);
+  }
+  inner.submit([], () => done(failure));
+}
+
+function rewrap(
+  disk: Disk,
+  path: string,
+  keys: MasterKeys,
+  done: (error: DiskError | null) => void,
+): void {
+  let file: number;
+  try {
+    file = disk.openSync(path, { write: true });
+  } catch (error) {
+    // The disk thread has purged it since the listing.
+    if (error instanceof DiskError && error.code === "ENOENT") return;
+    throw error;
+  }
+  try {
+    const header = readHeader(disk, file, keys);
+    if (header.kind !== "open") return;
+    const bytes = keys.encodeHeader(header.dataKey);
+    const write = { op: "write", file, bytes, start: 0, end: bytes.length, offset: 0 } as const;
+    disk.submit([write, { op: "sync", file }], done);
+  } finally {
+    disk.submit([{ op: "close", file }], () => {});
+  }
+}

@@ -1,0 +1,148 @@
+// Encryption at rest with real processes and files.
+
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import fs from "node:fs";
+import { test } from "node:test";
+import { realWorld } from "../../src/cli/utl/program.ts";
+import { runUtl } from "../../src/cli/utl/run.ts";
+import { Client } from "../../src/client/index.ts";
+import { startMember } from "../../src/embed/embedded-member.ts";
+import { until } from "../compat/cluster/raft-snapshots.ts";
+import { withTempDir } from "./program.ts";
+import { freePorts, ServerProcess } from "./server-process.ts";
+
+const MARKER = "m4rk3d";
+const newKey = (): string => `${randomBytes(32).toString("base64")}\n`;
+
+/** The contents of all files below `dir`, by path. */
+function filesIn(dir: string): Map<string, Buffer> {
+  const paths = fs
+    .readdirSync(dir, { recursive: true, withFileTypes: true })
+    .filter((entry) => entry.isFile())
+    .map(({ parentPath, name }) => `${parentPath}/${name}`);
+  return new Map(paths.map((path) => [path, fs.readFileSync(path)]));
+}
+
+function markedIn(dir: string): string[] {
+  return [...filesIn(dir)].filter(([, bytes]) => bytes.includes(MARKER)).map(([path]) => path);
+}
+
+/** Runs skeinutl, and returns its exit code and output as one text. */
+async function utl(...argv: string[]): Promise<string> {
+  let output = "";
+  const print = (text: string): void => void (output += text);
+  const code = await runUtl(argv, { ...realWorld(), out: print, err: print }, "0");
+  return `${code} ${output}`;
+}
+
+test("no marker is on disk after a Raft snapshot, maintenance, a rotation and kill -9", () =>
+  withTempDir(async (dir) => {
+    const [port, ...peerPorts] = await freePorts(3);
+    const [ownUrl, plainUrl] = peerPorts.map((each) => `http://127.0.0.1:${each}`);
+    await using plain = await startMember({
+      dataDir: `${dir}/plain`,
+      listenPeerUrls: [plainUrl],
+      flags: { "snapshot-count": 20, "snapshot-catchup-entries": 5, "max-wals": 1 },
+    });
+    const leader = plain.client();
+    let count = 0;
+    const put = () => leader.kv.put(`${MARKER}-${count++}`, MARKER.repeat(1 + (count % 900)));
+    const load = () => Promise.all(Array.from({ length: 100 }, put));
+    await load();
+    await leader.cluster.memberAdd([ownUrl], { isLearner: true });
+    await load();
+    const [keyFile, first, second] = [`${dir}/key`, newKey(), newKey()];
+    fs.writeFileSync(keyFile, first);
+    const start = () =>
+      ServerProcess.start(`${dir}/own/data`, port, [
+        ...["--name=own", `--wal-dir=${dir}/own/wal`, `--encryption-key-command=cat ${keyFile}`],
+        ...[`--listen-peer-urls=${ownUrl}`, `--initial-advertise-peer-urls=${ownUrl}`],
+        `--initial-cluster=own=${ownUrl},default=${plainUrl}`,
+        "--initial-cluster-state=existing",
+      ]);
+    let server = await start();
+    const client = new Client({ endpoints: [server.endpoint], timeoutMs: 60_000 });
+    try {
+      assert.match(server.log, /applied snapshot/);
+      await until("promotion", async () => {
+        const { members } = await leader.cluster.memberList();
+        return leader.cluster.memberPromote(members.find(({ isLearner }) => isLearner)!.id);
+      });
+      await load();
+      await leader.kv.compact(plain.status().revision);
+      await client.maintenance.defragment();
+      fs.writeFileSync(keyFile, second + first);
+      process.kill(server.pid, "SIGHUP");
+      await load();
+      await until("rotation", async () => server.log.includes("rotated the encryption key"));
+      await load();
+      await server.end("SIGKILL");
+      assert.deepEqual(markedIn(`${dir}/own`), []);
+      assert.notDeepEqual(markedIn(`${dir}/plain/member/wal`), []);
+      fs.writeFileSync(keyFile, second);
+      server = await start();
+      const all = await until("read", () => client.kv.getAllText(MARKER));
+      assert.equal(Object.keys(all).length, count);
+      assert.deepEqual(all, await leader.kv.getAllText(MARKER));
+    } finally {
+      client.close();
+      await server.end("SIGKILL");
+    }
+  }));
+
+test("the tools convert a directory, and a key that does not fit changes nothing", () =>
+  withTempDir(async (dir) => {
+    const [dataDir, key, other] = [`${dir}/data`, `${dir}/key`, `${dir}/other`];
+    const [db, dataFlag] = [`${dataDir}/member/snap/db`, `--data-dir=${dataDir}`];
+    for (const path of [key, other]) fs.writeFileSync(path, newKey());
+    const keyFlag = `--encryption-key-file=${key}`;
+    const start = (file = "", where = dataDir) =>
+      startMember({ dataDir: where, flags: { "encryption-key-file": file } });
+    const serves = async (file: string, where = dataDir): Promise<void> => {
+      await using member = await start(file, where);
+      assert.equal(await member.client().kv.getText("k"), MARKER);
+    };
+    {
+      await using member = await start();
+      await member.client().kv.put("k", MARKER);
+      assert.match(await utl("encrypt", dataFlag, keyFlag, "--timeout=1ms"), /^1 .* is locked/);
+    }
+    const hash = await utl("hashkv", db);
+    fs.copyFileSync(db, `${dir}/snapshot`);
+    await assert.rejects(start(key), /db is not encrypted, but a key was given/);
+    assert.match(await utl("defrag", dataFlag, keyFlag), /^1 .* is not encrypted/);
+    assert.match(await utl("encrypt", dataFlag, keyFlag), /^0 /);
+    assert.deepEqual(markedIn(dataDir), []);
+
+    const before = filesIn(dataDir);
+    await assert.rejects(start(), /encrypted with the key \w{16}, and no key was given/);
+    await assert.rejects(start(other), /not among the given keys/);
+    assert.match(await utl("check", db), /^1 .* no key was given/);
+    assert.match(
+      await utl("decrypt", dataFlag, `--encryption-key-file=${other}`),
+      /^1 .*not among/,
+    );
+    const migrate = ["migrate", dataFlag, "--target-version=3.7"];
+    assert.match(await utl(...migrate), /^1 .* no key was given/);
+    assert.deepEqual(filesIn(dataDir), before);
+
+    assert.match(await utl(...migrate, keyFlag), /^0 /);
+    assert.match(await utl("defrag", dataFlag, keyFlag), /^0 /);
+    assert.equal(await utl("hashkv", db, keyFlag), hash);
+    const restore = ["snapshot", "restore", `${dir}/snapshot`, "--skip-hash-check"];
+    assert.match(await utl(...restore, `--data-dir=${dir}/restored`, keyFlag), /^0 /);
+    assert.deepEqual([...markedIn(dataDir), ...markedIn(`${dir}/restored`)], []);
+    await serves(key, `${dir}/restored`);
+    {
+      await using member = await start(key);
+      const old = fs.readFileSync(key);
+      fs.copyFileSync(other, key);
+      await assert.rejects(member.reloadEncryptionKeys(), /not among the given keys/);
+      fs.appendFileSync(key, old);
+      await member.reloadEncryptionKeys();
+    }
+    await serves(other);
+    assert.match(await utl("decrypt", dataFlag, keyFlag), /^0 /);
+    await serves("");
+  }));
