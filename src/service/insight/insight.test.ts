@@ -2,11 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
 import type { Client } from "../../client/index.ts";
+import * as insight from "../../client/insight.ts";
 import { testMember } from "../../embed/testing.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import * as etcd from "../../proto/gen/etcdserverpb.ts";
-import * as pb from "../../proto/gen/skeinpb.ts";
+import type * as pb from "../../proto/gen/skeinpb.ts";
 import { Call } from "../../rpc/call.ts";
 import { methodIdOf, METHODS } from "../../rpc/methods.ts";
 import { anonymousCaller, type FrontEnd } from "../../rpc/rpc.ts";
@@ -15,16 +16,8 @@ import { TrafficSampler } from "./traffic-sampler.ts";
 
 const text = (bytes: Uint8Array): string => Buffer.from(bytes).toString();
 
-async function activity(client: Client): Promise<pb.ActivityResponse> {
-  const reply = await client.call("/skeinpb.Insight/Activity", new Uint8Array(0));
-  return pb.decodeActivityResponse(reply, 0, reply.length);
-}
-
-async function sizes(client: Client, prefix: string): Promise<pb.SizesResponse> {
-  const request = pb.encodeSizesRequestToBytes({ prefix: Buffer.from(prefix) });
-  const reply = await client.call("/skeinpb.Insight/Sizes", request);
-  return pb.decodeSizesResponse(reply, 0, reply.length);
-}
+const sizes = (client: Client, prefix: string) => insight.sizes(client, Buffer.from(prefix));
+const { activity } = insight;
 
 test("one hot key among 100,000 is named with its client, at 50,000 requests a second", () => {
   let nowMs = 0;

@@ -16,6 +16,7 @@ export const PACKAGES = {
   kubernetes: { conda: ["kubernetes-server=1.34.3", "kubernetes-client=1.34.3"] },
   vault: { conda: ["vault=2.0.1"] },
   coredns: { conda: ["coredns=1.8.4"] },
+  prometheus: { conda: ["prometheus=2.34.0"] },
   python: {
     conda: ["python=3.12", "pip", "postgresql=18.6"],
     pip: ["patroni[etcd3]==4.1.5", "psycopg2-binary==2.9.13", "tooz==9.1.0", "etcd3gw==2.7.0"],

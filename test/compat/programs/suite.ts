@@ -9,11 +9,13 @@ import { Harness } from "./harness.ts";
 import { install, PACKAGES } from "./install.ts";
 import { kubernetes } from "./kubernetes.ts";
 import { patroni } from "./patroni.ts";
+import { prometheus } from "./prometheus.ts";
 import { tooz } from "./tooz.ts";
 import { vault } from "./vault.ts";
 
 const SCENARIOS = [
   { scenario: coredns, packages: PACKAGES.coredns },
+  { scenario: prometheus, packages: PACKAGES.prometheus },
   { scenario: tooz, packages: PACKAGES.python },
   { scenario: vault, packages: PACKAGES.vault },
   { scenario: patroni, packages: PACKAGES.python },

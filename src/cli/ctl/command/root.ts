@@ -29,6 +29,7 @@ const COMMANDS: readonly Command[] = [
   extension("migrate", async () => (await import("../maintenance/migrate.ts")).MIGRATE),
   lazy("move-leader", async () => (await import("../maintenance/move-leader.ts")).MOVE_LEADER),
   lazy("snapshot", async () => (await import("../maintenance/snapshot.ts")).SNAPSHOT),
+  extension("top", async () => (await import("../top/top.ts")).TOP),
   lazy("elect", async () => (await import("../concurrency/elect.ts")).ELECT),
   lazy("lease", async () => (await import("../lease/lease.ts")).LEASE),
   lazy("lock", async () => (await import("../concurrency/lock.ts")).LOCK),

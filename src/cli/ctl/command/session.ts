@@ -26,9 +26,10 @@ export interface Session {
   readonly timeoutMs: number;
   /**
    * Returns a logged-in client for `endpoints` (default: all). The session closes it.
+   * With `logsInNow: false`, it logs in at its first call instead.
    * @throws ToolError (exit code 2) if the login fails.
    */
-  client(endpoints?: readonly string[]): Promise<Client>;
+  client(endpoints?: readonly string[], options?: { logsInNow: boolean }): Promise<Client>;
 }
 
 /** The text of a client's error as etcdctl prints it. */
@@ -79,7 +80,7 @@ export async function withSession(
   const maxSendBytes = Number(flags.number("max-request-bytes"));
   const maxReceiveBytes = Number(flags.number("max-recv-bytes")) || (options.maxReceiveBytes ?? 0);
   const opened: Client[] = [];
-  const client = async (wanted: readonly string[] = endpoints): Promise<Client> => {
+  const client: Session["client"] = async (wanted = endpoints, how = { logsInNow: true }) => {
     const made = new Client({
       ...login,
       endpoints: wanted.map(fromByteString),
@@ -98,7 +99,7 @@ export async function withSession(
     });
     opened.push(made);
     try {
-      await made.login();
+      if (how.logsInNow) await made.login();
     } catch (error) {
       throw new ToolError(Exit.badConnection, errorText(error));
     }

@@ -1,0 +1,117 @@
+# Prometheus alert rules for Skein. Give each cluster its own scrape job, with "skein" in its name.
+groups:
+  - name: skein-availability
+    rules:
+      - alert: SkeinMemberDown
+        expr: up{job=~".*skein.*"} == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Prometheus cannot reach {{ $labels.instance }}.
+          description: Start the member, or replace it if its data is lost.
+      - alert: SkeinNoLeader
+        expr: etcd_server_has_leader{job=~".*skein.*"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has no leader, and refuses writes."
+          description: Check that a majority of the members is running and can reach this one.
+      - alert: SkeinMajorityDown
+        expr: avg by (job) (up{job=~".*skein.*"}) <= 0.5
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Half or more of the members of {{ $labels.job }} are down.
+          description: Start them. If they are lost, restore the cluster from a backup.
+      - alert: SkeinFrequentElections
+        expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*skein.*"}[30m])) > 5
+        labels: { severity: warning }
+        annotations:
+          summary: The leader of {{ $labels.job }} keeps changing.
+          description: Look for slow disks, CPU throttling and packet loss.
+      - alert: SkeinRequestsFailing
+        expr: |
+          sum by (job, instance) (rate(grpc_server_handled_total{job=~".*skein.*", grpc_type="unary", grpc_code=~"Unavailable|DeadlineExceeded|Internal|DataLoss"}[5m]))
+            > 0.02 * sum by (job, instance) (rate(grpc_server_started_total{job=~".*skein.*", grpc_type="unary"}[5m]))
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: More than 2% of the requests to {{ $labels.instance }} fail.
+          description: Run skeinctl top to see slow requests and their clients.
+
+  - name: skein-resources
+    rules:
+      - alert: SkeinQuotaNearlyFull
+        expr: etcd_mvcc_db_total_size_in_bytes{job=~".*skein.*"} / (etcd_server_quota_backend_bytes > 0) > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota."
+          description: Compact and defragment, or raise --quota-backend-bytes. At 100%, writes stop.
+      - alert: SkeinAlarmActive
+        expr: max by (job, alarm_type) (etcd_debugging_server_alarms{job=~".*skein.*"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: The alarm {{ $labels.alarm_type }} is active in {{ $labels.job }}, and writes are refused.
+          description: For NOSPACE, compact, defragment and disarm. For CORRUPT, replace the member.
+      - alert: SkeinSlowDisk
+        expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*skein.*"}[5m])) > 0.25
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Syncs take {{ $value | humanizeDuration }} on {{ $labels.instance }}.
+          description: Give the member a faster disk, or one that it does not share.
+      - alert: SkeinEventLoopBlocked
+        expr: skein_event_loop_delay_p999_seconds > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} stalls for longer than a heartbeat interval."
+          description: Check its CPU limit, and whether the machine swaps.
+      - alert: SkeinMemoryNearLimit
+        expr: process_resident_memory_bytes / skein_memory_limit_bytes > 0.9
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit."
+          description: Raise the limit. The key index grows with the number of keys and revisions.
+      - alert: SkeinWatchersLagging
+        expr: min_over_time(etcd_debugging_mvcc_slow_watcher_total{job=~".*skein.*"}[10m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: Watchers of {{ $labels.instance }} do not keep up.
+          description: Run skeinctl top to see their clients.
+
+  - name: skein-security
+    rules:
+      - alert: SkeinFailedLogins
+        expr: sum by (job) (increase(skein_auth_failed_logins_total[5m])) > 10
+        labels: { severity: warning }
+        annotations:
+          summary: Logins to {{ $labels.job }} keep failing.
+          description: A client has an old password, or is guessing. The audit log has its address.
+      - alert: SkeinCertificateExpiresSoon
+        expr: skein_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.file }} on {{ $labels.instance }} expires within 14 days."
+          description: Replace the file. The member reloads it without a restart.
+      - alert: SkeinCertificateExpiresNow
+        expr: skein_tls_certificate_expiry_timestamp_seconds - time() < 2 * 86400
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.file }} on {{ $labels.instance }} expires within 2 days."
+          description: Replace the file. After it expires, new connections fail.
+      - alert: SkeinCertificateReloadFailed
+        expr: increase(skein_tls_reload_failures_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} ignored an invalid certificate file."
+          description: The log names the file. Fix it before the next restart, which would fail.
+      - alert: SkeinAuditRecordsLost
+        expr: increase(skein_audit_dropped_records_total[15m]) > 0 or increase(skein_audit_write_errors_total[15m]) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: The audit log of {{ $labels.instance }} is incomplete.
+          description: Check the disk or the reader of --audit-log.

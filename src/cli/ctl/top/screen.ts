@@ -1,0 +1,154 @@
+// What `skeinctl top` shows. A pure function of the cluster's state and the terminal's size.
+
+import { bytesToKeyText } from "../../../base/text.ts";
+import { humanBytes } from "../../../base/units.ts";
+import type { StatusResult } from "../../../client/index.ts";
+import type { ActivityResponse } from "../../../client/insight.ts";
+import { fit, type Line, type Panel, panelLines, printable, tableLines } from "./layout.ts";
+import type { ClusterView, MemberView } from "./poller.ts";
+
+/** A rate from a shorter time than this is mostly chance. */
+const WINDOW_MS_MIN = 500;
+
+const REMEDIES: Readonly<Record<string, string>> = {
+  NOSPACE: "writes are refused. Run compaction, defrag, then alarm disarm",
+  CORRUPT: "this member's data differs from the others'. Replace the member",
+};
+
+/** The lines of one screen: at most `rows`, none wider than `columns`. */
+export function screenLines(view: ClusterView, columns: number, rows: number): Line[] {
+  const statuses = view.members.flatMap(({ status }) => (typeof status === "string" ? [] : status));
+  const leader = statuses.find((status) => status.leader === status.header.memberId);
+  const revision = Math.max(0, ...statuses.map(({ header }) => header.revision));
+  const up = `${statuses.length} of ${view.members.length} members answer`;
+  const cluster = statuses[0]?.header.clusterId.toString(16) ?? "unknown";
+  const [heading, ...members] = tableLines(memberPanel(view, statuses), columns, rows);
+  const alerts = [
+    ...(leader === undefined ? ["NO LEADER answers: writes need a majority of the members"] : []),
+    ...new Set(statuses.flatMap(({ errors }) => errors.flatMap((each) => alarmText(each, view)))),
+  ];
+  const lines: Line[] = [
+    { text: fit(`cluster ${cluster}   revision ${revision}   ${up}`, columns) },
+    ...alerts.map((text): Line => ({ text: fit(printable(text), columns), style: "alert" })),
+    { text: heading!, style: "heading" },
+    ...members.map((text) => ({ text })),
+  ];
+  const reports = view.members.flatMap(({ activity }) =>
+    typeof activity === "string" ? [] : activity,
+  );
+  if (reports.length > 0) {
+    lines.push(...panelLines(insightPanels(view, reports), columns, rows - lines.length));
+  } else {
+    const answering = view.members.find(({ status }) => typeof status !== "string");
+    const why = typeof answering?.activity === "string" ? answering.activity : "no member answers";
+    lines.push({ text: "" }, { text: fit(printable(`No insight: ${why}.`), columns) });
+  }
+  return lines.slice(0, rows);
+}
+
+/** An alarm appears in a status as `memberID:123 alarm:NOSPACE`. */
+function alarmText(error: string, { members }: ClusterView): string[] {
+  const [, id, alarm] = /memberID:\s*(\d+)\s+alarm:\s*(\w+)/.exec(error) ?? [];
+  if (id === undefined || alarm === undefined) return [];
+  const member = members.find(
+    ({ status }) => typeof status !== "string" && status.header.memberId === BigInt(id),
+  );
+  return [`${alarm} on ${member?.name ?? BigInt(id).toString(16)}: ${REMEDIES[alarm] ?? "alarm"}`];
+}
+
+function memberPanel({ members }: ClusterView, statuses: readonly StatusResult[]): Panel {
+  const newest = Math.max(...statuses.map(({ raftIndex }) => raftIndex));
+  const row = ({ name, endpoint, status, activity }: MemberView): string[] => {
+    const member = `${name} ${endpoint.replace(/^\w+:\/\//, "")}`;
+    if (typeof status === "string") return [member, status, "-", "-", "-", "-", "-"];
+    const { leader, header, isLearner, raftTerm, raftAppliedIndex, dbSize, dbSizeQuota } = status;
+    return [
+      member,
+      leader === header.memberId ? "leader" : isLearner ? "learner" : "follower",
+      String(raftTerm),
+      String(Math.max(0, newest - raftAppliedIndex)),
+      humanBytes(dbSize),
+      dbSizeQuota > 0 ? `${Math.round((100 * dbSize) / dbSizeQuota)}%` : "-",
+      typeof activity === "string" ? "-" : rateText(perSecond(activity.requests, activity)),
+    ];
+  };
+  const headings = ["MEMBER", "ROLE", "TERM", "LAG", "DB SIZE", "QUOTA", "REQ/S"];
+  return { headings, rows: members.map(row), whenEmpty: "" };
+}
+
+function insightPanels({ sizes }: ClusterView, reports: readonly ActivityResponse[]): Panel[] {
+  const slow = reports.flatMap(({ slowRequests }) => slowRequests);
+  const lagging = reports.flatMap(({ laggingWatchers }) => laggingWatchers);
+  return [
+    trafficPanel(reports, "keys", "BUSIEST KEYS"),
+    trafficPanel(reports, "clients", "BUSIEST CLIENTS"),
+    trafficPanel(reports, "prefixes", "BUSIEST PREFIXES"),
+    {
+      headings: ["LARGEST PREFIXES", "KEYS", "SIZE"],
+      rows: (sizes?.children ?? []).map(({ prefix, keys, bytes }) => [
+        ...[printable(prefix), String(keys), humanBytes(bytes)],
+      ]),
+      whenEmpty: sizes === null ? "measuring" : "no keys",
+    },
+    {
+      headings: ["SLOW REQUESTS", "AT", "TOOK", "CLIENT"],
+      rows: slow
+        .sort((a, b) => b.timeMs - a.timeMs)
+        .map(({ method, key, timeMs, durationMs, client }) => [
+          `${method.replace(/.*\//, "")} ${printable(key)}`,
+          ...[new Date(timeMs).toTimeString().slice(0, 8), `${durationMs} ms`, client],
+        ]),
+      whenEmpty: "none",
+    },
+    {
+      headings: ["LAGGING WATCHERS", "REVISIONS", "CLIENT"],
+      rows: lagging
+        .sort((a, b) => b.revisionsBehind - a.revisionsBehind)
+        .map((each) => [printable(each.key), String(each.revisionsBehind), each.client]),
+      whenEmpty: "none",
+    },
+  ];
+}
+
+/** Adds up the members' lists. The last column comes from the member with the highest rate. */
+function trafficPanel(
+  reports: readonly ActivityResponse[],
+  list: "keys" | "prefixes" | "clients",
+  title: string,
+): Panel {
+  const rates = reports.flatMap((report) =>
+    report[list].map((each) => ({
+      ...each,
+      reads: perSecond(each.reads, report),
+      writes: perSecond(each.writes, report),
+    })),
+  );
+  const byRate = (a: { reads: number; writes: number }, b: typeof a): number =>
+    b.reads + b.writes - a.reads - a.writes;
+  const isClients = list === "clients";
+  const groups = Map.groupBy(rates.sort(byRate), ({ key, client }) =>
+    isClients ? client : bytesToKeyText(key),
+  );
+  const sums = [...groups.values()].map((group) =>
+    group.reduce((a, b) => ({ ...a, reads: a.reads + b.reads, writes: a.writes + b.writes })),
+  );
+  return {
+    headings: [title, "READS/S", "WRITES/S", isClients ? "MOSTLY KEY" : "MOSTLY CLIENT"],
+    rows: sums
+      .sort(byRate)
+      .map(({ key, client, reads, writes }) => [
+        isClients ? client : printable(key),
+        ...[rateText(reads), rateText(writes)],
+        isClients ? printable(key) : client,
+      ]),
+    whenEmpty: "no requests",
+  };
+}
+
+function perSecond(count: number, { windowMs }: ActivityResponse): number {
+  return (1000 * count) / Math.max(windowMs, WINDOW_MS_MIN);
+}
+
+function rateText(rate: number): string {
+  return rate > 0 && rate < 10 ? rate.toFixed(1) : rate.toFixed(0);
+}
