@@ -68,27 +68,26 @@ function sources(dir: string): readonly string[] {
  * cc, when its sources have changed. `withTls` needs OpenSSL's headers (libssl-dev).
  */
 export function buildLoader({ withTls = false } = {}): string {
-  if (withTls)
-    return build("skein-load-tls", sources(SOURCE_DIR), ["-DWITH_TLS", "-lssl", "-lcrypto"]);
-  return build("skein-load", sources(SOURCE_DIR));
+  return build("skein-load", sources(SOURCE_DIR), withTls);
 }
 
 /** The same for `streams/skein-streams.c`, the generator of watches and keep-alives. */
-export function buildStreams(): string {
+export function buildStreams({ withTls = false } = {}): string {
   const isShared = (file: string) =>
     file.endsWith(".h") || SHARED_CODE.includes(path.basename(file));
   const own = sources(path.join(SOURCE_DIR, "streams"));
-  return build("skein-streams", [...sources(SOURCE_DIR).filter(isShared), ...own]);
+  return build("skein-streams", [...sources(SOURCE_DIR).filter(isShared), ...own], withTls);
 }
 
 function build(
   program: string,
   files: readonly string[],
-  extraFlags: readonly string[] = [],
+  withTls: boolean,
 ): string {
+  const extraFlags = withTls ? ["-DWITH_TLS", "-lssl", "-lcrypto"] : [];
   const hash = createHash("sha256");
   for (const file of files) hash.update(readFileSync(file));
-  const name = `${program}-${hash.digest("hex").slice(0, 12)}`;
+  const name = `${program}${withTls ? "-tls" : ""}-${hash.digest("hex").slice(0, 12)}`;
   const target = path.join(oracleCacheDir(), name);
   if (existsSync(target)) return target;
   mkdirSync(oracleCacheDir(), { recursive: true });

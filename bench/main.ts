@@ -9,6 +9,7 @@ import { measureMemory } from "./disk/memory.ts";
 import { measureRestart } from "./disk/restart.ts";
 import { measureSize } from "./disk/size.ts";
 import { measureMaintenance, measureMaintenancePinned } from "./disk/maintenance.ts";
+import { EVERYDAY_USAGE, runEveryday } from "./everyday/compare.ts";
 import { compareCommits } from "./recorded.ts";
 import { targetTable, missesTarget, terminalTable, writeReport } from "./report.ts";
 import { writeResults } from "./results.ts";
@@ -38,6 +39,8 @@ const USAGE = `npm run bench -- [options]
   --record           write results.json (and RESULTS.md) also from a partial or short run
   --dir D            where data directories are made
   --seed N
+
+${EVERYDAY_USAGE}
 
 npm run bench -- streams [options]: watches and leases
   --rows A,B         only these (all): ${STREAMS_ROWS.map(({ name }) => name).join(", ")}
@@ -136,6 +139,11 @@ async function runAgainst(commit: string, options: ReturnType<typeof parse>): Pr
 }
 
 async function main(argv: readonly string[]): Promise<number> {
+  if (argv.length === 0) {
+    const everyday = await runEveryday(["everyday", "--record"]);
+    return Math.max(everyday, await runFull(parse(argv), "npm run bench"));
+  }
+  if (argv[0] === "everyday") return runEveryday(argv);
   if (argv[0] === "streams") return runStreams(argv.slice(1));
   if (argv[0] === "cluster") return runCluster(argv.slice(1));
   if (argv[0] === "catch-up") return withCoresAwake(() => runCatchUp(argv.slice(1)));
@@ -151,10 +159,7 @@ async function main(argv: readonly string[]): Promise<number> {
     return 0;
   }
   if (options.against !== undefined) return runAgainst(options.against, options);
-  if (!options.short) {
-    const given = argv.length === 0 ? "" : ` -- ${argv.join(" ")}`;
-    return runFull(options, `npm run bench${given}`);
-  }
+  if (!options.short) return runFull(options, `npm run bench -- ${argv.join(" ")}`);
   const { failed } = await runShort({
     rounds: options.rounds,
     seed: Number(options.seed),

@@ -53,6 +53,13 @@ export function cpuSeconds(pid: number): number {
   return (Number(fields[11]) + Number(fields[12])) * JIFFY_SECONDS;
 }
 
+/** Like `cpuSeconds`, but in ms and exact to the microsecond. Omits threads that have ended. */
+export function exactCpuMs(pid: number): number {
+  const runNs = (thread: string) =>
+    Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, "latin1"), 10);
+  return readdirSync(`/proc/${pid}/task`).reduce((sum, thread) => sum + runNs(thread), 0) / 1e6;
+}
+
 /** Memory of a process and its descendants, in MiB. */
 export interface Memory {
   /** Resident set: the memory that `ps` shows as RSS. */

@@ -129,9 +129,8 @@ ${markdownTable(TARGET_HEADINGS, targetLines(medians, targets))}`;
  */
 export function writeReport(recorded: Recorded): void {
   const versions = Object.entries(recorded.versions).map(([name, text]) => `- ${name}: ${text}`);
-  const text = `# Skein and etcd, measured
-
-Written by \`npm run bench\`; do not edit. ${recorded.date}, \`${recorded.command}\`.
+  const text = `
+${recorded.date}, \`${recorded.command}\`.
 
 - Machine: ${recorded.machine}
 ${versions.join("\n")}
@@ -152,7 +151,17 @@ preload its reads cost more than on an empty server.
 
 ${figureTables(recorded.medians)}
 `;
-  writeFileSync(FILE, text + ownSections());
+  const old = readFileSync(FILE, "utf8");
+  writeFileSync(FILE, old.slice(0, old.indexOf(SATURATED)) + SATURATED + text + ownSections());
+}
+
+const TITLE = "# Skein and etcd, measured\n\nWritten by `npm run bench`; do not edit.\n";
+const SATURATED = "\n## One member, saturated\n";
+
+/** Replaces the section of `bench/RESULTS.md` that precedes the saturated results. */
+export function writeFirstSection(section: string): void {
+  const old = readFileSync(FILE, "utf8");
+  writeFileSync(FILE, `${TITLE}\n${section}\n${old.slice(old.indexOf(SATURATED))}`);
 }
 
 /** Separates the main report from the sections that other commands write, one each. */

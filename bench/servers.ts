@@ -13,6 +13,8 @@ import {
 import net from "node:net";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { ClientOptions } from "../src/client/index.ts";
+import { TestAuthority } from "../src/platform/node/testing/authority.ts";
 import { load, type LoadFlags } from "./loader.ts";
 import { DEBIAN_VERSION, oraclePath } from "../test/compat/oracles/oracles.ts";
 import { freePorts } from "../test/integration/server-process.ts";
@@ -65,10 +67,26 @@ export interface Server extends Target {
   stop(isKept?: boolean): Promise<void>;
 }
 
-/** Flags for mutual TLS between a server and skein-load. */
+/** Settings for mutual TLS between a server, its peers and its clients. */
 export interface TlsSettings {
   readonly serverFlags: readonly string[];
+  readonly peerFlags: readonly string[];
   readonly loadFlags: LoadFlags;
+  readonly clientOptions: ClientOptions;
+}
+
+/** Writes a CA and its certificates into `dir`. */
+export async function createCertificates(dir: string): Promise<TlsSettings> {
+  const authority = await TestAuthority.create(dir);
+  const server = await authority.issue("server");
+  const { certFile, keyFile } = await authority.issue("client");
+  const caFile = authority.own.certFile;
+  return {
+    serverFlags: authority.serverFlags(server),
+    peerFlags: authority.serverFlags(server, "peer-"),
+    loadFlags: { cacert: caFile, cert: certFile, key: keyFile },
+    clientOptions: { tls: { caFile, certFile, keyFile } },
+  };
 }
 
 export interface StartOptions {
@@ -84,6 +102,8 @@ export interface StartOptions {
   readonly dataDir?: string;
   /** Additional arguments for Node, before the program; for Skein only. */
   readonly nodeArgs?: readonly string[];
+  /** Runs the Skein package in this folder instead of the sources. */
+  readonly packageDir?: string;
   /** Additional environment variables. */
   readonly env?: Readonly<Record<string, string>>;
   /**
@@ -166,7 +186,11 @@ export interface MemberUrls {
 /** Starts the process of a member on a fresh directory, without waiting until it answers. */
 export function spawnMember(options: StartOptions, urls: MemberUrls): Omit<Server, "address"> {
   const { name } = options;
-  const command = program(name, options.nodeArgs ?? []);
+  const { nodeArgs = [], packageDir } = options;
+  const command =
+    packageDir === undefined
+      ? program(name, nodeArgs)
+      : [NODE, ...nodeArgs, path.resolve(packageDir, "dist", "skein.cjs")];
   if (command === undefined) throw new Error(`${name} is not installed here`);
   const dir = mkdtempSync(path.join(options.baseDir, `skein-bench-${name}-`));
   const dataDir = options.dataDir ?? path.join(dir, "data");
@@ -177,6 +201,7 @@ export function spawnMember(options: StartOptions, urls: MemberUrls): Omit<Serve
   flags.push("--initial-cluster", urls.cluster);
   if (urls.joins === true) flags.push("--initial-cluster-state", "existing");
   if (options.tls !== undefined) flags.push(...options.tls.serverFlags);
+  if (urls.peer.startsWith("https:")) flags.push(...options.tls!.peerFlags);
   // With the default quota of 2 GiB, a long run on a fast disk would end with an alarm.
   flags.push("--quota-backend-bytes", String(8 * 1024 ** 3));
   const log = openSync(path.join(dir, LOG_FILE), "w");

@@ -8,10 +8,10 @@ import type { Server, StartOptions, Target } from "../servers.ts";
  * Sorts the addresses so that the leader's comes first. A load with a single connection then goes
  * to the leader, for Skein and etcd alike.
  */
-async function leaderFirst(addresses: readonly string[]): Promise<readonly string[]> {
+async function leaderFirst(addresses: readonly string[], { tls }: StartOptions): Promise<readonly string[]> {
   const found = await Promise.all(
     addresses.map(async (address) => {
-      const client = new Client({ endpoints: [`http://${address}`] });
+      const client = new Client({ endpoints: [address], ...tls?.clientOptions });
       try {
         const { leader, header } = await client.maintenance.status();
         return { address, rank: leader === header.memberId ? 0 : 1 };
@@ -36,9 +36,9 @@ export interface ClusterTarget extends Target {
   readonly cluster: string;
 }
 
-async function newPlace(member: string): Promise<Place> {
+async function newPlace(member: string, scheme = "http"): Promise<Place> {
   const [client, peer] = await freePorts(2);
-  return { member, address: `127.0.0.1:${client}`, peer: `http://127.0.0.1:${peer}` };
+  return { member, address: `127.0.0.1:${client}`, peer: `${scheme}://127.0.0.1:${peer}` };
 }
 
 /**
@@ -68,13 +68,14 @@ export async function addMember(
  * Starts a cluster of `size` members with empty directories and waits until each of them answers.
  */
 export async function startCluster(options: StartOptions, size: number): Promise<ClusterTarget> {
-  const places = await Promise.all(Array.from({ length: size }, (_, at) => newPlace(`m${at + 1}`)));
+  const scheme = options.tls === undefined ? "http" : "https";
+  const places = await Promise.all(Array.from({ length: size }, (_, at) => newPlace(`m${at + 1}`, scheme)));
   const cluster = places.map(({ member, peer }) => `${member}=${peer}`).join();
   const members = places.map(({ member, address, peer }) =>
-    spawnMember(options, { member, client: `http://${address}`, peer, cluster }),
+    spawnMember(options, { member, client: `${scheme}://${address}`, peer, cluster }),
   );
-  for (const { address } of places) await untilHealthy(address, members);
-  const addresses = await leaderFirst(places.map(({ address }) => address));
+  for (const { address } of places) await untilHealthy(address, members, options.tls);
+  const addresses = await leaderFirst(places.map(({ address }) => address), options);
   return {
     name: options.name,
     cluster,

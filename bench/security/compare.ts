@@ -3,13 +3,12 @@ import { spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
-import { TestAuthority } from "../../src/platform/node/testing/authority.ts";
 import { chooseDir } from "../compare.ts";
 import { type DiskOptions, type Figures, reportFigures } from "../disk/figures.ts";
 import { buildLoader, load, type LoadFlags } from "../loader.ts";
 import { median } from "../proc.ts";
 import { requireVerified, SLICE_WARMUP_SECONDS } from "../round.ts";
-import { type Server, startServer, type TlsSettings } from "../servers.ts";
+import { createCertificates, type Server, startServer } from "../servers.ts";
 import { SHORT } from "../workloads.ts";
 import { loadGateway, type Measurement, post, type Workload } from "./gateway.ts";
 import { measureIdle } from "./idle.ts";
@@ -29,15 +28,6 @@ its CPU time per operation.`;
 
 type Options = DiskOptions & { readonly seconds: number };
 type Client = (workload: Workload, seconds: number) => Promise<Measurement>;
-
-async function createCertificates(dir: string): Promise<TlsSettings> {
-  const authority = await TestAuthority.create(dir);
-  const client = await authority.issue("client");
-  return {
-    serverFlags: authority.serverFlags(await authority.issue("server")),
-    loadFlags: { cacert: authority.own.certFile, cert: client.certFile, key: client.keyFile },
-  };
-}
 
 /** Enables authentication. Returns the token of a user with access to skein-load's keys only. */
 async function enableAuth(server: Server): Promise<string> {

@@ -23,10 +23,13 @@ export interface StreamsResult {
   readonly verified: boolean;
 }
 
-function start(server: Server, mode: string, flags: LoadFlags): ChildProcess {
+type Endpoint = Pick<Server, "name" | "address" | "pid">;
+
+function start(server: Endpoint, mode: string, flags: LoadFlags): ChildProcess {
   const all = { addr: server.address, pid: server.pid, mode, ...flags };
   const args = Object.entries(all).flatMap(([key, value]) => [`--${key}`, String(value)]);
-  return spawn(buildStreams(), args, { stdio: ["pipe", "pipe", "inherit"], timeout: RUN_MS });
+  const program = buildStreams({ withTls: "cacert" in flags });
+  return spawn(program, args, { stdio: ["pipe", "pipe", "inherit"], timeout: RUN_MS });
 }
 
 /** Waits for the first line that `child` prints. Rejects when it ends without one. */
@@ -46,7 +49,7 @@ function firstLine(child: ChildProcess): Promise<string> {
  * Runs skein-streams and returns its result. @throws Error when it fails or an answer was wrong.
  */
 export async function measure(
-  server: Server,
+  server: Endpoint,
   mode: string,
   flags: LoadFlags,
 ): Promise<StreamsResult> {

@@ -411,7 +411,8 @@ static void parse(int argc, char **argv, struct options *o, struct work *w) {
   if (w->kind == INSERT || w->kind == QUERY || w->kind == DELETE) w->uuid = true;
   if (o->stall != STALL_NONE) o->stream_window = o->conn_window = 65535;
   bool list = w->kind == LIST || w->kind == STREAM;
-  if (o->conns < 1 || o->inflight < 1 || w->keys < 4 || w->value_bytes < 16 ||
+  uint64_t keys_min = w->kind == PUT ? 1 : 4;
+  if (o->conns < 1 || o->inflight < 1 || w->keys < keys_min || w->value_bytes < 16 ||
       w->value_bytes > BODY_MAX / 8 || (list && (w->limit < 2 || w->limit > w->keys)))
     usage();
 }

@@ -25,6 +25,7 @@ static void usage(void) {
         "  --count N      watchers or leases in all (1)\n"
         "  --keys K       watcher i watches key i mod K; 0: everything (1)\n"
         "  --rate R       puts a second; 0: the next when all were told of the last (0)\n"
+        "  --cacert F --cert F --key F  mutual TLS (needs a build with -DWITH_TLS)\n"
         "  --seconds S --warmup S --value BYTES --inflight N --ttl S --pid P\n",
         stderr);
   exit(2);
@@ -55,6 +56,9 @@ int main(int argc, char **argv) {
     else if (strcmp(k, "rate") == 0) o.rate = strtod(v, NULL);
     else if (strcmp(k, "seconds") == 0) o.seconds = strtod(v, NULL);
     else if (strcmp(k, "warmup") == 0) o.warmup = strtod(v, NULL);
+    else if (strcmp(k, "cacert") == 0) o.tls.ca = v;
+    else if (strcmp(k, "cert") == 0) o.tls.cert = v;
+    else if (strcmp(k, "key") == 0) o.tls.key = v;
     else usage();
   }
   if (mode == MODE_COUNT || o.value < 8 || o.value > REQUEST_MAX / 2) usage();

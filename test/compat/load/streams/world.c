@@ -54,7 +54,7 @@ void world_open(struct world *w, const struct options *o, const struct mode *mod
   w->timer = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
   add(w, w->timer, TIMER, EPOLL_CTL_ADD, EPOLLIN);
   w->h2 = (struct h2_options){.stream_window = 1 << 20, .conn_window = 1 << 24, .done = on_done,
-                              .message = on_message, .ctx = w};
+                              .message = on_message, .ctx = w, .tls = o->tls};
   w->nconns = o->conns + 1;
   w->conns = calloc((size_t)w->nconns, sizeof *w->conns);
   for (int i = 0; i < w->nconns; i++) {

@@ -20,6 +20,7 @@ struct options {
   double seconds, warmup;
   uint64_t from, until; /* catch-up: revisions */
   uint32_t ttl;
+  struct tls_files tls;
 };
 
 struct world {
