@@ -1,6 +1,7 @@
 import { performance } from "node:perf_hooks";
 import v8 from "node:v8";
 import vm from "node:vm";
+import type { NodeClock } from "../../platform/node/clock.ts";
 import { budgetBytesOf } from "../../platform/sched/memory-budget.ts";
 
 /** Interval of the idle check, in ms. */
@@ -19,6 +20,8 @@ const FLOOD_BYTES_MIN = 16 * 1024 * 1024;
 const FLOOD_END_FRACTION = 1 / 8;
 /** Interval of the flood check, in ms. A new flood takes several intervals to build up. */
 const FLOOD_CHECK_MS = 100;
+/** The checks for load wait until the event loop has worked this long; memory grows only with work. */
+const LOAD_BUSY_MS = 20;
 
 /** Above this part of the memory limit, garbage is collected even under load. */
 const NEAR_LIMIT_FRACTION = 3 / 4;
@@ -105,17 +108,42 @@ export class LimitCollection {
   }
 }
 
-/** Starts the timers that collect garbage when idle, after a flood, and near `limitBytes`. */
-export function startCollections(limitBytes: number, callBytes: () => number): void {
+/**
+ * Collects garbage when idle, after a flood, and near `limitBytes`. A quiet server is checked once a
+ * second, when a timer of `clock` has woken it anyway.
+ */
+export function startCollections(
+  clock: Pick<NodeClock, "observe">,
+  limitBytes: number,
+  callBytes: () => number,
+): void {
   const memory = memoryOfProcess();
   const idle = new IdleCollection(memory);
-  setInterval(() => idle.check(), IDLE_CHECK_MS).unref();
   const flood = new FloodCollection(budgetBytesOf(limitBytes), () => memory.collect());
   const limit = new LimitCollection(limitBytes, memory);
-  setInterval(() => {
+  let idleCheckMs = 0;
+  let checkedBusyMs = busyMs();
+  let isWatching = false;
+  const watchLoad = (): void => {
     flood.check(callBytes());
     limit.check(residentBytes());
-  }, FLOOD_CHECK_MS).unref();
+    isWatching = busyMs() - checkedBusyMs >= LOAD_BUSY_MS;
+    checkedBusyMs = busyMs();
+    if (isWatching) setTimeout(watchLoad, FLOOD_CHECK_MS).unref();
+  };
+  clock.observe(() => {
+    if (!isWatching && busyMs() - checkedBusyMs >= LOAD_BUSY_MS) watchLoad();
+    const nowMs = performance.now();
+    if (nowMs < idleCheckMs) return;
+    idleCheckMs = nowMs + IDLE_CHECK_MS;
+    flood.check(callBytes());
+    idle.check();
+  });
+}
+
+/** The time for which the event loop has not been waiting, in ms since an arbitrary origin. */
+function busyMs(): number {
+  return performance.now() - performance.nodeTiming.idleTime;
 }
 
 function residentBytes(): number {

@@ -101,7 +101,7 @@ export async function runServer(
     process.stdout.write(bannerText({ version: ownVersion(), config, clientUrls, fromNpm }));
   }
   notifyReady(logger);
-  startCollections(limitBytes, () => member.callBytes());
+  startCollections(platform.clock, limitBytes, () => member.callBytes());
   const end = await Promise.race([signal, member.closed]);
   if (typeof end !== "string") {
     restoreDefaultSignals();

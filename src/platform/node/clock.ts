@@ -7,6 +7,12 @@ const DELAY_MS_MAX = 2 ** 31 - 1;
 const STEP_ASIDE_MS = 0.01;
 const NEVER_NOTIFIED = new Int32Array(new SharedArrayBuffer(4));
 
+/**
+ * Node counts whole milliseconds, so a timer can fire up to 1 ms early and has to be set again.
+ * From this delay on, an extra millisecond matters less than that second wake-up.
+ */
+const PADDED_FROM_MS = 50;
+
 interface Pending {
   readonly dueMs: number;
   readonly callback: () => void;
@@ -19,6 +25,7 @@ interface Pending {
  */
 export class NodeClock implements Clock {
   readonly #timers = new Map<TimerHandle, Pending>();
+  readonly #observers: ((lateMs: number) => void)[] = [];
   #nextHandle = 1;
 
   monotonicMs(): number {
@@ -51,6 +58,14 @@ export class NodeClock implements Clock {
     Atomics.wait(NEVER_NOTIFIED, 0, 0, STEP_ASIDE_MS);
   }
 
+  /**
+   * Calls `observer` before each timer's callback, with the time by which the timer is late. A
+   * member ticks all the time, so periodic checks need no wake-ups of their own.
+   */
+  observe(observer: (lateMs: number) => void): void {
+    this.#observers.push(observer);
+  }
+
   /** Cancels every timer; deferred callbacks still run. */
   close(): void {
     for (const pending of this.#timers.values()) clearTimeout(pending.timeout);
@@ -58,20 +73,21 @@ export class NodeClock implements Clock {
   }
 
   #arm(handle: TimerHandle, delayMs: number): NodeJS.Timeout {
-    const wholeMs = Math.min(Math.max(Math.ceil(delayMs), 0), DELAY_MS_MAX);
+    const paddedMs = delayMs < PADDED_FROM_MS ? delayMs : delayMs + 1;
+    const wholeMs = Math.min(Math.max(Math.ceil(paddedMs), 0), DELAY_MS_MAX);
     return setTimeout(() => this.#fire(handle), wholeMs);
   }
 
   #fire(handle: TimerHandle): void {
     const pending = this.#timers.get(handle);
     if (pending === undefined) return;
-    // Node uses the event loop's cached time, so a timer can fire up to 1 ms early.
     const leftMs = pending.dueMs - performance.now();
     if (leftMs > 0) {
       pending.timeout = this.#arm(handle, leftMs);
       return;
     }
     this.#timers.delete(handle);
+    for (const observer of this.#observers) observer(-leftMs);
     pending.callback();
   }
 }

@@ -26,6 +26,7 @@ const PEER_CONNECTIONS_MAX = 4096;
 
 /** The platform of a real process, with its means to close it. */
 export interface NodePlatform extends Platform {
+  readonly clock: NodeClock;
   readonly memoryLimitBytes: number;
   /** Ends the disk thread. To be called after the member has closed. */
   close(): void;
@@ -34,7 +35,9 @@ export interface NodePlatform extends Platform {
 /** The package also installs on older Nodes, for its client. */
 function requireServerNode(): void {
   const version = process.versions.node;
-  if (version.localeCompare("24.12", "en", { numeric: true }) >= 0) return;
+  // Not `localeCompare`, which loads megabytes of ICU's tables.
+  const [major = 0, minor = 0] = version.split(".").map(Number);
+  if (major > 24 || (major === 24 && minor >= 12)) return;
   throw new Error(`a Skein member needs Node 24.12 or newer, and this is ${version}`);
 }
 
@@ -43,11 +46,11 @@ export function nodePlatform(logger: Logger, givenDisk?: Disk): NodePlatform {
   requireServerNode();
   const disk = givenDisk ?? new NodeDisk();
   const metrics = new MetricsRegistry();
-  const stopSampling = registerProcessMetrics(metrics);
+  const clock = new NodeClock();
+  registerProcessMetrics(metrics, clock);
   const descriptorsMax = maxDescriptors() || Infinity;
   const peersMax = Math.min(PEER_CONNECTIONS_MAX, Math.floor(descriptorsMax / 4));
   const clientsMax = clientConnectionsMax(descriptorsMax - peersMax);
-  const clock = new NodeClock();
   const resolver = new NodeResolver();
   let tls: NodeTls | undefined;
   return {
@@ -70,7 +73,6 @@ export function nodePlatform(logger: Logger, givenDisk?: Disk): NodePlatform {
     openLogFile,
     metrics,
     close: () => {
-      stopSampling();
       resolver.cancel();
       if (disk instanceof NodeDisk) disk.close(() => {});
     },

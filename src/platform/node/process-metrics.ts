@@ -1,16 +1,10 @@
 import { readdirSync, readFileSync } from "node:fs";
-import { monitorEventLoopDelay, performance } from "node:perf_hooks";
+import { createHistogram, performance } from "node:perf_hooks";
 import type { Metrics } from "../metrics.ts";
+import type { NodeClock } from "./clock.ts";
 
-/** How often the delay of the event loop is measured, ms; the measured delays include this time. */
-const SAMPLE_MS = 10;
-const NANOSECONDS = 1e9;
-
-/**
- * Registers the metrics that Prometheus clients have for a process, and the delay of the event
- * loop. Returns a function that stops the measuring.
- */
-export function registerProcessMetrics(metrics: Metrics): () => void {
+/** Registers the metrics that Prometheus clients have for a process, and the event loop's delay. */
+export function registerProcessMetrics(metrics: Metrics, clock: NodeClock): void {
   const gauge = (name: string, help: string, read: () => number): void =>
     metrics.sampled({ name, help, type: "gauge" }, read);
   metrics.sampled(
@@ -39,7 +33,7 @@ export function registerProcessMetrics(metrics: Metrics): () => void {
   gauge("os_fd_limit", "Files and sockets that may be open.", maxDescriptors);
   registerAddressSpace(gauge);
   registerTraffic(metrics);
-  return registerLoopDelay(gauge);
+  registerLoopDelay(gauge, clock);
 }
 
 function registerAddressSpace(
@@ -91,22 +85,21 @@ function procText(name: string): string {
 
 function registerLoopDelay(
   gauge: (name: string, help: string, read: () => number) => void,
-): () => void {
-  const delay = monitorEventLoopDelay({ resolution: SAMPLE_MS });
-  delay.enable();
+  clock: NodeClock,
+): void {
+  // `monitorEventLoopDelay` has its own timer, which took half of an idle member's CPU time.
+  const delayUs = createHistogram({ figures: 2 });
+  clock.observe((lateMs) => delayUs.record(1 + Math.floor(lateMs * 1000)));
   gauge(
     "skein_event_loop_delay_max_seconds",
-    "Longest time since start that the event loop was late.",
-    () => delay.max / NANOSECONDS,
+    "Longest time since start by which a timer was late.",
+    () => delayUs.max / 1e6,
   );
   gauge(
     "skein_event_loop_delay_p999_seconds",
-    "Time that the event loop was late, 99.9th percentile since start.",
-    () => delay.percentile(99.9) / NANOSECONDS,
+    "Time by which timers were late, 99.9th percentile since start.",
+    () => delayUs.percentile(99.9) / 1e6,
   );
-  return () => {
-    delay.disable();
-  };
 }
 
 /** Number of open file descriptors; 0 if unavailable. */
