@@ -23,8 +23,8 @@ export type PlainBucket = (typeof PLAIN_BUCKETS)[number];
 export const COMMIT_INTERVAL_MS = 100;
 /** The open batch is committed at this many operations (etcd: backend-batch-limit). */
 export const COMMIT_OPS_MAX = 10_000;
-/** The open batch is committed at this size, which bounds the pages that one commit writes. */
-export const COMMIT_BYTES_MAX = 8 * 1024 * 1024;
+/** The open batch is committed at this size, as a commit needs about five times as much memory. */
+export const COMMIT_BYTES_MAX = 2 * 1024 * 1024;
 
 /**
  * A value that was read from the `key` bucket stays valid for this many further reads of values.

@@ -7,7 +7,7 @@ const CUT_PART = 1 / 4;
  * hold one of its pages. Idle arenas beyond IDLE_ARENAS_MAX are garbage-collected.
  */
 const IDLE_ARENAS_MIN = 4;
-const IDLE_ARENAS_MAX = 32;
+const IDLE_ARENAS_MAX = 20;
 
 interface Arena {
   readonly bytes: Uint8Array;

@@ -10,6 +10,8 @@ const PIECE_SHIFT = 6;
 const FRAMES_PER_PIECE = 1 << PIECE_SHIFT;
 const PIECE_MASK = FRAMES_PER_PIECE - 1;
 const NO_PAGE = -1;
+/** Written pages alone grow the pool to this many: enough for watchers that lag a little. */
+const WRITTEN_FRAMES_MAX = 256;
 
 /**
  * A buffer pool for single pages, with CLOCK eviction. Frames are reused, because page faults and
@@ -32,6 +34,8 @@ export class PageFrames {
   #isUsed = new Uint8Array(0);
   #made = 0;
   #held = 0;
+  /** The size to which reads have grown the pool. */
+  #heldByReads = 0;
   #hand = 0;
   /** A ring buffer of evicted frames, oldest first. */
   #waiting = new Int32Array(0);
@@ -77,7 +81,25 @@ export class PageFrames {
     this.#ids[frame] = id;
     this.#isUsed[frame] = 0;
     this.#held += 1;
+    this.#heldByReads = Math.max(this.#heldByReads, this.#held);
     this.#setSpan(frame, out);
+  }
+
+  /**
+   * As `load`, for a page that was just written. Most such pages are history that nobody reads, so
+   * they replace other pages, and only reads grow the pool.
+   */
+  loadWritten(id: number, out: ByteSpan): void {
+    this.delete(id);
+    if (this.#held >= Math.max(WRITTEN_FRAMES_MAX, this.#heldByReads)) this.#evict();
+    const heldByReads = this.#heldByReads;
+    this.load(id, out);
+    this.#heldByReads = heldByReads;
+  }
+
+  /** True while a `load` evicts no other page. */
+  get canGrow(): boolean {
+    return this.#held < this.#heldMax;
   }
 
   /** A 32-bit view of the buffer that `find` or `load` returned for page `id`. */

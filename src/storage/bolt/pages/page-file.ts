@@ -176,7 +176,8 @@ export class PageFile implements PageSource {
     if (this.#checksums === null) return false;
     if (this.#frames.find(id, this.#framed))
       return this.#parts.pick(this.#framed, id, main, sub, out);
-    if (this.#cache.has(id)) return false;
+    // While there is space, the caller reads the whole page, which caches it.
+    if (this.#cache.has(id) || this.#frames.canGrow) return false;
     const found = this.#parts.read(id, main, sub, out);
     if (found === "damaged") throw this.damaged(id, WRONG_CHECKSUM);
     return found === "found";
@@ -238,7 +239,7 @@ export class PageFile implements PageSource {
       return;
     }
     const framed = this.#framed;
-    this.#frames.load(id, framed);
+    this.#frames.loadWritten(id, framed);
     framed.bytes.set(bytes, framed.start);
   }
 

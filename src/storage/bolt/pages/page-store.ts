@@ -1,4 +1,5 @@
 import { assert } from "../../../base/assert.ts";
+import { copyBytes } from "../../../base/byte-writer.ts";
 import { type ByteSpan, copyOf } from "../../../base/span.ts";
 import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import type { Clock } from "../../../platform/clock.ts";
@@ -426,7 +427,7 @@ export class PageStore implements TreePages, PageSource {
       // Write contiguous pages with one operation.
       do {
         const page = commit.pages.get(ids[i]!)!;
-        staging.set(page, at);
+        copyBytes(page, 0, page.length, staging, at);
         checksums.set(ids[i]!, pageChecksum(page));
         this.#file.note(ids[i]!, page);
         at += page.length;

@@ -5,6 +5,8 @@ import { REVISION_BYTES, writeRevisionKey } from "../pages/revision-key.ts";
 import type { TreeChange, TreeChanges } from "./tree-writer.ts";
 
 const CHUNK_BYTES = 1024 * 1024;
+/** Chunks of one batch that are kept for reuse: enough for a batch of the usual maximum size. */
+const KEPT_CHUNKS_MAX = 3;
 const TOMBSTONE_MARK = 0x74;
 const NO_BYTES = new Uint8Array(0);
 
@@ -35,8 +37,11 @@ export class ChangeOverlay implements TreeChanges {
   readonly #chunks: Uint8Array[] = [];
   /** Allocated when it is needed: many backends are opened only to be read. */
   #chunk = NO_BYTES;
-  /** The last chunk of the previous batch. Its bytes stay unchanged until the next `clear`. */
-  #chunkBefore = NO_BYTES;
+  /** The reusable chunks of this batch, of which it has filled or begun `#ownUsed`. */
+  #own: Uint8Array[] = [];
+  #ownUsed = 0;
+  /** Those of the previous batch. Their bytes stay unchanged until the next `clear`. */
+  #ownBefore: Uint8Array[] = [];
   #at = 0;
   /**
    * Sorted by revision. Not a Set: V8 allocates the tables of a long-lived Set in the old
@@ -151,9 +156,9 @@ export class ChangeOverlay implements TreeChanges {
    * because an operation may read a value, trigger a merge, and then write that value again.
    */
   clear(): void {
-    const chunk = this.#chunk;
-    this.#chunk = this.#chunkBefore;
-    this.#chunkBefore = chunk;
+    [this.#own, this.#ownBefore] = [this.#ownBefore, this.#own];
+    this.#ownUsed = 0;
+    this.#chunk = NO_BYTES;
     this.liveCount = 0;
     this.liveBytes = 0;
     this.#appended = 0;
@@ -233,7 +238,10 @@ export class ChangeOverlay implements TreeChanges {
   /** Allocates `bytes` in the current chunk, or in a new one, and returns the offset. */
   #allocate(bytes: number): number {
     if (this.#at + bytes > this.#chunk.length) {
-      this.#chunk = new Uint8Array(Math.max(CHUNK_BYTES, bytes));
+      this.#chunk =
+        bytes > CHUNK_BYTES || this.#ownUsed === KEPT_CHUNKS_MAX
+          ? new Uint8Array(Math.max(CHUNK_BYTES, bytes))
+          : (this.#own[this.#ownUsed++] ??= new Uint8Array(CHUNK_BYTES));
       this.#at = 0;
     }
     const start = this.#at;
