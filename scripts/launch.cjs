@@ -64,7 +64,6 @@ function heapOptions() {
   return [
     // Start with a large heap: each step of growth under load costs a full collection.
     `--initial-old-space-size=${4 * semiSpaceMib}`,
-    `--min-semi-space-size=${semiSpaceMib}`,
     // Under load V8 would double it, and there are two such spaces.
     `--max-semi-space-size=${semiSpaceMib}`,
     // Buffers count against the heap's limit. Without this V8 has a second limit for them, 64 MiB

@@ -2,6 +2,7 @@ import { performance } from "node:perf_hooks";
 import v8 from "node:v8";
 import vm from "node:vm";
 import type { NodeClock } from "../../platform/node/clock.ts";
+import { callLibc } from "../../platform/node/libc.ts";
 import { budgetBytesOf } from "../../platform/sched/memory-budget.ts";
 
 /** Interval of the idle check, in ms. */
@@ -25,6 +26,9 @@ const LOAD_BUSY_MS = 20;
 
 /** Above this part of the memory limit, garbage is collected even under load. */
 const NEAR_LIMIT_FRACTION = 3 / 4;
+
+/** Growth that is worth a trim, which takes about a millisecond. */
+const TRIM_GROWTH_BYTES = 4 * 1024 * 1024;
 
 /** The process statistics and controls that `IdleCollection` needs. */
 export interface ProcessMemory {
@@ -109,6 +113,29 @@ export class LimitCollection {
 }
 
 /**
+ * Returns free memory of malloc to the system whenever the process has grown. V8's compiler takes
+ * up to 30 MiB for a moment, and glibc keeps what is freed below a block that is still in use.
+ */
+export class MallocTrim {
+  readonly #trim: () => void;
+  #baselineBytes = Infinity;
+  #isDue = false;
+
+  constructor(trim: () => void) {
+    this.#trim = trim;
+  }
+
+  /** Call once a second with the resident size. Trims once more after the growth has ended. */
+  check(residentBytes: number): void {
+    this.#baselineBytes = Math.min(this.#baselineBytes, residentBytes);
+    const hasGrown = residentBytes >= this.#baselineBytes + TRIM_GROWTH_BYTES;
+    if (hasGrown || this.#isDue) this.#trim();
+    if (hasGrown) this.#baselineBytes = residentBytes;
+    this.#isDue = hasGrown;
+  }
+}
+
+/**
  * Collects garbage when idle, after a flood, and near `limitBytes`. A quiet server is checked once a
  * second, when a timer of `clock` has woken it anyway.
  */
@@ -121,12 +148,15 @@ export function startCollections(
   const idle = new IdleCollection(memory);
   const flood = new FloodCollection(budgetBytesOf(limitBytes), () => memory.collect());
   const limit = new LimitCollection(limitBytes, memory);
+  const malloc = new MallocTrim(trimMalloc);
+  let resident = residentBytes();
   let idleCheckMs = 0;
   let checkedBusyMs = busyMs();
   let isWatching = false;
   const watchLoad = (): void => {
     flood.check(callBytes());
-    limit.check(residentBytes());
+    resident = residentBytes();
+    limit.check(resident);
     isWatching = busyMs() - checkedBusyMs >= LOAD_BUSY_MS;
     checkedBusyMs = busyMs();
     if (isWatching) setTimeout(watchLoad, FLOOD_CHECK_MS).unref();
@@ -138,12 +168,17 @@ export function startCollections(
     idleCheckMs = nowMs + IDLE_CHECK_MS;
     flood.check(callBytes());
     idle.check();
+    malloc.check(resident);
   });
 }
 
 /** The time for which the event loop has not been waiting, in ms since an arbitrary origin. */
 function busyMs(): number {
   return performance.now() - performance.nodeTiming.idleTime;
+}
+
+function trimMalloc(): void {
+  callLibc("malloc_trim", 0n);
 }
 
 function residentBytes(): number {

@@ -21,6 +21,7 @@ const SIGNATURES = {
   _exit: { arguments: ["i32"], return: "void" },
   fcntl: { arguments: ["i32", "i32", "pointer"], return: "i32" },
   flock: { arguments: ["i32", "i32"], return: "i32" },
+  malloc_trim: { arguments: ["u64"], return: "i32" },
   socket: { arguments: ["i32", "i32", "i32"], return: "i32" },
   sendto: { arguments: ["i32", "pointer", "u64", "i32", "pointer", "u32"], return: "i64" },
 };
@@ -30,7 +31,7 @@ const SIGNATURES = {
  * @throws Error with the POSIX name in `code`, if the function fails.
  */
 export function callLibc(name: keyof typeof SIGNATURES, ...args: Argument[]): number | null {
-  const opened = open();
+  const opened = open(name);
   if (opened === null) return null;
   const { ffi, lib, functions } = opened;
   try {
@@ -44,7 +45,7 @@ export function callLibc(name: keyof typeof SIGNATURES, ...args: Argument[]): nu
   }
 }
 
-function open() {
+function open(name: keyof typeof SIGNATURES) {
   // The signatures and the callers' constants are those of 64-bit Linux.
   if (process.platform !== "linux" || !["x64", "arm64"].includes(process.arch)) return null;
   // Node's warning about the experimental module would be a plain line in a JSON log.
@@ -54,7 +55,9 @@ function open() {
     const ffi = process.getBuiltinModule("node:ffi") as Ffi | undefined;
     if (ffi === undefined) return null;
     const errno = { arguments: [], return: "pointer" };
-    const { lib, functions } = ffi.dlopen(null, { ...SIGNATURES, __errno_location: errno });
+    // Only this function: `dlopen` fails if any is missing, and musl has no `malloc_trim`.
+    const wanted = { [name]: SIGNATURES[name], __errno_location: errno };
+    const { lib, functions } = ffi.dlopen(null, wanted);
     return { ffi, lib, functions };
   } catch {
     return null;
