@@ -3,8 +3,8 @@ import { ProtoError } from "../../proto/wire.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import type { Entry } from "../../raft/types.ts";
 import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
-import { appendFramed, PartReader, readUint64, writeUint64 } from "./frames.ts";
-import { encodeMessage } from "./message-codec.ts";
+import { PartReader, writeUint64 } from "./frames.ts";
+import { appendMessage } from "./message-codec.ts";
 import {
   checkedLength,
   decodeFrame,
@@ -40,7 +40,7 @@ export class AppendEncoder implements StreamEncoder {
     advance(position, message);
     if (goesOn) return appendEntries(entries, commit, body);
     body.write(MESSAGE_TYPE);
-    return MESSAGE_TYPE.length + appendFramed(encodeMessage(message), body);
+    return MESSAGE_TYPE.length + appendMessage(message, body);
   }
 }
 
@@ -88,9 +88,10 @@ export class AppendDecoder implements StreamDecoder {
   push(bytes: Uint8Array, start: number, end: number, onMessage: (message: Message) => void): void {
     this.#parts.push(bytes, start, end);
     for (;;) {
-      const part = this.#parts.take(this.#length);
+      const isNumber = this.#expected !== "entry" && this.#expected !== "message";
+      const part = isNumber ? this.#parts.takeNumber(this.#length) : this.#parts.take(this.#length);
       if (part === null) return;
-      const message = this.#take(part);
+      const message = typeof part === "number" ? this.#takeNumber(part) : this.#takeBytes(part);
       if (message !== null) onMessage(message);
     }
   }
@@ -101,30 +102,29 @@ export class AppendDecoder implements StreamDecoder {
     return null;
   }
 
-  #take(part: Uint8Array): Message | null {
-    switch (this.#expected) {
-      case "type":
-        return this.#takeType(part[0]!);
-      case "count":
-        this.#entriesLeft = readUint64(part);
-        if (this.#entriesLeft > ENTRIES_MAX) throw new StreamError("too many entries");
-        this.#entries = [];
-        return this.#expectEntry();
-      case "entryLength":
-        return this.#expect("entry", checkedLength(part));
-      case "entry":
-        this.#entries.push(entryOf(part));
-        this.#entriesLeft -= 1;
-        return this.#expectEntry();
-      case "commit":
-        this.#expect("type", 1);
-        return this.#shortMessage(readUint64(part));
-      case "length":
-        return this.#expect("message", checkedLength(part));
-      case "message":
-        this.#expect("type", 1);
-        return this.#fullMessage(part);
+  #takeNumber(value: number): Message | null {
+    const expected = this.#expected;
+    if (expected === "type") return this.#takeType(value);
+    if (expected === "entryLength") return this.#expect("entry", checkedLength(value));
+    if (expected === "length") return this.#expect("message", checkedLength(value));
+    if (expected === "commit") {
+      this.#expect("type", 1);
+      return this.#shortMessage(value);
     }
+    if (value > ENTRIES_MAX) throw new StreamError("too many entries");
+    this.#entriesLeft = value;
+    this.#entries = [];
+    return this.#expectEntry();
+  }
+
+  #takeBytes(part: Uint8Array): Message | null {
+    if (this.#expected === "message") {
+      this.#expect("type", 1);
+      return this.#fullMessage(part);
+    }
+    this.#entries.push(entryOf(part));
+    this.#entriesLeft -= 1;
+    return this.#expectEntry();
   }
 
   #takeType(type: number): null {
@@ -141,7 +141,11 @@ export class AppendDecoder implements StreamDecoder {
   #shortMessage(commit: number): Message {
     const message = new Message(MessageType.app, this.#to);
     const { term, index } = this.#position;
-    Object.assign(message, { from: this.#from, term, logTerm: term, index, commit });
+    message.from = this.#from;
+    message.term = term;
+    message.logTerm = term;
+    message.index = index;
+    message.commit = commit;
     message.entries = this.#entries;
     this.#position.index += this.#entries.length;
     return message;

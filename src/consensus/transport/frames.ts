@@ -1,10 +1,10 @@
 import { copyBytes } from "../../base/byte-writer.ts";
 import { copyOf, partOf } from "../../base/span.ts";
-import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 
 /** Longest frame of a stream (etcd: 512 MiB). */
 export const FRAME_BYTES_MAX = 512 * 1024 * 1024;
-const LENGTH_BYTES = 8;
+/** Size of a length or count in a stream. */
+export const LENGTH_BYTES = 8;
 const TWO_32 = 2 ** 32;
 
 /** Writes a 64-bit length or count, big endian, and returns the end. */
@@ -21,13 +21,6 @@ export function lengthFramed(bytes: Uint8Array): Uint8Array {
   writeUint64(bytes.length, frame, 0);
   frame.set(bytes, LENGTH_BYTES);
   return frame;
-}
-
-/** Appends `bytes` with their length in front to `body`; returns the size of both. */
-export function appendFramed(bytes: Uint8Array, body: ChunkedBody): number {
-  const at = body.append(LENGTH_BYTES + bytes.length);
-  body.bytes.set(bytes, writeUint64(bytes.length, body.bytes, at));
-  return LENGTH_BYTES + bytes.length;
 }
 
 /** Cuts a stream of bytes into parts of known size. The bytes that come in are copied. */
@@ -63,6 +56,23 @@ export class PartReader {
       done += size;
     }
     return part;
+  }
+
+  /**
+   * The next `count` bytes as a big-endian number; null until all have arrived. Beyond 2^53 it is
+   * not exact, and larger than any limit.
+   */
+  takeNumber(count: number): number | null {
+    if (count > this.#bytes) return null;
+    let value = 0;
+    for (let left = count; left > 0;) {
+      const chunk = this.#chunks[0]!;
+      const size = Math.min(chunk.length - this.#at, left);
+      for (let i = 0; i < size; i += 1) value = value * 256 + chunk[this.#at + i]!;
+      this.#skip(size);
+      left -= size;
+    }
+    return value;
   }
 
   /** All bytes that were not taken yet. */

@@ -1,28 +1,54 @@
 import {
   decodeMessage as decode,
   encodeMessageToBytes,
+  measureMessage,
+  putMessage,
   type Message as WireMessage,
   type Snapshot as WireSnapshot,
 } from "../../proto/gen/raftpb.ts";
+import { SizeTape } from "../../proto/wire.ts";
 import { Message, type MessageType } from "../../raft/message.ts";
 import { type Entry, NO_CONF_STATE, type Snapshot } from "../../raft/types.ts";
+import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
+import { LENGTH_BYTES, writeUint64 } from "./frames.ts";
 
 /** A message with an index or term at or above this limit is invalid. */
 const INDEX_MAX = Number.MAX_SAFE_INTEGER;
 
 /** The bytes of a message between members: raftpb.Message. */
 export function encodeMessage(message: Message): Uint8Array {
-  const { type, to, from, term, logTerm, index, commit, snapshot } = message;
-  const { reject, rejectHint, context } = message;
-  const wire: WireMessage = {
-    ...{ type, to, from, term, logTerm, index, commit, reject, rejectHint, context },
+  return encodeMessageToBytes(wireOf(message));
+}
+
+/** Appends a message to `body`, with its length in front. Returns the size of both. */
+export function appendMessage(message: Message, body: ChunkedBody): number {
+  const wire = wireOf(message);
+  const tape = new SizeTape();
+  const size = measureMessage(wire, tape);
+  const at = body.append(LENGTH_BYTES + size);
+  putMessage(wire, body.bytes, writeUint64(size, body.bytes, at), tape);
+  return LENGTH_BYTES + size;
+}
+
+function wireOf(message: Message): WireMessage {
+  const { snapshot } = message;
+  return {
+    type: message.type,
+    to: message.to,
+    from: message.from,
+    term: message.term,
+    logTerm: message.logTerm,
+    index: message.index,
+    commit: message.commit,
+    reject: message.reject,
+    rejectHint: message.rejectHint,
+    context: message.context,
     // The codec only reads them.
     entries: message.entries as Entry[],
     snapshot: snapshot === null ? undefined : (snapshot as WireSnapshot),
     vote: 0n,
     responses: [],
   };
-  return encodeMessageToBytes(wire);
 }
 
 /**
@@ -31,8 +57,8 @@ export function encodeMessage(message: Message): Uint8Array {
  */
 export function decodeMessage(bytes: Uint8Array, start: number, end: number): Message | null {
   const wire = decode(bytes, start, end);
-  const numbers = [wire.term, wire.logTerm, wire.index, wire.commit, wire.rejectHint];
-  if (numbers.some((number) => number >= INDEX_MAX)) return null;
+  const highest = Math.max(wire.term, wire.logTerm, wire.index, wire.commit, wire.rejectHint);
+  if (highest >= INDEX_MAX) return null;
   const message = new Message(wire.type as MessageType, wire.to);
   message.from = wire.from;
   message.term = wire.term;

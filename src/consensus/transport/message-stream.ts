@@ -1,8 +1,8 @@
 import { ProtoError } from "../../proto/wire.ts";
 import type { Message } from "../../raft/message.ts";
 import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
-import { appendFramed, FRAME_BYTES_MAX, PartReader, readUint64 } from "./frames.ts";
-import { decodeMessage, encodeMessage } from "./message-codec.ts";
+import { FRAME_BYTES_MAX, LENGTH_BYTES, PartReader } from "./frames.ts";
+import { appendMessage, decodeMessage } from "./message-codec.ts";
 
 /** The stream is broken and has to be opened again. */
 export class StreamError extends Error {}
@@ -27,7 +27,7 @@ export class MessageEncoder implements StreamEncoder {
   readonly heartbeat = Uint8Array.of(0, 0, 0, 0, 0, 0, 0, 2, 0x08, 0x08);
 
   encode(message: Message, body: ChunkedBody): number {
-    return appendFramed(encodeMessage(message), body);
+    return appendMessage(message, body);
   }
 }
 
@@ -40,7 +40,7 @@ export class MessageDecoder implements StreamDecoder {
     this.#parts.push(bytes, start, end);
     for (;;) {
       if (this.#length < 0) {
-        const length = this.#parts.take(8);
+        const length = this.#parts.takeNumber(LENGTH_BYTES);
         if (length === null) return;
         this.#length = checkedLength(length);
       }
@@ -54,9 +54,8 @@ export class MessageDecoder implements StreamDecoder {
   }
 }
 
-/** Reads a frame length. @throws StreamError if it exceeds `FRAME_BYTES_MAX`. */
-export function checkedLength(bytes: Uint8Array): number {
-  const length = readUint64(bytes);
+/** Returns a frame length. @throws StreamError if it exceeds `FRAME_BYTES_MAX`. */
+export function checkedLength(length: number): number {
   if (length > FRAME_BYTES_MAX) throw new StreamError(`a frame of ${length} bytes`);
   return length;
 }
