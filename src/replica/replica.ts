@@ -49,6 +49,11 @@ import { readSettings } from "../storage/schema/settings.ts";
 import { SelfCheck } from "./repair/self-check.ts";
 import { membershipLog } from "./membership-log.ts";
 
+/** A replica is quiet after this time without a new entry, in ms. */
+const QUIET_AFTER_MS = 1000;
+/** How often a quiet replica checks time-outs and its disk. etcd checks leases at this interval. */
+const QUIET_MAINTENANCE_MS = 500;
+
 /** What a replica reports to its process. */
 export interface ReplicaEvents {
   /** The replica cannot continue, and must be closed. */
@@ -138,6 +143,10 @@ export class Replica {
   readonly #authorizer: Authorizer;
   /** Null until the log is applied, or if auto-compaction is off. */
   #autoCompactor: AutoCompactor | null = null;
+  /** When the replica last had work besides reads, and its last index then. */
+  #activeMs = 0;
+  #activeIndex = -1;
+  #maintainedMs = 0;
   #isClosed = false;
   /** `due`: `run` was called and waits for a WAL sync. */
   #phase: "opened" | "due" | "running" = "opened";
@@ -223,11 +232,25 @@ export class Replica {
       const followers = Math.max(0, this.membership.list().length - 1);
       this.lateHeartbeats.sent(this.#platform.clock.monotonicMs(), followers);
     }
+    if (this.#skipsMaintenance()) return;
     this.storage.measureFreeSpace();
     this.#peers.tick();
     this.service.tick();
     this.#startAutoCompaction();
     this.storage.tick();
+  }
+
+  /** While nothing is written, most ticks only drive Raft: maintenance is half of their cost. */
+  #skipsMaintenance(): boolean {
+    const { group } = this;
+    const nowMs = this.#platform.clock.monotonicMs();
+    const hasWork = group.leader === 0n || this.lessor.nextExpiryMs <= nowMs || this.storage.hasWork;
+    if (hasWork || group.lastIndex !== this.#activeIndex) this.#activeMs = nowMs;
+    this.#activeIndex = group.lastIndex;
+    const isQuiet = nowMs - this.#activeMs >= QUIET_AFTER_MS;
+    if (isQuiet && nowMs - this.#maintainedMs < QUIET_MAINTENANCE_MS) return true;
+    this.#maintainedMs = nowMs;
+    return false;
   }
 
   /** To be called after a fatal fault: nothing more is committed, sent or applied. */

@@ -42,7 +42,7 @@ export class LeadershipCheck {
   /** Call once per tick. Refreshes the confirmation early, so that renewals need not wait. */
   tick(): void {
     const { lessor, clock, consensus } = this.#options;
-    if (!lessor.isPrimary || consensus.readNow()) return;
+    if (!lessor.isPrimary || lessor.size === 0 || consensus.readNow()) return;
     if (clock.monotonicMs() - consensus.ledMs() >= this.#sureMs / 2) consensus.readIndex();
   }
 }
