@@ -79,11 +79,7 @@ export function buildStreams({ withTls = false } = {}): string {
   return build("skein-streams", [...sources(SOURCE_DIR).filter(isShared), ...own], withTls);
 }
 
-function build(
-  program: string,
-  files: readonly string[],
-  withTls: boolean,
-): string {
+function build(program: string, files: readonly string[], withTls: boolean): string {
   const extraFlags = withTls ? ["-DWITH_TLS", "-lssl", "-lcrypto"] : [];
   const hash = createHash("sha256");
   for (const file of files) hash.update(readFileSync(file));

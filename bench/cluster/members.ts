@@ -8,7 +8,10 @@ import type { Server, StartOptions, Target } from "../servers.ts";
  * Sorts the addresses so that the leader's comes first. A load with a single connection then goes
  * to the leader, for Skein and etcd alike.
  */
-async function leaderFirst(addresses: readonly string[], { tls }: StartOptions): Promise<readonly string[]> {
+async function leaderFirst(
+  addresses: readonly string[],
+  { tls }: StartOptions,
+): Promise<readonly string[]> {
   const found = await Promise.all(
     addresses.map(async (address) => {
       const client = new Client({ endpoints: [address], ...tls?.clientOptions });
@@ -69,13 +72,18 @@ export async function addMember(
  */
 export async function startCluster(options: StartOptions, size: number): Promise<ClusterTarget> {
   const scheme = options.tls === undefined ? "http" : "https";
-  const places = await Promise.all(Array.from({ length: size }, (_, at) => newPlace(`m${at + 1}`, scheme)));
+  const places = await Promise.all(
+    Array.from({ length: size }, (_, at) => newPlace(`m${at + 1}`, scheme)),
+  );
   const cluster = places.map(({ member, peer }) => `${member}=${peer}`).join();
   const members = places.map(({ member, address, peer }) =>
     spawnMember(options, { member, client: `${scheme}://${address}`, peer, cluster }),
   );
   for (const { address } of places) await untilHealthy(address, members, options.tls);
-  const addresses = await leaderFirst(places.map(({ address }) => address), options);
+  const addresses = await leaderFirst(
+    places.map(({ address }) => address),
+    options,
+  );
   return {
     name: options.name,
     cluster,

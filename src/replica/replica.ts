@@ -244,7 +244,8 @@ export class Replica {
   #skipsMaintenance(): boolean {
     const { group } = this;
     const nowMs = this.#platform.clock.monotonicMs();
-    const hasWork = group.leader === 0n || this.lessor.nextExpiryMs <= nowMs || this.storage.hasWork;
+    const hasWork =
+      group.leader === 0n || this.lessor.nextExpiryMs <= nowMs || this.storage.hasWork;
     if (hasWork || group.lastIndex !== this.#activeIndex) this.#activeMs = nowMs;
     this.#activeIndex = group.lastIndex;
     const isQuiet = nowMs - this.#activeMs >= QUIET_AFTER_MS;
