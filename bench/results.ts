@@ -1,7 +1,6 @@
 /** Medians over several rounds, ratios between servers, and the recorded results. */
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import type { RecordedEveryday } from "./everyday/report.ts";
 import { medianSample, type Sample, type ServerRun } from "./round.ts";
 import type { ServerName } from "./servers.ts";
 import type { RecordedStreams } from "./streams/results.ts";
@@ -35,7 +34,6 @@ export interface Recorded {
 
 /** The content of `bench/results.json`. */
 export interface ResultsFile {
-  readonly everyday?: RecordedEveryday;
   readonly full?: Recorded;
   readonly short?: Recorded;
   readonly streams?: RecordedStreams;

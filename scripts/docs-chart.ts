@@ -37,10 +37,10 @@ function readJson(file: string): unknown {
   return JSON.parse(readFileSync(path.join(ROOT, file), "utf8"));
 }
 
-/** Point this at bench/results.json once `npm run bench` records the everyday table. */
+/** `npm run bench -- everyday --record` writes these rows. */
 function everyday(): Section {
   const { rows } = readJson("bench/everyday.json") as { rows: Row[] };
-  return { title: "Everyday load", note: "Everyday: one run, 1 KiB values on one key.", rows };
+  return { title: "Everyday load", note: "Everyday: puts of 1 KiB to one key.", rows };
 }
 
 function saturated(): Section {

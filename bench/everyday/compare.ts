@@ -31,12 +31,13 @@ const SETUPS: Readonly<Record<string, Setup>> = {
   "3-tls": { members: 3, isTls: true },
 };
 
-export const EVERYDAY_USAGE = `npm run bench -- everyday [options]: the packaged server, idle and at light load; needs libssl-dev
+export const EVERYDAY_USAGE = `npm run bench -- everyday [options]: idle and light load
+  It measures the packaged server, and needs libssl-dev.
   --rows A,B         only these (all): ${ROWS.map(({ name }) => name).join(", ")}
   --setups A,B       only these numbers of members (all): ${Object.keys(SETUPS).join(", ")}
   --quick            one round, and each row a third as long
   --against DIR      compare with the Skein package in DIR instead of etcd
-  --record           write RESULTS.md, results.json and the README's chart; all rows and setups
+  --record           write RESULTS.md, everyday.json and the README's chart; all rows and setups
   --rounds N --dir D as above`;
 
 function choose(flag: string, given: string | undefined, names: readonly string[]) {
@@ -155,7 +156,7 @@ export async function runEveryday(argv: readonly string[]): Promise<number> {
     const date = new Date().toISOString().slice(0, 10);
     const command = `npm run bench -- ${argv.join(" ")}`;
     record({ date, machine, commit: commitLine(ROOT), command, rounds: options.rounds, medians });
-    console.log("\nwritten: bench/RESULTS.md, bench/results.json, docs/benchmarks.svg");
+    console.log("\nwritten: bench/RESULTS.md, bench/everyday.json, docs/benchmarks.svg");
   }
   return options.against !== undefined || medians.every(isMet) ? 0 : 1;
 }

@@ -1,8 +1,8 @@
 /** The everyday table as text, and its record. */
 import { writeFileSync } from "node:fs";
+import path from "node:path";
 import { chart, CHART_FILE } from "../../scripts/docs-chart.ts";
 import { markdownTable, writeFirstSection } from "../report.ts";
-import { writeResults } from "../results.ts";
 import { type FigureId, FIGURES } from "./rows.ts";
 
 /** The medians of one figure in one setup. */
@@ -23,9 +23,13 @@ export interface RecordedEveryday {
   readonly medians: readonly Measured[];
 }
 
-const ABOUT = `Skein is the bundled server of the npm package. Each round starts new clusters of Skein and of
-etcd 3.7.1, and runs these loads on them in order. CPU is that of all threads and members. Memory is
-the mean RSS of a member. With mutual TLS, peers use it too.
+const CHART_DATA = path.join(import.meta.dirname, "..", "everyday.json");
+/** The chart has its own section for saturated members. */
+const CHARTED = ["idleCpu", "lightCpu", "mixCpu", "watchP99", "idleRss", "loadedRss"] as const;
+
+const ABOUT = `Skein is the bundled server of the npm package. Each round starts new clusters of
+Skein and of etcd 3.7.1, and runs these loads on them in order. CPU is that of all threads and
+members. Memory is the mean RSS of a member. With mutual TLS, peers use it too.
 
 1. Idle, for 3 s.
 2. 100 puts a second of 1 KiB to one key, for 4 s, to the leader. The processes are still cold.
@@ -63,11 +67,18 @@ export function tableOf(medians: readonly Measured[], other = "etcd"): string[][
   return other === "etcd" ? table : table.map((line) => line.slice(0, -2));
 }
 
-/** Writes bench/results.json, bench/RESULTS.md and the README's chart. */
+/** Writes bench/everyday.json, bench/RESULTS.md and the README's chart. */
 export function record(everyday: RecordedEveryday): void {
   const { command, date, commit, rounds, machine, medians } = everyday;
   const [headings, ...lines] = tableOf(medians);
-  writeResults({ everyday });
+  const rows = CHARTED.map((figure) => {
+    const [oneMember, threeMembers] = medians
+      .filter((each) => each.figure === figure && !each.isTls)
+      .map(({ skein, etcd }) => Number((skein / etcd).toPrecision(3)));
+    return { label: FIGURES[figure].label, oneMember, threeMembers };
+  });
+  const method = "Skein ÷ etcd 3.7.1 without TLS; see RESULTS.md.";
+  writeFileSync(CHART_DATA, `${JSON.stringify({ commit, method, rows }, undefined, 2)}\n`);
   writeFirstSection(
     [
       "## Everyday load",

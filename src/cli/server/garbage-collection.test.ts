@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FloodCollection, LimitCollection, IdleCollection } from "./garbage-collection.ts";
+import { FloodCollection, LimitCollection, IdleCollection, MallocTrim } from "./garbage-collection.ts";
 
 const MIB = 1024 * 1024;
 
@@ -79,4 +79,14 @@ test("near the memory limit garbage is collected, but live data does not cause a
     return collections;
   });
   assert.deepEqual(counts, [0, 1, 1]);
+});
+
+test("malloc is trimmed while the process grows, and once more afterwards", () => {
+  let trims = 0;
+  const malloc = new MallocTrim(() => (trims += 1));
+  const counts = [80, 82, 90, 100, 100, 100, 85, 90].map((mib) => {
+    malloc.check(mib * MIB);
+    return trims;
+  });
+  assert.deepEqual(counts, [0, 0, 1, 2, 3, 3, 3, 4]);
 });

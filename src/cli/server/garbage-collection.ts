@@ -21,7 +21,7 @@ const FLOOD_BYTES_MIN = 16 * 1024 * 1024;
 const FLOOD_END_FRACTION = 1 / 8;
 /** Interval of the flood check, in ms. A new flood takes several intervals to build up. */
 const FLOOD_CHECK_MS = 100;
-/** The checks for load wait until the event loop has worked this long; memory grows only with work. */
+/** Memory grows only with work, so the checks for load wait for this much of it, in ms. */
 const LOAD_BUSY_MS = 20;
 
 /** Above this part of the memory limit, garbage is collected even under load. */
@@ -136,8 +136,8 @@ export class MallocTrim {
 }
 
 /**
- * Collects garbage when idle, after a flood, and near `limitBytes`. A quiet server is checked once a
- * second, when a timer of `clock` has woken it anyway.
+ * Collects garbage when idle, after a flood, and near `limitBytes`. A quiet server is checked once
+ * a second, when a timer of `clock` has woken it anyway.
  */
 export function startCollections(
   clock: Pick<NodeClock, "observe">,

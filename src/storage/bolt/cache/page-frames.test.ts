@@ -48,3 +48,14 @@ test("memory is that of the pages it may hold, and no more than is needed", () =
   assert.equal(frames.find(0, page), false);
   assert.equal(frames.has(19_999), true);
 });
+
+test("written pages replace others, and only reads grow the pool", () => {
+  const frames = new PageFrames(PAGE_BYTES, 2000 * PAGE_BYTES);
+  const held = () => Array.from({ length: 9000 }, (_, id) => id).filter((id) => frames.has(id));
+  for (let id = 0; id < 3000; id++) frames.loadWritten(id, newSpan());
+  assert.equal(held().length, 256);
+  for (let id = 3000; id < 4000; id++) frames.load(id, newSpan());
+  for (let id = 4000; id < 9000; id++) frames.loadWritten(id, newSpan());
+  assert.equal(held().length, 1256);
+  assert.ok(frames.has(8999));
+});

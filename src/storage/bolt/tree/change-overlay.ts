@@ -36,7 +36,7 @@ export class ChangeOverlay implements TreeChanges {
   #ends = new Uint32Array(1024);
   readonly #chunks: Uint8Array[] = [];
   /** Allocated when it is needed: many backends are opened only to be read. */
-  #chunk = NO_BYTES;
+  #chunk: Uint8Array = NO_BYTES;
   /** The reusable chunks of this batch, of which it has filled or begun `#ownUsed`. */
   #own: Uint8Array[] = [];
   #ownUsed = 0;
