@@ -1,6 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FloodCollection, LimitCollection, IdleCollection, MallocTrim } from "./garbage-collection.ts";
+import {
+  FloodCollection,
+  LimitCollection,
+  IdleCollection,
+  MallocTrim,
+} from "./garbage-collection.ts";
 
 const MIB = 1024 * 1024;
 

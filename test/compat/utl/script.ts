@@ -31,6 +31,12 @@ export const LINES: readonly string[] = [
   "defrag --data-dir DIR/data",
 ];
 
+/** etcdutl 3.7.1 panics when it downgrades a log of etcd 3.5, which has requests of the v2 API. */
+function linesFor({ version }: MadeFiles): readonly string[] {
+  const isDowngrade = (line: string): boolean => /DIR\/data --target-version 3\.[56]/.test(line);
+  return version === "3.5" ? LINES.filter((line) => !isDowngrade(line)) : LINES;
+}
+
 /** Runs `LINES` on copies of `files` in `dir`, and returns what must be equal for both tools. */
 async function play(tool: Tool, files: MadeFiles, dir: string): Promise<unknown[]> {
   rmSync(dir, { recursive: true, force: true });
@@ -39,11 +45,13 @@ async function play(tool: Tool, files: MadeFiles, dir: string): Promise<unknown[
   cpSync(files.dataDir, path.join(dir, "data"), { recursive: true });
   const db = path.join(dir, "data/member/snap/db");
   const results: unknown[] = [];
-  for (const line of LINES) {
+  for (const line of linesFor(files)) {
     const { exitCode, stdout, error } = await tool(
       line.split(" ").map((arg) => arg.replace("DIR", dir)),
     );
-    const texts = EXIT_ONLY.test(line) ? [] : [stdout, error.split("\nUsage:")[0]];
+    // Each tool lays out the pages of the file that it restores in its own way.
+    const shown = line.includes("DIR/restored/") ? stdout.replace(/[\d.]+ [kM]B/, "SIZE") : stdout;
+    const texts = EXIT_ONLY.test(line) ? [] : [shown, error.split("\nUsage:")[0]];
     const meta = line.startsWith(MIGRATE)
       ? pairsOf(db).filter((pair) => pair.startsWith("meta "))
       : [];
@@ -61,5 +69,7 @@ export async function compareScript(
   dir: string,
 ): Promise<void> {
   const [found, wanted] = [await play(ours, files, dir), await play(theirs, files, dir)];
-  found.forEach((result, at) => expectEqual(LINES[at] ?? "the database", result, wanted[at]));
+  found.forEach((result, at) =>
+    expectEqual(linesFor(files)[at] ?? "the database", result, wanted[at]),
+  );
 }
