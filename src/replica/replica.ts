@@ -19,7 +19,7 @@ import {
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type { AutoCompactor } from "./compactor/auto-compactor.ts";
 import { proposalTimeoutMs } from "../service/propose/proposer.ts";
-import { Service } from "../service/service.ts";
+import { Service, type ServiceContext, type ServiceExtension } from "../service/service.ts";
 import { newAutoCompactor } from "./compactor/auto-compaction.ts";
 import { consensusOf } from "./peers/consensus.ts";
 import { LateHeartbeats } from "./peers/late-heartbeats.ts";
@@ -28,7 +28,7 @@ import { raftLogger } from "./peers/raft-logger.ts";
 import { SnapshotTransfer } from "./snapshot/snapshot-transfer.ts";
 import type { MemberConfig } from "./config.ts";
 import { leaseEvents } from "./lease-events.ts";
-import { commitMetrics, walMetrics } from "./metrics/disk-metrics.ts";
+import { commitMetrics } from "./metrics/disk-metrics.ts";
 import { requestMetrics } from "./metrics/request-metrics.ts";
 import { ReplicaStorage } from "./storage/replica-storage.ts";
 import type { StartState } from "./storage/open-log.ts";
@@ -37,8 +37,8 @@ import {
   type OpenedStorage,
   openingLessor,
   openingStorage,
+  walOptions,
 } from "./storage/open-storage.ts";
-import type { WalOptions } from "../storage/wal/wal.ts";
 import { Authorizer } from "../state/kv/authorizer.ts";
 import type { TokenProvider } from "../service/auth/authenticator.ts";
 import { pollPeers } from "../service/cluster/peer-poll.ts";
@@ -80,6 +80,8 @@ export interface ReplicaOptions extends ReplicaTuning {
   readonly transport: Transport;
   readonly tokens: TokenProvider;
   readonly events: ReplicaEvents;
+  /** Makes this replica the control group of a sharded cluster. Called while it is constructed. */
+  readonly extend?: ((context: ServiceContext, replica: Replica) => ServiceExtension) | undefined;
 }
 
 /**
@@ -345,7 +347,7 @@ export class Replica {
     });
   }
 
-  #newService({ dispatcher, tokens }: ReplicaOptions): Service {
+  #newService({ dispatcher, tokens, extend }: ReplicaOptions): Service {
     const { storage, membership, alarms, lessor } = this;
     const { store, backend, quota } = storage;
     const platform = this.#platform;
@@ -380,6 +382,7 @@ export class Replica {
       openRoot: () => storage.openRoot(),
       openSnapshot: () => storage.openSnapshot(),
       storageVersion: () => storage.versionText,
+      extend: extend && ((context) => extend(context, this)),
     });
   }
 
@@ -420,6 +423,7 @@ export class Replica {
       authStore: this.authStore,
       authorizer: this.#authorizer,
       results: service.results,
+      extension: service.extension,
       events: this.#applyEvents(),
       times: requestMetrics(this.#platform, service, this.#config.warningApplyDurationMs),
       learnersMax: this.#config.maxLearners,
@@ -480,21 +484,4 @@ export class Replica {
     });
     this.#autoCompactor.start();
   }
-}
-
-/** Options of a member's log, with its metrics. */
-function walOptions(
-  platform: ProcessPlatform,
-  config: MemberConfig,
-): Omit<WalOptions, "onDurable" | "onFailure"> {
-  const { disk, clock, logger, metrics } = platform;
-  return {
-    disk,
-    clock,
-    pendingBytesMax: platform.memory.capBytes("wal"),
-    dir: config.walDir,
-    unsafeNoFsync: config.unsafeNoFsync,
-    commitIsDurable: !config.unsafeNoFsync,
-    observer: walMetrics(metrics, logger),
-  };
 }

@@ -45,6 +45,10 @@ export const WIRE_ERRORS = {
   requestTooLarge: failure(Code.invalidArgument, "etcdserver: request is too large"),
   // Declared ResourceExhausted; 3.7.1 sends Unknown, since gRPC does not know the error's type.
   tooManyRequests: failure(Code.unknown, "etcdserver: too many requests"),
+  shardReplyTooLarge: failure(
+    Code.resourceExhausted,
+    "skein: one shard's part of the reply is above 15 MiB, ask for fewer keys; any writes are done",
+  ),
   // Specific to Skein: etcd builds such a reply regardless of the memory it needs.
   replyTooLarge: failure(
     Code.resourceExhausted,

@@ -1,5 +1,5 @@
 import { ReplyBuffers } from "./reply-buffers.ts";
-import type { ApplyResults } from "../state/apply/results.ts";
+import type { ApplyExtension, ApplyResults } from "../state/apply/results.ts";
 import type { Quota, SizedBackend } from "../state/apply/quota.ts";
 import type { AuthStore } from "../state/auth/auth-store.ts";
 import type { Alarms } from "../state/membership/alarms.ts";
@@ -51,7 +51,7 @@ import { PendingReads } from "./reads.ts";
 import { type ReplySink, type CallId, needsLeader } from "../rpc/rpc.ts";
 import { UnreadReplies } from "./unread-replies.ts";
 import { bindHandlers, type HandlerParts } from "./handlers.ts";
-import { WatchService } from "./watch/watch-service.ts";
+import { WatchService, type WatchServiceOptions } from "./watch/watch-service.ts";
 import { AccessControl } from "./auth/access-control.ts";
 import type { TokenProvider } from "./auth/authenticator.ts";
 import type { Authorizer } from "../state/kv/authorizer.ts";
@@ -107,6 +107,20 @@ export interface ServiceOptions {
   readonly prioritizesRevoke?: boolean;
   /** The gate FastLeaseKeepAlive is off: a renewal waits until committed entries are applied. */
   readonly renewsAfterApply?: boolean;
+  readonly extend?: ((context: Context) => ServiceExtension) | undefined;
+}
+
+/** What an extension is built on. */
+export type ServiceContext = Context;
+
+/** Replaces the parts that need local keys, in the control group of a sharded cluster. */
+export interface ServiceExtension extends ApplyExtension {
+  readonly newHub: NonNullable<WatchServiceOptions["newHub"]>;
+  /** Returns the handlers to use instead of `handlers`; both are indexed by method id. */
+  bind(handlers: readonly (Handler | null)[], replies: LargeReplies): readonly (Handler | null)[];
+  /** Why a forwarded ShardEntry must not enter the log, or null. @throws ProtoError */
+  problemOf(record: Uint8Array): string | null;
+  stop(): void;
 }
 
 /** What most parts of the service need. Each part declares the subset that it uses. */
@@ -143,6 +157,7 @@ export class Service implements RpcService {
   readonly cluster: ClusterCalls;
   readonly hashes: KvHashes;
   readonly backendHashes: BackendHashes;
+  readonly extension: ServiceExtension | null;
   readonly #context: Context;
   readonly #parts: HandlerParts;
   readonly #unread: UnreadReplies;
@@ -154,6 +169,7 @@ export class Service implements RpcService {
     const context = newContext(options, this);
     const { clock, store, consensus, compactions, noSpace, memory } = context;
     this.#context = context;
+    this.extension = options.extend?.(context) ?? null;
     this.proposer = context.proposer;
     this.reads = context.reads;
     this.noSpace = noSpace;
@@ -177,12 +193,7 @@ export class Service implements RpcService {
     this.results = new KvResults({ ...context, replies, afterNoSpace, onAuth });
 
     // Locks and elections are built on keys, leases and watches.
-    this.watch = new WatchService({
-      ...context,
-      memory: memory.account("watchers"),
-      calls: options.dispatcher.calls,
-      progressIntervalMs: options.watchProgressIntervalMs,
-    });
+    this.watch = this.#newWatch();
     this.leases = new LeaseCalls({
       ...replying,
       keepAliveMemory: memory.account("keepAlives"),
@@ -217,7 +228,8 @@ export class Service implements RpcService {
       auth: new AuthService(admin),
       health: new HealthService(context.sink),
     };
-    this.handlers = bindHandlers(this.#parts);
+    const handlers = bindHandlers(this.#parts);
+    this.handlers = this.extension?.bind(handlers, replies) ?? handlers;
   }
 
   /** The checks that every call passes before its handler runs, in etcd's order. */
@@ -274,6 +286,7 @@ export class Service implements RpcService {
   /** Stops all work, and answers waiting writes with `server stopped`. The store may close next. */
   stop(): void {
     this.endStreams();
+    this.extension?.stop();
     this.#parts.kv.stop();
     this.leases.stop();
     this.proposer.stop();
@@ -284,6 +297,17 @@ export class Service implements RpcService {
     this.hashes.stop();
     this.watch.stop();
     this.#context.scheduler.stop();
+  }
+
+  #newWatch(): WatchService {
+    const context = this.#context;
+    return new WatchService({
+      ...context,
+      memory: context.memory.account("watchers"),
+      calls: context.dispatcher.calls,
+      progressIntervalMs: context.watchProgressIntervalMs,
+      newHub: this.extension?.newHub,
+    });
   }
 
   #newMaintenance(header: (revision: number) => ResponseHeader): MaintenanceService {

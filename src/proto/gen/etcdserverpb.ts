@@ -7894,6 +7894,7 @@ export type InternalRaftRequestRequest =
   | { case: "clusterVersionSet"; value: ClusterVersionSetRequest }
   | { case: "clusterMemberAttrSet"; value: ClusterMemberAttrSetRequest }
   | { case: "downgradeInfoSet"; value: DowngradeInfoSetRequest }
+  | { case: "shardEntry"; value: ShardEntry }
   | { case: "settingsChange"; value: Uint8Array }
   | { case: "downgradeVersionTest"; value: DowngradeVersionTestRequest }
   | undefined;
@@ -8263,6 +8264,17 @@ export function mergeInternalRaftRequest(m: InternalRaftRequest, c: Cursor): voi
         leave(c, outer);
         break;
       }
+      case 16370: {
+        const outer = enter(c, readUint(c));
+        let o = m.request;
+        if (o?.case !== "shardEntry") {
+          m.request = o = { case: "shardEntry", value: createShardEntry() };
+        }
+        const value = o.value;
+        mergeShardEntry(value, c);
+        leave(c, outer);
+        break;
+      }
       case 16378:
         m.request = { case: "settingsChange", value: readBytes(c) };
         break;
@@ -8434,6 +8446,10 @@ export function measureInternalRaftRequest(m: InternalRaftRequest, tape: SizeTap
       }
       case "downgradeInfoSet": {
         n += 2 + delimitedSize(sizeDowngradeInfoSetRequest(o1.value));
+        break;
+      }
+      case "shardEntry": {
+        n += 2 + delimitedSize(sizeShardEntry(o1.value));
         break;
       }
       case "settingsChange": {
@@ -8672,6 +8688,13 @@ export function putInternalRaftRequest(
         at = encodeDowngradeInfoSetRequest(o1.value, into, at);
         break;
       }
+      case "shardEntry": {
+        into[at++] = 242;
+        into[at++] = 127;
+        at = writeVarint(sizeShardEntry(o1.value), into, at);
+        at = encodeShardEntry(o1.value, into, at);
+        break;
+      }
       case "settingsChange": {
         into[at++] = 250;
         into[at++] = 127;
@@ -8689,6 +8712,76 @@ export function putInternalRaftRequest(
     }
   }
   return at;
+}
+
+/** etcdserverpb.ShardEntry */
+export interface ShardEntry {
+  record: Uint8Array;
+  revokedLease: bigint;
+}
+
+export function createShardEntry(): ShardEntry {
+  return {
+    record: EMPTY_BYTES,
+    revokedLease: 0n,
+  };
+}
+
+export function decodeShardEntry(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ShardEntry {
+  const m = createShardEntry();
+  const c = new Cursor(bytes, start, end);
+  mergeShardEntry(m, c);
+  return m;
+}
+
+export function mergeShardEntry(m: ShardEntry, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.record = readBytes(c);
+        break;
+      case 16:
+        m.revokedLease = readInt64(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeShardEntry(m: ShardEntry): number {
+  let n = 0;
+  if (m.record.length !== 0) {
+    n += 1 + delimitedSize(m.record.length);
+  }
+  if (m.revokedLease !== 0n) {
+    n += 1 + varint64Size(m.revokedLease);
+  }
+  return n;
+}
+
+export function encodeShardEntry(m: ShardEntry, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.record.length !== 0) {
+    into[at++] = 10;
+    at = writeBytes(m.record, into, at);
+  }
+  if (m.revokedLease !== 0n) {
+    into[at++] = 16;
+    at = writeVarint64(m.revokedLease, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeShardEntryToBytes(m: ShardEntry): Uint8Array {
+  const into = new Uint8Array(sizeShardEntry(m));
+  encodeShardEntry(m, into, 0);
+  return into;
 }
 
 /** etcdserverpb.InternalAuthenticateRequest */

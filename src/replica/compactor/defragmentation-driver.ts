@@ -1,4 +1,3 @@
-import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Stopwatch } from "../../platform/metrics.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
@@ -30,7 +29,7 @@ const CHECK_INTERVAL_MS = 10_000;
 export interface DefragmentationDriverOptions {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
-  readonly store: KvStore;
+  readonly store: { readonly pendingChanges: number; readonly counts: { readonly ranges: number } };
   readonly committer: Committer;
   readonly backend: BoltBackend;
   /** Times each run, for metrics. */

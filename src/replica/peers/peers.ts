@@ -58,7 +58,10 @@ export class Peers {
   readonly #versions: VersionMonitor;
   readonly #corruption: CorruptionMonitor;
   readonly #options: PeersOptions;
-  readonly #forwarded = new ForwardedProposals();
+  readonly #forwarded = new ForwardedProposals((record) => {
+    const { extension } = this.#options.service();
+    return extension === null ? "the cluster has no shards" : extension.problemOf(record);
+  });
   #warnedMs = Number.NEGATIVE_INFINITY;
   /** The transport belongs to this replica only while it is `started` or `serving`. */
   #phase: "new" | "started" | "serving" | "stopped" = "new";

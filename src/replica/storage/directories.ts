@@ -51,7 +51,7 @@ function tryWriting(disk: Disk, dir: string): void {
  * power loss. An existing directory may come from an interrupted start, so its parent is synced
  * too, if permissions allow.
  */
-function makeDurableDirectory(disk: Disk, dir: string): void {
+export function makeDurableDirectory(disk: Disk, dir: string): void {
   const slash = dir.lastIndexOf("/");
   const parent = slash > 0 ? dir.slice(0, slash) : slash === 0 ? "/" : ".";
   const existed = disk.existsSync(dir);

@@ -29,6 +29,7 @@ import { type StartChoice, walExists, type WalOptions } from "../../storage/wal/
 import { adoptReceivedSnapshot } from "../snapshot/adopt-snapshot.ts";
 import { forcedAlone, forceRemovedBefore, refuseHalfForced } from "../bootstrap/forced-cluster.ts";
 import type { MemberConfig } from "../config.ts";
+import { walMetrics } from "../metrics/disk-metrics.ts";
 import { forgetJoining } from "../bootstrap/joining.ts";
 import { DamageError, RemovedError, StartError } from "../start-error.ts";
 import { joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
@@ -146,6 +147,23 @@ export function namingDatabase(error: unknown, config: MemberConfig): unknown {
       ? error.remedy
       : "Restore the member from a snapshot, or remove it from the cluster and add it again.";
   return new StartError(`${databasePath(config)}: ${error.message}`, remedy, error);
+}
+
+/** Options of a member's log, with its metrics. */
+export function walOptions(
+  platform: ProcessPlatform,
+  config: MemberConfig,
+): Omit<WalOptions, "onDurable" | "onFailure"> {
+  const { disk, clock, logger, metrics } = platform;
+  return {
+    disk,
+    clock,
+    pendingBytesMax: platform.memory.capBytes("wal"),
+    dir: config.walDir,
+    unsafeNoFsync: config.unsafeNoFsync,
+    commitIsDurable: !config.unsafeNoFsync,
+    observer: walMetrics(metrics, logger),
+  };
 }
 
 /** Also reserves the page cache. */

@@ -249,7 +249,8 @@ export class KvService {
   }
 }
 
-function checkStream(request: RangeRequest): RequestError | null {
+/** Refuses what RangeStream does not offer. */
+export function checkStream(request: RangeRequest): RequestError | null {
   const { sortOrder, sortTarget } = request;
   const isKeyAscend = sortOrder === SortOrder.ascend && sortTarget === SortTarget.key;
   if (sortOrder !== SortOrder.none && !isKeyAscend) return "rangeStreamSort";
@@ -257,7 +258,7 @@ function checkStream(request: RangeRequest): RequestError | null {
 }
 
 /** A transaction without operations counts as serializable, as in etcd. */
-function isSerializable(request: TxnRequest): boolean {
+export function isSerializable(request: TxnRequest): boolean {
   return [...request.success, ...request.failure].every(
     ({ request: op }) => op?.case === "requestRange" && op.value.serializable,
   );

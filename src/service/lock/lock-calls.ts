@@ -1,5 +1,5 @@
 import type { ReplyBuffers } from "../reply-buffers.ts";
-import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
+import type { WatcherHub } from "../../state/mvcc/watch/hub.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
@@ -15,7 +15,7 @@ export interface LockCallsOptions extends Omit<WaitersOptions, "client" | "queue
   readonly inProcess: InProcessFrontEnd;
   readonly clock: Clock;
   readonly buffers: ReplyBuffers;
-  readonly hub: WatchHub;
+  readonly hub: WatcherHub;
   readonly scheduler: Scheduler;
 }
 

@@ -3,7 +3,7 @@ import { readKeyOf } from "../../state/mvcc/key-value.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
 import { EventScan } from "../../state/mvcc/watch/event-scan.ts";
-import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
+import type { WatcherHub } from "../../state/mvcc/watch/hub.ts";
 import {
   type Delivery,
   WatchFlag,
@@ -24,7 +24,7 @@ import type { OwnedKey } from "./transactions.ts";
 /** What observers share. */
 export interface ObserverContext {
   readonly store: KvStore;
-  readonly hub: WatchHub;
+  readonly hub: WatcherHub;
   readonly queues: WaitQueues;
   readonly responses: LeaderResponses;
   /** Returns false, and ends the call, if the caller may not read the keys of the election. */
@@ -142,7 +142,7 @@ export class Observer implements OldestKeyQuery, WatchOwner {
   /** Handles only the first event of a delivery too large for memory. The rest is redelivered. */
   #takeLarge({ spec }: Watcher, { first, last, view }: Delivery, headRevision: number): void {
     const { store, responses } = this.#context;
-    const scan = new EventScan(store, spec, { first, last, prevFrom: view.revision });
+    const scan = new EventScan(store, spec, { first, last, prevFrom: view!.revision });
     let next = scan.next();
     while (next === "paused") next = scan.next();
     if (next === "end") {
@@ -157,7 +157,7 @@ export class Observer implements OldestKeyQuery, WatchOwner {
     const state = { ...newKeyState(), modRevision: revision, sub };
     const isLeaderKnown = spec.end === null;
     const shown = isLeaderKnown ? headRevision : revision;
-    this.#hasCapacity = responses.send(this.callId, state, shown, view);
+    this.#hasCapacity = responses.send(this.callId, state, shown, view!);
     this.#watch(isLeaderKnown ? spec : watchOf(this.#keyOf(state)), revision + 1);
   }
 

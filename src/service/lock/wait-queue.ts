@@ -1,6 +1,6 @@
 import { newSpan } from "../../base/span.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
-import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
+import type { WatcherHub } from "../../state/mvcc/watch/hub.ts";
 import { type Starter, StartHeap } from "../../state/mvcc/watch/start-heap.ts";
 import { WatchFlag, Watcher, type WatchOwner } from "../../state/mvcc/watch/watcher.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
@@ -28,7 +28,7 @@ export interface OldestKeyQuery {
 /** Dependencies that all wait queues share. */
 export interface WaitQueueContext {
   readonly store: KvStore;
-  readonly hub: WatchHub;
+  readonly hub: WatcherHub;
   readonly clock: Clock;
   /** Must schedule a call of `queue.step`. */
   readonly onWork: (queue: WaitQueue) => void;

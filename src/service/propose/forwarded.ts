@@ -27,12 +27,20 @@ import { readPlainRequest } from "./plain-request.ts";
 const TAG_HEADER = 100 * 8 + 2;
 const TAG_USERNAME = 2 * 8 + 2;
 
+/** Why the record of a ShardEntry must not enter the log, or null. @throws ProtoError */
+type ShardProblem = (record: Uint8Array) => string | null;
+
 /**
  * Validates the proposals that peers forward. A committed entry that cannot be applied would stop
  * every member, also after a restart.
  */
 export class ForwardedProposals {
   readonly #cursor = new Cursor(NO_DATA, 0, 0);
+  readonly #shardProblem: ShardProblem;
+
+  constructor(shardProblem: ShardProblem) {
+    this.#shardProblem = shardProblem;
+  }
 
   /** Returns the reason why `entry` must not enter the log, or null. */
   problemOf({ type, data }: Entry): string | null {
@@ -41,7 +49,7 @@ export class ForwardedProposals {
       if (type !== EntryType.normal) return "unsupported entry type";
       // The state machine would take it for the first entry of a term.
       if (data.length === 0) return "empty entry";
-      return this.#isPlain(data) ? null : requestProblem(data);
+      return this.#isPlain(data) ? null : requestProblem(data, this.#shardProblem);
     } catch (error) {
       // The Raft library's decoder asserts, because it normally reads only the log.
       if (error instanceof ProtoError || error instanceof AssertionError) return error.message;
@@ -65,7 +73,7 @@ export class ForwardedProposals {
   }
 }
 
-function requestProblem(data: Uint8Array): string | null {
+function requestProblem(data: Uint8Array, shardProblem: ShardProblem): string | null {
   const v2Method = peekV2Method(data, 0, data.length);
   if (v2Method !== undefined) return v2Method === "PUT" ? v2Problem(data) : null;
   const { request } = decodeInternalRaftRequest(data, 0, data.length);
@@ -83,6 +91,8 @@ function requestProblem(data: Uint8Array): string | null {
       return versionProblem(request.value.ver);
     case "downgradeInfoSet":
       return request.value.enabled ? versionProblem(request.value.ver) : null;
+    case "shardEntry":
+      return shardProblem(request.value.record);
     case "settingsChange":
       return readKnownChange(request.value) === null ? "unknown settings change" : null;
     case "authUserAdd":

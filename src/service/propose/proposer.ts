@@ -67,6 +67,7 @@ export const RequestField = {
   clusterVersionSet: 1300,
   clusterMemberAttrSet: 1301,
   downgradeInfoSet: 1302,
+  shardEntry: 2046,
   settingsChange: 2047,
 } as const;
 export type RequestField = (typeof RequestField)[keyof typeof RequestField];

@@ -69,7 +69,7 @@ export class LargeDelivery implements Task {
     this.#options = options;
     this.#eventBytes = eventBytes;
     // A view of its own, as new as possible, since compaction has to wait for it.
-    this.#view = view.another(Math.max(view.revision, first - 1), clock.monotonicMs());
+    this.#view = view!.another(Math.max(view!.revision, first - 1), clock.monotonicMs());
     const revisions = { first, firstSub, last, prevFrom: this.#view.revision };
     this.#reader = new EventScan(store, watcher.spec, revisions);
     this.#eventsLeft = events;

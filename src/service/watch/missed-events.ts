@@ -19,7 +19,7 @@ export type MissedEvents = Pick<
 /** Returns the position of a refused delivery, or null if catching up from history is cheap. */
 export function missedEvents(delivery: Delivery): MissedEvents | null {
   const { eventMain, eventSub, last, events, eventBytes } = delivery;
-  if (eventBytes < events * LARGE_EVENT_BYTES) return null;
+  if (delivery.view === null || eventBytes < events * LARGE_EVENT_BYTES) return null;
   return { eventMain, eventSub, last, events, eventBytes };
 }
 

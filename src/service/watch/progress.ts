@@ -1,4 +1,4 @@
-import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
+import type { WatcherHub } from "../../state/mvcc/watch/hub.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
@@ -18,7 +18,7 @@ export interface ProgressOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly store: KvStore;
-  readonly hub: WatchHub;
+  readonly hub: WatcherHub;
   readonly scheduler: Scheduler;
   readonly intervalMs: number;
 }

@@ -1,4 +1,5 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
+import { Cursor, readTag, readUint } from "../../proto/wire.ts";
 import type { HeaderWriter } from "../header.ts";
 
 /** WatchResponse: 2 watch_id, 3 created, 4 canceled, 5 compact_revision, 6 cancel_reason, … */
@@ -75,6 +76,31 @@ export class WatchResponses {
     this.#begin(to, revision, id);
     to.all(body);
     return this.#head.length + 1;
+  }
+
+  /** Splits events that are in memory into responses below `bytesMax`, or of one event each. */
+  fragments(revision: number, id: WatchId, body: Uint8Array, bytesMax: number): Uint8Array[] {
+    const { out } = this;
+    const fragments: Uint8Array[] = [];
+    const add = (start: number, end: number): void => {
+      this.head(revision, id, end < body.length);
+      out.raw(body, start, end);
+      fragments.push(out.bytes.slice(0, out.length));
+    };
+    this.head(revision, id, true);
+    const bodyBytesMax = bytesMax - out.length;
+    let start = 0;
+    for (const cursor = new Cursor(body, 0, body.length); cursor.pos < body.length;) {
+      const eventStart = cursor.pos;
+      readTag(cursor);
+      const eventBytes = readUint(cursor);
+      cursor.pos += eventBytes;
+      if (eventStart === start || cursor.pos - start < bodyBytesMax) continue;
+      add(start, eventStart);
+      start = eventStart;
+    }
+    add(start, body.length);
+    return fragments;
   }
 
   /** Writes everything that comes before the events. */

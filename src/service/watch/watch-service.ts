@@ -1,6 +1,6 @@
 import type { ReplyBuffers } from "../reply-buffers.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
-import { WatchHub } from "../../state/mvcc/watch/hub.ts";
+import { type WatcherHub, WatchHub, type WatchHubOptions } from "../../state/mvcc/watch/hub.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
@@ -31,11 +31,13 @@ export interface WatchServiceOptions {
   readonly maxRequestBytes: number;
   /** --watch-progress-notify-interval. */
   readonly progressIntervalMs: number;
+  /** Default: a hub on `store`. */
+  readonly newHub?: ((options: WatchHubOptions) => WatcherHub) | undefined;
 }
 
 /** The Watch service: connects the clients' streams to the watch hub. */
 export class WatchService implements Handler {
-  readonly hub: WatchHub;
+  readonly hub: WatcherHub;
   /** Events that were sent. */
   eventsSent = 0;
   readonly memory: MemoryAccount;
@@ -48,9 +50,9 @@ export class WatchService implements Handler {
   constructor(options: WatchServiceOptions) {
     this.#options = options;
     const { clock, random, store, scheduler, maxRequestBytes, progressIntervalMs } = options;
-    const { sink, memory } = options;
+    const { sink, memory, newHub = (hubOptions) => new WatchHub(hubOptions) } = options;
     this.memory = memory;
-    this.hub = new WatchHub({
+    this.hub = newHub({
       store,
       hashSeed: random.uint32(),
       onWork: () => {

@@ -1,7 +1,7 @@
 import type { ReplyBuffers } from "../reply-buffers.ts";
 import { IdMap } from "../../base/id-map.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
-import type { WatchHub } from "../../state/mvcc/watch/hub.ts";
+import type { WatcherHub } from "../../state/mvcc/watch/hub.ts";
 import type { Delivery, Watcher, WatchOwner, WatchSpec } from "../../state/mvcc/watch/watcher.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
@@ -52,7 +52,7 @@ export interface WatchStreamContext {
   readonly clock: Clock;
   readonly store: KvStore;
   readonly buffers: ReplyBuffers;
-  readonly hub: WatchHub;
+  readonly hub: WatcherHub;
   readonly sink: ReplySink;
   readonly access: ReadAccess;
   readonly calls: Pick<CallTable, "admitWatch" | "watchAnswered">;
@@ -329,7 +329,12 @@ export class WatchStream implements WatchOwner, OutboxOwner {
     onEvents(delivery.events);
     const revision = delivery.isLive ? delivery.last : store.currentRevision;
     if (delivery.body === null) this.#deliverLarge(watcher, delivery, revision);
-    else outbox.events(this, revision, watcher, delivery.body);
+    else if (watcher.fragment && delivery.view === null) {
+      const { responses, fragmentBytes } = this.#context;
+      for (const bytes of responses.fragments(revision, watcher, delivery.body, fragmentBytes)) {
+        this.#send(bytes, bytes.length);
+      }
+    } else outbox.events(this, revision, watcher, delivery.body);
   }
 
   #deliverLarge(watcher: StreamWatcher, delivery: Delivery, revision: number): void {

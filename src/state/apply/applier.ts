@@ -36,7 +36,7 @@ import { LeaseEntries } from "./lease-entries.ts";
 import { MembershipEntries } from "./membership-entries.ts";
 import { newPutEntry, ownId, peekPutKey, PutEntryReader } from "./put-entry.ts";
 import type { Quota } from "./quota.ts";
-import type { ApplyEvents, ApplyObserver, ApplyResults } from "./results.ts";
+import type { ApplyEvents, ApplyExtension, ApplyObserver, ApplyResults } from "./results.ts";
 import { STEP_BYTES } from "../kv/steps.ts";
 import { Comparer } from "../kv/txn/compare.ts";
 import { Executor, hasSeveralOperations, readsFirst } from "../kv/txn/execute.ts";
@@ -81,6 +81,7 @@ export interface ApplierOptions {
   readonly learnersMax: number;
   /** Reports a change of membership to the Raft core; returns the configuration after it. */
   readonly applyConfChange: (change: ConfChangeV2) => ConfState;
+  readonly extension?: ApplyExtension | null;
 }
 
 /**
@@ -209,6 +210,7 @@ export class Applier implements StateMachine {
       this.#fail(requestId, refused);
       return;
     }
+    if (this.#options.extension?.apply(entry, requestId, inner, this.#leases) === true) return;
     switch (inner.case) {
       case "deleteRange":
         this.#long = this.#applyDelete(requestId, inner.value);

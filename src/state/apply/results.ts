@@ -1,5 +1,7 @@
+import type { InternalRaftRequest } from "../../proto/gen/etcdserverpb.ts";
+import type { Entry } from "../../raft/types.ts";
 import type { Alarm } from "../membership/alarms.ts";
-import type { GrantedLease, LeaseEvents } from "./lease-entries.ts";
+import type { GrantedLease, LeaseEntries, LeaseEvents } from "./lease-entries.ts";
 import type { RequestError } from "../kv/errors.ts";
 import type { Chunks, TxnResult } from "../kv/txn/result.ts";
 import type { AuthRequest } from "./auth-entries.ts";
@@ -49,6 +51,20 @@ export interface ApplyEvents extends LeaseEvents {
   onClusterChange(): void;
   /** The first entry of a new leader was applied, and so everything from earlier terms. */
   onTermBegun(term: number): void;
+}
+
+/** Applies the entries of a cluster whose keys are stored elsewhere (ADR 0042). */
+export interface ApplyExtension {
+  /**
+   * Sees each permitted request except puts and long transactions. Returns true if it has applied
+   * the request, and will report the result. Returns false to leave it to the applier.
+   */
+  apply(
+    entry: Entry,
+    requestId: number,
+    request: NonNullable<InternalRaftRequest["request"]>,
+    leases: LeaseEntries,
+  ): boolean;
 }
 
 /** Observes apply for metrics. It is called for every entry, so it must be cheap. */

@@ -24,6 +24,7 @@ export type RequestError =
   | "requestTooLarge"
   | "tooManyRequests"
   | "replyTooLarge"
+  | "shardReplyTooLarge"
   | "noLeader"
   | "notCapable"
   | "stopped"

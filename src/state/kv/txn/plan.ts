@@ -18,6 +18,9 @@ export interface Leases {
   has(id: bigint): boolean;
 }
 
+/** The part of the store that validation needs. */
+export type CheckedStore = Pick<KvStore, "currentRevision" | "compactRevision" | "find">;
+
 /** A transaction whose branches have been chosen, based on the state before it. */
 export interface TxnPlan {
   readonly succeeded: boolean;
@@ -35,7 +38,7 @@ export type TxnStep =
  */
 export function* planTxn(
   request: TxnRequest,
-  comparer: Comparer,
+  comparer: Pick<Comparer, "holdAllInSteps">,
   revision: number,
 ): Sliced<TxnPlan> {
   const long = request instanceof LongTxn ? request : null;
@@ -58,12 +61,12 @@ export function* planTxn(
  * applied, none is.
  */
 export class PlanChecker {
-  readonly #store: KvStore;
+  readonly #store: CheckedStore;
   readonly #leases: Leases;
   readonly #state = newKeyState();
   readonly #counter = new StepCounter();
 
-  constructor(store: KvStore, leases: Leases) {
+  constructor(store: CheckedStore, leases: Leases) {
     this.#store = store;
     this.#leases = leases;
   }

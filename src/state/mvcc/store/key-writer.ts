@@ -33,6 +33,7 @@ export class KeyWriter {
   readonly #bounds = new RangeBounds();
   readonly #place: TreePlace = { leaf: 0, at: 0 };
   #sub = 0;
+  #skippedSubs = 0;
 
   constructor(
     backend: Backend,
@@ -46,12 +47,19 @@ export class KeyWriter {
 
   /** Changes made since `begin`. */
   get changes(): number {
-    return this.#sub;
+    return this.#sub - this.#skippedSubs;
   }
 
   begin(main: number): void {
     this.#numbers.mod = main;
     this.#sub = 0;
+    this.#skippedSubs = 0;
+  }
+
+  skipTo(sub: number): void {
+    if (sub <= this.#sub) return;
+    this.#skippedSubs += sub - this.#sub;
+    this.#sub = sub;
   }
 
   put(key: ByteSpan, value: ByteSpan, lease: bigint): void {

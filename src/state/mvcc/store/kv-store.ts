@@ -164,6 +164,17 @@ class IndexedStore implements KvStore, KeySpace {
     return this.#views.expire(nowMs);
   }
 
+  advanceTo(revision: number): void {
+    assert(!this.#isWriting, "mvcc: a write is open");
+    assert(revision >= this.#currentRevision, "mvcc: the revision must not decrease");
+    this.#currentRevision = revision;
+  }
+
+  skipToSub(sub: number): void {
+    assert(this.#isWriting, "mvcc: no write is open");
+    this.#writer.skipTo(sub);
+  }
+
   begin(): number {
     assert(!this.#isWriting, "mvcc: a write is open");
     assert(this.#currentRevision < Number.MAX_SAFE_INTEGER, "mvcc: no revision left");

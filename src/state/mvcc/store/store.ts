@@ -96,6 +96,14 @@ export interface KvStore {
   /** Cancels views idle for longer than VIEW_IDLE_MAX_MS; returns how many. */
   expireViews(nowMs: number): number;
 
+  /**
+   * Raises the current revision without a change, for a store that holds part of a key space: the
+   * revisions in between belong to other stores. Outside of writes only. It is not stored.
+   */
+  advanceTo(revision: number): void;
+  /** The same within a write: the next change gets at least this sub-revision. */
+  skipToSub(sub: number): void;
+
   /** Opens a write; returns the revision its changes will have. Asserts that none is open. */
   begin(): number;
   /**

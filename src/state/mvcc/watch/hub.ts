@@ -18,6 +18,9 @@ export interface WatchHubOptions {
   readonly onWork: () => void;
 }
 
+/** What streams need of a hub. A sharded cluster has another one, which reads other members. */
+export type WatcherHub = Pick<WatchHub, keyof WatchHub>;
+
 /**
  * All watchers of a store (etcd: watchableStore). Live watchers receive new changes. Watchers that
  * are behind first receive the stored history, and then become live.

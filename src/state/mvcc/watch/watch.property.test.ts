@@ -103,9 +103,9 @@ class Reader implements WatchOwner {
     const held = Uint8Array.from(body);
     const reported = decodeWatchResponse(held, 0, held.length).events;
     // Let the views expire.
-    if (view.isCancelled) return reported;
+    if (view!.isCancelled) return reported;
     const capacity = new Uint8Array(eventBytes);
-    const revisions = { first, last, prevFrom: view.revision };
+    const revisions = { first, last, prevFrom: view!.revision };
     const scan = new EventScan(this.world.store, watcher.spec, revisions);
     let at = 0;
     for (let left = events; left > 0; left -= 1) {

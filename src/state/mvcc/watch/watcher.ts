@@ -55,9 +55,9 @@ export interface Delivery {
   readonly body: Uint8Array | null;
   /**
    * Protects the history that the events are read from; to read them later, open another view with
-   * it.
+   * it. Null if they are not from the local store; `body` is then never null.
    */
-  readonly view: ReadView;
+  readonly view: ReadView | null;
   /** True when they are new changes, from a single revision. */
   readonly isLive: boolean;
 }
