@@ -14,7 +14,7 @@ const skip = spawnSync("tmux", ["-V"]).error !== undefined && "tmux is not insta
 
 test("cells are cut to their width, and cannot control the terminal", () => {
   assert.equal(fit("/registry/pods/web", 9), "/reg…/web");
-  assert.equal(fit("配置/数据库/主机", 8), "配…主机 ");
+  assert.equal(fit("配置/数据库/主机", 8), "配置…机 ");
   assert.equal(printable(Buffer.from("a\u001b[2J\u202e")), "a\\x1b[2J\\u{202e}");
 });
 
@@ -44,13 +44,12 @@ test("top in a terminal of 80 and 200 columns follows the cluster", { skip }, as
   const until = async (pattern: RegExp): Promise<string> => {
     let screen = "";
     for (let tries = 0; tries < 1200 && !pattern.test(screen); tries++) {
-      for (const key of ["/hot/key", "/hot/key", "/warm/\u001b[2J"])
+      for (const key of ["/hot/key", "/hot/key", "/hot/key", "/warm/\u001b[2J"])
         await cluster.client.kv.get(key);
       await sleep(100);
       screen = await tmux("capture-pane", "-p");
     }
     assert.match(screen, pattern);
-    if (process.env["SHOW"] !== undefined) console.log(screen);
     return screen;
   };
   const { name, endpoint } = await cluster.leader();

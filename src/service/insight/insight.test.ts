@@ -50,8 +50,21 @@ test("one hot key among 100,000 is named with its client, at 50,000 requests a s
     ["/cold/", "/hot/"],
   );
   assert.equal(text(clients.find(({ client }) => client === "10.0.1.1")!.key), "/hot/key");
+  // The other ten clients read all keys evenly.
+  assert.deepEqual([prefixes[0]!.client, text(clients[0]!.key)], ["", ""]);
   nowMs += 20_000;
   assert.deepEqual(sampler.report().keys, []);
+});
+
+test("a client has a main key only if one stands out", async (t) => {
+  const { client } = await testMember(t);
+  const mainKeyAfter = async (keys: string): Promise<string> => {
+    for (const key of keys) await client.kv.get(key);
+    return text((await activity(client)).clients[0]?.key ?? new Uint8Array());
+  };
+  await activity(client);
+  assert.equal(await mainKeyAfter("abcabcabca"), "");
+  assert.equal(await mainKeyAfter("b".repeat(20)), "b");
 });
 
 test("a sketch stays bounded", () => {

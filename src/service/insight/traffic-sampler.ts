@@ -24,6 +24,10 @@ const PERIOD_MS = 10_000;
 const SAMPLES_PER_SECOND = 1000;
 /** The sampling interval follows the load after this many samples, or after one second. */
 const ADAPT_AFTER_SAMPLES = 100;
+/** Even uniform traffic has a first key. A main key or client needs this share of the requests, */
+const MAIN_SHARE_MIN = 0.1;
+/** and this many times the requests of the second. */
+const MAIN_LEAD_MIN = 2;
 /** A key's prefix has at most this many segments, as in /registry/pods/default/. */
 const PREFIX = /^\/?(?:[^/]*\/){1,3}/;
 
@@ -93,12 +97,14 @@ export class TrafficSampler implements Interceptor {
     const top = (name: Exclude<keyof Period, "startMs" | "requests">): Counts[] =>
       HeavyHitters.merge(periods.map((period) => period[name]));
     const keyPairs = top("keyPairs").map(splitPair);
-    const withClient = (pairs: readonly Pair[]) => (counts: Counts) => {
-      const { client = "", address = "" } = pairs.find(({ key }) => key === counts.item) ?? {};
+    const withClient = (pairs: readonly CountedPair[]) => (counts: Counts) => {
+      const own = pairs.filter(({ key }) => key === counts.item);
+      const { client = "", address = "" } = mainPair(own, counts) ?? {};
       return traffic(counts, { key: counts.item, client, address });
     };
     const withKey = (counts: Counts): Traffic => {
-      const key = keyPairs.find(({ client }) => client === counts.item)?.key ?? "";
+      const own = keyPairs.filter(({ client }) => client === counts.item);
+      const key = mainPair(own, counts)?.key ?? "";
       return traffic(counts, { key, client: counts.item, address: counts.address });
     };
     const prefixPairs = top("prefixPairs").map(splitPair);
@@ -176,9 +182,20 @@ interface Pair {
   readonly address: string;
 }
 
-function splitPair({ item, address }: Counts): Pair {
+interface CountedPair extends Pair {
+  readonly requests: number;
+}
+
+function splitPair({ item, address, reads, writes }: Counts): CountedPair {
   const at = item.indexOf(PAIR_SEPARATOR);
-  return { key: item.slice(0, at), client: item.slice(at + 1), address };
+  return { key: item.slice(0, at), client: item.slice(at + 1), address, requests: reads + writes };
+}
+
+/** The first of an item's pairs, which are sorted by requests, if it stands out. */
+function mainPair([first, second]: readonly CountedPair[], item: Counts): Pair | undefined {
+  const share = MAIN_SHARE_MIN * (item.reads + item.writes);
+  const needed = Math.max(share, MAIN_LEAD_MIN * (second?.requests ?? 0));
+  return first !== undefined && first.requests >= needed ? first : undefined;
 }
 
 function traffic({ reads, writes }: Counts, { key, client, address }: Pair): Traffic {

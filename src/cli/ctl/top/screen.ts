@@ -10,6 +10,9 @@ import type { ClusterView, MemberView } from "./poller.ts";
 /** A rate from a shorter time than this is mostly chance. */
 const WINDOW_MS_MIN = 500;
 
+/** In a wider table, the eye loses the row between a member and its figures. */
+const MEMBER_COLUMNS_MAX = 120;
+
 const REMEDIES: Readonly<Record<string, string>> = {
   NOSPACE: "writes are refused. Run compaction, defrag, then alarm disarm",
   CORRUPT: "this member's data differs from the others'. Replace the member",
@@ -22,7 +25,11 @@ export function screenLines(view: ClusterView, columns: number, rows: number): L
   const revision = Math.max(0, ...statuses.map(({ header }) => header.revision));
   const up = `${statuses.length} of ${view.members.length} members answer`;
   const cluster = statuses[0]?.header.clusterId.toString(16) ?? "unknown";
-  const [heading, ...members] = tableLines(memberPanel(view, statuses), columns, rows);
+  const [heading, ...members] = tableLines(
+    memberPanel(view, statuses),
+    Math.min(columns, MEMBER_COLUMNS_MAX),
+    rows,
+  );
   const alerts = [
     ...(leader === undefined ? ["NO LEADER answers: writes need a majority of the members"] : []),
     ...new Set(statuses.flatMap(({ errors }) => errors.flatMap((each) => alarmText(each, view)))),
@@ -133,7 +140,7 @@ function trafficPanel(
     group.reduce((a, b) => ({ ...a, reads: a.reads + b.reads, writes: a.writes + b.writes })),
   );
   return {
-    headings: [title, "READS/S", "WRITES/S", isClients ? "MOSTLY KEY" : "MOSTLY CLIENT"],
+    headings: [title, "READS/S", "WRITES/S", isClients ? "MAIN KEY" : "MAIN CLIENT"],
     rows: sums
       .sort(byRate)
       .map(({ key, client, reads, writes }) => [

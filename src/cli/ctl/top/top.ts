@@ -12,9 +12,10 @@ const INTERVAL_MS_MIN = 100;
 /** The size of a screen that is printed once. */
 const PRINTED = { columns: 120, rows: 70 } as const;
 
-/** Switches to the alternate screen, hides the cursor, and turns line wrapping off; and back. */
+/** Switches to the alternate screen, hides the cursor, and turns line wrapping off. */
 const ENTER = "\u001b[?1049h\u001b[?25l\u001b[?7l";
-const LEAVE = "\u001b[?7h\u001b[?25h\u001b[?1049l";
+/** Clears the screen first: after a resize, tmux would keep a part of it. */
+const LEAVE = "\u001b[H\u001b[J\u001b[?7h\u001b[?25h\u001b[?1049l";
 const STYLES = { heading: "\u001b[7m", alert: "\u001b[1;31m" } as const;
 /** q, Q, and Ctrl-C, which sends no signal in raw mode. */
 const QUIT_KEYS = [0x71, 0x51, 0x03];
@@ -40,9 +41,9 @@ async function refresh(io: Io, poller: Poller, first: ClusterView, intervalMs: n
   const { stdin, stdout } = process;
   const quit = new AbortController();
   const signal = AbortSignal.any([quit.signal, io.interruption()]);
-  const ended = new Promise<null>((resolve) => {
-    signal.addEventListener("abort", () => resolve(null));
-  });
+  // Not `Promise.race` with one long-lived promise, which would keep every view in memory.
+  let next = Promise.withResolvers<ClusterView | null>();
+  signal.addEventListener("abort", () => next.resolve(null));
   let view: ClusterView | null = first;
   const draw = (): void => {
     if (view === null) return;
@@ -56,9 +57,13 @@ async function refresh(io: Io, poller: Poller, first: ClusterView, intervalMs: n
   stdout.on("resize", draw);
   io.out(ENTER);
   try {
-    while (view !== null) {
+    while (view !== null && !signal.aborted) {
       draw();
-      view = await Promise.race([ended, sleep(intervalMs).then(() => poller.poll(io.nowMs()))]);
+      next = Promise.withResolvers();
+      sleep(intervalMs, undefined, { signal })
+        .then(() => poller.poll(io.nowMs()))
+        .then(next.resolve, next.reject);
+      view = await next.promise;
     }
   } finally {
     io.out(LEAVE);
