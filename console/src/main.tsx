@@ -1,7 +1,7 @@
 /** The page: navigation, login, and the current view. */
 import { render } from "preact";
 import { useEffect } from "preact/hooks";
-import { heartbeat, isConnected, status } from "./api/cluster.ts";
+import { heartbeat, isConnected, refusal, status } from "./api/cluster.ts";
 import { logIn, login, logOut, needsLogin } from "./api/gateway.ts";
 import { Keys } from "./keys/keys.tsx";
 import { language, t, theme } from "./lib/i18n.ts";
@@ -149,7 +149,8 @@ function Banner() {
   if (!isConnected.value) {
     return (
       <Notice tone="bad" title={t("Disconnected")}>
-        {t("The member does not respond, so this page may be out of date. Reconnecting…")}
+        {refusal.value ||
+          t("The member does not respond, so this page may be out of date. Reconnecting…")}
       </Notice>
     );
   }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { readFileSync, rmSync } from "node:fs";
 import type { Page } from "playwright-core";
 import type { Process } from "../compat/cluster/processes.ts";
 import {
@@ -162,9 +162,24 @@ async function leaderLoss(world: World): Promise<void> {
   await see(page, "Healthy");
 }
 
+async function freshStart(world: World): Promise<void> {
+  await world.withOwnMember(async (cluster) => {
+    for (let count = 0; count < 5; count++) await world.put("before", "v");
+    const page = await world.open("keys", null);
+    await page.getByRole("treeitem", { name: "before" }).waitFor();
+    await cluster.end(world.home, "SIGKILL");
+    rmSync(world.home.dataDir, { recursive: true });
+    cluster.launch(world.home);
+    await see(page, "No keys");
+    await world.put("after", "v");
+    await page.getByRole("treeitem", { name: "after" }).waitFor();
+  });
+}
+
 export const CLUSTER_SCENARIOS: readonly Scenario[] = [
   { name: "overview with charts; dark, Chinese and narrow", run: overview },
   { name: "move leader, compact, defragment, snapshot, alarm", run: maintenance },
   { name: "add, promote, update and remove a member", run: membership },
+  { name: "the member comes back with an older revision", run: freshStart },
   { name: "lose the leader, the quorum and the connection", run: leaderLoss },
 ];

@@ -48,7 +48,12 @@ function launchChromium(): Promise<Browser> {
     executablePath,
     // Chromium's sandbox refuses to run as root.
     chromiumSandbox: process.getuid?.() !== 0,
-    args: ["--disable-background-networking", "--disable-gpu", "--no-proxy-server"],
+    args: [
+      "--disable-background-networking",
+      "--disable-gpu",
+      "--no-proxy-server",
+      "--host-resolver-rules=MAP *.example 127.0.0.1",
+    ],
   });
 }
 
@@ -85,6 +90,19 @@ export class World {
 
   get origin(): string {
     return `http://${this.home.endpoint}`;
+  }
+
+  /** Runs `work` with a new single member, without authentication, as `home`. */
+  async withOwnMember(work: (cluster: ProcessCluster) => Promise<void>): Promise<void> {
+    const [cluster, home] = [await ProcessCluster.start(["skein"]), this.home];
+    this.home = cluster.members[0]!;
+    try {
+      await eventually(() => this.get("a"));
+      await work(cluster);
+    } finally {
+      this.home = home;
+      await cluster.stop();
+    }
   }
 
   /** Calls the gateway as root, as another client would. */

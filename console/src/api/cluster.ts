@@ -1,7 +1,7 @@
 /** The state of the cluster, and the heartbeat that keeps all views live. */
 import { signal } from "@preact/signals";
 import { hexId } from "../lib/i18n.ts";
-import { call, type Header, needsLogin } from "./gateway.ts";
+import { call, Code, hasCode, type Header, needsLogin } from "./gateway.ts";
 
 export interface Status {
   readonly header: Header;
@@ -41,16 +41,27 @@ const HEARTBEAT_TIMEOUT_MS = 8000;
 /** The status of the member that served the page; null until the first response. */
 export const status = signal<Status | null>(null);
 export const isConnected = signal(true);
+/** Why the heartbeat fails, if the member or a proxy said so. */
+export const refusal = signal("");
 /** A hidden tab makes no calls. */
 export const isVisible = signal(!document.hidden);
 document.addEventListener("visibilitychange", () => (isVisible.value = !document.hidden));
 
+/** True after a restore or a fresh start. Views rely on revisions that only grow. */
+function isOtherHistory(before: Header, now: Header): boolean {
+  if (now.cluster_id !== before.cluster_id) return true;
+  return now.member_id === before.member_id && Number(now.revision) < Number(before.revision);
+}
+
 export async function heartbeat(): Promise<void> {
   if (!needsLogin.peek() && (isVisible.peek() || status.peek() === null)) {
     try {
-      status.value = await call<Status>("maintenance/status", {}, HEARTBEAT_TIMEOUT_MS);
+      const next = await call<Status>("maintenance/status", {}, HEARTBEAT_TIMEOUT_MS);
+      if (isOtherHistory(status.peek()?.header ?? next.header, next.header)) location.reload();
+      status.value = next;
       isConnected.value = true;
-    } catch {
+    } catch (error) {
+      refusal.value = hasCode(error, Code.network) ? "" : (error as Error).message;
       isConnected.value = needsLogin.peek();
     }
   }
