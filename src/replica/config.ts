@@ -75,7 +75,7 @@ export interface MemberConfig {
   readonly socketReusePort: boolean;
   /** Time every gRPC call (etcd: --metrics=extensive). */
   readonly hasExtensiveMetrics: boolean;
-  /** Allowed origins; `["*"]` is all. */
+  /** Allowed origins; `["*"]` is all. Empty is all too, except on an unprotected local member. */
   readonly cors: readonly string[];
   /** Allowed Host headers on plain HTTP; `["*"]` is all. */
   readonly hostWhitelist: readonly string[];
@@ -244,7 +244,7 @@ const DEFAULT_BEHAVIOUR = {
   forceNewCluster: false,
   maxLearners: 1,
   maxClusterVersion: "" as const,
-  cors: ["*"],
+  cors: [],
   hostWhitelist: ["*"],
   enableGrpcGateway: true,
   enableConsole: "loopback" as const,

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
+import type { Page } from "playwright-core";
 import { base64, confirm, eventually, go, press, type Scenario, see, type World } from "./world.ts";
 
 const HTML = `<img src=x onerror="window.hacked=1"><script>window.hacked=1</script>`;
@@ -38,6 +39,34 @@ async function hostileData(world: World): Promise<void> {
   world.problems.length = 0;
 }
 
+/** Lets the page write a key by POST and by WebSocket. Returns the WebSocket's response. */
+async function attack(page: Page, endpoint: string): Promise<string> {
+  const body = JSON.stringify(JSON.stringify({ key: base64("stolen") }));
+  await page.evaluate(`fetch("http://${endpoint}/v3/kv/put",
+    { method: "POST", mode: "no-cors", credentials: "include", body: ${body} }).catch(() => {})`);
+  return page.evaluate<string>(`new Promise((resolve) => {
+    const socket = new WebSocket("ws://${endpoint}/v3/kv/put");
+    socket.onopen = () => socket.send(${body});
+    socket.onmessage = ({ data }) => resolve(data);
+    socket.onerror = () => resolve("refused");
+  })`);
+}
+
+async function withoutAuthentication(world: World): Promise<void> {
+  await world.withOwnMember(async () => {
+    const page = await world.open("overview", null);
+    // As after DNS rebinding, this name leads to the member.
+    const rebound = world.home.endpoint.replace("127.0.0.1", "evil.example");
+    await page.goto(`http://${rebound}/version`);
+    for (const endpoint of [world.home.endpoint, rebound]) {
+      assert.equal(await attack(page, endpoint), "refused");
+    }
+    assert.equal(await world.get("stolen"), undefined);
+    await page.goto(`http://${rebound}/console/`);
+    await see(page, "Add the origin to --cors");
+  });
+}
+
 async function otherOrigin(world: World): Promise<void> {
   const server = createServer((_, response) => response.end("<!doctype html><title>x</title>"));
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -59,15 +88,9 @@ async function otherOrigin(world: World): Promise<void> {
     await page.evaluate(`new Promise((onload) => document.body.append(
       Object.assign(document.createElement("iframe"), { src: "${url}", onload })))`);
     assert.match(page.frames()[1]!.url(), /^chrome-error:/);
-    const body = JSON.stringify(JSON.stringify({ key: base64("stolen") }));
-    await page.evaluate(`fetch("${world.origin}/v3/kv/put",
-      { method: "POST", mode: "no-cors", credentials: "include", body: ${body} })`);
-    const answer = await page.evaluate<string>(`new Promise((resolve) => {
-      const socket = new WebSocket("ws://${world.home.endpoint}/v3/kv/put");
-      socket.onopen = () => socket.send(${body});
-      socket.onmessage = ({ data }) => resolve(data);
-    })`);
-    assert.match(answer, /user name is empty/);
+    // The console sets no cookie, but another application on this host may.
+    await page.context().addCookies([{ name: "token", value: token, url: world.origin }]);
+    assert.match(await attack(page, world.home.endpoint), /user name is empty/);
     assert.equal(await world.get("stolen"), undefined);
     await page.evaluate(`void (window.popup = open("${url}"))`);
     await eventually(async () => assert.ok(await page.evaluate("popup.closed"), "no handle"));
@@ -125,5 +148,6 @@ async function permissions(world: World): Promise<void> {
 export const SAFETY_SCENARIOS: readonly Scenario[] = [
   { name: "HTML, invalid UTF-8 and a megabyte", run: hostileData },
   { name: "a page of another origin", isAlwaysRun: true, run: otherOrigin },
+  { name: "another site and a member without authentication", run: withoutAuthentication },
   { name: "grant a permission; a read-only user is refused", run: permissions },
 ];

@@ -153,7 +153,22 @@ test("a WebSocket takes its token from the subprotocols or a cookie", async () =
   assert.match(await put({ protocols: ["Bearer", "wrong"] }), /invalid auth token/);
   assert.match(await put({ protocols: ["Bearer", token] }), /^\{"header"/);
   assert.match(await put({ headers: { cookie: `a=b; token=${token}` } }), /^\{"header"/);
+  const fromPage = (origin: string): WebSocketInit => ({
+    headers: { cookie: `token=${token}`, origin, "user-agent": "Mozilla/5.0" },
+  });
+  assert.match(await put(fromPage(`http://${endpoint}`)), /^\{"header"/);
+  assert.match(await put(fromPage("http://127.0.0.1:1")), /user name is empty/);
   await send(endpoint, post("auth/disable", "", { headers: { authorization: token } }));
+});
+
+test("a page from the internet cannot use a local member without authentication", async () => {
+  const headers = { origin: "https://evil.example", "user-agent": "Mozilla/5.0" };
+  const { status, body } = await send(endpoint, post("kv/put", { key: "YQ==" }, { headers }));
+  assert.equal(status, 403);
+  assert.match(body, /Add the origin to --cors/);
+  const socket = new WebSocket(`ws://${endpoint}/v3/kv/put`, { headers });
+  const [event] = await Promise.race([once(socket, "open"), once(socket, "error")]);
+  assert.equal(event.type, "error");
 });
 
 test("SIGTERM ends an open watch with an error line", async () => {

@@ -30,7 +30,7 @@ export function startFields(config: MemberConfig): LogFields {
     "advertise-client-urls": texts(config.advertiseClientUrls),
     "listen-client-urls": texts(config.listenClientUrls),
     "listen-metrics-urls": texts(config.listenMetricsUrls),
-    cors: config.cors,
+    cors: config.cors.length === 0 ? ["*"] : config.cors,
     "host-whitelist": config.hostWhitelist,
     "initial-cluster": config.initialCluster
       .flatMap(({ name, peerUrls }) => peerUrls.map((url) => `${name}=${url}`))

@@ -1,7 +1,7 @@
 /** Serves the files of the web console. They hold no data: the page uses the JSON gateway. */
-import { addressOf, isLoopback } from "../../base/address.ts";
 import type { Gzip } from "../../platform/gzip.ts";
 import type { HttpHeaders, HttpReply, HttpRequest } from "../../platform/http.ts";
+import { isLocalClient } from "./origin.ts";
 import { acceptsGzip, errorReply, methodNotAllowed, notFound, redirect } from "./reply.ts";
 import type { HttpMount } from "./routes.ts";
 
@@ -65,7 +65,7 @@ export function consoleMount(options: ConsoleOptions): HttpMount {
 
 function consoleReply(options: ConsoleOptions, request: HttpRequest): HttpReply {
   const path = request.target.split("?", 1)[0]!;
-  if (options.isLoopbackOnly && !isLocal(request.remoteAddress)) {
+  if (options.isLoopbackOnly && !isLocalClient(request)) {
     return errorReply(404, "The console is served to loopback only. See --enable-console.");
   }
   if (request.method !== "GET") return methodNotAllowed();
@@ -84,10 +84,4 @@ function consoleReply(options: ConsoleOptions, request: HttpRequest): HttpReply 
   const body = options.gzip.unpack(packed, 0, packed.length, FILE_BYTES_MAX);
   if (typeof body === "string") return errorReply(500, `The console's ${name} is damaged.`);
   return { status: 200, headers, body };
-}
-
-/** A unix socket has the address `@`. */
-function isLocal(remoteAddress: string): boolean {
-  const address = addressOf(`http://${remoteAddress}`);
-  return remoteAddress === "@" || (address !== null && isLoopback({ address }));
 }

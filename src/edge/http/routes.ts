@@ -9,6 +9,7 @@ import type {
 import type { Metrics } from "../../platform/metrics.ts";
 import { Health } from "./health.ts";
 import type { HealthSource, Versions } from "./health-source.ts";
+import { judgeOrigin } from "./origin.ts";
 import {
   acceptsGzip,
   errorReply,
@@ -24,6 +25,9 @@ export const METRICS_CONTENT_TYPE =
 
 const COMMON_NAME_IGNORED =
   "CommonName of client sending a request against gateway will be ignored and not used as expected";
+
+/** The paths that read or change data. */
+const API_PATH = /^\/v[23]\//;
 
 /** What the routes use of the JSON gateway. */
 export interface GatewayRoute {
@@ -58,7 +62,7 @@ export interface HttpRoutesOptions {
   readonly exposeMetrics: () => string;
   /** Compresses a reply with gzip. */
   readonly gzip: (text: string) => Uint8Array;
-  /** `--cors`: allowed origins; empty, or with `*`: all. */
+  /** `--cors`: allowed origins, or `*`; empty if it is not set. See `judgeOrigin`. */
   readonly corsOrigins?: readonly string[];
   /** `--host-whitelist`: allowed host names on connections without TLS; empty, or with `*`: all. */
   readonly hostWhitelist?: readonly string[];
@@ -94,12 +98,16 @@ export class HttpRoutes {
     const path = request.target.split("?", 1)[0]!.replace(/^\/v3beta\//, "/v3/");
     const cors = metricsOnly ? [] : this.#corsHeaders(request.headers.get("origin") ?? "");
     const filtered = metricsOnly ? null : this.#filter(request, path, cors);
-    if (filtered !== null) {
-      response.send(filtered);
+    const verdict = API_PATH.test(path)
+      ? judgeOrigin(request, this.#origins, this.#isAuthEnabled)
+      : "trusted";
+    if (filtered !== null || verdict === "refused") {
+      response.send(filtered ?? originRefused(request));
       return null;
     }
     if (gateway !== undefined && path.startsWith("/v3/") && cleanPath(path) === path) {
-      return gateway.handle(unescapePath(path), request, response, cors);
+      const admitted = verdict === "trusted" ? request : withoutCookies(request);
+      return gateway.handle(unescapePath(path), admitted, response, cors);
     }
     const mount = this.#options.mounts?.find((each) => `${path}/`.startsWith(`${each.path}/`));
     if (mount !== undefined) return mount.handle(request, response, cors);
@@ -109,6 +117,8 @@ export class HttpRoutes {
     else schedule(path, () => this.#route(request, path, respond));
     return null;
   };
+
+  readonly #isAuthEnabled = (): boolean => this.#options.gateway?.isAuthEnabled() === true;
 
   /** etcd's checks before routing, in its order. Null if the request passes. */
   #filter(request: HttpRequest, path: string, cors: HttpHeaders): HttpReply | null {
@@ -222,6 +232,17 @@ function hostName(host: string): string {
   if (bracketed !== null) return bracketed[1] ?? "";
   const colon = host.indexOf(":");
   return colon < 0 || host.indexOf(":", colon + 1) >= 0 ? host : host.slice(0, colon);
+}
+
+function withoutCookies(request: HttpRequest): HttpRequest {
+  const headers = new Map(request.headers);
+  headers.delete("cookie");
+  return { ...request, headers };
+}
+
+function originRefused({ headers }: HttpRequest): HttpReply {
+  const origin = JSON.stringify(headers.get("origin"));
+  return errorReply(403, `Pages from ${origin} may not use this member. Add the origin to --cors.`);
 }
 
 /** The response to an unknown `Host`, which may be a DNS rebinding attack. */

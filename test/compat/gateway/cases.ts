@@ -128,7 +128,8 @@ const ROUTING = [
   withHeader("grpc-metadata-hasleader", "true"),
   withHeader("authorization", "ignored"),
   withHeader("origin", "http://allowed.example:81"),
-  withHeader("origin", "http://other.example"),
+  // Not a path of the API, where we refuse this origin and etcd does not.
+  post("/version", "", { headers: { origin: "http://other.example" } }),
 ];
 
 /** All cases that need no authentication. */

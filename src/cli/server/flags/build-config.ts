@@ -164,7 +164,7 @@ export function buildConfig(
     listenMetricsUrls: settings.urls("listen-metrics-urls"),
     enableGrpcGateway: settings.bool("enable-grpc-gateway"),
     enableConsole: settings.isSet("enable-console") ? settings.bool("enable-console") : "loopback",
-    cors: settings.list("cors"),
+    cors: settings.isSet("cors") ? settings.list("cors") : [],
     hostWhitelist: settings.list("host-whitelist"),
     memoryLimitBytes: settings.number("memory-limit"),
     quotaBackendBytes: quota || DEFAULT_QUOTA_BACKEND_BYTES,

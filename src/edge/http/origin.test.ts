@@ -1,0 +1,58 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { HttpRequest } from "../../platform/http.ts";
+import { judgeOrigin } from "./origin.ts";
+
+const REMOTE = { host: "db.example:2379", remoteAddress: "10.0.0.9:50000" };
+const EVIL = "http://evil.example";
+
+interface Situation {
+  readonly host?: string;
+  readonly remoteAddress?: string;
+  readonly cors?: readonly string[];
+  readonly hasAuth?: boolean;
+  readonly headers?: Record<string, string>;
+}
+
+function verdict(origin: string, situation: Situation = {}): string {
+  const { host = "127.0.0.1:2379", remoteAddress = "127.0.0.1:50000" } = situation;
+  const headers = new Map(Object.entries({ origin, ...situation.headers }));
+  const request = { host, remoteAddress, headers } as unknown as HttpRequest;
+  return judgeOrigin(request, situation.cors ?? [], () => situation.hasAuth === true);
+}
+
+test("by default, only local pages reach a local member without authentication", () => {
+  assert.equal(verdict("http://127.0.0.1:2379"), "trusted");
+  for (const origin of ["http://localhost:3000", "https://localhost", "http://[::1]"]) {
+    assert.equal(verdict(origin), "anonymous", origin);
+  }
+  for (const origin of [EVIL, "null", "http://localhost.example", "http://127.0.0.1.example"]) {
+    assert.equal(verdict(origin), "refused", origin);
+  }
+  assert.equal(verdict(`${EVIL}:2379`, { host: "evil.example:2379" }), "refused", "DNS rebinding");
+  assert.equal(verdict(EVIL, { remoteAddress: "172.17.0.1:50000" }), "refused", "a container");
+});
+
+test("otherwise any page may call, as in etcd, but without cookies", () => {
+  for (const situation of [REMOTE, { hasAuth: true }, { cors: ["*"] }]) {
+    assert.equal(verdict(EVIL, situation), "anonymous");
+  }
+  assert.equal(verdict("http://db.example:2379", REMOTE), "trusted");
+});
+
+test("a list in --cors admits only those origins and the member's own", () => {
+  const listed = { ...REMOTE, hasAuth: true, cors: ["http://app.example"] };
+  assert.equal(verdict(EVIL, listed), "refused");
+  for (const origin of ["http://app.example", "http://db.example:2379"]) {
+    assert.equal(verdict(origin, listed), "trusted");
+  }
+});
+
+test("WebSocket libraries and pages behind a TLS proxy are not affected", () => {
+  const handshake = (agent: string) => ({ headers: { upgrade: "websocket", "user-agent": agent } });
+  assert.equal(verdict(EVIL, handshake("Go-http-client/1.1")), "trusted");
+  assert.equal(verdict(EVIL, handshake("Mozilla/5.0")), "refused");
+  const proxied = (site: string) => ({ headers: { "sec-fetch-site": site } });
+  assert.equal(verdict("https://proxy.example", proxied("same-origin")), "trusted");
+  assert.equal(verdict("https://proxy.example", proxied("same-site")), "refused");
+});
