@@ -43,6 +43,16 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "clusters of whole members in virtual time, with all kinds of faults; --from N --to M",
     inCi: true,
   },
+  "multiraft-sim": {
+    module: "test/sim/multiraft/suite.ts",
+    what: "many Raft groups on five nodes in virtual time, with faults and moves; --from N --to M",
+    inCi: false,
+  },
+  "mutation-multiraft": {
+    module: "test/sim/multiraft/mutation.ts",
+    what: "mutants of the multi-Raft library: which seed finds each; --only PATTERN",
+    inCi: false,
+  },
   "repair-sim": {
     module: "test/sim/repair/suite.ts",
     what: "clusters in virtual time repair flipped bits, lost files and wrong values; --from --to",

@@ -196,7 +196,7 @@ function findCycles(project: Project): readonly Finding[] {
 const ENTRIES = [
   /^src\/index\.ts$/,
   /^src\/client\/index\.ts$/,
-  /^src\/embed\/testing\.ts$/,
+  /^src\/embed\/(testing|multiraft)\.ts$/,
   /^src\/cli\/\w+\/(\w+-)?main\.ts$/,
 ];
 

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { startMember } from "skein";
 import { Client } from "skein/client";
+import { startNode } from "skein/multiraft";
 import { RawNode } from "skein/raft";
 import { testMember } from "skein/testing";
 
@@ -15,6 +16,22 @@ async function main(): Promise<void> {
   const server = await testMember();
   assert.ok(client instanceof Client && server.client instanceof Client);
   await server.close();
+
+  const node = await startNode({
+    id: 1n,
+    dir: `${process.argv[2]!}.groups`,
+    listen: "127.0.0.1:0",
+    addressOf: () => undefined,
+    createStateMachine: () => ({
+      apply: (command: Uint8Array) => command.length,
+      snapshot: () => [],
+      restore: () => ({ write: () => {}, finish: () => {} }),
+    }),
+  });
+  await node.createGroup(1, [1n]);
+  const length: number = await node.propose(1, new Uint8Array(3));
+  assert.equal(length, 3);
+  await node.close();
 
   assert.equal(typeof RawNode, "function");
   // @ts-expect-error The types are not `any`.

@@ -1,0 +1,262 @@
+// The replicas of one node: opens, creates and removes them, routes packets to them and ticks them.
+
+import type { TimerHandle } from "../../platform/clock.ts";
+import type { Logger } from "../../platform/logger.ts";
+import { Scheduler } from "../../platform/sched/scheduler.ts";
+import { Message, MessageType } from "../../raft/message.ts";
+import { NONE } from "../../raft/types.ts";
+import { type Context, Tags } from "./context.ts";
+import { damaged, Directory } from "./files.ts";
+import { type Base, FIRST_INDEX, FIRST_TERM, GroupLog } from "./group-log.ts";
+import { Links } from "./links.ts";
+import { firstMembership, hasRemoved, type Membership, replicaOn } from "./membership.ts";
+import { Kind, type Notice, type Packet, reversed, type Route } from "./packets.ts";
+import { Replica, type ReplicaEvents } from "./replica.ts";
+import { SharedLog } from "./shared-log.ts";
+import { SnapshotFiles } from "./snapshot-files.ts";
+import { SnapshotReceiver, SnapshotSender } from "./snapshot-transfers.ts";
+import { Truncation } from "./truncation.ts";
+import type { MultiRaftOptions, StateMachine, Tuning } from "./types.ts";
+
+const SILENT: Logger = { enabled: () => false, log: () => {}, with: () => SILENT };
+
+/** Everything behind `MultiRaft`, which checks the arguments. */
+export class Host implements ReplicaEvents {
+  readonly context: Context;
+  readonly replicas = new Map<number, Replica>();
+  isStopped = false;
+  readonly #options: MultiRaftOptions<StateMachine>;
+  readonly #sender: SnapshotSender;
+  readonly #receiver: SnapshotReceiver;
+  readonly #truncation: Truncation;
+  /** The nodes that share a group with this one; null if that must be computed again. */
+  #peers: Set<bigint> | null = null;
+  #timer: TimerHandle = 0;
+  /** Called when the node has stopped and its files are closed; null after that. */
+  #stopWaiters: (() => void)[] | null = [];
+  /** The callbacks of `whenDurable` that are pending. */
+  readonly #durableWaiters = new Set<(isDurable: boolean) => void>();
+
+  /** @throws DiskError, FormatError */
+  constructor(options: MultiRaftOptions<StateMachine>, tuning: Tuning) {
+    this.#options = options;
+    const dir = new Directory(options.platform.disk, options.dir, (error) => this.#fail(error));
+    try {
+      this.context = this.#contextOf(dir, tuning);
+      this.#sender = new SnapshotSender(this.context);
+      this.#receiver = new SnapshotReceiver(this.context, (...args) => this.#install(...args));
+      this.#truncation = new Truncation(this.context, this.replicas);
+      for (const state of this.context.log.states()) {
+        if (state instanceof GroupLog) this.#reopen(state);
+        else options.deleteStorage?.(state.group);
+      }
+    } catch (error) {
+      for (const replica of this.replicas.values()) replica.close("stopped");
+      dir.abandon();
+      throw error;
+    }
+    options.transport.start((frame) => this.context.links.receive(frame));
+    this.#timer = this.context.clock.startTimer(tuning.tickMs, this.#tick);
+  }
+
+  /** Does nothing if this node is not among `nodes`, or has or had a replica of the group. */
+  create(group: number, nodes: readonly bigint[]): void {
+    const { id, log, tuning } = this.context;
+    if (!nodes.includes(id) || log.get(group) !== undefined) return;
+    const membership = firstMembership(nodes);
+    const base = { index: FIRST_INDEX, term: FIRST_TERM, membership, file: 0, flushedIndex: 0 };
+    const replica = this.#add(group, replicaOn(membership, id), base);
+    if (nodes[0] === id) replica.eagerTicks = tuning.electionTicks;
+    replica.campaignIfEager();
+  }
+
+  /** Calls `done` later: when the group's records are durable, or when the node stops. */
+  whenDurable(group: number, done: (isDurable: boolean) => void): void {
+    const { clock, log } = this.context;
+    const end = (isDurable: boolean): void => {
+      if (this.#durableWaiters.delete(end)) clock.defer(() => done(isDurable));
+    };
+    this.#durableWaiters.add(end);
+    log.whenDurable(group, () => end(true));
+  }
+
+  onChange({ group }: Replica): void {
+    this.#peers = null;
+    this.#options.onChange?.(group);
+  }
+
+  onRemoved(replica: Replica, membership: Membership): void {
+    const { log, snapshots, logger, usage, clock } = this.context;
+    const { group } = replica;
+    this.replicas.delete(group);
+    usage.replicas = this.replicas.size;
+    replica.newest = membership;
+    log.put({ group, replicaId: replica.id, membership });
+    log.whenDurable(group, () => {
+      snapshots.delete(replica.log.base.file);
+      if (!this.replicas.has(group)) this.#options.deleteStorage?.(group);
+    });
+    logger.log("info", "removed a replica", { group });
+    replica.close("no-replica");
+    clock.defer(() => {
+      if (!this.isStopped) this.onChange(replica);
+    });
+  }
+
+  onSnapshotNeeded(replica: Replica, to: bigint): void {
+    this.#sender.add(replica, to);
+  }
+
+  stop(done: () => void): void {
+    const { clock, scheduler, links, log, dir } = this.context;
+    if (this.#stopWaiters === null) clock.defer(done);
+    else this.#stopWaiters.push(done);
+    if (this.isStopped) return;
+    this.isStopped = true;
+    clock.cancelTimer(this.#timer);
+    links.close();
+    for (const replica of this.replicas.values()) replica.close("stopped");
+    this.replicas.clear();
+    for (const end of this.#durableWaiters) end(false);
+    scheduler.stop();
+    this.#receiver.close();
+    log.close();
+    dir.close(() => {
+      const waiters = this.#stopWaiters!;
+      this.#stopWaiters = null;
+      for (const waiter of waiters) waiter();
+    });
+  }
+
+  #contextOf(dir: Directory, tuning: Tuning): Context {
+    const { id, platform, transport } = this.#options;
+    const { clock, random, logger = SILENT } = platform;
+    const log = new SharedLog(dir, clock, tuning.segmentBytes);
+    const files = log.states().map((state) => (state instanceof GroupLog ? state.base.file : 0));
+    const links = new Links({
+      ...{ id, clock, random, logger, transport },
+      electionTicks: tuning.electionTicks,
+      onPacket: (node, packet) => this.#receive(node, packet),
+      onChange: (node, isUp) => {
+        if (node === id) return;
+        for (const replica of this.replicas.values()) replica.linkChanged(node, isUp);
+      },
+    });
+    return {
+      ...{ id, tuning, clock, random, logger, dir, log, links },
+      scheduler: this.#options.scheduler?.scope() ?? new Scheduler(clock),
+      snapshots: new SnapshotFiles(dir, new Set(files)),
+      tags: new Tags(random),
+      usage: { pendingBytes: 0, replicas: 0 },
+    };
+  }
+
+  #reopen(log: GroupLog): void {
+    const { id, dir } = this.context;
+    const { base, group } = log;
+    const owner = base.membership.nodes.get(log.replicaId);
+    if (owner !== id) throw new Error(`${dir.path} belongs to node ${owner}, not to node ${id}`);
+    const machine = this.#options.createStateMachine(group);
+    const stored = machine.storage?.appliedIndex ?? 0;
+    if (stored < base.flushedIndex || stored > log.lastIndex()) {
+      machine.close?.();
+      const range = `the log covers ${base.index} to ${log.lastIndex()}`;
+      throw damaged(dir.path, `the state of group ${group} is at index ${stored}, but ${range}`);
+    }
+    const replica = this.#open(log, machine, stored);
+    replica.applier.load(base);
+    while (replica.applier.restoreBlock());
+    replica.campaignIfEager();
+  }
+
+  #add(group: number, replicaId: bigint, base: Base): Replica {
+    const hardState = { term: base.term, vote: NONE, commit: base.index };
+    const log = new GroupLog(group, replicaId, base, hardState);
+    const replica = this.#open(log, this.#options.createStateMachine(group), 0);
+    this.context.log.put(log);
+    replica.loadWhenDurable();
+    return replica;
+  }
+
+  #open(log: GroupLog, machine: StateMachine, storedIndex: number): Replica {
+    const replica = new Replica({ context: this.context, events: this, log, machine, storedIndex });
+    this.replicas.set(log.group, replica);
+    this.context.usage.replicas = this.replicas.size;
+    replica.schedule();
+    return replica;
+  }
+
+  readonly #tick = (): void => {
+    const { clock, tuning, links, id } = this.context;
+    this.#timer = clock.startTimer(tuning.tickMs, this.#tick);
+    if (this.#peers === null) {
+      const replicas = [...this.replicas.values()];
+      this.#peers = new Set(replicas.flatMap(({ membership }) => [...membership.nodes.values()]));
+      this.#peers.delete(id);
+    }
+    links.tick(this.#peers);
+    for (const replica of this.replicas.values()) replica.tick();
+    this.#sender.tick();
+    this.#receiver.tick();
+    this.#truncation.run();
+  };
+
+  #receive(node: bigint, packet: Packet): void {
+    const { group, from, to, body } = packet;
+    if (body.kind === Kind.application) return this.#options.onMessage?.(node, body.data);
+    if (body.kind === Kind.blockAck) return this.#sender.acknowledged(node, body);
+    const older = this.replicas.get(group);
+    // A node gets a new replica only after its old one was removed.
+    if (older !== undefined && older.id < to) this.onRemoved(older, older.newest);
+    const replica = this.replicas.get(group);
+    const isStale = replica !== undefined && hasRemoved(replica.newest, from);
+    if (body.kind === Kind.probe || (isStale && body.kind !== Kind.notice)) {
+      const notice = replica?.notice() ?? this.#noticeOfTombstone(group);
+      if (notice !== null) this.context.links.send(node, reversed(packet), notice);
+      if (isStale) return;
+    }
+    if (body.kind === Kind.block) this.#receiver.receive(node, packet, body);
+    else if (replica?.id === to) replica.receive(node, packet);
+    else if (body.kind === Kind.invite && this.#isNew(packet)) {
+      this.#answerInvitation(node, packet, body.message);
+    }
+  }
+
+  #noticeOfTombstone(group: number): Notice | null {
+    const state = this.context.log.get(group);
+    if (state === undefined || state instanceof GroupLog) return null;
+    return { kind: Kind.notice, membership: state.membership, commit: 0, commitTerm: 0 };
+  }
+
+  #isNew({ group, to }: Route): boolean {
+    return !this.replicas.has(group) && to > (this.context.log.get(group)?.replicaId ?? NONE);
+  }
+
+  /** Answers as a replica with an empty log would, so that the leader sends a snapshot. */
+  #answerInvitation(node: bigint, route: Route, { type, from, term, index }: Message): void {
+    if (type !== MessageType.app && type !== MessageType.heartbeat) return;
+    const isAppend = type === MessageType.app;
+    const message = new Message(isAppend ? MessageType.appResp : MessageType.heartbeatResp, from);
+    message.term = term;
+    message.index = index;
+    message.reject = isAppend;
+    this.context.links.send(node, reversed(route), { kind: Kind.raft, message });
+  }
+
+  #install(node: bigint, route: Route, term: number, base: Base): boolean {
+    const { group, from, to } = route;
+    const replica = this.replicas.get(group);
+    if (replica?.id === to) return replica.install(node, from, term, base);
+    // Only a learner may begin without state. A voter without state has forgotten its votes.
+    if (!this.#isNew(route) || !base.membership.conf.learners.includes(to)) return false;
+    this.#add(group, to, base);
+    this.context.logger.log("info", "added a replica", { group, index: base.index });
+    return true;
+  }
+
+  #fail(error: Error): void {
+    this.stop(() => {});
+    if (this.#options.onFailure === undefined) throw error;
+    this.#options.onFailure(error);
+  }
+}

@@ -1,0 +1,156 @@
+// The public types of `skein/multiraft`. See docs/multiraft.md.
+
+import type { Clock } from "../../platform/clock.ts";
+import type { Disk } from "../../platform/disk.ts";
+import type { Logger } from "../../platform/logger.ts";
+import type { Random } from "../../platform/random.ts";
+import type { Scheduler } from "../../platform/sched/scheduler.ts";
+
+/** Largest command, snapshot chunk or message. Each is copied and checksummed without a pause. */
+export const PAYLOAD_BYTES_MAX = 16 * 1024 * 1024;
+
+/** The replicated state of one group. An exception from any method crashes the process. */
+export interface StateMachine<Result = unknown> {
+  /**
+   * Applies a committed command, with the same effect on every replica. Indexes rise, with gaps.
+   * `command` may be kept but not changed. The result goes to the proposer, if that is this node.
+   */
+  apply(command: Uint8Array, index: number): Result;
+  /**
+   * The state as of this call, in chunks of at most 16 MiB. The first chunk is taken at once, the
+   * others while later commands are applied. So capture the state before the first `yield`.
+   */
+  snapshot(): Iterable<Uint8Array>;
+  /** Begins to replace the whole state with the snapshot that was taken at `index`. */
+  restore(index: number): SnapshotSink;
+  /** Returning false pauses this group's apply before `command`, until `MultiRaft.resume`. */
+  canApply?(command: Uint8Array, index: number): boolean;
+  /** The node stops, or the replica was removed. No other call follows. */
+  close?(): void;
+  /** For a state machine with files of its own. Without it, the library stores snapshots. */
+  readonly storage?: OwnStorage;
+}
+
+/** Receives the chunks of a snapshot, as `StateMachine.snapshot` gave them. */
+export interface SnapshotSink {
+  /** `chunk` may be kept. */
+  write(chunk: Uint8Array): void;
+  /** The snapshot is complete: switch to the new state. Not called if the node stops first. */
+  finish(): void;
+}
+
+/** The files of a state machine that persists its state. */
+export interface OwnStorage {
+  /**
+   * Read once, when the replica opens: the index of the last `apply` or `restore` that the files
+   * reflect, 0 for none. It must be stored atomically with the state.
+   */
+  readonly appliedIndex: number;
+  /** Makes everything applied so far durable. The log is then truncated. */
+  flush(done: () => void): void;
+}
+
+/** Carries frames between nodes. It decides who may connect: the library trusts every frame. */
+export interface Transport {
+  /** Called once. `frame` must be valid only during `receive`; it names its sender. */
+  start(receive: (frame: Uint8Array) => void): void;
+  /** Never blocks. It may keep, lose, delay or reorder frames, but must not duplicate them. */
+  send(to: bigint, frame: Uint8Array): void;
+  /** The node is silent or no longer needed. The next `send` should use a new connection. */
+  disconnect?(to: bigint): void;
+  close(): void;
+}
+
+/** Timing and limits. All nodes should use the same timing. */
+export interface Tuning {
+  /** The interval of heartbeats. Default 100. */
+  readonly tickMs: number;
+  /** Ticks without a leader before an election, at least 3. Default 10. */
+  readonly electionTicks: number;
+  /** Ticks without activity before a group sleeps; Infinity for never. Default 10. */
+  readonly sleepTicks: number;
+  /** How long a proposal, read or leader transfer may take. Default 10,000. */
+  readonly requestTimeoutMs: number;
+  /** The size of all groups' logs above which the longest is truncated. Default 32 MiB. */
+  readonly logBytes: number;
+  /** The size of a log file. Default 16 MiB. */
+  readonly segmentBytes: number;
+  /** Memory for this node's unanswered requests; more fail with `overloaded`. Default 64 MiB. */
+  readonly pendingBytesMax: number;
+}
+
+export interface MultiRaftOptions<Machine extends StateMachine> extends Partial<Tuning> {
+  /** This node, from 1 to 2^64 - 1. A node that has lost its directory needs a new id. */
+  readonly id: bigint;
+  /** The directory of the log and the snapshots. It is created if necessary, and locked. */
+  readonly dir: string;
+  readonly platform: {
+    readonly clock: Clock;
+    readonly disk: Disk;
+    readonly random: Random;
+    readonly logger?: Logger;
+  };
+  readonly transport: Transport;
+  /** The scheduler of the process, if it has one. */
+  readonly scheduler?: Scheduler;
+  /** Called for each local replica: at the start, by `createGroup`, and when one moves here. */
+  readonly createStateMachine: (group: number) => Machine;
+  /**
+   * Deletes the files of a state machine with `storage`. Called when the removal of the local
+   * replica is durable, and again at every start.
+   */
+  readonly deleteStorage?: (group: number) => void;
+  /** The group's leader or replicas have changed, or the local replica was added or removed. */
+  readonly onChange?: (group: number) => void;
+  /** Receives what another node passed to `send`. `message` may be kept. */
+  readonly onMessage?: (from: bigint, message: Uint8Array) => void;
+  /** The disk has failed, and the node has stopped. By default the error is thrown. */
+  readonly onFailure?: (error: Error) => void;
+}
+
+/** A group as the local replica knows it. Nodes are ascending. */
+export interface GroupStatus {
+  /** The leader's node; null if none is known. */
+  readonly leader: bigint | null;
+  readonly term: number;
+  readonly commit: number;
+  readonly applied: number;
+  /** During joint consensus, both the old and the new voters. */
+  readonly voters: readonly bigint[];
+  readonly learners: readonly bigint[];
+  /** The nodes of the last `setReplicas` or of `createGroup`. */
+  readonly target: readonly bigint[];
+  /** True until the replicas are exactly `target`, and all are voters. */
+  readonly isMoving: boolean;
+  readonly isAsleep: boolean;
+}
+
+const MESSAGES = {
+  "no-replica": "this node has no replica of the group; ask a node that has one",
+  timeout: "the request timed out; check that a majority of the group's nodes can be reached",
+  interrupted: "a snapshot replaced the log that would have told the result; read the state",
+  overloaded: "too many requests are unanswered; retry later",
+  superseded: "a later setReplicas has replaced this one",
+  invalid: "invalid argument",
+  stopped: "the node has stopped",
+} as const;
+
+/** The kinds of `MultiRaftError`. */
+export type ErrorCode = keyof typeof MESSAGES;
+
+/** Why a request failed. */
+export class MultiRaftError extends Error {
+  override readonly name = "MultiRaftError";
+  readonly code: ErrorCode;
+  /** If false, the request has had no effect and never will, so it is safe to repeat. */
+  readonly mayHaveApplied: boolean;
+
+  constructor(code: ErrorCode, mayHaveApplied = false, message: string = MESSAGES[code]) {
+    super(message);
+    this.code = code;
+    this.mayHaveApplied = mayHaveApplied;
+  }
+}
+
+/** Receives the outcome of a request, once. `result` is set if `error` is null. */
+export type Done<Result = void> = (error: MultiRaftError | null, result?: Result) => void;
