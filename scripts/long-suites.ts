@@ -68,6 +68,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "processes under load repair damaged members; --megabytes N times the repair of N MiB",
     inCi: false,
   },
+  backup: {
+    module: "test/integration/backup/suite.ts",
+    what: "skein backup to a directory and a real S3 server, with kills; its lag; --only PATTERN",
+    inCi: false,
+  },
   campaign: {
     module: "test/integration/campaign/suite.ts",
     what: "clusters under load: leaders killed, members restarted and replaced; --members N",

@@ -115,3 +115,38 @@ groups:
         annotations:
           summary: The audit log of {{ $labels.instance }} is incomplete.
           description: Check the disk or the reader of --audit-log.
+
+  # For `skein backup --metrics-addr`. Leave "skein" out of its job's name: it is not a member.
+  - name: skein-backup
+    rules:
+      - alert: SkeinBackupTooOld
+        # The range keeps the alert working while the backup process is down.
+        expr: |
+          time() - max by (job) (max_over_time(skein_backup_last_success_timestamp_seconds[7d]))
+            > max by (job) (last_over_time(skein_backup_age_limit_seconds[7d]))
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has no recent backup."
+          description: Check that skein backup runs. Its /health and its log give the reason.
+      - alert: SkeinBackupSnapshotOverdue
+        expr: time() - (skein_backup_last_snapshot_timestamp_seconds > 0) > 2 * skein_backup_snapshot_interval_seconds
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The last snapshot of {{ $labels.job }} is {{ $value | humanizeDuration }} old.
+          description: Restores get slower, and old backups are not deleted. The log gives the reason.
+      - alert: SkeinBackupFailing
+        expr: increase(skein_backup_failures_total[5m]) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The operation "{{ $labels.operation }}" of {{ $labels.job }} keeps failing.
+          description: Check the target, the endpoints and the login. The log has the errors.
+      - alert: SkeinBackupGap
+        # A gap that is found at the start is counted before the first scrape.
+        expr: skein_backup_gaps_total > 0 unless skein_backup_gaps_total == skein_backup_gaps_total offset 1h
+        labels: { severity: warning }
+        annotations:
+          summary: Some revisions cannot be restored from {{ $labels.job }}.
+          description: skeinutl backup list shows them. Raise --max-wals to bridge longer outages.

@@ -40,8 +40,6 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   sim: { values: EVERYTHING },
   client: { values: ["base", "proto", "wire"] },
   tools: { values: BELOW_TOOLS },
-  // A restore writes a data directory.
-  "tools/backup": { values: [...BELOW_TOOLS, "storage"] },
   // Templates quote and parse as Go does. `cli/go` imports only `base`.
   "tools/confd": { values: [...BELOW_TOOLS, "cli/go"] },
   "cli/tools": { values: [...BELOW_TOOLS, "tools", "cli/go", "cli/common", "cli/server"] },
@@ -77,7 +75,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   "cli/utl": {
     values: [
       ...["storage", "state", "base", "proto", "platform", "platform/node"],
-      ...["cli/go", "cli/common"],
+      ...["cli/go", "cli/common", "tools/backup"],
     ],
     types: ["raft"],
   },

@@ -3,12 +3,14 @@ import { createHash } from "node:crypto";
 import { readFileSync, rmSync } from "node:fs";
 import type { Page } from "playwright-core";
 import type { Process } from "../compat/cluster/processes.ts";
+import { spawnServer, withTempDir } from "../integration/program.ts";
 import {
   base64,
   confirm,
   downloaded,
   eventually,
   go,
+  PASSWORD,
   press,
   type Scenario,
   see,
@@ -176,8 +178,32 @@ async function freshStart(world: World): Promise<void> {
   });
 }
 
+async function lastBackup(world: World): Promise<void> {
+  const key = "/skein/backup/status";
+  await withTempDir(async (dir) => {
+    const flags = [`--to=${dir}`, `--endpoints=${world.home.endpoint}`, `--user=root:${PASSWORD}`];
+    const backup = spawnServer(["backup", ...flags]);
+    try {
+      await eventually(async () => assert.ok(await world.get(key), backup.stderr));
+    } finally {
+      backup.kill("SIGKILL");
+      await backup.exited;
+    }
+  });
+  await see(await world.open("overview"), "Last backup");
+  const time = new Date(Date.now() - 3 * 3_600_000);
+  const late = JSON.stringify({ target: "s3://b/p", time, lateAfter: time });
+  await world.call("kv/put", { key: base64(key), value: base64(late) });
+  const page = await world.open("overview");
+  await see(page, "The backup to s3://b/p is late");
+  await see(page, "3 h ago");
+  await world.look(page, "late-backup");
+  await world.call("kv/deleterange", { key: base64(key) });
+}
+
 export const CLUSTER_SCENARIOS: readonly Scenario[] = [
   { name: "overview with charts; dark, Chinese and narrow", run: overview },
+  { name: "the last backup, and a late one", run: lastBackup },
   { name: "move leader, compact, defragment, snapshot, alarm", run: maintenance },
   { name: "add, promote, update and remove a member", run: membership },
   { name: "the member comes back with an older revision", run: freshStart },

@@ -1,5 +1,6 @@
 import { useMemo } from "preact/hooks";
 import type uPlot from "uplot";
+import { backupStatus } from "../api/backup.ts";
 import { alarmsOf, memberName, type MemberStatus, memberStatuses, status } from "../api/cluster.ts";
 import { ApiError, call, Code } from "../api/gateway.ts";
 import { duration, hexId, number, size, t, type Text } from "../lib/i18n.ts";
@@ -12,6 +13,7 @@ import { Badge, Card, Loaded, Notice, Page } from "../ui/parts.tsx";
 import { MemberTable } from "./members.tsx";
 
 const REFRESH_MS = 2000;
+const BACKUP_REFRESH_MS = 10_000;
 const SCRAPE_TIMEOUT_MS = 10_000;
 /** Five minutes. */
 const HISTORY_S = 300;
@@ -169,9 +171,15 @@ function Tile({ label, value }: { label: string; value: string }) {
   );
 }
 
+function ago(timeMs: number): string {
+  return t("{time} ago", { time: duration(Math.max(0, Math.round((Date.now() - timeMs) / 1000))) });
+}
+
 export function Overview() {
   const statuses = useQuery(memberStatuses, [], { everyMs: REFRESH_MS });
   const metrics = useQuery(scrape, [], { everyMs: REFRESH_MS }).data;
+  // A user that may not read the status key sees nothing about backups.
+  const backup = useQuery(backupStatus, [], { everyMs: BACKUP_REFRESH_MS }).data;
   const own = status.value!;
   const members = statuses.data ?? [];
   const nameOf = (id: string) =>
@@ -187,6 +195,11 @@ export function Overview() {
       {alarmsOf(own).map((alarm) => (
         <Alarm {...alarm} member={nameOf(alarm.memberID)} />
       ))}
+      {backup && Date.now() > backup.lateAfterMs && (
+        <Notice tone="warn" title={t("The backup to {target} is late", { target: backup.target })}>
+          {t("Check that skein backup runs, and read its log.")}
+        </Notice>
+      )}
       <dl class="tiles">
         <Tile label={t("Leader")} value={own.leader && statuses.data ? nameOf(own.leader) : "–"} />
         <Tile
@@ -197,6 +210,7 @@ export function Overview() {
           ([label, name, format]) =>
             metrics?.has(name) && <Tile label={t(label)} value={format(metrics.get(name)!)} />,
         )}
+        {backup && <Tile label={t("Last backup")} value={ago(backup.timeMs)} />}
       </dl>
       <Card>
         <Loaded query={statuses}>{(all) => <MemberTable members={all} />}</Loaded>

@@ -13,6 +13,11 @@ export interface Subcommand {
 export const SUBCOMMANDS: readonly Subcommand[] = [
   // Keep the table sorted by name.
   {
+    name: "backup",
+    summary: "Store snapshots and every change in a directory or S3.",
+    load: () => import("../tools/backup.ts"),
+  },
+  {
     name: "confd",
     summary: "Keep configuration files up to date from keys and templates.",
     load: () => import("../tools/confd.ts"),

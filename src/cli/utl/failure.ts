@@ -5,6 +5,7 @@ import { DamagedDatabaseError } from "../../storage/restore/defragment.ts";
 import { SnapshotFileError } from "../../storage/restore/snapshot-file.ts";
 import { SchemaError } from "../../storage/schema/error.ts";
 import { WalError } from "../../storage/wal/wal.ts";
+import { BackupError } from "../../tools/backup/target.ts";
 import { Exit, ToolError } from "../common/exit.ts";
 import { EncryptionError } from "../../storage/encryption/directory.ts";
 
@@ -44,6 +45,7 @@ function failureText(error: unknown): string | null {
     return `${error.message.slice(0, -error.remedy.length).trimEnd()} ${TAKE_ANOTHER}`;
   }
   const isOurs =
+    error instanceof BackupError ||
     error instanceof SnapshotFileError ||
     error instanceof SchemaError ||
     error instanceof WalError ||

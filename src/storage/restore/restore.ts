@@ -109,7 +109,11 @@ export function restore(restoring: Restore): void {
 }
 
 /** Deletes what a failed restore made: `member/`, and the log when it is elsewhere. */
-export function removeRestored({ disk, dataDir, walDir }: Restore): void {
+export function removeRestored({
+  disk,
+  dataDir,
+  walDir,
+}: Pick<Restore, "disk" | "dataDir" | "walDir">): void {
   disk.removeTreeSync(`${dataDir}/member`);
   disk.removeTreeSync(walDir);
 }

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
+import { readFileSync, renameSync } from "node:fs";
 import path from "node:path";
 import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
 import { freePorts } from "../../integration/server-process.ts";
+import { skeinProgram } from "../ctl/servers.ts";
 import type { Harness } from "./harness.ts";
 
 const MONITORING = path.join(import.meta.dirname, "../../../deploy/monitoring");
@@ -50,6 +51,10 @@ export async function prometheus(harness: Harness): Promise<void> {
     if (quiet.test(name)) assert.equal(state, "inactive", name);
   }
 
+  await harness.until("a backup", () => hasData("skein_backup_revision > 0"));
+  await harness.until("no backup alert", async () =>
+    (await rules()).every(({ name, state }) => !name.includes("Backup") || state === "inactive"),
+  );
   await auth.userAdd("root", "secret");
   await auth.userGrantRole("root", "root");
   await auth.enable();
@@ -72,6 +77,10 @@ export async function prometheus(harness: Harness): Promise<void> {
       assert.ok(await hasData(metric), `${name} reads ${metric}`);
     }
   }
+  renameSync(path.join(harness.dir, "backups"), path.join(harness.dir, "unmounted"));
+  await raised("SkeinBackupFailing");
+  await harness.kill("backup");
+  await raised("SkeinBackupTooOld");
   await harness.killLeader();
   await raised("SkeinMemberDown");
 }
@@ -90,9 +99,9 @@ function dashboardQueries(): string[] {
 async function start(harness: Harness): Promise<<T>(path: string) => Promise<T>> {
   const ca = await TestAuthority.create(harness.dir);
   const [server, root] = [await ca.issue("member", { days: 7 }), await ca.issue("root")];
-  const [port, ...metricsPorts] = await freePorts(4);
+  const [port, backupPort, ...metricsPorts] = await freePorts(5);
   const targets = metricsPorts.map((each) => `127.0.0.1:${each}`);
-  await harness.startCluster({
+  const endpoints = await harness.startCluster({
     scheme: "https",
     flags: [...ca.serverFlags(server, ""), ...ca.serverFlags(server, "peer-")],
     memberFlags: targets.map((target, at) => [
@@ -104,10 +113,19 @@ async function start(harness: Harness): Promise<<T>(path: string) => Promise<T>>
       tls: { caFile: ca.own.certFile, certFile: root.certFile, keyFile: root.keyFile },
     },
   });
+  const { command, prefix } = skeinProgram();
+  harness.start("backup", [
+    ...[command, ...prefix, "backup", "--to=backups", `--endpoints=${endpoints.join()}`],
+    ...[`--cacert=${ca.own.certFile}`, `--cert=${root.certFile}`, `--key=${root.keyFile}`],
+    `--metrics-addr=127.0.0.1:${backupPort}`,
+  ]);
   harness.write("prometheus.yaml", {
     global: { scrape_interval: "2s", evaluation_interval: "2s" },
     rule_files: [path.join(MONITORING, "alerts.yaml")],
-    scrape_configs: [{ job_name: "skein", static_configs: [{ targets }] }],
+    scrape_configs: [
+      { job_name: "skein", static_configs: [{ targets }] },
+      { job_name: "backup", static_configs: [{ targets: [`127.0.0.1:${backupPort}`] }] },
+    ],
   });
   const flags = ["--config.file=prometheus.yaml", `--web.listen-address=127.0.0.1:${port}`];
   harness.start("prometheus", ["prometheus", ...flags]);

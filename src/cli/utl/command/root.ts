@@ -20,6 +20,16 @@ async function keyed(command: Command): Promise<Command> {
 
 /** The commands. Only the one that runs is loaded. Use `extension` for one that etcdutl lacks. */
 const COMMANDS: readonly Command[] = [
+  {
+    name: "backup",
+    summary: "Commands about the backups of skein backup",
+    isExtension: true,
+    children: [
+      lazy("list", async () => (await import("../backup/list.ts")).LIST),
+      lazy("restore", async () => keyed((await import("../backup/restore.ts")).RESTORE)),
+      lazy("verify", async () => (await import("../backup/verify.ts")).VERIFY),
+    ],
+  },
   extension("check", async () => keyed((await import("./check.ts")).CHECK)),
   extension("decrypt", async () => (await import("./convert.ts")).DECRYPT),
   lazy("defrag", async () => keyed((await import("./defrag.ts")).DEFRAG)),

@@ -12,7 +12,8 @@ import type { ClusterSettings } from "../../../proto/gen/skeinpb.ts";
 import { fromByteString, goQuote } from "../../go/go-text.ts";
 import { matchesKeys } from "../keys.ts";
 
-const FLAGS: readonly FlagSpec[] = [
+/** The flags that `destinationOf` reads. */
+export const DESTINATION_FLAGS: readonly FlagSpec[] = [
   {
     name: "data-dir",
     type: "string",
@@ -44,6 +45,10 @@ const FLAGS: readonly FlagSpec[] = [
     fallback: "http://localhost:2380",
     usage: "this member's peer URLs",
   },
+];
+
+const FLAGS: readonly FlagSpec[] = [
+  ...DESTINATION_FLAGS,
   {
     name: "skip-hash-check",
     type: "bool",
@@ -89,7 +94,8 @@ function withoutSlash(path: string): string {
   return path.length > 1 ? path.replace(/(?<=.)\/+$/, "") : path;
 }
 
-function restoreOf({ args, flags, world }: Invocation): Restore {
+function restoreOf(invocation: Invocation): Restore {
+  const { args, flags } = invocation;
   const [source] = args;
   if (source === undefined || args.length !== 1) {
     throw new ToolError(Exit.badArgs, "snapshot restore requires exactly one argument");
@@ -98,13 +104,31 @@ function restoreOf({ args, flags, world }: Invocation): Restore {
   if (bumpRevision > 0 !== flags.flag("mark-compacted")) {
     throw new ToolError(Exit.badArgs, "--mark-compacted required if --revision-bump > 0");
   }
-  const name = textFlag(flags, "name");
-  const cluster = clusterOf(world.crypto, {
-    name,
+  return {
+    ...destinationOf(invocation),
+    source,
+    skipDigest: flags.flag("skip-hash-check"),
+    bumpRevision: bumpRevision === 0 ? null : bumpRevision,
+  };
+}
+
+/** The cluster in `DESTINATION_FLAGS`. Its ids also depend on `tokenSuffix`. @throws ToolError */
+export function clusterOfFlags({ flags, world }: Invocation, tokenSuffix = ""): Restore["cluster"] {
+  return clusterOf(world.crypto, {
+    name: textFlag(flags, "name"),
     initialCluster: textFlag(flags, "initial-cluster"),
-    token: textFlag(flags, "initial-cluster-token"),
+    token: textFlag(flags, "initial-cluster-token") + tokenSuffix,
     peerUrls: textFlag(flags, "initial-advertise-peer-urls"),
   });
+}
+
+/** Where a restore writes, and how it reports. @throws ToolError if that would overwrite files. */
+export function destinationOf(
+  invocation: Invocation,
+): Omit<Restore, "source" | "skipDigest" | "bumpRevision"> {
+  const { flags, world } = invocation;
+  const name = textFlag(flags, "name");
+  const cluster = clusterOfFlags(invocation);
   const dataDir = withoutSlash(textFlag(flags, "data-dir") || `${name}.etcd`);
   const walDir = withoutSlash(textFlag(flags, "wal-dir") || `${dataDir}/member/wal`);
   refuseExisting(world, dataDir, walDir);
@@ -114,12 +138,9 @@ function restoreOf({ args, flags, world }: Invocation): Restore {
     disk,
     clock,
     newDigest,
-    source,
     dataDir,
     walDir,
     cluster,
-    skipDigest: flags.flag("skip-hash-check"),
-    bumpRevision: bumpRevision === 0 ? null : bumpRevision,
     onProgress: (stage, done, total) => {
       if (done === total) progress.end();
       else progress.show(stage, done, total);

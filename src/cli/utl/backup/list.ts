@@ -1,0 +1,61 @@
+import { type Backup, hasGap } from "../../../tools/backup/catalog.ts";
+import { Exit, ToolError } from "../../common/exit.ts";
+import { renderTable } from "../../common/table.ts";
+import { type Command, type Invocation, textFlag } from "../world.ts";
+import { openSource, SOURCE_FLAGS, timeText } from "./source.ts";
+
+const HEADER = ["BACKUP", "FROM", "TO", "REVISIONS", "SIZE"];
+/** Missing files that are named for each backup. */
+const MISSING_SHOWN_MAX = 10;
+
+function rowOf({ id, start, end, hasChanges, storedBytes }: Backup): string[] {
+  const size = `${(storedBytes / 1e6).toFixed(1)} MB`;
+  if (!hasChanges) return [id, timeText(start.timeMs), "snapshot only", `${start.revision}+`, size];
+  const to = timeText(Math.max(end.timeMs, end.completeMs));
+  return [id, timeText(start.timeMs), to, `${start.revision}-${end.revision}`, size];
+}
+
+function gapRow({ end, clusterId }: Backup, next: Backup): string[] {
+  const [first, last] = [end.revision + 1, next.start.revision - 1];
+  const isSame = clusterId === next.clusterId && end.index <= next.start.index;
+  const revisions = !isSame ? "new history" : first <= last ? `${first}-${last}` : "-";
+  return ["gap", timeText(end.completeMs), timeText(next.start.timeMs), revisions, "-"];
+}
+
+async function run(invocation: Invocation): Promise<number> {
+  const { world, flags } = invocation;
+  const { repository, backups } = await openSource(invocation);
+  const isAfterGap = (at: number): boolean => at > 0 && hasGap(backups[at - 1]!, backups[at]!);
+  const missing: string[][] = [];
+  for (const backup of backups) missing.push(await repository.missingFiles(backup));
+  if (textFlag(flags, "write-out") === "json") {
+    const items = backups.map(({ id, clusterId, hasChanges, start, end, storedBytes }, at) => ({
+      ...{ id, clusterId, hasChanges, followsGap: isAfterGap(at), storedBytes },
+      from: { revision: start.revision, time: new Date(start.timeMs) },
+      to: { revision: end.revision, time: new Date(Math.max(end.timeMs, end.completeMs)) },
+      missingFiles: missing[at],
+    }));
+    world.out(`${JSON.stringify(items)}\n`);
+  } else {
+    const rows = backups.flatMap((backup, at) =>
+      isAfterGap(at) ? [gapRow(backups[at - 1]!, backup), rowOf(backup)] : [rowOf(backup)],
+    );
+    world.out(renderTable({ header: HEADER, rows }));
+  }
+  const shown = missing.flatMap((names) => names.slice(0, MISSING_SHOWN_MAX));
+  if (shown.length === 0) return Exit.ok;
+  const more = missing.flat().length - shown.length;
+  const names = shown.join(", ") + (more > 0 ? ` and ${more} more` : "");
+  throw new ToolError(Exit.error, `files are missing: ${names}`);
+}
+
+/** The command `backup list`. */
+export const LIST: Command = {
+  name: "list",
+  args: "--from <target>",
+  summary: "Shows the revisions and times that can be restored, and gaps",
+  flags: SOURCE_FLAGS,
+  required: ["from"],
+  argCount: 0,
+  run,
+};

@@ -1,0 +1,149 @@
+import { beginRestore } from "../../../storage/restore/half-restored.ts";
+import { removeRestored, restore, type Restore } from "../../../storage/restore/restore.ts";
+import type { Backup } from "../../../tools/backup/catalog.ts";
+import { DamagedFileError } from "../../../tools/backup/envelope.ts";
+import { BackupError } from "../../../tools/backup/target.ts";
+import { Exit } from "../../common/exit.ts";
+import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
+import { clusterOfFlags, DESTINATION_FLAGS, destinationOf } from "../command/snapshot-restore.ts";
+import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
+import { END, type Goal, rebuild, type Rebuild, type Rebuilt } from "./rebuild.ts";
+import { openSource, SOURCE_FLAGS, timeText } from "./source.ts";
+
+/** The stream confirms its progress once a second. A longer silence is worth a warning. */
+const TIME_TOLERANCE_MS = 5000;
+/** RFC 3339. The zone is required, because the hosts of a cluster may differ in theirs. */
+const TIME = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/;
+
+const FLAGS: readonly FlagSpec[] = [
+  { name: "to-revision", type: "int64", fallback: "0", usage: "stop at this revision" },
+  {
+    name: "to-time",
+    type: "string",
+    fallback: "",
+    usage: "stop at this time, such as 2026-01-02T15:04:05Z",
+  },
+  {
+    name: "bump-revision",
+    type: "int64",
+    fallback: "1000000000",
+    usage: "amount to add to the revision, which is then marked as compacted",
+  },
+  {
+    name: "no-bump",
+    type: "bool",
+    fallback: "false",
+    usage: "keep the revision and the history; clients with caches can then miss changes",
+  },
+];
+
+function goalOf(flags: FlagSet): Goal {
+  if (flags.changed("to-revision")) {
+    if (flags.changed("to-time")) throw new UsageError("give --to-revision or --to-time, not both");
+    return { ...END, revision: positive(flags, "to-revision") };
+  }
+  if (!flags.changed("to-time")) return END;
+  const text = textFlag(flags, "to-time");
+  const [timeMs, day] = [Date.parse(text), TIME.exec(text)?.[1]];
+  // Date.parse turns February 30 into a day of March.
+  if (day === undefined || Number.isNaN(timeMs) || !timeText(Date.parse(day)).startsWith(day)) {
+    throw new UsageError("--to-time must be a time with a zone, such as 2026-01-02T15:04:05Z");
+  }
+  return { ...END, timeMs };
+}
+
+function bumpOf(flags: FlagSet): number | null {
+  if (!flags.flag("no-bump")) return positive(flags, "bump-revision");
+  if (!flags.changed("bump-revision")) return null;
+  throw new UsageError("give --bump-revision or --no-bump, not both");
+}
+
+function positive(flags: FlagSet, name: string): number {
+  const value = Number(flags.number(name));
+  if (value < 1) throw new UsageError(`--${name} must be at least 1`);
+  return value;
+}
+
+/** The newest backup that reaches the goal. @throws BackupError */
+function choose(backups: readonly Backup[], { revision, timeMs }: Goal): Backup {
+  const chosen = backups.findLast(({ start, end, hasChanges }) =>
+    revision === Infinity
+      ? start.timeMs <= timeMs
+      : hasChanges && start.revision <= revision && revision <= end.revision,
+  );
+  if (chosen !== undefined) return chosen;
+  if (revision === Infinity) {
+    const oldest = new Date(backups[0]!.start.timeMs).toISOString();
+    throw new BackupError(`no backup is that old; the oldest is from ${oldest}`);
+  }
+  const remedy = backups.some(({ hasChanges }) => hasChanges)
+    ? "backup list shows the revisions and gaps"
+    : "choose a snapshot of etcd with --to-time or --backup";
+  throw new BackupError(`no backup has revision ${revision}; ${remedy}`);
+}
+
+/** What `restoreBackup` needs. The cluster may depend on the state that was reached. */
+export interface BackupRestore extends Omit<Rebuild, "path"> {
+  readonly destination: Omit<Restore, "source" | "skipDigest" | "cluster">;
+  readonly cluster: (rebuilt: Rebuilt) => Restore["cluster"];
+}
+
+/** Makes a data directory, or removes all that it has made. @throws as `rebuild` and `restore`. */
+export async function restoreBackup(work: BackupRestore): Promise<Rebuilt> {
+  const { destination, progress } = work;
+  const { disk, dataDir } = destination;
+  // In the data directory, which has capacity for a database and is as private as one.
+  const path = `${dataDir}/member/replay.db`;
+  try {
+    disk.mkdirSync(`${dataDir}/member`);
+    beginRestore(disk, dataDir);
+    const rebuilt = await rebuild({ ...work, path });
+    progress.end();
+    restore({ ...destination, source: path, skipDigest: true, cluster: work.cluster(rebuilt) });
+    disk.unlinkSync(path);
+    return rebuilt;
+  } catch (error) {
+    progress.end();
+    removeRestored(destination);
+    throw error;
+  }
+}
+
+async function run(invocation: Invocation): Promise<number> {
+  const { world, flags } = invocation;
+  const [goal, bumpRevision] = [goalOf(flags), bumpOf(flags)];
+  const destination = { ...destinationOf(invocation), bumpRevision };
+  const { repository, backups } = await openSource(invocation);
+  const backup = choose(backups, goal);
+  // Members that were restored to different states get different cluster ids, and so cannot join.
+  const cluster = ({ index }: Rebuilt) =>
+    clusterOfFlags(invocation, ` ${backup.id} ${index} ${bumpRevision}`);
+  const progress = newProgress(world);
+  const work = { world, progress, repository, backup, goal, destination, cluster };
+  const rebuilt = await restoreBackup(work).catch((error: unknown) => {
+    if (!(error instanceof DamagedFileError)) throw error;
+    const remedy = "Replace the file, or choose an earlier state with --to-revision or --backup.";
+    throw new BackupError(`${error.message}. Nothing was restored. ${remedy}`);
+  });
+  const complete = timeText(rebuilt.completeMs);
+  if (goal.timeMs !== Infinity && goal.timeMs - rebuilt.completeMs > TIME_TOLERANCE_MS) {
+    world.err(`Warning: changes between ${complete} and --to-time may be missing.\n`);
+  }
+  const from = `revision ${rebuilt.revision} from ${backup.id}`;
+  world.out(`Restored ${from} into ${destination.dataDir}.\n`);
+  world.out(`It has every change before ${complete}.\n`);
+  world.out(`The new cluster's id is ${cluster(rebuilt).clusterId.toString(16)}.\n`);
+  return Exit.ok;
+}
+
+/** The command `backup restore`. */
+export const RESTORE: Command = {
+  name: "restore",
+  args: "--from <target> --data-dir <directory>",
+  summary: "Makes the data directory of a new cluster's member, as of a revision or time",
+  flags: [...SOURCE_FLAGS, ...FLAGS, ...DESTINATION_FLAGS],
+  required: ["from"],
+  argCount: 0,
+  checkFlags: (flags) => void [goalOf(flags), bumpOf(flags)],
+  run,
+};

@@ -1,0 +1,42 @@
+// What the `backup` commands share: the flags that name a target, and its catalog.
+
+import type { Backup } from "../../../tools/backup/catalog.ts";
+import {
+  BACKUP_KEY_FLAGS,
+  openRepository,
+  type Repository,
+} from "../../../tools/backup/repository.ts";
+import { BackupError } from "../../../tools/backup/target.ts";
+import type { FlagSpec } from "../../common/flags.ts";
+import { type Invocation, textFlag } from "../world.ts";
+
+/** The flags that `openSource` reads. */
+export const SOURCE_FLAGS: readonly FlagSpec[] = [
+  { name: "from", type: "string", fallback: "", usage: "directory, or s3://BUCKET/PREFIX" },
+  { name: "backup", type: "string", fallback: "", usage: "use only the backup with this id" },
+  ...BACKUP_KEY_FLAGS,
+];
+
+/** A target, and its backups that the flags select: at least one, the oldest first. */
+export interface Source {
+  readonly repository: Repository;
+  readonly backups: readonly Backup[];
+}
+
+/** @throws BackupError */
+export async function openSource({ flags, world }: Invocation): Promise<Source> {
+  const flag = (name: string): string => textFlag(flags, name);
+  const repository = await openRepository(flag("from"), flag, world.env);
+  const id = flag("backup");
+  const all = (await repository.readCatalog())?.backups ?? [];
+  const backups = all.filter((backup) => id === "" || backup.id === id);
+  if (backups.length > 0) return { repository, backups };
+  const { location } = repository.target;
+  if (all.length > 0) throw new BackupError(`${location} has no backup ${id}; see backup list`);
+  throw new BackupError(`${location} has no backup; it must be the --to of a skein backup`);
+}
+
+/** A time in UTC, rounded down to seconds. `--to-time` accepts it. */
+export function timeText(timeMs: number): string {
+  return new Date(timeMs).toISOString().replace(/\.\d+Z$/, "Z");
+}

@@ -1,0 +1,84 @@
+import { randomUUID } from "node:crypto";
+import { tmpdir } from "node:os";
+import { nodeCiphers } from "../../../platform/node/ciphers.ts";
+import { EncryptedDisk } from "../../../storage/encryption/encrypted-disk.ts";
+import { MasterKeys } from "../../../storage/encryption/header.ts";
+import type { Backup } from "../../../tools/backup/catalog.ts";
+import { CATALOG_COPY, type Repository } from "../../../tools/backup/repository.ts";
+import { Exit, ToolError } from "../../common/exit.ts";
+import { toolErrorOf } from "../failure.ts";
+import { clusterOf } from "../initial-cluster.ts";
+import { type Command, type Invocation, newProgress, textFlag, type World } from "../world.ts";
+import { END } from "./rebuild.ts";
+import { restoreBackup } from "./restore.ts";
+import { openSource, SOURCE_FLAGS } from "./source.ts";
+
+const KEY_BYTES = 32;
+const PEER_URL = "http://localhost:2380";
+
+/** Restores a backup into `dataDir`, removes that, and describes what was checked. */
+async function drill(world: World, repository: Repository, backup: Backup, dataDir: string) {
+  const { disk, clock, newDigest, crypto } = world;
+  const progress = newProgress(world);
+  const onProgress = (stage: string, done: number, all: number) => progress.show(stage, done, all);
+  const walDir = `${dataDir}/member/wal`;
+  const destination = { disk, clock, newDigest, dataDir, walDir, bumpRevision: null, onProgress };
+  const member = { name: "drill", peerUrls: PEER_URL, initialCluster: `drill=${PEER_URL}` };
+  const cluster = () => clusterOf(crypto, { ...member, token: "drill" });
+  try {
+    const work = { world, progress, repository, backup, goal: END, destination, cluster };
+    const { revision, hashedRevisions } = await restoreBackup(work);
+    const hashed = hashedRevisions.at(-1);
+    const hash = hashed === undefined ? "" : `, the cluster's hash matches at revision ${hashed}`;
+    return `restored revision ${revision}${hash}`;
+  } finally {
+    progress.end();
+    disk.removeTreeSync(dataDir);
+  }
+}
+
+/** Encrypts with a key that is then forgotten, so that a drill leaves no secrets on the disk. */
+function withScratchKey(world: World): World {
+  const keys = new MasterKeys(nodeCiphers, [nodeCiphers.randomBytes(KEY_BYTES)]);
+  return { ...world, disk: new EncryptedDisk(world.disk, keys) };
+}
+
+async function run(invocation: Invocation): Promise<number> {
+  const { repository, backups } = await openSource(invocation);
+  const world = repository.isEncrypted ? withScratchKey(invocation.world) : invocation.world;
+  const parent = textFlag(invocation.flags, "temp-dir") || tmpdir();
+  const problems: string[] = [];
+  await repository.read(CATALOG_COPY).catch((error) => problems.push(toolErrorOf(error).message));
+  for (const backup of backups) {
+    try {
+      const outcome = await drill(world, repository, backup, `${parent}/skein-${randomUUID()}`);
+      world.out(`${backup.id}: ok, ${outcome}\n`);
+    } catch (error) {
+      const { message } = toolErrorOf(error);
+      const isListed = (await repository.readCatalog())?.backups.some(({ id }) => id === backup.id);
+      world.out(`${backup.id}: ${isListed === false ? "expired meanwhile" : "FAILED"}\n`);
+      if (isListed !== false) problems.push(message);
+    }
+  }
+  if (problems.length > 0) throw new ToolError(Exit.error, problems.join("\n"));
+  return Exit.ok;
+}
+
+/** The command `backup verify`. */
+export const VERIFY: Command = {
+  name: "verify",
+  args: "--from <target>",
+  summary: "Restores each backup into a temporary directory, and compares hashes",
+  flags: [
+    ...SOURCE_FLAGS,
+    {
+      name: "temp-dir",
+      type: "string",
+      fallback: "",
+      usage: "directory with capacity for twice the database (default: the system's)",
+    },
+  ],
+  required: ["from"],
+  argCount: 0,
+  run,
+};

@@ -1,0 +1,9 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Backup, retained } from "./catalog.ts";
+
+test("retention keeps the backup that covers its oldest time, and always the newest", () => {
+  const backups = [10, 20, 30].map((completeMs) => ({ start: { completeMs } }) as Backup);
+  const kept = (sinceMs: number) => retained(backups, sinceMs).map(({ start }) => start.completeMs);
+  assert.deepEqual([0, 19, 20, 99].map(kept), [[10, 20, 30], [10, 20, 30], [20, 30], [30]]);
+});

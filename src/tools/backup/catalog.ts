@@ -1,0 +1,108 @@
+// The catalog says which files a target must have, and what can be restored from them.
+
+import { randomBytes } from "node:crypto";
+
+/** The content of the file `catalog`, as JSON. */
+export interface Catalog {
+  /** Identifies the process that writes to the target. */
+  readonly writer: string;
+  /** The oldest first. */
+  readonly backups: readonly Backup[];
+}
+
+/**
+ * One snapshot, and the changes after it without a gap. It needs no file outside its folder.
+ *
+ * Invariant: a file is durable before a `Backup` counts it, and never changes afterwards.
+ */
+export interface Backup {
+  /** Also the name of its folder. */
+  readonly id: string;
+  /** In hexadecimal. */
+  readonly clusterId: string;
+  /** False for a snapshot of etcd, which has no change stream. */
+  readonly hasChanges: boolean;
+  /** True if the previous backup could not be continued. */
+  readonly followsGap: boolean;
+  /** The state in the snapshot. */
+  readonly start: Point;
+  /** The state after the last stored change. */
+  end: Point;
+  snapshotFiles: number;
+  /** The size of the database, without its SHA-256. */
+  databaseBytes: number;
+  /** Each process numbers its own files of changes, so that it overwrites no other's. */
+  readonly runs: { readonly id: string; files: number }[];
+  storedBytes: number;
+  /** What the cluster reported, for `backup verify`. */
+  hashes: readonly SourceHash[];
+}
+
+/** A state of the cluster. Times are in ms since the Unix epoch. */
+export interface Point {
+  /** With `term` and `checksum`, the position in the log. All are 0 for etcd. */
+  readonly index: number;
+  readonly term: number;
+  readonly checksum: number;
+  /** A lower bound for etcd, and while the stream catches up; otherwise exact. */
+  readonly revision: number;
+  /** The state has no change that was committed after this time. */
+  readonly timeMs: number;
+  /** The state has every change that was committed before this time. */
+  readonly completeMs: number;
+}
+
+/** A result of HashKV. */
+export interface SourceHash {
+  readonly revision: number;
+  readonly compactRevision: number;
+  readonly hash: number;
+}
+
+/** Matches the ids of backups. Other folders in a target are not ours. */
+export const BACKUP_ID = /^\d{8}T\d{6}Z-[0-9a-f]{8}$/;
+
+/** Eight random hexadecimal digits. */
+export function randomId(): string {
+  return randomBytes(4).toString("hex");
+}
+
+/** A new id such as `20260102T030405Z-0a1b2c3d`. */
+export function newBackupId(timeMs: number): string {
+  return `${new Date(timeMs).toISOString().replaceAll(/[-:]|\.\d+/g, "")}-${randomId()}`;
+}
+
+/** The name of a part of the snapshot, counted from 1. */
+export function snapshotFile({ id }: Backup, number: number): string {
+  return `${id}/snapshot-${String(number).padStart(6, "0")}`;
+}
+
+/** The name of a file of changes, counted from 1 in each run. */
+export function changesFile({ id }: Backup, runId: string, number: number): string {
+  return `${id}/changes-${runId}-${String(number).padStart(8, "0")}`;
+}
+
+/** The parts of the snapshot, in order. */
+export function snapshotFiles(backup: Backup): string[] {
+  return Array.from({ length: backup.snapshotFiles }, (_, at) => snapshotFile(backup, at + 1));
+}
+
+/** The files of changes, in order. */
+export function changesFiles(backup: Backup): string[] {
+  return backup.runs.flatMap(({ id, files }) =>
+    Array.from({ length: files }, (_, at) => changesFile(backup, id, at + 1)),
+  );
+}
+
+/** True if `next` does not continue `previous`, although both record changes. */
+export function hasGap(previous: Backup, next: Backup): boolean {
+  if (!previous.hasChanges || !next.hasChanges) return false;
+  const isSameCluster = previous.clusterId === next.clusterId;
+  return next.followsGap || !isSameCluster || previous.end.index < next.start.index;
+}
+
+/** The backups that are needed to restore any time from `sinceMs` on. The newest always is. */
+export function retained(backups: readonly Backup[], sinceMs: number): Backup[] {
+  const first = backups.findLastIndex(({ start }) => start.completeMs <= sinceMs);
+  return backups.slice(Math.max(first, 0));
+}

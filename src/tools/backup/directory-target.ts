@@ -1,0 +1,103 @@
+import { randomBytes } from "node:crypto";
+import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
+import path from "node:path";
+import { type Target, TargetError } from "./target.ts";
+
+/** Backups contain every key and all password hashes. */
+const FOLDER_MODE = 0o700;
+const FILE_MODE = 0o600;
+const TEMPORARY = /^catalog.*\.[0-9a-f]{8}\.tmp$/;
+
+/** A local or mounted directory. */
+export class DirectoryTarget implements Target {
+  readonly location: string;
+
+  constructor(directory: string) {
+    this.location = path.resolve(directory);
+  }
+
+  prepare(): Promise<void> {
+    return attempt(async () => {
+      const made = await mkdir(this.location, { recursive: true, mode: FOLDER_MODE });
+      for (let dir = this.location; dir.length >= (made?.length ?? Infinity);) {
+        dir = path.dirname(dir);
+        await syncDirectory(dir);
+      }
+      for (const name of await readdir(this.location)) {
+        if (TEMPORARY.test(name)) await rm(this.#path(name), { force: true });
+      }
+    });
+  }
+
+  get(name: string): Promise<Uint8Array | null> {
+    return attempt(() => readFile(this.#path(name)).catch(on("ENOENT", null)));
+  }
+
+  put(name: string, bytes: Uint8Array): Promise<void> {
+    const file = this.#path(name);
+    const folder = path.dirname(file);
+    const temporary = `${file}.${randomBytes(4).toString("hex")}.tmp`;
+    return attempt(async () => {
+      if (folder !== this.location) await this.#makeFolder(folder);
+      try {
+        await using handle = await open(temporary, "wx", FILE_MODE);
+        await handle.writeFile(bytes);
+        await handle.sync();
+        await rename(temporary, file);
+      } catch (error) {
+        await rm(temporary, { force: true });
+        throw error;
+      }
+      await syncDirectory(folder);
+    });
+  }
+
+  folders(): Promise<string[]> {
+    return attempt(async () => {
+      const entries = await readdir(this.location, { withFileTypes: true }).catch(on("ENOENT", []));
+      return entries.filter((entry) => entry.isDirectory()).map(({ name }) => name);
+    });
+  }
+
+  files(folder: string): Promise<string[]> {
+    return attempt(async () => {
+      const names = await readdir(this.#path(folder)).catch(on("ENOENT", []));
+      return names.map((name) => `${folder}/${name}`);
+    });
+  }
+
+  removeFolder(folder: string): Promise<void> {
+    return attempt(() => rm(this.#path(folder), { recursive: true, force: true }));
+  }
+
+  /** Not recursive: a missing root means that a mount is gone, and must not be replaced. */
+  async #makeFolder(folder: string): Promise<void> {
+    await mkdir(folder, FOLDER_MODE).catch(on("EEXIST", undefined));
+    await syncDirectory(this.location);
+  }
+
+  #path(name: string): string {
+    return path.join(this.location, name);
+  }
+}
+
+async function syncDirectory(directory: string): Promise<void> {
+  await using handle = await open(directory, "r");
+  await handle.sync();
+}
+
+/** A rejection handler that turns one error code into a value. */
+function on<T>(code: string, value: T): (error: NodeJS.ErrnoException) => T {
+  return (error) => {
+    if (error.code !== code) throw error;
+    return value;
+  };
+}
+
+async function attempt<T>(work: () => Promise<T>): Promise<T> {
+  try {
+    return await work();
+  } catch (error) {
+    throw new TargetError((error as Error).message, { cause: error });
+  }
+}

@@ -1,0 +1,92 @@
+import { EtcdError } from "../../client/index.ts";
+import type { Logger } from "../../platform/logger.ts";
+import type { Counter, Labelled, Metrics } from "../../platform/metrics.ts";
+import type { Backup } from "./catalog.ts";
+
+/** A continuous backup that is older is unhealthy. It leaves time for a restart of the cluster. */
+const CONTINUOUS_AGE_MAX_MS = 120_000;
+/** A backup is late when it has missed one whole interval. */
+const INTERVALS_MAX = 2;
+const OPERATIONS = ["stream", "store", "snapshot", "hash", "retention", "status"] as const;
+const LOGIN_ERRORS = ["AuthFailed", "PermissionDenied", "UserEmpty"];
+
+/** What can fail; a label of `skein_backup_failures_total`. */
+export type Operation = (typeof OPERATIONS)[number];
+
+export interface MonitorOptions {
+  readonly logger: Logger;
+  readonly metrics: Metrics;
+  readonly snapshotIntervalMs: number;
+  readonly flushIntervalMs: number;
+}
+
+/** The metrics, the health and the log of failures. They describe only what is durable. */
+export class Monitor {
+  readonly gaps: Counter;
+  readonly writtenBytes: Counter;
+  readonly #options: MonitorOptions;
+  readonly #newest: () => Backup | null;
+  readonly #failures: Labelled<Counter>;
+  #lastFailure = "";
+
+  constructor(options: MonitorOptions, newest: () => Backup | null) {
+    const { metrics, snapshotIntervalMs } = options;
+    this.#options = options;
+    this.#newest = newest;
+    const named = (name: string, help: string) => ({ name: `skein_backup_${name}`, help });
+    const gauge = (name: string, help: string, read: () => number | undefined): void =>
+      metrics.sampled({ ...named(name, help), type: "gauge" }, () => read() ?? 0);
+    gauge(
+      "last_success_timestamp_seconds",
+      "Everything that was committed before this time can be restored.",
+      () => (newest()?.end.completeMs ?? 0) / 1000,
+    );
+    gauge(
+      "last_snapshot_timestamp_seconds",
+      "When the newest stored snapshot began.",
+      () => (newest()?.start.completeMs ?? 0) / 1000,
+    );
+    gauge("age_limit_seconds", "An older backup is unhealthy.", () => this.ageMaxMs / 1000);
+    gauge("snapshot_interval_seconds", "--snapshot-interval.", () => snapshotIntervalMs / 1000);
+    gauge("revision", "The newest revision that can be restored.", () => newest()?.end.revision);
+    this.gaps = metrics.counter(named("gaps_total", "Times that changes could not be continued."));
+    this.writtenBytes = metrics.counter(named("written_bytes_total", "Bytes of stored files."));
+    const failures = named("failures_total", "Failed attempts, which are repeated.");
+    this.#failures = metrics.counters({ ...failures, labels: ["operation"] });
+    // A series must exist before its first failure, or increase() would not see that.
+    for (const operation of OPERATIONS) this.#failures.with(operation).add(0);
+  }
+
+  /** The age above which the newest backup is unhealthy. */
+  get ageMaxMs(): number {
+    const { flushIntervalMs, snapshotIntervalMs } = this.#options;
+    if (this.#newest()?.hasChanges === false) return INTERVALS_MAX * snapshotIntervalMs;
+    return Math.max(CONTINUOUS_AGE_MAX_MS, INTERVALS_MAX * flushIntervalMs);
+  }
+
+  failed(operation: Operation, error: Error): void {
+    const isLogin = error instanceof EtcdError && LOGIN_ERRORS.includes(error.code);
+    const remedy = isLogin ? "Give --user a user with the root role." : undefined;
+    const fields = { operation, error: error.message, remedy };
+    this.#failures.with(operation).add(1);
+    this.#lastFailure = `; the last failure was: ${error.message}`;
+    this.#options.logger.log("warn", "a backup operation failed; it will be repeated", fields);
+  }
+
+  /** Null if the backups are up to date, else the reason. */
+  problem(nowMs: number): string | null {
+    const newest = this.#newest();
+    if (newest === null) return `there is no backup yet${this.#lastFailure}`;
+    const ages = [
+      ["backup", nowMs - newest.end.completeMs, this.ageMaxMs],
+      [
+        "snapshot",
+        nowMs - newest.start.completeMs,
+        INTERVALS_MAX * this.#options.snapshotIntervalMs,
+      ],
+    ] as const;
+    const late = ages.find(([, ageMs, maxMs]) => ageMs > maxMs);
+    if (late === undefined) return null;
+    return `the last ${late[0]} is ${Math.round(late[1] / 1000)} s old${this.#lastFailure}`;
+  }
+}

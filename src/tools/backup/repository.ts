@@ -1,0 +1,151 @@
+import type { CommittedEntry } from "../../client/changes.ts";
+import { KeyError, loadKeys } from "../../platform/node/encryption-key.ts";
+import { createResponseHeader } from "../../proto/gen/etcdserverpb.ts";
+import * as pb from "../../proto/gen/skeinpb.ts";
+import { type Backup, BACKUP_ID, type Catalog, changesFiles, snapshotFiles } from "./catalog.ts";
+import { DirectoryTarget } from "./directory-target.ts";
+import { type BackupKeys, DamagedFileError, seal, unseal } from "./envelope.ts";
+import type { Environment } from "./s3-target.ts";
+import { BackupError, type Target } from "./target.ts";
+
+/** The file with the `Catalog`. */
+export const CATALOG = "catalog";
+/** At most a minute older than the catalog, so that one bad file does not lose all backups. */
+export const CATALOG_COPY = "catalog.copy";
+/** A file is closed when its content reaches this size. It bounds the memory of both sides. */
+export const FILE_BYTES = 8 * 1024 * 1024;
+/** Files that are fetched ahead, to hide the latency of a remote target. */
+const READ_AHEAD_FILES = 8;
+const LENGTH_BYTES = 4;
+
+/** The flags that give the keys of a target. */
+export const BACKUP_KEY_FLAGS = (
+  [
+    ["backup-key-file", "file with the keys that encrypt the backups"],
+    ["backup-key-command", "shell command that prints the keys that encrypt the backups"],
+  ] as const
+).map(([name, usage]) => ({ name, type: "string", fallback: "", usage }) as const);
+
+/** Entries that the cluster sent together. Times are as in `Point`. */
+export interface StoredBatch {
+  readonly entries: readonly CommittedEntry[];
+  /** The revision after the entries; 0 if it is unknown. */
+  readonly revision: number;
+  readonly timeMs: number;
+  /** Applies to the state before the entries. */
+  readonly completeMs: number;
+}
+
+/** A file of changes is a sequence of these: a length, and a skeinpb.ChangesResponse. */
+export function encodeBatch({ entries, revision, timeMs, completeMs }: StoredBatch): Buffer {
+  const message = pb.encodeChangesResponseToBytes({
+    ...pb.createChangesResponse(),
+    header: { ...createResponseHeader(), revision },
+    entries: entries as pb.ChangesResponse["entries"],
+    timeMs,
+    completeMs,
+  });
+  const length = Buffer.alloc(LENGTH_BYTES);
+  length.writeUInt32LE(message.length);
+  return Buffer.concat([length, message]);
+}
+
+/** The batches in the content of a file of changes. */
+export function* decodeBatches(content: Buffer): Generator<StoredBatch, void, undefined> {
+  for (let at = 0; at < content.length;) {
+    const start = at + LENGTH_BYTES;
+    at = start + content.readUInt32LE(at);
+    const { header, ...rest } = pb.decodeChangesResponse(content, start, at);
+    yield { ...rest, revision: header?.revision ?? 0 };
+  }
+}
+
+/**
+ * Opens a directory or `s3://` URL, without accessing it. `flag` returns the value of one of
+ * `BACKUP_KEY_FLAGS`. @throws BackupError
+ */
+export async function openRepository(
+  location: string,
+  flag: (name: string) => string,
+  env: Environment,
+): Promise<Repository> {
+  const [file, command] = BACKUP_KEY_FLAGS.map(({ name }) => flag(name));
+  if (file && command) throw new BackupError("give --backup-key-file or --backup-key-command");
+  const keys = await loadKeys({ file, command }).catch((error: unknown) => {
+    throw error instanceof KeyError ? new BackupError(error.message) : error;
+  });
+  if (location.startsWith("s3://")) {
+    const { S3Target } = await import("./s3-target.ts");
+    return new Repository(new S3Target(location, env), keys);
+  }
+  if (location === "" || /^\w+:\/\//.test(location)) {
+    throw new BackupError("the target must be a directory or s3://BUCKET/PREFIX");
+  }
+  return new Repository(new DirectoryTarget(location), keys);
+}
+
+/** The contents of a target's files. All methods may reject with a BackupError. */
+export class Repository {
+  readonly target: Target;
+  readonly #keys: BackupKeys;
+
+  constructor(target: Target, keys: BackupKeys) {
+    this.target = target;
+    this.#keys = keys;
+  }
+
+  get isEncrypted(): boolean {
+    return this.#keys !== null;
+  }
+
+  /** Resolves with the size of the stored file. */
+  async write(name: string, content: Uint8Array): Promise<number> {
+    const file = await seal(name, content, this.#keys);
+    await this.target.put(name, file);
+    return file.length;
+  }
+
+  async read(name: string): Promise<Buffer> {
+    const file = await this.target.get(name);
+    if (file === null) throw new DamagedFileError(`${name} is missing`);
+    return unseal(name, file, this.#keys);
+  }
+
+  /** Yields the files in order. An error is thrown only when its file is due. */
+  async *readEach(names: readonly string[]): AsyncGenerator<[string, Buffer], void, undefined> {
+    const ahead: Promise<Buffer>[] = [];
+    for (const [at, name] of names.entries()) {
+      for (const next of names.slice(at + ahead.length, at + READ_AHEAD_FILES)) {
+        ahead.push(this.read(next));
+        ahead.at(-1)!.catch(() => {});
+      }
+      yield [name, await ahead.shift()!];
+    }
+  }
+
+  /** Resolves with null if the target has never had a backup. */
+  async readCatalog(): Promise<Catalog | null> {
+    try {
+      return JSON.parse((await this.read(CATALOG)).toString()) as Catalog;
+    } catch (error) {
+      if (!(error instanceof DamagedFileError)) throw error;
+      if ((await this.target.get(CATALOG_COPY)) === null) {
+        if ((await this.backupFolders()).length === 0) return null;
+        throw error;
+      }
+      const remedy = `copy ${CATALOG_COPY} over it, which may lack the last minute of changes`;
+      throw new DamagedFileError(`${error.message}; ${remedy}`);
+    }
+  }
+
+  /** The folders that are named as backups are, whether the catalog has them or not. */
+  async backupFolders(): Promise<string[]> {
+    return (await this.target.folders()).filter((name) => BACKUP_ID.test(name));
+  }
+
+  /** The names of the backup's files that the target does not have. */
+  async missingFiles(backup: Backup): Promise<string[]> {
+    const present = new Set(await this.target.files(backup.id));
+    return [...snapshotFiles(backup), ...changesFiles(backup)].filter((name) => !present.has(name));
+  }
+}

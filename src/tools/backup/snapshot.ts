@@ -1,0 +1,109 @@
+// Fetches a database snapshot from a cluster, and stores it in parts.
+
+import { createHash } from "node:crypto";
+import { type Client, EtcdError } from "../../client/index.ts";
+import { type Backup, type Point, snapshotFile, type SourceHash } from "./catalog.ts";
+import { FILE_BYTES, type Repository } from "./repository.ts";
+import { BackupError } from "./target.ts";
+
+const DIGEST_BYTES = 32;
+/** A member hashes 8 GiB in a few minutes, also while it is busy. */
+const HASH_TIMEOUT_MS = 15 * 60_000;
+
+/** The member sent a snapshot that does not match its own SHA-256. */
+export class BadSnapshotError extends BackupError {
+  override readonly name = "BadSnapshotError";
+}
+
+/** A snapshot that a member has begun to send. */
+export interface OpenSnapshot extends Pick<Backup, "clusterId" | "hasChanges" | "start"> {
+  readonly chunks: AsyncIterable<Uint8Array>;
+}
+
+/** The member's HashKV; null if it does not say for which revision, as etcd 3.5 does not. */
+export async function fetchHash(member: Client, signal: AbortSignal): Promise<SourceHash | null> {
+  const reply = await member.maintenance.hashKv({ signal, timeoutMs: HASH_TIMEOUT_MS });
+  const { hash, hashRevision: revision, compactRevision } = reply;
+  return revision > 0 ? { revision, compactRevision, hash } : null;
+}
+
+/** Begins a snapshot with a position; null if the member runs etcd. @throws EtcdError */
+export async function openSkeinSnapshot(
+  member: Client,
+  signal: AbortSignal,
+): Promise<OpenSnapshot | null> {
+  const { clusterId, start } = await confirmedState(member, signal);
+  try {
+    const { header, position, timeMs, chunks } = await member.changes.snapshot({ signal });
+    const { index, term, checksum } = position;
+    const exact = { ...start, index, term, checksum, revision: header.revision, timeMs };
+    return { clusterId, hasChanges: true, start: exact, chunks };
+  } catch (error) {
+    if (error instanceof EtcdError && error.code === "Unimplemented") return null;
+    throw error;
+  }
+}
+
+/** Begins a snapshot through etcd's API. @throws EtcdError */
+export async function openEtcdSnapshot(member: Client, signal: AbortSignal): Promise<OpenSnapshot> {
+  const { clusterId, start } = await confirmedState(member, signal);
+  const pieces = member.maintenance.snapshot({ signal });
+  const first = await pieces.next();
+  async function* chunks(): AsyncGenerator<Uint8Array, void, undefined> {
+    if (first.done !== true) yield first.value.blob;
+    for await (const { blob } of pieces) yield blob;
+  }
+  return {
+    clusterId,
+    hasChanges: false,
+    start: { ...start, timeMs: Date.now() },
+    chunks: chunks(),
+  };
+}
+
+/** Makes a linearizable read, because a member that is cut off would send an old snapshot. */
+async function confirmedState(
+  member: Client,
+  signal: AbortSignal,
+): Promise<{ clusterId: string; start: Point }> {
+  const completeMs = Date.now();
+  const { header } = await member.kv.range("skein", { countOnly: true, signal });
+  const { revision } = header;
+  const start = { index: 0, term: 0, checksum: 0, revision, timeMs: completeMs, completeMs };
+  return { clusterId: header.clusterId.toString(16), start };
+}
+
+/**
+ * Stores the database and its SHA-256, and counts the files in `backup`. Resolves with their size.
+ * @throws EtcdError, TargetError, BadSnapshotError.
+ */
+export async function storeSnapshot(
+  repository: Repository,
+  backup: Backup,
+  chunks: AsyncIterable<Uint8Array>,
+): Promise<number> {
+  const digest = createHash("sha256");
+  let part: Uint8Array[] = [];
+  let [partBytes, storedBytes] = [0, 0];
+  const store = async (): Promise<void> => {
+    const name = snapshotFile(backup, backup.snapshotFiles + 1);
+    storedBytes += await repository.write(name, Buffer.concat(part));
+    backup.snapshotFiles += 1;
+    [part, partBytes] = [[], 0];
+  };
+  // Only the end of the stream shows that a chunk is the digest.
+  let last: Uint8Array = new Uint8Array(0);
+  for await (const chunk of chunks) {
+    digest.update(last);
+    backup.databaseBytes += last.length;
+    if (partBytes >= FILE_BYTES) await store();
+    part.push(chunk);
+    partBytes += chunk.length;
+    last = chunk;
+  }
+  if (last.length !== DIGEST_BYTES || !digest.digest().equals(last)) {
+    throw new BadSnapshotError("the member's snapshot does not match its SHA-256");
+  }
+  await store();
+  return storedBytes;
+}

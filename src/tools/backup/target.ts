@@ -1,0 +1,26 @@
+/** Where backups are kept: files in the root, and in folders one level below it. */
+export interface Target {
+  /** The directory or URL, for messages. It contains no credentials. */
+  readonly location: string;
+  /** Makes the target ready for writing. */
+  prepare(): Promise<void>;
+  /** The file's bytes; null if it does not exist. */
+  get(name: string): Promise<Uint8Array | null>;
+  /** Creates or replaces a file atomically. It is durable when the promise resolves. */
+  put(name: string, bytes: Uint8Array): Promise<void>;
+  /** The names of the folders in the root. */
+  folders(): Promise<string[]>;
+  /** The files in a folder, as `folder/file`; none if it does not exist. */
+  files(folder: string): Promise<string[]>;
+  removeFolder(folder: string): Promise<void>;
+}
+
+/** An expected failure of a backup or restore. The message names the file or flag at fault. */
+export class BackupError extends Error {
+  override readonly name: string = "BackupError";
+}
+
+/** The target cannot be used now. Every method of `Target` may reject with it. */
+export class TargetError extends BackupError {
+  override readonly name = "TargetError";
+}

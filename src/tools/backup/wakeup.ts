@@ -1,0 +1,31 @@
+/** Lets one loop sleep until a time, or until it has work. No call of `wake` is missed. */
+export class Wakeup {
+  #isSet = false;
+  #resolve: (() => void) | null = null;
+
+  /** Ends the current `wait`, or else the next one. */
+  readonly wake = (): void => {
+    this.#isSet = true;
+    this.#resolve?.();
+  };
+
+  /** Resolves after `delayMs` (below 2^31), after `wake`, or when `signal` is aborted. */
+  async wait(delayMs: number, signal?: AbortSignal): Promise<void> {
+    if (!this.#isSet && signal?.aborted !== true) {
+      const timer = setTimeout(this.wake, Math.max(0, delayMs));
+      signal?.addEventListener("abort", this.wake);
+      await new Promise<void>((resolve) => (this.#resolve = resolve));
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", this.wake);
+    }
+    this.#isSet = false;
+  }
+}
+
+/** The first pause after a failure, which is about the time of an election. */
+const BACKOFF_MIN_MS = 250;
+
+/** Sleeps before the next attempt: twice as long after each of `failures`, up to `maxMs`. */
+export function backOff(failures: number, maxMs: number, signal: AbortSignal): Promise<void> {
+  return new Wakeup().wait(Math.min(maxMs, BACKOFF_MIN_MS * 2 ** failures), signal);
+}

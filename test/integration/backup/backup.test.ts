@@ -1,0 +1,361 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, readFileSync } from "node:fs";
+import { renameSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { test, type TestContext } from "node:test";
+import { MetricsRegistry } from "../../../src/base/metrics/registry.ts";
+import { Prng } from "../../../src/base/prng.ts";
+import { Client, type ClientOptions, EtcdError } from "../../../src/client/index.ts";
+import { testCluster, testMember } from "../../../src/embed/testing.ts";
+import type { Logger } from "../../../src/platform/logger.ts";
+import {
+  BackupService,
+  type BackupServiceOptions,
+} from "../../../src/tools/backup/backup-service.ts";
+import { type Backup, changesFiles } from "../../../src/tools/backup/catalog.ts";
+import { FILE_BYTES } from "../../../src/tools/backup/repository.ts";
+import { ProcessCluster } from "../../compat/cluster/processes.ts";
+import { until } from "../../compat/cluster/raft-snapshots.ts";
+import { needOracle } from "../../compat/oracles/oracles.ts";
+import { Place, randomWrite, stateOf } from "./checks.ts";
+
+const SEED = Number(process.env["SEED"] ?? 1);
+const HOUR_MS = 3_600_000;
+
+/** A directory target, and services that end with the test. */
+class Rig extends Place {
+  log = "";
+  metrics = new MetricsRegistry();
+  readonly #stops: (() => Promise<void>)[] = [];
+
+  constructor(t: TestContext) {
+    const dir = mkdtempSync(`${tmpdir()}/skein-backup-`);
+    super(`${dir}/target`, dir);
+    t.after(async () => {
+      await this.stop();
+      rmSync(dir, { recursive: true });
+    });
+  }
+
+  async start(
+    endpoints: readonly string[],
+    options: Partial<BackupServiceOptions> = {},
+    login: ClientOptions = {},
+  ): Promise<{ service: BackupService; running: Promise<unknown> }> {
+    const logger: Logger = {
+      enabled: () => true,
+      log: (_, message, fields) => void (this.log += `${message} ${JSON.stringify(fields)}\n`),
+      with: () => logger,
+    };
+    const members = endpoints.map((each) => new Client({ endpoints: each, ...login }));
+    this.#stops.unshift(async () => members.forEach((member) => member.close()));
+    this.metrics = new MetricsRegistry();
+    const service = await BackupService.open({
+      ...{ members, logger, metrics: this.metrics, repository: await this.repository() },
+      ...{ flushIntervalMs: 20, snapshotIntervalMs: HOUR_MS, hashIntervalMs: HOUR_MS },
+      ...{ retentionMs: 0, statusKey: "", ...options },
+    });
+    const stopping = new AbortController();
+    const running = service.run(stopping.signal).catch((error: unknown) => error);
+    this.#stops.unshift(async () => {
+      stopping.abort();
+      await running;
+    });
+    await this.reached(1);
+    return { service, running };
+  }
+
+  async stop(): Promise<void> {
+    for (const stop of this.#stops.splice(0)) await stop();
+  }
+
+  /** Puts a key, and waits until the target has it. */
+  async put({ kv }: Client, key: string, value = "v"): Promise<Backup> {
+    return this.reached((await until("put", () => kv.put(key, value))).header.revision);
+  }
+
+  metric(name: string): number {
+    const lines = Buffer.from(this.metrics.expose()).toString().split("\n");
+    return Number(lines.find((line) => line.startsWith(`skein_backup_${name} `))!.split(" ")[1]);
+  }
+
+  newKeyFile(name: string, older = ""): string {
+    const file = `${this.dir}/${name}`;
+    const rest = older === "" ? "" : readFileSync(older, "utf8");
+    writeFileSync(file, `${randomBytes(32).toString("base64")}\n${rest}`);
+    return file;
+  }
+
+  async failure(command: string, ...flags: string[]): Promise<string> {
+    const place = command === "restore" ? ["--data-dir", `${this.dir}/unused`] : [];
+    const { code, err } = await this.utl(command, ...place, ...flags);
+    assert.equal(code, 1, err);
+    return err;
+  }
+}
+
+async function write(client: Client, prng: Prng, count: number): Promise<void> {
+  for (let at = 0; at < count; at += 1) {
+    await randomWrite(client, prng).catch((error) => assert.ok(error instanceof EtcdError));
+  }
+}
+
+test(`restores equal the source, across a restart and a compaction (SEED=${SEED})`, async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  const prng = new Prng(SEED);
+  await write(client, prng, 60);
+  const states = [await stateOf(client)];
+  await rig.start(endpoints);
+  for (let round = 0; round < 3; round += 1) {
+    if (round === 1) await rig.stop();
+    await write(client, prng, 60);
+    states.push(await stateOf(client));
+    await client.kv.compact(states.at(-1)!.revision);
+    if (round === 1) await rig.start(endpoints, { hashIntervalMs: 50 });
+  }
+  const { end, runs } = await rig.put(client, "last");
+  await rig.reached(end.revision, ({ hashes }) => hashes.at(-1)?.revision === end.revision);
+  await rig.stop();
+  assert.equal((await rig.backups()).length, 1);
+  assert.ok(runs.length > 0);
+  for (const state of states) await rig.assertRestores(state);
+  const hashed = new RegExp(
+    `ok, restored revision ${end.revision}, .* at revision ${end.revision}`,
+  );
+  assert.match((await rig.utl("verify")).out, hashed);
+  assert.match(await rig.failure("restore", "--to-revision=2"), /no backup has revision 2;/);
+  assert.match(await rig.failure("restore", `--to-revision=${end.revision + 1}`), /no backup has/);
+
+  const { keys } = await stateOf(client);
+  await rig.restored([], async (restored) => {
+    assert.deepEqual(await stateOf(restored), { keys, revision: end.revision + 1e9 });
+    await assert.rejects(stateOf(restored, end.revision), { code: "Compacted" });
+    const leases = async ({ lease }: Client) => new Set((await lease.list()).leases);
+    assert.deepEqual(await leases(restored), await leases(client));
+  });
+  const idAt = async (revision: number): Promise<string> => {
+    const dataDir = `${rig.dir}/${randomBytes(4).toString("hex")}`;
+    const { out } = await rig.utl("restore", `--data-dir=${dataDir}`, `--to-revision=${revision}`);
+    return /id is (\w+)/.exec(out)![1]!;
+  };
+  assert.equal(await idAt(end.revision), await idAt(end.revision));
+  assert.notEqual(await idAt(end.revision), await idAt(end.revision - 1));
+});
+
+test("users are restored, refused writes stay refused, and no token is stored", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  const root = { auth: { username: "root", password: "secret" } };
+  await client.auth.userAdd("root", "secret");
+  await client.auth.userGrantRole("root", "root");
+  await client.auth.enable();
+  await rig.start(endpoints, {}, root);
+  using admin = new Client({ endpoints, ...root });
+  await admin.auth.userAdd("ann", "hers");
+  const { token } = await client.auth.authenticate("ann", "hers");
+  using ann = new Client({ endpoints, token });
+  await assert.rejects(ann.kv.put("forbidden", ""), { code: "PermissionDenied" });
+  const backup = await rig.put(admin, "allowed");
+  await rig.stop();
+  let stored = "";
+  for await (const [, content] of (await rig.repository()).readEach(changesFiles(backup))) {
+    stored += content.toString("latin1");
+  }
+  assert.ok(stored.includes("allowed") && !stored.includes(token.split(".")[0]!));
+  const check = async (anonymous: Client): Promise<void> => {
+    await assert.rejects(anonymous.kv.get("allowed"), { code: "UserEmpty" });
+    await anonymous.auth.authenticate("ann", "hers");
+  };
+  await rig.restored([], check);
+});
+
+test("--to-time leaves out later changes, and warns if it may lack earlier ones", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  await rig.start(endpoints);
+  const { end } = await rig.put(client, "a", "good");
+  await until("a later time", async () => Date.now() > end.timeMs + 1);
+  await rig.put(client, "a", "bad");
+  await rig.stop();
+  const at = (timeMs: number) =>
+    rig.restored([`--to-time=${new Date(timeMs).toISOString()}`], async ({ kv }, { err }) => [
+      await kv.getText("a"),
+      /Warning: changes between/.test(err),
+    ]);
+  assert.equal((await at(end.timeMs))[0], "good");
+  assert.deepEqual(await at(Date.now() + HOUR_MS), ["bad", true]);
+  assert.match(await rig.failure("restore", "--to-time=2001-01-01T00:00:00Z"), /that old/);
+  for (const time of ["2031-01-01T00:00:00", "2031-02-30T00:00:00Z", "yesterday"]) {
+    assert.match(await rig.failure("restore", `--to-time=${time}`), /a time with a zone/);
+  }
+});
+
+test("damaged files are named, and so is a replay that differs from the cluster", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  await rig.start(endpoints);
+  for (const key of ["a", "b", "c"]) await rig.put(client, key);
+  await rig.stop();
+  await rig.assertDamageIsNamed((name) => rmSync(`${rig.location}/${name}`));
+
+  const repository = await rig.repository();
+  const [backup] = (await rig.backups()) as [Backup];
+  const wrong: [Partial<Backup>, RegExp][] = [
+    [{ hashes: [{ revision: 3, compactRevision: -1, hash: 7 }] }, /but the cluster had 7/],
+    [{ start: { ...backup.start, revision: 2 } }, /leads to revision 1, but/],
+    [{ start: { ...backup.start, index: 1 } }, /changes-\S+ has entry \d+ after entry 1\n/],
+    [{ runs: [] }, /ends at entry/],
+  ];
+  for (const [change, message] of wrong) {
+    const catalog = { writer: "", backups: [{ ...backup, ...change }] };
+    await repository.write("catalog", Buffer.from(JSON.stringify(catalog)));
+    assert.match(await rig.failure("verify"), message);
+  }
+  await repository.write("catalog", Buffer.from(JSON.stringify({ writer: "", backups: [backup] })));
+
+  // The remedy for a lost catalog works, and a backup with a missing file is not continued.
+  await rig.start(endpoints);
+  await rig.stop();
+  rmSync(`${rig.location}/catalog`);
+  await assert.rejects(rig.start(endpoints), /catalog is missing; copy catalog.copy over it/);
+  copyFileSync(`${rig.location}/catalog.copy`, `${rig.location}/catalog`);
+  rmSync(`${rig.location}/${changesFiles(backup)[0]}`);
+  await rig.start(endpoints);
+  await rig.reached(1, ({ id }) => id !== backup.id);
+  await rig.assertRestores(await stateOf(client));
+});
+
+test("an outage of the target is reported, and loses nothing", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  const { service } = await rig.start(endpoints);
+  const before = await rig.put(client, "before");
+  await until("metric", async () => rig.metric("revision") === before.end.revision);
+  assert.equal(service.monitor.problem(Date.now()), null);
+  renameSync(rig.location, `${rig.location}.away`);
+  // More than the recorder holds, so that it has to stop reading.
+  const value = "x".repeat(1_000_000);
+  const count = Math.ceil((2.2 * FILE_BYTES) / value.length);
+  for (let at = 0; at < count; at += 1) await client.kv.put("large", `${at}${value}`);
+  await until("failure", async () => rig.metric('failures_total{operation="store"}') > 0);
+  assert.equal(rig.metric("revision"), before.end.revision);
+  assert.match(service.monitor.problem(Date.now() + HOUR_MS)!, /last backup is \d+ s old.*target/);
+  renameSync(`${rig.location}.away`, rig.location);
+  const after = await rig.put(client, "after");
+  assert.equal(after.id, before.id);
+  const repository = await rig.repository();
+  for await (const [, content] of repository.readEach(changesFiles(after))) {
+    assert.ok(content.length < FILE_BYTES + 2 * value.length);
+  }
+  await rig.assertRestores(await stateOf(client));
+
+  // A snapshot of several parts, by a second process that takes over.
+  await rig.stop();
+  const { running } = await rig.start(endpoints);
+  await rig.start(endpoints, { snapshotIntervalMs: Date.now() - before.start.completeMs });
+  await rig.reached(1, ({ snapshotFiles }) => snapshotFiles > 1);
+  await client.kv.put("late", "");
+  assert.match(String(await running), /another skein backup now writes/);
+  await rig.stop();
+  await rig.assertRestores(await stateOf(client, after.end.revision));
+});
+
+test("backups overlap, a new history is a gap, and retention deletes only ours", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  await rig.start(endpoints, { snapshotIntervalMs: 100 });
+  await until("three backups", async () => {
+    await client.kv.put("a", "old");
+    return (await rig.backups()).length > 2;
+  });
+  await rig.stop();
+  const [first, second] = (await rig.backups()) as [Backup, Backup];
+  assert.ok(first.end.index >= second.start.index && !second.followsGap);
+
+  const other = await testMember(t);
+  await other.client.kv.put("a", "new");
+  await rig.start(other.endpoints);
+  await rig.reached(1, ({ followsGap }) => followsGap);
+  assert.equal(rig.metric("gaps_total"), 1);
+  await rig.stop();
+  assert.match((await rig.utl("list")).out, /gap .* new history .*\n.*\n└/);
+  const valueIn = (...flags: string[]) => rig.restored(flags, ({ kv }) => kv.getText("a"));
+  assert.deepEqual([await valueIn(), await valueIn("--backup", second.id)], ["new", "old"]);
+
+  for (const name of ["foreign", "20010101T000000Z-00000000"]) mkdirSync(`${rig.location}/${name}`);
+  await rig.start(other.endpoints, { snapshotIntervalMs: 100, retentionMs: 1 });
+  await until(
+    "deletion",
+    async () => rig.log.includes(`"${first.id}",`) && /deleted/.test(rig.log),
+  );
+  await rig.stop();
+  const left = readdirSync(rig.location);
+  assert.ok(left.includes("foreign"));
+  assert.ok(!left.some((name) => name === first.id || name.startsWith("2001")));
+  assert.equal((await rig.utl("verify")).code, 0);
+});
+
+test("the stream moves to another member when its own is cut off", async (t) => {
+  const rig = new Rig(t);
+  const cluster = await testCluster(t);
+  await rig.start(cluster.endpoints, { statusKey: "status" });
+  const status = await until("status", () => cluster.client.kv.getText("status"));
+  assert.equal((JSON.parse(status) as { target: string }).target, rig.location);
+  cluster.members[0]!.isolate();
+  using client = new Client({ endpoints: (await cluster.leader()).endpoint });
+  await rig.put(client, "a");
+  assert.equal((await rig.backups()).length, 1);
+  await rig.assertRestores(await stateOf(client));
+});
+
+test("backups and restored directories are encrypted, and keys rotate", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  // Random, because compression would hide another text.
+  const secret = randomBytes(12).toString("hex");
+  const oldKey = rig.newKeyFile("old");
+  for (const keyFile of [oldKey, rig.newKeyFile("both", oldKey)]) {
+    rig.keyFile = keyFile;
+    await rig.start(endpoints);
+    await rig.put(client, "secret", secret);
+    await rig.stop();
+  }
+  const diskKey = rig.newKeyFile("disk");
+  const read = async ({ kv }: Client): Promise<void> => {
+    assert.equal(await kv.getText("secret"), secret);
+    for (const entry of readdirSync(rig.dir, { recursive: true, withFileTypes: true })) {
+      const file = `${entry.parentPath}/${entry.name}`;
+      if (entry.isFile()) assert.ok(!readFileSync(file).includes(secret), file);
+    }
+  };
+  const flags = { "encryption-key-file": diskKey };
+  await rig.restored(["--encryption-key-file", diskKey], read, { flags });
+  assert.equal((await rig.utl("verify")).code, 0);
+  for (const keyFile of [oldKey, ""]) {
+    rig.keyFile = keyFile;
+    assert.match(await rig.failure("restore"), /catalog is encrypted with the key \w{16}; give/);
+  }
+});
+
+test("against etcd it takes snapshots only, and says so", async (t) => {
+  if (needOracle(t, "etcd", "3.7") === undefined) return;
+  const rig = new Rig(t);
+  const cluster = await ProcessCluster.start(["etcd"]);
+  t.after(() => cluster.stop());
+  const endpoints = [cluster.members[0]!.endpoint];
+  using client = new Client({ endpoints });
+  await until("put", () => client.kv.put("a", "1"));
+  await rig.start(endpoints, { snapshotIntervalMs: 200, statusKey: "status" });
+  await rig.put(client, "a", "2");
+  await rig.stop();
+  assert.match(rig.log, /etcd has no change stream; taking snapshots only/);
+  assert.match((await rig.utl("list")).out, /snapshot only/);
+  assert.equal((await rig.utl("verify")).code, 0);
+  assert.match(await rig.failure("restore", "--to-revision=2"), /choose a snapshot of etcd/);
+  const expected = await stateOf(client);
+  await rig.restored(["--no-bump"], async (restored) =>
+    assert.deepEqual(await stateOf(restored), expected),
+  );
+});
