@@ -7,6 +7,7 @@
 //
 // Invariant: a subscription joins a shared feed only after a member accepted its own token.
 // Invariant: a subscription gets each event from its start revision on exactly once, in order.
+// Invariant: no subscription moves back to a feed that a slow client has held back.
 
 import { joinBytes } from "../../base/span.ts";
 import { bytesToKeyText } from "../../base/text.ts";
@@ -136,6 +137,8 @@ class Feed implements UpstreamHandler {
   #createdAt: number | null = null;
   #timer: TimerHandle = 0;
   #progress: "idle" | "due" | "requested" = "idle";
+  /** The member may have a backlog for this feed, and may have compacted a part of it. */
+  #wasHeldBack = false;
 
   constructor(hub: WatchHub, spec: WatchSpec, startRevision: number, token: string | undefined) {
     const { key, rangeEnd, prevKv } = spec;
@@ -171,7 +174,9 @@ class Feed implements UpstreamHandler {
 
   wantsMore(): boolean {
     if (this.subscriptions.size > 1) return true;
-    return [...this.subscriptions].every(({ subscriber }) => subscriber.wantsMore());
+    const wantsMore = [...this.subscriptions].every(({ subscriber }) => subscriber.wantsMore());
+    this.#wasHeldBack ||= !wantsMore;
+    return wantsMore;
   }
 
   onMessage(message: Uint8Array): void {
@@ -238,8 +243,9 @@ class Feed implements UpstreamHandler {
     const hasOtherBegun = other.next > other.#startRevision;
     const isTieWon = this.next === other.next && !hasOtherBegun && this.#startRevision === 0;
     const [kept, dropped] = this.next < other.next || isTieWon ? [this, other] : [other, this];
-    shared.set(this.#key, kept);
-    if (kept === dropped) return;
+    const isLagging = kept.#wasHeldBack && kept.next < dropped.next;
+    shared.set(this.#key, isLagging ? dropped : kept);
+    if (kept === dropped || isLagging) return;
     for (const subscription of dropped.subscriptions) {
       subscription.from = subscription.next;
       subscription.feed = kept;

@@ -67,6 +67,17 @@ test("merged watches", async (t) => {
     }
     assert.deepEqual(seen, values);
   });
+
+  await t.test("a new watcher does not inherit a slow client's compacted backlog", async (sub) => {
+    await via.watch("backlog", { createdNotify: true }).next();
+    for (const value of numbers(30)) await direct.kv.put("backlog", value.padEnd(1_000_000));
+    await direct.kv.compact((await direct.kv.put("other", "")).header.revision);
+    const fresh = await RawWatch.open(sub, proxy.endpoint);
+    await fresh.create("backlog");
+    await direct.kv.put("backlog", "new");
+    await until("a response", () => fresh.responses.length > 1);
+    assert.deepEqual(fresh.values(), ["new"]);
+  });
 });
 
 test("the cache, and shutdown", async (t) => {
