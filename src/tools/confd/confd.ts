@@ -217,8 +217,10 @@ const NO_KEYS: Reading = {
   changed: (signal) => new Promise((resolve) => signal.addEventListener("abort", () => resolve())),
 };
 
+/** Leaves out keys with `..`. A user who may write only `/a/` could set `/b` as `/a/../b`. */
 function withoutPrefix(values: Reading["values"], prefix: string): Map<string, string> {
-  return new Map([...values].map(([key, v]) => [cleanPath(`/${key.slice(prefix.length)}`), v]));
+  const kept = [...values].filter(([key]) => !key.split("/").includes(".."));
+  return new Map(kept.map(([key, value]) => [cleanPath(`/${key.slice(prefix.length)}`), value]));
 }
 
 /** Resolves early when `signal` aborts. */

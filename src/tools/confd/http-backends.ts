@@ -20,6 +20,8 @@ export interface HttpApi {
   readonly readQuery: string;
   readonly versionHeader: string;
   waitQuery(version: bigint): string;
+  /** The highest path whose response includes `path`. */
+  topOf(path: string): string;
   /** The keys in the response for `path`, as ordinary text. @throws SyntaxError, TypeError */
   entries(path: string, status: number, body: string): Iterable<readonly [string, string]>;
 }
@@ -30,6 +32,7 @@ export const METAD_API: HttpApi = {
   readQuery: "",
   versionHeader: "x-metad-version",
   waitQuery: (version) => `?wait=true&prev_version=${version}`,
+  topOf: () => "/",
   entries: (path, status, body) => (status === 404 ? [] : flatten(path, JSON.parse(body))),
 };
 
@@ -39,6 +42,8 @@ export const V2_API: HttpApi = {
   readQuery: "?recursive=true&quorum=true",
   versionHeader: "x-etcd-index",
   waitQuery: (index) => `?wait=true&recursive=true&waitIndex=${index + 1n}`,
+  // Listings and watches leave out hidden nodes, whose names begin with an underscore.
+  topOf: (path) => /^.*\/_[^/]*/s.exec(path)?.[0] ?? "/",
   entries(_path, _status, body) {
     const { node, errorCode } = JSON.parse(body) as { node: V2Node; errorCode?: number };
     return errorCode === V2_KEY_NOT_FOUND ? [] : leaves(node);
@@ -90,12 +95,19 @@ export class HttpBackend implements Backend {
     for (let tried = 0; tried < this.#nodes.length; tried++) {
       const index = (first + tried) % this.#nodes.length;
       try {
-        const reading = await this.#readFrom(this.#nodes[index]!, paths, signal);
+        const groups = [...Map.groupBy(paths, (path) => this.#api.topOf(path)).values()];
+        const readings = await Promise.all(
+          groups.map((group) => this.#readFrom(this.#nodes[index]!, group, signal)),
+        );
         this.#current = index;
-        return reading;
+        const waits = readings.map((each) => (own: AbortSignal) => each.changed(own));
+        const values = new Map(readings.flatMap((each) => [...each.values]));
+        return { values, changed: (stop) => firstOf(stop, waits) };
       } catch (error) {
         if (signal.aborted || (error instanceof BackendError && error.isDenied)) throw error;
-        problems.push(`${this.#nodes[index]!.origin}: ${(error as Error).message}`);
+        // Node's own remedy is a flag that confd does not have.
+        const message = (error as Error).message.replace(/; if the root CA .*/, "; set --cacert");
+        problems.push(`${this.#nodes[index]!.origin}: ${message}`);
       }
     }
     throw new BackendError(problems.join("; "));
@@ -111,7 +123,8 @@ export class HttpBackend implements Backend {
     const version = String(headers[api.versionHeader]);
     // Without the header, a 404 comes from another server, and must not be taken for "no keys".
     if ((status !== 200 && status !== 404) || !/^\d+$/.test(version)) {
-      const hint = /^\d+$/.test(version) ? "" : ` without ${api.versionHeader}; check --backend`;
+      let hint = /^\d+$/.test(version) ? "" : ` without ${api.versionHeader}; check --backend`;
+      if (status === 401) hint = "; check --username, --password and the user's permissions";
       const message = `GET ${target} answered ${status}${hint}`;
       throw new BackendError(message, status === 401 || status === 403);
     }

@@ -62,5 +62,6 @@ function translate(error: unknown, paths: readonly string[]): unknown {
   if (!(error instanceof EtcdError)) return error;
   if (error.code !== "PermissionDenied") return new BackendError(error.message);
   const prefixes = fromByteString(paths.join(", "));
-  return new BackendError(`${error.message}; the user must be able to read ${prefixes}`, true);
+  const remedy = `grant the user read with --prefix, and no slash at the end, on ${prefixes}`;
+  return new BackendError(`${error.message}; ${remedy}`, true);
 }

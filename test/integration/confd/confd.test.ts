@@ -63,6 +63,7 @@ test("--onetime changes a file only if it differs, and --noop only shows how", a
   write("out", "\nold\n");
   assert.match((await once(1)).stderr, /t\.tmpl:2: error calling getv: key does not exist: \/a/);
   await client.kv.put("/prod/a", "né");
+  await client.kv.put("/prod/a/guest/../../a", "forged");
   assert.match((await once(0, "-noop")).stdout, /-> mode 0640[^]*\n-old\n\+né\n$/);
   assert.equal(read("out"), "\nold\n");
   const before = fs.statSync(`${dir}/out`);
@@ -166,14 +167,14 @@ test("--backend etcd reads v2 keys, with --watch and with --interval", async (t)
   t.after(() => proxy.kill("SIGKILL"));
   const url = await listenerUrl(proxy);
   const directories = [["-watch"], ["-interval", "1"]].map((mode) => {
-    const directory = confdir(t, '{{getvs "/*/*"}}', 'keys = ["/a", "/b"]');
+    const directory = confdir(t, '{{getvs "/*/*"}}', 'keys = ["/a", "/b", "/_h"]');
     directory.confd(...mode, "-backend", "etcd", "-node", url);
     return directory;
   });
   for (const { read } of directories) await until(() => read("out"), "[]");
-  for (const name of ["c", "a", "b"]) {
+  for (const name of ["c", "a", "b", "_h"]) {
     const body = new URLSearchParams({ value: name });
     await fetch(`${url}/v2/keys/${name}/x`, { method: "PUT", body });
   }
-  for (const { read } of directories) await until(() => read("out"), "[a b]");
+  for (const { read } of directories) await until(() => read("out"), "[_h a b]");
 });
