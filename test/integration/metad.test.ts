@@ -176,6 +176,7 @@ async function checkWrites(server: Server): Promise<void> {
     ["PUT /v1/data/_metad/rule", { x: 1 }, 400],
     ["PUT /v1/data/big", Array(2001).fill(1), 413],
     ["PUT /v1/data/big", `"${"x".repeat(2_000_000)}"`, 413],
+    ["PUT /v1/data", { ["x".repeat(100_000)]: Array(100).fill(1) }, 413],
     ["PUT /v1/mapping", { host: { a: "/a" } }, 400],
     ["PUT /v1/mapping", { [A]: { a: "relative" } }, 400],
     ["PUT /v1/rule", { [A]: [{ path: "/", mode: 2 }] }, 400],

@@ -10,12 +10,10 @@ import { manage } from "./management.ts";
 import { Mirror } from "./mirror.ts";
 import { parsePath, type Path } from "./tree.ts";
 import { type Query, type View, viewOf } from "./view.ts";
-import { addressOf, Refusal } from "./writes.ts";
+import { addressOf, BODY_BYTES_MAX, Refusal } from "./writes.ts";
 
 /** Waiters are checked at most this often, so that a burst of changes costs one check. */
 const CHECK_DELAY_MS = 20;
-/** The default `--max-request-bytes` of a cluster. */
-const BODY_BYTES_MAX = 1.5 * 1024 * 1024;
 /** Time limit of the cluster's answer to a health check. */
 const PROBE_TIMEOUT_MS = 3000;
 const METHODS = { metadata: ["GET", "HEAD"], management: ["GET", "PUT", "POST", "DELETE"] };

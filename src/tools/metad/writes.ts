@@ -6,6 +6,8 @@ import { CONTROL_PREFIX } from "./mirror.ts";
 import { checkRules } from "./rules.ts";
 import { DEPTH_MAX, parsePath, type Path } from "./tree.ts";
 
+/** The default `--max-request-bytes` of a cluster. */
+export const BODY_BYTES_MAX = 1.5 * 1024 * 1024;
 /** A transaction and one that is nested in it share the default `--max-txn-ops` of 128. */
 const BRANCH_OPS_MAX = 64;
 /** A replacement needs a put and a deletion for each key, and all must fit into nested branches. */
@@ -44,6 +46,23 @@ function* leaves(json: unknown, path: Path): Generator<readonly [Path, unknown]>
   }
 }
 
+/** `leaves`, within the limits of one request. @throws Refusal */
+function limitedLeaves(json: unknown, path: Path): (readonly [Path, unknown])[] {
+  const found = [];
+  let keyChars = 0;
+  for (const leaf of leaves(json, path)) {
+    // A name is in the body once, but in the key of each value below it.
+    keyChars += leaf[0].join("/").length;
+    if (found.push(leaf) > KEYS_MAX) throw tooManyValues();
+    if (keyChars > BODY_BYTES_MAX) throw new Refusal(413, "the keys are too long; split the body");
+  }
+  return found;
+}
+
+function tooManyValues(): Refusal {
+  return new Refusal(413, `a request can change at most ${KEYS_MAX} values; split it`);
+}
+
 function parseJson(body: string, reviver?: Parameters<typeof JSON.parse>[1]): unknown {
   try {
     return JSON.parse(body, reviver);
@@ -61,14 +80,14 @@ export function dataValues(body: string, path: Path): Values {
     if (value === null) return "";
     return typeof value === "object" || typeof value === "string" ? value : context!.source;
   };
-  const found = [...leaves(parseJson(body, asText), path)];
+  const found = limitedLeaves(parseJson(body, asText), path);
   return new Map(found.map(([at, value]) => [at.join("/"), value as string]));
 }
 
 /** The links in a body for `/v1/mapping`. @throws Refusal */
 export function mappingValues(body: string, path: Path): Values {
   const values = new Map<string, string>();
-  for (const [[host, ...names], link] of leaves(parseJson(body), path)) {
+  for (const [[host, ...names], link] of limitedLeaves(parseJson(body), path)) {
     const address = addressOf(host!);
     if (names.length === 0 || typeof link !== "string" || !link.startsWith("/")) {
       throw new Refusal(400, `map ${address} to names and paths, such as {"node":"/nodes/1"}`);
@@ -98,9 +117,7 @@ export function ruleValues(body: string): Values {
  * keys. @throws Refusal
  */
 export function planWrite(prefix: string, values: Values, cleared: readonly Path[]): Op[] {
-  if (values.size + cleared.length > KEYS_MAX) {
-    throw new Refusal(413, `a request can change at most ${KEYS_MAX} values; split it`);
-  }
+  if (values.size + cleared.length > KEYS_MAX) throw tooManyValues();
   const isData = !prefix.startsWith(CONTROL_PREFIX);
   const keyOf = (name: string): string => {
     if (isData && `${prefix}${name}/`.startsWith(CONTROL_PREFIX)) {
