@@ -137,7 +137,7 @@ async function permissions(world: World): Promise<void> {
   await see(page, "The roles of ann do not allow this");
   await world.look(page, "forbidden");
 
-  await admin.locator(".permission").getByLabel("Revoke").click();
+  await admin.locator(".permission", { hasText: "team/a/" }).getByLabel("Revoke").click();
   await confirm(admin);
   assert.equal((await world.call("auth/role/get", { role: "ann" }))["perm"], undefined);
   await press(admin, "Change password", "ann");

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from "preact";
 import { type Member, memberName, type MemberStatus, status } from "../api/cluster.ts";
-import { hexId, number, size, t } from "../lib/i18n.ts";
+import { hexId, size, t } from "../lib/i18n.ts";
 import { Badge, Meter, Table } from "../ui/parts.tsx";
 
 /** Above this part of the quota, there is little time left to compact and defragment. */
@@ -57,11 +57,7 @@ export function MemberTable(props: {
               <Database {...each} />
             </td>
             <td class="right">
-              {actions
-                ? actions(member)
-                : own
-                  ? `${number((100 * Number(own.dbSizeInUse)) / Number(own.dbSize))} %`
-                  : "–"}
+              {actions ? actions(member) : own ? size(Number(own.dbSizeInUse)) : "–"}
             </td>
           </tr>
         );
