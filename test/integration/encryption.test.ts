@@ -9,6 +9,7 @@ import { runUtl } from "../../src/cli/utl/run.ts";
 import { Client } from "../../src/client/index.ts";
 import { startMember } from "../../src/embed/embedded-member.ts";
 import { until } from "../compat/cluster/raft-snapshots.ts";
+import { runHere } from "../compat/ctl/in-process.ts";
 import { withTempDir } from "./program.ts";
 import { freePorts, ServerProcess } from "./server-process.ts";
 
@@ -34,6 +35,12 @@ async function utl(...argv: string[]): Promise<string> {
   const print = (text: string): void => void (output += text);
   const code = await runUtl(argv, { ...realWorld(), out: print, err: print }, "0");
   return `${code} ${output}`;
+}
+
+/** The same for skeinctl. */
+async function ctl(...args: string[]): Promise<string> {
+  const { exitCode, stdout, stderr } = await runHere({ args }, args);
+  return `${exitCode} ${stdout.toString()}${stderr.toString()}`;
 }
 
 test("no marker is on disk after a Raft snapshot, maintenance, a rotation and kill -9", () =>
@@ -125,6 +132,7 @@ test("the tools convert a directory, and a key that does not fit changes nothing
     );
     const migrate = ["migrate", dataFlag, "--target-version=3.7"];
     assert.match(await utl(...migrate), /^1 .* no key was given/);
+    assert.match(await ctl("defrag", dataFlag), /^1 .* no key was given/);
     assert.deepEqual(filesIn(dataDir), before);
 
     assert.match(await utl(...migrate, keyFlag), /^0 /);
@@ -132,6 +140,9 @@ test("the tools convert a directory, and a key that does not fit changes nothing
     assert.equal(await utl("hashkv", db, keyFlag), hash);
     const restore = ["snapshot", "restore", `${dir}/snapshot`, "--skip-hash-check"];
     assert.match(await utl(...restore, `--data-dir=${dir}/restored`, keyFlag), /^0 /);
+    assert.match(await ctl("defrag", dataFlag, keyFlag), /^0 /);
+    assert.match(await ctl("snapshot", "status", db, keyFlag), /^0 /);
+    assert.match(await ctl(...restore, `--data-dir=${dir}/restored/ctl`, keyFlag), /^0 /);
     assert.deepEqual([...markedIn(dataDir), ...markedIn(`${dir}/restored`)], []);
     await serves(key, `${dir}/restored`);
     {
@@ -145,4 +156,52 @@ test("the tools convert a directory, and a key that does not fit changes nothing
     await serves(other);
     assert.match(await utl("decrypt", dataFlag, keyFlag), /^0 /);
     await serves("");
+  }));
+
+test("an encrypted member repairs itself, but only with its key", (t) =>
+  withTempDir(async (dir) => {
+    const [key, other, dataDir] = [`${dir}/key`, `${dir}/other`, `${dir}/m0`];
+    const db = `${dataDir}/member/snap/db`;
+    for (const path of [key, other]) fs.writeFileSync(path, newKey());
+    const urls = (await freePorts(3)).map((port) => `http://127.0.0.1:${port}`);
+    let repairs = 0;
+    const start = (at: number, file = key) =>
+      startMember({
+        ...{ name: `m${at}`, dataDir: `${dir}/m${at}`, listenPeerUrls: [urls[at]] },
+        initialCluster: Object.fromEntries(urls.map((url, each) => [`m${each}`, url])),
+        flags: { "encryption-key-file": file, "self-repair-interval": "100ms" },
+        onLog: ({ message }) => void (repairs += Number(message.startsWith("repaired this"))),
+        signal: t.signal,
+      });
+    const members = await Promise.all([0, 1, 2].map((at) => start(at)));
+    const isRepaired = async (count: number): Promise<void> => {
+      await until("repair", async () => repairs >= count);
+      assert.equal(await until("read", () => members[0].client().kv.getText("k")), MARKER);
+      await members[0].close();
+      assert.ok(fs.existsSync(`${dataDir}/member/damaged/db`));
+      assert.deepEqual(markedIn(dataDir), []);
+    };
+    const needsItsKey = async (): Promise<void> => {
+      const before = filesIn(dataDir);
+      await assert.rejects(start(0, ""), /and no key was given/);
+      await assert.rejects(start(0, other), /not among the given keys/);
+      assert.deepEqual(filesIn(dataDir), before);
+    };
+    try {
+      await until("write", () => members[0].client().kv.put("k", MARKER));
+      await members[0].close();
+      // One bit in each page behind the header and the two meta pages.
+      const bytes = fs.readFileSync(db);
+      for (let at = 4 * 4096 + 40; at < bytes.length; at += 4096) bytes[at] ^= 1;
+      fs.writeFileSync(db, bytes);
+      const losses = [[], [db], [db, `${dataDir}/member/wal`]];
+      for (const [round, paths] of losses.entries()) {
+        for (const path of paths) fs.rmSync(path, { recursive: true });
+        await needsItsKey();
+        members[0] = await start(0);
+        await isRepaired(round + 1);
+      }
+    } finally {
+      await Promise.all(members.map((member) => member.close()));
+    }
   }));

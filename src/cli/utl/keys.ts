@@ -2,24 +2,9 @@ import { checkFile } from "../../storage/encryption/directory.ts";
 import { EncryptedDisk } from "../../storage/encryption/encrypted-disk.ts";
 import { MasterKeys } from "../../storage/encryption/header.ts";
 import { Exit, ToolError } from "../common/exit.ts";
-import type { FlagSet, FlagSpec } from "../common/flags.ts";
+import type { FlagSet } from "../common/flags.ts";
+import { KEY_FLAGS } from "../common/key-flags.ts";
 import { type Command, textFlag, type World } from "./world.ts";
-
-/** The flags that give the master keys, as for the server. */
-export const KEY_FLAGS: readonly FlagSpec[] = [
-  {
-    name: "encryption-key-file",
-    type: "string",
-    fallback: "",
-    usage: "file with the keys of an encrypted member",
-  },
-  {
-    name: "encryption-key-command",
-    type: "string",
-    fallback: "",
-    usage: "shell command that prints the keys of an encrypted member",
-  },
-];
 
 /** Loads the keys that `KEY_FLAGS` name; null if they name none. @throws ToolError. */
 export async function masterKeysOf(flags: FlagSet): Promise<MasterKeys | null> {

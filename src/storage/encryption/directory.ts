@@ -58,7 +58,8 @@ export function listMember(disk: Disk, member: MemberDirs): { files: string[]; d
 
 /**
  * Checks that the database and the WAL are encrypted with `keys`, or are plain if `keys` is null.
- * It only reads. @throws EncryptionError, DiskError.
+ * It only reads. Call it before a start: self-repair would take unreadable files for damaged ones.
+ * @throws EncryptionError, DiskError.
  */
 export function checkMember(disk: Disk, member: MemberDirs, keys: MasterKeys | null): void {
   // The first temporary file of a conversion is here. Later, the kinds of the files differ.
@@ -68,13 +69,23 @@ export function checkMember(disk: Disk, member: MemberDirs, keys: MasterKeys | n
       "Run skeinutl encrypt or skeinutl decrypt again.",
     );
   }
-  for (const path of [databasePathOf(member), ...segmentPaths(disk, member)]) {
+  const kindOf = (path: string): ReturnType<typeof checkFile> => {
     try {
-      if (checkFile(disk, path, keys) === "plain" && keys !== null) throw notEncrypted(path);
+      return checkFile(disk, path, keys);
     } catch (error) {
-      if (!(error instanceof DiskError) || error.code !== "ENOENT") throw error;
+      if (error instanceof DiskError && error.code === "ENOENT") return "blank";
+      throw error;
     }
+  };
+  let isProven = false;
+  for (const path of [databasePathOf(member), ...segmentPaths(disk, member)]) {
+    const kind = kindOf(path);
+    if (kind === "plain" && keys !== null) throw notEncrypted(path);
+    isProven ||= kind !== "blank";
   }
+  // Both are lost, or a repair has set them aside. Without its key, the member would rejoin and
+  // store the cluster's data in plain text.
+  if (!isProven) for (const path of listMember(disk, member).files) kindOf(path);
 }
 
 /** Returns the kind of a file that can be read with `keys`. @throws EncryptionError, DiskError. */

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { prepareDirectories } from "../../../src/replica/storage/directories.ts";
 import { type MemberConfig, memberConfig } from "../../../src/replica/config.ts";
 import { joinCluster } from "../../../src/replica/bootstrap/join.ts";
+import type { Disk } from "../../../src/platform/disk.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
 import {
   createPutRequest,
@@ -17,6 +18,7 @@ import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { VirtualSwitch } from "../../../src/sim/world/network.ts";
 import { VirtualResolver } from "../../../src/sim/world/resolver.ts";
+import { memberDisk } from "../encryption.ts";
 import { type Outcome, SILENT, SimMember, type SimMemberOptions } from "../sim-member.ts";
 
 const CALL_LIMIT_MS = 30_000;
@@ -57,6 +59,8 @@ export class ClusterWorld {
   onFatal = (_machine: Machine, error: Error): void => void this.fatal.push(error);
   /** Ends a member that has saved a Raft snapshot, instead of letting it reopen its replica. */
   stopsAtSnapshot = false;
+  /** Members use encryption at rest. Set it before the first start. */
+  isEncrypted = false;
   /** Number of members that installed a Raft snapshot. */
   replaced = 0;
   /** Options for members from their next start on. */
@@ -64,6 +68,7 @@ export class ClusterWorld {
   readonly #seed: number;
   readonly logger: Logger | undefined;
   #lives = 0;
+  readonly #memberDisks = new WeakMap<VirtualDisk, Disk>();
 
   /** Configuration of all members from their next start on. */
   config: Partial<MemberConfig>;
@@ -114,6 +119,14 @@ export class ClusterWorld {
     return new VirtualDisk({ clock: this.clock, ...options });
   }
 
+  /** The files of `machine` as its member sees them. */
+  diskOf({ disk }: Machine): Disk {
+    const known = this.#memberDisks.get(disk);
+    const seen = known ?? memberDisk(disk, this.isEncrypted, this.#seed + this.#lives);
+    this.#memberDisks.set(disk, seen);
+    return seen;
+  }
+
   /**
    * Starts a member for the first time; by default, one that was added to a running cluster.
    * Returns the error when it cannot start.
@@ -140,14 +153,14 @@ export class ClusterWorld {
     for (let at = 0; at < 10; at += 1) resolver.hosts.set(`m${at}`, `10.0.0.${at}`);
     const platform = {
       clock,
-      disk: machine.disk,
+      disk: this.diskOf(machine),
       network: this.network.host(machine.name),
       resolver,
       crypto: nodeCrypto,
       logger: this.logger ?? SILENT,
     };
     const config = memberConfig({ dataDir: "data", ...this.configOf(machine) });
-    prepareDirectories(machine.disk, config);
+    prepareDirectories(platform.disk, config);
     joinCluster(platform, config, done);
   }
 
@@ -189,7 +202,7 @@ export class ClusterWorld {
       machine.state = state ?? machine.state;
       machine.member = new SimMember({
         clock: this.clock,
-        disk: machine.disk,
+        disk: this.diskOf(machine),
         network: this.network.host(machine.name),
         seed: this.#seed * 1000 + this.#lives,
         onFatal: (error) => this.onFatal(machine, error),

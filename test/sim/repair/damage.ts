@@ -1,7 +1,10 @@
 // Damages the files of a simulated member.
 
 import type { Prng } from "../../../src/base/prng.ts";
+import type { Disk } from "../../../src/platform/disk.ts";
 import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
+import { listMember } from "../../../src/storage/encryption/directory.ts";
+import { HEADER_BYTES } from "../../../src/storage/encryption/header.ts";
 import { listSegments } from "../../../src/storage/wal/segments.ts";
 import type { RepairHost } from "./host.ts";
 
@@ -13,7 +16,7 @@ const META_BYTES = 2 * 4096;
 /** A key that no client reads, so that its value can be made wrong on one member. */
 export const CANARY = { key: "z", value: "canary-0123456789" } as const;
 
-function contentOf(disk: VirtualDisk, path: string): Buffer {
+function contentOf(disk: Disk, path: string): Buffer {
   if (!disk.existsSync(path)) return Buffer.alloc(0);
   const file = disk.openSync(path, {});
   const bytes = Buffer.alloc(disk.sizeSync(file));
@@ -34,8 +37,10 @@ function flipIn(disk: VirtualDisk, path: string, start: number, prng: Prng): boo
 }
 
 /** Flips a few bits of the database, some of them in free pages. */
-export function flipDatabase({ machine: { disk } }: RepairHost, prng: Prng): void {
-  for (let left = prng.between(1, 6); left > 0; left -= 1) flipIn(disk, DATABASE, META_BYTES, prng);
+export function flipDatabase(host: RepairHost, prng: Prng): void {
+  const { disk } = host.machine;
+  const start = META_BYTES + (host.disk === disk ? 0 : HEADER_BYTES);
+  for (let left = prng.between(1, 6); left > 0; left -= 1) flipIn(disk, DATABASE, start, prng);
 }
 
 /** Flips a bit of a WAL segment. `isComplete` leaves out the segment that is being written. */
@@ -61,12 +66,25 @@ export function deleteLog(host: RepairHost, isAll: boolean): void {
  * Changes the canary's value in the database of a stopped member, as a bug or a tool would: no
  * checksum shows it.
  */
-export function diverge({ machine: { disk } }: RepairHost): void {
+export function diverge({ disk }: RepairHost): void {
   const bytes = contentOf(disk, DATABASE);
   const find = (from: number): number => bytes.indexOf(CANARY.value, from);
-  for (let at = find(0); at >= 0; at = find(at + 1)) disk.flip(DATABASE, at + 10, 1);
+  const file = disk.openSync(DATABASE, { write: true });
+  for (let at = find(0); at >= 0; at = find(at + 1)) {
+    disk.writeSync(file, Uint8Array.of(bytes[at + 10]! ^ 1), at + 10);
+  }
+  disk.syncSync(file);
+  disk.closeSync(file);
   for (const name of ["db.sums", "db.index"]) {
     if (disk.existsSync(`data/member/${name}`)) disk.unlinkSync(`data/member/${name}`);
   }
   disk.syncDirSync("data/member");
+}
+
+/** The files in which someone without a key can read the canary, or a member's URL. */
+export function readableFiles({ machine: { disk } }: RepairHost): string[] {
+  return listMember(disk, { dataDir: "data", walDir: WAL }).files.filter((path) => {
+    const bytes = contentOf(disk, path);
+    return bytes.includes(CANARY.value) || bytes.includes("http://");
+  });
 }

@@ -1,5 +1,6 @@
 import { MetricsRegistry } from "../../../src/base/metrics/registry.ts";
 import { PeerPort } from "../../../src/edge/peer/peer-port.ts";
+import type { Disk } from "../../../src/platform/disk.ts";
 import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
 import { type ProcessPlatform, withResources } from "../../../src/platform/sched/resources.ts";
 import type { HardState } from "../../../src/raft/types.ts";
@@ -84,8 +85,13 @@ export class RepairHost implements Victim<object> {
     return memberConfig({ dataDir: "data", ...this.#options.world.configOf(this.machine) });
   }
 
+  /** The files as the member sees them. */
+  get disk(): Disk {
+    return this.#options.world.diskOf(this.machine);
+  }
+
   get marks(): Marks {
-    return new Marks(this.machine.disk, "data");
+    return new Marks(this.disk, "data");
   }
 
   /** The id under which the member has run last. */
@@ -104,15 +110,15 @@ export class RepairHost implements Victim<object> {
     if (this.running !== null) return;
     const { config, machine } = this;
     this.#starts += 1;
-    prepareDirectories(machine.disk, config);
-    const pending = pendingDamage(machine.disk, config);
+    prepareDirectories(this.disk, config);
+    const pending = pendingDamage(this.disk, config);
     if (pending !== null) return this.#runRepair((_platform, repair) => repair(pending));
-    if (this.#starts > 1 && !walExists({ disk: machine.disk, dir: config.walDir })) {
+    if (this.#starts > 1 && !walExists({ disk: this.disk, dir: config.walDir })) {
       // As an operator would: with `new`, a member whose peers are all away would bootstrap again.
       machine.state = "existing";
       return this.#runRepair((platform, repair) => {
         joinCluster(platform, this.config, (refusal) => {
-          repair(refusal ?? joinedBefore(machine.disk, this.config) ?? new Error("it may join"));
+          repair(refusal ?? joinedBefore(this.disk, this.config) ?? new Error("it may join"));
         });
       });
     }
@@ -185,7 +191,7 @@ export class RepairHost implements Victim<object> {
     const { world, seed } = this.#options;
     return withResources({
       clock,
-      disk: this.machine.disk,
+      disk: this.disk,
       network: world.network.host(this.name),
       resolver: new VirtualResolver(world.clock),
       random: new SeededRandom(seed + this.#starts),
@@ -196,7 +202,7 @@ export class RepairHost implements Victim<object> {
   }
 
   #readPromises(): Promises | null {
-    const place = { disk: this.machine.disk, dir: this.config.walDir };
+    const place = { disk: this.disk, dir: this.config.walDir };
     try {
       const start = validSnapshots(place).at(-1);
       if (start === undefined) return null;

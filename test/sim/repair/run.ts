@@ -10,11 +10,12 @@ import { Clients } from "../cluster/simulation/clients.ts";
 import { LeaseBook } from "../cluster/simulation/lease-book.ts";
 import { callUp } from "../cluster/simulation/roll-call.ts";
 import { ClusterWorld } from "../cluster/world.ts";
+import { isEncryptedSeed } from "../encryption.ts";
 import type { Outcome, Plan } from "../seeds/plan.ts";
 import { Violation, type Wrong } from "../seeds/violation.ts";
 import { SILENT } from "../sim-member.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
-import { CANARY } from "./damage.ts";
+import { CANARY, readableFiles } from "./damage.ts";
 import { DamageFaults } from "./faults.ts";
 
 /** How long faults happen, in virtual ms. */
@@ -52,6 +53,7 @@ class RepairSimulation {
       prng,
       log && loggerOf(log, () => world.clock.monotonicMs()),
     );
+    world.isEncrypted = isEncryptedSeed(plan.seed, []);
     world.tuning = {
       walSegmentBytes: 32 * 1024,
       ...(prng.chance(0.3) ? { msPerRead: 0.2 } : {}),
@@ -111,6 +113,8 @@ class RepairSimulation {
     const problems = this.#chronicle.check();
     if (problems.length > 0) throw new Violation("answer", problems.slice(0, 5).join("\n"));
     if (isRepaired) this.#judge();
+    const leaks = cluster.world.isEncrypted ? cluster.machines.flatMap(readableFiles) : [];
+    if (leaks.length > 0) throw new Violation("answer", `plain text in ${leaks.join(", ")}`);
     cluster.tally.count(isRepaired ? "whole again" : "left to the operator");
   }
 

@@ -3,6 +3,7 @@ import type { Command, Invocation } from "../io.ts";
 import { CLUSTER_FLAG, endpointsOf } from "../command/endpoint.ts";
 import { errorText, withSession } from "../command/session.ts";
 import { Exit } from "../../common/exit.ts";
+import { KEY_FLAGS } from "../../common/key-flags.ts";
 import { Progress } from "../../common/progress.ts";
 
 /** Defragments the endpoints in sequence, because an etcd member blocks requests meanwhile. */
@@ -45,6 +46,7 @@ export const DEFRAG: Command = {
       fallback: "",
       usage: "defragment this directory of a stopped member, as skeinutl does",
     },
+    ...KEY_FLAGS,
   ],
   run: runDefrag,
 };

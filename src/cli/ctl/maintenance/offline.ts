@@ -6,6 +6,7 @@ import { DEFRAG } from "../../utl/command/defrag.ts";
 import { RESTORE } from "../../utl/command/snapshot-restore.ts";
 import { STATUS } from "../../utl/command/snapshot-status.ts";
 import { toolErrorOf } from "../../utl/failure.ts";
+import { withKeys } from "../../utl/keys.ts";
 import { realWorld } from "../../utl/program.ts";
 import { type Command as UtlCommand, TIMEOUT_FLAG } from "../../utl/world.ts";
 import { applyEnvironment } from "../command/environment.ts";
@@ -41,11 +42,11 @@ function adapted(command: UtlCommand): Command {
 }
 
 /** The command `snapshot restore`. */
-export const SNAPSHOT_RESTORE = adapted(RESTORE);
+export const SNAPSHOT_RESTORE = adapted(withKeys(RESTORE));
 /** The command `snapshot status`. */
-export const SNAPSHOT_STATUS = adapted(STATUS);
+export const SNAPSHOT_STATUS = adapted(withKeys(STATUS));
 
 /** Runs `defrag --data-dir`. */
 export function defragOffline(invocation: Invocation): Promise<number> {
-  return runOffline(DEFRAG, invocation);
+  return runOffline(withKeys(DEFRAG), invocation);
 }

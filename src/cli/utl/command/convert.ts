@@ -1,7 +1,8 @@
 import { type Conversion, convertMember } from "../../../storage/encryption/convert.ts";
 import { databasePathOf } from "../../../storage/encryption/directory.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
-import { KEY_FLAGS, masterKeysOf } from "../keys.ts";
+import { KEY_FLAGS } from "../../common/key-flags.ts";
+import { masterKeysOf } from "../keys.ts";
 import { logInfo } from "../log.ts";
 import { lockFile } from "../open-database.ts";
 import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
