@@ -53,6 +53,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "mutants of the multi-Raft library: which seed finds each; --only PATTERN",
     inCi: false,
   },
+  "learner-sim": {
+    module: "test/sim/cluster/simulation/learner-suite.ts",
+    what: "cluster-sim with observers, automatic promotion and demotions; --from N --to M",
+    inCi: false,
+  },
   "repair-sim": {
     module: "test/sim/repair/suite.ts",
     what: "clusters in virtual time repair flipped bits, lost files and wrong values; --from --to",

@@ -79,6 +79,18 @@ export class Cluster {
     );
   }
 
+  /**
+   * Makes a voter a learner. A leader transfers its leadership first. Needs the feature
+   * `member-demotion`, which etcd does not have.
+   */
+  async memberDemote(id: bigint, options: CallOptions = {}): Promise<MemberListResult> {
+    return this.#members(
+      METHODS.memberDemote,
+      encodeMemberPromoteRequestToBytes({ id: id64(id, "id") }),
+      options,
+    );
+  }
+
   /** The list, remove, update and promote responses have the same wire format. */
   async #members(
     method: Method,

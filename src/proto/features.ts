@@ -3,8 +3,11 @@
 /** Lets a role be denied deletion on a key range. */
 export const DELETE_DENIAL = "delete-denial";
 
+/** Lets a voter become a learner. */
+export const MEMBER_DEMOTION = "member-demotion";
+
 /**
  * The features that this binary supports. A name stands for fixed behaviour at apply: if that
  * behaviour changes, the feature needs a new name.
  */
-export const CAPABILITIES: readonly string[] = [DELETE_DENIAL];
+export const CAPABILITIES: readonly string[] = [DELETE_DENIAL, MEMBER_DEMOTION];

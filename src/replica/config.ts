@@ -61,6 +61,10 @@ export interface MemberConfig {
   readonly strictReconfigCheck: boolean;
   readonly forceNewCluster: boolean;
   readonly maxLearners: number;
+  /** As a learner, this member serves linearizable reads and watches. */
+  readonly learnerReads: boolean;
+  /** As a learner, this member promotes itself when it has caught up, unless it was demoted. */
+  readonly learnerAutoPromote: boolean;
   /** The highest cluster version. If empty, a new cluster gets 3.7 and others keep theirs. */
   readonly maxClusterVersion: (typeof MAX_CLUSTER_VERSIONS)[number];
 
@@ -243,6 +247,8 @@ const DEFAULT_BEHAVIOUR = {
   strictReconfigCheck: true,
   forceNewCluster: false,
   maxLearners: 1,
+  learnerReads: false,
+  learnerAutoPromote: false,
   maxClusterVersion: "" as const,
   cors: [],
   hostWhitelist: ["*"],

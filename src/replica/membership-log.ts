@@ -51,6 +51,8 @@ function logChange(logger: Logger, id: string, before: Peer | undefined, peer: P
     });
   } else if (before.isLearner && !peer.isLearner) {
     logger.log("info", "promote member", { "promoted-member-id": id });
+  } else if (!before.isLearner && peer.isLearner) {
+    logger.log("info", "demoted member", { "demoted-member-id": id });
   } else if (before.peerUrls.join() !== peer.peerUrls.join()) {
     logger.log("info", "updated member", peerFields("updated", id, peer));
   }

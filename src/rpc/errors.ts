@@ -133,6 +133,15 @@ export const WIRE_ERRORS = {
     Code.failedPrecondition,
     "etcdserver: can only promote a learner member which is in sync with leader",
   ),
+  demotionDisabled: failure(
+    Code.failedPrecondition,
+    "skein: demotion is off; run skeinctl feature enable member-demotion",
+  ),
+  memberNotVoter: failure(Code.failedPrecondition, "skein: the member is a learner already"),
+  lastVoter: failure(
+    Code.failedPrecondition,
+    "skein: cannot demote the last voter; promote another member first",
+  ),
   learnerUnsupported: failure(Code.failedPrecondition, "etcdserver: rpc not supported for learner"),
   notLeader: failure(Code.failedPrecondition, "etcdserver: not leader"),
   badLeaderTransferee: failure(Code.failedPrecondition, "etcdserver: bad leader transferee"),

@@ -47,8 +47,8 @@ interface MethodRules {
    */
   readonly decode: (bytes: Uint8Array, start: number, end: number) => unknown;
   readonly access: Access;
-  /** Default: refused. */
-  readonly onLearner?: "allowed" | "ifSerializable" | "refused";
+  /** `withReads`: with --learner-reads, unless the request writes. Default: refused. */
+  readonly onLearner?: "allowed" | "withReads" | "refused";
   /** A call may last indefinitely, so a graceful shutdown does not wait for it. Default: false. */
   readonly isLongLived?: boolean;
   /** Default: normal. */
@@ -67,16 +67,22 @@ const RULES = {
   "etcdserverpb.KV/Range": {
     decode: pb.decodeRangeRequest,
     access: "keys",
-    onLearner: "ifSerializable",
+    onLearner: "withReads",
   },
-  "etcdserverpb.KV/RangeStream": { decode: pb.decodeRangeRequest, access: "keys", lane: "bulk" },
+  "etcdserverpb.KV/RangeStream": {
+    decode: pb.decodeRangeRequest,
+    access: "keys",
+    onLearner: "withReads",
+    lane: "bulk",
+  },
   "etcdserverpb.KV/Put": { decode: pb.decodePutRequest, access: "keys" },
   "etcdserverpb.KV/DeleteRange": { decode: pb.decodeDeleteRangeRequest, access: "keys" },
-  "etcdserverpb.KV/Txn": { decode: pb.decodeTxnRequest, access: "keys" },
+  "etcdserverpb.KV/Txn": { decode: pb.decodeTxnRequest, access: "keys", onLearner: "withReads" },
   "etcdserverpb.KV/Compact": { decode: pb.decodeCompactionRequest, access: "root" },
   "etcdserverpb.Watch/Watch": {
     decode: pb.decodeWatchRequest,
     access: "perMessage",
+    onLearner: "withReads",
     isLongLived: true,
   },
   "etcdserverpb.Lease/LeaseGrant": { decode: pb.decodeLeaseGrantRequest, access: "authenticated" },
@@ -90,10 +96,12 @@ const RULES = {
   "etcdserverpb.Lease/LeaseTimeToLive": {
     decode: pb.decodeLeaseTimeToLiveRequest,
     access: "leaseKeys",
+    onLearner: "withReads",
   },
   "etcdserverpb.Lease/LeaseLeases": {
     decode: pb.decodeLeaseLeasesRequest,
     access: "leaseKeys",
+    onLearner: "withReads",
     lane: "bulk",
   },
   "etcdserverpb.Cluster/MemberAdd": { decode: pb.decodeMemberAddRequest, access: "root" },
@@ -102,9 +110,14 @@ const RULES = {
   "etcdserverpb.Cluster/MemberList": {
     decode: pb.decodeMemberListRequest,
     access: "authenticated",
+    onLearner: "withReads",
   },
   "etcdserverpb.Cluster/MemberPromote": { decode: pb.decodeMemberPromoteRequest, access: "root" },
-  "etcdserverpb.Maintenance/Alarm": { decode: pb.decodeAlarmRequest, access: "rootToChange" },
+  "etcdserverpb.Maintenance/Alarm": {
+    decode: pb.decodeAlarmRequest,
+    access: "rootToChange",
+    onLearner: "withReads",
+  },
   "etcdserverpb.Maintenance/Status": {
     decode: pb.decodeStatusRequest,
     access: "authenticated",
@@ -114,12 +127,19 @@ const RULES = {
   "etcdserverpb.Maintenance/Defragment": {
     decode: pb.decodeDefragmentRequest,
     access: "root",
+    onLearner: "withReads",
     lane: "bulk",
   },
-  "etcdserverpb.Maintenance/Hash": { decode: pb.decodeHashRequest, access: "root", lane: "bulk" },
+  "etcdserverpb.Maintenance/Hash": {
+    decode: pb.decodeHashRequest,
+    access: "root",
+    onLearner: "withReads",
+    lane: "bulk",
+  },
   "etcdserverpb.Maintenance/HashKV": {
     decode: pb.decodeHashKVRequest,
     access: "root",
+    onLearner: "withReads",
     lane: "bulk",
   },
   "etcdserverpb.Maintenance/Snapshot": {
@@ -132,11 +152,27 @@ const RULES = {
   "etcdserverpb.Maintenance/Downgrade": { decode: pb.decodeDowngradeRequest, access: "root" },
   "etcdserverpb.Auth/AuthEnable": { decode: pb.decodeAuthEnableRequest, access: "atApply" },
   "etcdserverpb.Auth/AuthDisable": { decode: pb.decodeAuthDisableRequest, access: "atApply" },
-  "etcdserverpb.Auth/AuthStatus": { decode: pb.decodeAuthStatusRequest, access: "atApply" },
-  "etcdserverpb.Auth/Authenticate": { decode: pb.decodeAuthenticateRequest, access: "none" },
+  "etcdserverpb.Auth/AuthStatus": {
+    decode: pb.decodeAuthStatusRequest,
+    access: "atApply",
+    onLearner: "withReads",
+  },
+  "etcdserverpb.Auth/Authenticate": {
+    decode: pb.decodeAuthenticateRequest,
+    access: "none",
+    onLearner: "withReads",
+  },
   "etcdserverpb.Auth/UserAdd": { decode: pb.decodeAuthUserAddRequest, access: "atApply" },
-  "etcdserverpb.Auth/UserGet": { decode: pb.decodeAuthUserGetRequest, access: "atApply" },
-  "etcdserverpb.Auth/UserList": { decode: pb.decodeAuthUserListRequest, access: "atApply" },
+  "etcdserverpb.Auth/UserGet": {
+    decode: pb.decodeAuthUserGetRequest,
+    access: "atApply",
+    onLearner: "withReads",
+  },
+  "etcdserverpb.Auth/UserList": {
+    decode: pb.decodeAuthUserListRequest,
+    access: "atApply",
+    onLearner: "withReads",
+  },
   "etcdserverpb.Auth/UserDelete": { decode: pb.decodeAuthUserDeleteRequest, access: "atApply" },
   "etcdserverpb.Auth/UserChangePassword": {
     decode: pb.decodeAuthUserChangePasswordRequest,
@@ -151,8 +187,16 @@ const RULES = {
     access: "atApply",
   },
   "etcdserverpb.Auth/RoleAdd": { decode: pb.decodeAuthRoleAddRequest, access: "atApply" },
-  "etcdserverpb.Auth/RoleGet": { decode: pb.decodeAuthRoleGetRequest, access: "atApply" },
-  "etcdserverpb.Auth/RoleList": { decode: pb.decodeAuthRoleListRequest, access: "atApply" },
+  "etcdserverpb.Auth/RoleGet": {
+    decode: pb.decodeAuthRoleGetRequest,
+    access: "atApply",
+    onLearner: "withReads",
+  },
+  "etcdserverpb.Auth/RoleList": {
+    decode: pb.decodeAuthRoleListRequest,
+    access: "atApply",
+    onLearner: "withReads",
+  },
   "etcdserverpb.Auth/RoleDelete": { decode: pb.decodeAuthRoleDeleteRequest, access: "atApply" },
   "etcdserverpb.Auth/RoleGrantPermission": {
     decode: pb.decodeAuthRoleGrantPermissionRequest,
@@ -165,16 +209,19 @@ const RULES = {
   "grpc.health.v1.Health/Check": {
     decode: health.decodeHealthCheckRequest,
     access: "none",
+    onLearner: "withReads",
     lane: "liveness",
   },
   "grpc.health.v1.Health/List": {
     decode: health.decodeHealthListRequest,
     access: "none",
+    onLearner: "withReads",
     lane: "liveness",
   },
   "grpc.health.v1.Health/Watch": {
     decode: health.decodeHealthCheckRequest,
     access: "none",
+    onLearner: "withReads",
     isLongLived: true,
     lane: "liveness",
   },
@@ -201,6 +248,7 @@ const RULES = {
     onLearner: "allowed",
     lane: "bulk",
   },
+  "skeinpb.Members/Demote": { decode: pb.decodeMemberPromoteRequest, access: "root" },
   "skeinpb.Members/Statuses": {
     decode: pb.decodeStatusRequest,
     access: "authenticated",
@@ -208,7 +256,11 @@ const RULES = {
   },
   "skeinpb.Members/TransferLeader": { decode: pb.decodeMoveLeaderRequest, access: "root" },
   "skeinpb.Settings/Get": { decode: skein.decodeGetRequest, access: "root", onLearner: "allowed" },
-  "skeinpb.Settings/MemberFeatures": { decode: skein.decodeMemberFeaturesRequest, access: "root" },
+  "skeinpb.Settings/MemberFeatures": {
+    decode: skein.decodeMemberFeaturesRequest,
+    access: "root",
+    onLearner: "withReads",
+  },
   "skeinpb.Settings/FeatureEnable": { decode: skein.decodeFeatureRequest, access: "root" },
   "skeinpb.Settings/FeatureDisable": { decode: skein.decodeFeatureRequest, access: "root" },
   "skeinpb.Settings/RoleDenyDelete": { decode: skein.decodeDeleteDenial, access: "root" },
@@ -222,11 +274,13 @@ const RULES = {
   "v3electionpb.Election/Leader": {
     decode: election.decodeLeaderRequest,
     access: "keys",
+    onLearner: "withReads",
     isLongLived: true,
   },
   "v3electionpb.Election/Observe": {
     decode: election.decodeLeaderRequest,
     access: "keys",
+    onLearner: "withReads",
     isLongLived: true,
   },
   "v3electionpb.Election/Resign": { decode: election.decodeResignRequest, access: "delegated" },

@@ -150,8 +150,9 @@ function insightHandlers({ insight }: HandlerParts): Handlers<"skeinpb.Insight/"
   };
 }
 
-function membersHandlers({ leader, statuses }: ClusterCalls): Handlers<"skeinpb.Members/"> {
+function membersHandlers({ unary, leader, statuses }: ClusterCalls): Handlers<"skeinpb.Members/"> {
   return {
+    "skeinpb.Members/Demote": { request: unary.memberDemote.bind(unary) },
     "skeinpb.Members/Statuses": statuses,
     "skeinpb.Members/TransferLeader": { request: leader.requestAnywhere.bind(leader) },
   };

@@ -12,7 +12,7 @@ import type { Logger } from "../platform/logger.ts";
 import type { Random } from "../platform/random.ts";
 import type { MemoryBudget } from "../platform/sched/memory-budget.ts";
 import type { Scheduler } from "../platform/sched/scheduler.ts";
-import { type ResponseHeader, decodeRangeRequest } from "../proto/gen/etcdserverpb.ts";
+import type { ResponseHeader } from "../proto/gen/etcdserverpb.ts";
 import type { Call, Handler, RpcService, Wait } from "../rpc/call.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type { BackendReader, BackendRoot } from "../storage/backend/backend.ts";
@@ -22,6 +22,7 @@ import { ChangeStreams } from "./changes/change-streams.ts";
 import type { ClusterControl } from "./cluster/cluster-control.ts";
 import type { MemberStatusesOptions } from "./cluster/member-statuses.ts";
 import { ClusterCalls } from "./cluster/cluster-calls.ts";
+import { isServedByLearner } from "./cluster/learner-calls.ts";
 import type { Consensus } from "./consensus.ts";
 import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
 import { InProcessFrontEnd } from "../rpc/in-process.ts";
@@ -236,10 +237,11 @@ export class Service implements RpcService {
   admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
     const { id, method } = call;
     const { consensus, sink, access } = this.#context;
-    if (this.cluster.isLearner && method.onLearner !== "allowed") {
-      const isAllowed =
-        method.onLearner === "ifSerializable" && decodeRangeRequest(bytes, start, end).serializable;
-      if (!isAllowed) return WIRE_ERRORS.learnerUnsupported;
+    if (this.cluster.isLearner) {
+      const { learnerReads } = this.#context.control;
+      if (!isServedByLearner(call, learnerReads, { bytes, start, end })) {
+        return WIRE_ERRORS.learnerUnsupported;
+      }
     }
     if (!consensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
     if (this.#isStopping && method.isLongLived) return WIRE_ERRORS.stopped;

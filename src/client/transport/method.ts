@@ -62,6 +62,7 @@ export const METHODS = {
   memberRemove: method("/etcdserverpb.Cluster/MemberRemove", "write"),
   memberUpdate: method("/etcdserverpb.Cluster/MemberUpdate", "write"),
   memberPromote: method("/etcdserverpb.Cluster/MemberPromote", "write"),
+  memberDemote: method("/skeinpb.Members/Demote", "write"),
   memberList: method("/etcdserverpb.Cluster/MemberList", "read"),
   authenticate: method("/etcdserverpb.Auth/Authenticate", "read"),
 } as const;

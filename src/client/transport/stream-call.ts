@@ -101,9 +101,11 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     if (this.#ended) return;
     if (status.code === GrpcCode.ok) return this.#end(null);
     const error = statusError(status.code, status.message);
-    const { credentials, retriesMax } = this.#channel.options;
+    const { credentials, retriesMax, pool } = this.#channel.options;
     const renew = credentials?.canRecover(error) === true;
-    const again = renew || status.unprocessed || status.code === GrpcCode.unavailable;
+    const wrongMember = error.code === "NotSupportedForLearner" && pool.size > 1;
+    const again =
+      renew || wrongMember || status.unprocessed || status.code === GrpcCode.unavailable;
     if (this.#received || !again || ++this.#attempts >= retriesMax) return this.#end(error);
     if (renew) return this.#renew(credentials);
     this.#channel.options.onRetry?.({ method: this.#method.path, attempt: this.#attempts, error });

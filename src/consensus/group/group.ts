@@ -3,7 +3,7 @@ import type { EncodedConfChange } from "../../raft/conf-change-codec.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import type { Ready } from "../../raft/output/ready.ts";
 import { isTransfer } from "../../raft/core/election.ts";
-import { RawNode } from "../../raft/raw-node.ts";
+import type { RawNode } from "../../raft/raw-node.ts";
 import { toConfState } from "../../raft/tracker/config.ts";
 import {
   type ConfState,
@@ -18,6 +18,8 @@ import {
 import { ApplyQueue } from "./apply-queue.ts";
 import { CatchUps } from "./catch-ups.ts";
 import { behindAll, DurableLog } from "./durable-log.ts";
+import { tickLearner } from "./learner-tick.ts";
+import { newNode } from "./new-node.ts";
 import type { GroupOptions } from "./options.ts";
 import { StuckDisk } from "./stuck-disk.ts";
 import { Proposals, type Refusal } from "./proposals.ts";
@@ -25,19 +27,6 @@ import { ReadRounds } from "./read-rounds.ts";
 import { RecentLog } from "./recent-log.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 
-/** Bytes of entries in one message to a peer, and messages in flight to it: etcd's limits. */
-const MESSAGE_BYTES_MAX = 1024 * 1024;
-const INFLIGHT_MESSAGES_MAX = 512;
-/**
- * The part of a peer's send queue that entries in flight may fill. Once the queue overflows,
- * retransmissions would keep it full.
- */
-const INFLIGHT_FRACTION = 1 / 2;
-/**
- * Bytes of entries that are handed to apply at a time: enough to keep it busy while the next ones
- * are prepared.
- */
-const APPLYING_BYTES_MAX = 4 * 1024 * 1024;
 /** Memory of an entry besides its data. */
 const ENTRY_BYTES = 128;
 
@@ -89,22 +78,7 @@ export class Group {
       },
     });
     this.#reads = new ReadRounds(random.uint32());
-    this.#node = new RawNode({
-      id,
-      storage: this.recent,
-      applied: start.applied.index,
-      electionTicks: options.electionTicks,
-      heartbeatTicks: 1,
-      random: (bound) => random.uint32() % bound,
-      asyncStorageWrites: true,
-      bytesPerMessageMax: MESSAGE_BYTES_MAX,
-      committedBytesPerReadyMax: APPLYING_BYTES_MAX,
-      inflightMessagesMax: INFLIGHT_MESSAGES_MAX,
-      inflightBytesMax: memory.peerQueueBytesMax * INFLIGHT_FRACTION,
-      checkQuorum: true,
-      preVote: options.preVote,
-      logger: options.logger,
-    });
+    this.#node = newNode(options, this.recent);
     const { clock, stateMachine, log } = options;
     this.#disk = new DurableLog({ log, start, recent: this.recent, node: this.#node });
     this.#applying = new ApplyQueue({
@@ -366,6 +340,7 @@ export class Group {
     if (this.#stopped) return;
     this.#node.tick();
     this.#stuckDisk.tick(this.#node, this.#disk.oldest);
+    tickLearner(this.#node);
     this.#options.onTick();
     this.#run();
     this.#armTick();

@@ -437,6 +437,14 @@ export const methodEntries: readonly MethodEntry[] = [
     paths: ["/v3/skein/members/transfer-leader"],
   },
   {
+    service: "skeinpb.Members",
+    name: "Demote",
+    kind: "unary",
+    request: "etcdserverpb.MemberPromoteRequest",
+    response: "etcdserverpb.MemberPromoteResponse",
+    paths: ["/v3/skein/members/demote"],
+  },
+  {
     service: "skeinpb.Insight",
     name: "Activity",
     kind: "unary",

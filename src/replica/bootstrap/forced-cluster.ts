@@ -5,6 +5,7 @@ import {
   Membership,
 } from "../../state/membership/membership.ts";
 import type { Logger } from "../../platform/logger.ts";
+import { MEMBER_DEMOTION } from "../../proto/features.ts";
 import { type ConfChange, ConfChangeType } from "../../raft/conf-change.ts";
 import { decodeV1, encodeConfChange } from "../../raft/conf-change-codec.ts";
 import { type Entry, EntryType, NO_DATA } from "../../raft/types.ts";
@@ -146,6 +147,9 @@ function keptLog(
 ): { readonly entries: readonly Entry[]; readonly membership: Membership } {
   const membership = new Membership();
   if (schema !== null) membership.restore(schema);
+  // A demotion is proposed only while its feature is on. If apply refuses it after all, the extra
+  // promotion of this member is refused too.
+  membership.features = [MEMBER_DEMOTION];
   for (const entry of changesIn(schema, entries)) {
     const change = decodeV1(entry.data);
     if (refusalOfChange(membership, change, maxLearners) !== null) continue;

@@ -7,6 +7,7 @@ interface MemberJson {
   readonly peerURLs?: unknown;
   readonly clientURLs?: unknown;
   readonly isLearner?: unknown;
+  readonly isDemoted?: unknown;
 }
 
 /** Parses the JSON response of `/members`; null if it is malformed. */
@@ -33,6 +34,7 @@ function memberOf(reported: MemberJson | null): ClusterMember | null {
     peerUrls: peerUrls.sort(),
     clientUrls: textsOf(reported?.clientURLs),
     isLearner: reported?.isLearner === true,
+    ...(reported?.isDemoted === true && { isDemoted: true }),
   };
 }
 

@@ -14,6 +14,7 @@ export interface ControlOptions {
   readonly platform: Platform;
   readonly isStrict: boolean;
   readonly learnersMax: number;
+  readonly learnerReads: boolean;
   readonly group: () => Group;
   readonly transport: Transport;
   /** Peer URLs of the leader; empty while there is none. */
@@ -28,10 +29,11 @@ type PromoteDone = Parameters<ClusterControl["promoteRemotely"]>[2];
  * members.
  */
 export function newControl(options: ControlOptions): ClusterControl {
-  const { platform, isStrict, learnersMax, group, transport } = options;
+  const { platform, isStrict, learnersMax, learnerReads, group, transport } = options;
   return {
     isStrict,
     learnersMax,
+    learnerReads,
     newMemberId: (urls) => {
       const seconds = Math.floor(platform.clock.wallMs() / 1000);
       return memberId(platform.crypto, urls, String(seconds));

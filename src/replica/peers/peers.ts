@@ -18,6 +18,7 @@ import { DamageError, RemovedError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 import { newControl } from "./control.ts";
 import { RemoteLeases } from "../../service/lease/remote-leases.ts";
+import { SelfPromotion } from "./self-promotion.ts";
 import { VersionMonitor } from "./version-monitor.ts";
 
 /** A removed member keeps running this long, so that its peers learn of the commit (as in etcd). */
@@ -57,6 +58,7 @@ export class Peers {
   readonly control: ClusterControl;
   readonly #versions: VersionMonitor;
   readonly #corruption: CorruptionMonitor;
+  readonly #promotion: SelfPromotion;
   readonly #options: PeersOptions;
   readonly #forwarded = new ForwardedProposals((record) => {
     const { extension } = this.#options.service();
@@ -87,6 +89,7 @@ export class Peers {
       platform,
       isStrict: config.strictReconfigCheck,
       learnersMax: config.maxLearners,
+      learnerReads: config.learnerReads,
       group,
       transport: this.transport,
       leaderUrls: () => membership.get(leader())?.peerUrls ?? [],
@@ -96,6 +99,7 @@ export class Peers {
       ...{ platform, config, memberId, clusterId, membership, timeoutMs, isLeader, service },
       onMismatch: options.onMismatch,
     });
+    this.#promotion = new SelfPromotion({ platform, config, memberId, membership, service });
     this.#versions = new VersionMonitor({
       platform,
       membership,
@@ -174,6 +178,7 @@ export class Peers {
     this.transport.tick();
     this.#versions.tick();
     this.#corruption.tick();
+    this.#promotion.tick();
     if (this.#advanceTicksLeft > 0) this.#advanceElection();
   }
 

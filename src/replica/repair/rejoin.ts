@@ -154,7 +154,8 @@ function* replaceMember(context: RepairContext, plan: Plan): Steps<readonly Clus
   const { clusterId, oldId, newId } = plan;
   const { peerUrls } = oldMember(plan);
   const urls = plan.members.filter(({ id }) => id !== oldId).flatMap((member) => member.peerUrls);
-  const learner = { id: newId, name: "", peerUrls, clientUrls: [], isLearner: true };
+  // A demoted member stays demoted under its new id.
+  const learner = { ...oldMember(plan), id: newId, name: "", clientUrls: [], isLearner: true };
   const removal = { type: ConfChangeType.removeNode, nodeId: oldId, context: NO_DATA };
   const type = ConfChangeType.addLearnerNode;
   const addition = { type, nodeId: newId, context: encodeMemberContext(learner) };

@@ -4,13 +4,12 @@ import type { Group } from "../../consensus/group/group.ts";
 import type { Transport } from "../../consensus/transport/transport.ts";
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
-import { ConfChangeType } from "../../raft/conf-change.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import type { RepairHelper, Witness } from "../../service/maintenance/hash-messages.ts";
 import type { KvHash } from "../../service/maintenance/kv-hashes.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import type { Service } from "../../service/service.ts";
-import { encodePromoteContext, type Membership } from "../../state/membership/membership.ts";
+import type { Membership } from "../../state/membership/membership.ts";
 import type { MemberConfig } from "../config.ts";
 import { raiseCorrupt } from "../corruption/monitor.ts";
 import { WHOLE_CLUSTER } from "../corruption/verdicts.ts";
@@ -57,7 +56,6 @@ export class SelfCheck implements RepairHelper {
   readonly #options: SelfCheckOptions & ReplicaParts;
   readonly #marks: Marks;
   readonly #checks: Routine;
-  readonly #promotion: Routine;
   readonly #scrubber: Scrubber;
   readonly #comparisons: Labelled<Counter>;
   readonly #damageFound: Counter;
@@ -78,7 +76,6 @@ export class SelfCheck implements RepairHelper {
     this.#marks = new Marks(platform.disk, config.dataDir);
     this.#isCopy = this.#marks.has("copied");
     this.#checks = new Routine(platform);
-    this.#promotion = new Routine(platform);
     const oldSegments = start.unread ?? [];
     this.#scrubber = new Scrubber({ platform, config, storage, oldSegments, writes: () => group });
     this.#comparisons = platform.metrics.counters({
@@ -93,17 +90,14 @@ export class SelfCheck implements RepairHelper {
   }
 
   start(): void {
-    const ended = (error: Error | null): void => {
+    this.#checks.run(this.#rounds(), (error) => {
       if (error !== null) this.#options.onFatal(error);
-    };
-    this.#checks.run(this.#rounds(), ended);
-    if (this.#marks.has("promote")) this.#promotion.run(this.#promote(), ended);
+    });
   }
 
   /** Idempotent. */
   stop(): void {
     this.#checks.stop();
-    this.#promotion.stop();
   }
 
   witness(): Witness {
@@ -281,23 +275,6 @@ export class SelfCheck implements RepairHelper {
     const { cluster } = this.#options.service;
     yield* this.#checks.request<unknown>((_platform, done) => cluster.leader.handOver(done));
     throw reason;
-  }
-
-  /** Makes this learner a voter again. A completed read index shows that it has caught up. */
-  *#promote(): Steps<void> {
-    const { platform, config, membership, start, service } = this.#options;
-    const { memberId: nodeId } = start;
-    const change = { type: ConfChangeType.addNode, nodeId, context: encodePromoteContext(nodeId) };
-    while (membership.get(nodeId)?.isLearner !== false) {
-      yield* this.#promotion.sleep(config.heartbeatIntervalMs);
-      yield* this.#promotion.request<unknown>(({ clock }, done) => {
-        const { reads, proposer } = service;
-        const next = (): void => clock.defer(() => done(null));
-        reads.add(() => proposer.proposeChange(change, next), next);
-      });
-    }
-    this.#marks.clear("promote");
-    platform.logger.log("info", "this member is a voter again");
   }
 }
 

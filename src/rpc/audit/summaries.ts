@@ -113,6 +113,7 @@ const SUMMARIES: {
   "skeinpb.Changes/Snapshot": () => read(),
   "skeinpb.Insight/Activity": () => read(),
   "skeinpb.Insight/Sizes": (r) => read(keyFields({ key: r.prefix })),
+  "skeinpb.Members/Demote": (r) => write({ member: hexId(r.id) }),
   "skeinpb.Members/Statuses": () => read(),
   "skeinpb.Members/TransferLeader": (r) => write({ member: hexId(r.targetID) }),
   "skeinpb.Settings/Get": () => read(),

@@ -11,6 +11,8 @@ export interface ClusterControl {
   readonly isStrict: boolean;
   /** --max-learners. */
   readonly learnersMax: number;
+  /** --learner-reads. */
+  readonly learnerReads: boolean;
   /** The id for a member that is added now; it depends on its URLs and the time, as in etcd. */
   newMemberId(peerUrls: readonly string[]): bigint;
   /** Proposes a change. If the leader does not allow it now, it has no effect. */

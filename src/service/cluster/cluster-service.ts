@@ -101,6 +101,12 @@ export class ClusterService {
     changes.promote(id, token, this.#answer(callId, encodeMemberPromoteResponseToBytes));
   }
 
+  /** skeinpb.Members/Demote, which has the messages of MemberPromote. */
+  memberDemote(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const { id } = decodeMemberPromoteRequest(bytes, start, end);
+    this.#options.changes.demote(id, this.#answer(callId, encodeMemberPromoteResponseToBytes));
+  }
+
   #answer(callId: CallId, encode: (response: MembersResponse) => Uint8Array): ChangeDone {
     return (result) => {
       if (typeof result === "string") this.#fail(callId, result);

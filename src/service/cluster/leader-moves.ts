@@ -47,7 +47,7 @@ interface HandOver {
   readonly tried: readonly bigint[];
 }
 
-/** Transfers leadership: on MoveLeader, at shutdown, and before the leader is removed. */
+/** Transfers leadership: on MoveLeader, at shutdown, and before a removal or demotion. */
 export class LeaderMoves {
   readonly #options: LeaderMovesOptions;
 
@@ -123,8 +123,8 @@ export class LeaderMoves {
   }
 
   /**
-   * Transfers leadership away from member `id`, if it leads, before its removal. Tries each
-   * candidate once. Always calls `done`.
+   * Transfers leadership away from member `id`, if it leads, before its removal or demotion. Tries
+   * each candidate once. Always calls `done`.
    */
   transferAwayFrom(id: bigint, done: () => void): void {
     this.#transferAwayFrom(id, [], done);

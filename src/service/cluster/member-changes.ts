@@ -2,6 +2,7 @@ import type { RequestError } from "../../state/kv/errors.ts";
 import { refusalOfChange } from "../../state/membership/changes.ts";
 import {
   type ClusterMember,
+  encodeDemoteContext,
   encodeMemberContext,
   encodePromoteContext,
   type Membership,
@@ -116,6 +117,23 @@ export class MemberChanges {
     return refusalOfRemoval(this.#voters(), id, isDown);
   }
 
+  /**
+   * Makes a voter a learner. The quorum shrinks as in a removal, so the same checks apply. A leader
+   * hands over its leadership first.
+   */
+  demote(id: bigint, done: ChangeDone): void {
+    const { membership, control, consensus, leader } = this.#options;
+    const context = encodeDemoteContext(id, control.learnersMax);
+    const change = { type: ConfChangeType.addLearnerNode, nodeId: id, context };
+    const refusalNow = (): RequestError | null =>
+      refusalOfChange(membership, change, control.learnersMax) ?? this.#refusalOfRemoval(id);
+    const refusalAfterTransfer = (): RequestError | null =>
+      refusalNow() ?? (consensus.status().leader === id ? "leaderTransferTimeout" : null);
+    this.#afterRead(refusalNow, done, () => {
+      leader.transferAwayFrom(id, () => this.#propose(change, refusalAfterTransfer, done));
+    });
+  }
+
   /** Changes a member's peer URLs. Refuses invalid ones, because they would crash etcd peers. */
   update(id: bigint, given: readonly string[], done: ChangeDone): void {
     if (readPeerUrls(given) === null) {
@@ -205,14 +223,19 @@ export class MemberChanges {
     refusalNow: () => RequestError | null,
     done: ChangeDone,
   ): void {
+    this.#afterRead(refusalNow, done, () => this.#proposeNow(change, done));
+  }
+
+  /** Calls `next` if there is no refusal after a read index, and `done` otherwise. */
+  #afterRead(refusalNow: () => RequestError | null, done: ChangeDone, next: () => void): void {
     const { consensus, reads } = this.#options;
-    const propose = (): void => {
+    const decide = (): void => {
       const refusal = refusalNow();
-      if (refusal === null) this.#proposeNow(change, done);
+      if (refusal === null) next();
       else done(refusal);
     };
-    if (consensus.readNow()) propose();
-    else reads.add(propose, () => done("timeout"));
+    if (consensus.readNow()) decide();
+    else reads.add(decide, () => done("timeout"));
   }
 
   /** Answers when the Raft core has taken the change over, so that the next one can follow. */

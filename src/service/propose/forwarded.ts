@@ -130,9 +130,14 @@ function confChangeProblem(data: Uint8Array): string | null {
   if (type === ConfChangeType.removeNode) return null;
   const member = decodeMemberContext(context);
   if (member?.id !== nodeId) return "conf change for another member";
-  const { name, peerUrls, clientUrls, isLearner, isPromote } = member;
+  const { name, peerUrls, clientUrls, isLearner, isPromote, demotion } = member;
   const hasFlags = typeof isLearner === "boolean" && typeof isPromote === "boolean";
   if (!hasFlags || ![[name], peerUrls, clientUrls].every(isStrings)) return "invalid member";
+  if (demotion !== undefined) {
+    const hasLimit = typeof demotion.learnersMax === "number";
+    const isValid = hasLimit && !isPromote && type === ConfChangeType.addLearnerNode;
+    return isValid ? null : "invalid demotion";
+  }
   if (isPromote) return type === ConfChangeType.addNode ? null : "invalid promotion";
   if (type !== ConfChangeType.updateNode) {
     const addsLearner = type === ConfChangeType.addLearnerNode;

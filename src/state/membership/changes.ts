@@ -1,10 +1,14 @@
 import { assert } from "../../base/assert.ts";
+import { MEMBER_DEMOTION } from "../../proto/features.ts";
 import { type ConfChange, ConfChangeType } from "../../raft/conf-change.ts";
 import { decodeMemberContext, type Membership } from "./membership.ts";
 
 type Change = Omit<ConfChange, "id">;
 
 type Refusal =
+  | "demotionDisabled"
+  | "lastVoter"
+  | "memberNotVoter"
   | "memberNotFound"
   | "memberExists"
   | "memberNotLearner"
@@ -31,6 +35,9 @@ export function refusalOfChange(
   }
   const wanted = decodeMemberContext(context);
   assert(wanted !== null && wanted.id === nodeId, "a change of membership names another member");
+  if (wanted.demotion !== undefined) {
+    return refusalOfDemotion(membership, nodeId, wanted.demotion.learnersMax);
+  }
   if (wanted.isPromote) {
     if (present === undefined) return "memberNotFound";
     return present.isLearner ? null : "memberNotLearner";
@@ -45,6 +52,20 @@ export function refusalOfChange(
   return wanted.isLearner && !isUpdate && learners >= learnersMax ? "tooManyLearners" : null;
 }
 
+/** etcd refuses every demotion, as the addition of an existing member. So it needs the feature. */
+function refusalOfDemotion(
+  membership: Membership,
+  id: bigint,
+  learnersMax: number,
+): Refusal | null {
+  if (!membership.features.includes(MEMBER_DEMOTION)) return "demotionDisabled";
+  const member = membership.get(id);
+  if (member === undefined) return "memberNotFound";
+  if (member.isLearner) return "memberNotVoter";
+  if (membership.isOnlyVoter(id)) return "lastVoter";
+  return membership.confState().learners.length >= learnersMax ? "tooManyLearners" : null;
+}
+
 /** Applies a change that `refusalOfChange` has accepted. */
 export function applyChange(membership: Membership, { type, nodeId, context }: Change): void {
   assert(!membership.isRemoved(nodeId), "membership: change of a removed member");
@@ -53,9 +74,12 @@ export function applyChange(membership: Membership, { type, nodeId, context }: C
     membership.remove(nodeId);
     return;
   }
-  const { isPromote, ...wanted } = decodeMemberContext(context)!;
+  const { isPromote, demotion, ...wanted } = decodeMemberContext(context)!;
   const present = membership.get(nodeId);
   if (present === undefined) membership.add(wanted);
-  else if (isPromote) membership.add({ ...present, isLearner: false });
-  else membership.add({ ...present, peerUrls: wanted.peerUrls });
+  else if (demotion !== undefined) membership.add({ ...present, isLearner: true, isDemoted: true });
+  else if (isPromote) {
+    const { isDemoted: _isDemoted, ...learner } = present;
+    membership.add({ ...learner, isLearner: false });
+  } else membership.add({ ...present, peerUrls: wanted.peerUrls });
 }

@@ -9,6 +9,8 @@ export interface ClusterMember {
   /** Empty until the member published itself. */
   readonly clientUrls: readonly string[];
   readonly isLearner: boolean;
+  /** Set for a learner that was a voter. It is never promoted automatically. */
+  readonly isDemoted?: true;
 }
 
 /** The membership as stored in the backend. */
@@ -22,7 +24,7 @@ export interface StoredMembership {
  * The replicated cluster membership.
  *
  * Invariant: after `restore`, only applied entries change it.
- * Invariant: no applied change re-adds a removed id or removes the last voter.
+ * Invariant: no applied change re-adds a removed id or leaves the cluster without a voter.
  */
 export class Membership {
   readonly #members = new Map<bigint, ClusterMember>();
@@ -123,6 +125,11 @@ export class Membership {
 export interface MemberContext extends ClusterMember {
   /** Promotes the learner with this id. The other fields are then ignored. */
   readonly isPromote: boolean;
+  /**
+   * Demotes the voter with this id. The other fields are then ignored. The limit is that of the
+   * proposer, so that members with different flags cannot disagree about the voters.
+   */
+  readonly demotion?: { readonly learnersMax: number };
 }
 
 /**
@@ -133,6 +140,7 @@ export function encodeMemberContext(member: ClusterMember): Uint8Array {
   const rest = JSON.stringify({
     peerURLs: member.peerUrls,
     isLearner: member.isLearner || undefined,
+    isDemoted: member.isDemoted,
     name: member.name || undefined,
     clientURLs: member.clientUrls.length > 0 ? member.clientUrls : undefined,
   });
@@ -142,6 +150,12 @@ export function encodeMemberContext(member: ClusterMember): Uint8Array {
 /** The context of the change that makes the learner `id` a voter. */
 export function encodePromoteContext(id: bigint): Uint8Array {
   return new TextEncoder().encode(`{"id":${id},"peerURLs":null,"isPromote":true}`);
+}
+
+/** The context of the change that makes the voter `id` a learner. */
+export function encodeDemoteContext(id: bigint, learnersMax: number): Uint8Array {
+  const demotion = JSON.stringify({ learnersMax });
+  return new TextEncoder().encode(`{"id":${id},"peerURLs":null,"demotion":${demotion}}`);
 }
 
 /** Go's JSON encoder escapes these three in strings, and they occur nowhere else. */
@@ -161,6 +175,8 @@ export function decodeMemberContext(context: Uint8Array): MemberContext | null {
       isLearner?: boolean;
       clientURLs?: string[];
       isPromote?: boolean;
+      isDemoted?: boolean;
+      demotion?: MemberContext["demotion"] | null;
     };
     return {
       id: BigInt(id),
@@ -169,6 +185,8 @@ export function decodeMemberContext(context: Uint8Array): MemberContext | null {
       clientUrls: parsed.clientURLs ?? [],
       isLearner: parsed.isLearner ?? false,
       isPromote: parsed.isPromote ?? false,
+      ...(parsed.isDemoted === true && { isDemoted: true }),
+      ...(parsed.demotion && { demotion: parsed.demotion }),
     };
   } catch {
     return null;

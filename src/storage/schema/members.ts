@@ -28,6 +28,8 @@ export interface MemberRecord {
   /** Empty until the member published itself. */
   readonly clientUrls: readonly string[];
   readonly isLearner: boolean;
+  /** Skein's own field, which etcd ignores: the learner was a voter. */
+  readonly isDemoted?: true;
 }
 
 /**
@@ -96,6 +98,7 @@ export function encodeMember(member: MemberRecord): string {
   // JSON.stringify cannot write ids, which go beyond 2^53.
   const fields = [`"id":${id}`, `"peerURLs":${goTexts(peerUrls)}`];
   if (isLearner) fields.push(`"isLearner":true`);
+  if (member.isDemoted) fields.push(`"isDemoted":true`);
   if (name !== "") fields.push(`"name":${goText(name)}`);
   if (clientUrls.length > 0) fields.push(`"clientURLs":${goTexts(clientUrls)}`);
   return `{${fields.join(",")}}`;
@@ -115,6 +118,7 @@ function decodeMember(key: Uint8Array, value: Uint8Array): MemberRecord {
     peerUrls: record.texts("peerURLs"),
     clientUrls: record.texts("clientURLs"),
     isLearner: record.flag("isLearner"),
+    ...(record.flag("isDemoted") && { isDemoted: true }),
   };
 }
 

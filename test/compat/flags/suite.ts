@@ -38,7 +38,7 @@ const BASE = {
 /** A gRPC frame with a PutRequest for the key `k`. */
 const PUT = Uint8Array.of(0, 0, 0, 0, 3, 0x0a, 1, 0x6b);
 const OWN_FLAGS =
-  /^(audit-log|encryption-key|rate-limit|memory-limit|enable-(v2|console)|max-cluster|self-repair)/;
+  /^(audit|encryption-key|(rate|memory)-limit|enable-(v2|console)|max-cluster|self-repair|learner)/;
 /** These fall back to a fixed port. */
 const UNTESTABLE = /^\w+ listen-(client|peer)-urls=$/;
 /** etcd refuses these harmless settings, and Skein serves. */

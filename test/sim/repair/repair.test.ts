@@ -1,8 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sendRequest } from "../../../src/consensus/transport/http-client.ts";
+import { MEMBER_DEMOTION } from "../../../src/proto/features.ts";
+import { encodeMemberPromoteRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
+import { encodeFeatureRequestToBytes } from "../../../src/proto/gen/skeinpb.ts";
 import { DEFAULT_FEATURE_GATES, type MemberConfig } from "../../../src/replica/config.ts";
 import { ClusterWorld, peerUrl } from "../cluster/world.ts";
+import { Tally } from "../seeds/tally.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
 import { CANARY, deleteDatabase, deleteLog, diverge } from "./damage.ts";
 import type { RepairHost } from "./host.ts";
@@ -11,6 +15,8 @@ import { runPlan, TROUBLE_MS } from "./run.ts";
 const SEED = Number(process.env["SEED"] ?? 1);
 /** Longer than the first check, and than a repair waits for a majority. */
 const LONG_MS = 40_000;
+/** A few seconds of CPU. Seeds 1 and 2 run with encryption, and 3 and 4 without. */
+const SAMPLE_SEEDS = 4;
 
 /** A cluster with the canary. Returns its leader first. */
 function started(config: Partial<MemberConfig> = {}, size = 3) {
@@ -111,6 +117,21 @@ test("a member that was removed by an operator does not add itself again", () =>
   assert.equal(membership.list().length, cluster.machines.length - 1);
 });
 
+test("a demoted member that loses its disk stays a learner, despite --learner-auto-promote", () => {
+  const config = { learnerAutoPromote: true, strictReconfigCheck: false };
+  const { world, wait, count, hosts } = started(config);
+  const [leader, lost] = hosts;
+  const feature = encodeFeatureRequestToBytes({ name: MEMBER_DEMOTION });
+  assert.ok(world.call(leader.machine, "skeinpb.Settings/FeatureEnable", feature).ok);
+  const demotion = encodeMemberPromoteRequestToBytes({ id: lost.id });
+  assert.ok(world.call(leader.machine, "skeinpb.Members/Demote", demotion).ok);
+  restart(lost, () => deleteLog(lost, true));
+  assert.ok(wait(() => count("rejoined") > 0));
+  world.clock.runFor(5000);
+  assert.deepEqual(replicaOf(leader)!.membership.confState().learners, [lost.id]);
+  assert.equal(world.get(lost.machine, CANARY.key, true), CANARY.value);
+});
+
 for (const part of ["database", "log"]) {
   test(`a forced new cluster does not fetch its ${part} from the members left behind`, () => {
     const { world, wait, count, hosts } = started();
@@ -163,7 +184,12 @@ test("an idle cluster stops comparing hashes", () => {
   assert.notDeepEqual(comparisons(), before);
 });
 
-test(`a cluster with damaged members survives a seed (SEED=${SEED})`, () => {
-  const { wrong, message } = runPlan({ seed: SEED, without: [], troubleMsMax: TROUBLE_MS });
-  assert.equal(wrong, null, message);
+test(`a sample of repair-sim, with and without encryption (SEED=${SEED})`, () => {
+  const tally = new Tally();
+  for (let seed = SEED; seed < SEED + SAMPLE_SEEDS; seed += 1) {
+    const { wrong, message, counts } = runPlan({ seed, without: [], troubleMsMax: TROUBLE_MS });
+    assert.equal(wrong, null, `seed ${seed}: ${message}`);
+    tally.add(counts);
+  }
+  assert.ok(tally.counts.has("database replaced"), String(tally));
 });

@@ -1,7 +1,13 @@
 import type { Command, Invocation } from "../io.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { isSerializable } from "./get.ts";
-import { MEMBER_ADD, MEMBER_PROMOTE, MEMBER_REMOVE, MEMBER_UPDATE } from "../member/changes.ts";
+import {
+  MEMBER_ADD,
+  MEMBER_DEMOTE,
+  MEMBER_PROMOTE,
+  MEMBER_REMOVE,
+  MEMBER_UPDATE,
+} from "../member/changes.ts";
 import { errorText, withSession } from "./session.ts";
 
 /** etcdctl's error for a bad `--consistency` always shows the default of `get`'s flag. */
@@ -28,6 +34,7 @@ export const MEMBER: Command = {
   group: "Cluster maintenance commands",
   children: [
     MEMBER_ADD,
+    MEMBER_DEMOTE,
     {
       name: "list",
       summary: "Shows the members",

@@ -82,7 +82,7 @@ export const FEATURE: Command = {
     {
       name: "enable",
       args: "<feature>",
-      summary: "Turns a feature on (delete-denial); no member can run etcd while it is on",
+      summary: "Turns on delete-denial or member-demotion; no member can run etcd meanwhile",
       run: (invocation) => runSwitch(invocation, "enable"),
     },
     { name: "status", summary: "Shows the features of each member", run: runStatus },

@@ -1,4 +1,4 @@
-import { encodeResult } from "../../../client/index.ts";
+import { encodeResult, EtcdError, GrpcCode } from "../../../client/index.ts";
 import type { Client, MemberAddResult, MemberListResult } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
@@ -139,6 +139,24 @@ export const MEMBER_ADD: Command = {
     { name: "learner", type: "bool", fallback: "false", usage: "add it as a non-voting learner" },
   ],
   run: runAdd,
+};
+
+/** The command `member demote`. */
+export const MEMBER_DEMOTE: Command = {
+  name: "demote",
+  args: "<member id>",
+  summary: "Makes a voter a learner; needs the feature member-demotion",
+  isExtension: true,
+  run: (invocation) =>
+    runOn(invocation, "demoted in", ({ cluster }, id, timeoutMs) =>
+      cluster.memberDemote(id, { timeoutMs }).catch((error: unknown) => {
+        if (!(error instanceof EtcdError) || error.grpcCode !== GrpcCode.unimplemented) throw error;
+        throw new ToolError(
+          Exit.error,
+          "this command needs a cluster in which all members run Skein",
+        );
+      }),
+    ),
 };
 
 /** The command `member promote`. */

@@ -205,6 +205,13 @@ export const FEATURE_FLAGS = section("Features", [
     "Defragments at startup if that frees at least this many MB; 0 disables.",
   ],
   ["max-learners", "int", "1", "Learners that the cluster accepts."],
+  ["learner-reads", "bool", "false", "As a learner, serves linearizable reads and watches."],
+  [
+    "learner-auto-promote",
+    "bool",
+    "false",
+    "As a learner, becomes a voter when it has caught up, unless it was demoted.",
+  ],
 ]);
 
 /** Flags that can lose data. */

@@ -157,6 +157,8 @@ export function buildConfig(
     strictReconfigCheck: settings.bool("strict-reconfig-check"),
     forceNewCluster: settings.bool("force-new-cluster"),
     maxLearners: settings.number("max-learners"),
+    learnerReads: settings.bool("learner-reads"),
+    learnerAutoPromote: settings.bool("learner-auto-promote"),
     maxClusterVersion: settings.text("max-cluster-version") as MemberConfig["maxClusterVersion"],
     listenPeerUrls: settings.urls("listen-peer-urls"),
     listenClientUrls: settings.urls("listen-client-urls"),

@@ -33,6 +33,8 @@ export class Calls {
   readonly #prng: Prng;
   inDoubt = 0;
   refused = 0;
+  /** Range calls that a learner has answered. */
+  learnerReads = 0;
 
   constructor(world: ClusterWorld, prng: Prng) {
     this.#world = world;
@@ -63,6 +65,8 @@ export class Calls {
       isOver = true;
       if (outcome === null) this.inDoubt += 1;
       else if (!outcome.ok) this.refused += 1;
+      else if (method === "Range" && member!.replica.service.cluster.isLearner)
+        this.learnerReads += 1;
       done(outcome);
     };
     // A member that stands still finds the request in its socket later, even if the client has

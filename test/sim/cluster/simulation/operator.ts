@@ -1,4 +1,5 @@
 import type { Prng } from "../../../../src/base/prng.ts";
+import { MEMBER_DEMOTION } from "../../../../src/proto/features.ts";
 import {
   decodeMemberListResponse,
   encodeMemberAddRequestToBytes,
@@ -8,6 +9,7 @@ import {
   encodeMoveLeaderRequestToBytes,
   type Member,
 } from "../../../../src/proto/gen/etcdserverpb.ts";
+import { encodeFeatureRequestToBytes } from "../../../../src/proto/gen/skeinpb.ts";
 import type { Tally } from "../../seeds/tally.ts";
 import type { Outcome } from "../../sim-member.ts";
 import { type Machine, peerUrl } from "../world.ts";
@@ -33,6 +35,7 @@ export class Operator {
   readonly #tally: Tally;
   #task: Task | null = null;
   #isOver = false;
+  #canDemote = false;
 
   constructor(field: Field, { calls, prng, tally }: Surroundings) {
     this.#field = field;
@@ -64,6 +67,9 @@ export class Operator {
     const voters = this.#field.machines.length;
     const dice = this.#prng.below(10);
     if (dice < 2) return this.#handOver();
+    if (this.#field.world.config.learnerAutoPromote === true) {
+      return dice < 4 && voters < VOTERS_MAX ? this.#grow() : this.#changeRole();
+    }
     if (dice < 4 && voters >= VOTERS_MIN) return this.#replaceLost();
     if (dice < 7 && voters > VOTERS_MIN) return this.#remove(this.#anyHost());
     return voters < VOTERS_MAX ? this.#grow() : this.#remove(this.#anyHost());
@@ -72,6 +78,27 @@ export class Operator {
   #anyHost(): Host {
     const { machines } = this.#field;
     return machines[this.#prng.below(machines.length)]!;
+  }
+
+  /**
+   * Demotes a voter, or promotes a learner. A request in doubt can take effect at any later time,
+   * so the first two members always stay voters, and these runs remove no member.
+   */
+  *#changeRole(): Task {
+    const feature = encodeFeatureRequestToBytes({ name: MEMBER_DEMOTION });
+    while (!this.#canDemote) {
+      this.#canDemote = (yield* this.#ask("skeinpb.Settings/FeatureEnable", feature))?.ok === true;
+    }
+    const { machines } = this.#field;
+    const host = machines[this.#prng.between(2, machines.length - 1)]!;
+    const members = yield* this.#list();
+    const { id, isLearner } = members.find(({ peerURLs }) => peerURLs[0] === peerUrl(host.name))!;
+    const isLeader = this.#field.leader() === host;
+    const method = isLearner ? "Cluster/MemberPromote" : "skeinpb.Members/Demote";
+    const outcome = yield* this.#ask(method, encodeMemberPromoteRequestToBytes({ id }));
+    if (outcome?.ok !== true || isLearner) return;
+    this.#tally.count(isLeader ? "leader demoted" : "member demoted");
+    for (let looks = this.#prng.below(20); looks > 0; looks -= 1) yield;
   }
 
   /** A machine is lost with its disk. Its member is removed and replaced by a new one. */
@@ -118,12 +145,14 @@ export class Operator {
     this.#field.join(machine);
     yield* world.publishing(machine);
     const { id } = find()!;
+    const isAutomatic = world.config.learnerAutoPromote === true;
     for (;;) {
       members = yield* this.#list();
       if (find()?.isLearner !== true) break;
+      if (isAutomatic) continue;
       yield* this.#ask("Cluster/MemberPromote", encodeMemberPromoteRequestToBytes({ id }));
     }
-    if (isLearner) this.#tally.count("learner promoted");
+    if (isLearner) this.#tally.count(isAutomatic ? "promoted by itself" : "learner promoted");
   }
 
   *#identify(machine: Machine): Task {

@@ -28,6 +28,8 @@ export function callUp(member: SimMember): Answers {
       ? String(decodeHashKVResponse(outcome.message, 0, outcome.message.length).hash)
       : outcome.text;
   });
+  // A learner renews no leases.
+  if (member.replica.service.cluster.isLearner) return Object.assign(answers, { ttl: 0 });
   const callId = member.open("Lease/LeaseKeepAlive", (bytes) => {
     answers.ttl = decodeLeaseKeepAliveResponse(bytes, 0, bytes.length).ttl;
     member.cancel(callId);

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CLUSTER_FAULTS } from "./faults.ts";
-import { runPlan, TROUBLE_MS } from "./run.ts";
+import { runLearnerPlan, runPlan, TROUBLE_MS } from "./run.ts";
 
 const SEED = Number(process.env["SEED"] ?? 1);
 
@@ -13,6 +13,11 @@ test(`a cluster of whole members survives a seed, twice in the same way (SEED=${
   const counts = new Map(outcome.counts);
   assert.ok(CLUSTER_FAULTS.some((kind) => counts.has(kind)));
   assert.ok(counts.get("put")! > 0 && counts.get("read")! > 0);
+});
+
+test(`observers, automatic promotion and demotions survive a seed (SEED=${SEED})`, () => {
+  const { wrong, message } = runLearnerPlan({ seed: SEED, without: [], troubleMsMax: TROUBLE_MS });
+  assert.equal(wrong, null, message);
 });
 
 test("without faults every request is answered", () => {

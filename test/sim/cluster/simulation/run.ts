@@ -1,5 +1,5 @@
 import { Prng } from "../../../../src/base/prng.ts";
-import { DEFAULT_FEATURE_GATES } from "../../../../src/replica/config.ts";
+import { DEFAULT_FEATURE_GATES, type MemberConfig } from "../../../../src/replica/config.ts";
 import { calm } from "../../../../src/sim/cluster/nemesis-target.ts";
 import type { Fault } from "../../../../src/sim/workload/nemeses.ts";
 import { every, type Timeline } from "../../../../src/sim/workload/timeline.ts";
@@ -81,12 +81,13 @@ class ClusterSimulation {
   /** Number of steps that the world has taken. */
   #steps = 0;
 
-  constructor(plan: Plan) {
+  constructor(plan: Plan, config: Partial<MemberConfig> = {}) {
     this.#plan = plan;
     this.#prng = new Prng(plan.seed);
     const prng = this.#prng;
     this.#isSkewed = prng.chance(0.2);
     this.#world = newWorld(prng);
+    Object.assign(this.#world.config, config);
     if (prng.chance(0.25)) this.#world.network.latencyMs = FAR_MS;
     this.#world.tuning = {
       walSegmentBytes: 64 * 1024,
@@ -225,6 +226,7 @@ class ClusterSimulation {
     this.#tally.count("lease expired", this.#chronicle.leases.expired);
     this.#tally.count("Raft snapshot", this.#world.replaced);
     this.#tally.count("in doubt", this.#calls.inDoubt);
+    this.#tally.count("read on a learner", this.#calls.learnerReads);
     this.#tally.count("refused", this.#calls.refused);
     if (problems.length === 0) return;
     throw new Violation("answer", problems.slice(0, PROBLEMS_SHOWN).join("\n"));
@@ -310,4 +312,10 @@ function show({ name, running }: Host): string {
 /** Runs one cluster simulation. The plan determines everything that happens. */
 export function runPlan(plan: Plan): Outcome {
   return new ClusterSimulation(plan).run();
+}
+
+/** The same with learners that serve reads and promote themselves, and with demotions. */
+export function runLearnerPlan(plan: Plan): Outcome {
+  const config = { learnerReads: true, learnerAutoPromote: true, maxLearners: 5 };
+  return new ClusterSimulation(plan, config).run();
 }

@@ -1,0 +1,38 @@
+import { RawNode } from "../../raft/raw-node.ts";
+import type { GroupOptions } from "./options.ts";
+import type { RecentLog } from "./recent-log.ts";
+
+/** Bytes of entries in one message to a peer, and messages in flight to it: etcd's limits. */
+const MESSAGE_BYTES_MAX = 1024 * 1024;
+const INFLIGHT_MESSAGES_MAX = 512;
+/**
+ * The part of a peer's send queue that entries in flight may fill. Once the queue overflows,
+ * retransmissions would keep it full.
+ */
+const INFLIGHT_FRACTION = 1 / 2;
+/**
+ * Bytes of entries that are handed to apply at a time: enough to keep it busy while the next ones
+ * are prepared.
+ */
+const APPLYING_BYTES_MAX = 4 * 1024 * 1024;
+
+/** Creates the Raft core of a group. */
+export function newNode(options: GroupOptions, storage: RecentLog): RawNode {
+  const { id, start, random, memory } = options;
+  return new RawNode({
+    id,
+    storage,
+    applied: start.applied.index,
+    electionTicks: options.electionTicks,
+    heartbeatTicks: 1,
+    random: (bound) => random.uint32() % bound,
+    asyncStorageWrites: true,
+    bytesPerMessageMax: MESSAGE_BYTES_MAX,
+    committedBytesPerReadyMax: APPLYING_BYTES_MAX,
+    inflightMessagesMax: INFLIGHT_MESSAGES_MAX,
+    inflightBytesMax: memory.peerQueueBytesMax * INFLIGHT_FRACTION,
+    checkQuorum: true,
+    preVote: options.preVote,
+    logger: options.logger,
+  });
+}
