@@ -5,6 +5,7 @@ import { type Entry, StateType } from "../../raft/types.ts";
 import type { LogStorage } from "../state-machine.ts";
 import { NotedCommit } from "./noted-commit.ts";
 import type { LogStart, RecentLog } from "./recent-log.ts";
+import { RepeatedAcks } from "./repeated-acks.ts";
 
 export interface DurableLogOptions {
   readonly log: LogStorage;
@@ -26,6 +27,7 @@ export interface Acknowledgement {
  * that. Each save gives a ticket, and the log reports up to which ticket everything is on the disk.
  */
 export class DurableLog {
+  readonly repeatedAcks = new RepeatedAcks();
   readonly #log: LogStorage;
   readonly #recent: RecentLog;
   readonly #node: RawNode;

@@ -294,6 +294,22 @@ test("requests for votes wait for the disk also when the next term has begun mea
   assert.equal(votes(), 2);
 });
 
+test("an append that only announces the commit is not answered, unless it is repeated", () => {
+  const { log, group, receive, append, sent, durable } = newFollower();
+  const answers = (): number =>
+    sent.filter(({ type, index }) => type === MessageType.appResp && index === 2).length;
+  const emptyAppend = (commit: number): void =>
+    receive(MessageType.app, { index: 2, logTerm: group.term, commit });
+  append(2, EntryType.normal, 1);
+  durable(log.ticket);
+  emptyAppend(1);
+  assert.equal(answers(), 2, "the leader may still need the answer to commit");
+  emptyAppend(2);
+  assert.deepEqual([answers(), group.commitIndex], [2, 2]);
+  emptyAppend(2);
+  assert.equal(answers(), 3);
+});
+
 test("a change is acknowledged once the disk knows that the one before is committed", () => {
   const { log, append, acknowledged, durable } = newFollower();
   append(2, EntryType.confChange, 1);

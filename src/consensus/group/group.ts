@@ -444,7 +444,7 @@ export class Group {
     const others: Message[] = [];
     for (const response of responses) {
       if (response.to === this.id) this.#node.step(response);
-      else others.push(response);
+      else if (!this.#disk.repeatedAcks.drops(response, this.commitIndex)) others.push(response);
     }
     if (others.length > 0) this.#options.send(others);
   }
