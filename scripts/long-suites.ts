@@ -58,6 +58,16 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "cluster-sim with observers, automatic promotion and demotions; --from N --to M",
     inCi: false,
   },
+  "federation-sim": {
+    module: "test/sim/federation/suite.ts",
+    what: "a primary, standbys and a witness in virtual time, with all faults; --from --to",
+    inCi: false,
+  },
+  "mutation-federation": {
+    module: "test/sim/federation/mutation.ts",
+    what: "mutants of federation: which seed of federation-sim finds each; --only PATTERN",
+    inCi: false,
+  },
   "repair-sim": {
     module: "test/sim/repair/suite.ts",
     what: "clusters in virtual time repair flipped bits, lost files and wrong values; --from --to",

@@ -36,7 +36,9 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   // The peer API is not in the method table: its routes call the transport and services directly.
   "edge/peer": { values: [...BELOW_SERVICE, "service"] },
   replica: { values: [...BELOW_SERVICE, "service"] },
-  member: { values: [...BELOW_MEMBER, "platform/node", "client"] },
+  // Other clusters are reached through their client API.
+  "scale/federation": { values: [...BELOW_SERVICE, "service", "replica", "client"] },
+  member: { values: [...BELOW_MEMBER, "platform/node", "client"], types: ["scale"] },
   sim: { values: EVERYTHING },
   client: { values: ["base", "proto", "wire"] },
   tools: { values: BELOW_TOOLS },
@@ -75,7 +77,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   "cli/utl": {
     values: [
       ...["storage", "state", "base", "proto", "platform", "platform/node"],
-      ...["cli/go", "cli/common", "tools/backup"],
+      ...["cli/go", "cli/common", "tools/backup", "scale/federation"],
     ],
     types: ["raft"],
   },

@@ -8,6 +8,7 @@ import type { Transport } from "../consensus/transport/transport.ts";
 import type { Versions } from "../edge/http/health-source.ts";
 import type { PeerPort } from "../edge/peer/peer-port.ts";
 import { PeerRoutes } from "../edge/peer/peer-routes.ts";
+import { loadModule } from "../platform/node/assets.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import { registerMemberMetrics } from "../replica/metrics/member-metrics.ts";
@@ -15,13 +16,20 @@ import {
   openingReplica,
   type Replica,
   type ReplicaEvents,
+  type ReplicaOptions,
   type ReplicaTuning,
 } from "../replica/replica.ts";
 import { markForRepair } from "../replica/repair/damage.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
+import type * as federation from "../scale/federation/federation.ts";
 import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/emulated-version.ts";
 import { newTokenProvider } from "../replica/token-provider.ts";
 import type { TokenProvider } from "../service/auth/authenticator.ts";
+
+const newFederation: ReplicaOptions["newFederation"] = (replica, options) => {
+  const { Federation } = loadModule("src/scale/federation/federation.ts") as typeof federation;
+  return new Federation(replica, options);
+};
 
 /** The parts of the process, all of which outlive a replica. */
 export interface ReplicaHostOptions extends ReplicaTuning {
@@ -104,7 +112,8 @@ export class ReplicaHost {
     const events = this.#events(config, metrics);
     try {
       const tokens = (this.#tokens ??= newTokenProvider(this.#options.platform, config.authToken));
-      this.#replica = yield* openingReplica({ ...this.#options, platform, config, events, tokens });
+      const own = { platform, config, events, tokens, newFederation };
+      this.#replica = yield* openingReplica({ ...this.#options, ...own });
     } catch (error) {
       this.#phase = "empty";
       metrics.release();

@@ -6,8 +6,11 @@ export const DELETE_DENIAL = "delete-denial";
 /** Lets a voter become a learner. */
 export const MEMBER_DEMOTION = "member-demotion";
 
+/** Lets other clusters follow this one, and take over from it (ADR 0040). */
+export const FEDERATION = "federation";
+
 /**
  * The features that this binary supports. A name stands for fixed behaviour at apply: if that
  * behaviour changes, the feature needs a new name.
  */
-export const CAPABILITIES: readonly string[] = [DELETE_DENIAL, MEMBER_DEMOTION];
+export const CAPABILITIES: readonly string[] = [DELETE_DENIAL, MEMBER_DEMOTION, FEDERATION];

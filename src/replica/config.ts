@@ -21,6 +21,44 @@ export type AuthTokenConfig =
   | { readonly kind: "simple"; readonly ttlMs: number }
   | ({ readonly kind: "jwt"; readonly ttlMs: number } & JwtKeyOptions);
 
+/** How a member proves who it is to another cluster. Empty fields are not used. */
+export interface RemoteCredentials {
+  readonly user: string;
+  /** Present with a user. Called for each login. @throws Error */
+  readonly readPassword?: () => string;
+  readonly certFile: string;
+  readonly keyFile: string;
+  readonly trustedCaFile: string;
+}
+
+/** The local settings of a federation. Its mode and its witness are replicated. */
+export interface FederationConfig {
+  /** Client URLs of the primary, for a new standby. */
+  readonly standbyOf: readonly string[];
+  /** Empty: the cluster id. Only read when the cluster enters a federation. */
+  readonly name: string;
+  /** Where other clusters reach this one. Empty: the advertised client URLs of its members. */
+  readonly advertiseUrls: readonly string[];
+  readonly credentials: RemoteCredentials;
+  readonly witnessCredentials: RemoteCredentials;
+}
+
+const NO_CREDENTIALS = {
+  user: "",
+  certFile: "",
+  keyFile: "",
+  trustedCaFile: "",
+};
+
+/** The settings of a member without any flag for federation. */
+export const DEFAULT_FEDERATION: FederationConfig = {
+  standbyOf: [],
+  name: "",
+  advertiseUrls: [],
+  credentials: NO_CREDENTIALS,
+  witnessCredentials: NO_CREDENTIALS,
+};
+
 /** The feature gates of etcd 3.7.1. One that is not set has etcd's default. */
 export interface FeatureGates {
   readonly CompactHashCheck: boolean;
@@ -172,6 +210,7 @@ export interface MemberConfig {
   /** Whether client listeners serve `/debug/pprof/`. */
   readonly enablePprof: boolean;
 
+  readonly federation: FederationConfig;
   readonly featureGates: FeatureGates;
 }
 
@@ -309,5 +348,6 @@ const DEFAULT_BEHAVIOUR = {
   enablePprof: false,
   socketReusePort: false,
   hasExtensiveMetrics: false,
+  federation: DEFAULT_FEDERATION,
   featureGates: DEFAULT_FEATURE_GATES,
 } as const satisfies Partial<MemberConfig>;

@@ -48,11 +48,8 @@ import { lastSettingsIndex } from "../state/apply/settings-entries.ts";
 import { readSettings } from "../storage/schema/settings.ts";
 import { SelfCheck } from "./repair/self-check.ts";
 import { membershipLog } from "./membership-log.ts";
-
-/** A replica is quiet after this time without a new entry, in ms. */
-const QUIET_AFTER_MS = 1000;
-/** How often a quiet replica checks time-outs and its disk. etcd checks leases at this interval. */
-const QUIET_MAINTENANCE_MS = 500;
+import { FederationSlot, type ReplicaFederation } from "./federation-slot.ts";
+import { QuietTicks } from "./quiet-ticks.ts";
 
 /** What a replica reports to its process. */
 export interface ReplicaEvents {
@@ -77,6 +74,8 @@ export interface ReplicaOptions extends ReplicaTuning {
   readonly platform: ProcessPlatform;
   readonly dispatcher: Dispatcher;
   readonly config: MemberConfig;
+  /** Loads `scale/federation`, and builds its part of a replica. */
+  readonly newFederation: (replica: Replica, options: ReplicaOptions) => ReplicaFederation;
   readonly transport: Transport;
   readonly tokens: TokenProvider;
   readonly events: ReplicaEvents;
@@ -135,6 +134,7 @@ export class Replica {
   readonly service: Service;
   readonly group: Group;
   readonly lateHeartbeats: LateHeartbeats;
+  readonly federation: FederationSlot;
   /** Null if self-repair is off. */
   readonly selfCheck: SelfCheck | null;
   readonly #platform: ProcessPlatform;
@@ -145,10 +145,7 @@ export class Replica {
   readonly #authorizer: Authorizer;
   /** Null until the log is applied, or if auto-compaction is off. */
   #autoCompactor: AutoCompactor | null = null;
-  /** When the replica last had work besides reads, and its last index then. */
-  #activeMs = 0;
-  #activeIndex = -1;
-  #maintainedMs = 0;
+  readonly #quiet = new QuietTicks();
   #isClosed = false;
   /** `due`: `run` was called and waits for a WAL sync. */
   #phase: "opened" | "due" | "running" = "opened";
@@ -174,12 +171,14 @@ export class Replica {
     this.store = this.storage.store;
     this.authStore = new AuthStore(this.storage.backend);
     this.#authorizer = new Authorizer(this.authStore, lessor, this.store);
+    this.federation = new FederationSlot(() => options.newFederation(this, options));
     this.#transfer = this.#newTransfer();
     this.#peers = this.#newPeers(transport);
     this.service = this.#newService(options);
     this.group = this.#newGroup();
     const parts = { ...options, replica: this, onFatal: this.#stopFor };
     this.selfCheck = config.selfRepair === "off" ? null : new SelfCheck(parts);
+    this.federation.update(this.membership.features, config.federation.standbyOf.length > 0);
   }
 
   /**
@@ -193,6 +192,7 @@ export class Replica {
     this.#phase = "running";
     this.#peers.start();
     this.group.start();
+    this.federation.start();
     this.storage.resume();
     this.selfCheck?.start();
   }
@@ -228,13 +228,20 @@ export class Replica {
     if (!this.#isClosed) this.#transfer.install(snapshot);
   }
 
+  /** Stops this replica, so that the next one adopts a standby's seed as its database. */
+  replaceDatabase(): void {
+    if (!this.#isClosed) this.#transfer.replace();
+  }
+
   #tick(): void {
+    const { group, lessor, storage } = this;
+    const nowMs = this.#platform.clock.monotonicMs();
     // A leader sends heartbeats on each tick, except while its WAL buffer is full.
-    if (this.group.isLeader && !this.storage.wal.isFull()) {
-      const followers = Math.max(0, this.membership.list().length - 1);
-      this.lateHeartbeats.sent(this.#platform.clock.monotonicMs(), followers);
+    if (group.isLeader && !storage.wal.isFull()) {
+      this.lateHeartbeats.sent(nowMs, Math.max(0, this.membership.list().length - 1));
     }
-    if (this.#skipsMaintenance()) return;
+    const hasWork = group.leader === 0n || lessor.nextExpiryMs <= nowMs || storage.hasWork;
+    if (this.#quiet.skips(nowMs, group.lastIndex, hasWork)) return;
     this.storage.measureFreeSpace();
     this.#peers.tick();
     this.service.tick();
@@ -242,23 +249,10 @@ export class Replica {
     this.storage.tick();
   }
 
-  /** While nothing is written, most ticks only drive Raft: maintenance is half of their cost. */
-  #skipsMaintenance(): boolean {
-    const { group } = this;
-    const nowMs = this.#platform.clock.monotonicMs();
-    const hasWork =
-      group.leader === 0n || this.lessor.nextExpiryMs <= nowMs || this.storage.hasWork;
-    if (hasWork || group.lastIndex !== this.#activeIndex) this.#activeMs = nowMs;
-    this.#activeIndex = group.lastIndex;
-    const isQuiet = nowMs - this.#activeMs >= QUIET_AFTER_MS;
-    if (isQuiet && nowMs - this.#maintainedMs < QUIET_MAINTENANCE_MS) return true;
-    this.#maintainedMs = nowMs;
-    return false;
-  }
-
   /** To be called after a fatal fault: nothing more is committed, sent or applied. */
   failed(): void {
     this.storage.seal();
+    this.federation.stop();
     this.selfCheck?.stop();
     this.#peers.stop();
     this.group.stop();
@@ -275,13 +269,14 @@ export class Replica {
     this.#isClosed = true;
     this.storage.stopCleaning();
     this.selfCheck?.stop();
-    // After a fatal fault the group is stopped, so leadership cannot be transferred.
-    if (this.storage.committer.isSealed) this.#stop();
+    // A group that is stopped cannot transfer its leadership.
+    if (this.storage.committer.isSealed || this.isInstallingSnapshot) this.#stop();
     else this.service.cluster.leader.handOver(() => this.#stop());
   }
 
   #stop(): void {
     this.#transfer.stop();
+    this.federation.stop();
     this.#peers.stop();
     this.group.stop();
     this.#autoCompactor?.stop();
@@ -319,6 +314,7 @@ export class Replica {
       group: () => this.group,
       isReached: (id) => this.#peers.transport.activeSinceMs(id) !== null,
       onBegin: () => {
+        this.federation.stop();
         this.selfCheck?.stop();
         this.group.stop();
         this.#peers.stop();
@@ -374,6 +370,7 @@ export class Replica {
       consensus: consensusOf(() => this.group),
       log: new CommittedLog({ group: () => this.group, wal: storage.wal, keptEntries }),
       leaseKeeper: this.#peers.leases,
+      federation: this.federation,
       control: this.#peers.control,
       pollPeers: (poll) => pollPeers(platform, poll),
       pollMembers: (done) => pollMembers(platform, memberId, membership, done),
@@ -407,7 +404,7 @@ export class Replica {
       onRole: (isLeader) => {
         if (!isLeader) this.#ceasedToLead();
       },
-      onReadable: (round) => this.service.reads.readable(round),
+      onReadable: (round) => this.service.readable(round),
       onTick: () => this.#tick(),
       onFatal: this.#stopFor,
     });
@@ -425,6 +422,7 @@ export class Replica {
       results: service.results,
       extension: service.extension,
       events: this.#applyEvents(),
+      federation: this.federation,
       times: requestMetrics(this.#platform, service, this.#config.warningApplyDurationMs),
       learnersMax: this.#config.maxLearners,
       applyConfChange: (change) => this.group.applyConfChange(change),
@@ -450,6 +448,7 @@ export class Replica {
         this.#events.onClusterChange();
       },
       onTermBegun: (term) => this.#termBegun(term),
+      onSettingsChange: () => this.federation.update(membership.features),
     };
   }
 
@@ -461,6 +460,7 @@ export class Replica {
   #termBegun(term: number): void {
     const { clock } = this.#platform;
     clock.defer(() => this.service.proposer.expire());
+    if (this.federation.active !== null) return this.federation.active.termBegun();
     // A refused conf change is also an empty entry, so the lessor may be primary already.
     if (this.lessor.isPrimary || !this.group.isLeader || term !== this.group.term) return;
     this.lessor.promote(this.#config.electionTimeoutMs, clock.monotonicMs());
@@ -480,7 +480,7 @@ export class Replica {
     this.#autoCompactor = newAutoCompactor(this.#platform, autoCompaction, {
       store: this.store,
       proposer: this.service.proposer,
-      isLeader: () => this.group.isLeader,
+      isLeader: () => this.group.isLeader && this.federation.active?.isStandby !== true,
     });
     this.#autoCompactor.start();
   }

@@ -190,6 +190,14 @@ export const WIRE_ERRORS = {
     Code.failedPrecondition,
     "skein: delete denials exist; remove them first with skeinctl role allow-delete",
   ),
+  federationInUse: failure(
+    Code.failedPrecondition,
+    "skein: only a primary without standbys and witness can disable federation; remove them first",
+  ),
+  notFederated: failure(
+    Code.failedPrecondition,
+    "skein: this cluster is in no federation; start a new cluster with --standby-of to begin one",
+  ),
   denialNotFound: failure(
     Code.failedPrecondition,
     "skein: the role has no denial for exactly this range; see skeinctl role list-denials",

@@ -237,6 +237,23 @@ const RULES = {
     onLearner: "allowed",
     lane: "bulk",
   },
+  "skeinpb.Federation/Status": {
+    decode: skein.decodeFederationStatusRequest,
+    access: "authenticated",
+    onLearner: "allowed",
+    lane: "liveness",
+  },
+  "skeinpb.Federation/Configure": { decode: skein.decodeConfigureRequest, access: "root" },
+  "skeinpb.Federation/Remove": { decode: skein.decodeClusterName, access: "root" },
+  "skeinpb.Federation/Switchover": { decode: skein.decodeClusterName, access: "root" },
+  "skeinpb.Federation/Promote": { decode: skein.decodePromoteRequest, access: "root" },
+  "skeinpb.Federation/Rejoin": { decode: skein.decodeRejoinRequest, access: "root" },
+  "skeinpb.Federation/Divergence": {
+    decode: skein.decodeDivergenceRequest,
+    access: "root",
+    onLearner: "allowed",
+  },
+  "skeinpb.Federation/Peer": { decode: skein.decodePeerMessage, access: "root", lane: "liveness" },
   "skeinpb.Insight/Activity": {
     decode: skein.decodeActivityRequest,
     access: "root",

@@ -26,7 +26,8 @@ export interface HandlerParts {
   readonly kv: KvService;
   readonly ranges: RangeService;
   readonly compactions: CompactionWaits;
-  readonly reads: PendingReads;
+  readonly reads: Pick<PendingReads, "cancel">;
+  readonly federation: Handler;
   readonly watch: WatchService;
   readonly leases: LeaseCalls;
   readonly cluster: ClusterCalls;
@@ -95,8 +96,7 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
     "etcdserverpb.Maintenance/MoveLeader": leader,
     "etcdserverpb.Maintenance/Downgrade": afterRead(maintenance.downgrade, maintenance),
     ...authHandlers(parts),
-    ...changeHandlers(parts),
-    ...insightHandlers(parts),
+    ...{ ...changeHandlers(parts), ...federationHandlers(parts), ...insightHandlers(parts) },
     ...membersHandlers(parts.cluster),
     "grpc.health.v1.Health/Check": { request: health.check.bind(health) },
     "grpc.health.v1.Health/List": { request: health.list.bind(health) },
@@ -140,6 +140,19 @@ function authHandlers({ auth }: HandlerParts): Handlers<"etcdserverpb.Auth/"> {
     "etcdserverpb.Auth/RoleGet": auth.proposing(RequestField.authRoleGet),
     "etcdserverpb.Auth/RoleGrantPermission": auth.proposing(RequestField.authRoleGrantPermission),
     "etcdserverpb.Auth/RoleRevokePermission": auth.proposing(RequestField.authRoleRevokePermission),
+  };
+}
+
+function federationHandlers({ federation }: HandlerParts): Handlers<"skeinpb.Federation/"> {
+  return {
+    "skeinpb.Federation/Status": federation,
+    "skeinpb.Federation/Configure": federation,
+    "skeinpb.Federation/Remove": federation,
+    "skeinpb.Federation/Switchover": federation,
+    "skeinpb.Federation/Promote": federation,
+    "skeinpb.Federation/Rejoin": federation,
+    "skeinpb.Federation/Divergence": federation,
+    "skeinpb.Federation/Peer": federation,
   };
 }
 

@@ -26,6 +26,12 @@ import { isServedByLearner } from "./cluster/learner-calls.ts";
 import type { Consensus } from "./consensus.ts";
 import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
 import { InProcessFrontEnd } from "../rpc/in-process.ts";
+import {
+  federatedConsensus,
+  federatedKeeper,
+  federationHandler,
+  type FederationSeam,
+} from "./federation.ts";
 import { HeaderWriter } from "./header.ts";
 import { HealthService } from "./health/health-service.ts";
 import { InsightService } from "./insight/insight-service.ts";
@@ -99,6 +105,7 @@ export interface ServiceOptions {
   readonly newSha256: () => Digest;
   /** Forwards lease requests to the leader while this member is not the primary lessor. */
   readonly leaseKeeper: LeaseKeeper;
+  readonly federation?: FederationSeam;
   readonly control: ClusterControl;
   readonly pollPeers: MemberStatusesOptions["pollPeers"];
   readonly pollMembers: SettingsServiceOptions["pollMembers"];
@@ -130,6 +137,8 @@ interface Context extends ServiceOptions {
   readonly access: AccessControl;
   readonly header: HeaderWriter;
   readonly reads: PendingReads;
+  /** For keys and leases. In a federation these also wait for the primary cluster. */
+  readonly data: { readonly consensus: Consensus; readonly reads: PendingReads };
   readonly rangeTimes: ReadTimes;
   readonly txnTimes: ReadTimes;
   readonly buffers: ReplyBuffers;
@@ -159,6 +168,8 @@ export class Service implements RpcService {
   readonly hashes: KvHashes;
   readonly backendHashes: BackendHashes;
   readonly extension: ServiceExtension | null;
+  /** For `scale/federation`, which is built later. */
+  readonly context: Pick<Context, "consensus" | "data" | "leaseKeeper" | "access" | "header">;
   readonly #context: Context;
   readonly #parts: HandlerParts;
   readonly #unread: UnreadReplies;
@@ -169,7 +180,7 @@ export class Service implements RpcService {
   constructor(options: ServiceOptions) {
     const context = newContext(options, this);
     const { clock, store, consensus, compactions, noSpace, memory } = context;
-    this.#context = context;
+    this.context = this.#context = context;
     this.extension = options.extend?.(context) ?? null;
     this.proposer = context.proposer;
     this.reads = context.reads;
@@ -181,14 +192,15 @@ export class Service implements RpcService {
     // Transactions, deletions and lease lists share one account for their large replies.
     const replyMemory = memory.account("replies");
     this.#unread = new UnreadReplies(replyMemory);
-    const replying = { ...context, memory: replyMemory, unread: this.#unread };
+    const data = { ...context, ...context.data };
+    const replying = { ...data, memory: replyMemory, unread: this.#unread };
 
     // KV: reads are answered from the store, writes from the results of apply.
     const replies = new LargeReplies(replying);
-    const ranges = new RangeService(context, memory);
+    const ranges = new RangeService(data, memory);
     const readTxns = new ReadTxns({ ...replying, leases: options.lessor, replies });
     const onPhysicalCompaction = compactions.expect.bind(compactions);
-    const kv = new KvService({ ...context, ranges, readTxns, onPhysicalCompaction });
+    const kv = new KvService({ ...data, ranges, readTxns, onPhysicalCompaction });
     const afterNoSpace = noSpace.afterRaise.bind(noSpace);
     const onAuth: ApplyResults["auth"] = (...entry) => this.#parts.auth.applied(...entry);
     this.results = new KvResults({ ...context, replies, afterNoSpace, onAuth });
@@ -198,10 +210,9 @@ export class Service implements RpcService {
     this.leases = new LeaseCalls({
       ...replying,
       keepAliveMemory: memory.account("keepAlives"),
-      keeper: options.leaseKeeper,
+      keeper: federatedKeeper(options.leaseKeeper, options.federation),
     });
-    const { hub } = this.watch;
-    this.locks = new LockCalls({ ...context, memory: memory.account("locks"), hub });
+    this.locks = new LockCalls({ ...data, memory: memory.account("locks"), hub: this.watch.hub });
 
     // Administration is not on a hot path, so it uses the generated encoders and header objects.
     const header = (revision = store.currentRevision) => context.header.toObject(revision);
@@ -215,12 +226,13 @@ export class Service implements RpcService {
       ranges,
       compactions,
       maintenance: this.#newMaintenance(header),
-      reads: this.reads,
+      reads: { cancel: (id) => [this.reads, data.reads].forEach((reads) => reads.cancel(id)) },
+      federation: federationHandler(admin),
       watch: this.watch,
       leases: this.leases,
       locks: this.locks,
       cluster: this.cluster,
-      settings: new SettingsService(admin),
+      settings: new SettingsService({ ...admin, ...context.data }),
       insight: new InsightService({ ...admin, watch: this.watch }),
       changes: new ChangeStreams(admin),
       backendHashes: this.backendHashes,
@@ -236,16 +248,26 @@ export class Service implements RpcService {
   /** The checks that every call passes before its handler runs, in etcd's order. */
   admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
     const { id, method } = call;
-    const { consensus, sink, access } = this.#context;
+    const { data, sink, access, federation } = this.#context;
+    const unseeded = federation?.active?.admit(call) ?? null;
+    if (unseeded !== null) return unseeded;
     if (this.cluster.isLearner) {
       const { learnerReads } = this.#context.control;
       if (!isServedByLearner(call, learnerReads, { bytes, start, end })) {
         return WIRE_ERRORS.learnerUnsupported;
       }
     }
-    if (!consensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
+    if (!data.consensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
     if (this.#isStopping && method.isLongLived) return WIRE_ERRORS.stopped;
     return access.admit(call, bytes, start, end);
+  }
+
+  /** The applied state has everything that this cluster committed before a ReadIndex round. */
+  readable(round: number): void {
+    const { data, federation } = this.#context;
+    this.reads.readable(round);
+    if (federation?.active) federation.active.confirm(round);
+    else data.reads.readable(round);
   }
 
   beforeFlush(): void {
@@ -254,14 +276,15 @@ export class Service implements RpcService {
 
   /** Call once per Raft tick. Ends calls that have timed out, and closes idle read views. */
   tick(): void {
-    const { clock, store, electionTimeoutMs, consensus, sink } = this.#context;
+    const { clock, store, electionTimeoutMs, data, sink } = this.#context;
     const nowMs = clock.monotonicMs();
-    if (this.#leaderAbsence.check(consensus.hasLeader(), nowMs)) {
+    if (this.#leaderAbsence.check(data.consensus.hasLeader(), nowMs)) {
       // These streams would wait here for events that only other members have.
       this.#abortStreams(WIRE_ERRORS.noLeader, (callId) => needsLeader(sink, callId));
     }
     this.proposer.expire();
     this.reads.expire(nowMs - proposalTimeoutMs(electionTimeoutMs));
+    data.reads.expire(nowMs - proposalTimeoutMs(electionTimeoutMs));
     store.expireViews(nowMs);
     this.#parts.snapshots.expire(nowMs);
     this.#parts.changes.tick(nowMs);
@@ -341,12 +364,15 @@ function newContext(options: ServiceOptions, service: RpcService): Context {
   const { clock, consensus, dispatcher, clusterId, memberId } = options;
   const { sink } = dispatcher;
   const reads = new PendingReads(consensus, clock);
+  const federated = federatedConsensus(consensus, options.federation);
+  const data = { consensus: federated, reads: new PendingReads(federated, clock) };
   const access = new AccessControl({ ...options, reads });
   const inProcess = new InProcessFrontEnd(dispatcher, service);
   const compactions = new CompactionWaits(options.isCompacting);
   const proposer = new Proposer({
     waitingBytesMax: options.memory.capBytes("proposals"),
     ...options,
+    consensus: federated,
     access,
     sink,
     proposeChange: (change) => options.control.proposeChange(change),
@@ -359,13 +385,14 @@ function newContext(options: ServiceOptions, service: RpcService): Context {
     access,
     sink,
     reads,
+    data,
     inProcess,
     compactions,
     proposer,
     header: new HeaderWriter({ clusterId, memberId, term: () => consensus.appliedTerm() }),
     buffers: new ReplyBuffers(options.scheduler, options.memory),
-    rangeTimes: new ReadTimes(clock, reads),
-    txnTimes: new ReadTimes(clock, reads),
+    rangeTimes: new ReadTimes(clock, data.reads),
+    txnTimes: new ReadTimes(clock, data.reads),
     noSpace: new NoSpaceAlarm({ ...options, proposer }),
   };
 }

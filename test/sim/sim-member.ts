@@ -9,7 +9,11 @@ import type { Disk } from "../../src/platform/disk.ts";
 import type { Logger } from "../../src/platform/logger.ts";
 import type { Network } from "../../src/platform/network.ts";
 import type { Platform } from "../../src/platform/platform.ts";
-import { type Resources, withResources } from "../../src/platform/sched/resources.ts";
+import {
+  type ProcessPlatform,
+  type Resources,
+  withResources,
+} from "../../src/platform/sched/resources.ts";
 import type { AutoCompaction } from "../../src/replica/compactor/auto-compactor.ts";
 import { Dispatcher } from "../../src/rpc/dispatcher.ts";
 import { methodIdOf } from "../../src/rpc/methods.ts";
@@ -210,6 +214,8 @@ class BusyClock implements Clock {
 export class SimMember {
   readonly host: ReplicaHost;
   readonly dispatcher: Dispatcher;
+  /** For a test that adds a front end. */
+  readonly platform: ProcessPlatform;
   readonly #clock: ProcessClock;
   readonly #sink: SimSink;
   readonly #onDamage: (error: Error) => void;
@@ -245,6 +251,7 @@ export class SimMember {
     const shared = { ...withResources(guarded, config.memoryLimitBytes), ...options.resources };
     const dispatcher = new Dispatcher(shared);
     this.dispatcher = dispatcher;
+    this.platform = shared;
     const peerPort = new PeerPort(shared);
     const { beforeRun = (_replica, _surroundings, run) => run() } = options;
     this.host = new ReplicaHost({

@@ -4,6 +4,7 @@
 import * as authpb from "./authpb.ts";
 import * as etcdserverpb from "./etcdserverpb.ts";
 import * as mvccpb from "./mvccpb.ts";
+import * as skeinpb from "./skeinpb.ts";
 import type { MessageDescriptor } from "../json/descriptor.ts";
 
 /** By full name: all requests, the gateway's responses, and what is in them. */
@@ -515,6 +516,67 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "after", jsonName: "after", number: 1, kind: "message", repeated: false, oneof: undefined, message: "skeinpb.Position", values: undefined },
   ],
   "skeinpb.SeedRequest": [
+  ],
+  "skeinpb.FederationStatusRequest": [
+  ],
+  "skeinpb.FederationStatus": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "role", jsonName: "role", number: 2, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: skeinpb.FederationRole },
+    { name: "name", jsonName: "name", number: 3, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "epoch", jsonName: "epoch", number: 4, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "serving", jsonName: "serving", number: 5, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "seeding", jsonName: "seeding", number: 6, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "problem", jsonName: "problem", number: 7, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "clusters", jsonName: "clusters", number: 8, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.FederationCluster", values: undefined },
+    { name: "synchronous", jsonName: "synchronous", number: 9, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "synchronous_state", jsonName: "synchronousState", number: 10, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: skeinpb.SynchronousState },
+    { name: "drop_after_ms", jsonName: "dropAfterMs", number: 11, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "witness", jsonName: "witness", number: 12, kind: "message", repeated: false, oneof: undefined, message: "skeinpb.Witness", values: undefined },
+    { name: "reports", jsonName: "reports", number: 13, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.DivergenceReport", values: undefined },
+  ],
+  "skeinpb.FederationCluster": [
+    { name: "name", jsonName: "name", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "role", jsonName: "role", number: 2, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: skeinpb.FederationRole },
+    { name: "client_urls", jsonName: "clientUrls", number: 3, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+    { name: "lag_revisions", jsonName: "lagRevisions", number: 4, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "lag_ms", jsonName: "lagMs", number: 5, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "connected", jsonName: "connected", number: 6, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.Witness": [
+    { name: "endpoints", jsonName: "endpoints", number: 1, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+    { name: "ttl_seconds", jsonName: "ttlSeconds", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.DivergenceReport": [
+    { name: "epoch", jsonName: "epoch", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "after_revision", jsonName: "afterRevision", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "last_revision", jsonName: "lastRevision", number: 3, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "path", jsonName: "path", number: 4, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.ConfigureRequest": [
+    { name: "mode", jsonName: "mode", number: 1, kind: "message", repeated: false, oneof: "skeinpb.ConfigureRequest.change", message: "skeinpb.SynchronousMode", values: undefined },
+    { name: "witness", jsonName: "witness", number: 2, kind: "message", repeated: false, oneof: "skeinpb.ConfigureRequest.change", message: "skeinpb.Witness", values: undefined },
+    { name: "force", jsonName: "force", number: 3, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.SynchronousMode": [
+    { name: "standby", jsonName: "standby", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "drop_after_ms", jsonName: "dropAfterMs", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.ClusterName": [
+    { name: "name", jsonName: "name", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.PromoteRequest": [
+    { name: "dry_run", jsonName: "dryRun", number: 1, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "force", jsonName: "force", number: 2, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.RejoinRequest": [
+    { name: "endpoints", jsonName: "endpoints", number: 1, kind: "string", repeated: true, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.DivergenceRequest": [
+    { name: "epoch", jsonName: "epoch", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "offset", jsonName: "offset", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.PeerMessage": [
+    { name: "payload", jsonName: "payload", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
   "v3electionpb.CampaignRequest": [
     { name: "name", jsonName: "name", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },

@@ -7894,6 +7894,7 @@ export type InternalRaftRequestRequest =
   | { case: "clusterVersionSet"; value: ClusterVersionSetRequest }
   | { case: "clusterMemberAttrSet"; value: ClusterMemberAttrSetRequest }
   | { case: "downgradeInfoSet"; value: DowngradeInfoSetRequest }
+  | { case: "federation"; value: Uint8Array }
   | { case: "shardEntry"; value: ShardEntry }
   | { case: "settingsChange"; value: Uint8Array }
   | { case: "downgradeVersionTest"; value: DowngradeVersionTestRequest }
@@ -8264,6 +8265,9 @@ export function mergeInternalRaftRequest(m: InternalRaftRequest, c: Cursor): voi
         leave(c, outer);
         break;
       }
+      case 16362:
+        m.request = { case: "federation", value: readBytes(c) };
+        break;
       case 16370: {
         const outer = enter(c, readUint(c));
         let o = m.request;
@@ -8446,6 +8450,10 @@ export function measureInternalRaftRequest(m: InternalRaftRequest, tape: SizeTap
       }
       case "downgradeInfoSet": {
         n += 2 + delimitedSize(sizeDowngradeInfoSetRequest(o1.value));
+        break;
+      }
+      case "federation": {
+        n += 2 + delimitedSize(o1.value.length);
         break;
       }
       case "shardEntry": {
@@ -8686,6 +8694,12 @@ export function putInternalRaftRequest(
         into[at++] = 81;
         at = writeVarint(sizeDowngradeInfoSetRequest(o1.value), into, at);
         at = encodeDowngradeInfoSetRequest(o1.value, into, at);
+        break;
+      }
+      case "federation": {
+        into[at++] = 234;
+        into[at++] = 127;
+        at = writeBytes(o1.value, into, at);
         break;
       }
       case "shardEntry": {

@@ -34,6 +34,7 @@ import {
   readBool,
   readBytes,
   readInt,
+  readInt32,
   readString,
   readTag,
   readUint,
@@ -48,6 +49,21 @@ import {
   writeVarint,
   writeVarint64,
 } from "../wire.ts";
+
+/** skeinpb.FederationRole; unknown numbers may occur. */
+export const FederationRole = {
+  NONE: 0,
+  PRIMARY: 1,
+  STANDBY: 2,
+} as const;
+
+/** skeinpb.SynchronousState; unknown numbers may occur. */
+export const SynchronousState = {
+  OFF: 0,
+  JOINING: 1,
+  ACTIVE: 2,
+  LEAVING: 3,
+} as const;
 
 /** skeinpb.StatusesResponse */
 export interface StatusesResponse {
@@ -2359,5 +2375,1243 @@ export function encodeSeedResponse(m: SeedResponse, into: Uint8Array, start: num
 export function encodeSeedResponseToBytes(m: SeedResponse): Uint8Array {
   const into = new Uint8Array(sizeSeedResponse(m));
   encodeSeedResponse(m, into, 0);
+  return into;
+}
+
+/** skeinpb.FederationStatusRequest */
+export interface FederationStatusRequest {
+}
+
+export function createFederationStatusRequest(): FederationStatusRequest {
+  return {};
+}
+
+export function decodeFederationStatusRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): FederationStatusRequest {
+  const m = createFederationStatusRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeFederationStatusRequest(m, c);
+  return m;
+}
+
+export function mergeFederationStatusRequest(_m: FederationStatusRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    skipField(c, tag);
+  }
+}
+
+export function sizeFederationStatusRequest(_m: FederationStatusRequest): number {
+  return 0;
+}
+
+export function encodeFederationStatusRequest(_m: FederationStatusRequest, _into: Uint8Array, at: number): number {
+  return at;
+}
+
+export function encodeFederationStatusRequestToBytes(_m: FederationStatusRequest): Uint8Array {
+  return new Uint8Array(0);
+}
+
+/** skeinpb.FederationStatus */
+export interface FederationStatus {
+  header: ResponseHeader | undefined;
+  role: number;
+  name: string;
+  epoch: number;
+  serving: boolean;
+  seeding: boolean;
+  problem: string;
+  clusters: FederationCluster[];
+  synchronous: string;
+  synchronousState: number;
+  dropAfterMs: number;
+  witness: Witness | undefined;
+  reports: DivergenceReport[];
+}
+
+export function createFederationStatus(): FederationStatus {
+  return {
+    header: undefined,
+    role: 0,
+    name: "",
+    epoch: 0,
+    serving: false,
+    seeding: false,
+    problem: "",
+    clusters: [],
+    synchronous: "",
+    synchronousState: 0,
+    dropAfterMs: 0,
+    witness: undefined,
+    reports: [],
+  };
+}
+
+export function decodeFederationStatus(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): FederationStatus {
+  const m = createFederationStatus();
+  const c = new Cursor(bytes, start, end);
+  mergeFederationStatus(m, c);
+  return m;
+}
+
+export function mergeFederationStatus(m: FederationStatus, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.header ??= createResponseHeader());
+        mergeResponseHeader(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 16:
+        m.role = readInt32(c);
+        break;
+      case 26:
+        m.name = readString(c);
+        break;
+      case 32:
+        m.epoch = readUint(c);
+        break;
+      case 40:
+        m.serving = readBool(c);
+        break;
+      case 48:
+        m.seeding = readBool(c);
+        break;
+      case 58:
+        m.problem = readString(c);
+        break;
+      case 66: {
+        const outer = enter(c, readUint(c));
+        const value = createFederationCluster();
+        m.clusters.push(value);
+        mergeFederationCluster(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 74:
+        m.synchronous = readString(c);
+        break;
+      case 80:
+        m.synchronousState = readInt32(c);
+        break;
+      case 88:
+        m.dropAfterMs = readInt(c);
+        break;
+      case 98: {
+        const outer = enter(c, readUint(c));
+        const value = (m.witness ??= createWitness());
+        mergeWitness(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 106: {
+        const outer = enter(c, readUint(c));
+        const value = createDivergenceReport();
+        m.reports.push(value);
+        mergeDivergenceReport(value, c);
+        leave(c, outer);
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeFederationStatus(m: FederationStatus): number {
+  let n = 0;
+  if (m.header !== undefined) {
+    n += 1 + delimitedSize(sizeResponseHeader(m.header));
+  }
+  if (m.role !== 0) {
+    n += 1 + varintSize(m.role);
+  }
+  if (m.name.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.name));
+  }
+  if (m.epoch !== 0) {
+    n += 1 + varintSize(m.epoch);
+  }
+  if (m.serving) {
+    n += 1 + 1;
+  }
+  if (m.seeding) {
+    n += 1 + 1;
+  }
+  if (m.problem.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.problem));
+  }
+  for (const v of m.clusters) {
+    n += 1 + delimitedSize(sizeFederationCluster(v));
+  }
+  if (m.synchronous.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.synchronous));
+  }
+  if (m.synchronousState !== 0) {
+    n += 1 + varintSize(m.synchronousState);
+  }
+  if (m.dropAfterMs !== 0) {
+    n += 1 + varintSize(m.dropAfterMs);
+  }
+  if (m.witness !== undefined) {
+    n += 1 + delimitedSize(sizeWitness(m.witness));
+  }
+  for (const v of m.reports) {
+    n += 1 + delimitedSize(sizeDivergenceReport(v));
+  }
+  return n;
+}
+
+export function encodeFederationStatus(m: FederationStatus, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.header !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizeResponseHeader(m.header), into, at);
+    at = encodeResponseHeader(m.header, into, at);
+  }
+  if (m.role !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.role, into, at);
+  }
+  if (m.name.length !== 0) {
+    into[at++] = 26;
+    at = writeText(m.name, into, at);
+  }
+  if (m.epoch !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.epoch, into, at);
+  }
+  if (m.serving) {
+    into[at++] = 40;
+    into[at++] = m.serving ? 1 : 0;
+  }
+  if (m.seeding) {
+    into[at++] = 48;
+    into[at++] = m.seeding ? 1 : 0;
+  }
+  if (m.problem.length !== 0) {
+    into[at++] = 58;
+    at = writeText(m.problem, into, at);
+  }
+  for (const v of m.clusters) {
+    into[at++] = 66;
+    at = writeVarint(sizeFederationCluster(v), into, at);
+    at = encodeFederationCluster(v, into, at);
+  }
+  if (m.synchronous.length !== 0) {
+    into[at++] = 74;
+    at = writeText(m.synchronous, into, at);
+  }
+  if (m.synchronousState !== 0) {
+    into[at++] = 80;
+    at = writeVarint(m.synchronousState, into, at);
+  }
+  if (m.dropAfterMs !== 0) {
+    into[at++] = 88;
+    at = writeVarint(m.dropAfterMs, into, at);
+  }
+  if (m.witness !== undefined) {
+    into[at++] = 98;
+    at = writeVarint(sizeWitness(m.witness), into, at);
+    at = encodeWitness(m.witness, into, at);
+  }
+  for (const v of m.reports) {
+    into[at++] = 106;
+    at = writeVarint(sizeDivergenceReport(v), into, at);
+    at = encodeDivergenceReport(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeFederationStatusToBytes(m: FederationStatus): Uint8Array {
+  const into = new Uint8Array(sizeFederationStatus(m));
+  encodeFederationStatus(m, into, 0);
+  return into;
+}
+
+/** skeinpb.FederationCluster */
+export interface FederationCluster {
+  name: string;
+  role: number;
+  clientUrls: string[];
+  lagRevisions: number;
+  lagMs: number;
+  connected: boolean;
+}
+
+export function createFederationCluster(): FederationCluster {
+  return {
+    name: "",
+    role: 0,
+    clientUrls: [],
+    lagRevisions: 0,
+    lagMs: 0,
+    connected: false,
+  };
+}
+
+export function decodeFederationCluster(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): FederationCluster {
+  const m = createFederationCluster();
+  const c = new Cursor(bytes, start, end);
+  mergeFederationCluster(m, c);
+  return m;
+}
+
+export function mergeFederationCluster(m: FederationCluster, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.name = readString(c);
+        break;
+      case 16:
+        m.role = readInt32(c);
+        break;
+      case 26:
+        m.clientUrls.push(readString(c));
+        break;
+      case 32:
+        m.lagRevisions = readInt(c);
+        break;
+      case 40:
+        m.lagMs = readInt(c);
+        break;
+      case 48:
+        m.connected = readBool(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeFederationCluster(m: FederationCluster): number {
+  let n = 0;
+  if (m.name.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.name));
+  }
+  if (m.role !== 0) {
+    n += 1 + varintSize(m.role);
+  }
+  for (const v of m.clientUrls) {
+    n += 1 + delimitedSize(textSize(v));
+  }
+  if (m.lagRevisions !== 0) {
+    n += 1 + varintSize(m.lagRevisions);
+  }
+  if (m.lagMs !== 0) {
+    n += 1 + varintSize(m.lagMs);
+  }
+  if (m.connected) {
+    n += 1 + 1;
+  }
+  return n;
+}
+
+export function encodeFederationCluster(m: FederationCluster, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.name.length !== 0) {
+    into[at++] = 10;
+    at = writeText(m.name, into, at);
+  }
+  if (m.role !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.role, into, at);
+  }
+  for (const v of m.clientUrls) {
+    into[at++] = 26;
+    at = writeText(v, into, at);
+  }
+  if (m.lagRevisions !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.lagRevisions, into, at);
+  }
+  if (m.lagMs !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.lagMs, into, at);
+  }
+  if (m.connected) {
+    into[at++] = 48;
+    into[at++] = m.connected ? 1 : 0;
+  }
+  return finish(into, at);
+}
+
+export function encodeFederationClusterToBytes(m: FederationCluster): Uint8Array {
+  const into = new Uint8Array(sizeFederationCluster(m));
+  encodeFederationCluster(m, into, 0);
+  return into;
+}
+
+/** skeinpb.Witness */
+export interface Witness {
+  endpoints: string[];
+  ttlSeconds: number;
+}
+
+export function createWitness(): Witness {
+  return {
+    endpoints: [],
+    ttlSeconds: 0,
+  };
+}
+
+export function decodeWitness(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Witness {
+  const m = createWitness();
+  const c = new Cursor(bytes, start, end);
+  mergeWitness(m, c);
+  return m;
+}
+
+export function mergeWitness(m: Witness, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.endpoints.push(readString(c));
+        break;
+      case 16:
+        m.ttlSeconds = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeWitness(m: Witness): number {
+  let n = 0;
+  for (const v of m.endpoints) {
+    n += 1 + delimitedSize(textSize(v));
+  }
+  if (m.ttlSeconds !== 0) {
+    n += 1 + varintSize(m.ttlSeconds);
+  }
+  return n;
+}
+
+export function encodeWitness(m: Witness, into: Uint8Array, start: number): number {
+  let at = start;
+  for (const v of m.endpoints) {
+    into[at++] = 10;
+    at = writeText(v, into, at);
+  }
+  if (m.ttlSeconds !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.ttlSeconds, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeWitnessToBytes(m: Witness): Uint8Array {
+  const into = new Uint8Array(sizeWitness(m));
+  encodeWitness(m, into, 0);
+  return into;
+}
+
+/** skeinpb.DivergenceReport */
+export interface DivergenceReport {
+  epoch: number;
+  afterRevision: number;
+  lastRevision: number;
+  path: string;
+}
+
+export function createDivergenceReport(): DivergenceReport {
+  return {
+    epoch: 0,
+    afterRevision: 0,
+    lastRevision: 0,
+    path: "",
+  };
+}
+
+export function decodeDivergenceReport(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): DivergenceReport {
+  const m = createDivergenceReport();
+  const c = new Cursor(bytes, start, end);
+  mergeDivergenceReport(m, c);
+  return m;
+}
+
+export function mergeDivergenceReport(m: DivergenceReport, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.epoch = readUint(c);
+        break;
+      case 16:
+        m.afterRevision = readInt(c);
+        break;
+      case 24:
+        m.lastRevision = readInt(c);
+        break;
+      case 34:
+        m.path = readString(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeDivergenceReport(m: DivergenceReport): number {
+  let n = 0;
+  if (m.epoch !== 0) {
+    n += 1 + varintSize(m.epoch);
+  }
+  if (m.afterRevision !== 0) {
+    n += 1 + varintSize(m.afterRevision);
+  }
+  if (m.lastRevision !== 0) {
+    n += 1 + varintSize(m.lastRevision);
+  }
+  if (m.path.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.path));
+  }
+  return n;
+}
+
+export function encodeDivergenceReport(m: DivergenceReport, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.epoch !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.epoch, into, at);
+  }
+  if (m.afterRevision !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.afterRevision, into, at);
+  }
+  if (m.lastRevision !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.lastRevision, into, at);
+  }
+  if (m.path.length !== 0) {
+    into[at++] = 34;
+    at = writeText(m.path, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeDivergenceReportToBytes(m: DivergenceReport): Uint8Array {
+  const into = new Uint8Array(sizeDivergenceReport(m));
+  encodeDivergenceReport(m, into, 0);
+  return into;
+}
+
+export type ConfigureRequestChange =
+  | { case: "mode"; value: SynchronousMode }
+  | { case: "witness"; value: Witness }
+  | undefined;
+
+/** skeinpb.ConfigureRequest */
+export interface ConfigureRequest {
+  change: ConfigureRequestChange;
+  force: boolean;
+}
+
+export function createConfigureRequest(): ConfigureRequest {
+  return {
+    change: undefined,
+    force: false,
+  };
+}
+
+export function decodeConfigureRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ConfigureRequest {
+  const m = createConfigureRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeConfigureRequest(m, c);
+  return m;
+}
+
+export function mergeConfigureRequest(m: ConfigureRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        let o = m.change;
+        if (o?.case !== "mode") {
+          m.change = o = { case: "mode", value: createSynchronousMode() };
+        }
+        const value = o.value;
+        mergeSynchronousMode(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 18: {
+        const outer = enter(c, readUint(c));
+        let o = m.change;
+        if (o?.case !== "witness") {
+          m.change = o = { case: "witness", value: createWitness() };
+        }
+        const value = o.value;
+        mergeWitness(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 24:
+        m.force = readBool(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeConfigureRequest(m: ConfigureRequest): number {
+  let n = 0;
+  const o0 = m.change;
+  if (o0 !== undefined) {
+    switch (o0.case) {
+      case "mode": {
+        n += 1 + delimitedSize(sizeSynchronousMode(o0.value));
+        break;
+      }
+      case "witness": {
+        n += 1 + delimitedSize(sizeWitness(o0.value));
+        break;
+      }
+    }
+  }
+  if (m.force) {
+    n += 1 + 1;
+  }
+  return n;
+}
+
+export function encodeConfigureRequest(m: ConfigureRequest, into: Uint8Array, start: number): number {
+  let at = start;
+  const o0 = m.change;
+  if (o0 !== undefined) {
+    switch (o0.case) {
+      case "mode": {
+        into[at++] = 10;
+        at = writeVarint(sizeSynchronousMode(o0.value), into, at);
+        at = encodeSynchronousMode(o0.value, into, at);
+        break;
+      }
+      case "witness": {
+        into[at++] = 18;
+        at = writeVarint(sizeWitness(o0.value), into, at);
+        at = encodeWitness(o0.value, into, at);
+        break;
+      }
+    }
+  }
+  if (m.force) {
+    into[at++] = 24;
+    into[at++] = m.force ? 1 : 0;
+  }
+  return finish(into, at);
+}
+
+export function encodeConfigureRequestToBytes(m: ConfigureRequest): Uint8Array {
+  const into = new Uint8Array(sizeConfigureRequest(m));
+  encodeConfigureRequest(m, into, 0);
+  return into;
+}
+
+/** skeinpb.SynchronousMode */
+export interface SynchronousMode {
+  standby: string;
+  dropAfterMs: number;
+}
+
+export function createSynchronousMode(): SynchronousMode {
+  return {
+    standby: "",
+    dropAfterMs: 0,
+  };
+}
+
+export function decodeSynchronousMode(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): SynchronousMode {
+  const m = createSynchronousMode();
+  const c = new Cursor(bytes, start, end);
+  mergeSynchronousMode(m, c);
+  return m;
+}
+
+export function mergeSynchronousMode(m: SynchronousMode, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.standby = readString(c);
+        break;
+      case 16:
+        m.dropAfterMs = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeSynchronousMode(m: SynchronousMode): number {
+  let n = 0;
+  if (m.standby.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.standby));
+  }
+  if (m.dropAfterMs !== 0) {
+    n += 1 + varintSize(m.dropAfterMs);
+  }
+  return n;
+}
+
+export function encodeSynchronousMode(m: SynchronousMode, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.standby.length !== 0) {
+    into[at++] = 10;
+    at = writeText(m.standby, into, at);
+  }
+  if (m.dropAfterMs !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.dropAfterMs, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeSynchronousModeToBytes(m: SynchronousMode): Uint8Array {
+  const into = new Uint8Array(sizeSynchronousMode(m));
+  encodeSynchronousMode(m, into, 0);
+  return into;
+}
+
+/** skeinpb.ClusterName */
+export interface ClusterName {
+  name: string;
+}
+
+export function createClusterName(): ClusterName {
+  return {
+    name: "",
+  };
+}
+
+export function decodeClusterName(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ClusterName {
+  const m = createClusterName();
+  const c = new Cursor(bytes, start, end);
+  mergeClusterName(m, c);
+  return m;
+}
+
+export function mergeClusterName(m: ClusterName, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.name = readString(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeClusterName(m: ClusterName): number {
+  let n = 0;
+  if (m.name.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.name));
+  }
+  return n;
+}
+
+export function encodeClusterName(m: ClusterName, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.name.length !== 0) {
+    into[at++] = 10;
+    at = writeText(m.name, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeClusterNameToBytes(m: ClusterName): Uint8Array {
+  const into = new Uint8Array(sizeClusterName(m));
+  encodeClusterName(m, into, 0);
+  return into;
+}
+
+/** skeinpb.PromoteRequest */
+export interface PromoteRequest {
+  dryRun: boolean;
+  force: boolean;
+}
+
+export function createPromoteRequest(): PromoteRequest {
+  return {
+    dryRun: false,
+    force: false,
+  };
+}
+
+export function decodePromoteRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): PromoteRequest {
+  const m = createPromoteRequest();
+  const c = new Cursor(bytes, start, end);
+  mergePromoteRequest(m, c);
+  return m;
+}
+
+export function mergePromoteRequest(m: PromoteRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.dryRun = readBool(c);
+        break;
+      case 16:
+        m.force = readBool(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizePromoteRequest(m: PromoteRequest): number {
+  let n = 0;
+  if (m.dryRun) {
+    n += 1 + 1;
+  }
+  if (m.force) {
+    n += 1 + 1;
+  }
+  return n;
+}
+
+export function encodePromoteRequest(m: PromoteRequest, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.dryRun) {
+    into[at++] = 8;
+    into[at++] = m.dryRun ? 1 : 0;
+  }
+  if (m.force) {
+    into[at++] = 16;
+    into[at++] = m.force ? 1 : 0;
+  }
+  return finish(into, at);
+}
+
+export function encodePromoteRequestToBytes(m: PromoteRequest): Uint8Array {
+  const into = new Uint8Array(sizePromoteRequest(m));
+  encodePromoteRequest(m, into, 0);
+  return into;
+}
+
+/** skeinpb.PromoteResponse */
+export interface PromoteResponse {
+  header: ResponseHeader | undefined;
+  epoch: number;
+  lossless: boolean;
+  fenced: boolean;
+  revision: number;
+  behindMs: number;
+  warnings: string[];
+}
+
+export function createPromoteResponse(): PromoteResponse {
+  return {
+    header: undefined,
+    epoch: 0,
+    lossless: false,
+    fenced: false,
+    revision: 0,
+    behindMs: 0,
+    warnings: [],
+  };
+}
+
+export function decodePromoteResponse(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): PromoteResponse {
+  const m = createPromoteResponse();
+  const c = new Cursor(bytes, start, end);
+  mergePromoteResponse(m, c);
+  return m;
+}
+
+export function mergePromoteResponse(m: PromoteResponse, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.header ??= createResponseHeader());
+        mergeResponseHeader(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 16:
+        m.epoch = readUint(c);
+        break;
+      case 24:
+        m.lossless = readBool(c);
+        break;
+      case 32:
+        m.fenced = readBool(c);
+        break;
+      case 40:
+        m.revision = readInt(c);
+        break;
+      case 48:
+        m.behindMs = readInt(c);
+        break;
+      case 58:
+        m.warnings.push(readString(c));
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizePromoteResponse(m: PromoteResponse): number {
+  let n = 0;
+  if (m.header !== undefined) {
+    n += 1 + delimitedSize(sizeResponseHeader(m.header));
+  }
+  if (m.epoch !== 0) {
+    n += 1 + varintSize(m.epoch);
+  }
+  if (m.lossless) {
+    n += 1 + 1;
+  }
+  if (m.fenced) {
+    n += 1 + 1;
+  }
+  if (m.revision !== 0) {
+    n += 1 + varintSize(m.revision);
+  }
+  if (m.behindMs !== 0) {
+    n += 1 + varintSize(m.behindMs);
+  }
+  for (const v of m.warnings) {
+    n += 1 + delimitedSize(textSize(v));
+  }
+  return n;
+}
+
+export function encodePromoteResponse(m: PromoteResponse, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.header !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizeResponseHeader(m.header), into, at);
+    at = encodeResponseHeader(m.header, into, at);
+  }
+  if (m.epoch !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.epoch, into, at);
+  }
+  if (m.lossless) {
+    into[at++] = 24;
+    into[at++] = m.lossless ? 1 : 0;
+  }
+  if (m.fenced) {
+    into[at++] = 32;
+    into[at++] = m.fenced ? 1 : 0;
+  }
+  if (m.revision !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.revision, into, at);
+  }
+  if (m.behindMs !== 0) {
+    into[at++] = 48;
+    at = writeVarint(m.behindMs, into, at);
+  }
+  for (const v of m.warnings) {
+    into[at++] = 58;
+    at = writeText(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodePromoteResponseToBytes(m: PromoteResponse): Uint8Array {
+  const into = new Uint8Array(sizePromoteResponse(m));
+  encodePromoteResponse(m, into, 0);
+  return into;
+}
+
+/** skeinpb.RejoinRequest */
+export interface RejoinRequest {
+  endpoints: string[];
+}
+
+export function createRejoinRequest(): RejoinRequest {
+  return {
+    endpoints: [],
+  };
+}
+
+export function decodeRejoinRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): RejoinRequest {
+  const m = createRejoinRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeRejoinRequest(m, c);
+  return m;
+}
+
+export function mergeRejoinRequest(m: RejoinRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.endpoints.push(readString(c));
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeRejoinRequest(m: RejoinRequest): number {
+  let n = 0;
+  for (const v of m.endpoints) {
+    n += 1 + delimitedSize(textSize(v));
+  }
+  return n;
+}
+
+export function encodeRejoinRequest(m: RejoinRequest, into: Uint8Array, start: number): number {
+  let at = start;
+  for (const v of m.endpoints) {
+    into[at++] = 10;
+    at = writeText(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeRejoinRequestToBytes(m: RejoinRequest): Uint8Array {
+  const into = new Uint8Array(sizeRejoinRequest(m));
+  encodeRejoinRequest(m, into, 0);
+  return into;
+}
+
+/** skeinpb.DivergenceRequest */
+export interface DivergenceRequest {
+  epoch: number;
+  offset: number;
+}
+
+export function createDivergenceRequest(): DivergenceRequest {
+  return {
+    epoch: 0,
+    offset: 0,
+  };
+}
+
+export function decodeDivergenceRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): DivergenceRequest {
+  const m = createDivergenceRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeDivergenceRequest(m, c);
+  return m;
+}
+
+export function mergeDivergenceRequest(m: DivergenceRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.epoch = readUint(c);
+        break;
+      case 16:
+        m.offset = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeDivergenceRequest(m: DivergenceRequest): number {
+  let n = 0;
+  if (m.epoch !== 0) {
+    n += 1 + varintSize(m.epoch);
+  }
+  if (m.offset !== 0) {
+    n += 1 + varintSize(m.offset);
+  }
+  return n;
+}
+
+export function encodeDivergenceRequest(m: DivergenceRequest, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.epoch !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.epoch, into, at);
+  }
+  if (m.offset !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.offset, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeDivergenceRequestToBytes(m: DivergenceRequest): Uint8Array {
+  const into = new Uint8Array(sizeDivergenceRequest(m));
+  encodeDivergenceRequest(m, into, 0);
+  return into;
+}
+
+/** skeinpb.DivergenceResponse */
+export interface DivergenceResponse {
+  data: Uint8Array;
+}
+
+export function createDivergenceResponse(): DivergenceResponse {
+  return {
+    data: EMPTY_BYTES,
+  };
+}
+
+export function decodeDivergenceResponse(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): DivergenceResponse {
+  const m = createDivergenceResponse();
+  const c = new Cursor(bytes, start, end);
+  mergeDivergenceResponse(m, c);
+  return m;
+}
+
+export function mergeDivergenceResponse(m: DivergenceResponse, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.data = readBytes(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeDivergenceResponse(m: DivergenceResponse): number {
+  let n = 0;
+  if (m.data.length !== 0) {
+    n += 1 + delimitedSize(m.data.length);
+  }
+  return n;
+}
+
+export function encodeDivergenceResponse(m: DivergenceResponse, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.data.length !== 0) {
+    into[at++] = 10;
+    at = writeBytes(m.data, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeDivergenceResponseToBytes(m: DivergenceResponse): Uint8Array {
+  const into = new Uint8Array(sizeDivergenceResponse(m));
+  encodeDivergenceResponse(m, into, 0);
+  return into;
+}
+
+/** skeinpb.PeerMessage */
+export interface PeerMessage {
+  payload: Uint8Array;
+}
+
+export function createPeerMessage(): PeerMessage {
+  return {
+    payload: EMPTY_BYTES,
+  };
+}
+
+export function decodePeerMessage(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): PeerMessage {
+  const m = createPeerMessage();
+  const c = new Cursor(bytes, start, end);
+  mergePeerMessage(m, c);
+  return m;
+}
+
+export function mergePeerMessage(m: PeerMessage, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.payload = readBytes(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizePeerMessage(m: PeerMessage): number {
+  let n = 0;
+  if (m.payload.length !== 0) {
+    n += 1 + delimitedSize(m.payload.length);
+  }
+  return n;
+}
+
+export function encodePeerMessage(m: PeerMessage, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.payload.length !== 0) {
+    into[at++] = 10;
+    at = writeBytes(m.payload, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodePeerMessageToBytes(m: PeerMessage): Uint8Array {
+  const into = new Uint8Array(sizePeerMessage(m));
+  encodePeerMessage(m, into, 0);
   return into;
 }

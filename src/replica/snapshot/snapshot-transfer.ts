@@ -169,6 +169,14 @@ export class SnapshotTransfer {
     );
   }
 
+  /** Like the end of `install`, for a database that has exactly the applied entries. */
+  replace(): void {
+    if (this.#isInstalling) return;
+    this.#isInstalling = true;
+    this.#options.onBegin();
+    this.#options.onReplaced();
+  }
+
   /** Waits for a WAL sync. The commit index must not reach the disk before the snapshot record. */
   #whenDurable(ticket: number, done: () => void): void {
     const { platform, storage } = this.#options;

@@ -30,6 +30,7 @@ import { adoptReceivedSnapshot } from "../snapshot/adopt-snapshot.ts";
 import { forcedAlone, forceRemovedBefore, refuseHalfForced } from "../bootstrap/forced-cluster.ts";
 import type { MemberConfig } from "../config.ts";
 import { walMetrics } from "../metrics/disk-metrics.ts";
+import { adoptSeed } from "../federation-slot.ts";
 import { forgetJoining } from "../bootstrap/joining.ts";
 import { DamageError, RemovedError, StartError } from "../start-error.ts";
 import { joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
@@ -66,6 +67,8 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
   const { disk, logger, memory } = platform;
   const path = databasePath(config);
   refuseHalfRestored(disk, config.dataDir);
+  // A Raft snapshot is the newer one if there are both.
+  adoptSeed(disk, config.dataDir);
   adoptReceivedSnapshot({ disk, dataDir: config.dataDir, walDir: config.walDir });
   // One scan verifies the database and, unless there is a checkpoint, builds the index.
   const sink = new IndexBuilder(platform.random.uint32());

@@ -68,6 +68,7 @@ export const RequestField = {
   clusterMemberAttrSet: 1301,
   downgradeInfoSet: 1302,
   shardEntry: 2046,
+  federation: 2045,
   settingsChange: 2047,
 } as const;
 export type RequestField = (typeof RequestField)[keyof typeof RequestField];

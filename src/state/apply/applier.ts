@@ -36,7 +36,13 @@ import { LeaseEntries } from "./lease-entries.ts";
 import { MembershipEntries } from "./membership-entries.ts";
 import { newPutEntry, ownId, peekPutKey, PutEntryReader } from "./put-entry.ts";
 import type { Quota } from "./quota.ts";
-import type { ApplyEvents, ApplyExtension, ApplyObserver, ApplyResults } from "./results.ts";
+import type {
+  ApplyEvents,
+  ApplyExtension,
+  ApplyObserver,
+  ApplyResults,
+  EntryRouter,
+} from "./results.ts";
 import { STEP_BYTES } from "../kv/steps.ts";
 import { Comparer } from "../kv/txn/compare.ts";
 import { Executor, hasSeveralOperations, readsFirst } from "../kv/txn/execute.ts";
@@ -56,8 +62,12 @@ const CLOCK_EVERY_ENTRIES = 16;
 const PREFETCH_ENTRIES = 32;
 const AlarmAction = { get: 0, activate: 1, deactivate: 2 } as const;
 
-/** Entry kinds that are acknowledged but change no state: reads, and etcd's test entry. */
-const WITHOUT_EFFECT: ReadonlySet<string> = new Set(["range", "downgradeVersionTest"]);
+/** Entries that change no state: reads, etcd's test entry, and a federation's after its end. */
+const WITHOUT_EFFECT: ReadonlySet<string> = new Set([
+  "range",
+  "downgradeVersionTest",
+  "federation",
+]);
 
 export interface ApplierOptions {
   /** This member's id, used to recognise the requests that it proposed. */
@@ -74,6 +84,7 @@ export interface ApplierOptions {
   readonly authorizer: Authorizer;
   readonly results: ApplyResults;
   readonly events: ApplyEvents;
+  readonly federation?: { readonly active: { readonly router: EntryRouter } | null };
   readonly quota: Quota;
   /** For metrics. */
   readonly times?: ApplyObserver;
@@ -126,7 +137,8 @@ export class Applier implements StateMachine {
   }
 
   get isBlocked(): boolean {
-    return this.#options.committer.isBehind;
+    const { committer, federation } = this.#options;
+    return committer.isBehind || federation?.active?.router.isBlocked === true;
   }
 
   get replayBarrier(): number {
@@ -138,7 +150,7 @@ export class Applier implements StateMachine {
     const startMs = clock.monotonicMs();
     const deadlineMs = startMs + SLICE_MS.apply;
     let at = from;
-    while (at < entries.length && !committer.isBehind) {
+    while (at < entries.length && !this.isBlocked) {
       const entry = entries[at]!;
       if ((at - from) % PREFETCH_ENTRIES === 0) this.#prefetchKeys(entries, at);
       if (this.#long === null) this.#start(entry);
@@ -176,6 +188,23 @@ export class Applier implements StateMachine {
       this.#options.events.onTermBegun(entry.term);
       return;
     }
+    const router = this.#options.federation?.active?.router;
+    if (router === undefined) return this.#startRequest(entry);
+    const { index, term, type } = entry;
+    const run = (data: Uint8Array) => this.#runRequest({ index, term, type, data });
+    this.#long = router.apply(index, term, entry.data, run);
+  }
+
+  /** Applies a request as a part of the long entry in progress. */
+  *#runRequest(entry: Entry): Sliced<void> {
+    const outer = this.#long;
+    this.#startRequest(entry);
+    const inner = this.#long;
+    this.#long = outer;
+    if (inner !== outer) yield* inner!;
+  }
+
+  #startRequest(entry: Entry): void {
     if (this.#putReader.read(entry.data, this.#putEntry)) {
       this.#times?.beginPut(this.#putEntry.requestId);
       this.#applyPut(this.#putEntry.requestId, this.#putEntry.request, this.#putEntry);
@@ -395,6 +424,7 @@ export class Applier implements StateMachine {
     } else if (request.case === "settingsChange") {
       const error = applySettingsChange(this.#options, entry.index, request.value);
       if (error !== null) return this.#fail(requestId, error);
+      this.#options.events.onSettingsChange?.();
     } else if (!WITHOUT_EFFECT.has(request.case)) {
       throw new Error(
         `entry ${entry.index} of the log is a ${request.case} request, which this version does ` +

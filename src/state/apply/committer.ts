@@ -50,6 +50,8 @@ export class Committer {
   isSealed = false;
   /** Set by the applier when a time slice ends with part of an entry's changes in the batch. */
   hasPartialEntry = false;
+  /** Writes state that changes with most entries into the batch, just before each commit. */
+  beforeCommit: (() => void) | null = null;
   /** The number of the last committed batch, and the last entry in it. */
   #batch = 0;
   #closed: ConsistentIndex;
@@ -130,6 +132,7 @@ export class Committer {
     assert(!this.hasPartialEntry, "apply: commit in the middle of an entry");
     if (this.isFree) this.#durable = this.#closed;
     this.#closed = { index: this.#index, term: this.#term };
+    this.beforeCommit?.();
     writeConsistentIndex(this.#backend, this.#closed);
     this.#batch = this.#backend.commit();
     return this.#batch;

@@ -19,6 +19,8 @@ export class Quota {
   readonly disk: DiskSpace;
   /** The quota in bytes, where 0 is replaced by the default; negative is no quota. */
   readonly configuredBytes: number;
+  /** True on a standby, where only the primary's quota counts. */
+  isSuspended = false;
 
   constructor(backend: SizedBackend, configuredBytes: number, disk: DiskSpace) {
     this.#backend = backend;
@@ -37,7 +39,7 @@ export class Quota {
 
   /** True if a request of this estimated cost (see kv/gate.ts) fits within the quota. */
   hasCapacity(costBytes: number): boolean {
-    if (costBytes === 0) return true;
+    if (costBytes === 0 || this.isSuspended) return true;
     const quotaBytes = this.configuredBytes;
     return quotaBytes < 0 || this.#backend.sizeBytes + costBytes < quotaBytes;
   }

@@ -1,5 +1,6 @@
 import type { InternalRaftRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { Entry } from "../../raft/types.ts";
+import type { Sliced } from "../../base/sliced.ts";
 import type { Alarm } from "../membership/alarms.ts";
 import type { GrantedLease, LeaseEntries, LeaseEvents } from "./lease-entries.ts";
 import type { RequestError } from "../kv/errors.ts";
@@ -51,6 +52,8 @@ export interface ApplyEvents extends LeaseEvents {
   onClusterChange(): void;
   /** The first entry of a new leader was applied, and so everything from earlier terms. */
   onTermBegun(term: number): void;
+  /** A settings entry was applied. */
+  onSettingsChange?(): void;
 }
 
 /** Applies the entries of a cluster whose keys are stored elsewhere (ADR 0042). */
@@ -66,6 +69,20 @@ export interface ApplyExtension {
     leases: LeaseEntries,
   ): boolean;
 }
+
+/** Decides which requests a log entry stands for, in a federation (ADR 0040). */
+export interface EntryRouter {
+  /** No entry may be applied for now. */
+  readonly isBlocked: boolean;
+  /**
+   * Applies the normal entry at `index` by calling `run` for any number of encoded requests. The
+   * database may be committed between two of them, so the router must record how far it is.
+   */
+  apply(index: number, term: number, data: Uint8Array, run: RunRequest): Sliced<void>;
+}
+
+/** Applies one encoded InternalRaftRequest. */
+export type RunRequest = (data: Uint8Array) => Sliced<void>;
 
 /** Observes apply for metrics. It is called for every entry, so it must be cheap. */
 export interface ApplyObserver {

@@ -1,5 +1,5 @@
 /** Log entries that change Skein's replicated settings. etcd panics on them (ADR 0025). */
-import { CAPABILITIES, DELETE_DENIAL } from "../../proto/features.ts";
+import { CAPABILITIES, DELETE_DENIAL, FEDERATION } from "../../proto/features.ts";
 import {
   type ClusterSettings,
   decodeSettingsChange,
@@ -41,6 +41,7 @@ export function planChange(reader: BackendReader, membership: Membership, change
     case "enable":
       return planEnable(settings, membership, change.value);
     case "disable":
+      if (change.value.name === FEDERATION && membership.isFederated) return "federationInUse";
       return planDisable(settings, change.value.name);
     case "denyDelete":
       return planDenial(settings, reader, change.value);
@@ -98,7 +99,9 @@ function planEnable(settings: ClusterSettings, membership: Membership, enable: E
   if (membership.downgradeTarget !== null) return "downgradeInProgress";
   const capable = members.filter(({ capabilities }) => capabilities.includes(name));
   const ids = new Set(capable.map(({ id }) => id));
-  if (!membership.list().every(({ id }) => ids.has(id))) return "membersChanged";
+  const isCovered = membership.list().every(({ id }) => ids.has(id));
+  // All clusters of a federation must decide alike, and each has other members.
+  if (!isCovered && !settings.features.includes(FEDERATION)) return "membersChanged";
   return { ...settings, features: [...settings.features, name] };
 }
 

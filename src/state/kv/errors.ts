@@ -60,6 +60,7 @@ export type RequestError =
   | "settingsTooLarge"
   | "denialDisabled"
   | "denialsExist"
+  | "federationInUse"
   | "denialNotFound"
   | "denialOfRoot"
   | "denialRangeEmpty"

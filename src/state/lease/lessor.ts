@@ -66,6 +66,8 @@ export interface DueCheckpoint {
 export class Lessor {
   /** Called after a key was attached to the lease in `slot`. */
   onAttach: ((slot: number, key: ByteSpan) => void) | null = null;
+  /** Shorter TTLs are raised to this. In a federation it is the primary cluster's. */
+  ttlMinSeconds: number;
   readonly #options: LessorOptions;
   readonly #table: LeaseTable;
   readonly #attachments: Attachments;
@@ -91,6 +93,7 @@ export class Lessor {
 
   constructor(options: LessorOptions) {
     this.#options = options;
+    this.ttlMinSeconds = options.ttlMinSeconds;
     this.#table = new LeaseTable(options.hashSeed);
     this.#attachments = new Attachments(this.#table);
   }
@@ -126,7 +129,7 @@ export class Lessor {
     if (id === 0n) return "leaseNotFound";
     if (ttlSeconds > TTL_MAX_S) return "leaseTtlTooLarge";
     if (this.has(id)) return "leaseExists";
-    const slot = this.#table.add(id, Math.max(ttlSeconds, this.#options.ttlMinSeconds));
+    const slot = this.#table.add(id, Math.max(ttlSeconds, this.ttlMinSeconds));
     if (this.#isPrimary) this.#start(slot, 0, nowMs);
     this.granted += 1;
     return slot;

@@ -41,6 +41,8 @@ export class Membership {
   settingsIndex = 0;
   /** Index of the entry that lowered the cluster version, or a later one; 0 if there is none. */
   downgradeIndex = 0;
+  /** True while a federation has another cluster or a witness, and so cannot be disabled. */
+  isFederated = false;
   #hasLearners = false;
 
   /**

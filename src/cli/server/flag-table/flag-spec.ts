@@ -22,6 +22,7 @@ export type FlagStatus = "supported" | "ignored";
 export const SECTIONS = [
   "Member",
   "Clustering",
+  "Federation",
   "Security",
   "Auth",
   "Monitoring",

@@ -3,6 +3,7 @@ import { CLUSTERING_FLAGS, MEMBER_FLAGS } from "./member-flags.ts";
 import {
   AUTH_FLAGS,
   FEATURE_FLAGS,
+  FEDERATION_FLAGS,
   FILE_ONLY_SETTINGS,
   LOGGING_FLAGS,
   MONITORING_FLAGS,
@@ -15,6 +16,7 @@ import {
 export const FLAGS: readonly FlagSpec[] = [
   ...MEMBER_FLAGS,
   ...CLUSTERING_FLAGS,
+  ...FEDERATION_FLAGS,
   ...SECURITY_FLAGS,
   ...AUTH_FLAGS,
   ...MONITORING_FLAGS,

@@ -163,6 +163,28 @@ export const LOGGING_FLAGS = section("Logging", [
   ["audit-log-compress", "bool", "false", "Compresses rotated audit files with gzip."],
 ]);
 
+/** Several clusters with the same data. */
+export const FEDERATION_FLAGS = section("Federation", [
+  ["standby-of", "list", "", "Makes a new cluster a standby of the one at these client URLs."],
+  ["federation-name", "string", "", "This cluster's name in a federation; default: its id."],
+  [
+    "federation-advertise-urls",
+    "list",
+    "",
+    "Where other clusters reach this one; default: its members' client URLs.",
+  ],
+  ["federation-user", "string", "", "A user with the root role, for calls to other clusters."],
+  ["federation-password-file", "string", "", "File with that user's password."],
+  ["federation-cert-file", "string", "", "Client certificate for calls to other clusters."],
+  ["federation-key-file", "string", "", "Key of that certificate."],
+  ["federation-trusted-ca-file", "string", "", "CA of the other clusters' certificates."],
+  ["witness-user", "string", "", "A user of the witness who may write /skein/federation/."],
+  ["witness-password-file", "string", "", "File with that user's password."],
+  ["witness-cert-file", "string", "", "Client certificate for calls to the witness."],
+  ["witness-key-file", "string", "", "Key of that certificate."],
+  ["witness-trusted-ca-file", "string", "", "CA of the witness's certificate."],
+]);
+
 /** Traces sent to a collector. */
 export const TRACING_FLAGS = section("Tracing", [
   ["enable-distributed-tracing", "bool", "false", "Sends traces to a collector."],

@@ -8,6 +8,7 @@ import type { AutoCompaction } from "../../../replica/compactor/auto-compactor.t
 import { StartError } from "../../../replica/start-error.ts";
 import type { Logger } from "../../../platform/logger.ts";
 import type { Parsed } from "../../go/go-number.ts";
+import { federationConfig } from "./federation.ts";
 import { parseRetention } from "./retention.ts";
 import { auditRotation } from "./rotation.ts";
 import type { Settings } from "./settings.ts";
@@ -175,6 +176,7 @@ export function buildConfig(
     tracing: tracing(settings),
     enablePprof: settings.bool("enable-pprof"),
     socketReusePort: settings.bool("socket-reuse-port"),
+    federation: federationConfig(settings),
     featureGates: settings.gates(),
     ...tlsSettings(settings),
     ...auth,

@@ -1,3 +1,4 @@
+import { checkFederation } from "./federation.ts";
 import { checkTlsVersions } from "./tls-versions.ts";
 import { MAX_CLUSTER_VERSIONS } from "../../../replica/config.ts";
 import type { MemberUrl } from "../../../replica/config.ts";
@@ -32,6 +33,7 @@ export function validate(settings: Settings): string | null {
     checkTicks(settings) ??
     checkFeatures(settings) ??
     checkTls(settings) ??
+    checkFederation(settings) ??
     checkHttpApart(settings)
   );
 }

@@ -44,7 +44,7 @@ export interface Rebuilt {
  */
 export async function rebuild(work: Rebuild): Promise<Rebuilt> {
   await download(work);
-  using replay = new Replay(work.world, work.path);
+  using replay = new Replay(work.world, work.path, work.goal.revision);
   const rebuilt = await new ChangeReader(work, replay).run();
   replay.commit();
   return rebuilt;

@@ -1,5 +1,6 @@
 import { inOneGo } from "../../../base/sliced.ts";
 import type { Entry } from "../../../raft/types.ts";
+import { ReplayRouter } from "../../../scale/federation/replay.ts";
 import { Applier } from "../../../state/apply/applier.ts";
 import { Committer, MAINTAIN_BYTES } from "../../../state/apply/committer.ts";
 import { Quota } from "../../../state/apply/quota.ts";
@@ -20,6 +21,7 @@ import { beginAuthRevision } from "../../../storage/schema/auth.ts";
 import { readLeases } from "../../../storage/schema/leases.ts";
 import { readSchema } from "../../../storage/schema/open-schema.ts";
 import { readSettings } from "../../../storage/schema/settings.ts";
+import { BackupError } from "../../../tools/backup/target.ts";
 import type { World } from "../world.ts";
 
 /** Stored changes that one step of a compaction or hash handles. */
@@ -54,9 +56,10 @@ export class Replay implements Disposable {
   readonly #backend: BoltBackend;
   readonly #committer: Committer;
   readonly #applier: Applier;
+  readonly #router: ReplayRouter;
 
-  /** @throws BoltError, SchemaError, DamagedStoreError. */
-  constructor(world: World, path: string) {
+  /** Stops at `lastRevision`. @throws BoltError, SchemaError, DamagedStoreError. */
+  constructor(world: World, path: string, lastRevision = Infinity) {
     const { hashSeed, clock } = world;
     this.#world = world;
     this.#disk = new BlockingDisk(world.disk);
@@ -82,9 +85,15 @@ export class Replay implements Disposable {
     const committer = new Committer(backend, { index: schema.consistentIndex, term: schema.term });
     this.store = store;
     this.#committer = committer;
+    this.#router = new ReplayRouter(
+      { store, lessor, authStore, membership },
+      backend,
+      lastRevision,
+    );
     this.#applier = new Applier({
       ...{ clock, store, backend, committer, membership, alarms, lessor, authStore },
       memberId: 0n,
+      federation: { active: { router: this.#router } },
       authorizer: new Authorizer(authStore, lessor, store),
       results: NO_RESULTS,
       events: NO_EVENTS,
@@ -99,6 +108,11 @@ export class Replay implements Disposable {
     if (entry.type !== NORMAL) return;
     while (this.#applier.apply([entry as Entry], 0) === 0);
     this.#disk.settle();
+    if (!this.#router.wasSeeded) return;
+    throw new BackupError(
+      `this standby was seeded again after revision ${this.store.currentRevision}; ` +
+        "restore up to that revision, or from a later backup",
+    );
   }
 
   /** Does what a member does in the background, which keeps the file and the memory small. */

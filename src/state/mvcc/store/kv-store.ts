@@ -222,6 +222,13 @@ class IndexedStore implements KvStore, KeySpace {
     return null;
   }
 
+  bumpRevision(amount: number): void {
+    assert(!this.#isWriting, "mvcc: a write is open");
+    this.#currentRevision += amount;
+    this.#compaction.schedule(this.#currentRevision);
+    this.#onPublish?.(this.#currentRevision, 0);
+  }
+
   compactStep(keysMax: number): "idle" | "working" | "waiting" {
     return this.#compaction.step(keysMax);
   }

@@ -133,6 +133,8 @@ export interface KvStore {
    * (the caller commits it), and is carried out by `compactStep`. Outside of writes only.
    */
   compact(revision: number): RevisionError | null;
+  /** Skips `amount` > 0 revisions and compacts at the new one, whose mark alone records it. */
+  bumpRevision(amount: number): void;
   /**
    * Does a slice of the compaction work: about as much as `keysMax` stored revisions take (1,000 of
    * them take well below 1 ms). It writes to the backend's open batch, which the caller commits.

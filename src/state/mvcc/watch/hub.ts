@@ -106,6 +106,18 @@ export class WatchHub {
     else this.#arrive(watcher);
   }
 
+  /**
+   * Call after `bumpRevision`, with the revision before it. A watcher that starts beyond the next
+   * revision has seen events that this store lacks, so it gets the compaction error.
+   */
+  bumped(revision: number): void {
+    for (const watcher of this.#live.scheduled()) {
+      if (watcher.from <= revision + 1 || watcher.from >= this.#store.compactRevision) continue;
+      this.#live.leave(watcher);
+      this.#arrive(watcher);
+    }
+  }
+
   /** Removes a watcher; it gets nothing more. */
   remove(watcher: Watcher): void {
     if (watcher.state === "gone") return;

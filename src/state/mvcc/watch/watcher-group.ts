@@ -125,6 +125,14 @@ export class WatcherGroup implements GroupHandle {
     else this.#subscriptions.leave(watcher);
   }
 
+  /** The watchers that have joined, and wait for their start revision. In no order. */
+  scheduled(): Watcher[] {
+    const all: Watcher[] = [];
+    while (this.#scheduled.size > 0) all.push(this.#scheduled.pop()!);
+    for (const watcher of all) this.#scheduled.push(watcher);
+    return all;
+  }
+
   /** Sets the position. The group must be empty and idle. */
   restart(position: number): void {
     assert(this.isEmpty && this.#state === "idle", "watch: cannot restart a group that is in use");

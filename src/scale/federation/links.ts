@@ -1,0 +1,256 @@
+/** Finds the primary, and tells an old primary about a newer epoch. */
+import { GrpcCode } from "../../client/errors.ts";
+import * as pb from "../../proto/gen/federationpb.ts";
+import { decodePeerMessage, encodePeerMessageToBytes } from "../../proto/gen/skeinpb.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
+import { type Context, Problem } from "./context.ts";
+import { CallError, Remote } from "./remote.ts";
+import { isSameEpoch } from "./shared.ts";
+
+const PEER_PATH = "/skeinpb.Federation/Peer";
+/** How often each member greets each other cluster, and how often while it seeks the primary. */
+const HELLO_INTERVAL_MS = 1000;
+const SEEK_INTERVAL_MS = 100;
+/** After this time a cluster is down rather than changing its role, and seeking slows down. */
+const SEEK_MS = 3000;
+const HELLO_TIMEOUT_MS = 2500;
+/** The key of the link to the URLs that an operator gave. */
+const HINTS = 0;
+
+/** Sends a request to another cluster, in the name of the present epoch. */
+export function callPeer(
+  { state }: Pick<Context, "state">,
+  { remote, timeoutMs }: { readonly remote: Remote; readonly timeoutMs: number },
+  request: pb.Request["request"],
+  done: (result: pb.Response | CallError) => void,
+): void {
+  const { number: epoch = 0, primary = 0 } = state.epoch ?? {};
+  const lineage = state.shared?.lineage ?? 0;
+  const payload = pb.encodeRequestToBytes({ lineage, epoch, primary, request });
+  const decode = (bytes: Uint8Array, start: number, end: number): pb.Response => {
+    const inner = decodePeerMessage(bytes, start, end).payload;
+    return pb.decodeResponse(inner, 0, inner.length);
+  };
+  remote.call({ path: PEER_PATH, timeoutMs }, encodePeerMessageToBytes({ payload }), decode, done);
+}
+
+/** The connection to one other cluster. */
+export interface Link {
+  readonly remote: Remote;
+  /** Its last answer; null after a failure. */
+  view: pb.View | null;
+  error: string;
+  dueMs: number;
+  isBusy: boolean;
+  /** In a row, each at another member. */
+  failures: number;
+  wasTried: boolean;
+}
+
+/** How far a standby is behind. */
+export interface Lag {
+  readonly revisions: number;
+  readonly ms: number;
+}
+
+/** Every member has its own links, because each forwards the requests of its own clients. */
+export class Links {
+  /** The highest epoch of this lineage that this member has heard of. */
+  highestEpoch = 0;
+  /** When this standby last had all that the primary had; −Infinity if not since its start. */
+  completeMs = Number.NEGATIVE_INFINITY;
+  readonly problem: Problem;
+  readonly #context: Context;
+  readonly #links = new Map<number, Link>();
+  /** The primary's URLs according to a standby that an operator named. */
+  #referred: readonly string[] = [];
+  /** The oldest state of the primary that this member has not reached, and when it asked. */
+  #goal: { readonly view: pb.View; readonly atMs: number } | null = null;
+  #lag: Lag = { revisions: 0, ms: 0 };
+  #foundMs: number;
+  #seekUntilMs = 0;
+  readonly #startedMs: number;
+
+  constructor(context: Context) {
+    this.#context = context;
+    this.problem = new Problem(context, "cannot reach the primary");
+    this.#foundMs = this.#startedMs = context.now();
+  }
+
+  /** The link to the primary with the highest epoch, if this cluster can follow it. */
+  get primary(): Link | undefined {
+    let best: Link | undefined;
+    for (const link of this.#links.values()) {
+      if (link.view === null || this.#objection(link.view) !== null) continue;
+      if ((link.view.epoch?.number ?? 0) > (best?.view!.epoch?.number ?? -1)) best = link;
+    }
+    return best;
+  }
+
+  /** The connection to the primary, if this cluster is in its epoch. */
+  get current(): Remote | undefined {
+    const { epoch, shared } = this.#context.state;
+    const link = this.primary;
+    const theirs = link?.view!.epoch;
+    const isCurrent = epoch && theirs && isSameEpoch(epoch, theirs) && !shared!.ended;
+    return isCurrent ? link!.remote : undefined;
+  }
+
+  /** True once each other cluster has answered or failed to. */
+  get wereTried(): boolean {
+    const isLate = this.#context.now() - this.#startedMs > HELLO_TIMEOUT_MS;
+    return isLate || [...this.#links.values()].every(({ wasTried }) => wasTried);
+  }
+
+  /** Of this cluster, as a standby. */
+  get lag(): Lag {
+    const nowMs = this.#context.now();
+    const silentMs = nowMs - Math.max(this.completeMs, this.#startedMs);
+    const waitedMs = this.#goal === null ? 0 : nowMs - this.#goal.atMs;
+    const ms = silentMs > 2 * HELLO_INTERVAL_MS ? silentMs : Math.max(waitedMs, this.#lag.ms);
+    return { revisions: this.#lag.revisions, ms: Math.round(ms) };
+  }
+
+  /** Call when the primary has refused a request: it may have stepped down. */
+  doubt(): void {
+    const link = this.primary;
+    if (link !== undefined)
+      link.dueMs = Math.min(link.dueMs, this.#context.now() + SEEK_INTERVAL_MS);
+  }
+
+  update(): void {
+    const { state, now } = this.#context;
+    this.#checkGoal();
+    const isSettled = state.isPrimary || this.current !== undefined;
+    if (isSettled) this.#foundMs = now();
+    const isSeeking = !isSettled && now() - this.#foundMs < SEEK_MS;
+    for (const [id, link] of this.#links) {
+      const earlyMs = isSeeking ? HELLO_INTERVAL_MS - SEEK_INTERVAL_MS : 0;
+      if (!link.isBusy && now() >= link.dueMs - earlyMs) this.#hello(id, link);
+    }
+  }
+
+  /** Opens and closes links as the record changes. Call it periodically. */
+  refresh(): void {
+    const { state, config, platform, now } = this.#context;
+    const { stored, shared } = state;
+    const others = shared?.sites.filter(({ id }) => id !== stored!.id) ?? [];
+    const wanted = new Map<number, readonly string[]>(others.map(({ id, urls }) => [id, urls]));
+    const hints = [...(stored?.hints ?? []), ...config.federation.standbyOf, ...this.#referred];
+    const isSeeking = !state.isPrimary || now() < this.#seekUntilMs;
+    const needsHints = isSeeking && this.primary === undefined;
+    const usesHints = this.primary !== undefined && this.primary === this.#links.get(HINTS);
+    if (stored !== null && hints.length > 0 && (needsHints || usesHints)) wanted.set(HINTS, hints);
+    for (const [id, link] of this.#links) {
+      if (wanted.has(id)) continue;
+      link.remote.close();
+      this.#links.delete(id);
+    }
+    for (const [id, urls] of wanted) {
+      if (!this.#links.has(id)) {
+        const remote = new Remote(platform, config.federation.credentials, urls);
+        const initial = { view: null, error: "", dueMs: 0, isBusy: false, wasTried: false };
+        this.#links.set(id, { remote, failures: 0, ...initial });
+      }
+      this.#links.get(id)!.remote.urls = urls;
+    }
+    this.problem.set(state.isPrimary || this.primary ? "" : this.errors());
+  }
+
+  /** Why each other cluster is not the primary to follow. */
+  errors(): string {
+    const errors = [...this.#links.values()].map(({ error }) => error).filter(Boolean);
+    return [...new Set(errors)].join("; ");
+  }
+
+  /** Makes even a primary try the URLs that an operator gave, for a time. */
+  seek(durationMs: number): void {
+    this.#seekUntilMs = this.#context.now() + durationMs;
+  }
+
+  stop(): void {
+    for (const { remote } of this.#links.values()) remote.close();
+  }
+
+  /** Takes note of another cluster's epoch. */
+  heard(lineage: number, epoch: number): void {
+    if (lineage !== this.#context.state.shared?.lineage || epoch <= this.highestEpoch) return;
+    this.highestEpoch = epoch;
+    this.#context.wake();
+  }
+
+  /** Why this cluster cannot follow the one that gave `view`, or null. */
+  #objection({ lineage, isPrimary, isFree, epoch: theirs }: pb.View): string | null {
+    const { shared, epoch } = this.#context.state;
+    if (shared === undefined) return isPrimary || isFree ? null : "is not a primary";
+    if (lineage !== shared.lineage) {
+      return (
+        "has data of another lineage (it was restored, recreated, or is another cluster); " +
+        "check the URLs, or start this cluster again with empty data directories"
+      );
+    }
+    if (!isPrimary || theirs === undefined) return "is not the primary";
+    if (theirs.number > epoch!.number) return null;
+    if (isSameEpoch(theirs, epoch!)) return shared.ended ? "has stepped down" : null;
+    return `is the primary of epoch ${theirs.number}, and this cluster is in ${epoch!.number}`;
+  }
+
+  #hello(id: number, link: Link): void {
+    const { now, wake } = this.#context;
+    const { remote } = link;
+    const { url } = remote;
+    const atMs = now();
+    link.isBusy = true;
+    const target = { remote, timeoutMs: HELLO_TIMEOUT_MS };
+    callPeer(this.#context, target, { case: "hello", value: true }, (result) => {
+      link.isBusy = false;
+      const view = result instanceof CallError ? viewOf(result) : (result.view ?? null);
+      const objection = view === null ? null : this.#objection(view);
+      const reason = view?.hasLeader === false ? "has no leader" : objection;
+      link.view = view?.hasLeader === true ? view : null;
+      link.failures = link.view === null ? link.failures + 1 : 0;
+      link.wasTried ||= link.view !== null || link.failures >= remote.urls.length;
+      const hasOther = link.failures > 0 && link.failures < remote.urls.length;
+      link.dueMs = now() + (hasOther ? 0 : HELLO_INTERVAL_MS);
+      const failure = view === null && result instanceof CallError ? explain(result) : reason;
+      link.error = failure === null ? "" : `${url}: ${failure}`;
+      if (view !== null) this.heard(view.lineage, view.epoch?.number ?? 0);
+      if (id === HINTS && view !== null && objection !== null) this.#referred = view.primaryUrls;
+      const isUseless = link.view === null || (id === HINTS && objection !== null);
+      if (isUseless && remote.url === url) remote.rotate();
+      if (link === this.primary) this.#aim(view!, atMs);
+      wake();
+    });
+  }
+
+  #aim(view: pb.View, atMs: number): void {
+    const revisions = Math.max(0, view.revision - this.#context.replica.store.currentRevision);
+    this.#lag = { revisions, ms: this.#lag.ms };
+    if ((this.#goal?.view.epoch?.number ?? -1) !== view.epoch?.number) this.#goal = { view, atMs };
+    this.#checkGoal(true);
+  }
+
+  #checkGoal(isFresh = false): void {
+    const { state, now } = this.#context;
+    const { view, atMs = 0 } = this.#goal ?? {};
+    if (view === undefined || state.epoch === undefined) return;
+    if (view.epoch?.number !== state.epoch.number || state.appliedSequence < view.sequence) return;
+    this.#goal = null;
+    this.completeMs = atMs;
+    this.#lag = { revisions: this.#lag.revisions, ms: isFresh ? 0 : now() - atMs };
+  }
+}
+
+/** A cluster without the feature answers with an error, and can become a primary. */
+function viewOf({ message }: CallError): pb.View | null {
+  if (message !== WIRE_ERRORS.notFederated.message) return null;
+  return { ...pb.createView(), isFree: true, hasLeader: true };
+}
+
+/** The error of a call to another cluster, with a remedy if there is an obvious one. */
+export function explain({ code, message }: CallError): string {
+  if (code === GrpcCode.unimplemented) return "runs etcd or an older Skein; upgrade it";
+  const refusals = [WIRE_ERRORS.userEmpty, WIRE_ERRORS.permissionDenied, WIRE_ERRORS.authFailed];
+  if (!refusals.some((refusal) => message.endsWith(refusal.message))) return message;
+  return `${message}; give this member the credentials of a user with the root role`;
+}

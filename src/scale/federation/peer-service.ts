@@ -1,0 +1,170 @@
+/** Federation.Peer: what a member does for the members of other clusters. */
+import type * as pb from "../../proto/gen/federationpb.ts";
+import { type Entry, EntryType } from "../../raft/types.ts";
+import type { KeeperFailure } from "../../service/lease/lease-keeper.ts";
+import { ForwardedProposals } from "../../service/propose/forwarded.ts";
+import { ttlMinSeconds } from "../../state/lease/limits.ts";
+import { type Context, newId } from "./context.ts";
+import type { PrimaryDuties } from "./duties.ts";
+import { SILENT_MS } from "./duties.ts";
+import { kindOf } from "./entries.ts";
+import type { Links } from "./links.ts";
+import type { Outbox } from "./outbox.ts";
+import { findSite } from "./shared.ts";
+
+/** A text refuses the request, which then certainly had no effect. */
+type Reply = (result: Partial<pb.Response> | string) => void;
+
+const NOT_PRIMARY = "this cluster is not the primary of that epoch";
+const NOT_SERVING = "the primary has no quorum or no lease";
+
+export interface PeerServiceOptions {
+  readonly links: Links;
+  readonly outbox: Outbox;
+  readonly duties: PrimaryDuties;
+  /** True if this cluster is meant to be a standby, even if it is none yet. */
+  readonly isStandby: () => boolean;
+}
+
+/**
+ * The caller has the root role. A forwarded request carries its own user, whose permissions are
+ * checked when it is applied.
+ */
+export class PeerService {
+  readonly #context: Context;
+  readonly #options: PeerServiceOptions;
+  readonly #validator = new ForwardedProposals(() => "not a request");
+
+  constructor(context: Context, options: PeerServiceOptions) {
+    this.#context = context;
+    this.#options = options;
+  }
+
+  handle(message: pb.Request, reply: Reply): void {
+    const { request, lineage, epoch } = message;
+    this.#options.links.heard(lineage, epoch);
+    if (request?.case === "hello") return reply({ view: this.#view() });
+    if (request?.case === "join") return this.#join(lineage, request.value, reply);
+    if (!this.#isPrimaryOf(message)) return reply(NOT_PRIMARY);
+    switch (request?.case) {
+      case "progress":
+        return void this.#context.propose({ case: "progress", value: request.value }, () =>
+          reply({}),
+        );
+      case "read":
+        return this.#afterRead(message, reply, () => {
+          reply({ sequence: this.#context.state.appliedSequence });
+        });
+      case "forward":
+        return this.#afterRead(message, reply, () => this.#forward(request.value, reply));
+      case "renew":
+        return this.#renew(request.value, reply);
+      case "timeToLive":
+        return this.#timeToLive(request.value, reply);
+      default:
+        return reply("an unknown request; upgrade this cluster");
+    }
+  }
+
+  #isPrimaryOf({ lineage, epoch, primary }: pb.Request): boolean {
+    const { state } = this.#context;
+    if (!state.isPrimary || lineage !== state.shared!.lineage) return false;
+    return epoch === state.epoch!.number && primary === state.epoch!.primary;
+  }
+
+  /** A linearizable read needs the lease, so this is where a standby's requests are fenced. */
+  #afterRead(message: pb.Request, reply: Reply, run: () => void): void {
+    const { consensus, reads } = this.#context.replica.service.context.data;
+    const check = (): void => (this.#isPrimaryOf(message) ? run() : reply(NOT_PRIMARY));
+    if (consensus.readNow()) check();
+    else reads.add(check, () => reply(NOT_SERVING));
+  }
+
+  #view(): pb.View {
+    const { state, replica } = this.#context;
+    const { stored, shared, epoch, isPrimary } = state;
+    return {
+      site: stored?.id ?? 0,
+      lineage: shared?.lineage ?? 0,
+      epoch,
+      isPrimary,
+      isFree: stored === null && !this.#options.isStandby(),
+      hasLeader: replica.group.leader !== 0n,
+      sequence: state.appliedSequence,
+      revision: replica.store.currentRevision,
+      primaryUrls: (shared && findSite(shared, epoch!.primary)?.urls) ?? [],
+    };
+  }
+
+  #join(lineage: number, site: pb.Site, reply: Reply, triesLeft = 2): void {
+    const { state, propose, afterLocalRead } = this.#context;
+    const again = (): void => this.#join(lineage, site, reply, triesLeft - 1);
+    afterLocalRead((isCurrent) => {
+      if (!isCurrent || triesLeft < 0) return reply("this cluster has no quorum");
+      if (lineage === 0 && this.#view().isFree) return this.#found(again);
+      const { shared, isPrimary } = state;
+      if (!isPrimary) return reply("this cluster is not the primary");
+      if (lineage !== 0 && lineage !== shared!.lineage) return reply("this is another lineage");
+      const problem = this.#nameProblem(site);
+      if (problem !== null) return reply(problem);
+      const isKnown = findSite(shared!, site.id)?.urls.join() === site.urls.join();
+      if (isKnown) reply({ view: this.#view() });
+      else propose({ case: "join", value: site }, again);
+    });
+  }
+
+  /** Makes this cluster the primary of a new federation. */
+  #found(done: () => void): void {
+    const { platform, config, propose, ownSite } = this.#context;
+    const site = { ...ownSite(), id: newId(platform) };
+    const ttl = ttlMinSeconds(config.electionTimeoutMs, config.heartbeatIntervalMs);
+    propose({ case: "init", value: { site, lineage: newId(platform), ttlMinSeconds: ttl } }, done);
+  }
+
+  /** A cluster may take the name of one that is gone, as when a standby is created again. */
+  #nameProblem({ id, name }: pb.Site): string | null {
+    const { state, now } = this.#context;
+    if (id === 0 || name === "") return "a cluster needs an id and a name";
+    const holder = findSite(state.shared!, name)?.id ?? id;
+    const heardMs = this.#options.duties.reports.get(holder)?.atMs ?? Number.NEGATIVE_INFINITY;
+    if (holder === id || (holder !== state.stored!.id && now() - heardMs > SILENT_MS)) return null;
+    return (
+      `another cluster is called ${name}; start this one again with empty data directories ` +
+      "and another --federation-name"
+    );
+  }
+
+  #forward({ requests }: pb.Requests, reply: Reply): void {
+    for (const data of requests) {
+      const entry: Entry = { type: EntryType.normal, index: 0, term: 0, data };
+      const problem = this.#validator.problemOf(entry);
+      if (problem !== null || kindOf(data) !== "request") return reply(problem ?? "not a request");
+    }
+    if (!this.#options.outbox.isOpen) return reply("too many writes wait");
+    const isTaken = this.#context.propose({ case: "forwarded", value: { requests } });
+    reply(isTaken ? {} : "too many requests");
+  }
+
+  #renew(id: bigint, reply: Reply): void {
+    const { lessor, service } = this.#context.replica;
+    const done = (result: number | KeeperFailure | "not now"): void => replyTtl(result, reply);
+    if (lessor.isPrimary) service.leases.peers.renew(id, done);
+    else service.context.leaseKeeper.renew(id, done);
+  }
+
+  #timeToLive(id: bigint, reply: Reply): void {
+    const { replica, now } = this.#context;
+    const { lessor, service } = replica;
+    if (!lessor.isPrimary) {
+      return service.context.leaseKeeper.secondsLeft(id, (result) => replyTtl(result, reply));
+    }
+    // The standby has made a linearizable read before.
+    const leftMs = lessor.has(id) ? lessor.expiryMsOf(lessor.find(id)) - now() : null;
+    replyTtl(leftMs === null ? "not found" : Math.trunc(leftMs / 1000), reply);
+  }
+}
+
+function replyTtl(result: number | string, reply: Reply): void {
+  if (typeof result === "number") reply({ found: true, seconds: result });
+  else reply(result === "not found" ? { found: false } : NOT_SERVING);
+}

@@ -1,0 +1,138 @@
+/** Pure rules about the record that all clusters of a federation share. */
+import type { Epoch, Progress, Shared, Site, Step } from "../../proto/gen/federationpb.ts";
+import { type ConfigureRequest, SynchronousState } from "../../proto/gen/skeinpb.ts";
+
+/** Epochs that the record remembers. An older one's divergence report lists all of its keys. */
+const EPOCHS_MAX = 32;
+
+/** The latest epoch. */
+export function epochOf({ epochs }: Shared): Epoch {
+  return epochs.at(-1)!;
+}
+
+/** Two clusters that were promoted by hand can have epochs of the same number. */
+export function isSameEpoch(a: Epoch, b: Epoch): boolean {
+  return a.number === b.number && a.primary === b.primary;
+}
+
+/** True if `next` begins exactly where `shared` is now. */
+export function continuesWith(shared: Shared, next: Epoch): boolean {
+  const { number, primary } = epochOf(shared);
+  const isNext = next.previousNumber === number && next.previousPrimary === primary;
+  return isNext && next.sequence === shared.sequence;
+}
+
+/** The last revision of `own` that `other` has too; Infinity if it has all. */
+export function commonRevision(own: Shared, other: Shared): number {
+  for (let at = own.epochs.length - 1; at >= 0; at -= 1) {
+    const theirs = other.epochs.findIndex((epoch) => isSameEpoch(epoch, own.epochs[at]!));
+    if (theirs < 0) continue;
+    const ends = [own.epochs[at + 1], other.epochs[theirs + 1]];
+    return Math.min(...ends.map((next) => next?.revision ?? Number.POSITIVE_INFINITY));
+  }
+  return 0;
+}
+
+/** The site with this id or name. */
+export function findSite({ sites }: Shared, key: number | string): Site | undefined {
+  return sites.find(({ id, name }) => id === key || name === key);
+}
+
+/** The name of a site, for messages. */
+export function nameOf(shared: Shared, id: number): string {
+  return findSite(shared, id)?.name ?? "a removed cluster";
+}
+
+/** Starts `epoch`. The new primary waits for nobody until a standby has caught up with it. */
+export function beginEpoch(shared: Shared, epoch: Epoch): void {
+  const { mode } = shared;
+  if (mode !== undefined && findSite(shared, mode.standby)?.id === epoch.primary) {
+    mode.standby = findSite(shared, epoch.previousPrimary)?.name ?? "";
+  }
+  shared.epochs = [...shared.epochs, epoch].slice(-EPOCHS_MAX);
+  shared.sourceIndex = epoch.start!.index;
+  shared.ended = false;
+  shared.successor = 0;
+  shared.state = SynchronousState.OFF;
+  // Clusters that continue with this epoch may have seen different steps of the last one.
+  shared.waitsFor = 0;
+  shared.waitsSince = 0;
+  shared.generation = 1;
+  if (epoch.removesWitness) removeWitness(shared);
+}
+
+/** Adds or updates a site. It replaces an earlier standby of its name. */
+export function join(shared: Shared, site: Site): void {
+  const { primary } = epochOf(shared);
+  if (site.id !== primary && findSite(shared, site.name)?.id === primary) return;
+  const others = shared.sites.filter(({ id, name }) => id !== site.id && name !== site.name);
+  shared.sites = [...others, site].sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+/** Why the site cannot be removed, or null. */
+export function removalProblem(shared: Shared, name: string): string | null {
+  const site = findSite(shared, name);
+  if (site === undefined) return unknownSite(shared, name);
+  if (site.id === epochOf(shared).primary) return `${name} is the primary; switch over first`;
+  if (shared.mode?.standby !== name && shared.waitsFor !== site.id) return null;
+  return `${name} is the synchronous standby; change the mode first`;
+}
+
+/** The message for a name that no cluster has. */
+export function unknownSite({ sites }: Shared, name: string): string {
+  return `no cluster is called "${name}"; there are ${sites.map((site) => site.name).join(", ")}`;
+}
+
+/** Why the change cannot be made, or null. */
+export function configurationProblem(shared: Shared, { change }: ConfigureRequest): string | null {
+  if (change === undefined) return "the request changes nothing";
+  if (change.case === "witness") {
+    const isReplaced = change.value.endpoints.length > 0 && shared.witness !== undefined;
+    return isReplaced ? "there is a witness already; remove it first" : null;
+  }
+  const { standby } = change.value;
+  if (standby === "") return null;
+  const site = findSite(shared, standby);
+  if (site === undefined) return unknownSite(shared, standby);
+  return site.id === epochOf(shared).primary ? `${standby} is the primary, not a standby` : null;
+}
+
+/** Records what the operator wants. `takeStep` then gets there safely. */
+export function configure(shared: Shared, request: ConfigureRequest): void {
+  const { change, force } = request;
+  if (change === undefined || configurationProblem(shared, request) !== null) return;
+  shared.generation += 1;
+  if (change.case === "mode") shared.mode = change.value;
+  else if (change.value.endpoints.length > 0) shared.witness = change.value;
+  else if (force) removeWitness(shared);
+  else shared.witnessRetiring = shared.witness !== undefined;
+}
+
+/** Takes a step, if nothing has changed since it was planned. */
+export function takeStep(shared: Shared, step: Step): void {
+  if (step.generation !== shared.generation) return;
+  shared.generation += 1;
+  if (step.removesWitness) {
+    // It outlasts the epoch, so it counts like a change of the configuration.
+    shared.sequence += 1;
+    return removeWitness(shared);
+  }
+  shared.state = step.state;
+  shared.waitsFor = step.waitsFor;
+  if (step.state === SynchronousState.JOINING) shared.waitsSince = shared.sequence;
+  if (step.state === SynchronousState.OFF) shared.released = shared.sequence;
+}
+
+/** Releases the requests that the synchronous standby has. */
+export function acknowledge(shared: Shared, { site, sequence }: Progress): void {
+  if (site !== shared.waitsFor) return;
+  shared.released = Math.max(shared.released, Math.min(sequence, shared.sequence));
+  if (shared.state !== SynchronousState.JOINING || sequence < shared.waitsSince) return;
+  shared.state = SynchronousState.ACTIVE;
+  shared.generation += 1;
+}
+
+function removeWitness(shared: Shared): void {
+  shared.witness = undefined;
+  shared.witnessRetiring = false;
+}

@@ -1,0 +1,294 @@
+import type { Sliced } from "../../base/sliced.ts";
+import { copyOf } from "../../base/span.ts";
+import * as pb from "../../proto/gen/federationpb.ts";
+import { type Position, SynchronousState } from "../../proto/gen/skeinpb.ts";
+import { EntryType } from "../../raft/types.ts";
+import { RequestField } from "../../service/propose/proposer.ts";
+import type { EntryRouter, RunRequest } from "../../state/apply/results.ts";
+import type { Backend } from "../../storage/backend/backend.ts";
+import { deleteEntry, writeEntry } from "../../storage/schema/entry.ts";
+import { fieldOf, kindOf } from "./entries.ts";
+import { chunkPlace, eraseRecords, readStored, RequestQueue, writeStored } from "./records.ts";
+import * as rules from "./shared.ts";
+
+/** Revisions that a promotion skips per epoch if a tail may be lost. No tail is that long. */
+export const REVISION_BUMP = 2 ** 36;
+
+/** The payload of a control entry. */
+export type Change = NonNullable<pb.Control["change"]>;
+
+/** What the state needs from the replica. All of it runs while an entry is applied. */
+export interface StateHost {
+  readonly backend: Backend;
+  readonly clusterId: bigint;
+  revision(): number;
+  /** True if the cluster has keys, leases or users. */
+  hasData(): boolean;
+  /** Skips revisions, and marks them compacted. */
+  bump(amount: number): void;
+  /** Makes all leases start with their full TTL. */
+  clearCheckpoints(): void;
+  /** A request is about to be applied. */
+  applying(data: Uint8Array): void;
+  /** A request reached this cluster's log while it was not the primary. It has no effect. */
+  refused(data: Uint8Array): void;
+  progressed(progress: pb.Progress): void;
+  /** A control entry of this cluster's log was applied. */
+  changed(data: Uint8Array): void;
+}
+
+/**
+ * The replicated state of a federation in one cluster. The primary accepts the requests of its own
+ * log. A standby accepts the same ones, from copies of the primary's entries in its log.
+ *
+ * Invariant: at the same `sourceIndex` of an epoch, `shared`, the queue and the store are equal in
+ * all clusters.
+ * Invariant: requests are applied by sequence number, and only up to `released`.
+ * Invariant: applying an entry again after a commit in its middle only does the rest.
+ */
+export class FederatedState implements EntryRouter {
+  /** Null while the cluster is in no federation. */
+  stored: pb.Stored | null = null;
+  readonly queue: RequestQueue;
+  readonly #host: StateHost;
+  #isUnsaved = false;
+
+  constructor(host: StateHost) {
+    this.#host = host;
+    this.queue = new RequestQueue(host.backend);
+  }
+
+  /** Reads the records. Call it only if the feature is enabled. */
+  load(): void {
+    this.stored = readStored(this.#host.backend);
+    if (this.stored !== null) this.queue.load();
+  }
+
+  /** Call when the feature is enabled or disabled. A restored database may have old records. */
+  erase(): void {
+    this.stored = null;
+    eraseRecords(this.#host.backend);
+  }
+
+  /** Call before each commit of the database. */
+  save(): void {
+    if (!this.#isUnsaved || this.stored === null) return;
+    this.#isUnsaved = false;
+    writeStored(this.#host.backend, this.stored);
+    this.queue.save();
+  }
+
+  /** Undefined until the cluster has the federation's data. */
+  get shared(): pb.Shared | undefined {
+    return this.stored?.shared;
+  }
+
+  get epoch(): pb.Epoch | undefined {
+    return this.shared?.epochs.at(-1);
+  }
+
+  get isPrimary(): boolean {
+    return this.shared?.ended === false && this.epoch!.primary === this.stored!.id;
+  }
+
+  /** Everything up to this sequence number is applied. */
+  get appliedSequence(): number {
+    const { first } = this.queue;
+    return first === undefined ? (this.shared?.sequence ?? 0) : first.sequence - 1;
+  }
+
+  /** Later entries belong to the database that a complete seed is about to become. */
+  get isBlocked(): boolean {
+    return this.stored?.seed?.position !== undefined;
+  }
+
+  /** Call if a complete seed turns out to be useless. Every member finds the same. */
+  rejectSeed(): void {
+    this.stored!.seed!.position = undefined;
+    this.#isUnsaved = true;
+  }
+
+  *apply(index: number, term: number, data: Uint8Array, run: RunRequest): Sliced<void> {
+    const kind = kindOf(data);
+    if (kind === "control") {
+      const { clusterId } = this.#host;
+      yield* this.#control({ clusterId, index, term, checksum: 0 }, data, run);
+      this.#isUnsaved = true;
+      this.#host.changed(data);
+    } else if (kind === "local" || this.stored === null) yield* run(data);
+    else if (this.isPrimary) yield* this.#accept(index, data, run);
+    else this.#host.refused(data);
+  }
+
+  *#control(position: Position, data: Uint8Array, run: RunRequest): Sliced<void> {
+    const { epoch, change } = controlOf(data);
+    const { stored } = this;
+    if (change.case === "init") return this.#init(position, change.value);
+    if (stored === null || epoch !== (this.epoch?.number ?? 0)) return;
+    if (change.case === "begin") yield* this.#begin(position, change.value, run);
+    else if (change.case === "hints") stored.hints = change.value.urls;
+    else if (this.isPrimary) yield* this.#accept(position.index, data, run);
+    else if (change.case === "mirror") yield* this.#mirror(change.value, run);
+    else if (change.case === "chunk") yield* this.#chunk(change.value);
+    else if (change.case === "seed") {
+      const { id, chunks } = change.value;
+      if (stored.seed?.id === id && stored.seed.chunks === chunks) stored.seed = change.value;
+    }
+  }
+
+  #init(start: Position, { site, lineage, ttlMinSeconds }: pb.Init): void {
+    if (this.stored !== null || site === undefined) return;
+    if (lineage === 0 && this.#host.hasData()) return;
+    this.stored = { ...pb.createStored(), id: site.id, name: site.name };
+    if (lineage === 0) return;
+    const epoch = { ...pb.createEpoch(), number: 1, primary: site.id, start, ttlMinSeconds };
+    const sourceIndex = start.index;
+    this.stored.shared = {
+      ...pb.createShared(),
+      lineage,
+      epochs: [epoch],
+      sites: [site],
+      sourceIndex,
+    };
+  }
+
+  *#mirror({ after, position, entries }: pb.Mirror, run: RunRequest): Sliced<void> {
+    const stored = this.stored!;
+    const { shared, cursor } = stored;
+    const isNext = after?.clusterId === cursor?.clusterId && after?.index === cursor?.index;
+    if (shared === undefined || cursor === undefined || !isNext) return;
+    for (const { type, index, data } of entries) {
+      if (shared.ended) break;
+      if (type !== EntryType.normal || kindOf(data) === "local") continue;
+      yield* this.#accept(index, data, run);
+      yield;
+    }
+    stored.cursor = position;
+  }
+
+  /** Takes the entry at `index` of the primary's log, and applies all that is released. */
+  *#accept(index: number, data: Uint8Array, run: RunRequest): Sliced<void> {
+    const shared = this.shared!;
+    if (index > shared.sourceIndex) {
+      if (kindOf(data) === "control") this.#change(shared, controlOf(data));
+      else this.#enqueue(shared, data);
+      shared.sourceIndex = index;
+      this.#isUnsaved = true;
+    }
+    yield* this.#drain(shared, run);
+  }
+
+  #enqueue(shared: pb.Shared, data: Uint8Array): void {
+    const waits = shared.state !== SynchronousState.OFF;
+    shared.sequence += 1;
+    // A request that waits must not keep a whole message or a slab of proposals alive.
+    this.queue.push({ sequence: shared.sequence, data: waits ? copyOf(data) : data });
+    if (!waits) shared.released = shared.sequence;
+  }
+
+  *#drain(shared: pb.Shared, run: RunRequest): Sliced<void> {
+    const { queue } = this;
+    const isDue = (): boolean => queue.size > 0 && queue.first!.sequence <= shared.released;
+    while (isDue()) {
+      this.#host.applying(queue.first!.data);
+      yield* run(queue.first!.data);
+      queue.shift();
+      this.#isUnsaved = true;
+      if (isDue()) yield;
+    }
+  }
+
+  #change(shared: pb.Shared, { epoch, change }: Control): void {
+    if (epoch !== rules.epochOf(shared).number) return;
+    switch (change.case) {
+      case "forwarded":
+        for (const request of change.value.requests) this.#enqueue(shared, request);
+        return;
+      case "progress":
+        rules.acknowledge(shared, change.value);
+        return this.#host.progressed(change.value);
+      case "step":
+        return rules.takeStep(shared, change.value);
+      case "end":
+        shared.ended = true;
+        shared.successor = change.value.successor;
+        return;
+      case "join":
+        rules.join(shared, change.value);
+        break;
+      case "remove":
+        if (rules.removalProblem(shared, change.value.name) !== null) return;
+        shared.sites = shared.sites.filter(({ name }) => name !== change.value.name);
+        break;
+      case "configure":
+        rules.configure(shared, change.value);
+        break;
+      default:
+        return;
+    }
+    // These outlast the epoch, so a standby that lacks one cannot continue in the next.
+    shared.sequence += 1;
+  }
+
+  /** Promotes this cluster, or follows another one's promotion. */
+  *#begin(position: Position, given: pb.Epoch, run: RunRequest): Sliced<void> {
+    const stored = this.stored!;
+    const { shared } = stored;
+    const isOwn = given.primary === stored.id;
+    if (shared === undefined || given.number <= rules.epochOf(shared).number) return;
+    if (!isOwn && !rules.continuesWith(shared, given)) return;
+    yield* this.#dropSeed();
+    // The old primary may have acknowledged any request that has got here.
+    shared.released = shared.sequence;
+    yield* this.#drain(shared, run);
+    const previous = rules.epochOf(shared);
+    const point = {
+      start: position,
+      previousNumber: previous.number,
+      previousPrimary: previous.primary,
+      sequence: shared.sequence,
+      revision: this.#host.revision(),
+    };
+    const epoch = isOwn ? { ...given, ...point } : given;
+    // Each epoch that this cluster has missed may have bumped the revision too.
+    if (!epoch.lossless) this.#host.bump(REVISION_BUMP * (epoch.number - previous.number));
+    this.#host.clearCheckpoints();
+    rules.beginEpoch(shared, epoch);
+    stored.cursor = epoch.start;
+  }
+
+  *#chunk({ seed: id, index, data }: pb.Chunk): Sliced<void> {
+    const stored = this.stored!;
+    if (index === 0) {
+      yield* this.#dropSeed();
+      stored.seed = { ...pb.createSeed(), id };
+    }
+    if (stored.seed?.id !== id || stored.seed.chunks !== index) return;
+    writeEntry(this.#host.backend, chunkPlace(index), data);
+    stored.seed.chunks += 1;
+  }
+
+  *#dropSeed(): Sliced<void> {
+    const stored = this.stored!;
+    while (stored.seed !== undefined && stored.seed.chunks > 0) {
+      stored.seed.chunks -= 1;
+      deleteEntry(this.#host.backend, chunkPlace(stored.seed.chunks));
+      this.#isUnsaved = true;
+      yield;
+    }
+    stored.seed = undefined;
+  }
+}
+
+interface Control {
+  readonly epoch: number;
+  readonly change: Change;
+}
+
+/** @throws Error if the entry needs a newer binary. The member must then stop. */
+function controlOf(data: Uint8Array): Control {
+  const payload = fieldOf(data, RequestField.federation);
+  const { epoch, change } = pb.decodeControl(payload, 0, payload.length);
+  if (change !== undefined) return { epoch, change };
+  throw new Error("the log has a federation entry that needs a newer version of Skein");
+}

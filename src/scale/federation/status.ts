@@ -1,0 +1,121 @@
+/** What operators see: Federation.Status and the metrics. */
+import type { MetricsRegistry } from "../../base/metrics/registry.ts";
+import type { Site } from "../../proto/gen/federationpb.ts";
+import * as pb from "../../proto/gen/skeinpb.ts";
+import type { Context } from "./context.ts";
+import { type PrimaryDuties, SILENT_MS } from "./duties.ts";
+import type { Links } from "./links.ts";
+import type { WitnessLease } from "./witness-lease.ts";
+
+const { FederationRole: Role, SynchronousState } = pb;
+
+/** The parts that know something about the status. */
+export interface StatusSources {
+  readonly links: Links;
+  readonly duties: PrimaryDuties;
+  readonly lease: WitnessLease;
+  readonly isStandby: () => boolean;
+  readonly problem: () => string;
+  /** When this replica began to run. */
+  readonly startedMs: number;
+}
+
+/** The status without its header and its reports. It reads only memory. */
+export function statusOf(context: Context, sources: StatusSources): pb.FederationStatus {
+  const { state, replica, mayServe, ownSite } = context;
+  const { stored, shared, epoch, isPrimary } = state;
+  if (!isPrimary && !sources.isStandby()) return pb.createFederationStatus();
+  const isReachable = isPrimary ? mayServe() : sources.links.current !== undefined;
+  // The standby is protected only once the witness says so.
+  const isUnrecorded =
+    shared?.state === SynchronousState.ACTIVE && isPrimary && !sources.lease.isRecorded;
+  return {
+    ...pb.createFederationStatus(),
+    role: isPrimary ? Role.PRIMARY : Role.STANDBY,
+    name: ownSite().name,
+    epoch: epoch?.number ?? 0,
+    serving: isReachable && replica.group.leader !== 0n,
+    seeding: !isPrimary && (shared === undefined || stored?.seed !== undefined),
+    problem: sources.problem(),
+    clusters: shared?.sites.map((site) => clusterOf(context, sources, site)) ?? [],
+    synchronous: shared?.mode?.standby ?? "",
+    synchronousState: isUnrecorded
+      ? SynchronousState.JOINING
+      : (shared?.state ?? SynchronousState.OFF),
+    dropAfterMs: shared?.mode?.dropAfterMs ?? 0,
+    witness: shared?.witness,
+  };
+}
+
+function clusterOf(
+  { state, replica, now }: Context,
+  { links, duties, startedMs }: StatusSources,
+  { id, name, urls: clientUrls }: Site,
+): pb.FederationCluster {
+  const isOwn = id === state.stored!.id;
+  const known = { ...pb.createFederationCluster(), name, clientUrls };
+  // This cluster may not have followed a promotion yet.
+  const found = links.primary?.view!.site;
+  if (id === (found ?? (state.shared!.ended ? 0 : state.epoch!.primary))) {
+    return { ...known, role: Role.PRIMARY, connected: isOwn || found !== undefined };
+  }
+  const standby = { ...known, role: Role.STANDBY };
+  if (isOwn)
+    return { ...standby, connected: true, lagMs: links.lag.ms, lagRevisions: links.lag.revisions };
+  const report = duties.reports.get(id);
+  const silentMs = Math.round(now() - (report?.atMs ?? startedMs));
+  if (report === undefined) return { ...standby, lagMs: silentMs };
+  const connected = silentMs <= SILENT_MS;
+  const lagRevisions = connected
+    ? report.lagRevisions
+    : replica.store.currentRevision - report.revision;
+  return { ...standby, connected, lagRevisions, lagMs: report.lagMs + (connected ? 0 : silentMs) };
+}
+
+/** Registers the metrics, which only a member of a federation has. */
+export function registerMetrics(
+  metrics: MetricsRegistry,
+  { state }: Context,
+  status: () => pb.FederationStatus,
+  reports: () => number,
+): void {
+  const gauge = (name: string, help: string, read: () => number | boolean): void =>
+    metrics.sampled({ name: `skein_federation_${name}`, help, type: "gauge" }, () =>
+      Number(read()),
+    );
+  gauge("is_primary", "1 if this cluster is the primary.", () => state.isPrimary);
+  gauge("epoch", "Rises with each promotion; 0 before the first seed.", () => status().epoch);
+  gauge(
+    "serving",
+    "1 if this member can serve writes and linearizable reads.",
+    () => status().serving,
+  );
+  gauge("seeding", "1 while this standby copies the primary's database.", () => status().seeding);
+  gauge("has_problem", "1 while the status names a problem.", () => status().problem !== "");
+  gauge("synchronous_wanted", "1 in synchronous mode.", () => status().synchronous !== "");
+  gauge(
+    "synchronous_active",
+    "1 while a fail-over to the synchronous standby would lose nothing.",
+    () => status().synchronousState === SynchronousState.ACTIVE,
+  );
+  gauge(
+    "waiting_requests",
+    "Requests that wait for the synchronous standby.",
+    () => state.queue.size,
+  );
+  gauge("divergence_reports", "Reports of lost changes on this member's disk.", reports);
+  const lag = (name: string, help: string, read: (of: pb.FederationCluster) => number): void => {
+    const options = { name: `skein_federation_${name}`, help, labels: ["standby"] };
+    metrics.collected({ ...options, type: "gauge" }, (emit) => {
+      for (const each of status().clusters) {
+        if (each.role === Role.STANDBY) emit(read(each), [each.name]);
+      }
+    });
+  };
+  lag(
+    "lag_seconds",
+    "How far a standby is behind; it grows while it is silent.",
+    (of) => of.lagMs / 1000,
+  );
+  lag("lag_revisions", "The revisions that a standby lacks.", (of) => of.lagRevisions);
+}

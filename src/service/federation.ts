@@ -1,0 +1,75 @@
+/** How the service reaches `scale/federation`, which is loaded only in a federation (ADR 0040). */
+import type { ResponseHeader } from "../proto/gen/etcdserverpb.ts";
+import * as pb from "../proto/gen/skeinpb.ts";
+import type { Call, Handler } from "../rpc/call.ts";
+import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
+import type { RpcMethod } from "../rpc/methods.ts";
+import type { CallId, ReplySink } from "../rpc/rpc.ts";
+import type { Consensus } from "./consensus.ts";
+import type { LeaseKeeper } from "./lease/lease-keeper.ts";
+
+/** What a federation changes in the service. */
+export interface FederationHooks {
+  /** For keys, leases and users, whose order the primary cluster decides. */
+  readonly consensus: Consensus;
+  readonly keeper: LeaseKeeper;
+  /** This cluster has confirmed a ReadIndex round. Reads of keys may have to wait for more. */
+  confirm(round: number): void;
+  admit(call: Call): WireError | null;
+  /** Handles a call of skeinpb.Federation. `request` is decoded from a copy. */
+  handle(callId: CallId, method: RpcMethod, request: unknown): void;
+}
+
+/** `active` is null until the feature is enabled, which can happen at any log entry. */
+export interface FederationSeam {
+  readonly active: FederationHooks | null;
+}
+
+/** The federation's view of `local`, or else `local` itself. */
+export function federatedConsensus(local: Consensus, seam?: FederationSeam): Consensus {
+  if (seam === undefined) return local;
+  const current = (): Consensus => seam.active?.consensus ?? local;
+  return {
+    ...local,
+    propose: (data, hasPriority) => current().propose(data, hasPriority),
+    proposeAsLeader: (data) => current().proposeAsLeader(data),
+    unapplied: () => current().unapplied(),
+    lostBeforeMs: () => current().lostBeforeMs(),
+    readNow: () => current().readNow(),
+    ledMs: () => current().ledMs(),
+    hasLeader: () => current().hasLeader(),
+  };
+}
+
+/** The same for the forwarding of lease requests. */
+export function federatedKeeper(local: LeaseKeeper, seam?: FederationSeam): LeaseKeeper {
+  const current = (): LeaseKeeper => seam?.active?.keeper ?? local;
+  return {
+    renew: (id, done) => current().renew(id, done),
+    secondsLeft: (id, done) => current().secondsLeft(id, done),
+  };
+}
+
+interface HandlerOptions {
+  readonly federation?: FederationSeam;
+  readonly dispatcher: { readonly calls: { find(callId: CallId): Call | null } };
+  readonly sink: ReplySink;
+  readonly header: () => ResponseHeader;
+}
+
+/** The handler of all methods of skeinpb.Federation. */
+export function federationHandler(options: HandlerOptions): Handler {
+  const { federation, dispatcher, sink, header } = options;
+  return {
+    request: (callId, bytes, start, end) => {
+      const { method } = dispatcher.calls.find(callId)!;
+      const request = method.decode(new Uint8Array(bytes.subarray(start, end)), 0, end - start);
+      if (federation?.active) return federation.active.handle(callId, method, request);
+      const { code, message } = WIRE_ERRORS.notFederated;
+      if (method.name !== "Status") return sink.finish(callId, code, message);
+      const status = { ...pb.createFederationStatus(), header: header() };
+      const reply = pb.encodeFederationStatusToBytes(status);
+      sink.reply(callId, reply, 0, reply.length);
+    },
+  };
+}

@@ -1,0 +1,25 @@
+import path from "node:path";
+import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { runSeeds } from "../seeds/suite.ts";
+import { FAULTS } from "./faults.ts";
+import { runPlan, TROUBLE_MS } from "./run.ts";
+
+/** Fails federations over and back under load; see docs/decisions/0040-federation.md. */
+export function run(options: LongOptions): Promise<LongResult> {
+  const served = ["write", "read", "renewal"].flatMap((kind) => [kind, `${kind} at a standby`]);
+  const suite = {
+    name: "federation-sim",
+    worker: path.join(import.meta.dirname, "worker.ts"),
+    runPlan,
+    seeds: { ci: 40, full: 1000 },
+    twiceEvery: { ci: 20, full: 50 },
+    troubleMsMax: TROUBLE_MS,
+    faults: Object.keys(FAULTS),
+    happenings: [
+      ...[...served, "watcher moved", "watcher listed again", "compacted", "seeded again"],
+      ...["switched over", "promoted by hand", "mode changed", "witness changed"],
+      ...["epoch with a bump", "epoch without loss", "lost write reported"],
+    ],
+  };
+  return runSeeds(suite, options);
+}
