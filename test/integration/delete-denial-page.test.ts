@@ -19,8 +19,14 @@ test("the commands in docs/delete-denial.md print what the page shows", async (t
   assert.ok(steps.length > 10);
   for (const [, line, expected] of steps) assert.equal(await run(line!), expected, line);
   const status = "--user root:secret feature status";
-  assert.match(await run(status), /^[0-9a-f]+, .*, delete-denial=off member-demotion=off federation=off\n$/u);
-  assert.match(await run(`${status} -w table`), /│ delete-denial=off member-demotion=off federation=off │/u);
+  assert.match(
+    await run(status),
+    /^[0-9a-f]+, .*, delete-denial=off member-demotion=off federation=off\n$/u,
+  );
+  assert.match(
+    await run(`${status} -w table`),
+    /│ delete-denial=off member-demotion=off federation=off │/u,
+  );
   assert.match(
     await run(`${status} -w json`),
     /"capabilities":\["delete-denial","member-demotion","federation"\],"enabled":\[\]/u,
