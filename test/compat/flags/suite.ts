@@ -2,6 +2,7 @@
  * Tries every flag of etcd with empty, zero, maximum and upper-case values, as flag, variable and
  * YAML, on both servers, followed by a put. An argument is a pattern that selects cases.
  */
+import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import http2 from "node:http2";
 import net from "node:net";
@@ -37,8 +38,6 @@ const BASE = {
 };
 /** A gRPC frame with a PutRequest for the key `k`. */
 const PUT = Uint8Array.of(0, 0, 0, 0, 3, 0x0a, 1, 0x6b);
-const OWN_FLAGS =
-  /^(audit|encryption-key|(rate|memory)-limit|enable-(v2|console)|max-cluster|self-repair|learner)/;
 /** These fall back to a fixed port. */
 const UNTESTABLE = /^\w+ listen-(client|peer)-urls=$/;
 /** etcd refuses these harmless settings, and Skein serves. */
@@ -153,7 +152,9 @@ function isAcceptable({ name }: Case, etcd: Outcome, skein: Outcome): boolean {
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const etcd = oraclePath("etcd", "3.7");
   if (etcd === undefined) throw new Error("etcd 3.7 is missing: npm run oracles");
-  const cases = FLAGS.filter(({ name }) => !OWN_FLAGS.test(name))
+  const help = execFileSync(etcd, ["--help"], { encoding: "utf8" });
+  const etcdFlags = new Set(help.match(/(?<=--)[\w-]+/g));
+  const cases = FLAGS.filter(({ name }) => etcdFlags.has(name))
     .flatMap((flag) => valuesOf(flag).flatMap((value) => casesOf(flag, value)))
     .filter(({ name }) => !UNTESTABLE.test(name) && new RegExp(args[0] ?? "").test(name))
     .filter((_each, at) => size === "full" || at % CI_STRIDE === seed % CI_STRIDE);
