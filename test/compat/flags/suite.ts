@@ -152,7 +152,7 @@ function isAcceptable({ name }: Case, etcd: Outcome, skein: Outcome): boolean {
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const etcd = oraclePath("etcd", "3.7");
   if (etcd === undefined) throw new Error("etcd 3.7 is missing: npm run oracles");
-  const help = execFileSync(etcd, ["--help"], { encoding: "utf8" });
+  const help = execFileSync(etcd, ["--help"], { encoding: "utf8", stdio: "pipe" });
   const etcdFlags = new Set(help.match(/(?<=--)[\w-]+/g));
   const cases = FLAGS.filter(({ name }) => etcdFlags.has(name))
     .flatMap((flag) => valuesOf(flag).flatMap((value) => casesOf(flag, value)))
