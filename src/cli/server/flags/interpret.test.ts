@@ -306,6 +306,8 @@ test("listening beyond this machine is warned about", () => {
   assert.match(warnings(open).join(), /without TLS: .*unless authentication/);
   const closed = "http://127.0.0.2:1,http://localhost:1,http://[::1]:1,unix:///s";
   assert.deepEqual(warnings([`--listen-client-urls=${closed}`]), []);
+  const peers = warnings(["--listen-peer-urls=http://10.0.0.1:2380"]);
+  assert.match(peers.join(), /without TLS: .*peer port.*even with authentication/);
 });
 
 const HINTS = [

@@ -30,13 +30,18 @@ export function ignoredNotes(settings: Settings): readonly Note[] {
   return notes;
 }
 
-/** A warning when clients on other machines can connect without authentication. */
+/** What other machines can do through the URLs of each flag, if these have no TLS. */
+const EXPOSURES = [
+  ["listen-client-urls", "anyone who reaches it can use all keys, unless authentication is enabled"],
+  ["listen-peer-urls", "anyone who reaches a peer port can use all keys, even with authentication"],
+] as const;
+
+/** Warnings for ports that other machines can reach without TLS. */
 export function exposureNotes(settings: Settings): readonly Note[] {
-  const open = settings
-    .urls("listen-client-urls")
-    .filter((url) => !isLoopback(url) && !isSecure(url));
-  if (open.length === 0) return [];
-  const risk = "anyone who reaches it can use all keys, unless authentication is enabled";
-  const message = `listening beyond this machine without TLS: ${risk}`;
-  return [{ level: "warn", message, fields: { urls: open.map((url) => url.text) } }];
+  return EXPOSURES.flatMap(([flag, risk]): Note[] => {
+    const open = settings.urls(flag).filter((url) => !isLoopback(url) && !isSecure(url));
+    if (open.length === 0) return [];
+    const message = `listening beyond this machine without TLS: ${risk}`;
+    return [{ level: "warn", message, fields: { urls: open.map((url) => url.text) } }];
+  });
 }
