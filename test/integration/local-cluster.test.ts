@@ -48,6 +48,7 @@ test("a cluster ends with its program, also when that is killed, and goes on wit
     const endpoints = await endpointsOf(first);
     assert.deepEqual(endpoints, expected);
     await first.saw(/^m\d: leader$/m);
+    assert.ok(first.stdout.includes(`Web console: http://${expected[0]}/console/\n`));
     assert.doesNotMatch(first.stdout, /ready to serve/);
     assert.match(readFileSync(path.join(dir, "m1.log"), "utf8"), /ready to serve/);
     let client = new Client({ endpoints, timeoutMs: CALL_MS });

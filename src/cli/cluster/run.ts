@@ -113,8 +113,8 @@ async function newMembers(run: Run): Promise<readonly LocalMember[]> {
   });
 }
 
-/** Prints commands to try. */
-function printBanner(members: readonly LocalMember[], { clientFlags }: Security): void {
+/** Prints commands to try, and the console's address. */
+function printBanner(members: readonly LocalMember[], { clientFlags, scheme }: Security): void {
   const endpoints = members.map(({ ports }) => `127.0.0.1:${ports.clientPort}`);
   const flags = [`--endpoints=${endpoints.join(",")}`, ...clientFlags];
   const tool =
@@ -127,6 +127,8 @@ function printBanner(members: readonly LocalMember[], { clientFlags }: Security)
     "",
     ...(isDefault && clientFlags.length === 0 ? [`  ${tool} put greeting hello`] : []),
     `  ${tool} ${flags.join(" ")} endpoint status -w table`,
+    // With TLS, a browser would need a client certificate.
+    ...(scheme === "http" ? ["", `Web console: http://${endpoints[0]}/console/`] : []),
   ];
   process.stdout.write(`${lines.join("\n")}\n\n`);
 }
