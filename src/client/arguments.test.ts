@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Client, compare, Mutex, ops } from "./index.ts";
+import { Client, compare, Mutex, ops, transact } from "./index.ts";
 import { FakeCluster } from "./testing/fake-cluster.ts";
 import { rig } from "./testing/rig.ts";
 
@@ -38,6 +38,7 @@ test("a wrong argument is named, and nothing is sent", async () => {
     [() => auth.userAdd("ann", wrong(undefined)), /password must be a string/],
     [() => auth.userGrantRole("ann", wrong(1)), /role must be a string/],
     [async () => new Mutex(client, wrong(undefined)), /name must be a string/],
+    [() => transact(client, async () => {}, { isolation: wrong("snapshot") }), /isolation must be/],
   ];
   for (const [call, message] of cases) await assert.rejects(call, message);
   await cluster.run();

@@ -1,6 +1,6 @@
 import { bytesToKeyText } from "../../base/text.ts";
 import { EtcdError } from "../errors.ts";
-import { jsonText, toBytes, valueBytes } from "../arguments.ts";
+import { jsonText, oneOf, toBytes, valueBytes } from "../arguments.ts";
 import { parseJson, parseNumber, toText } from "../key-value.ts";
 import { compare, ops } from "../ops.ts";
 import type { Condition, Op } from "../ops.ts";
@@ -21,6 +21,13 @@ export type Isolation =
   | "serializable"
   | "repeatable-reads"
   | "read-committed";
+
+const ISOLATIONS: Readonly<Record<Isolation, true>> = {
+  "serializable-snapshot": true,
+  serializable: true,
+  "repeatable-reads": true,
+  "read-committed": true,
+};
 
 /** How to run a transaction. */
 export interface TransactOptions extends CallOptions {
@@ -79,6 +86,8 @@ export function transact<T>(
   const { isolation = "serializable-snapshot", keys = [], ...limits } = options;
   const explain = waitingFor("the transaction to commit", client);
   return within({ ...limits, platform: client.platform, explain }, async (signal) => {
+    // A misspelled level would otherwise act as a weaker one.
+    oneOf(ISOLATIONS, isolation, "isolation");
     let before = keys.length === 0 ? null : await fetchAll(client, keys, signal);
     for (;;) {
       const attempt = new Attempt(client, { isolation, signal, before });

@@ -12,7 +12,7 @@ export interface ConfigOptions<T> extends BackgroundOptions, CallOptions {
    * default is stored as plain text. Any other is stored as JSON, and must have its default's type.
    */
   readonly defaults: T;
-  /** Throws to refuse a configuration. It must be synchronous; its result is ignored. */
+  /** Throws or returns false to refuse a configuration. It must be synchronous. */
   readonly validate?: (config: T) => unknown;
 }
 
@@ -67,7 +67,7 @@ export class Config<T extends object> extends Live<Readonly<T>> {
       const text = typeof defaults[field] === "string" ? (value as string) : jsonText(value, key);
       return ops.put(key, text, options);
     });
-    this.#options.validate?.(next as T);
+    validate(next as T, this.#options);
     await this.#client.kv.runTxn({ success }, options);
   }
 }
@@ -80,8 +80,17 @@ function parse<T extends object>(keys: Keys, prefix: string, options: ConfigOpti
     return [field, checked(prefix + field, kv.json(), fallback)];
   });
   const config = Object.freeze(Object.fromEntries(fields)) as T;
-  options.validate?.(config);
+  validate(config, options);
   return config;
+}
+
+function validate<T>(config: T, options: ConfigOptions<T>): void {
+  const result = options.validate?.(config);
+  if (result === false) throw new RangeError("validate refused the configuration");
+  if (!(result instanceof Promise)) return;
+  // Its verdict would come too late, and a rejection would end the process.
+  result.catch(() => {});
+  throw new TypeError("validate must be synchronous, but returned a promise");
 }
 
 /** A default of null or undefined says nothing about the type, and allows any JSON value. */

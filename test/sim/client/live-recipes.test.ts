@@ -114,6 +114,15 @@ scenario(
   },
 );
 
+scenario("config: validate may refuse with false, but not with a promise", async ({ connect }) => {
+  const [client, defaults] = [connect(), { size: 1 }];
+  const config = await Config.open(client, "c/", { defaults, validate: ({ size }) => size > 0 });
+  await assert.rejects(config.set({ size: 0 }), /validate refused/);
+  assert.equal(await client.kv.exists("c/size"), false);
+  const validate = (): Promise<void> => Promise.reject(new Error("too late"));
+  await assert.rejects(Config.open(client, "c/", { defaults, validate }), /must be synchronous/);
+});
+
 scenario(
   "config: updates are typed and atomic, and an invalid one is ignored",
   async ({ world, connect }) => {
