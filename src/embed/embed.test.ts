@@ -34,6 +34,11 @@ test("members in memory are independent, and write no file", async () => {
   assert.equal(existsSync("/memory"), false);
 });
 
+test("a member's status can be logged as JSON", async (t) => {
+  const status = (await testMember(t)).member.status();
+  assert.match(JSON.stringify(status), new RegExp(`"memberId":"${status.memberId}"`));
+});
+
 test("the in-process client carries large values and watches", async (t) => {
   const { client } = await testMember(t);
   const value = Uint8Array.from({ length: 1_400_000 }, (_, at) => at % 251);
@@ -95,6 +100,7 @@ test("invalid options are refused with the option's name", async () => {
     [{ ...memory, flags: { nonsense: 1 } }, /unknown flag nonsense/],
     [{ ...memory, flags: { "data-dir": "x" } }, /with option dataDir/],
     [{ ...memory, flags: { "config-file": "x" } }, /only for the skein program/],
+    [{ ...memory, flags: { "auto-tls": true } }, /auto-TLS needs a dataDir/],
     [{ ...memory, flags: { "election-timeout": 1 } }, /RangeError.*election-timeout/],
     [{ ...memory, name: "a", initialCluster: { a: "http://a:1", b: "http://b:1" } }, /PeerUrls/],
   ];

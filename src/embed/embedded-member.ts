@@ -1,4 +1,5 @@
 import type { Client } from "../client/client.ts";
+import { withJson } from "../client/json.ts";
 import { localClient, type LocalClientOptions } from "../member/local-client.ts";
 import type { Member, MemberStatus } from "../member/member.ts";
 import type { Disk } from "../platform/disk.ts";
@@ -101,7 +102,7 @@ function embedded(member: Member, encryption: Encryption | null): EmbeddedMember
       clients.add(client);
       return client;
     },
-    status: () => member.status(),
+    status: () => withJson({ ...member.status() }),
     reloadEncryptionKeys: () =>
       encryption?.reload() ?? Promise.reject(new Error("the member has no encryption key")),
     close,

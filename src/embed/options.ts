@@ -116,6 +116,10 @@ export function checkOptions(options: MemberOptions): CheckedOptions {
   if (config.initialCluster.length > 1 && config.listenPeerUrls.length === 0) {
     throw new RangeError("startMember: a member of a cluster needs listenPeerUrls");
   }
+  if (options.inMemory === true && (config.clientTls.autoTls || config.peerTls.autoTls)) {
+    // The generated private key would be written to `MEMORY_DATA_DIR` on the real disk.
+    throw new RangeError("startMember: auto-TLS needs a dataDir; or set cert-file and key-file");
+  }
   return { config, logLevel: outcome.log.level, notes: outcome.notes };
 }
 
