@@ -32,7 +32,10 @@ export function ignoredNotes(settings: Settings): readonly Note[] {
 
 /** What other machines can do through the URLs of each flag, if these have no TLS. */
 const EXPOSURES = [
-  ["listen-client-urls", "anyone who reaches it can use all keys, unless authentication is enabled"],
+  [
+    "listen-client-urls",
+    "anyone who reaches it can use all keys, unless authentication is enabled",
+  ],
   ["listen-peer-urls", "anyone who reaches a peer port can use all keys, even with authentication"],
 ] as const;
 
