@@ -150,7 +150,10 @@ export const MEMBER_DEMOTE: Command = {
   run: (invocation) =>
     runOn(invocation, "demoted in", ({ cluster }, id, timeoutMs) =>
       cluster.memberDemote(id, { timeoutMs }).catch((error: unknown) => {
-        if (!(error instanceof EtcdError) || error.grpcCode !== GrpcCode.unimplemented) throw error;
+        if (!(error instanceof EtcdError)) throw error;
+        if (error.grpcCode !== GrpcCode.unimplemented) {
+          throw new ToolError(Exit.error, toByteString(error.message));
+        }
         throw new ToolError(
           Exit.error,
           "this command needs a cluster in which all members run Skein",
