@@ -32,6 +32,8 @@ export interface JournalOptions {
   readonly isPadded: boolean;
   readonly pauseChance: number;
   readonly resume: () => void;
+  /** A snapshot is taken or restored. */
+  readonly onSnapshot: () => void;
 }
 
 /** A state machine that lists the ids of its commands. The result of one is its position. */
@@ -79,6 +81,7 @@ export class Journal implements StateMachine<number> {
   *snapshot(): Iterable<Uint8Array> {
     const ids = [...this.ids];
     this.#options.tally.count("snapshot");
+    this.#options.onSnapshot();
     if (this.#options.isPadded) yield PADDING;
     for (const id of ids) {
       assert.ok(!this.#isClosed);
@@ -87,6 +90,7 @@ export class Journal implements StateMachine<number> {
   }
 
   restore(index: number): SnapshotSink {
+    this.#options.onSnapshot();
     const ids: number[] = [];
     return {
       write: (chunk) => void (chunk.length === PADDING.length || ids.push(idOf(chunk))),

@@ -76,6 +76,22 @@ test("a proposal that a dying leader loses is applied once under the next", () =
   assert.deepEqual(world.node(2n).stateMachine(0)!.ids, [7]);
 });
 
+test("a forwarded proposal that arrives two terms late is not applied again", () => {
+  const world = worldOf(1);
+  world.hub.block("n2", "n1");
+  const transfer = (to: bigint) =>
+    outcomeOf<void>(world, (done) => world.node(1n).transferLeader(0, to, done));
+  const position = outcomeOf<number>(world, (done) => {
+    proposal(world, 2n, 0, 7)(done);
+    world.clock.runFor(10);
+    world.node(1n).transferLeader(0, 3n, () => {});
+  });
+  assert.deepEqual([position, transfer(1n)], [0, undefined]);
+  world.hub.heal();
+  world.clock.runFor(1000);
+  assert.deepEqual(world.node(1n).stateMachine(0)!.ids, [7]);
+});
+
 test("an error says whether the request may have had an effect", () => {
   const world = worldOf(1, { options: { pendingBytesMax: 1000 } });
   const node = world.node(1n);

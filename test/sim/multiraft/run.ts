@@ -2,7 +2,7 @@ import { Prng } from "../../../src/base/prng.ts";
 import type { Done, MultiRaft } from "../../../src/consensus/multi/index.ts";
 import { calm } from "../../../src/sim/cluster/nemesis-target.ts";
 import { allFaults, FAULT_KINDS } from "../../../src/sim/workload/all-faults.ts";
-import type { Fault } from "../../../src/sim/workload/nemeses.ts";
+import { type Fault, fault } from "../../../src/sim/workload/nemeses.ts";
 import { isEncryptedSeed } from "../encryption.ts";
 import type { Outcome, Plan } from "../seeds/plan.ts";
 import { Violation, type Wrong } from "../seeds/violation.ts";
@@ -12,7 +12,7 @@ import { type Process, World } from "./world.ts";
 /** The time of faults, in virtual ms. */
 export const TROUBLE_MS = 30_000;
 /** A transport must not duplicate frames. */
-export const FAULTS = FAULT_KINDS.filter((kind) => kind !== "duplication");
+export const FAULTS = [...FAULT_KINDS.filter((kind) => kind !== "duplication"), "snapshot cut off"];
 /** What must happen besides the faults in a sample of seeds. */
 export const HAPPENINGS = [
   ...["acknowledged", "read", "election", "snapshot", "restore", "paused", "asleep in trouble"],
@@ -67,6 +67,7 @@ class Run {
         requestTimeoutMs: prng.chance(0.5) ? 1000 : 6000,
       },
       onStart: (node) => this.#configure(node),
+      onSnapshot: (node) => this.#cutOffSnapshot(node),
     });
   }
 
@@ -130,6 +131,21 @@ class Run {
     });
   }
 
+  /** Faults at random times would rarely hit the few disk operations that switch snapshots. */
+  #cutOffSnapshot(node: bigint): void {
+    const prng = this.#prng;
+    if (!prng.chance(0.1)) return;
+    const machine = this.#world.machine(node);
+    const crash = fault<Process>("snapshot cut off", () => {
+      if (machine.running === null) return null;
+      machine.crash(prng.chance(0.5) ? "kill" : "power");
+      return () => void (machine.running === null && machine.start());
+    })(prng);
+    this.#world.clock.startTimer(prng.float() * 15, () => {
+      if (!this.#isCalm) this.#fault({ ...crash, forMs: 50 });
+    });
+  }
+
   #configure(node: Node): void {
     for (const [group, nodes] of this.#groups) node.createGroup(group, nodes, () => {});
     for (const group of this.#removed) node.removeGroup(group, () => {});
@@ -143,7 +159,7 @@ class Run {
     for (let left = this.#prng.between(1, 3); left > 0; left -= 1) this.#propose(node, group);
   }
 
-  #propose(node: Node, group: number, onSuccess?: () => void): void {
+  #propose(node: Node, group: number, done?: Done): void {
     const { tally } = this.#world;
     const ledger = this.#world.ledger(group);
     const id = this.#nextCommand++;
@@ -152,7 +168,7 @@ class Run {
       tally.count(error?.code ?? "acknowledged");
       if (error === null) ledger.acknowledged(id, position!);
       else if (!error.mayHaveApplied) ledger.refused(id);
-      if (error === null) onSuccess?.();
+      done?.(error);
     });
   }
 
@@ -198,17 +214,14 @@ class Run {
       if (this.#hostsOf(group).length > 0) throw new Violation("answer", `group ${group} is back`);
     }
     const served = new Set<number>();
-    for (const group of groups) {
-      this.#propose(this.#pick(this.#hostsOf(group))!, group, () => served.add(group));
-    }
-    this.#await(SETTLE_MS, "to write", groups, (group) => this.#isSettled(group));
-    // A proposal can time out behind a paused state machine, but not in every group.
-    this.#await(
-      SETTLE_MS,
-      "to answer",
-      groups,
-      (group) => served.size > 0 && this.#isSettled(group),
-    );
+    // A proposal can time out behind a paused state machine.
+    const write = (group: number): void =>
+      this.#propose(this.#pick(this.#hostsOf(group))!, group, (error) =>
+        error === null ? served.add(group) : write(group),
+      );
+    for (const group of groups) write(group);
+    const isServed = (group: number): boolean => served.has(group) && this.#isSettled(group);
+    this.#await(SETTLE_MS, "to write", groups, isServed);
   }
 
   /** Exactly the target nodes have a replica, and each has every command that was ever applied. */

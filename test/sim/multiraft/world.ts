@@ -34,6 +34,7 @@ export interface WorldOptions {
   readonly isPadded?: (group: number) => boolean;
   readonly pauseChance?: number;
   readonly onStart?: (node: MultiRaft<Journal>) => void;
+  readonly onSnapshot?: (node: bigint) => void;
 }
 
 /** Nodes 1 to n on simulated machines, with a ledger for each group. */
@@ -132,6 +133,7 @@ export class World implements NemesisTarget<Process> {
           store: hasStorage?.(group) === true ? store : null,
           isPadded: isPadded?.(group) === true,
           resume: () => node.resume(group),
+          onSnapshot: () => this.#options.onSnapshot?.(id),
         }),
       deleteStorage: (group) => store.delete(group),
       onChange: (group) => {
