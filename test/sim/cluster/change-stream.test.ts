@@ -151,7 +151,8 @@ test("entries that a new leader overwrote are not sent from the WAL after a rest
   const old = world.newLeader();
   const first = snapshotPosition(world, old);
   isolate(world, old);
-  old.member!.call("Put", putBytes("k-lost", ""), () => {});
+  // More than will replace them, so that the WAL has a lost entry at every later index.
+  for (let at = 0; at < 10; at += 1) old.member!.call("Put", putBytes("k-lost", ""), () => {});
   world.clock.runFor(5000);
   for (const key of ["k1", "k2", "k3"]) assert.ok(world.put(world.newLeader(old), key, "").ok);
   world.network.heal();
