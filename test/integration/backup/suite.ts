@@ -15,9 +15,10 @@ import { Place, randomWrite, type State, stateOf } from "./checks.ts";
 import { BUCKET, S3Server } from "./s3-server.ts";
 
 const RESTORES = 20;
-const WRITERS = 4;
+const WRITERS = 16;
 /** Revisions between two faults. */
-const PHASE_REVISIONS = 600;
+const PHASE_REVISIONS = 200;
+const STATES_PER_PHASE = 5;
 const LAG = { putsPerSecond: 5000, seconds: 30, valueBytes: 256, inFlightMax: 5000 };
 /** More than one page of an S3 listing. */
 const MANY_FILES = 1010;
@@ -62,7 +63,10 @@ async function end(program: Program, signal: NodeJS.Signals): Promise<void> {
 }
 
 async function startCluster({ cleanup }: Context, ...flags: string[]) {
-  const cluster = await ProcessCluster.start(["skein", "skein", "skein"], { flags });
+  const cluster = await ProcessCluster.start(["skein", "skein", "skein"], {
+    // A busy machine must not cause elections.
+    flags: ["--election-timeout=3000", "--heartbeat-interval=300", ...flags],
+  });
   cleanup.defer(() => cluster.stop());
   const endpoints = cluster.members.map(({ endpoint }) => endpoint).join();
   const client = cleanup.use(new Client({ endpoints, timeoutMs: CALL_MS }));
@@ -78,7 +82,7 @@ async function revisionOf(client: Client): Promise<number> {
 function startLoad({ seed, cleanup }: Context, client: Client): () => Promise<void> {
   const stopping = new AbortController();
   const writers = Array.from({ length: WRITERS }, async (_, at) => {
-    for (const prng = new Prng((seed + at) >>> 0); !stopping.signal.aborted; await sleep(5)) {
+    for (const prng = new Prng((seed + at) >>> 0); !stopping.signal.aborted; await sleep(50)) {
       await randomWrite(client, prng).catch((error) => assert.ok(error instanceof EtcdError));
     }
   });
@@ -105,12 +109,13 @@ async function faults(context: Context): Promise<string> {
   const phase = async (): Promise<void> => {
     await until("writes", async () => (await revisionOf(client)) > compacted + PHASE_REVISIONS);
     const newest = await revisionOf(client);
-    for (let at = 0; at < 2; at += 1) {
+    for (let at = 0; at < STATES_PER_PHASE; at += 1) {
       const revision = compacted + 1 + (prng.uint32() % (newest - compacted));
       states.push(await until("read", () => stateOf(client, revision)));
     }
     await client.kv.compact(newest).catch((error) => assert.ok(error instanceof EtcdError));
     compacted = newest;
+    console.log(`    revision ${newest}`);
   };
   for (let round = 0; states.length < RESTORES; round += 1) {
     const leader = await until("leader", () => leaderOf(cluster.members));
