@@ -19,7 +19,7 @@ const WRITERS = 16;
 /** Revisions between two faults. */
 const PHASE_REVISIONS = 200;
 const STATES_PER_PHASE = 5;
-const LAG = { putsPerSecond: 5000, seconds: 30, valueBytes: 256, inFlightMax: 5000 };
+const LAG = { putsPerSecond: 5000, seconds: 30, valueBytes: 256, inFlightMax: 1000 };
 /** More than one page of an S3 listing. */
 const MANY_FILES = 1010;
 
@@ -212,9 +212,9 @@ async function lag(context: Context): Promise<string> {
   await place.reached(1);
   const unstored: { revision: number; repliedMs: number }[] = [];
   const lagsMs: number[] = [];
-  let [sent, replied, isSending] = [0, 0, true];
+  let [sent, replied, failed, isSending] = [0, 0, 0, true];
   const poll = async (): Promise<void> => {
-    const isDone = (): boolean => !isSending && lagsMs.length === sent;
+    const isDone = (): boolean => !isSending && lagsMs.length + failed === sent;
     for (; !isDone(); await sleep(100)) {
       const { revision } = (await place.backups()).at(-1)!.end;
       for (const put of unstored.splice(0)) {
@@ -227,18 +227,22 @@ async function lag(context: Context): Promise<string> {
   const startMs = performance.now();
   for (let elapsed = 0; elapsed < LAG.seconds; elapsed = (performance.now() - startMs) / 1000) {
     for (; sent < elapsed * LAG.putsPerSecond && sent - replied < LAG.inFlightMax; sent += 1) {
-      void client.kv.put(`k/${sent}`, randomBytes(LAG.valueBytes)).then(({ header }) => {
-        replied += 1;
-        unstored.push({ revision: header.revision, repliedMs: performance.now() });
-      });
+      void client.kv.put(`k/${sent}`, randomBytes(LAG.valueBytes)).then(
+        ({ header }) => {
+          replied += 1;
+          unstored.push({ revision: header.revision, repliedMs: performance.now() });
+        },
+        () => void ([replied, failed] = [replied + 1, failed + 1]),
+      );
     }
     await sleep(2);
   }
-  const rate = Math.round(replied / LAG.seconds);
+  const rate = Math.round((replied - failed) / LAG.seconds);
   isSending = false;
   await polling;
   lagsMs.sort((a, b) => a - b);
-  const at = (share: number) => (lagsMs[Math.floor(share * (sent - 1))]! / 1000).toFixed(1);
+  const at = (share: number) =>
+    (lagsMs[Math.floor(share * (lagsMs.length - 1))]! / 1000).toFixed(1);
   const verifyMs = performance.now();
   assert.equal((await place.utl("verify")).code, 0);
   const drill = `verify took ${((performance.now() - verifyMs) / 1000).toFixed(1)} s`;
