@@ -8,6 +8,7 @@ for (const [dir, least] of [
   ["raft/mutation/mutants", 15],
   ["sim/mutation/mutants", 12],
   ["sim/repair/mutants", 3],
+  ["sim/federation/mutants", 5],
   ["sim/multiraft/mutants", 6],
 ] as const) {
   test(`every mutant of ${dir} quotes an existing file and text`, () => {
