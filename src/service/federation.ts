@@ -4,9 +4,11 @@ import * as pb from "../proto/gen/skeinpb.ts";
 import type { Call, Handler } from "../rpc/call.ts";
 import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
 import type { RpcMethod } from "../rpc/methods.ts";
-import type { CallId, ReplySink } from "../rpc/rpc.ts";
+import { type CallId, Code, type ReplySink } from "../rpc/rpc.ts";
 import type { Consensus } from "./consensus.ts";
 import type { LeaseKeeper } from "./lease/lease-keeper.ts";
+
+const SHARDED = "skein: a sharded cluster cannot be in a federation";
 
 /** What a federation changes in the service. */
 export interface FederationHooks {
@@ -54,6 +56,8 @@ interface HandlerOptions {
   readonly federation?: FederationSeam;
   readonly dispatcher: { readonly calls: { find(callId: CallId): Call | null } };
   readonly sink: ReplySink;
+  /** Present in a sharded cluster, whose keys are not in this group's log. */
+  readonly extend?: unknown;
   readonly header: () => ResponseHeader;
 }
 
@@ -64,6 +68,9 @@ export function federationHandler(options: HandlerOptions): Handler {
     request: (callId, bytes, start, end) => {
       const { method } = dispatcher.calls.find(callId)!;
       const request = method.decode(new Uint8Array(bytes.subarray(start, end)), 0, end - start);
+      if (options.extend !== undefined && method.name !== "Status") {
+        return sink.finish(callId, Code.failedPrecondition, SHARDED);
+      }
       if (federation?.active) return federation.active.handle(callId, method, request);
       const { code, message } = WIRE_ERRORS.notFederated;
       if (method.name !== "Status") return sink.finish(callId, code, message);

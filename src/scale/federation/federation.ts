@@ -90,7 +90,7 @@ export class Federation implements ReplicaFederation {
     else if (this.#isEnabled) this.router.erase();
     this.#hasAsked = !this.router.isPrimary;
     this.#servedMs = context.now();
-    const refusal = this.#ownDataError();
+    const refusal = this.#standbyRefusal();
     if (refusal !== null && replica.federation.isOpening) throw refusal;
     const links = (this.#links = new Links(context));
     this.#witness = new CurrentWitness(context);
@@ -291,9 +291,13 @@ export class Federation implements ReplicaFederation {
     replica.storage.quota.isSuspended = this.isStandby;
   }
 
-  #ownDataError(): StartError | null {
+  #standbyRefusal(): StartError | null {
     const { replica, config } = this.#context;
-    if (this.router.stored !== null || !this.isStandby || !hasData(replica)) return null;
+    if (this.router.stored !== null || !this.isStandby) return null;
+    if (this.#options.extend !== undefined) {
+      return new StartError("a sharded cluster cannot be a standby", "Remove --standby-of.");
+    }
+    if (!hasData(replica)) return null;
     return new StartError(
       `--standby-of would overwrite the keys, leases or users in ${config.dataDir}`,
       "Start a standby with empty data directories, or remove the flag.",
@@ -322,7 +326,7 @@ export class Federation implements ReplicaFederation {
 
   readonly #tick = (): void => {
     const { platform, events } = this.#options;
-    const refusal = this.#ownDataError();
+    const refusal = this.#standbyRefusal();
     if (refusal !== null) return events.onFatal(refusal);
     this.#timer = platform.clock.startTimer(TICK_MS, this.#tick);
     if (this.router.stored === null && this.isStandby) this.#enrolment.tick();

@@ -1,9 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Replay } from "../../../src/cli/utl/backup/replay.ts";
+import type { World } from "../../../src/cli/utl/world.ts";
 import * as etcd from "../../../src/proto/gen/etcdserverpb.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
 import { DEFAULT_FEDERATION, type MemberConfig } from "../../../src/replica/config.ts";
 import { REVISION_BUMP } from "../../../src/scale/federation/state.ts";
+import { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import type { Outcome } from "../sim-member.ts";
 import {
   Calls,
@@ -419,4 +422,41 @@ test("a primary leaves the federation after its last standby is removed", () => 
   world.start([e]);
   assert.equal(calls.get(e, "a"), "1");
   assert.equal(e.member!.replica.federation.active, null);
+});
+
+test("a backup of either cluster replays to the same keys, and stops within an entry", () => {
+  const { world, calls, east, west, e, w } = started();
+  calls.useSynchronous(east, west);
+  const backups = [e, w].map(({ member }) => {
+    const [seed, changes]: [pb.SeedResponse[], pb.ChangesResponse[]] = [[], []];
+    const receive = (bytes: Uint8Array) => seed.push(pb.decodeSeedResponse(bytes, 0, bytes.length));
+    let isSent = false;
+    member!.call("skeinpb.Changes/Snapshot", new Uint8Array(0), () => (isSent = true), receive);
+    world.until("the snapshot", () => isSent);
+    const request = pb.encodeChangesRequestToBytes({ after: seed[0]!.position });
+    member!.call("skeinpb.Changes/Stream", request, () => {}, (bytes) => {
+      changes.push(pb.decodeChangesResponse(bytes, 0, bytes.length));
+    });
+    return { database: Buffer.concat(seed.slice(0, -1).map(({ blob }) => blob)), changes };
+  });
+  // They are forwarded in one entry, and released by one.
+  const puts = ["a", "b", "c"].map((key) => beginPut(w, key));
+  world.until("the puts", () => puts.flat().length === 3);
+  assert.ok(calls.switchover(w).ok);
+  assert.equal(calls.put(e, "d", "1"), 6);
+  world.clock.runFor(100);
+  for (const { database, changes } of backups) {
+    for (const revision of [4, 6]) {
+      const disk = new VirtualDisk({ clock: world.clock, seed: 1 });
+      const file = disk.openSync("/db", { write: true, create: true });
+      disk.writeSync(file, database, 0);
+      disk.closeSync(file);
+      using replay = new Replay({ disk, clock: world.clock, hashSeed: 1 } as unknown as World, "/db", revision);
+      for (const entry of changes.flatMap(({ entries }) => entries)) replay.apply(entry);
+      assert.equal(replay.store.currentRevision, revision);
+      const request = etcd.encodeHashKVRequestToBytes({ revision });
+      const { hash } = decoded(calls.call(e, "Maintenance/HashKV", request), etcd.decodeHashKVResponse);
+      assert.equal(replay.hash(revision), hash);
+    }
+  }
 });
