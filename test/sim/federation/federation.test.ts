@@ -434,9 +434,14 @@ test("a backup of either cluster replays to the same keys, and stops within an e
     member!.call("skeinpb.Changes/Snapshot", new Uint8Array(0), () => (isSent = true), receive);
     world.until("the snapshot", () => isSent);
     const request = pb.encodeChangesRequestToBytes({ after: seed[0]!.position });
-    member!.call("skeinpb.Changes/Stream", request, () => {}, (bytes) => {
-      changes.push(pb.decodeChangesResponse(bytes, 0, bytes.length));
-    });
+    member!.call(
+      "skeinpb.Changes/Stream",
+      request,
+      () => {},
+      (bytes) => {
+        changes.push(pb.decodeChangesResponse(bytes, 0, bytes.length));
+      },
+    );
     return { database: Buffer.concat(seed.slice(0, -1).map(({ blob }) => blob)), changes };
   });
   // They are forwarded in one entry, and released by one.
@@ -451,11 +456,18 @@ test("a backup of either cluster replays to the same keys, and stops within an e
       const file = disk.openSync("/db", { write: true, create: true });
       disk.writeSync(file, database, 0);
       disk.closeSync(file);
-      using replay = new Replay({ disk, clock: world.clock, hashSeed: 1 } as unknown as World, "/db", revision);
+      using replay = new Replay(
+        { disk, clock: world.clock, hashSeed: 1 } as unknown as World,
+        "/db",
+        revision,
+      );
       for (const entry of changes.flatMap(({ entries }) => entries)) replay.apply(entry);
       assert.equal(replay.store.currentRevision, revision);
       const request = etcd.encodeHashKVRequestToBytes({ revision });
-      const { hash } = decoded(calls.call(e, "Maintenance/HashKV", request), etcd.decodeHashKVResponse);
+      const { hash } = decoded(
+        calls.call(e, "Maintenance/HashKV", request),
+        etcd.decodeHashKVResponse,
+      );
       assert.equal(replay.hash(revision), hash);
     }
   }
