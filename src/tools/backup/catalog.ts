@@ -101,6 +101,23 @@ export function hasGap(previous: Backup, next: Backup): boolean {
   return next.followsGap || !isSameCluster || previous.end.index < next.start.index;
 }
 
+/**
+ * True if `next` is of another cluster than `previous`, or of one that was restored or emptied.
+ * A revision can then mean a different state in each.
+ */
+export function beginsHistory(previous: Backup, next: Backup): boolean {
+  // Without a gap, backups overlap.
+  const { revision } = next.followsGap ? previous.end : previous.start;
+  return previous.clusterId !== next.clusterId || next.start.revision < revision;
+}
+
+/** The backups before the history that `backup` belongs to, the oldest first. */
+export function beforeHistoryOf(backups: readonly Backup[], backup: Backup): Backup[] {
+  let first = backups.indexOf(backup);
+  while (first > 0 && !beginsHistory(backups[first - 1]!, backups[first]!)) first -= 1;
+  return backups.slice(0, first);
+}
+
 /** The backups that are needed to restore any time from `sinceMs` on. The newest always is. */
 export function retained(backups: readonly Backup[], sinceMs: number): Backup[] {
   const first = backups.findLastIndex(({ start }) => start.completeMs <= sinceMs);

@@ -7,6 +7,7 @@ import { test, type TestContext } from "node:test";
 import { MetricsRegistry } from "../../../src/base/metrics/registry.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client, type ClientOptions, EtcdError } from "../../../src/client/index.ts";
+import { startMember } from "../../../src/embed/embedded-member.ts";
 import { testCluster, testMember } from "../../../src/embed/testing.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
 import {
@@ -295,6 +296,32 @@ test("backups overlap, a new history is a gap, and retention deletes only ours",
   assert.ok(left.includes("foreign"));
   assert.ok(!left.some((name) => name === first.id || name.startsWith("2001")));
   assert.equal((await rig.utl("verify")).code, 0);
+});
+
+test("a target with several histories restores none by mistake, and bumps beyond all", async (t) => {
+  const rig = new Rig(t);
+  const record = async (member: { client: Client; endpoints: readonly string[] }, key: string) => {
+    const known = (await rig.backups()).length;
+    await rig.start(member.endpoints);
+    await until("a new backup", async () => (await rig.backups()).length > known);
+    const backup = await rig.put(member.client, key);
+    await rig.stop();
+    return backup;
+  };
+  const original = await record(await testMember(t), "original");
+  const dataDir = `${rig.dir}/first`;
+  assert.doesNotMatch((await rig.utl("restore", "--data-dir", dataDir)).err, /Warning/);
+  await using restored = await startMember({ dataDir });
+  const bumped = await record({ client: restored.client(), endpoints: restored.clientUrls }, "bumped");
+  await restored.close();
+  await record(await testMember(t), "emptied");
+
+  await rig.restored([], async (_, { err }) => assert.ok(err.includes(`--backup ${bumped.id}.`)));
+  assert.match(await rig.failure("restore", "--to-revision=2"), /both have a revision 2/);
+  await rig.restored(["--to-revision=2", "--backup", original.id], async ({ kv }) => {
+    assert.equal(await kv.getText("original"), "v");
+    assert.ok((await kv.put("next", "")).header.revision > bumped.end.revision + 1e8);
+  });
 });
 
 test("the stream moves to another member when its own is cut off", async (t) => {

@@ -1,6 +1,6 @@
 import { beginRestore } from "../../../storage/restore/half-restored.ts";
 import { removeRestored, restore, type Restore } from "../../../storage/restore/restore.ts";
-import type { Backup } from "../../../tools/backup/catalog.ts";
+import { type Backup, beforeHistoryOf } from "../../../tools/backup/catalog.ts";
 import { DamagedFileError } from "../../../tools/backup/envelope.ts";
 import { BackupError } from "../../../tools/backup/target.ts";
 import { Exit } from "../../common/exit.ts";
@@ -64,14 +64,29 @@ function positive(flags: FlagSet, name: string): number {
   return value;
 }
 
-/** The newest backup that reaches the goal. @throws BackupError */
+/**
+ * Clients may have seen the revisions of an earlier restore, which was bumped too. Returns the
+ * multiple of `step` that takes `backup` at least half a step beyond `revisionMax`.
+ */
+function bumpBeyond(revisionMax: number, backup: Backup, step: number): number {
+  return step * (1 + Math.round((revisionMax - backup.start.revision) / step));
+}
+
+/** The newest backup that reaches the goal. @throws BackupError, also if that is ambiguous. */
 function choose(backups: readonly Backup[], { revision, timeMs }: Goal): Backup {
-  const chosen = backups.findLast(({ start, end, hasChanges }) =>
-    revision === Infinity
-      ? start.timeMs <= timeMs
-      : hasChanges && start.revision <= revision && revision <= end.revision,
+  const hasRevision = ({ start, end, hasChanges }: Backup): boolean =>
+    hasChanges && start.revision <= revision && revision <= end.revision;
+  const chosen = backups.findLast((backup) =>
+    revision === Infinity ? backup.start.timeMs <= timeMs : hasRevision(backup),
   );
-  if (chosen !== undefined) return chosen;
+  if (chosen !== undefined) {
+    const other = beforeHistoryOf(backups, chosen).findLast(hasRevision);
+    if (other === undefined) return chosen;
+    throw new BackupError(
+      `${other.id} and ${chosen.id} both have a revision ${revision}, because the cluster was ` +
+        "restored or replaced between them; choose one with --backup",
+    );
+  }
   if (revision === Infinity) {
     const oldest = new Date(backups[0]!.start.timeMs).toISOString();
     throw new BackupError(`no backup is that old; the oldest is from ${oldest}`);
@@ -111,10 +126,12 @@ export async function restoreBackup(work: BackupRestore): Promise<Rebuilt> {
 
 async function run(invocation: Invocation): Promise<number> {
   const { world, flags } = invocation;
-  const [goal, bumpRevision] = [goalOf(flags), bumpOf(flags)];
-  const destination = { ...destinationOf(invocation), bumpRevision };
-  const { repository, backups } = await openSource(invocation);
+  const [goal, bump, place] = [goalOf(flags), bumpOf(flags), destinationOf(invocation)];
+  const { repository, backups, revisionMax } = await openSource(invocation);
   const backup = choose(backups, goal);
+  const isExact = bump === null || flags.changed("bump-revision");
+  const bumpRevision = isExact ? bump : bumpBeyond(revisionMax, backup, bump);
+  const destination = { ...place, bumpRevision };
   // Members that were restored to different states get different cluster ids, and so cannot join.
   const cluster = ({ index }: Rebuilt) =>
     clusterOfFlags(invocation, ` ${backup.id} ${index} ${bumpRevision}`);
@@ -128,6 +145,14 @@ async function run(invocation: Invocation): Promise<number> {
   const complete = timeText(rebuilt.completeMs);
   if (goal.timeMs !== Infinity && goal.timeMs - rebuilt.completeMs > TIME_TOLERANCE_MS) {
     world.err(`Warning: changes between ${complete} and --to-time may be missing.\n`);
+  }
+  // A cluster that has lost its disks may start empty, and is then backed up like any other.
+  const earlier = beforeHistoryOf(backups, backup).at(-1);
+  if (goal.revision === Infinity && earlier !== undefined) {
+    world.err(
+      `Warning: the cluster was restored, emptied or replaced after ${timeText(earlier.end.completeMs)}. ` +
+        `For its data from before (revision ${earlier.end.revision}), use --backup ${earlier.id}.\n`,
+    );
   }
   const from = `revision ${rebuilt.revision} from ${backup.id}`;
   world.out(`Restored ${from} into ${destination.dataDir}.\n`);

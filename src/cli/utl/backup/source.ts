@@ -21,6 +21,8 @@ export const SOURCE_FLAGS: readonly FlagSpec[] = [
 export interface Source {
   readonly repository: Repository;
   readonly backups: readonly Backup[];
+  /** The highest revision in the target, also in backups that are not selected. */
+  readonly revisionMax: number;
 }
 
 /** @throws BackupError */
@@ -30,7 +32,8 @@ export async function openSource({ flags, world }: Invocation): Promise<Source> 
   const id = flag("backup");
   const all = (await repository.readCatalog())?.backups ?? [];
   const backups = all.filter((backup) => id === "" || backup.id === id);
-  if (backups.length > 0) return { repository, backups };
+  const revisionMax = all.reduce((max, { end }) => Math.max(max, end.revision), 0);
+  if (backups.length > 0) return { repository, backups, revisionMax };
   const { location } = repository.target;
   if (all.length > 0) throw new BackupError(`${location} has no backup ${id}; see backup list`);
   throw new BackupError(`${location} has no backup; it must be the --to of a skein backup`);
