@@ -119,6 +119,10 @@ test("the tools convert a directory, and a key that does not fit changes nothing
     fs.copyFileSync(db, `${dir}/snapshot`);
     await assert.rejects(start(key), /db is not encrypted, but a key was given/);
     assert.match(await utl("defrag", dataFlag, keyFlag), /^1 .* is not encrypted/);
+    const inside = `${dataDir}/member/wal/key`;
+    fs.copyFileSync(key, inside);
+    assert.match(await utl("encrypt", dataFlag, `--encryption-key-file=${inside}`), /^1 .*move it/);
+    fs.rmSync(inside);
     assert.match(await utl("encrypt", dataFlag, keyFlag), /^0 /);
     assert.deepEqual(markedIn(dataDir), []);
 

@@ -1,3 +1,4 @@
+import { relative } from "node:path";
 import { type Conversion, convertMember } from "../../../storage/encryption/convert.ts";
 import { databasePathOf } from "../../../storage/encryption/directory.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
@@ -7,6 +8,14 @@ import { logInfo } from "../log.ts";
 import { lockFile } from "../open-database.ts";
 import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
 
+/** All files in `dirs` are converted. A key that is encrypted with itself is lost. */
+function refuseKeyIn(dirs: readonly string[], keyFile: string): void {
+  const dir = dirs.find((each) => !relative(each, keyFile).startsWith("../"));
+  if (keyFile === "" || dir === undefined) return;
+  const message = `the key file is inside ${dir}, whose files are all converted; move it out first`;
+  throw new ToolError(Exit.error, message);
+}
+
 async function run(direction: Conversion["direction"], { flags, world }: Invocation) {
   const keys = await masterKeysOf(flags);
   if (keys === null) {
@@ -15,6 +24,7 @@ async function run(direction: Conversion["direction"], { flags, world }: Invocat
   }
   const dataDir = textFlag(flags, "data-dir").replace(/\/+$/, "");
   const walDir = textFlag(flags, "wal-dir").replace(/\/+$/, "") || `${dataDir}/member/wal`;
+  refuseKeyIn([`${dataDir}/member`, walDir], textFlag(flags, "encryption-key-file"));
   const path = databasePathOf({ dataDir, walDir });
   const lock = await lockFile(world, { path, timeoutMs: flags.durationMs("timeout"), write: true });
   const progress = newProgress(world);
