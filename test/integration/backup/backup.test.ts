@@ -213,6 +213,9 @@ test("damaged files are named, and so is a replay that differs from the cluster"
     const catalog = { writer: "", backups: [{ ...backup, ...change }] };
     await repository.write("catalog", Buffer.from(JSON.stringify(catalog)));
     assert.match(await rig.failure("verify"), message);
+    if (change.hashes === undefined) continue;
+    assert.match(await rig.failure("restore"), /with --skip-hash-check/);
+    assert.equal(await rig.restored(["--skip-hash-check"], ({ kv }) => kv.getText("c")), "v");
   }
   await repository.write("catalog", Buffer.from(JSON.stringify({ writer: "", backups: [backup] })));
 
@@ -298,7 +301,7 @@ test("backups overlap, a new history is a gap, and retention deletes only ours",
   assert.equal((await rig.utl("verify")).code, 0);
 });
 
-test("a target with several histories restores none by mistake, and bumps beyond all", async (t) => {
+test("of several histories none is restored by mistake, and the bump passes all", async (t) => {
   const rig = new Rig(t);
   const record = async (member: { client: Client; endpoints: readonly string[] }, key: string) => {
     const known = (await rig.backups()).length;
@@ -311,8 +314,11 @@ test("a target with several histories restores none by mistake, and bumps beyond
   const original = await record(await testMember(t), "original");
   const dataDir = `${rig.dir}/first`;
   assert.doesNotMatch((await rig.utl("restore", "--data-dir", dataDir)).err, /Warning/);
-  await using restored = await startMember({ dataDir });
-  const bumped = await record({ client: restored.client(), endpoints: restored.clientUrls }, "bumped");
+  await using restored = await startMember({ dataDir, listenClientUrls: ["http://127.0.0.1:0"] });
+  const bumped = await record(
+    { client: restored.client(), endpoints: restored.clientUrls },
+    "bumped",
+  );
   await restored.close();
   await record(await testMember(t), "emptied");
 

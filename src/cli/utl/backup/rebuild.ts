@@ -157,7 +157,10 @@ class ChangeReader {
       const found = this.#replay.hash(each.revision);
       if (found !== each.hash) {
         const hashes = `has the hash ${found}, but the cluster had ${each.hash}`;
-        throw new BackupError(`at revision ${each.revision}, ${this.#work.backup.id} ${hashes}`);
+        throw new BackupError(
+          `at revision ${each.revision}, ${this.#work.backup.id} ${hashes}. A member may ` +
+            "have had wrong data. Restore another backup, or this one with --skip-hash-check",
+        );
       }
       this.#unchecked = this.#unchecked.filter((other) => other !== each);
       this.#hashedRevisions.push(each.revision);

@@ -35,6 +35,12 @@ const FLAGS: readonly FlagSpec[] = [
     fallback: "false",
     usage: "keep the revision and the history; clients with caches can then miss changes",
   },
+  {
+    name: "skip-hash-check",
+    type: "bool",
+    fallback: "false",
+    usage: "do not compare with the hashes that a member reported; files are still checked",
+  },
 ];
 
 function goalOf(flags: FlagSet): Goal {
@@ -136,7 +142,8 @@ async function run(invocation: Invocation): Promise<number> {
   const cluster = ({ index }: Rebuilt) =>
     clusterOfFlags(invocation, ` ${backup.id} ${index} ${bumpRevision}`);
   const progress = newProgress(world);
-  const work = { world, progress, repository, backup, goal, destination, cluster };
+  const checked = flags.flag("skip-hash-check") ? { ...backup, hashes: [] } : backup;
+  const work = { world, progress, repository, backup: checked, goal, destination, cluster };
   const rebuilt = await restoreBackup(work).catch((error: unknown) => {
     if (!(error instanceof DamagedFileError)) throw error;
     const remedy = "Replace the file, or choose an earlier state with --to-revision or --backup.";
@@ -149,9 +156,10 @@ async function run(invocation: Invocation): Promise<number> {
   // A cluster that has lost its disks may start empty, and is then backed up like any other.
   const earlier = beforeHistoryOf(backups, backup).at(-1);
   if (goal.revision === Infinity && earlier !== undefined) {
+    const { id, end } = earlier;
     world.err(
-      `Warning: the cluster was restored, emptied or replaced after ${timeText(earlier.end.completeMs)}. ` +
-        `For its data from before (revision ${earlier.end.revision}), use --backup ${earlier.id}.\n`,
+      `Warning: the cluster was restored, emptied or replaced after ${timeText(end.completeMs)}. ` +
+        `For its data from before (revision ${end.revision}), use --backup ${id}.\n`,
     );
   }
   const from = `revision ${rebuilt.revision} from ${backup.id}`;
