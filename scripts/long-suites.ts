@@ -68,6 +68,16 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "mutants of federation: which seed of federation-sim finds each; --only PATTERN",
     inCi: false,
   },
+  "shard-sim": {
+    module: "test/sim/shards/suite.ts",
+    what: "sharded clusters in virtual time: order, watches, a bank, lease races; --from --to",
+    inCi: false,
+  },
+  "mutation-shards": {
+    module: "test/sim/shards/mutation.ts",
+    what: "mutants of the shard protocols: which seed of shard-sim finds each; --only PATTERN",
+    inCi: false,
+  },
   "repair-sim": {
     module: "test/sim/repair/suite.ts",
     what: "clusters in virtual time repair flipped bits, lost files and wrong values; --from --to",

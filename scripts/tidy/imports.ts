@@ -38,7 +38,8 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   replica: { values: [...BELOW_SERVICE, "service"] },
   // Other clusters are reached through their client API.
   "scale/federation": { values: [...BELOW_SERVICE, "service", "replica", "client"] },
-  member: { values: [...BELOW_MEMBER, "platform/node", "client"], types: ["scale"] },
+  "scale/shard": { values: [...BELOW_SERVICE, "service", "replica"] },
+  member: { values: [...BELOW_MEMBER, "platform/node", "client", "scale/shard"], types: ["scale"] },
   sim: { values: EVERYTHING },
   client: { values: ["base", "proto", "wire"] },
   tools: { values: BELOW_TOOLS },

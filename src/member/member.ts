@@ -10,7 +10,7 @@ import { type ProcessPlatform, withResources } from "../platform/sched/resources
 import { fetchCluster, firstCluster } from "../replica/bootstrap/first-cluster.ts";
 import { joinCluster } from "../replica/bootstrap/join.ts";
 import { publish } from "../replica/bootstrap/publish.ts";
-import type { MemberConfig } from "../replica/config.ts";
+import { type MemberConfig, shardsDirOf } from "../replica/config.ts";
 import { checkBeforeServing } from "../replica/corruption/initial-check.ts";
 import { faultFields } from "../replica/disk-fault.ts";
 import { guardedPlatform } from "../replica/guarded-platform.ts";
@@ -29,7 +29,7 @@ import { Dispatcher } from "../rpc/dispatcher.ts";
 import { FrontEnds } from "./front-ends.ts";
 import { installInterceptors } from "./interceptors.ts";
 import { Listeners, logClientListeners } from "./listeners.ts";
-import { ReplicaHost } from "./replica-host.ts";
+import { ReplicaHost, type ReplicaHostOptions } from "./replica-host.ts";
 import { StartWaits } from "./start-waits.ts";
 import { MemberTls } from "./tls-network.ts";
 
@@ -80,16 +80,22 @@ export interface StartTuning extends ReplicaTuning {
   readonly mounts?: readonly HttpMount[];
 }
 
+type OwnTuning = StartTuning & Pick<ReplicaHostOptions, "newSharding">;
+
 /**
  * Starts one member and resolves when it serves.
  * @throws StartError, WalError, DiskError, or the reason of `signal`, by rejection; everything is
  * closed then.
  */
 export async function startMember(
-  config: MemberConfig,
+  given: MemberConfig,
   platform: Platform,
-  { signal, ...tuning }: StartTuning = {},
+  { signal, ...rest }: StartTuning = {},
 ): Promise<Member> {
+  const isSharded = given.shards > 0 || platform.disk.existsSync(shardsDirOf(given));
+  const shards = isSharded ? await import("../scale/shard/sharding.ts") : undefined;
+  const config = shards?.controlConfig(platform.disk, given) ?? given;
+  const tuning: OwnTuning = { ...rest, newSharding: shards?.newSharding };
   signal?.throwIfAborted();
   let lastStatus: MemberStatus;
   const runs: Restarts<RunningMember> = new Restarts(platform, (own, isRestart) => {
@@ -134,7 +140,7 @@ class RunningMember implements Member {
   #fatal: Error | null = null;
 
   /** Builds the parts. Touches neither disk nor network. */
-  constructor(config: MemberConfig, world: Platform, { mounts = [], ...tuning }: StartTuning) {
+  constructor(config: MemberConfig, world: Platform, { mounts = [], ...tuning }: OwnTuning) {
     const onFatal = (error: Error): void => this.#fail(error);
     this.#tls = new MemberTls(config, world);
     // The guard goes below the scheduler, so that it also catches disk faults in scheduled tasks.

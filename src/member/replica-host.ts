@@ -24,6 +24,7 @@ import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type * as federation from "../scale/federation/federation.ts";
 import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/emulated-version.ts";
 import { newTokenProvider } from "../replica/token-provider.ts";
+import type { Sharding, ShardingOptions } from "../scale/shard/sharding.ts";
 import type { TokenProvider } from "../service/auth/authenticator.ts";
 
 const newFederation: ReplicaOptions["newFederation"] = (replica, options) => {
@@ -43,6 +44,8 @@ export interface ReplicaHostOptions extends ReplicaTuning {
   readonly onClusterChange?: () => void;
   /** A Raft snapshot is durable, and the replica is about to be replaced. */
   readonly onSnapshotInstalled?: () => void;
+  /** Only for a member of a sharded cluster, whose replica is then the control group. */
+  readonly newSharding?: ((options: ShardingOptions) => Sharding) | undefined;
   /** Intercepts the start of each replica's Raft group, for tests. */
   readonly beforeRun?: (replica: Replica, run: () => void) => void;
 }
@@ -53,6 +56,8 @@ export interface ReplicaHostOptions extends ReplicaTuning {
  * Invariant: dispatcher and peer port are never attached to a replica that is being replaced.
  */
 export class ReplicaHost {
+  /** Null unless the cluster is sharded. */
+  readonly sharding: Sharding | null;
   readonly #options: ReplicaHostOptions;
   #replica: Replica | null = null;
   #phase: "empty" | "opening" | "open" | "installing" = "empty";
@@ -66,6 +71,8 @@ export class ReplicaHost {
 
   constructor(options: ReplicaHostOptions) {
     this.#options = options;
+    const onFatal = (error: Error): void => this.#fatal(error);
+    this.sharding = options.newSharding?.({ ...options, onFatal }) ?? null;
   }
 
   /** The replica that was opened last. Unless `isOpen`, only its in-memory state may be read. */
@@ -112,8 +119,17 @@ export class ReplicaHost {
     const events = this.#events(config, metrics);
     try {
       const tokens = (this.#tokens ??= newTokenProvider(this.#options.platform, config.authToken));
-      const own = { platform, config, events, tokens, newFederation };
+      if (this.sharding !== null) yield* this.sharding.opening(config);
+      const own = {
+        platform,
+        config,
+        events,
+        tokens,
+        newFederation,
+        extend: this.sharding?.extend,
+      };
       this.#replica = yield* openingReplica({ ...this.#options, ...own });
+      this.sharding?.opened();
     } catch (error) {
       this.#phase = "empty";
       metrics.release();
@@ -149,6 +165,7 @@ export class ReplicaHost {
    */
   fail(config: MemberConfig, error: Error): boolean {
     this.#isStopping = true;
+    this.sharding?.fail();
     if (this.#replica === null) return false;
     this.#replica.failed();
     return markForRepair(this.#options.platform.disk, config, this.#replica, error);
@@ -157,9 +174,13 @@ export class ReplicaHost {
   /** Closes the replica in any phase. `done` gets the error of the last WAL write, if any. */
   close(done: (error: Error | null) => void): void {
     this.#isStopping = true;
+    const closed = (error: Error | null): void => {
+      if (this.sharding === null) done(error);
+      else this.sharding.close(() => done(error));
+    };
     if (this.#phase === "opening") this.#afterOpen.push(() => this.close(done));
-    else if (this.#replica === null) done(null);
-    else this.#replica.close(done);
+    else if (this.#replica === null) closed(null);
+    else this.#replica.close(closed);
   }
 
   #events(config: MemberConfig, metrics: MetricsRegistry): ReplicaEvents {
@@ -228,6 +249,8 @@ export class ReplicaHost {
       verifySnapshot: (snapshot, done) => replica.verifySnapshot(snapshot, done),
       onSnapshot: (snapshot) => replica.installSnapshot(snapshot),
     });
-    peerPort.attach((exchange, connection) => routes.serve(exchange, connection));
+    peerPort.attach(
+      (...request) => this.sharding?.servePeer(...request) ?? routes.serve(...request),
+    );
   }
 }

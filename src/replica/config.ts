@@ -105,6 +105,9 @@ export interface MemberConfig {
   readonly learnerAutoPromote: boolean;
   /** The highest cluster version. If empty, a new cluster gets 3.7 and others keep theirs. */
   readonly maxClusterVersion: (typeof MAX_CLUSTER_VERSIONS)[number];
+  /** The number of shards of a new cluster; 0 for none. A sharded directory remembers both. */
+  readonly shards: number;
+  readonly shardReplicas: number;
 
   readonly listenPeerUrls: readonly MemberUrl[];
   /** gRPC, and HTTP too unless `listenClientHttpUrls` is not empty. */
@@ -235,6 +238,11 @@ export const DEFAULT_FEATURE_GATES: FeatureGates = {
   TxnModeWriteWithSharedBuffer: true,
 };
 
+/** The folder that only a member of a sharded cluster has. */
+export function shardsDirOf({ dataDir }: Pick<MemberConfig, "dataDir">): string {
+  return `${dataDir}/shards`;
+}
+
 /** Whether the URL's scheme uses TLS. */
 export function isSecure({ scheme }: MemberUrl): boolean {
   return scheme === "https" || scheme === "unixs";
@@ -288,6 +296,8 @@ const DEFAULT_BEHAVIOUR = {
   maxLearners: 1,
   learnerReads: false,
   learnerAutoPromote: false,
+  shards: 0,
+  shardReplicas: 3,
   maxClusterVersion: "" as const,
   cors: [],
   hostWhitelist: ["*"],

@@ -10,6 +10,7 @@ for (const [dir, least] of [
   ["sim/repair/mutants", 3],
   ["sim/federation/mutants", 5],
   ["sim/multiraft/mutants", 6],
+  ["sim/shards/mutants", 6],
 ] as const) {
   test(`every mutant of ${dir} quotes an existing file and text`, () => {
     const mutants = readMutants(path.join(import.meta.dirname, "..", dir));

@@ -15,6 +15,7 @@ import {
   withResources,
 } from "../../src/platform/sched/resources.ts";
 import type { AutoCompaction } from "../../src/replica/compactor/auto-compactor.ts";
+import type * as sharding from "../../src/scale/shard/sharding.ts";
 import { Dispatcher } from "../../src/rpc/dispatcher.ts";
 import { methodIdOf } from "../../src/rpc/methods.ts";
 import {
@@ -154,6 +155,8 @@ export interface SimMemberOptions {
   readonly network?: Network;
   /** Default: nothing is logged. */
   readonly logger?: Logger;
+  /** For a member of a sharded cluster. */
+  readonly shards?: Pick<typeof sharding, "controlConfig" | "newSharding">;
   /** Other settings of the member. */
   readonly config?: Partial<MemberConfig>;
   /**
@@ -237,13 +240,14 @@ export class SimMember {
       metrics: this.#metrics,
     };
     const { quotaBackendBytes, snapshotCount, autoCompaction } = options;
-    const config = memberConfig({
+    const given = memberConfig({
       dataDir: "data",
       ...options.config,
       ...(quotaBackendBytes === undefined ? {} : { quotaBackendBytes }),
       ...(snapshotCount === undefined ? {} : { snapshotCount }),
       ...(autoCompaction === undefined ? {} : { autoCompaction }),
     });
+    const config = options.shards?.controlConfig(options.disk, given) ?? given;
     prepareDirectories(options.disk, config);
     const { onFatal = rethrow } = options;
     this.#onDamage = options.isGuarded === true ? onFatal : rethrow;
@@ -261,6 +265,7 @@ export class SimMember {
       transport: new Transport(shared),
       peerPort,
       onFatal,
+      newSharding: options.shards?.newSharding,
       beforeRun: (replica, run) => beforeRun(replica, { platform, config }, run),
     });
     // Unlike a real member it opens at once and serves without publishing, so tests control both.

@@ -101,8 +101,9 @@ export class Pair {
     members = 1,
     tokens: TokenKind = "simple",
     isProxied = false,
+    shards = 0,
   ): Promise<Pair> {
-    const pair = new Pair(await startSides(skein, members, tokens, isProxied));
+    const pair = new Pair(await startSides(skein, members, tokens, isProxied, shards));
     // The watchers must exist before the first write.
     await pair.#watching.settle(pair.#revisions);
     return pair;

@@ -33,6 +33,7 @@ interface Work {
   /** Size of each of the two clusters; 1 for single servers. */
   readonly members: number;
   readonly isProxied: boolean;
+  readonly shards: number;
   readonly replay: string;
   readonly tally: Tally;
   /** True when there are enough failures or the time is over. */
@@ -47,6 +48,7 @@ interface Work {
  * - `--programs N`: number of programs
  * - `--members N`: use clusters, where each step goes to one of the members
  * - `--proxy`: put `skein grpc-proxy` before a single Skein
+ * - `--shards N`: shard Skein's keys, and leave out the calls that it then refuses
  * - `--minutes N`: start no program after this time
  * - `--skein DIR`: test the Skein in another clone
  */
@@ -59,16 +61,18 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const from = Number(argument(args, "--from") ?? 0);
   const to = Number(argument(args, "--to") ?? count - 1);
   const isReplay = args.includes("--from");
-  const programs = programsOf(seed, to + 1, members);
+  const shards = Number(argument(args, "--shards") ?? 0);
+  const programs = programsOf(seed, to + 1, members, shards > 0);
   const option = isProxied ? " --proxy" : members === 1 ? "" : ` --members ${members}`;
-  const replay = `npm run long -- differential${option} --seed ${seed}`;
+  const sharding = shards > 0 ? ` --shards ${shards}` : "";
+  const replay = `npm run long -- differential${option}${sharding} --seed ${seed}`;
   const tally: Tally = { passed: 0, failed: 0, steps: 0, etcdDeaths: 0, silent: 0 };
   const minutes = argument(args, "--minutes");
   const limitMs = minutes === undefined ? Number.POSITIVE_INFINITY : Number(minutes) * 60_000;
   const endMs = performance.now() + limitMs;
   const isOver = (): boolean => tally.failed >= FAILURES_MAX || performance.now() >= endMs;
   const skein = skeinAt(argument(args, "--skein") ?? path.join(import.meta.dirname, "../../.."));
-  const work: Work = { seed, skein, programs, members, isProxied, replay, tally, isOver };
+  const work: Work = { seed, skein, programs, members, isProxied, shards, replay, tally, isOver };
   let next = from;
   const lane = async (): Promise<void> => {
     while (next <= to && !isOver()) {
@@ -102,7 +106,8 @@ function argument(args: readonly string[], name: string): string | undefined {
 async function runBlock(work: Work, first: number, last: number): Promise<void> {
   const { programs, skein, members, replay, tally, isOver } = work;
   const tokens = TOKEN_KINDS[(work.seed + Math.floor(first / BLOCK_PROGRAMS)) % TOKEN_KINDS.length];
-  const startPair = (): Promise<Pair> => Pair.start(skein, members, tokens, work.isProxied);
+  const startPair = (): Promise<Pair> =>
+    Pair.start(skein, members, tokens, work.isProxied, work.shards);
   let pair = await startPair();
   let pairFirst = first;
   const ran: (readonly Step[])[] = [];

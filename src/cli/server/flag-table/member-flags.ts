@@ -159,6 +159,8 @@ export const CLUSTERING_FLAGS = section("Clustering", [
     { choices: ["new", "existing"] },
   ],
   ["initial-cluster-token", "string", "etcd-cluster", "Makes cluster and member ids unique."],
+  ["shards", "uint", "0", "Experimental: spreads a new cluster's keys over this many Raft groups."],
+  ["shard-replicas", "uint", "3", "Members that hold each shard."],
   [
     "advertise-client-urls",
     "urls",

@@ -160,6 +160,8 @@ export function buildConfig(
     maxLearners: settings.number("max-learners"),
     learnerReads: settings.bool("learner-reads"),
     learnerAutoPromote: settings.bool("learner-auto-promote"),
+    shards: settings.number("shards"),
+    shardReplicas: settings.number("shard-replicas"),
     maxClusterVersion: settings.text("max-cluster-version") as MemberConfig["maxClusterVersion"],
     listenPeerUrls: settings.urls("listen-peer-urls"),
     listenClientUrls: settings.urls("listen-client-urls"),

@@ -17,6 +17,10 @@ const LISTEN_FLAGS = [
 ] as const;
 
 const ELECTION_MAX_MS = 50_000;
+/** A range asks every shard, so more would only cost. */
+const SHARDS_MAX = 1024;
+/** The largest Raft group of `consensus/multi`. */
+const SHARD_REPLICAS_MAX = 9;
 const TRACING_RATE_MAX = 1_000_000;
 
 /**
@@ -30,6 +34,7 @@ export function validate(settings: Settings): string | null {
     checkLogging(settings) ??
     checkUrls(settings) ??
     checkBootstrap(settings) ??
+    checkShards(settings) ??
     checkTicks(settings) ??
     checkFeatures(settings) ??
     checkTls(settings) ??
@@ -86,6 +91,14 @@ function checkUrls(settings: Settings): string | null {
   const forms = `"host:port", "unix:/path/to/socket" or "unixs:/path/to/socket"`;
   const flag = `--advertise-client-urls "${texts(clients)}"`;
   return `${flag} must be in the format ${forms} (${clientCause})`;
+}
+
+function checkShards(settings: Settings): string | null {
+  const [shards, replicas] = [settings.number("shards"), settings.number("shard-replicas")];
+  if (shards > SHARDS_MAX) return `--shards must be at most ${SHARDS_MAX}`;
+  if (shards === 0 && settings.isSet("shard-replicas")) return "--shard-replicas needs --shards";
+  const isValid = replicas >= 1 && replicas <= SHARD_REPLICAS_MAX;
+  return isValid ? null : `--shard-replicas must be from 1 to ${SHARD_REPLICAS_MAX}`;
 }
 
 /** Only an explicit `--initial-cluster` conflicts with discovery; its default does not. */

@@ -50,14 +50,17 @@ export async function startSides(
   members: number,
   tokens: TokenKind,
   isProxied = false,
+  shards = 0,
 ): Promise<Both<Side>> {
   const command = oraclePath("etcd", "3.7");
   if (command === undefined) throw new Error("etcd 3.7 is missing: npm run oracles");
   const oracle = { label: "etcd 3.7.1", command: "env", prefix: [...FRUGAL, command] };
   const start = members === 1 ? startAlone : startCluster;
+  const flags = [...COMMON, TOKEN_FLAGS[tokens]];
+  const [etcdFlags, skeinFlags] = shards === 0 ? [[], []] : shardFlags(shards);
   const starts = await Promise.allSettled([
-    start(oracle, [...QUIET, ...COMMON, TOKEN_FLAGS[tokens]], members),
-    (isProxied ? startProxied : start)(skein, [...COMMON, TOKEN_FLAGS[tokens]], members),
+    start(oracle, [...QUIET, ...flags, ...etcdFlags], members),
+    (isProxied ? startProxied : start)(skein, [...flags, ...skeinFlags], members),
   ]);
   const sides = starts.flatMap((each) => (each.status === "fulfilled" ? [each.value] : []));
   const [etcd, ours] = sides;
@@ -67,6 +70,15 @@ export async function startSides(
   }
   await align([etcd, ours]);
   return [etcd, ours];
+}
+
+/**
+ * With two replicas, a member of three lacks some shards. The layout is part of Skein's cluster
+ * token, so etcd needs that token to get the same ids.
+ */
+function shardFlags(shards: number): Both<string[]> {
+  const token = `--initial-cluster-token=etcd-cluster/${shards} shards/2 replicas`;
+  return [[token], [`--shards=${shards}`, "--shard-replicas=2"]];
 }
 
 async function startAlone(program: ServerProgram, flags: readonly string[]): Promise<Side> {

@@ -70,7 +70,11 @@ export class Chronicle {
    * To be called when a member has applied its next revision. All members must apply the same
    * changes.
    */
-  published(who: string, store: KvStore, nowMs: number): void {
+  published(
+    who: string,
+    store: Pick<KvStore, "currentRevision" | "readChange">,
+    nowMs: number,
+  ): void {
     const revision = store.currentRevision;
     const known = this.#revisions[revision - 2];
     const changes: Change[] = [];

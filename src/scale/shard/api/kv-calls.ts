@@ -1,0 +1,234 @@
+// The KV service of a sharded cluster. Every call becomes a transaction for the coordinator.
+
+import { copyOf } from "../../../base/span.ts";
+import { compareBytes } from "../../../base/text.ts";
+import type { MemoryAccount } from "../../../platform/sched/memory-budget.ts";
+import * as pb from "../../../proto/gen/etcdserverpb.ts";
+import { WIRE_ERRORS, type WireError } from "../../../rpc/errors.ts";
+import { SMALL_REPLY_BYTES } from "../../../rpc/parts.ts";
+import type { CallId } from "../../../rpc/rpc.ts";
+import { checkDeleteRange, checkPut, checkRange, checkTxn } from "../../../service/kv/check.ts";
+import { isReadOnly } from "../../../service/kv/check.ts";
+import { isSerializable } from "../../../service/kv/kv-service.ts";
+import type { LargeReplies } from "../../../service/kv/large-replies.ts";
+import { proposalTimeoutMs } from "../../../service/propose/proposer.ts";
+import type { ServiceContext } from "../../../service/service.ts";
+import type { Quota } from "../../../state/apply/quota.ts";
+import type { RequestError } from "../../../state/kv/errors.ts";
+import { refusedByAlarm, txnCost } from "../../../state/kv/gate.ts";
+import { NO_CHUNKS } from "../../../state/kv/txn/result.ts";
+import { Footprint } from "../protocol/footprint.ts";
+import type { Layout } from "../protocol/layout.ts";
+import type { Coordinator, Outcome } from "./coordinator.ts";
+import { Failure, type Flow, type Flows } from "./flows.ts";
+import type { Sequencer } from "./sequencer.ts";
+
+/** What an entry of an unsharded member adds to a request, and counts towards its size limit. */
+const ENTRY_OVERHEAD_BYTES = 17;
+/** The memory that a request needs for each shard that one of its operations goes to. */
+const SHARD_OPERATION_BYTES = 256;
+/** The limit for that memory, with keys and compared values. One commit must hold them all. */
+const FAN_OUT_BYTES_MAX = 8 * 1024 * 1024;
+/** Transactions are encoded again, which recurses. Only a raised `--max-txn-ops` allows more. */
+const NESTING_MAX = 400;
+
+export interface KvCallsOptions {
+  readonly context: ServiceContext;
+  readonly layout: Layout;
+  readonly flows: Flows;
+  readonly coordinator: Coordinator;
+  readonly sequencer: Sequencer;
+  readonly quota: Quota;
+  readonly replies: LargeReplies;
+}
+
+/** A request as the dispatcher lends it. */
+type Raw = readonly [callId: CallId, bytes: Uint8Array, start: number, end: number];
+
+/** Validates in the order of the unsharded service. Each method may throw ProtoError. */
+export class KvCalls {
+  readonly #options: KvCallsOptions;
+  readonly #memory: MemoryAccount;
+
+  constructor(options: KvCallsOptions) {
+    this.#options = options;
+    this.#memory = options.context.memory.account("proposals");
+  }
+
+  range(...raw: Raw): void {
+    const request = decodeOwn(pb.decodeRangeRequest, raw);
+    this.run(raw[0], this.#range(request, sizeOf(raw)));
+  }
+
+  put(...raw: Raw): void {
+    const value = decodeOwn(pb.decodePutRequest, raw);
+    const flow = this.#write(
+      "put",
+      txnOf({ case: "requestPut", value }),
+      checkPut(value),
+      sizeOf(raw),
+    );
+    this.run(raw[0], this.#encodeOnly(flow, pb.encodePutResponseToBytes));
+  }
+
+  deleteRange(...raw: Raw): void {
+    const value = decodeOwn(pb.decodeDeleteRangeRequest, raw);
+    const txn = txnOf({ case: "requestDeleteRange", value });
+    const flow = this.#write("deleteRange", txn, checkDeleteRange(value), sizeOf(raw));
+    this.run(raw[0], this.#encodeOnly(flow, pb.encodeDeleteRangeResponseToBytes));
+  }
+
+  txn(...raw: Raw): void {
+    this.run(raw[0], this.#txn(decodeOwn(pb.decodeTxnRequest, raw), sizeOf(raw)));
+  }
+
+  /** The keys are those of the lease's shards. The rest comes from the unsharded service. */
+  timeToLiveWithKeys(callId: CallId, id: bigint): void {
+    const { inProcess, sink } = this.#options.context;
+    const request = pb.encodeLeaseTimeToLiveRequestToBytes({ id, keys: false });
+    inProcess.call("etcdserverpb.Lease/LeaseTimeToLive", sink.caller(callId), request, {
+      answered: (bytes, start, end) => {
+        this.run(callId, this.#withKeys(pb.decodeLeaseTimeToLiveResponse(bytes, start, end)));
+      },
+      refused: (error) => this.fail(callId, error),
+    });
+  }
+
+  /** Reads a range at one cut. The response has its header. */
+  *read(request: pb.RangeRequest, bytes: number): Flow<pb.RangeResponse> {
+    // Outside of transactions, every revision below 1 means the newest.
+    const value = { ...request, revision: Math.max(0, request.revision) };
+    const txn = txnOf({ case: "requestRange", value });
+    const { revision, response } = yield* this.#execute(txn, bytes);
+    const header = this.#options.context.header.toObject(revision);
+    return { ...(response.responses[0]!.response!.value as pb.RangeResponse), header };
+  }
+
+  /** Answers a unary call with the message or the failure of `flow`. */
+  run(callId: CallId, flow: Flow<Uint8Array>): void {
+    const { context, flows, replies } = this.#options;
+    flows.run(flow, (outcome) => {
+      if (outcome instanceof Failure) return this.fail(callId, WIRE_ERRORS[outcome.code]);
+      const bytes = outcome.length;
+      if (bytes <= SMALL_REPLY_BYTES) context.sink.reply(callId, outcome, 0, bytes);
+      else replies.chunks(callId, outcome, NO_CHUNKS);
+    });
+  }
+
+  fail(callId: CallId, { code, message }: WireError): void {
+    this.#options.context.sink.finish(callId, code, message);
+  }
+
+  *#range(request: pb.RangeRequest, bytes: number): Flow<Uint8Array> {
+    failOn(checkRange(request));
+    return pb.encodeRangeResponseToBytes(yield* this.read(request, bytes));
+  }
+
+  *#txn(txn: pb.TxnRequest, bytes: number): Flow<Uint8Array> {
+    const { header, maxTxnOps } = this.#options.context;
+    const error = checkTxn(txn, maxTxnOps);
+    const isRead = error === null && isReadOnly(txn);
+    const flow = isRead ? this.#execute(txn, bytes) : this.#write("txn", txn, error, bytes);
+    const { revision, response } = yield* flow;
+    return pb.encodeTxnResponseToBytes({ ...response, header: header.toObject(revision) });
+  }
+
+  *#write(
+    kind: "put" | "deleteRange" | "txn",
+    txn: pb.TxnRequest,
+    invalid: RequestError | null,
+    bytes: number,
+  ): Flow<Outcome> {
+    const { context, quota, flows, sequencer } = this.#options;
+    const cost = txnCost(txn);
+    if (!quota.admits(cost)) {
+      const error = yield* flows.wait<RequestError>(Infinity, (done) =>
+        context.noSpace.refuse(done),
+      );
+      throw new Failure(error!);
+    }
+    failOn(invalid);
+    if (bytes + ENTRY_OVERHEAD_BYTES > context.maxRequestBytes)
+      throw new Failure("requestTooLarge");
+    if (refusedByAlarm(context.alarms, kind, cost) !== null) {
+      // This member may not have applied the end of the alarm yet.
+      yield* sequencer.catchUp(this.#deadlineMs());
+      failOn(refusedByAlarm(context.alarms, kind, cost));
+    }
+    return yield* this.#execute(txn, bytes);
+  }
+
+  *#execute(txn: pb.TxnRequest, requestBytes: number): Flow<Outcome> {
+    const { layout, coordinator } = this.#options;
+    const footprint = new Footprint(txn);
+    if (footprint.depth > NESTING_MAX) throw new Failure("tooManyOps");
+    let fanOutBytes = 0;
+    for (const keys of footprint.all) {
+      const bytes = SHARD_OPERATION_BYTES + keys.key.length + (keys.rangeEnd?.length ?? 0);
+      fanOutBytes += bytes * layout.shardsOf(keys).length;
+    }
+    for (const compare of footprint.compares) {
+      const { targetUnion: operand } = compare;
+      if (operand?.case === "value")
+        fanOutBytes += operand.value.length * layout.shardsOf(compare).length;
+    }
+    if (fanOutBytes > FAN_OUT_BYTES_MAX) throw new Failure("requestTooLarge");
+    const heldBytes = requestBytes + fanOutBytes;
+    if (!this.#memory.tryTake(heldBytes)) throw new Failure("tooManyRequests");
+    try {
+      const job = { txn, footprint, untilMs: this.#deadlineMs() };
+      return yield* isReadOnly(txn)
+        ? coordinator.readTxn(job, isSerializable(txn))
+        : coordinator.writeTxn(job);
+    } finally {
+      this.#memory.release(heldBytes);
+    }
+  }
+
+  /** The response of a call that was made into a transaction of one operation. */
+  *#encodeOnly<Response>(
+    flow: Flow<Outcome>,
+    encode: (response: Response) => Uint8Array,
+  ): Flow<Uint8Array> {
+    const { revision, response } = yield* flow;
+    const header = this.#options.context.header.toObject(revision);
+    return encode({ ...response.responses[0]!.response!.value, header } as Response);
+  }
+
+  *#withKeys(response: pb.LeaseTimeToLiveResponse): Flow<Uint8Array> {
+    const { coordinator, sequencer } = this.#options;
+    const { id, grantedTTL } = response;
+    // The call for the time has already waited for a read index.
+    const keys = yield* coordinator.read(true, this.#deadlineMs(), (cut) => {
+      const shards = grantedTTL > 0 ? sequencer.ledger.leaseShards(id)?.shards : undefined;
+      return cut.leaseKeys(id, shards ?? [], 0);
+    });
+    return pb.encodeLeaseTimeToLiveResponseToBytes({ ...response, keys: keys.sort(compareBytes) });
+  }
+
+  #deadlineMs(): number {
+    const { flows, context } = this.#options;
+    return flows.nowMs + proposalTimeoutMs(context.electionTimeoutMs);
+  }
+}
+
+/** Decodes a copy, because the request outlives the call of its handler. @throws ProtoError */
+export function decodeOwn<T>(
+  decode: (bytes: Uint8Array, start: number, end: number) => T,
+  [, bytes, start, end]: Raw,
+): T {
+  return decode(copyOf(bytes, start, end), 0, end - start);
+}
+
+/** @throws Failure unless `error` is null. */
+export function failOn(error: RequestError | null): void {
+  if (error !== null) throw new Failure(error);
+}
+
+function sizeOf([, , start, end]: Raw): number {
+  return end - start;
+}
+
+function txnOf(request: pb.RequestOpRequest): pb.TxnRequest {
+  return { compare: [], success: [{ request }], failure: [] };
+}

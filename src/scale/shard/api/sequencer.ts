@@ -1,0 +1,94 @@
+// Connects the ledger to the member's replica of the control group.
+
+import { inOneGo } from "../../../base/sliced.ts";
+import { encodeShardEntryToBytes, type ShardEntry } from "../../../proto/gen/etcdserverpb.ts";
+import * as pb from "../../../proto/gen/shardpb.ts";
+import type { Entry } from "../../../raft/types.ts";
+import { RequestField } from "../../../service/propose/proposer.ts";
+import type { ServiceContext } from "../../../service/service.ts";
+import type { LeaseEntries } from "../../../state/apply/lease-entries.ts";
+import type { Quota } from "../../../state/apply/quota.ts";
+import type { Backend } from "../../../storage/backend/backend.ts";
+import type { Control } from "../node/control.ts";
+import { Ledger } from "../protocol/ledger.ts";
+import { Failure, type Flow, type Flows } from "./flows.ts";
+
+export interface SequencerOptions {
+  readonly context: ServiceContext;
+  /** The control group's database. */
+  readonly backend: Backend;
+  readonly shards: number;
+  /** The quota of this member's shards. */
+  readonly quota: Quota;
+  readonly flows: Flows;
+}
+
+/**
+ * The control group's store holds no keys, but has the revision and the compaction point of the
+ * whole key space. So headers, Compact and auto-compaction work as in an unsharded cluster.
+ */
+export class Sequencer implements Control {
+  readonly ledger: Ledger;
+  readonly #options: SequencerOptions;
+  readonly #waiting = new Set<() => void>();
+
+  constructor(options: SequencerOptions) {
+    this.#options = options;
+    this.ledger = new Ledger(options.backend, options.shards);
+    options.context.store.advanceTo(this.ledger.revision);
+  }
+
+  get compactRevision(): number {
+    return this.#options.context.store.compactRevision;
+  }
+
+  apply({ index, term }: Entry, { record }: ShardEntry, leases: LeaseEntries): void {
+    const { store, lessor } = this.#options.context;
+    this.ledger.apply(pb.decodeRecord(record, 0, record.length), {
+      ...{ index, term, compactRevision: store.compactRevision },
+      hasLease: (id) => lessor.has(id),
+      revoke: (id) => void inOneGo(leases.revokeInSteps(id)),
+    });
+    store.advanceTo(this.ledger.revision);
+    for (const check of this.#waiting) check();
+  }
+
+  propose(record: pb.RecordRecord, done: () => void = () => {}): void {
+    const revokedLease = (record?.case === "commit" && record.value.revocation?.lease) || 0n;
+    const entry = encodeShardEntryToBytes({
+      record: pb.encodeRecordToBytes({ record }),
+      revokedLease,
+    });
+    const { proposer } = this.#options.context;
+    if (proposer.proposeUrgent(RequestField.shardEntry, entry, done) !== null) done();
+  }
+
+  checkQuota(): void {
+    if (!this.#options.quota.hasCapacity(1)) this.#options.context.noSpace.raise();
+  }
+
+  /** Waits until the ledger has everything that was acknowledged or read before now. */
+  *catchUp(untilMs: number): Flow<void> {
+    const { context, flows } = this.#options;
+    if (context.consensus.readNow()) return;
+    const isCurrent = yield* flows.wait<true>(untilMs, (done) => {
+      context.reads.add(
+        () => done(true),
+        () => done(null),
+      );
+    });
+    if (isCurrent === null) throw new Failure("timeout");
+  }
+
+  /** Waits until the local ledger satisfies `holds`. */
+  *until(untilMs: number, holds: () => boolean): Flow<void> {
+    if (holds()) return;
+    let check = (): void => {};
+    const isReached = yield* this.#options.flows.wait<true>(untilMs, (done) => {
+      check = () => void (holds() && done(true));
+      this.#waiting.add(check);
+    });
+    this.#waiting.delete(check);
+    if (isReached === null) throw new Failure("timeout");
+  }
+}

@@ -1,0 +1,92 @@
+// Chooses the replica that gets a request, and turns to another if it does not answer.
+
+import * as pb from "../../../proto/gen/shardpb.ts";
+import type { Link, OnAnswer } from "../node/link.ts";
+import type { Layout } from "../protocol/layout.ts";
+import type { Ledger } from "../protocol/ledger.ts";
+import { Failure, type Flow, type Flows } from "./flows.ts";
+
+export interface ShardClientOptions {
+  readonly memberId: bigint;
+  readonly layout: Layout;
+  readonly ledger: Ledger;
+  readonly flows: Flows;
+  readonly link: () => Link;
+  readonly isReachable: (member: bigint) => boolean;
+  /** A read that is not answered in this time is also sent to the next replica. */
+  readonly heartbeatMs: number;
+}
+
+/** A read or a scan. */
+export type Query = Exclude<pb.RequestKind, { case: "command" } | undefined>;
+
+/** Sends requests to shards. Any replica takes any request. */
+export class ShardClient {
+  readonly #options: ShardClientOptions;
+
+  constructor(options: ShardClientOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Asks a replica that has executed everything in the local ledger, so the query may name any
+   * revision up to the ledger's. Returns null at `untilMs`.
+   */
+  *query(shard: number, kind: Query, untilMs: number): Flow<pb.Answer | null> {
+    const { flows, link, ledger, heartbeatMs } = this.#options;
+    const request = { shard, slots: ledger.count(shard).resolved, kind };
+    const first: { answer: pb.Answer | null; wake: () => void } = { answer: null, wake: () => {} };
+    const onAnswer: OnAnswer = (answer) => {
+      if (answer.status === pb.AnswerStatus.REFUSED) return;
+      first.answer ??= answer;
+      first.wake();
+    };
+    for (let tries = 0; first.answer === null && flows.nowMs < untilMs; tries += 1) {
+      // Ever more slowly, so that a read that is merely large is not repeated many times.
+      yield* flows.wait(Math.min(untilMs, flows.nowMs + heartbeatMs * (tries + 1)), (done) => {
+        first.wake = () => done(null);
+        link().ask(this.#replica(shard, tries), request, onAnswer);
+      });
+    }
+    return first.answer;
+  }
+
+  /**
+   * Proposes a write, at most once. Returns the answer DONE or DECLINED.
+   * @throws Failure if the outcome is unknown, or the result too large.
+   */
+  *write(shard: number, value: pb.Write, untilMs: number): Flow<pb.Answer> {
+    const { flows, heartbeatMs } = this.#options;
+    for (let tries = 0; flows.nowMs < untilMs; tries += 1) {
+      const answer = yield* flows.wait<pb.Answer>(untilMs, (done) => {
+        this.propose(shard, { case: "write", value }, tries, done);
+      });
+      if (answer?.status !== pb.AnswerStatus.REFUSED) return settled(answer);
+      yield* flows.sleep(heartbeatMs);
+    }
+    throw new Failure("timeout");
+  }
+
+  /** Sends a command to one replica; `tries` counts the earlier ones that refused. */
+  propose(shard: number, command: pb.CommandCommand, tries: number, onAnswer: OnAnswer): void {
+    const kind = { case: "command", value: pb.encodeCommandToBytes({ command }) } as const;
+    this.#options.link().ask(this.#replica(shard, tries), { shard, slots: 0, kind }, onAnswer);
+  }
+
+  /** This member comes first, then the reachable ones, beginning with the preferred leader. */
+  #replica(shard: number, tries: number): bigint {
+    const { memberId, layout, isReachable } = this.#options;
+    const all = layout.replicasOf(shard);
+    const others = all.filter((member) => member !== memberId && isReachable(member));
+    const usable = all.includes(memberId) ? [memberId, ...others] : others;
+    const replicas = usable.length > 0 ? usable : all;
+    return replicas[tries % replicas.length]!;
+  }
+}
+
+/** Returns an answer that tells the outcome and the result. @throws Failure for any other. */
+export function settled(answer: pb.Answer | null): pb.Answer {
+  if (answer === null || answer.status === pb.AnswerStatus.IN_DOUBT) throw new Failure("timeout");
+  if (answer.status === pb.AnswerStatus.TOO_LARGE) throw new Failure("shardReplyTooLarge");
+  return answer;
+}

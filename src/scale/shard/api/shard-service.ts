@@ -1,0 +1,199 @@
+// Makes the service of a control replica answer for the whole key space.
+
+import * as pb from "../../../proto/gen/etcdserverpb.ts";
+import { decodeRecord, type Revocation } from "../../../proto/gen/shardpb.ts";
+import type { Entry } from "../../../raft/types.ts";
+import type { Replica } from "../../../replica/replica.ts";
+import type { Handler } from "../../../rpc/call.ts";
+import { type MethodPath, methodIdOf, METHODS } from "../../../rpc/methods.ts";
+import { type CallId, Code } from "../../../rpc/rpc.ts";
+import type { LargeReplies } from "../../../service/kv/large-replies.ts";
+import { DefragmentCalls } from "../../../service/maintenance/defragment-calls.ts";
+import { proposalTimeoutMs } from "../../../service/propose/proposer.ts";
+import type { ServiceContext, ServiceExtension } from "../../../service/service.ts";
+import type { LeaseEntries } from "../../../state/apply/lease-entries.ts";
+import { Quota } from "../../../state/apply/quota.ts";
+import type { WatchHubOptions } from "../../../state/mvcc/watch/hub.ts";
+import type { ShardNode } from "../node/shard-node.ts";
+import type { Layout } from "../protocol/layout.ts";
+import { recordProblem } from "../protocol/ledger.ts";
+import type { ShardDatabase } from "../store/shard-database.ts";
+import { Coordinator } from "./coordinator.ts";
+import { Failure, Flows } from "./flows.ts";
+import { KvCalls } from "./kv-calls.ts";
+import { RangeStreams } from "./range-streams.ts";
+import { Sequencer } from "./sequencer.ts";
+import { ShardClient } from "./shard-client.ts";
+import { ShardHub } from "./shard-hub.ts";
+
+/** The methods that need only the control group. One that is not here or replaced is refused. */
+const UNCHANGED: readonly RegExp[] = [
+  /^etcdserverpb\.(Watch|Lease)\//u,
+  /^etcdserverpb\.(KV\/Compact|Cluster\/MemberList|Maintenance\/(Alarm|MoveLeader))$/u,
+  /^etcdserverpb\.Auth\/(?!AuthEnable$)/u,
+  /^grpc\.health\.v1\.Health\//u,
+  /^skeinpb\.(Members\/(Statuses|TransferLeader)|Settings\/(Get|MemberFeatures))$/u,
+];
+
+export interface ShardServiceOptions {
+  readonly context: ServiceContext;
+  /** Still under construction: only its storage may be used at once. */
+  readonly replica: Replica;
+  readonly layout: Layout;
+  readonly database: ShardDatabase;
+  readonly node: () => ShardNode;
+  readonly isReachable: (member: bigint) => boolean;
+  readonly heartbeatMs: number;
+}
+
+/** Lives as long as one replica of the control group. */
+export class ShardService implements ServiceExtension {
+  readonly sequencer: Sequencer;
+  readonly #options: ShardServiceOptions;
+  readonly #flows: Flows;
+  readonly #quota: Quota;
+  readonly #client: ShardClient;
+  readonly #coordinator: Coordinator;
+
+  constructor(options: ShardServiceOptions) {
+    const { context, replica, layout, database, node } = options;
+    const { clock, random, lessor, memberId, consensus, electionTimeoutMs } = context;
+    const flows = new Flows(clock);
+    const quota = new Quota(database.backend, context.quota.configuredBytes, context.quota.disk);
+    const { backend } = replica.storage;
+    const sequencer = new Sequencer({ context, backend, shards: layout.all.length, quota, flows });
+    const { ledger } = sequencer;
+    const client = new ShardClient({
+      ...options,
+      memberId,
+      ledger,
+      flows,
+      link: () => node().link,
+    });
+    this.#options = options;
+    this.#flows = flows;
+    this.#quota = quota;
+    this.#client = client;
+    this.sequencer = sequencer;
+    this.#coordinator = new Coordinator({
+      ...{ layout, flows, client, sequencer, lessor, random },
+      memory: context.memory.account("ranges"),
+      patienceMs: electionTimeoutMs,
+      term: () => consensus.appliedTerm(),
+    });
+  }
+
+  readonly newHub = (options: WatchHubOptions): ShardHub => {
+    const { layout, context } = this.#options;
+    const parts = {
+      layout,
+      ledger: this.sequencer.ledger,
+      flows: this.#flows,
+      client: this.#client,
+    };
+    return new ShardHub({ ...options, ...parts, patienceMs: context.electionTimeoutMs });
+  };
+
+  apply(
+    entry: Entry,
+    requestId: number,
+    request: NonNullable<pb.InternalRaftRequest["request"]>,
+    leases: LeaseEntries,
+  ): boolean {
+    const { replica, node } = this.#options;
+    if (request.case === "shardEntry") {
+      this.sequencer.apply(entry, request.value, leases);
+      replica.service.results.done(requestId);
+      replica.service.watch.published();
+      node().driver.ledgerChanged();
+      return true;
+    }
+    if (request.case !== "leaseRevoke") return false;
+    const lease = request.value.id;
+    const registered = this.sequencer.ledger.leaseShards(lease);
+    if (registered === null) return false;
+    // The entry itself changes nothing. The member that waits for it has the shards commit.
+    if (replica.service.proposer.proposedMs(requestId) < Infinity) {
+      const revocation = { lease, since: registered.since, term: entry.term };
+      replica.clock.defer(() => this.#revoke(requestId, revocation));
+    }
+    return true;
+  }
+
+  bind(handlers: readonly (Handler | null)[], replies: LargeReplies): readonly (Handler | null)[] {
+    const { context, layout } = this.#options;
+    const [flows, coordinator, quota] = [this.#flows, this.#coordinator, this.#quota];
+    const kv = new KvCalls({
+      context,
+      layout,
+      flows,
+      coordinator,
+      sequencer: this.sequencer,
+      quota,
+      replies,
+    });
+    const timeToLive = handlers[methodIdOf("etcdserverpb.Lease/LeaseTimeToLive")]!;
+    const own: Partial<Record<MethodPath, Handler>> = {
+      "etcdserverpb.KV/Range": { request: kv.range.bind(kv) },
+      "etcdserverpb.KV/RangeStream": new RangeStreams(context, flows, kv),
+      "etcdserverpb.KV/Put": { request: kv.put.bind(kv) },
+      "etcdserverpb.KV/DeleteRange": { request: kv.deleteRange.bind(kv) },
+      "etcdserverpb.KV/Txn": { request: kv.txn.bind(kv) },
+      "etcdserverpb.Lease/LeaseTimeToLive": {
+        ...timeToLive,
+        request: (callId, bytes, start, end) => {
+          const { id, keys } = pb.decodeLeaseTimeToLiveRequest(bytes, start, end);
+          if (keys) kv.timeToLiveWithKeys(callId, id);
+          else timeToLive.request!(callId, bytes, start, end);
+        },
+      },
+      "etcdserverpb.Maintenance/Status": { request: this.#status.bind(this) },
+      "etcdserverpb.Maintenance/Defragment": new DefragmentCalls({
+        sink: context.sink,
+        defragment: (done) => context.defragment(() => this.#defragmentShards(done)),
+      }),
+    };
+    return METHODS.map(({ id, path }) => {
+      const message = `skein: a sharded cluster does not support ${path} yet`;
+      const refuse = (callId: CallId): void =>
+        context.sink.finish(callId, Code.unimplemented, message);
+      const unchanged = UNCHANGED.some((pattern) => pattern.test(path)) ? handlers[id] : null;
+      return own[path as MethodPath] ?? unchanged ?? { request: refuse, open: refuse };
+    });
+  }
+
+  problemOf(record: Uint8Array): string | null {
+    return recordProblem(decodeRecord(record, 0, record.length), this.#options.layout.all.length);
+  }
+
+  stop(): void {
+    this.#flows.stop();
+  }
+
+  #revoke(requestId: number, revocation: Revocation): void {
+    const { context, replica } = this.#options;
+    const { results } = replica.service;
+    const untilMs = this.#flows.nowMs + proposalTimeoutMs(context.electionTimeoutMs);
+    this.#flows.run(this.#coordinator.revoke(revocation, untilMs), (outcome) => {
+      if (!(outcome instanceof Failure)) results.leaseRevoked(requestId, outcome);
+      // After "timeout", the leader would never again try to revoke an expired lease.
+      else results.failed(requestId, outcome.code === "timeout" ? "leaderFailed" : outcome.code);
+    });
+  }
+
+  /** Compact is answered before the shards have removed anything, so this waits for them. */
+  #defragmentShards(done: () => void): void {
+    const { node, database } = this.#options;
+    node().driver.compactNow(() => database.defragmentation.request(done));
+  }
+
+  /** The sizes are those of this member's shards, to which its quota applies. */
+  #status(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
+    const { context, replica, database } = this.#options;
+    pb.decodeStatusRequest(bytes, start, end);
+    const { sizeBytes: dbSize, sizeInUseBytes: dbSizeInUse } = database.backend;
+    const own = replica.service.cluster.statuses.own();
+    const message = pb.encodeStatusResponseToBytes({ ...own, dbSize, dbSizeInUse });
+    context.sink.reply(callId, message, 0, message.length);
+  }
+}

@@ -1,0 +1,14 @@
+// What the shards of a member need of its replica of the control group.
+
+import type * as pb from "../../../proto/gen/shardpb.ts";
+import type { Ledger } from "../protocol/ledger.ts";
+
+/** The local view of the control group. It may be behind, but everything in it is committed. */
+export interface Control {
+  readonly ledger: Ledger;
+  readonly compactRevision: number;
+  /** Calls `done` when the record was applied here, refused or given up; possibly at once. */
+  propose(record: pb.RecordRecord, done?: () => void): void;
+  /** Raises the NOSPACE alarm if this member's shards exceed the quota. */
+  checkQuota(): void;
+}

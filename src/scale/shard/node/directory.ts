@@ -1,0 +1,135 @@
+// The data directory of a sharded member:
+//
+//   member           a file, so that etcd and older versions refuse the directory
+//   shards/layout    the numbers of shards and replicas, and the first members
+//   shards/control/  an ordinary data directory, of the control group
+//   shards/log/      the log of all shards
+//   shards/db        the keys of all shards, with page checksums in db.sums
+
+import type { Crypto } from "../../../platform/crypto.ts";
+import type { Disk } from "../../../platform/disk.ts";
+import { type MemberConfig, shardsDirOf } from "../../../replica/config.ts";
+import { StartError } from "../../../replica/start-error.ts";
+import { makeDurableDirectory } from "../../../replica/storage/directories.ts";
+import { memberId } from "../../../state/membership/identity.ts";
+import { walExists } from "../../../storage/wal/wal.ts";
+import { Layout } from "../protocol/layout.ts";
+
+/** A write, with the resolutions of several, has to fit into one entry of a shard's log. */
+const REQUEST_BYTES_MAX = 4 * 1024 * 1024;
+const MARKER = "This member is part of a sharded Skein cluster. Its data are in shards/.\n";
+const LAYOUT = /^shards (\d+)\nreplicas (\d+)\nmembers ([0-9a-f ]+)\n$/u;
+
+interface StoredLayout {
+  readonly shards: number;
+  readonly replicas: number;
+  readonly members: readonly bigint[];
+}
+
+/**
+ * The configuration of the control group, for a member that was started with `--shards` or on a
+ * sharded directory. Writes nothing. @throws StartError
+ */
+export function controlConfig(disk: Disk, config: MemberConfig): MemberConfig {
+  const dir = shardsDirOf(config);
+  const usualWalDir = `${config.dataDir}/member/wal`;
+  const stored = readLayout(disk, dir);
+  const walDir = config.walDir === usualWalDir ? `${dir}/control/member/wal` : config.walDir;
+  const hasWal = walExists({ disk, dir: walDir });
+  if (!disk.existsSync(dir) && (hasWal || disk.existsSync(`${config.dataDir}/member`))) {
+    throw new StartError(
+      `${config.dataDir} belongs to a cluster without shards`,
+      "Start it without --shards. Shards can only be chosen for a new cluster.",
+    );
+  }
+  if (hasWal ? stored === null : disk.existsSync(`${dir}/log`)) {
+    throw new StartError(
+      `${hasWal ? `${dir}/layout` : walDir} is missing`,
+      "Put it back. A member of a sharded cluster cannot be rebuilt yet.",
+    );
+  }
+  const wanted = { shards: config.shards, replicas: config.shardReplicas };
+  const { shards, replicas } = stored ?? wanted;
+  if (
+    shards === 0 ||
+    (wanted.shards > 0 && (wanted.shards !== shards || wanted.replicas !== replicas))
+  ) {
+    throw new StartError(
+      `${config.dataDir} was created with other values of --shards or --shard-replicas`,
+      stored === null
+        ? "Give the same flags as at the first start."
+        : `Give --shards ${shards} --shard-replicas ${replicas}, or neither: they are fixed.`,
+    );
+  }
+  refuseUnsupported(config);
+  return {
+    ...config,
+    ...{ dataDir: `${dir}/control`, walDir, shards, shardReplicas: replicas },
+    // Members that disagree on the layout get different cluster ids, and so never exchange entries.
+    initialClusterToken: `${config.initialClusterToken}/${shards} shards/${replicas} replicas`,
+    // A repair may give the member a new id, which the placement does not know.
+    selfRepair: "off",
+  };
+}
+
+/** The folder `shards`, for a result of `controlConfig`. */
+export function sharedDirOf({ dataDir }: MemberConfig): string {
+  return dataDir.slice(0, dataDir.lastIndexOf("/"));
+}
+
+/**
+ * Reads the layout. Before the control group has a WAL, it writes it. `config` is a result of
+ * `controlConfig`, with the initial cluster. @throws StartError, DiskError
+ */
+export function openLayout(disk: Disk, crypto: Crypto, config: MemberConfig): Layout {
+  const dir = sharedDirOf(config);
+  if (!walExists({ disk, dir: config.walDir })) {
+    const idOf = (urls: readonly string[]) => memberId(crypto, urls, config.initialClusterToken);
+    const members = config.initialCluster.map(({ peerUrls }) => idOf(peerUrls).toString(16));
+    const { shards, shardReplicas } = config;
+    makeDurableDirectory(disk, dir);
+    writeDurably(disk, dir.slice(0, dir.lastIndexOf("/")), "member", MARKER);
+    const text = `shards ${shards}\nreplicas ${shardReplicas}\nmembers ${members.join(" ")}\n`;
+    writeDurably(disk, dir, "layout", text);
+  }
+  const { shards, replicas, members } = readLayout(disk, dir)!;
+  return new Layout(shards, replicas, members);
+}
+
+function refuseUnsupported(config: MemberConfig): void {
+  const { file, command } = config.encryptionKey;
+  const refused = [
+    config.forceNewCluster && "--force-new-cluster",
+    config.federation.standbyOf.length > 0 && "--standby-of",
+    config.selfRepair === "on" && "--self-repair",
+    config.maxClusterVersion !== "" && "--max-cluster-version",
+    (file !== "" || command !== "") && "encryption at rest",
+    config.maxRequestBytes > REQUEST_BYTES_MAX && "--max-request-bytes above 4 MiB",
+  ].find((name) => name !== false);
+  if (refused === undefined) return;
+  throw new StartError(`a sharded cluster does not support ${refused} yet`, "Start without it.");
+}
+
+function readLayout(disk: Disk, dir: string): StoredLayout | null {
+  const path = `${dir}/layout`;
+  if (!disk.existsSync(path)) return null;
+  const file = disk.openSync(path, {});
+  const bytes = new Uint8Array(disk.sizeSync(file));
+  disk.readSync(file, bytes, 0);
+  disk.closeSync(file);
+  const match = LAYOUT.exec(new TextDecoder().decode(bytes));
+  if (match === null) throw new StartError(`${path} is damaged`, "Copy it from another member.");
+  const members = match[3]!.split(" ").map((id) => BigInt(`0x${id}`));
+  return { shards: Number(match[1]), replicas: Number(match[2]), members };
+}
+
+function writeDurably(disk: Disk, dir: string, name: string, text: string): void {
+  const temporary = `${dir}/${name}.tmp`;
+  const file = disk.openSync(temporary, { write: true, create: true });
+  disk.truncateSync(file, 0);
+  disk.writeSync(file, new TextEncoder().encode(text), 0);
+  disk.syncSync(file);
+  disk.closeSync(file);
+  disk.renameSync(temporary, `${dir}/${name}`);
+  disk.syncDirSync(dir);
+}

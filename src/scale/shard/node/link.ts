@@ -1,0 +1,81 @@
+// Requests to the replicas of shards, on this member or another one.
+
+import type { Clock } from "../../../platform/clock.ts";
+import type { Random } from "../../../platform/random.ts";
+import * as pb from "../../../proto/gen/shardpb.ts";
+import { ProtoError } from "../../../proto/wire.ts";
+
+/** Ids begin at a random multiple of this, so that no answer to an earlier process is accepted. */
+const ID_SPACING = 2 ** 20;
+
+/** Receives an answer; for a freeze, up to three. */
+export type OnAnswer = (answer: pb.Answer) => void;
+
+export interface LinkOptions {
+  readonly memberId: bigint;
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Answers are no longer expected after this time. */
+  readonly patienceMs: number;
+  readonly send: (to: bigint, message: Uint8Array) => void;
+  readonly serve: (request: pb.Request, onAnswer: OnAnswer) => void;
+}
+
+/** Matches answers to requests. Either may be lost, so the caller needs a timer. */
+export class Link {
+  readonly #options: LinkOptions;
+  /** By id, oldest first. */
+  readonly #waiting = new Map<number, { readonly onAnswer: OnAnswer; readonly untilMs: number }>();
+  #lastId: number;
+
+  constructor(options: LinkOptions) {
+    this.#options = options;
+    this.#lastId = options.random.uint32() * ID_SPACING;
+  }
+
+  ask(member: bigint, request: pb.Request, onAnswer: OnAnswer): void {
+    const { memberId, clock, patienceMs, serve } = this.#options;
+    if (member === memberId) return serve(request, onAnswer);
+    this.#lastId += 1;
+    this.#waiting.set(this.#lastId, { onAnswer, untilMs: clock.monotonicMs() + patienceMs });
+    this.#send(member, { id: this.#lastId, body: { case: "request", value: request } });
+  }
+
+  /** Takes a message of another member's link. */
+  receive(from: bigint, bytes: Uint8Array): void {
+    const { id, body } = decoded(bytes);
+    if (body?.case === "request") {
+      const answer: OnAnswer = (value) => this.#send(from, { id, body: { case: "answer", value } });
+      this.#options.serve(body.value, answer);
+    } else if (body?.case === "answer") {
+      const waiting = this.#waiting.get(id);
+      if (isLast(body.value)) this.#waiting.delete(id);
+      waiting?.onAnswer(body.value);
+    }
+  }
+
+  /** Forgets requests that were never answered. */
+  expire(nowMs: number): void {
+    for (const [id, { untilMs }] of this.#waiting) {
+      if (untilMs > nowMs) return;
+      this.#waiting.delete(id);
+    }
+  }
+
+  #send(to: bigint, message: pb.Message): void {
+    this.#options.send(to, pb.encodeMessageToBytes(message));
+  }
+}
+
+function isLast({ status }: pb.Answer): boolean {
+  return status !== pb.AnswerStatus.QUEUED && status !== pb.AnswerStatus.FROZEN;
+}
+
+function decoded(bytes: Uint8Array): pb.Message {
+  try {
+    return pb.decodeMessage(bytes, 0, bytes.length);
+  } catch (error) {
+    if (error instanceof ProtoError) return pb.createMessage();
+    throw error;
+  }
+}

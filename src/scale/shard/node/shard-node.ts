@@ -1,0 +1,113 @@
+// The shards that one process holds, and its connections to those of the others.
+
+import { MultiRaft } from "../../../consensus/multi/multi-raft.ts";
+import type { TimerHandle } from "../../../platform/clock.ts";
+import type { ProcessPlatform } from "../../../platform/sched/resources.ts";
+import type { MemberConfig } from "../../../replica/config.ts";
+import { proposalTimeoutMs } from "../../../service/propose/proposer.ts";
+import type { Layout } from "../protocol/layout.ts";
+import type { ShardDatabase } from "../store/shard-database.ts";
+import type { Control } from "./control.ts";
+import { sharedDirOf } from "./directory.ts";
+import { Link } from "./link.ts";
+import { PeerStreams, type PeerStreamsOptions } from "./peer-streams.ts";
+import { ShardDriver } from "./shard-driver.ts";
+import { ShardReplica } from "./shard-replica.ts";
+import { ShardServer } from "./shard-server.ts";
+
+/** Sizes of the shards' log, for tests. */
+export interface LogTuning {
+  readonly logBytes?: number;
+  readonly segmentBytes?: number;
+}
+
+export interface ShardNodeOptions extends Pick<PeerStreamsOptions, "clusterId" | "urlsOf"> {
+  /** With a scheduler of its own, which `stop` stops. */
+  readonly platform: ProcessPlatform;
+  readonly config: MemberConfig;
+  readonly memberId: bigint;
+  readonly layout: Layout;
+  readonly database: ShardDatabase;
+  /** A Raft snapshot of the control group replaces it. */
+  readonly control: () => Control;
+  readonly logTuning: LogTuning;
+  readonly onFatal: (error: Error) => void;
+}
+
+/** Runs from its construction until `stop`. */
+export class ShardNode {
+  readonly raft: MultiRaft<ShardReplica>;
+  readonly link: Link;
+  readonly streams: PeerStreams;
+  readonly driver: ShardDriver;
+  readonly #options: ShardNodeOptions;
+  readonly #server: ShardServer;
+  /** Shards that wait for the database to catch up. */
+  readonly #paused = new Set<number>();
+  #timer: TimerHandle = 0;
+
+  /** @throws Error if the log is damaged, DamagedStoreError, DiskError. */
+  constructor(options: ShardNodeOptions) {
+    const { platform, config, memberId, layout, database, control } = options;
+    const { clock, scheduler, random } = platform;
+    const shards = layout.all.filter((shard) => layout.replicasOf(shard).includes(memberId));
+    const electionTicks = Math.floor(config.electionTimeoutMs / config.heartbeatIntervalMs);
+    const requestTimeoutMs = proposalTimeoutMs(config.electionTimeoutMs);
+    const raft = (): MultiRaft<ShardReplica> => this.raft;
+    this.#options = options;
+    this.streams = new PeerStreams({ ...platform, ...options });
+    this.#server = new ShardServer({
+      ...{ clock, scheduler, raft, patienceMs: config.electionTimeoutMs },
+      onCommand: () => control().checkQuota(),
+    });
+    this.driver = new ShardDriver({
+      ...{ memberId, clock, scheduler, database, shards, electionTicks, raft, control },
+      onExecuted: (shard, executed) => this.#server.advanced(shard, executed),
+    });
+    this.link = new Link({
+      ...{ memberId, clock, random, patienceMs: 2 * requestTimeoutMs },
+      send: (to, message) => this.raft.send(to, message),
+      serve: (request, onAnswer) => this.#server.serve(request, onAnswer),
+    });
+    const onChange = (shard: number): void => this.driver.changed(shard);
+    const onPause = (shard: number): void => void this.#paused.add(shard);
+    database.discardAllBut(shards);
+    this.raft = new MultiRaft({
+      ...options.logTuning,
+      ...{ id: memberId, dir: `${sharedDirOf(config)}/log`, platform, scheduler },
+      ...{ tickMs: config.heartbeatIntervalMs, electionTicks, requestTimeoutMs },
+      transport: this.streams.transport,
+      createStateMachine: (shard) =>
+        new ShardReplica({ shard, database, random, onChange, onPause }),
+      onMessage: (from, message) => this.link.receive(from, message),
+      onFailure: options.onFatal,
+    });
+    for (const shard of shards) {
+      // A failure of the disk is reported through `onFailure`.
+      this.raft.createGroup(shard, layout.replicasOf(shard), () => {});
+      this.driver.changed(shard);
+    }
+    this.#timer = clock.startTimer(config.heartbeatIntervalMs, this.#tick);
+  }
+
+  /** Nothing is applied or answered afterwards. Calls `done` when the log is closed. */
+  stop(done: () => void): void {
+    const { clock, scheduler } = this.#options.platform;
+    clock.cancelTimer(this.#timer);
+    this.raft.close(() => done());
+    scheduler.stop();
+  }
+
+  readonly #tick = (): void => {
+    const { platform, config, database } = this.#options;
+    const nowMs = platform.clock.monotonicMs();
+    this.#timer = platform.clock.startTimer(config.heartbeatIntervalMs, this.#tick);
+    this.link.expire(nowMs);
+    this.#server.expire(nowMs);
+    this.driver.tick();
+    database.tick(nowMs);
+    const paused = [...this.#paused];
+    this.#paused.clear();
+    for (const shard of paused) this.raft.resume(shard);
+  };
+}

@@ -1,0 +1,124 @@
+// Answers requests for the shards that a member holds.
+
+import { Queue } from "../../../base/queue.ts";
+import type { MultiRaft } from "../../../consensus/multi/multi-raft.ts";
+import type { Clock } from "../../../platform/clock.ts";
+import type { Scheduler, Task } from "../../../platform/sched/scheduler.ts";
+import * as pb from "../../../proto/gen/shardpb.ts";
+import { answerOf } from "../protocol/shard-keys.ts";
+import type { OnAnswer } from "./link.ts";
+import type { ShardReplica } from "./shard-replica.ts";
+
+/** Requests that wait for their turn or for a replica to catch up: some tens of megabytes. */
+const REQUESTS_MAX = 50_000;
+/** A shard refuses entries while so many bytes wait for the control group, which may be down. */
+const PENDING_BYTES_MAX = 2 * 1024 * 1024;
+
+interface Received {
+  readonly request: pb.Request;
+  readonly onAnswer: OnAnswer;
+  readonly untilMs: number;
+}
+
+export interface ShardServerOptions {
+  readonly clock: Clock;
+  readonly scheduler: Scheduler;
+  readonly raft: () => MultiRaft<ShardReplica>;
+  /** How long a read waits for its replica. The asking member has turned to another by then. */
+  readonly patienceMs: number;
+  readonly onCommand: () => void;
+}
+
+/** Invariant: a read is answered only by a replica that has executed the slots that it names. */
+export class ShardServer {
+  readonly #options: ShardServerOptions;
+  readonly #inbox = new Queue<Received>();
+  /** Reads that wait, by shard. */
+  readonly #early = new Map<number, Received[]>();
+  #earlyCount = 0;
+
+  constructor(options: ShardServerOptions) {
+    this.#options = options;
+  }
+
+  /** Each request is one step of a task, since one range may ask all shards of a member. */
+  serve(request: pb.Request, onAnswer: OnAnswer): void {
+    const { clock, patienceMs } = this.#options;
+    if (this.#inbox.size + this.#earlyCount >= REQUESTS_MAX) return refuse(onAnswer);
+    this.#enqueue({ request, onAnswer, untilMs: clock.monotonicMs() + patienceMs });
+  }
+
+  /** The shard has executed more slots. */
+  advanced(shard: number, executed: number): void {
+    for (const read of this.#takeEarly(shard, ({ request }) => request.slots <= executed)) {
+      this.#enqueue(read);
+    }
+  }
+
+  expire(nowMs: number): void {
+    for (const shard of this.#early.keys()) {
+      for (const read of this.#takeEarly(shard, ({ untilMs }) => untilMs <= nowMs)) {
+        refuse(read.onAnswer);
+      }
+    }
+  }
+
+  #enqueue(received: Received): void {
+    this.#inbox.push(received);
+    this.#options.scheduler.add(this.#answering, "request");
+  }
+
+  readonly #answering: Task = {
+    step: () => {
+      const received = this.#inbox.shift();
+      if (received !== undefined) this.#answer(received);
+      return this.#inbox.size === 0;
+    },
+  };
+
+  #answer(received: Received): void {
+    const { request, onAnswer } = received;
+    const { shard, slots, kind } = request;
+    const state = this.#options.raft().stateMachine(shard)?.state;
+    if (state === undefined || kind === undefined) refuse(onAnswer);
+    else if (kind.case === "command") {
+      if (state.pendingBytes >= PENDING_BYTES_MAX) refuse(onAnswer);
+      else this.#propose(shard, kind.value, onAnswer);
+    } else if (state.progress.executed < slots) {
+      const early = this.#early.get(shard) ?? [];
+      this.#early.set(shard, early);
+      early.push(received);
+      this.#earlyCount += 1;
+    } else if (kind.case === "read") onAnswer(state.keys.read(kind.value));
+    else onAnswer(state.keys.scan(kind.value));
+  }
+
+  #propose(shard: number, command: Uint8Array, onAnswer: OnAnswer): void {
+    this.#options.onCommand();
+    this.#options.raft().propose(shard, command, (error, ticket) => {
+      if (error === null) {
+        ticket!.onAnswer = onAnswer;
+        if (ticket!.isQueued) onAnswer(answerOf({ status: pb.AnswerStatus.QUEUED }));
+      } else if (error.mayHaveApplied) onAnswer(answerOf({ status: pb.AnswerStatus.IN_DOUBT }));
+      else refuse(onAnswer);
+    });
+  }
+
+  #takeEarly(shard: number, isTaken: (read: Received) => boolean): readonly Received[] {
+    const early = this.#early.get(shard);
+    if (early === undefined) return [];
+    const taken = early.filter(isTaken);
+    this.#earlyCount -= taken.length;
+    if (taken.length === early.length) this.#early.delete(shard);
+    else
+      this.#early.set(
+        shard,
+        early.filter((read) => !isTaken(read)),
+      );
+    return taken;
+  }
+}
+
+function refuse(onAnswer: OnAnswer): void {
+  onAnswer(answerOf({ status: pb.AnswerStatus.REFUSED }));
+}

@@ -1,0 +1,144 @@
+// Everything that `--shards` adds to a process. Only a sharded member loads this folder.
+
+import type { Sliced } from "../../base/sliced.ts";
+import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
+import type { Transport } from "../../consensus/transport/transport.ts";
+import { type ProcessPlatform, releaseResources } from "../../platform/sched/resources.ts";
+import { scopeResources } from "../../platform/sched/resources.ts";
+import type { MemberConfig } from "../../replica/config.ts";
+import type { Replica } from "../../replica/replica.ts";
+import { UnknownClusterError } from "../../replica/start-error.ts";
+import type { ServiceContext } from "../../service/service.ts";
+import { walExists } from "../../storage/wal/wal.ts";
+import type { Exchange, Serve } from "../../wire/http1/server.ts";
+import { ShardService } from "./api/shard-service.ts";
+import { openLayout, sharedDirOf } from "./node/directory.ts";
+import { type LogTuning, ShardNode } from "./node/shard-node.ts";
+import type { Layout } from "./protocol/layout.ts";
+import type { Ledger } from "./protocol/ledger.ts";
+import { openingShardDatabase, type ShardDatabase } from "./store/shard-database.ts";
+
+export { controlConfig } from "./node/directory.ts";
+
+export interface ShardingOptions {
+  readonly platform: ProcessPlatform;
+  /** Of the control group. It tells which members are reachable. */
+  readonly transport: Transport;
+  readonly onFatal: (error: Error) => void;
+  readonly shardLogTuning?: LogTuning;
+}
+
+/** For `ReplicaHostOptions`. */
+export function newSharding(options: ShardingOptions): Sharding {
+  return new Sharding(options);
+}
+
+/**
+ * The life cycle: `opening`, then `extend` and `opened` for the control replica, and `close`. All
+ * but the last are repeated when a Raft snapshot replaces that replica; the shards keep running.
+ */
+export class Sharding {
+  readonly #options: ShardingOptions;
+  readonly #platform: ProcessPlatform;
+  #files: { config: MemberConfig; layout: Layout; database: ShardDatabase } | null = null;
+  #control: { replica: Replica; service: ShardService } | null = null;
+  #node: ShardNode | null = null;
+  /** Callbacks for the end of `#stop`; null once it has ended. */
+  #afterStop: (() => void)[] | null = [];
+  #isStopped = false;
+
+  constructor(options: ShardingOptions) {
+    this.#options = options;
+    this.#platform = scopeResources(options.platform);
+  }
+
+  /** This, `ledger` and `database` exist from `opened` on. */
+  get node(): ShardNode {
+    return this.#node!;
+  }
+
+  get ledger(): Ledger {
+    return this.#control!.service.sequencer.ledger;
+  }
+
+  get database(): ShardDatabase {
+    return this.#files!.database;
+  }
+
+  /** Opens the database. Takes the result of `controlConfig`. @throws StartError, BoltError */
+  *opening(config: MemberConfig): Sliced<void> {
+    if (this.#files !== null) return;
+    const platform = this.#platform;
+    const isNew = !walExists({ disk: platform.disk, dir: config.walDir });
+    if (isNew && config.initialCluster.length === 0) throw new UnknownClusterError();
+    const layout = openLayout(platform.disk, platform.crypto, config);
+    const path = `${sharedDirOf(config)}/db`;
+    const database = yield* openingShardDatabase(platform, config, path, this.#options.onFatal);
+    this.#files = { config, layout, database };
+  }
+
+  /** For `ReplicaOptions.extend`. */
+  readonly extend = (context: ServiceContext, replica: Replica): ShardService => {
+    const files = this.#files!;
+    const service = new ShardService({
+      ...{ ...files, context, replica, heartbeatMs: files.config.heartbeatIntervalMs },
+      node: () => this.node,
+      isReachable: (member) => this.#options.transport.activeSinceMs(member) !== null,
+    });
+    this.#control = { replica, service };
+    return service;
+  };
+
+  /** Starts the shards, once a control replica is open. @throws Error for damaged files. */
+  opened(): void {
+    const { memberId, clusterId } = this.#control!.replica.start;
+    // The node stops its scheduler before the database, which needs one, is closed.
+    this.#node ??= new ShardNode({
+      ...{ ...this.#files!, platform: scopeResources(this.#platform), memberId, clusterId },
+      urlsOf: (member) => this.#control!.replica.membership.get(member)?.peerUrls ?? [],
+      control: () => this.#control!.service.sequencer,
+      logTuning: this.#options.shardLogTuning ?? {},
+      onFatal: this.#options.onFatal,
+    });
+    this.#node.driver.ledgerChanged();
+  }
+
+  /** Takes a request of the peer port. Returns null if it is not for the shards. */
+  servePeer(exchange: Exchange, connection: PeerConnection): ReturnType<Serve> | null {
+    return this.node.streams.serve(exchange, connection);
+  }
+
+  /** After a fatal fault: nothing more is committed, sent or applied. */
+  fail(): void {
+    this.#files?.database.seal();
+    this.#stop();
+  }
+
+  /** May be called in any phase but during `opening`, and more than once. */
+  close(done: () => void): void {
+    this.#stop();
+    const closeFiles = (): void => {
+      const database = this.#files?.database;
+      this.#files = null;
+      if (database === undefined) return done();
+      database.close(() => {
+        releaseResources(this.#platform);
+        done();
+      });
+    };
+    if (this.#afterStop === null) closeFiles();
+    else this.#afterStop.push(closeFiles);
+  }
+
+  #stop(): void {
+    if (this.#isStopped) return;
+    this.#isStopped = true;
+    const stopped = (): void => {
+      const callbacks = this.#afterStop!;
+      this.#afterStop = null;
+      for (const callback of callbacks) callback();
+    };
+    if (this.#node === null) stopped();
+    else this.#node.stop(stopped);
+  }
+}

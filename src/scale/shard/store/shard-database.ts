@@ -1,0 +1,204 @@
+// The one database file in which a member keeps all its shards.
+
+import { copyOfSpan, joinBytes, newSpan } from "../../../base/span.ts";
+import type { Sliced } from "../../../base/sliced.ts";
+import { reservePageCache } from "../../../storage/bolt/pages/page-file.ts";
+import type { ProcessPlatform } from "../../../platform/sched/resources.ts";
+import type { Task } from "../../../platform/sched/scheduler.ts";
+import { DefragmentationDriver } from "../../../replica/compactor/defragmentation-driver.ts";
+import type { MemberConfig } from "../../../replica/config.ts";
+import { Committer } from "../../../state/apply/committer.ts";
+import { type BoltBackend, openingBolt } from "../../../storage/bolt/tree/bolt-backend.ts";
+import { PrefixCursor, SpaceBackend, leadingUint32, uint32Bytes } from "./space-backend.ts";
+import { SPACES_BUCKET } from "./space-backend.ts";
+
+/** A shard begins in the space of its own number. Those for Raft snapshots follow this. */
+const FIRST_NEW_SPACE = 2 ** 16;
+/** In the `meta` bucket, beside the space of each shard under the shard's number. */
+const LAST_SPACE_KEY = new TextEncoder().encode("lastSpace");
+/** Keys of a discarded space that one step deletes: about a millisecond. */
+const STEP_DELETIONS = 100;
+/** A snapshot is sent in chunks of about this size. */
+const CHUNK_BYTES = 256 * 1024;
+const LENGTH_BYTES = 4;
+/** How often `close` checks whether the last batch is on the disk. */
+const CLOSE_POLL_MS = 1;
+
+/** Opens or creates the file. @throws BoltError, DiskError */
+export function* openingShardDatabase(
+  platform: ProcessPlatform,
+  config: MemberConfig,
+  path: string,
+  onFailure: (error: Error) => void,
+): Sliced<ShardDatabase> {
+  const { disk, clock, scheduler, logger, memory } = platform;
+  const checksums = { path: `${path}.sums`, logger };
+  const frameBytesMax = reservePageCache(memory.account("pageCache"));
+  const options = { disk, clock, scheduler, path, checksums, frameBytesMax, onFailure };
+  return new ShardDatabase(platform, config, yield* openingBolt(options));
+}
+
+/**
+ * Gives each shard a space. A Raft snapshot is received into a new space, which then replaces the
+ * old one in a single write.
+ *
+ * Invariant: a batch is committed only in `changed` or between calls, when every shard is whole.
+ * Invariant: the number of a space is never used twice.
+ */
+export class ShardDatabase {
+  readonly backend: BoltBackend;
+  readonly defragmentation: DefragmentationDriver;
+  readonly #platform: ProcessPlatform;
+  readonly #committer: Committer;
+  readonly #discarded: number[] = [];
+  #flushes: { readonly change: number; readonly done: () => void }[] = [];
+
+  constructor(platform: ProcessPlatform, config: MemberConfig, backend: BoltBackend) {
+    this.#platform = platform;
+    this.backend = backend;
+    // Its consistent index only counts calls of `changed`. Each shard stores its own log index.
+    const committer = new Committer(backend, undefined, {
+      intervalMs: config.backendBatchIntervalMs,
+      ops: config.backendBatchLimitOps,
+      openBytesMax: platform.memory.capBytes("backendBatch"),
+    });
+    this.#committer = committer;
+    const store = { pendingChanges: 0, counts: { ranges: 0 } };
+    this.defragmentation = new DefragmentationDriver({ ...platform, store, committer, backend });
+  }
+
+  /** True while entries must wait for the disk. */
+  get isBehind(): boolean {
+    return this.#committer.isBehind;
+  }
+
+  /** The space that holds `shard`. */
+  open(shard: number): SpaceBackend {
+    return new SpaceBackend(this.backend, this.#readNumber(uint32Bytes(shard)) ?? shard);
+  }
+
+  /** Deletes, in the background, what a restart has left of discarded or half received spaces. */
+  discardAllBut(shards: readonly number[]): void {
+    const used = new Set(shards.map((shard) => this.open(shard).space));
+    const cursor = this.backend.cursor(SPACES_BUCKET);
+    while (cursor.next()) {
+      const space = leadingUint32(cursor.key);
+      if (!used.has(space)) this.discard(space);
+      cursor.seek(uint32Bytes(space + 1));
+    }
+  }
+
+  /** Returns the number of an empty space. */
+  newSpace(): number {
+    const space = (this.#readNumber(LAST_SPACE_KEY) ?? FIRST_NEW_SPACE) + 1;
+    this.backend.put("meta", LAST_SPACE_KEY, uint32Bytes(space));
+    return space;
+  }
+
+  /** Makes `space` hold `shard`, and discards the one that did. */
+  assign(shard: number, space: number): void {
+    this.discard(this.open(shard).space);
+    this.backend.put("meta", uint32Bytes(shard), uint32Bytes(space));
+  }
+
+  discard(space: number): void {
+    this.#discarded.push(space);
+    this.#platform.scheduler.add(this.#deleting);
+  }
+
+  /** The content of a space at the first `next`, as chunks for `write`. */
+  *chunksOf(space: number): Generator<Uint8Array> {
+    const root = this.backend.openRoot();
+    try {
+      const cursor = new PrefixCursor(root, uint32Bytes(space));
+      for (let hasMore = cursor.next(); hasMore;) {
+        const parts: Uint8Array[] = [];
+        for (let bytes = 0; hasMore && bytes < CHUNK_BYTES; hasMore = cursor.next()) {
+          for (const part of [copyOfSpan(cursor.key), cursor.value.bytes]) {
+            parts.push(uint32Bytes(part.length), part);
+            bytes += LENGTH_BYTES + part.length;
+          }
+        }
+        yield joinBytes(parts);
+      }
+    } finally {
+      root.close();
+    }
+  }
+
+  /** Adds a chunk of `chunksOf` to a space. */
+  write(space: number, chunk: Uint8Array): void {
+    const rest = newSpan(chunk);
+    const take = (): Uint8Array => {
+      const start = rest.start + LENGTH_BYTES;
+      rest.start = start + leadingUint32(rest);
+      return chunk.subarray(start, rest.start);
+    };
+    while (rest.start < rest.end) {
+      this.backend.put(SPACES_BUCKET, joinBytes([uint32Bytes(space), take()]), take());
+    }
+    this.changed();
+  }
+
+  /** Call after writing. Commits if the batch is large. */
+  changed(): void {
+    const committer = this.#committer;
+    if (this.backend.pendingOps > 0) committer.advance(committer.consistentIndex + 1, 0);
+  }
+
+  /** Calls `done` at a later tick, when everything written so far is durable. */
+  flush(done: () => void): void {
+    this.changed();
+    this.#flushes.push({ change: this.#committer.consistentIndex, done });
+  }
+
+  /** Commits if the batch is old, and does maintenance. */
+  tick(nowMs: number): void {
+    const committer = this.#committer;
+    const flushes = this.#flushes;
+    const durable = committer.durable.index;
+    this.#flushes = flushes.filter(({ change }) => change > durable);
+    for (const { change, done } of flushes) if (change <= durable) done();
+    if (this.#flushes.length > 0 && committer.isFree) committer.commit();
+    committer.tick(nowMs);
+    committer.maintain();
+    this.defragmentation.tick();
+  }
+
+  /** After a fault: a shard may be half written, so nothing more is committed. */
+  seal(): void {
+    this.#committer.seal();
+    this.defragmentation.stop();
+  }
+
+  /** The log has every entry, so the last commit only shortens the next start. */
+  close(done: () => void): void {
+    if (!this.#committer.isSealed) this.#committer.commit();
+    this.seal();
+    const wait = (): void => {
+      if (!this.backend.isIdle) return void this.#platform.clock.startTimer(CLOSE_POLL_MS, wait);
+      this.backend.close();
+      done();
+    };
+    wait();
+  }
+
+  readonly #deleting: Task = {
+    step: () => {
+      const [space] = this.#discarded;
+      if (space === undefined || this.#committer.isSealed) return true;
+      const cursor = new PrefixCursor(this.backend, uint32Bytes(space));
+      const keys: Uint8Array[] = [];
+      while (keys.length < STEP_DELETIONS && cursor.next()) keys.push(cursor.key.bytes);
+      for (const key of keys) this.backend.delete(SPACES_BUCKET, key);
+      if (keys.length < STEP_DELETIONS) this.#discarded.shift();
+      this.changed();
+      return false;
+    },
+  };
+
+  #readNumber(key: Uint8Array): number | null {
+    const found = newSpan();
+    return this.backend.get("meta", key, found) ? leadingUint32(found) : null;
+  }
+}

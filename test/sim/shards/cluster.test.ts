@@ -1,0 +1,184 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
+import { memberConfig, type MemberConfig } from "../../../src/replica/config.ts";
+import { Code } from "../../../src/rpc/rpc.ts";
+import { Layout } from "../../../src/scale/shard/protocol/layout.ts";
+import { controlConfig } from "../../../src/scale/shard/sharding.ts";
+import { text, utf8 } from "../cluster/simulation/keys.ts";
+import { ClusterWorld, type Machine, putBytes } from "../cluster/world.ts";
+import type { Outcome } from "../sim-member.ts";
+import { shardedWorld, shardsOf } from "./world.ts";
+
+const ALL = { key: utf8("k"), rangeEnd: utf8("l") };
+const LIMIT_MS = 30_000;
+
+function started(
+  members: number,
+  config: Partial<MemberConfig> & { shards: number },
+): ClusterWorld {
+  const world = shardedWorld(1, { members, config });
+  world.start();
+  world.newLeader();
+  return world;
+}
+
+function decoded<T>(
+  outcome: Outcome,
+  decode: (bytes: Uint8Array, start: number, end: number) => T,
+): T {
+  assert.ok(outcome.ok, JSON.stringify(outcome));
+  return decode(outcome.message, 0, outcome.message.length);
+}
+
+/** Puts k0, k1, … all at once. Returns their revisions. */
+function putMany(world: ClusterWorld, count: number, value = "v"): number[] {
+  const revisions: number[] = [];
+  for (let at = 0; at < count; at += 1) {
+    world.machines[at % world.machines.length]!.member!.call(
+      "Put",
+      putBytes(`k${at}`, value),
+      (outcome) => {
+        revisions.push(decoded(outcome, pb.decodePutResponse).header!.revision);
+      },
+    );
+  }
+  assert.ok(world.clock.runUntil(() => revisions.length === count, LIMIT_MS));
+  return revisions;
+}
+
+function rangeAll(world: ClusterWorld, machine: Machine): pb.RangeResponse {
+  const request = pb.encodeRangeRequestToBytes({ ...pb.createRangeRequest(), ...ALL });
+  return decoded(world.call(machine, "Range", request), pb.decodeRangeResponse);
+}
+
+/** Collects the responses with events. */
+function watch({ member }: Machine, fields: Partial<pb.WatchCreateRequest>): pb.WatchResponse[] {
+  const responses: pb.WatchResponse[] = [];
+  const callId = member!.open("Watch/Watch", (bytes) => {
+    const response = pb.decodeWatchResponse(bytes, 0, bytes.length);
+    if (response.events.length > 0) responses.push(response);
+  });
+  const value = { ...pb.createWatchCreateRequest(), ...fields };
+  member!.send(
+    callId,
+    pb.encodeWatchRequestToBytes({ requestUnion: { case: "createRequest", value } }),
+  );
+  return responses;
+}
+
+test("each of six members holds half of the keys, and all survive a loss of power", () => {
+  const world = started(6, { shards: 12 });
+  const revisions = putMany(world, 120);
+  assert.deepEqual(
+    revisions.toSorted((a, b) => a - b),
+    Array.from(revisions, (_, at) => at + 2),
+  );
+  for (const machine of world.machines) world.kill(machine, "power");
+  world.start();
+  const { kvs, header } = rangeAll(world, world.newLeader());
+  assert.deepEqual([kvs.length, header!.revision], [120, 121]);
+  const held = (): number[] =>
+    world.machines.map(({ member }) => {
+      return [...shardsOf(member!).values()].reduce(
+        (sum, { keys }) => sum + keys.store.keyCount,
+        0,
+      );
+    });
+  assert.ok(world.clock.runUntil(() => held().reduce((a, b) => a + b) === 3 * 120, LIMIT_MS));
+  assert.ok(Math.max(...held()) <= 0.6 * 120, String(held()));
+});
+
+test("a shard that is down stops only the requests and the watchers that need it", () => {
+  const world = started(3, { shards: 3, shardReplicas: 1 });
+  const [up, , down] = world.machines as [Machine, Machine, Machine];
+  const layout = new Layout(3, 1, [1n]);
+  const isLost = (key: string): boolean => shardsOf(down.member!).has(layout.shardOf(utf8(key)));
+  const keys = Array.from({ length: 20 }, (_, at) => `k${at}`);
+  const [lost, kept] = [keys.find(isLost)!, keys.find((key) => !isLost(key))!];
+  assert.ok(world.put(up, lost, "1").ok);
+  world.kill(down, "power");
+  const [ofAll, ofOne] = [watch(up, { ...ALL, startRevision: 1 }), watch(up, { key: utf8(kept) })];
+  const deletion = pb.encodeDeleteRangeRequestToBytes({ ...ALL, prevKv: false });
+  for (const outcome of [world.put(up, lost, "2"), world.call(up, "DeleteRange", deletion)]) {
+    assert.deepEqual(outcome, {
+      ok: false,
+      code: Code.unavailable,
+      text: "etcdserver: request timed out",
+    });
+  }
+  assert.ok(world.put(up, kept, "3").ok);
+  assert.equal(world.get(up, kept), "3");
+  assert.ok(world.clock.runUntil(() => ofOne.length === 1, LIMIT_MS));
+  assert.equal(ofAll.length, 0);
+  world.start([down]);
+  const seen = (): string[] =>
+    ofAll.flatMap(({ events }) => events.map(({ kv }) => text(kv!.value)));
+  assert.ok(world.clock.runUntil(() => seen().length >= 2, LIMIT_MS));
+  assert.deepEqual(seen().slice(0, 2), ["1", "3"]);
+});
+
+test("a revision that needs several scans of each shard is watched whole and in order", () => {
+  const world = started(1, { shards: 2 });
+  const [machine] = world.machines as [Machine];
+  putMany(world, 30, "x".repeat(40_000));
+  const responses = watch(machine, { ...ALL, prevKv: true });
+  const keys = rangeAll(world, machine).kvs.map(({ key }) => text(key));
+  const deletion = pb.encodeDeleteRangeRequestToBytes({ ...ALL, prevKv: false });
+  assert.equal(
+    decoded(world.call(machine, "DeleteRange", deletion), pb.decodeDeleteRangeResponse).deleted,
+    30,
+  );
+  assert.ok(world.clock.runUntil(() => responses.length > 0, LIMIT_MS));
+  assert.deepEqual(
+    responses[0]!.events.map(({ prevKv }) => text(prevKv!.key)),
+    keys,
+  );
+});
+
+test("a full shard database raises the alarm, and compaction frees its space", () => {
+  const world = started(1, { shards: 2, quotaBackendBytes: 400_000 });
+  const [machine] = world.machines as [Machine];
+  let outcome: Outcome;
+  do outcome = world.put(machine, "k", "x".repeat(30_000));
+  while (outcome.ok);
+  assert.match(outcome.text, /database space exceeded/u);
+  assert.equal(machine.member!.replica.alarms.list(0).length, 1);
+  const status = () =>
+    decoded(world.call(machine, "Maintenance/Status", utf8("")), pb.decodeStatusResponse);
+  const { revision } = status().header!;
+  assert.ok(
+    world.call(machine, "Compact", pb.encodeCompactionRequestToBytes({ revision, physical: true }))
+      .ok,
+  );
+  assert.ok(world.call(machine, "Maintenance/Defragment", utf8("")).ok);
+  assert.ok(status().dbSize < 200_000, String(status().dbSize));
+});
+
+test("what does not work with shards is refused", () => {
+  const world = started(1, { shards: 2 });
+  for (const method of [
+    "Maintenance/Snapshot",
+    "Maintenance/HashKV",
+    "Cluster/MemberAdd",
+    "Auth/AuthEnable",
+  ]) {
+    const refusal = `skein: a sharded cluster does not support etcdserverpb.${method} yet`;
+    const outcome = world.call(world.machines[0]!, method, utf8(""));
+    assert.deepEqual(outcome, { ok: false, code: Code.unimplemented, text: refusal });
+  }
+});
+
+test("a directory keeps its layout, and one without shards gets none", () => {
+  const [{ disk }] = started(1, { shards: 2 }).machines as [Machine];
+  const open = (fields: Partial<MemberConfig>, on = disk) =>
+    controlConfig(on, memberConfig({ dataDir: "data", ...fields }));
+  assert.equal(open({}).shards, 2);
+  assert.throws(() => open({ shards: 3 }), /created with other values/u);
+  assert.throws(() => open({ forceNewCluster: true }), /does not support --force-new-cluster/u);
+  disk.removeTreeSync("data/shards/control");
+  assert.throws(() => open({}), /control\/member\/wal is missing/u);
+  const plain = new ClusterWorld(1, 1);
+  plain.start();
+  assert.throws(() => open({ shards: 2 }, plain.machines[0]!.disk), /a cluster without shards/u);
+});

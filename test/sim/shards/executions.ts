@@ -1,0 +1,98 @@
+import { joinBytes, copyOfSpan, newSpan } from "../../../src/base/span.ts";
+import { compareBytes } from "../../../src/base/text.ts";
+import { decodeKeyValue } from "../../../src/proto/gen/mvccpb.ts";
+import type { Layout } from "../../../src/scale/shard/protocol/layout.ts";
+import { ShardKeys, SUBS_PER_RANK } from "../../../src/scale/shard/protocol/shard-keys.ts";
+import type { KvStore } from "../../../src/state/mvcc/store/store.ts";
+import type { Chronicle } from "../cluster/simulation/chronicle.ts";
+
+interface Stored {
+  readonly key: Uint8Array;
+  readonly sub: number;
+  readonly kind: "put" | "tombstone";
+  readonly bytes: Uint8Array;
+}
+
+/** What the shards have stored at one revision, and when the first of them did. */
+interface Executed {
+  readonly atMs: number;
+  readonly byShard: Map<number, readonly Stored[]>;
+}
+
+/**
+ * Sees every write of every replica as it is executed, and puts together the history of the whole
+ * key space. It does not use the ledger, so a wrong numbering shows as a hole or a mixed revision.
+ */
+export class Executions {
+  readonly #revisions = new Map<number, Executed>();
+  readonly #chronicle: Chronicle;
+  readonly #layout: Layout;
+
+  constructor(chronicle: Chronicle, layout: Layout) {
+    this.#chronicle = chronicle;
+    this.#layout = layout;
+  }
+
+  /** Observes all replicas of this process while `run` runs. */
+  during<T>(nowMs: () => number, run: () => T): T {
+    const { prototype } = ShardKeys;
+    // oxlint-disable-next-line typescript/unbound-method
+    const { execute, commit } = prototype;
+    const saw = (store: KvStore, revision: number): void => this.#saw(store, revision, nowMs());
+    prototype.execute = function (plan, revision, isWanted) {
+      const answer = execute.call(this, plan, revision, isWanted);
+      saw(this.store, revision);
+      return answer;
+    };
+    prototype.commit = function (resolution, isWanted) {
+      const answer = commit.call(this, resolution, isWanted);
+      saw(this.store, resolution.revision);
+      return answer;
+    };
+    try {
+      return run();
+    } finally {
+      Object.assign(prototype, { execute, commit });
+    }
+  }
+
+  /** Gives the chronicle all revisions up to `last`. Every shard must have executed them. */
+  publish(last: number): void {
+    const chronicle = this.#chronicle;
+    const beyond = [...this.#revisions.keys()].find((revision) => revision > last);
+    if (beyond !== undefined) chronicle.problems.push(`${beyond} is stored, the last is ${last}`);
+    for (let currentRevision = 2; currentRevision <= last; currentRevision += 1) {
+      const executed = this.#revisions.get(currentRevision);
+      if (executed === undefined)
+        return void chronicle.problems.push(`${currentRevision} is a hole`);
+      const changes = [...executed.byShard.values()].flat();
+      const rank = ({ sub }: Stored): number => Math.floor(sub / SUBS_PER_RANK);
+      if (executed.byShard.size > 1)
+        changes.sort((a, b) => rank(a) - rank(b) || compareBytes(a.key, b.key));
+      const readChange: KvStore["readChange"] = (_revision, sub, out) => {
+        if (sub < changes.length) Object.assign(out, newSpan(changes[sub]!.bytes));
+        return changes[sub]?.kind ?? null;
+      };
+      chronicle.published("the shards", { currentRevision, readChange }, executed.atMs);
+    }
+  }
+
+  #saw(store: KvStore, revision: number, atMs: number): void {
+    const changes: Stored[] = [];
+    const cursor = store.newChangeCursor();
+    for (cursor.seek(revision, 0); cursor.next() && cursor.main === revision;) {
+      const bytes = copyOfSpan(cursor.value);
+      const { key } = decodeKeyValue(bytes, 0, bytes.length);
+      changes.push({ key, bytes, sub: cursor.sub, kind: cursor.isTombstone ? "tombstone" : "put" });
+    }
+    if (changes.length === 0) return;
+    const shard = this.#layout.shardOf(changes[0]!.key);
+    const executed = this.#revisions.get(revision) ?? { atMs, byShard: new Map() };
+    const known: readonly Stored[] = executed.byShard.get(shard) ?? changes;
+    this.#revisions.set(revision, executed);
+    executed.byShard.set(shard, known);
+    const [ours, theirs] = [changes, known].map((all) => joinBytes(all.map(({ bytes }) => bytes)));
+    if (compareBytes(ours!, theirs!) === 0) return;
+    this.#chronicle.problems.push(`replicas of shard ${shard} differ at ${revision}`);
+  }
+}

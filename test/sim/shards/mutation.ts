@@ -1,0 +1,15 @@
+import path from "node:path";
+import type { LongOptions, LongResult } from "../../../scripts/long.ts";
+import { huntMutants } from "../../mutation/hunt.ts";
+import { TROUBLE_MS } from "./run.ts";
+
+/** Tests mutants of the ordering and commit protocols. The suite `shard-sim` must find each. */
+export function run(options: LongOptions): Promise<LongResult> {
+  const hunt = {
+    mutantsDir: path.join(import.meta.dirname, "mutants"),
+    worker: "test/sim/shards/worker.ts",
+    troubleMsMax: TROUBLE_MS,
+    seedsMax: { ci: 60, full: 500 },
+  };
+  return huntMutants(hunt, options);
+}

@@ -1,0 +1,225 @@
+import { Prng } from "../../../src/base/prng.ts";
+import { Layout } from "../../../src/scale/shard/protocol/layout.ts";
+import { calm } from "../../../src/sim/cluster/nemesis-target.ts";
+import type { Fault } from "../../../src/sim/workload/nemeses.ts";
+import { every, type Timeline } from "../../../src/sim/workload/timeline.ts";
+import { Calls } from "../cluster/simulation/calls.ts";
+import { Chronicle } from "../cluster/simulation/chronicle.ts";
+import { Clients, type Surroundings } from "../cluster/simulation/clients.ts";
+import { clusterFaults } from "../cluster/simulation/faults.ts";
+import { DISK_MS, Field, type Host } from "../cluster/simulation/field.ts";
+import { Holders } from "../cluster/simulation/holders.ts";
+import { LeaseBook } from "../cluster/simulation/lease-book.ts";
+import { Watchers } from "../cluster/simulation/watchers.ts";
+import type { ClusterWorld } from "../cluster/world.ts";
+import type { Outcome, Plan } from "../seeds/plan.ts";
+import { Tally } from "../seeds/tally.ts";
+import { Violation, type Wrong } from "../seeds/violation.ts";
+import type { SimMember } from "../sim-member.ts";
+import { Bank } from "./bank.ts";
+import { Executions } from "./executions.ts";
+import { LeaseRaces } from "./lease-races.ts";
+import { shardedWorld, shardsOf } from "./world.ts";
+
+/** How long faults happen, in virtual ms. */
+export const TROUBLE_MS = 10_000;
+const FAULT_GAP_MS = { minMs: 300, maxMs: 2500 } as const;
+const FAR_MS = { min: 1, max: 15 } as const;
+/** On slow disks, requests over several shards queue up, and few get done. */
+const FAST_DISK_MS = { min: 0.1, max: 1.5 } as const;
+/** One shard makes every range local. */
+const SHARDS = [1, 2, 3, 6, 6] as const;
+/** With more than three, some requests are for shards that their member does not hold. */
+const MEMBERS = [3, 4, 4, 5] as const;
+const CONVERGENCE_MS = 40_000;
+/** Time for requests that clients have given up to take effect or get lost. */
+const STRAGGLERS_MS = 8000;
+const PROBLEMS_SHOWN = 5;
+
+/** A sharded cluster of whole members under load, with one fault after another. */
+class ShardSimulation {
+  readonly #plan: Plan;
+  readonly #prng: Prng;
+  readonly #tally = new Tally();
+  readonly #chronicle = new Chronicle(new LeaseBook());
+  readonly #world: ClusterWorld;
+  readonly #field: Field;
+  readonly #calls: Calls;
+  readonly #executions: Executions;
+  /** Ends each of the faults that are in flight. */
+  readonly #ends = new Set<() => void>();
+  #hash = 0;
+
+  constructor(plan: Plan) {
+    const prng = new Prng(plan.seed);
+    const shards = SHARDS[prng.below(SHARDS.length)]!;
+    this.#plan = plan;
+    this.#prng = prng;
+    // Short logs, so that members that were away need Raft snapshots of both kinds.
+    this.#world = shardedWorld(prng.uint32(), {
+      members: MEMBERS[prng.below(MEMBERS.length)]!,
+      diskMs: prng.chance(0.5) ? DISK_MS : FAST_DISK_MS,
+      shardLogTuning: { logBytes: prng.between(20, 400) * 1024, segmentBytes: 64 * 1024 },
+      config: {
+        shards,
+        snapshotCount: prng.between(50, 500),
+        snapshotCatchupEntries: prng.between(10, 300),
+        watchProgressNotifyIntervalMs: 2000,
+      },
+    });
+    if (prng.chance(0.2)) this.#world.network.latencyMs = FAR_MS;
+    if (prng.chance(0.3)) this.#world.tuning = { ...this.#world.tuning, msPerRead: 0.02 };
+    this.#field = new Field(this.#world, this.#tally);
+    this.#chronicle.leases.keptUntilMs = (id) => this.#field.leaseEndMs(id);
+    this.#calls = new Calls(this.#world, prng.fork());
+    this.#executions = new Executions(this.#chronicle, new Layout(shards, 1, [1n]));
+  }
+
+  run(): Outcome {
+    const nowMs = (): number => this.#world.clock.monotonicMs();
+    let wrong: Wrong | null = null;
+    let message = "";
+    try {
+      this.#executions.during(nowMs, () => this.#live());
+    } catch (error) {
+      wrong = error instanceof Violation ? error.wrong : "crash";
+      message = error instanceof Violation ? error.message : String((error as Error).stack);
+    }
+    return { wrong, message, atMs: nowMs(), counts: [...this.#tally.counts], hash: this.#hash };
+  }
+
+  #live(): void {
+    const [prng, field, { clock }] = [this.#prng, this.#field, this.#world];
+    const isSkewed = prng.chance(0.15);
+    for (const host of field.machines) host.start();
+    this.#until("first leader", () => field.leader() !== null);
+    const [clients, holders] = [new Clients(this.#around()), new Holders(this.#around())];
+    const [bank, races] = [new Bank(this.#around()), new LeaseRaces(this.#around())];
+    const watchers = new Watchers(this.#around());
+    clients.start(3);
+    bank.start(2);
+    races.start();
+    // With skewed clocks no lease can be kept exactly.
+    if (!isSkewed) holders.start(2);
+    for (let at = 0; at < 4; at += 1)
+      clock.startTimer(prng.below(TROUBLE_MS), () => watchers.add());
+    if (prng.chance(0.25)) clock.startTimer(prng.below(TROUBLE_MS), () => clients.rush());
+    this.#play(every(prng.fork(), FAULT_GAP_MS, clusterFaults(field, isSkewed)));
+    this.#run(Math.min(TROUBLE_MS, this.#plan.troubleMsMax));
+
+    field.isCalm = true;
+    for (const end of this.#ends) end();
+    this.#ends.clear();
+    calm(field);
+    for (const host of field.machines) host.mendDisk();
+    const transfers = this.#tally.counts.get("transfer") ?? 0;
+    this.#until("new transfer", () => (this.#tally.counts.get("transfer") ?? 0) > transfers);
+    for (const each of [clients, holders, bank, races]) each.stop();
+    this.#run(STRAGGLERS_MS);
+    this.#until("state at rest", () => this.#isAtRest());
+    this.#executions.publish(field.machines[0]!.running!.replica.store.currentRevision);
+    this.#until("watchers that know all", () => watchers.areThrough);
+    this.#judge(watchers);
+  }
+
+  #around(): Surroundings {
+    const shared = { calls: this.#calls, chronicle: this.#chronicle, tally: this.#tally };
+    return { ...shared, clock: this.#world.clock, prng: this.#prng.fork() };
+  }
+
+  #play(timeline: Timeline<Fault<SimMember>>): void {
+    const { atMs, what } = timeline.next().value!;
+    const { clock } = this.#world;
+    clock.startTimer(Math.max(0, atMs - clock.monotonicMs()), () => {
+      if (this.#field.isCalm) return;
+      const end = this.#plan.without.includes(what.kind) ? null : what.begin(this.#field);
+      this.#play(timeline);
+      if (end === null) return;
+      this.#tally.count(what.kind);
+      this.#ends.add(end);
+      clock.startTimer(what.forMs, () => void (this.#ends.delete(end) && end()));
+    });
+  }
+
+  /** No lease is left, every replica has executed everything, and no ledger keeps a resolution. */
+  #isAtRest(): boolean {
+    const commitIndex = this.#field.leader()?.running?.replica.group.commitIndex;
+    return this.#field.machines.every(({ running }) => {
+      if (running === null || !running.host.isOpen) return false;
+      const { group, lessor } = running.replica;
+      if (group.appliedIndex !== commitIndex || lessor.size > 0) return false;
+      const { ledger } = running.host.sharding!;
+      return [...shardsOf(running)].every(([shard, { progress, pendingBytes }]) => {
+        const isCurrent = progress.executed === ledger.count(shard).resolved;
+        return isCurrent && pendingBytes === 0 && ledger.unlogged(shard).length === 0;
+      });
+    });
+  }
+
+  #judge(watchers: Watchers): void {
+    const problems = [...this.#chronicle.check(), ...watchers.check()];
+    const keyCounts = new Map<number, number>();
+    for (const { name, running } of this.#field.machines) {
+      const { database } = running!.host.sharding!;
+      for (const [shard, { keys }] of shardsOf(running!)) {
+        const cursor = keys.store.newCursor();
+        const all = { bytes: Uint8Array.of(0), start: 0, end: 1 };
+        for (cursor.open({ key: all, end: all }, keys.store.currentRevision); cursor.next();) {
+          if (cursor.hasLease) problems.push(`the key of ${cursor.modRevision} outlives its lease`);
+        }
+        const known = keyCounts.get(shard) ?? keys.store.keyCount;
+        keyCounts.set(shard, known);
+        if (known !== keys.store.keyCount) problems.push(`${name} has other keys in ${shard}`);
+        if (database.open(shard).space !== shard) this.#tally.count("shard snapshot");
+      }
+    }
+    this.#tally.count("lease expired", this.#chronicle.leases.expired);
+    this.#tally.count("control snapshot", this.#world.replaced);
+    this.#tally.count("in doubt", this.#calls.inDoubt);
+    this.#tally.count("refused", this.#calls.refused);
+    if (problems.length > 0)
+      throw new Violation("answer", problems.slice(0, PROBLEMS_SHOWN).join("\n"));
+  }
+
+  #until(what: string, isDone: () => boolean): void {
+    for (let passedMs = 0; !isDone(); passedMs += 100) {
+      if (passedMs >= CONVERGENCE_MS) {
+        const states = this.#field.machines.map(show).join("\n");
+        throw new Violation("liveness", `no ${what} within ${CONVERGENCE_MS} ms\n${states}`);
+      }
+      this.#run(100);
+    }
+  }
+
+  #run(ms: number): void {
+    const { clock } = this.#world;
+    const untilMs = clock.monotonicMs() + ms;
+    const [crashes, answers] = [this.#field.problems, this.#chronicle.problems];
+    do {
+      if (crashes.length > 0) throw new Violation("crash", crashes[0]!);
+      if (answers.length > 0) throw new Violation("answer", answers[0]!);
+      const whenUs = Math.round(clock.monotonicMs() * 1000);
+      this.#hash = (Math.imul(this.#hash, 31) + whenUs + clock.waiting) | 0;
+    } while (clock.step(untilMs));
+  }
+}
+
+function show({ name, running }: Host): string {
+  if (running === null) return `${name} is down`;
+  const { group, lessor } = running.replica;
+  const { ledger, node } = running.host.sharding!;
+  const shards = [...shardsOf(running)].map(([shard, state]) => {
+    const { resolved, logged } = ledger.count(shard);
+    const { applied, commit, term, leader } = node.raft.status(shard)!;
+    const log = `log ${applied}/${commit}, term ${term} under ${leader?.toString(16)}`;
+    const slots = `${state.progress.executed}/${state.slots}, frozen ${state.frozenSlot}`;
+    return `\n  shard ${shard}: ${log}; slots ${slots}; ledger ${logged}/${resolved}`;
+  });
+  const control = `log ${group.appliedIndex}/${group.commitIndex}, term ${group.term}`;
+  return `${name}: ${control}, at ${ledger.revision}, ${lessor.size} leases${shards.join("")}`;
+}
+
+/** Runs one simulation of a sharded cluster. The plan determines everything that happens. */
+export function runPlan(plan: Plan): Outcome {
+  return new ShardSimulation(plan).run();
+}

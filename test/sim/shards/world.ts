@@ -1,0 +1,33 @@
+import type { MemberConfig } from "../../../src/replica/config.ts";
+import type { LogTuning } from "../../../src/scale/shard/node/shard-node.ts";
+import type { ShardState } from "../../../src/scale/shard/protocol/shard-state.ts";
+import { controlConfig, newSharding } from "../../../src/scale/shard/sharding.ts";
+import { ClusterWorld } from "../cluster/world.ts";
+import type { SimMember } from "../sim-member.ts";
+
+interface Shape {
+  readonly members: number;
+  readonly config: Partial<MemberConfig> & { readonly shards: number };
+  readonly shardLogTuning?: LogTuning;
+  readonly diskMs?: { readonly min: number; readonly max: number };
+}
+
+/** A sharded cluster of whole members in virtual time. It is not started yet. */
+export function shardedWorld(seed: number, { members, ...shape }: Shape): ClusterWorld {
+  const { shardLogTuning = { segmentBytes: 256 * 1024 } } = shape;
+  const world = new ClusterWorld(seed, members, shape);
+  world.tuning = {
+    walSegmentBytes: 64 * 1024,
+    shards: {
+      controlConfig,
+      newSharding: (options) => newSharding({ ...options, shardLogTuning }),
+    },
+  };
+  return world;
+}
+
+/** The shards that a member holds, by number. */
+export function shardsOf({ host }: SimMember): Map<number, ShardState> {
+  const { raft } = host.sharding!.node;
+  return new Map(raft.groups().map((shard) => [shard, raft.stateMachine(shard)!.state]));
+}
