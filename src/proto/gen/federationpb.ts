@@ -2030,6 +2030,7 @@ export interface View {
   sequence: number;
   revision: number;
   primaryUrls: string[];
+  isHandingOver: boolean;
 }
 
 export function createView(): View {
@@ -2043,6 +2044,7 @@ export function createView(): View {
     sequence: 0,
     revision: 0,
     primaryUrls: [],
+    isHandingOver: false,
   };
 }
 
@@ -2092,6 +2094,9 @@ export function mergeView(m: View, c: Cursor): void {
       case 74:
         m.primaryUrls.push(readString(c));
         break;
+      case 80:
+        m.isHandingOver = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -2126,6 +2131,9 @@ export function sizeView(m: View): number {
   }
   for (const v of m.primaryUrls) {
     n += 1 + delimitedSize(textSize(v));
+  }
+  if (m.isHandingOver) {
+    n += 1 + 1;
   }
   return n;
 }
@@ -2168,6 +2176,10 @@ export function encodeView(m: View, into: Uint8Array, start: number): number {
   for (const v of m.primaryUrls) {
     into[at++] = 74;
     at = writeText(v, into, at);
+  }
+  if (m.isHandingOver) {
+    into[at++] = 80;
+    into[at++] = m.isHandingOver ? 1 : 0;
   }
   return finish(into, at);
 }

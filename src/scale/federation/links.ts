@@ -93,7 +93,7 @@ export class Links {
     const link = this.primary;
     const theirs = link?.view!.epoch;
     const isCurrent = epoch && theirs && isSameEpoch(epoch, theirs) && !shared!.ended;
-    return isCurrent ? link!.remote : undefined;
+    return isCurrent && link!.view!.isPrimary ? link!.remote : undefined;
   }
 
   /** True once each other cluster has answered or failed to. */
@@ -180,7 +180,7 @@ export class Links {
   }
 
   /** Why this cluster cannot follow the one that gave `view`, or null. */
-  #objection({ lineage, isPrimary, isFree, epoch: theirs }: pb.View): string | null {
+  #objection({ lineage, isPrimary, isFree, isHandingOver, epoch: theirs }: pb.View): string | null {
     const { shared, epoch } = this.#context.state;
     if (shared === undefined) return isPrimary || isFree ? null : "is not a primary";
     if (lineage !== shared.lineage) {
@@ -189,7 +189,8 @@ export class Links {
         "check the URLs, or start this cluster again with empty data directories"
       );
     }
-    if (!isPrimary || theirs === undefined) return "is not the primary";
+    const hasTail = isHandingOver && theirs !== undefined && isSameEpoch(theirs, epoch!);
+    if (!(isPrimary || hasTail) || theirs === undefined) return "is not the primary";
     if (theirs.number > epoch!.number) return null;
     if (isSameEpoch(theirs, epoch!)) return shared.ended ? "has stepped down" : null;
     return `is the primary of epoch ${theirs.number}, and this cluster is in ${epoch!.number}`;

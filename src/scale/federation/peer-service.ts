@@ -88,6 +88,7 @@ export class PeerService {
       lineage: shared?.lineage ?? 0,
       epoch,
       isPrimary,
+      isHandingOver: epoch?.primary === stored?.id && (shared?.successor ?? 0) !== 0,
       isFree: stored === null && !this.#options.isStandby(),
       hasLeader: replica.group.leader !== 0n,
       sequence: state.appliedSequence,
@@ -103,12 +104,14 @@ export class PeerService {
       if (!isCurrent || triesLeft < 0) return reply("this cluster has no quorum");
       if (lineage === 0 && this.#view().isFree) return this.#found(again);
       const { shared, isPrimary } = state;
+      const view = this.#view();
+      if (view.isHandingOver && lineage === view.lineage) return reply({ view });
       if (!isPrimary) return reply("this cluster is not the primary");
       if (lineage !== 0 && lineage !== shared!.lineage) return reply("this is another lineage");
       const problem = this.#nameProblem(site);
       if (problem !== null) return reply(problem);
       const isKnown = findSite(shared!, site.id)?.urls.join() === site.urls.join();
-      if (isKnown) reply({ view: this.#view() });
+      if (isKnown) reply({ view });
       else propose({ case: "join", value: site }, again);
     });
   }

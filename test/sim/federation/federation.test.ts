@@ -472,3 +472,15 @@ test("a backup of either cluster replays to the same keys, and stops within an e
     }
   }
 });
+
+test("a successor that missed the end of the epoch gets it from the old primary", () => {
+  const { world, calls, east, west, e, w } = started();
+  world.clock.runFor(1500);
+  world.kill(west.hosts);
+  const revision = calls.put(e, "a", "1");
+  e.member!.call("skeinpb.Federation/Switchover", new Uint8Array(0), () => {});
+  world.until("the step down", () => !stateOf(e)!.isPrimary);
+  world.start(west.hosts);
+  world.until("the takeover", () => serves(west, "PRIMARY") && serves(east, "STANDBY"), 5000);
+  assert.equal(calls.put(w, "b", "1"), revision + 1);
+});
