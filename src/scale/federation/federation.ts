@@ -27,7 +27,7 @@ import { PeerService } from "./peer-service.ts";
 import { FederatedReads } from "./reads.ts";
 import { adjustStores, hasData, storeEffects } from "./store-effects.ts";
 import { nameOf } from "./shared.ts";
-import { type Change, FederatedState } from "./state.ts";
+import { type Change, FederatedState, isEnd } from "./state.ts";
 import { registerMetrics, statusOf } from "./status.ts";
 import { Takeover } from "./takeover.ts";
 import { WitnessLease } from "./witness-lease.ts";
@@ -72,6 +72,8 @@ export class Federation implements ReplicaFederation {
   /** When this member could last serve writes. */
   #servedMs: number;
   #loggedRole = "";
+  /** What `#isEnding` found, and for which state of the log. */
+  #ending = { lastIndex: 0, appliedIndex: 0, isFound: false };
   #timer: TimerHandle = 0;
   #isWaking = false;
   #phase: "built" | "running" | "stopped" = "built";
@@ -193,6 +195,20 @@ export class Federation implements ReplicaFederation {
     return this.router.shared!.witness === undefined ? this.#hasAsked : this.#lease.isHeld;
   }
 
+  /**
+   * True if the log has a step down that is not applied here. Another member may have passed it on
+   * already, so a renewal must not rely on an earlier confirmation of leadership.
+   */
+  #isEnding(): boolean {
+    const { group } = this.#context.replica;
+    const { lastIndex, appliedIndex } = group;
+    if (lastIndex !== this.#ending.lastIndex || appliedIndex !== this.#ending.appliedIndex) {
+      const isFound = group.isLeader && group.unapplied().some(isEnd);
+      this.#ending = { lastIndex, appliedIndex, isFound };
+    }
+    return this.#ending.isFound;
+  }
+
   #newState(replica: Replica): FederatedState {
     const { service, start, store, storage } = replica;
     const take = (data: Uint8Array): CallId =>
@@ -280,7 +296,7 @@ export class Federation implements ReplicaFederation {
       // A standby's requests are not lost with its leader.
       lostBeforeMs: () => (this.isStandby ? Number.NEGATIVE_INFINITY : local.lostBeforeMs()),
       readNow: () => local.readNow() && this.#mayServe(),
-      ledMs: () => (this.#mayServe() ? local.ledMs() : Number.NEGATIVE_INFINITY),
+      ledMs: () => (this.#mayServe() && !this.#isEnding() ? local.ledMs() : Number.NEGATIVE_INFINITY),
       hasLeader: () => local.hasLeader() && now() - this.#servedMs < CUT_OFF_MS,
     };
   }

@@ -2,7 +2,7 @@ import type { Sliced } from "../../base/sliced.ts";
 import { copyOf } from "../../base/span.ts";
 import * as pb from "../../proto/gen/federationpb.ts";
 import { type Position, SynchronousState } from "../../proto/gen/skeinpb.ts";
-import { EntryType } from "../../raft/types.ts";
+import { type Entry, EntryType } from "../../raft/types.ts";
 import { RequestField } from "../../service/propose/proposer.ts";
 import type { EntryRouter, RunRequest } from "../../state/apply/results.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
@@ -13,6 +13,9 @@ import * as rules from "./shared.ts";
 
 /** Revisions that a promotion skips per epoch if a tail may be lost. No tail is that long. */
 export const REVISION_BUMP = 2 ** 36;
+
+/** An `End` entry is smaller, so larger ones need not be decoded to find one. */
+const END_BYTES_MAX = 64;
 
 /** The payload of a control entry. */
 export type Change = NonNullable<pb.Control["change"]>;
@@ -278,6 +281,12 @@ export class FederatedState implements EntryRouter {
     }
     stored.seed = undefined;
   }
+}
+
+/** True for the entry with which a primary steps down. */
+export function isEnd({ type, data }: Pick<Entry, "type" | "data">): boolean {
+  if (type !== EntryType.normal || data.length > END_BYTES_MAX) return false;
+  return kindOf(data) === "control" && controlOf(data).change.case === "end";
 }
 
 interface Control {
