@@ -296,7 +296,8 @@ export class Federation implements ReplicaFederation {
       // A standby's requests are not lost with its leader.
       lostBeforeMs: () => (this.isStandby ? Number.NEGATIVE_INFINITY : local.lostBeforeMs()),
       readNow: () => local.readNow() && this.#mayServe(),
-      ledMs: () => (this.#mayServe() && !this.#isEnding() ? local.ledMs() : Number.NEGATIVE_INFINITY),
+      ledMs: () =>
+        this.#mayServe() && !this.#isEnding() ? local.ledMs() : Number.NEGATIVE_INFINITY,
       hasLeader: () => local.hasLeader() && now() - this.#servedMs < CUT_OFF_MS,
     };
   }
