@@ -54,6 +54,15 @@ groups:
         annotations:
           summary: The alarm {{ $labels.alarm_type }} is active in {{ $labels.job }}, and writes are refused.
           description: For NOSPACE, compact, defragment and disarm. For CORRUPT, replace the member.
+      - alert: SkeinMemberDamaged
+        # A repair at the start is counted before the first scrape.
+        expr: |
+          (skein_self_repairs_total > 0 unless skein_self_repairs_total == skein_self_repairs_total offset 1h)
+            or increase(skein_scrub_failures_total[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged data."
+          description: Its log says whether it has repaired itself. Check its disk and memory.
       - alert: SkeinSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*skein.*"}[5m])) > 0.25
         for: 10m
@@ -149,4 +158,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Some revisions cannot be restored from {{ $labels.job }}.
-          description: skeinutl backup list shows them. Raise --max-wals to bridge longer outages.
+          description: skeinutl backup list shows them. Check that the cluster has not started empty. Raise --max-wals to bridge longer outages.

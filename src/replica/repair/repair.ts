@@ -31,6 +31,8 @@ export class Repairs {
       help: "Repairs that this member has completed, by the damaged part: database or log.",
       labels: ["part"],
     });
+    // A series must exist before its first repair, or increase() would not see that.
+    for (const part of ["database", "log"]) this.#repaired.with(part).add(0);
     const help = "Whether this member is being repaired.";
     const running = { name: "skein_self_repair_in_progress", help, type: "gauge" } as const;
     platform.metrics.sampled(running, () => Number(this.#isRunning));

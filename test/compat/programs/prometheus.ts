@@ -46,7 +46,7 @@ export async function prometheus(harness: Harness): Promise<void> {
       (await rules()).some((rule) => rule.name === name && rule.state !== "inactive"),
     );
   await raised("SkeinCertificateExpiresSoon");
-  const quiet = /Logins|ExpiresNow|MemberDown|Majority|Alarm|Quota|Audit/;
+  const quiet = /Logins|ExpiresNow|MemberDown|Majority|Alarm|Quota|Audit|Damaged/;
   for (const { name, state } of await rules()) {
     if (quiet.test(name)) assert.equal(state, "inactive", name);
   }
