@@ -27,6 +27,7 @@ import type { Bytes } from "./types.ts";
 import { Namespace } from "./view.ts";
 import type { ClientView } from "./view.ts";
 import { Changes } from "./changes.ts";
+import { Federation } from "./federation.ts";
 import { Settings } from "./settings.ts";
 
 /** Where a server with default settings listens. */
@@ -133,6 +134,8 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
   readonly settings: Settings;
   /** The stream of committed entries, for backups and copies. */
   readonly changes: Changes;
+  /** Standby clusters: status, switch-over and promotion. */
+  readonly federation: Federation;
   readonly platform: ClientPlatform;
   readonly prefix: Uint8Array;
   #channels: Channel[];
@@ -210,6 +213,7 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     this.auth = new Auth(this.#rpc);
     this.settings = new Settings(this.#rpc);
     this.changes = new Changes(this.#rpc);
+    this.federation = new Federation(this.#rpc);
   }
 
   /** Aborts when the client is closed. */

@@ -25,6 +25,7 @@ const COMMANDS: readonly Command[] = [
   lazy("downgrade", async () => (await import("../maintenance/downgrade.ts")).DOWNGRADE),
   lazy("endpoint", async () => (await import("./endpoint.ts")).ENDPOINT),
   extension("feature", async () => (await import("../maintenance/feature.ts")).FEATURE),
+  extension("federation", async () => (await import("../maintenance/federation.ts")).FEDERATION),
   lazy("member", async () => (await import("./member.ts")).MEMBER),
   extension("migrate", async () => (await import("../maintenance/migrate.ts")).MIGRATE),
   lazy("move-leader", async () => (await import("../maintenance/move-leader.ts")).MOVE_LEADER),
