@@ -9,7 +9,8 @@ import {
   fixedToken,
   PasswordCredentials,
 } from "./transport/credentials.ts";
-import { parseEndpoint } from "./transport/endpoint.ts";
+import { type Endpoint, parseEndpoint } from "./transport/endpoint.ts";
+import { failOver, PROBE_MS } from "./transport/failover.ts";
 import { waitingFor, within } from "./transport/within.ts";
 import { KeySpace } from "./key-space.ts";
 import type { Kv } from "./kv.ts";
@@ -48,6 +49,11 @@ export interface ClientOptions {
    * `127.0.0.1:2379`.
    */
   readonly endpoints?: readonly string[] | string | undefined;
+  /**
+   * Instead of `endpoints`: the endpoints of each cluster of a federation, the preferred one first.
+   * The client uses one cluster at a time, and moves to another when that one stops serving.
+   */
+  readonly clusters?: readonly (readonly string[] | string)[] | undefined;
   /** Certificates. If this is given, endpoints without a scheme use TLS. */
   readonly tls?: TlsOptions;
   /**
@@ -79,6 +85,7 @@ export interface ClientOptions {
 
 const OPTION_NAMES: Readonly<Record<keyof ClientOptions, true>> = {
   endpoints: true,
+  clusters: true,
   tls: true,
   auth: true,
   token: true,
@@ -110,7 +117,7 @@ function checkOptions(options: ClientOptions): void {
     throw new TypeError("auth.password must be a string");
 }
 
-function endpointTexts({ endpoints = DEFAULT_ENDPOINT }: ClientOptions): readonly string[] {
+function endpointTexts(endpoints: readonly string[] | string): readonly string[] {
   if (typeof endpoints === "string")
     return endpoints
       .split(",")
@@ -120,9 +127,23 @@ function endpointTexts({ endpoints = DEFAULT_ENDPOINT }: ClientOptions): readonl
   return endpoints.map((text: string) => string(text, "an endpoint"));
 }
 
+/** The endpoints of each cluster. No list is empty. */
+function endpointsByCluster({ endpoints, clusters, tls }: ClientOptions): Endpoint[][] {
+  if (clusters !== undefined && endpoints !== undefined)
+    throw new TypeError("give either endpoints or clusters, not both");
+  if (clusters !== undefined && !Array.isArray(clusters))
+    throw wrongType("clusters", "an array with the endpoints of each cluster", clusters);
+  const lists = (clusters ?? [endpoints === undefined ? DEFAULT_ENDPOINT : endpoints]).map(
+    endpointTexts,
+  );
+  if (lists.length === 0 || lists.some((texts) => texts.length === 0))
+    throw new RangeError("no endpoints given");
+  return lists.map((texts) => texts.map((text) => parseEndpoint(text, tls !== undefined)));
+}
+
 /**
- * A client of one cluster. It connects to all endpoints, distributes calls round-robin, and keeps
- * the process alive until `close`.
+ * A client of one cluster at a time. It connects to all its endpoints, distributes calls
+ * round-robin, and keeps the process alive until `close`.
  */
 export class Client implements ClientView, Disposable, AsyncDisposable {
   readonly kv: Kv;
@@ -149,10 +170,7 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
   /** @throws TypeError or RangeError for a wrong option; TlsConfigError for bad certificates. */
   constructor(options: ClientOptions = {}) {
     checkOptions(options);
-    const texts = endpointTexts(options);
-    if (texts.length === 0) throw new RangeError("no endpoints given");
-    const tlsByDefault = options.tls !== undefined;
-    const endpoints = texts.map((text) => parseEndpoint(text, tlsByDefault));
+    const clusters = endpointsByCluster(options);
     if (options.tls !== undefined && options.platform === undefined) loadCertificates(options.tls);
     const platform = options.platform ?? nodePlatform();
     this.platform = platform;
@@ -160,7 +178,7 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     this.#connectTimeoutMs = connectTimeoutMs;
     this.#pool = new Pool({
       platform,
-      endpoints,
+      endpoints: clusters[0]!,
       tls: options.tls ?? {},
       keepalive: options.keepalive ?? null,
       connectTimeoutMs,
@@ -214,6 +232,25 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     this.settings = new Settings(this.#rpc);
     this.changes = new Changes(this.#rpc);
     this.federation = new Federation(this.#rpc);
+    if (clusters.length > 1) this.#failOverBetween(clusters, options);
+  }
+
+  #failOverBetween(clusters: readonly Endpoint[][], options: ClientOptions): void {
+    const { platform, closed: signal } = this;
+    const { onRetry: _onRetry, ...shared } = options;
+    // An auth token is valid in one cluster only, so each needs a client of its own.
+    const probes = clusters.map((cluster) => {
+      const endpoints = cluster.map(({ text }) => text);
+      const client = new Client({ ...shared, clusters: undefined, endpoints });
+      signal.addEventListener("abort", () => client.close());
+      return () => client.federation.status({ timeoutMs: PROBE_MS });
+    });
+    // Watches and keep-alives resume, and log in again, as after the loss of a member.
+    const use = (index: number): void => {
+      this.#pool.setEndpoints(clusters[index]!);
+      this.#pool.closeDropped("the client has moved to another cluster");
+    };
+    void failOver({ platform, probes, use, signal });
   }
 
   /** Aborts when the client is closed. */

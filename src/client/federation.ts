@@ -167,7 +167,7 @@ export class Federation {
    * member has its own reports, so use a client with one endpoint.
    */
   async *divergence(epoch: number, options: CallOptions = {}): AsyncGenerator<Uint8Array, void> {
-    for (let offset = 0; ; ) {
+    for (let offset = 0; ;) {
       const request = pb.encodeDivergenceRequestToBytes({ epoch, offset });
       const reply = await this.#call("Divergence", "read", request, options);
       const { data } = pb.decodeDivergenceResponse(reply, 0, reply.length);

@@ -35,7 +35,14 @@ export type { Isolation, Transacted, TransactOptions, Transaction } from "./conc
 export { CODE_NAMES } from "../wire/grpc/status.ts";
 export { encodeResult } from "./encode-result.ts";
 export { EtcdError, GrpcCode } from "./errors.ts";
-export type { DivergenceReport, Federation, FederationCluster, FederationRole, FederationStatus, Promotion } from "./federation.ts";
+export type {
+  DivergenceReport,
+  Federation,
+  FederationCluster,
+  FederationRole,
+  FederationStatus,
+  Promotion,
+} from "./federation.ts";
 export { prefixEnd } from "./keys.ts";
 export type { JsonBytes } from "./json.ts";
 export type { KeyValueJson } from "./key-value.ts";

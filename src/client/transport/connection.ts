@@ -188,15 +188,15 @@ export class Connection implements H2Handler {
     this.#leave("the endpoint was removed");
   }
 
-  /** Closes at once; running calls end as cancelled. */
-  close(): void {
-    this.#reason = "client is closed";
+  /** Closes at once. Running calls end as cancelled, or with another `reason` as unavailable. */
+  close(reason = "client is closed"): void {
+    this.#reason = reason;
     if (this.#state === "ready" || this.#state === "draining") {
       this.#h2.goaway(ErrorCode.noError, "");
       this.#flush();
     }
     this.#socket.destroy();
-    this.#lost("client is closed");
+    this.#lost(reason);
   }
 
   onHeaders(streamId: number, fields: HeaderList, endStream: boolean): void {

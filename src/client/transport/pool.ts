@@ -100,6 +100,11 @@ export class Pool {
     }
   }
 
+  /** Ends the calls that still run on dropped endpoints with `Unavailable`. */
+  closeDropped(reason: string): void {
+    for (const connection of this.#leaving) connection.close(reason);
+  }
+
   /** The next ready connection, or null. */
   pick(): Connection | null {
     const count = this.#slots.length;

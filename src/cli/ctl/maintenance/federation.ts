@@ -274,7 +274,12 @@ export const FEDERATION: Command = {
         flag("synchronous", "string", "", "make writes wait for the standby of this name"),
         flag("drop-after", "duration", "0s", "stop waiting after this much silence; 0: never"),
         flag("asynchronous", "bool", "false", "make writes wait for no standby"),
-        flag("witness", "strings", "", "URLs of a cluster in a third place, to fail over by itself"),
+        flag(
+          "witness",
+          "strings",
+          "",
+          "URLs of a cluster in a third place, to fail over by itself",
+        ),
         flag("witness-ttl", "duration", "8s", "TTL of the primary's lease at the witness"),
         flag("no-witness", "bool", "false", "remove the witness"),
         flag("force", "bool", "false", "remove a witness that no cluster can reach"),
