@@ -49,7 +49,6 @@ import { readSettings } from "../storage/schema/settings.ts";
 import { SelfCheck } from "./repair/self-check.ts";
 import { membershipLog } from "./membership-log.ts";
 import { FederationSlot, type ReplicaFederation } from "./federation-slot.ts";
-import { QuietTicks } from "./quiet-ticks.ts";
 
 /** What a replica reports to its process. */
 export interface ReplicaEvents {
@@ -145,7 +144,6 @@ export class Replica {
   readonly #authorizer: Authorizer;
   /** Null until the log is applied, or if auto-compaction is off. */
   #autoCompactor: AutoCompactor | null = null;
-  readonly #quiet = new QuietTicks();
   #isClosed = false;
   /** `due`: `run` was called and waits for a WAL sync. */
   #phase: "opened" | "due" | "running" = "opened";
@@ -234,14 +232,12 @@ export class Replica {
   }
 
   #tick(): void {
-    const { group, lessor, storage } = this;
+    const { group, storage } = this;
     const nowMs = this.#platform.clock.monotonicMs();
     // A leader sends heartbeats on each tick, except while its WAL buffer is full.
     if (group.isLeader && !storage.wal.isFull()) {
       this.lateHeartbeats.sent(nowMs, Math.max(0, this.membership.list().length - 1));
     }
-    const hasWork = group.leader === 0n || lessor.nextExpiryMs <= nowMs || storage.hasWork;
-    if (this.#quiet.skips(nowMs, group.lastIndex, hasWork)) return;
     this.storage.measureFreeSpace();
     this.#peers.tick();
     this.service.tick();

@@ -85,7 +85,6 @@ export class ReplicaStorage {
   #wasDiskShort = false;
   #isReplaced = false;
   #isCleaningOver = false;
-  #isClean = false;
   #cleaningStepsLeft = 0;
 
   /** Takes over what `openingStorage` has opened, and begins no work yet. */
@@ -207,11 +206,6 @@ export class ReplicaStorage {
     if (!this.#cleaning.step()) this.#platform.scheduler.add(this.#cleaning);
   }
 
-  /** True if the next `tick` has changes to commit, or cleaning to continue. */
-  get hasWork(): boolean {
-    return !this.#isClean || this.backend.pendingOps > 0;
-  }
-
   /** Reclaims memory of the backend and the index, and verifies old WAL segments. */
   readonly #cleaning = {
     step: (): boolean => {
@@ -220,8 +214,7 @@ export class ReplicaStorage {
       const isBackendClean = !this.committer.maintain();
       const isIndexClean = !this.store.maintain(MAINTAIN_BYTES);
       const isLogChecked = this.#oldSegments.next().done === true;
-      this.#isClean = isBackendClean && isIndexClean && isLogChecked;
-      return this.#cleaningStepsLeft <= 0 || this.#isClean;
+      return this.#cleaningStepsLeft <= 0 || (isBackendClean && isIndexClean && isLogChecked);
     },
   };
 
