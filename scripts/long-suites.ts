@@ -78,6 +78,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "mutants of the shard protocols: which seed of shard-sim finds each; --only PATTERN",
     inCi: false,
   },
+  federation: {
+    module: "test/integration/federation/suite.ts",
+    what: "processes fail over and switch over, under load and under Kubernetes; --only PATTERN",
+    inCi: false,
+  },
   "repair-sim": {
     module: "test/sim/repair/suite.ts",
     what: "clusters in virtual time repair flipped bits, lost files and wrong values; --from --to",

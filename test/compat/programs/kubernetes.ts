@@ -104,7 +104,7 @@ export async function startApiServer(harness: Harness): Promise<void> {
 }
 
 /** Generates certificates, kubeconfigs and static pod manifests under the harness's directory. */
-async function runKubeadm(harness: Harness, bindPort: number): Promise<void> {
+export async function runKubeadm(harness: Harness, bindPort: number): Promise<void> {
   const apiVersion = "kubeadm.k8s.io/v1beta4";
   const init = {
     apiVersion,
@@ -131,7 +131,7 @@ async function runKubeadm(harness: Harness, bindPort: number): Promise<void> {
 }
 
 /** The command line in one of kubeadm's manifests, with its paths under the harness's directory. */
-function commandOf(harness: Harness, name: string): string[] {
+export function commandOf(harness: Harness, name: string): string[] {
   const pod = parse(harness.read(`etc/kubernetes/manifests/${name}.yaml`)) as {
     spec: { containers: [{ command: string[] }] };
   };

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client, compare, EtcdError, ops } from "../../../src/client/index.ts";
+import type { Credentials } from "../../compat/cluster/processes.ts";
 import { CALL_MS } from "../../compat/cluster/raft-snapshots.ts";
 import { Ledger, NOTHING } from "./ledger.ts";
 import { Pulse } from "./pulse.ts";
@@ -27,10 +28,10 @@ export class Load {
   readonly #work: Promise<unknown>;
   #isOver = false;
 
-  constructor(endpoints: readonly string[], seed: number) {
+  constructor(endpoints: readonly string[], seed: number, credentials: Credentials = {}) {
     this.#clients = Array.from(
       { length: CLIENTS },
-      () => new Client({ endpoints, timeoutMs: CALL_MS }),
+      () => new Client({ endpoints, timeoutMs: CALL_MS, ...credentials }),
     );
     const workers = this.#clients.flatMap((client, at) =>
       Array.from({ length: WORKERS_PER_CLIENT }, (_, place) => {

@@ -1,0 +1,50 @@
+import { once } from "node:events";
+import net from "node:net";
+
+/** A TCP relay on loopback. It stands for a link between regions, or for a load balancer. */
+export class Relay {
+  readonly #server = net.createServer((socket) => this.#accept(socket));
+  readonly #sockets = new Set<net.Socket>();
+  #target: string | null = null;
+
+  /** Starts a relay that refuses connections until `route` is called. */
+  static async start(): Promise<Relay> {
+    const relay = new Relay();
+    await once(relay.#server.listen(0, "127.0.0.1"), "listening");
+    return relay;
+  }
+
+  /** As `host:port`. */
+  get endpoint(): string {
+    return `127.0.0.1:${(this.#server.address() as net.AddressInfo).port}`;
+  }
+
+  /** Ends all connections. New ones go to `target`, a `host:port`; null refuses them. */
+  route(target: string | null): void {
+    this.#target = target;
+    for (const socket of this.#sockets) socket.destroy();
+  }
+
+  close(): void {
+    this.route(null);
+    this.#server.close();
+  }
+
+  #accept(near: net.Socket): void {
+    if (this.#target === null) return void near.destroy();
+    const far = net.connect(Number(this.#target.split(":")[1]), "127.0.0.1");
+    this.#forward(near, far);
+    this.#forward(far, near);
+  }
+
+  #forward(from: net.Socket, to: net.Socket): void {
+    this.#sockets.add(from);
+    from.setNoDelay(true).pipe(to);
+    // A reset is followed by "close".
+    from.on("error", () => {});
+    from.on("close", () => {
+      this.#sockets.delete(from);
+      to.destroy();
+    });
+  }
+}
