@@ -65,6 +65,22 @@ test("a cluster ends with its program, also when that is killed, and goes on wit
     assert.ok(await allGone(endpoints));
   }));
 
+test("--standby adds a second cluster that follows the first", () =>
+  withTempDir(async (dir) => {
+    const [clientPort, peerPort, ...more] = await freePorts(4);
+    const standby = { name: "s1", clientPort: more[0], peerPort: more[1], isStandby: true };
+    const places = [{ name: "m1", clientPort, peerPort }, standby];
+    writeFileSync(path.join(dir, "cluster.json"), JSON.stringify(places));
+    const program = run([process.execPath, MAIN, "1", "--standby", "1", "--data-dir", dir]);
+    await program.saw(new RegExp(`--endpoints=127.0.0.1:${more[0]} federation status`));
+    using client = new Client({ endpoints: `127.0.0.1:${more[0]}`, timeoutMs: CALL_MS });
+    await until("the seed", async () => (await client.federation.status()).serving);
+    const { clusters } = await client.federation.status();
+    program.child.kill("SIGTERM");
+    await program.exited;
+    assert.equal(clusters.find(({ role }) => role === "primary")?.name, "east");
+  }));
+
 test("where a default port is taken it uses others; its own directory goes with it", async () => {
   const taken = net.createServer().listen(2379, "127.0.0.1");
   // It does not matter who uses the port.

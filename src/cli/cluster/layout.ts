@@ -3,11 +3,14 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import net from "node:net";
 import path from "node:path";
 import { UsageError } from "../common/flags.ts";
+import type { ClusterOptions } from "./options.ts";
 
 /** Where clients look for a member unless they are told otherwise. */
 export const DEFAULT_CLIENT_PORT = 2379;
 /** The client ports of etcd's own example of a local cluster: 2379, 22379, 32379 … */
 const DEFAULT_PORTS = [DEFAULT_CLIENT_PORT, 22_379, 32_379, 42_379, 52_379, 62_379, 12_379];
+/** The ports of a standby cluster are this much higher. */
+const STANDBY_PORT_OFFSET = 1000;
 const FILE = "cluster.json";
 
 /** The name and the ports of a member. */
@@ -15,17 +18,18 @@ export interface MemberPorts {
   readonly name: string;
   readonly clientPort: number;
   readonly peerPort: number;
+  /** The cluster that the member belongs to began as the standby. */
+  readonly isStandby?: boolean;
 }
 
 /**
- * Chooses ports for `count` members: those saved in `dir`, else each default port that is free,
+ * Chooses ports for all members: those saved in `dir`, else each default port that is free,
  * and any free port in place of the others.
  * @throws UsageError if `dir` belongs to a cluster of another size, or with another scheme.
  */
 export async function layOut(
-  count: number,
+  { size, standbySize, usesTls }: ClusterOptions,
   dir: string,
-  usesTls: boolean,
 ): Promise<readonly MemberPorts[]> {
   const file = path.join(dir, FILE);
   if (existsSync(file)) {
@@ -36,18 +40,19 @@ export async function layOut(
       const how = usesTls ? "without" : "with";
       throw new UsageError(`${dir} was created ${how} --tls; do the same or use another directory`);
     }
-    if (layout.length === count) return layout;
-    throw new UsageError(
-      `${dir} is of a cluster of ${layout.length}; use that size or another directory`,
-    );
+    const standbys = layout.filter(({ isStandby }) => isStandby).length;
+    const members = layout.length - standbys;
+    if (members === size && standbys === standbySize) return layout;
+    const saved = standbys + standbySize === 0 ? members : `${members} with --standby ${standbys}`;
+    throw new UsageError(`${dir} is of a cluster of ${saved}; use that size or another directory`);
   }
-  const layout = await newLayout(count);
+  const layout = await newLayout(size, standbySize);
   // Members know each other by their addresses, so these must stay the same.
   writeFileSync(file, JSON.stringify(layout.map((ports) => ({ ...ports, usesTls }))));
   return layout;
 }
 
-async function newLayout(count: number): Promise<readonly MemberPorts[]> {
+async function newLayout(size: number, standbySize: number): Promise<readonly MemberPorts[]> {
   const chosen = new Set<number>();
   const choose = async (wanted: number): Promise<number> => {
     let port = await listenAt(wanted);
@@ -56,9 +61,14 @@ async function newLayout(count: number): Promise<readonly MemberPorts[]> {
     return port;
   };
   const layout: MemberPorts[] = [];
-  for (const [at, port] of DEFAULT_PORTS.slice(0, count).entries()) {
+  for (const [at, port] of DEFAULT_PORTS.slice(0, size).entries()) {
     const [clientPort, peerPort] = [await choose(port), await choose(port + 1)];
     layout.push({ name: `m${at + 1}`, clientPort, peerPort });
+  }
+  for (const [at, base] of DEFAULT_PORTS.slice(0, standbySize).entries()) {
+    const port = base + STANDBY_PORT_OFFSET;
+    const [clientPort, peerPort] = [await choose(port), await choose(port + 1)];
+    layout.push({ name: `s${at + 1}`, clientPort, peerPort, isStandby: true });
   }
   return layout;
 }

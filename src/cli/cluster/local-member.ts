@@ -19,6 +19,8 @@ export interface LocalMemberOptions {
   /** `--initial-cluster`. */
   readonly cluster: string;
   readonly security: Security;
+  /** Further flags of the server. */
+  readonly moreFlags: readonly string[];
   readonly onLine: (line: string) => void;
 }
 
@@ -53,7 +55,7 @@ export class LocalMember {
    * before.
    */
   start(): Promise<boolean> {
-    const { ports, dataDir, cluster, security, onLine } = this.#options;
+    const { ports, dataDir, cluster, security, moreFlags, onLine } = this.#options;
     const [client, peer] = [ports.clientPort, ports.peerPort].map(
       (at) => `${security.scheme}://127.0.0.1:${at}`,
     );
@@ -67,7 +69,7 @@ export class LocalMember {
       "--initial-cluster": cluster,
       "--log-format": "console",
     };
-    const args = [SERVER, ...Object.entries(flags).flat(), ...security.serverFlags];
+    const args = [SERVER, ...Object.entries(flags).flat(), ...security.serverFlags, ...moreFlags];
     const child = spawn(process.execPath, args, { stdio: ["pipe", "ignore", "pipe"] });
     this.#child = child;
     this.#isCutOff = false;

@@ -12,6 +12,12 @@ const FLAGS: readonly FlagSpec[] = [
     usage: "directory that keeps the cluster between runs (default: a temporary one)",
   },
   {
+    name: "standby",
+    type: "int",
+    fallback: "0",
+    usage: "also run a standby cluster with this many members",
+  },
+  {
     name: "tls",
     type: "bool",
     fallback: "false",
@@ -35,7 +41,8 @@ Usage:
   npm run cluster -- [MEMBERS] [flags]
 
 MEMBERS is 1, 3, 5 or 7; 3 by default. They listen on 2379, 22379, 32379 and so on, or on a free
-port in place of one that is taken. The cluster ends with this program.
+port in place of one that is taken. The cluster ends with this program. With --standby, the
+clusters are called east and west, and west listens on 3379, 23379 and so on.
 
 Flags:
 ${flagTable(FLAGS)}
@@ -48,6 +55,8 @@ Keys, on a terminal:
 /** The options from a valid command line. */
 export interface ClusterOptions {
   readonly size: number;
+  /** The members of the standby cluster; 0 for none. */
+  readonly standbySize: number;
   /** Null: a temporary directory. */
   readonly dataDir: string | null;
   readonly usesTls: boolean;
@@ -62,9 +71,15 @@ export function readOptions(argv: readonly string[]): ClusterOptions {
   const size = Number(text);
   if (!SIZES.includes(size)) throw new UsageError(`${text} members: 1, 3, 5 or 7`);
   if (more.length > 0) throw new UsageError(`unexpected argument: ${more.join(" ")}`);
+  const standbySize = Number(flags.number("standby"));
+  if (standbySize !== 0 && !SIZES.includes(standbySize))
+    throw new UsageError(`--standby ${standbySize}: 1, 3 or 5`);
+  if (size + standbySize > KEYS.stop.length)
+    throw new UsageError(`at most ${KEYS.stop.length} members in both clusters together`);
   const dataDir = flags.text("data-dir");
   return {
     size,
+    standbySize,
     dataDir: dataDir === "" ? null : dataDir,
     usesTls: flags.flag("tls"),
     printsLogs: flags.flag("logs"),

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { NodeDisk } from "../../platform/node/disk.ts";
 import { Exit, ToolError } from "../common/exit.ts";
-import { DEFAULT_CLIENT_PORT, layOut } from "./layout.ts";
+import { DEFAULT_CLIENT_PORT, layOut, type MemberPorts } from "./layout.ts";
 import { LocalMember } from "./local-member.ts";
 import { type ClusterOptions, KEYS } from "./options.ts";
 import { prepareSecurity, type Security } from "./security.ts";
@@ -38,7 +38,8 @@ export async function runCluster(options: ClusterOptions): Promise<NodeJS.Signal
 }
 
 async function runUntil<T>(ending: Promise<T>, options: ClusterOptions): Promise<T> {
-  const { size, dataDir } = options;
+  const { dataDir } = options;
+  const size = options.size + options.standbySize;
   if (dataDir !== null) makeDataDir(dataDir);
   const dir = dataDir ?? mkdtempSync(path.join(tmpdir(), "skein-cluster-"));
   process.stdout.write(`Starting ${size === 1 ? "1 member" : `${size} members`}, data in ${dir}\n`);
@@ -97,25 +98,54 @@ async function runMembers<T>(
 
 async function newMembers(run: Run): Promise<readonly LocalMember[]> {
   const { options, dir, security } = run;
-  const layout = await layOut(options.size, dir, options.usesTls);
-  const cluster = layout
-    .map(({ name, peerPort }) => `${name}=${security.scheme}://127.0.0.1:${peerPort}`)
-    .join(",");
+  const layout = await layOut(options, dir);
   return layout.map((ports, at) => {
     const { name } = ports;
+    const cluster = layout
+      .filter(({ isStandby }) => isStandby === ports.isStandby)
+      .map((peer) => `${peer.name}=${security.scheme}://127.0.0.1:${peer.peerPort}`)
+      .join(",");
+    const moreFlags = options.standbySize === 0 ? [] : federationFlags(ports, layout, security);
     const label = process.stdout.isTTY ? `\u001B[${COLOURS[at]}m${name}\u001B[0m` : name;
     writeFileSync(logPath(run, name), "");
     const onLine = (line: string): void => {
       appendFileSync(logPath(run, name), `${line}\n`);
       if (options.printsLogs) process.stdout.write(`${label} ${line}\n`);
     };
-    return new LocalMember({ ports, dataDir: path.join(dir, name), cluster, security, onLine });
+    return new LocalMember({
+      ports,
+      dataDir: path.join(dir, name),
+      cluster,
+      security,
+      moreFlags,
+      onLine,
+    });
   });
+}
+
+function federationFlags(
+  own: MemberPorts,
+  layout: readonly MemberPorts[],
+  security: Security,
+): string[] {
+  const urls = endpointsOf(layout, false).map((endpoint) => `${security.scheme}://${endpoint}`);
+  const role = own.isStandby
+    ? ["--federation-name=west", `--standby-of=${urls.join(",")}`]
+    : ["--federation-name=east"];
+  return [...role, ...security.federationFlags];
+}
+
+function endpointsOf(layout: readonly MemberPorts[], ofStandby: boolean): string[] {
+  return layout
+    .filter(({ isStandby = false }) => isStandby === ofStandby)
+    .map(({ clientPort }) => `127.0.0.1:${clientPort}`);
 }
 
 /** Prints commands to try, and the console's address. */
 function printBanner(members: readonly LocalMember[], { clientFlags, scheme }: Security): void {
-  const endpoints = members.map(({ ports }) => `127.0.0.1:${ports.clientPort}`);
+  const layout = members.map(({ ports }) => ports);
+  const [endpoints, standbys] = [endpointsOf(layout, false), endpointsOf(layout, true)];
+  const standbyFlags = [`--endpoints=${standbys.join(",")}`, ...clientFlags].join(" ");
   const flags = [`--endpoints=${endpoints.join(",")}`, ...clientFlags];
   const tool =
     process.env["npm_lifecycle_event"] === undefined ? "skeinctl" : "npm run -s skeinctl --";
@@ -127,6 +157,9 @@ function printBanner(members: readonly LocalMember[], { clientFlags, scheme }: S
     "",
     ...(isDefault && clientFlags.length === 0 ? [`  ${tool} put greeting hello`] : []),
     `  ${tool} ${flags.join(" ")} endpoint status -w table`,
+    ...(standbys.length === 0 ? [] : ["status", "switchover"]).map(
+      (command) => `  ${tool} ${standbyFlags} federation ${command}`,
+    ),
     // With TLS, a browser would need a client certificate.
     ...(scheme === "http" ? ["", `Web console: http://${endpoints[0]}/console/`] : []),
   ];
@@ -134,7 +167,7 @@ function printBanner(members: readonly LocalMember[], { clientFlags, scheme }: S
 }
 
 function hintsOf(run: Run, isTable: boolean): string[] {
-  const logs = `Logs: ${logPath(run, "m*")}`;
+  const logs = `Logs: ${logPath(run, run.options.standbySize === 0 ? "m*" : "*")}`;
   if (!process.stdin.isTTY) return [logs, "Press Ctrl-C to stop the cluster."];
   const keys = "Press 1, 2, … to stop or start a member, and a, b, … to isolate or reconnect it.";
   return [logs, ...(isTable ? [] : [keys]), `Press ${KEYS.end} to stop the cluster.`];

@@ -9,6 +9,8 @@ const VALIDITY_DAYS = 3650;
 export interface Security {
   readonly scheme: "http" | "https";
   readonly serverFlags: readonly string[];
+  /** For the calls between a primary and its standby. */
+  readonly federationFlags: readonly string[];
   readonly clientFlags: readonly string[];
   readonly clientTls?: TlsOptions;
 }
@@ -16,7 +18,7 @@ export interface Security {
 /** With `usesTls`, creates a CA and certificates in `dir/tls` unless they exist. */
 export async function prepareSecurity(dir: string, usesTls: boolean): Promise<Security> {
   const file = (name: string): string => path.resolve(dir, "tls", name);
-  if (!usesTls) return { scheme: "http", serverFlags: [], clientFlags: [] };
+  if (!usesTls) return { scheme: "http", serverFlags: [], federationFlags: [], clientFlags: [] };
   if (!existsSync(file("ca.crt"))) await createCertificates(file);
   return {
     scheme: "https",
@@ -26,6 +28,11 @@ export async function prepareSecurity(dir: string, usesTls: boolean): Promise<Se
       `${prefix}trusted-ca-file=${file("ca.crt")}`,
       `${prefix}client-cert-auth`,
     ]),
+    federationFlags: [
+      `--federation-trusted-ca-file=${file("ca.crt")}`,
+      `--federation-cert-file=${file("root.crt")}`,
+      `--federation-key-file=${file("root.key")}`,
+    ],
     clientTls: { caFile: file("ca.crt"), certFile: file("root.crt"), keyFile: file("root.key") },
     clientFlags: [
       `--cacert=${file("ca.crt")}`,
