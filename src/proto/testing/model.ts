@@ -5,11 +5,13 @@ import { parseFolder, readSchema } from "../../../scripts/proto-gen/schema.ts";
 import type { Field, Message, Schema } from "../../../scripts/proto-gen/schema.ts";
 import * as authpb from "../gen/authpb.ts";
 import * as etcdserverpb from "../gen/etcdserverpb.ts";
+import * as federationpb from "../gen/federationpb.ts";
 import * as health from "../gen/grpc-health-v1.ts";
 import * as leasepb from "../gen/leasepb.ts";
 import * as membershippb from "../gen/membershippb.ts";
 import * as mvccpb from "../gen/mvccpb.ts";
 import * as raftpb from "../gen/raftpb.ts";
+import * as shardpb from "../gen/shardpb.ts";
 import * as skeinpb from "../gen/skeinpb.ts";
 import * as snappb from "../gen/snappb.ts";
 import * as v3electionpb from "../gen/v3electionpb.ts";
@@ -50,11 +52,13 @@ export function parseForProtobufjs(): protobuf.Root {
 const MODULES: Readonly<Record<string, unknown>> = {
   authpb,
   etcdserverpb,
+  federationpb,
   "grpc.health.v1": health,
   leasepb,
   membershippb,
   mvccpb,
   raftpb,
+  shardpb,
   skeinpb,
   snappb,
   v3electionpb,
