@@ -159,3 +159,62 @@ groups:
         annotations:
           summary: Some revisions cannot be restored from {{ $labels.job }}.
           description: skeinutl backup list shows them. Check that the cluster has not started empty. Raise --max-wals to bridge longer outages.
+  # Give the targets of all clusters of one federation the same label "federation". A Prometheus
+  # that scrapes only one federation needs none.
+  - name: skein-federation
+    rules:
+      - alert: SkeinStandbyLagging
+        # A standby that is a minute behind does not take over by itself.
+        expr: max by (federation, standby) (skein_federation_lag_seconds and on (job, instance) (skein_federation_is_primary == 1 and etcd_server_is_leader == 1)) > 30
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: The standby {{ $labels.standby }} is {{ $value | humanizeDuration }} behind.
+          description: A fail-over would lose those writes. Check the standby and the link to it.
+      - alert: SkeinFederationNotServing
+        expr: max by (federation, job) (skein_federation_serving) == 0 unless max by (federation, job) (skein_federation_seeding) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.job }} has no primary, or is a primary without its lease."
+          description: skeinctl federation status gives the reason. If the primary is lost, promote a standby.
+      - alert: SkeinSeveralPrimaries
+        expr: count by (federation) (max by (federation, job) (skein_federation_is_primary * skein_federation_serving) == 1) > 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} clusters accept writes as the primary."
+          description: Stop the one with the lower epoch, or rejoin it. Its new writes will be lost.
+      - alert: SkeinEpochChanged
+        expr: max by (federation) (skein_federation_epoch) > (max by (federation) (skein_federation_epoch offset 15m) > 0)
+        labels: { severity: warning }
+        annotations:
+          summary: Another cluster has become the primary, in epoch {{ $value }}.
+          description: Unless this was a planned switch-over, bring the old primary back as a standby.
+      - alert: SkeinEpochBehind
+        expr: max by (federation, job) (skein_federation_epoch > 0) < on (federation) group_left max by (federation) (skein_federation_epoch)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has not followed the last promotion."
+          description: Run skeinctl federation rejoin at it, with the URLs of the primary.
+      - alert: SkeinSynchronousStandbyInactive
+        expr: max by (federation, job) (skein_federation_is_primary * skein_federation_synchronous_wanted) > max by (federation, job) (skein_federation_synchronous_active)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} is not protected by its synchronous standby."
+          description: A fail-over could lose writes, and is not automatic. Check the standby.
+      - alert: SkeinFederationProblem
+        expr: skein_federation_has_problem == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot follow the primary, take over or reach the witness."
+          description: skeinctl federation status at this member names the problem.
+      - alert: SkeinWritesLost
+        expr: max by (federation, job) (skein_federation_divergence_reports) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} had writes that a fail-over lost."
+          description: Read them with skeinctl federation divergence. Then delete the report files.

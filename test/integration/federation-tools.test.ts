@@ -1,7 +1,7 @@
 /** `skeinctl federation`, and a client with the endpoints of two clusters. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import net from "node:net";
 import os from "node:os";
 import { type TestContext, test } from "node:test";
@@ -11,6 +11,8 @@ import type { FlagValue } from "../../src/embed/options.ts";
 import { until } from "../compat/cluster/raft-snapshots.ts";
 import { runHere } from "../compat/ctl/in-process.ts";
 import type { Step } from "../compat/ctl/step.ts";
+
+const ALERTS = new URL("../../deploy/monitoring/alerts.yaml", import.meta.url);
 
 /** Starts clusters of one member, and clients. All end with the test. */
 function world(t: TestContext) {
@@ -53,6 +55,12 @@ test("skeinctl configures a federation, and switches over", async (t) => {
   const west = await start("west", { "standby-of": east.url });
   await shows(east.url, /west │ standby │ +true/u);
   await shows(west.url, /^Cluster: west \(standby, serving\)\nEpoch: +1\nMode: +asynchronous/u);
+
+  // A misspelt metric would make an alert rule silent for ever.
+  const metrics = await (await fetch(`${east.url}/metrics`)).text();
+  for (const name of readFileSync(ALERTS, "utf8").match(/skein_federation_\w+/gu)!) {
+    assert.match(metrics, new RegExp(`^${name}[ {]`, "mu"));
+  }
 
   for (const [line, message] of [
     ["configure", /exactly one of/u],
