@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { readFileSync, rmSync } from "node:fs";
 import type { Page } from "playwright-core";
+import { startMember } from "../../src/embed/embedded-member.ts";
 import type { Process } from "../compat/cluster/processes.ts";
 import { spawnServer, withTempDir } from "../integration/program.ts";
 import {
@@ -201,9 +202,32 @@ async function lastBackup(world: World): Promise<void> {
   await world.call("kv/deleterange", { key: base64(key) });
 }
 
+async function federation(world: World): Promise<void> {
+  await world.withOwnMember(async () => {
+    const page = await world.open("overview", null);
+    await see(page, "Members reachable");
+    assert.equal(await page.getByText("Epoch").count(), 0);
+    await withTempDir(async (dataDir) => {
+      const flags = { "federation-name": "west", "standby-of": world.origin };
+      const listenClientUrls = ["http://127.0.0.1:0"];
+      const standby = await startMember({ dataDir, listenClientUrls, flags });
+      try {
+        for (const text of ["Primary", "Epoch", "Lag of west"]) await see(page, text);
+      } finally {
+        await standby.close();
+      }
+    });
+    // The lag of a standby that is gone grows.
+    const lag = page.locator(".card", { hasText: "Lag of west" }).locator("dd");
+    await eventually(async () => assert.match(await lag.innerText(), /^[1-9][\d.]* s$/));
+    await world.look(page, "federation");
+  });
+}
+
 export const CLUSTER_SCENARIOS: readonly Scenario[] = [
   { name: "overview with charts; dark, Chinese and narrow", run: overview },
   { name: "the last backup, and a late one", run: lastBackup },
+  { name: "role, epoch and lag in a federation", run: federation },
   { name: "move leader, compact, defragment, snapshot, alarm", run: maintenance },
   { name: "add, promote, update and remove a member", run: membership },
   { name: "the member comes back with an older revision", run: freshStart },

@@ -2,6 +2,7 @@ import { useMemo } from "preact/hooks";
 import type uPlot from "uplot";
 import { backupStatus } from "../api/backup.ts";
 import { alarmsOf, memberName, type MemberStatus, memberStatuses, status } from "../api/cluster.ts";
+import { type FederationStatus, federationStatus } from "../api/federation.ts";
 import { ApiError, call, Code } from "../api/gateway.ts";
 import { duration, hexId, number, size, t, type Text } from "../lib/i18n.ts";
 import { increase, type Metrics, parseMetrics, quantile, total } from "../lib/metrics.ts";
@@ -171,6 +172,29 @@ function Tile({ label, value }: { label: string; value: string }) {
   );
 }
 
+/** A primary shows the lag of each standby, and a standby its own. */
+function FederationTiles({ federation }: { federation: FederationStatus }) {
+  const { name, role, epoch = "0", clusters = [] } = federation;
+  const standbys = clusters.filter(
+    (each) => each.role === "STANDBY" && (role === "PRIMARY" || each.name === name),
+  );
+  return (
+    <>
+      <Tile
+        label={t("Role of {cluster}", { cluster: name })}
+        value={role === "PRIMARY" ? t("Primary") : t("Standby")}
+      />
+      <Tile label={t("Epoch")} value={epoch} />
+      {standbys.map((each) => (
+        <Tile
+          label={t("Lag of {cluster}", { cluster: each.name })}
+          value={duration(Number(each.lag_ms ?? 0) / 1000)}
+        />
+      ))}
+    </>
+  );
+}
+
 function ago(timeMs: number): string {
   return t("{time} ago", { time: duration(Math.max(0, Math.round((Date.now() - timeMs) / 1000))) });
 }
@@ -180,6 +204,7 @@ export function Overview() {
   const metrics = useQuery(scrape, [], { everyMs: REFRESH_MS }).data;
   // A user that may not read the status key sees nothing about backups.
   const backup = useQuery(backupStatus, [], { everyMs: BACKUP_REFRESH_MS }).data;
+  const federation = useQuery(federationStatus, [], { everyMs: REFRESH_MS }).data;
   const own = status.value!;
   const members = statuses.data ?? [];
   const nameOf = (id: string) =>
@@ -200,6 +225,18 @@ export function Overview() {
           {t("Check that skein backup runs, and read its log.")}
         </Notice>
       )}
+      {federation && (!federation.serving || federation.problem) && (
+        <Notice
+          tone={federation.serving ? "warn" : "bad"}
+          title={
+            federation.serving
+              ? t("The federation has a problem")
+              : t("This cluster cannot serve writes")
+          }
+        >
+          {federation.problem}
+        </Notice>
+      )}
       <dl class="tiles">
         <Tile label={t("Leader")} value={own.leader && statuses.data ? nameOf(own.leader) : "–"} />
         <Tile
@@ -210,6 +247,7 @@ export function Overview() {
           ([label, name, format]) =>
             metrics?.has(name) && <Tile label={t(label)} value={format(metrics.get(name)!)} />,
         )}
+        {federation && <FederationTiles federation={federation} />}
         {backup && <Tile label={t("Last backup")} value={ago(backup.timeMs)} />}
       </dl>
       <Card>
