@@ -30,6 +30,7 @@ import type { WaitQueues } from "./wait-queues.ts";
 import type { InProcessClient } from "./in-process-client.ts";
 import { etcdWaiterBytes, putTxn, touchTxn } from "./transactions.ts";
 import type { ReadAccess } from "../auth/access-control.ts";
+import { AlarmType, type Alarms } from "../../state/membership/alarms.ts";
 
 /** LockResponse.key and CampaignResponse.leader. */
 const TAG_RESULT = 0x12;
@@ -57,6 +58,7 @@ export interface WaitersOptions {
   readonly reads: PendingReads;
   readonly sink: ReplySink;
   readonly access: ReadAccess;
+  readonly alarms: Alarms;
   readonly client: InProcessClient;
   readonly queues: WaitQueues;
   readonly keys: WaiterKeys;
@@ -168,12 +170,19 @@ export class Waiters {
     }
     // If permissions change after this check, the transaction fails for its old auth revision.
     const refusal = this.#options.access.check(waiter.callId, readBelow(prefix));
-    if (refusal !== null) return this.#fail(waiter, refusal);
+    if (refusal !== null) return this.#fail(waiter, this.#alarmBefore(refusal));
     const onKeyPut = (isNew: boolean): void => this.#onKeyPut(waiter, isNew);
     const failed = (error: WireError): void => this.#fail(waiter, error);
     // If the put is applied after the call has timed out, the key is deleted again.
     const txn = putTxn({ key: put.key, createRevision: 0 }, put.value, lease);
     client.txn(waiter.caller, txn, onKeyPut, failed, onKeyPut);
+  }
+
+  /** etcd checks permissions when it applies the put, and checks the NOSPACE alarm before them. */
+  #alarmBefore(refusal: WireError): WireError {
+    const isDenied = refusal === WIRE_ERRORS.permissionDenied || refusal === WIRE_ERRORS.userEmpty;
+    const isFull = this.#options.alarms.active(AlarmType.noSpace);
+    return isDenied && isFull ? WIRE_ERRORS.noSpace : refusal;
   }
 
   #onKeyPut(waiter: Waiter, isNew: boolean): void {
