@@ -147,3 +147,27 @@ test("what a failed sync left in the page cache is durable once it was read", ()
     assert.equal(rig.open().entries.length, entries.length + 1, `run ${run}`);
   }
 });
+
+/**
+ * A later sync succeeds although the failed one has lost pages. If those held the header of an
+ * encrypted file, the log could not be opened any more.
+ */
+test("a prepared segment does not join the log after its sync has failed", () => {
+  for (let after = 0; after < SAVES; after++) {
+    const rig = new LogRig({ seed: after, wal: WAL, latencyMs: { min: 1, max: 1 } });
+    const segments = (): string[] =>
+      rig.disk.listSync(rig.dir).filter((name) => name.endsWith(".wal"));
+    let atFailure: string[] | null = null;
+    rig.disk.faults.onHit = () => (atFailure = segments());
+    rig.disk.faults.add({ op: "sync", code: "EIO", after });
+    // Two saves at a time: the second one cuts the segment while the first one is written.
+    for (let i = 1; rig.failures.length === 0; i += 2) {
+      for (const index of [i, i + 1]) {
+        rig.wal.save(null, [entryOf(index, 1, 1100)]);
+        rig.wal.flush();
+      }
+      rig.clock.runUntilIdle();
+    }
+    assert.deepEqual(segments(), atFailure, `after ${after}`);
+  }
+});

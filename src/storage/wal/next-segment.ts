@@ -49,6 +49,11 @@ export class SegmentPreparer {
     this.#onFailure = options.onFailure;
   }
 
+  /** True while the disk works on a step. */
+  get isBusy(): boolean {
+    return this.#busy;
+  }
+
   /** Does at most one step; call it after each batch. `offset` is the current end of the log. */
   step(current: GrowingSegment, offset: number): void {
     if (this.#busy) return;

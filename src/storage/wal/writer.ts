@@ -365,7 +365,21 @@ export class WalWriter implements Wal {
       this.#finishClose();
       return;
     }
-    this.#submit();
+    if (this.#preparer.isBusy && this.#ops.some(({ op }) => op === "rename")) this.#awaitPreparer();
+    else this.#submit();
+  }
+
+  /**
+   * A segment must not be named before the outcome of its preparation is known. A failed sync may
+   * lose pages, such as the header of an encrypted file, and the next sync would still succeed.
+   */
+  #awaitPreparer(): void {
+    this.#inFlight = true;
+    // Lists complete in order.
+    this.#options.disk.submit([], () => {
+      this.#inFlight = false;
+      this.#start();
+    });
   }
 
   #submit(): void {
