@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { runSteps } from "./ci.ts";
+import { runSteps, stepsOf } from "./ci.ts";
+import { LONG_SUITES } from "./long-suites.ts";
 
 test("only load-sensitive suites are retried, once, after all other steps", async () => {
   const runs: string[] = [];
@@ -12,4 +13,12 @@ test("only load-sensitive suites are retried, once, after all other steps", asyn
   assert.deepEqual(runs, ["test", "lease", "watch", "kill", "lease", "watch"]);
   const failures = results.filter(({ failed }) => failed > 0).map(({ name }) => name);
   assert.deepEqual(failures, ["test", "watch", "kill"]);
+});
+
+test("of two consecutive seeds, exactly one runs a suite that alternates", () => {
+  const steps = [...stepsOf(7), ...stepsOf(8)];
+  for (const [name, { inCi }] of Object.entries(LONG_SUITES)) {
+    const runs = steps.filter((step) => step === name).length;
+    assert.equal(runs, inCi === "alternate" ? 1 : 2 * Number(inCi), name);
+  }
 });

@@ -29,10 +29,23 @@ export interface StepResult {
   readonly isRetry?: boolean;
 }
 
-/** The seed comes from the commit, so that a failed run can be repeated. */
-function seedOfCommit(): number {
-  const git = spawnSync("git", ["rev-parse", "HEAD"], { cwd: ROOT, encoding: "utf8" });
+/**
+ * The seed is the hash of the committed `src`. A failed run can be repeated, and a commit that only
+ * repairs a test or a page is judged by the same sample.
+ */
+function seedOfSource(): number {
+  const git = spawnSync("git", ["rev-parse", "HEAD:src"], { cwd: ROOT, encoding: "utf8" });
   return git.status === 0 ? Number.parseInt(git.stdout.slice(0, 8), 16) : 1;
+}
+
+/** The steps of a run that names none: all, but only half of the suites that alternate. */
+export function stepsOf(seed: number): string[] {
+  let turn = seed;
+  const suites = Object.keys(LONG_SUITES).filter((name) => {
+    const { inCi } = LONG_SUITES[name]!;
+    return inCi === "alternate" ? turn++ % 2 === 0 : inCi;
+  });
+  return ["test", ...suites];
 }
 
 async function runStep(name: string, seed: string): Promise<StepResult> {
@@ -76,14 +89,14 @@ function printRow(name: string, cells: readonly (string | number)[], note = ""):
 async function main(): Promise<number> {
   const options = { seed: { type: "string" }, jobs: { type: "string" } } as const;
   const { values, positionals } = parseArgs({ options, allowPositionals: true });
-  const all = ["test", ...Object.keys(LONG_SUITES).filter((name) => LONG_SUITES[name]!.inCi)];
-  const names = positionals.length > 0 ? positionals : all;
+  const seed = values.seed ?? String(seedOfSource());
+  const all = [...new Set([...stepsOf(0), ...stepsOf(1)])];
+  const names = positionals.length > 0 ? positionals : stepsOf(Number(seed));
   const jobs = Number(values.jobs ?? JOBS);
   if (!(jobs >= 1) || names.some((name) => !all.includes(name))) {
     console.error(`usage: .ci/run [STEP…] [--seed N] [--jobs N]\nsteps: ${all.join(" ")}`);
     return 2;
   }
-  const seed = values.seed ?? String(seedOfCommit());
   const results = await runSteps(names, jobs, (name) => runStep(name, seed));
   console.log();
   printRow("step", ["wall s", "CPU s", "passed", "failed"]);

@@ -4,8 +4,11 @@ export interface LongSuiteEntry {
   readonly module: string;
   /** One line for the list. */
   readonly what: string;
-  /** Whether CI runs it at CI size. */
-  readonly inCi: boolean;
+  /**
+   * Whether CI runs it at CI size. `"alternate"` runs it with every second seed, to keep CI within
+   * 25 minutes. Never use that for a suite that looks for lost writes or missing permissions.
+   */
+  readonly inCi: boolean | "alternate";
   /**
    * Set when a starved process can fail the suite: it waits for real TTLs or timeouts, or measures
    * memory. CI counts its failure only if it repeats when the suite runs alone. Never set it for a
@@ -19,7 +22,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   flags: {
     module: "test/compat/flags/suite.ts",
     what: "every flag with extreme values, as flag, variable and YAML, beside etcd",
-    inCi: true,
+    inCi: "alternate",
   },
   "etcd-suites": {
     module: "test/compat/etcd-suites/suite.ts",
@@ -35,7 +38,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   clients: {
     module: "test/compat/clients/suite.ts",
     what: "every method of third-party clients: Go, Node, Python, Java; full: against etcd too",
-    inCi: true,
+    inCi: "alternate",
     isLoadSensitive: true,
   },
   "cluster-sim": {
@@ -111,13 +114,13 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   fairness: {
     module: "test/integration/fairness/suite.ts",
     what: "huge lists, stalled readers and compaction do not delay other clients",
-    inCi: true,
+    inCi: "alternate",
     isLoadSensitive: true,
   },
   hosts: {
     module: "test/compat/hosts/suite.ts",
     what: "etcd and Skein in unusual environments: DNS, mounts, signals, systemd; --only REGEX",
-    inCi: true,
+    inCi: "alternate",
     isLoadSensitive: true,
   },
   docs: {
@@ -129,7 +132,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   chart: {
     module: "test/deploy/suite.ts",
     what: "the Helm chart's entry script: scaling, lost volumes and restore; --only REGEX",
-    inCi: true,
+    inCi: "alternate",
   },
   deploy: {
     module: "test/deploy/tools-suite.ts",
@@ -164,7 +167,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   ctl: {
     module: "test/compat/ctl/suite.ts",
     what: "one script of commands by skeinctl and etcdctl, the same output",
-    inCi: true,
+    inCi: "alternate",
     isLoadSensitive: true,
   },
   differential: {
@@ -200,7 +203,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   "differential-proxy": {
     module: "test/compat/differential/proxy-suite.ts",
     what: "the same through skein grpc-proxy",
-    inCi: true,
+    inCi: "alternate",
     isLoadSensitive: true,
   },
   "differential-cluster": {
@@ -218,7 +221,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   bolt: {
     module: "test/compat/bolt/suite.ts",
     what: "database files of etcd 3.4 to 3.7 read, our own checked by bbolt",
-    inCi: true,
+    inCi: "alternate",
   },
   model: {
     module: "test/raft/model-suite.ts",
@@ -259,7 +262,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   h2spec: {
     module: "test/compat/h2spec/suite.ts",
     what: "h2spec, strict, against the client port",
-    inCi: true,
+    inCi: "alternate",
     isLoadSensitive: true,
   },
   "mutation-differential": {
@@ -317,7 +320,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   utl: {
     module: "test/compat/utl/suite.ts",
     what: "skeinutl beside etcdutl: status, hashes, damage, and both servers on what both restore",
-    inCi: true,
+    inCi: "alternate",
   },
   flip: {
     module: "test/sim/flip/suite.ts",
