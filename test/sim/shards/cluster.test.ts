@@ -3,7 +3,7 @@ import { test } from "node:test";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { memberConfig, type MemberConfig } from "../../../src/replica/config.ts";
 import { Code } from "../../../src/rpc/rpc.ts";
-import { Layout } from "../../../src/scale/shard/protocol/layout.ts";
+import { Routing } from "../../../src/scale/shard/protocol/routing.ts";
 import { controlConfig } from "../../../src/scale/shard/sharding.ts";
 import { text, utf8 } from "../cluster/simulation/keys.ts";
 import { ClusterWorld, type Machine, putBytes } from "../cluster/world.ts";
@@ -92,8 +92,8 @@ test("each of six members holds half of the keys, and all survive a loss of powe
 test("a shard that is down stops only the requests and the watchers that need it", () => {
   const world = started(3, { shards: 3, shardReplicas: 1 });
   const [up, , down] = world.machines as [Machine, Machine, Machine];
-  const layout = new Layout(3, 1, [1n]);
-  const isLost = (key: string): boolean => shardsOf(down.member!).has(layout.shardOf(utf8(key)));
+  const routing = new Routing(3);
+  const isLost = (key: string): boolean => shardsOf(down.member!).has(routing.shardOf(utf8(key)));
   const keys = Array.from({ length: 20 }, (_, at) => `k${at}`);
   const [lost, kept] = [keys.find(isLost)!, keys.find((key) => !isLost(key))!];
   assert.ok(world.put(up, lost, "1").ok);

@@ -1,7 +1,7 @@
 import { joinBytes, copyOfSpan, newSpan } from "../../../src/base/span.ts";
 import { compareBytes } from "../../../src/base/text.ts";
 import { decodeKeyValue } from "../../../src/proto/gen/mvccpb.ts";
-import type { Layout } from "../../../src/scale/shard/protocol/layout.ts";
+import type { Routing } from "../../../src/scale/shard/protocol/routing.ts";
 import { ShardKeys, SUBS_PER_RANK } from "../../../src/scale/shard/protocol/shard-keys.ts";
 import type { KvStore } from "../../../src/state/mvcc/store/store.ts";
 import type { Chronicle } from "../cluster/simulation/chronicle.ts";
@@ -26,11 +26,11 @@ interface Executed {
 export class Executions {
   readonly #revisions = new Map<number, Executed>();
   readonly #chronicle: Chronicle;
-  readonly #layout: Layout;
+  readonly #routing: Routing;
 
-  constructor(chronicle: Chronicle, layout: Layout) {
+  constructor(chronicle: Chronicle, routing: Routing) {
     this.#chronicle = chronicle;
-    this.#layout = layout;
+    this.#routing = routing;
   }
 
   /** Observes all replicas of this process while `run` runs. */
@@ -86,7 +86,7 @@ export class Executions {
       changes.push({ key, bytes, sub: cursor.sub, kind: cursor.isTombstone ? "tombstone" : "put" });
     }
     if (changes.length === 0) return;
-    const shard = this.#layout.shardOf(changes[0]!.key);
+    const shard = this.#routing.shardOf(changes[0]!.key);
     const executed = this.#revisions.get(revision) ?? { atMs, byShard: new Map() };
     const known: readonly Stored[] = executed.byShard.get(shard) ?? changes;
     this.#revisions.set(revision, executed);

@@ -1,5 +1,5 @@
 import { Prng } from "../../../src/base/prng.ts";
-import { Layout } from "../../../src/scale/shard/protocol/layout.ts";
+import { Routing } from "../../../src/scale/shard/protocol/routing.ts";
 import { calm } from "../../../src/sim/cluster/nemesis-target.ts";
 import type { Fault } from "../../../src/sim/workload/nemeses.ts";
 import { every, type Timeline } from "../../../src/sim/workload/timeline.ts";
@@ -72,7 +72,7 @@ class ShardSimulation {
     this.#field = new Field(this.#world, this.#tally);
     this.#chronicle.leases.keptUntilMs = (id) => this.#field.leaseEndMs(id);
     this.#calls = new Calls(this.#world, prng.fork());
-    this.#executions = new Executions(this.#chronicle, new Layout(shards, 1, [1n]));
+    this.#executions = new Executions(this.#chronicle, new Routing(shards));
   }
 
   run(): Outcome {

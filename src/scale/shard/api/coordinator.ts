@@ -64,7 +64,9 @@ export class Coordinator {
 
   *writeTxn(job: Job): Flow<Outcome> {
     const { txn, footprint, untilMs } = job;
-    const shards = [...byShard(this.#options.layout, footprint.all, (keys) => keys).keys()];
+    const shards = [
+      ...byShard(this.#options.sequencer.ledger.routing, footprint.all, (keys) => keys).keys(),
+    ];
     shards.sort((a, b) => a - b);
     const isAlone = shards.length === 1 && !footprint.namesRevision;
     for (let declines = 0; ; declines += 1) {
@@ -135,7 +137,7 @@ export class Coordinator {
     yield* cut.readRanges(operations.filter(readsHistory), responses);
     const executed = operations.filter((op) => !readsHistory(op));
     const steps = stepsOf(executed);
-    const groups = byShard(this.#options.layout, executed, keysOf);
+    const groups = byShard(cut.routing, executed, keysOf);
     const order: RequestOp[][] = [];
     const partOf = (shard: number): pb.Step[] => {
       const own = groups.get(shard) ?? [];

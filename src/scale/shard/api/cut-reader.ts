@@ -11,7 +11,7 @@ import { EMPTY_BYTES } from "../../../proto/wire.ts";
 import { PlanChecker, planTxn, type TxnPlan } from "../../../state/kv/txn/plan.ts";
 import type { Lessor } from "../../../state/lease/lessor.ts";
 import { type Footprint, takesRevision } from "../protocol/footprint.ts";
-import type { Keys, Layout } from "../protocol/layout.ts";
+import type { Keys, Routing } from "../protocol/routing.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
 import { shardRange } from "./range-merge.ts";
 import type { Sequencer } from "./sequencer.ts";
@@ -29,7 +29,6 @@ export class Overtaken extends Failure {
 }
 
 export interface CutReaderOptions {
-  readonly layout: Layout;
   readonly flows: Flows;
   readonly client: ShardClient;
   readonly sequencer: Sequencer;
@@ -51,6 +50,7 @@ export interface Evaluation {
 export class CutReader {
   readonly revision: number;
   readonly compactRevision: number;
+  readonly routing: Routing;
   readonly #options: CutReaderOptions;
   readonly #untilMs: number;
   #heldBytes = 0;
@@ -59,6 +59,7 @@ export class CutReader {
   constructor(options: CutReaderOptions, untilMs: number) {
     this.#options = options;
     this.#untilMs = untilMs;
+    this.routing = options.sequencer.ledger.routing;
     this.revision = options.sequencer.ledger.revision;
     this.compactRevision = options.sequencer.compactRevision;
   }
@@ -140,8 +141,8 @@ export class CutReader {
     keysOf: (item: T) => Keys,
     readOf: (own: T[]) => Partial<pb.Read>,
   ): Flow<(readonly [T[], pb.Answer])[]> {
-    const { layout, flows } = this.#options;
-    const groups = [...byShard(layout, items, keysOf)];
+    const { flows } = this.#options;
+    const groups = [...byShard(this.routing, items, keysOf)];
     const answers = yield* flows.all(groups.map(([shard, own]) => this.#read(shard, readOf(own))));
     return groups.map(([, own], at) => [own, answers[at]!]);
   }
@@ -162,13 +163,13 @@ export class CutReader {
 
 /** For each shard that `items` touch, those that touch it, in order. */
 export function byShard<T>(
-  layout: Layout,
+  routing: Routing,
   items: readonly T[],
   keysOf: (item: T) => Keys,
 ): Map<number, T[]> {
   const groups = new Map<number, T[]>();
   for (const item of items) {
-    for (const shard of layout.shardsOf(keysOf(item))) {
+    for (const shard of routing.shardsOf(keysOf(item))) {
       const own = groups.get(shard);
       if (own === undefined) groups.set(shard, [item]);
       else own.push(item);

@@ -8,7 +8,6 @@ import type { Event } from "../../../proto/gen/mvccpb.ts";
 import * as pb from "../../../proto/gen/shardpb.ts";
 import { EMPTY_BYTES } from "../../../proto/wire.ts";
 import { NO_END, type Watcher, WatchFlag } from "../../../state/mvcc/watch/watcher.ts";
-import type { Layout } from "../protocol/layout.ts";
 import type { Ledger } from "../protocol/ledger.ts";
 import { SUBS_PER_RANK } from "../protocol/shard-keys.ts";
 import type { Flow, Flows } from "./flows.ts";
@@ -18,7 +17,6 @@ import type { ShardClient } from "./shard-client.ts";
 const TYPE_DELETE = 1;
 
 export interface EventFetchOptions {
-  readonly layout: Layout;
   readonly ledger: Ledger;
   readonly flows: Flows;
   readonly client: ShardClient;
@@ -78,7 +76,8 @@ export function* fetchEvents(
   options: EventFetchOptions,
   watchers: readonly Watcher[],
 ): Flow<Fetched> {
-  const { layout, ledger, flows, patienceMs } = options;
+  const { ledger, flows, patienceMs } = options;
+  const { routing } = ledger;
   const target = ledger.revision;
   const scans = new Map<number, pb.Scan>();
   let ofRanges: pb.Scan | undefined;
@@ -86,12 +85,12 @@ export function* fetchEvents(
     const scan = scanOf(watcher, target);
     if (watcher.spec.end !== null) ofRanges = cover(scan, ofRanges);
     else {
-      const shard = layout.shardOf(watcher.spec.key);
+      const shard = routing.shardOf(watcher.spec.key);
       if (ledger.count(shard).lastRevision >= scan.first)
         scans.set(shard, cover(scan, scans.get(shard)));
     }
   }
-  for (const shard of ofRanges === undefined ? [] : layout.all) {
+  for (const shard of ofRanges === undefined ? [] : routing.all) {
     if (ledger.count(shard).lastRevision < ofRanges!.first) continue;
     scans.set(shard, cover(ofRanges!, scans.get(shard)));
   }
@@ -104,7 +103,7 @@ export function* fetchEvents(
   );
   const short = parts.filter(({ shard, complete }) => complete < written.get(shard)!);
   const completeFor = ({ spec, from }: Watcher): number => {
-    const own = short.length === 0 || spec.end !== null ? -1 : layout.shardOf(spec.key);
+    const own = short.length === 0 || spec.end !== null ? -1 : routing.shardOf(spec.key);
     const needed = short.filter(
       ({ shard }) => (own < 0 || shard === own) && written.get(shard)! >= from,
     );

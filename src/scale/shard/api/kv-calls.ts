@@ -18,7 +18,6 @@ import type { RequestError } from "../../../state/kv/errors.ts";
 import { refusedByAlarm, txnCost } from "../../../state/kv/gate.ts";
 import { NO_CHUNKS } from "../../../state/kv/txn/result.ts";
 import { Footprint } from "../protocol/footprint.ts";
-import type { Layout } from "../protocol/layout.ts";
 import type { Coordinator, Outcome } from "./coordinator.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
 import type { Sequencer } from "./sequencer.ts";
@@ -34,7 +33,6 @@ const NESTING_MAX = 400;
 
 export interface KvCallsOptions {
   readonly context: ServiceContext;
-  readonly layout: Layout;
   readonly flows: Flows;
   readonly coordinator: Coordinator;
   readonly sequencer: Sequencer;
@@ -159,18 +157,19 @@ export class KvCalls {
   }
 
   *#execute(txn: pb.TxnRequest, requestBytes: number): Flow<Outcome> {
-    const { layout, coordinator } = this.#options;
+    const { sequencer, coordinator } = this.#options;
+    const { routing } = sequencer.ledger;
     const footprint = new Footprint(txn);
     if (footprint.depth > NESTING_MAX) throw new Failure("tooManyOps");
     let fanOutBytes = 0;
     for (const keys of footprint.all) {
       const bytes = SHARD_OPERATION_BYTES + keys.key.length + (keys.rangeEnd?.length ?? 0);
-      fanOutBytes += bytes * layout.shardsOf(keys).length;
+      fanOutBytes += bytes * routing.shardsOf(keys).length;
     }
     for (const compare of footprint.compares) {
       const { targetUnion: operand } = compare;
       if (operand?.case === "value")
-        fanOutBytes += operand.value.length * layout.shardsOf(compare).length;
+        fanOutBytes += operand.value.length * routing.shardsOf(compare).length;
     }
     if (fanOutBytes > FAN_OUT_BYTES_MAX) throw new Failure("requestTooLarge");
     const heldBytes = requestBytes + fanOutBytes;

@@ -76,7 +76,7 @@ export class ShardService implements ServiceExtension {
     this.#client = client;
     this.sequencer = sequencer;
     this.#coordinator = new Coordinator({
-      ...{ layout, flows, client, sequencer, lessor, random },
+      ...{ flows, client, sequencer, lessor, random },
       memory: context.memory.account("ranges"),
       patienceMs: electionTimeoutMs,
       term: () => consensus.appliedTerm(),
@@ -84,9 +84,8 @@ export class ShardService implements ServiceExtension {
   }
 
   readonly newHub = (options: WatchHubOptions): ShardHub => {
-    const { layout, context } = this.#options;
+    const { context } = this.#options;
     const parts = {
-      layout,
       ledger: this.sequencer.ledger,
       flows: this.#flows,
       client: this.#client,
@@ -121,11 +120,10 @@ export class ShardService implements ServiceExtension {
   }
 
   bind(handlers: readonly (Handler | null)[], replies: LargeReplies): readonly (Handler | null)[] {
-    const { context, layout } = this.#options;
+    const { context } = this.#options;
     const [flows, coordinator, quota] = [this.#flows, this.#coordinator, this.#quota];
     const kv = new KvCalls({
       context,
-      layout,
       flows,
       coordinator,
       sequencer: this.sequencer,

@@ -9,7 +9,7 @@ import type {
   TxnRequest,
 } from "../../../proto/gen/etcdserverpb.ts";
 import type { TxnPlan } from "../../../state/kv/txn/plan.ts";
-import type { Keys } from "./layout.ts";
+import type { Keys } from "./routing.ts";
 
 /** The compares and operations of both branches, at every depth. */
 export class Footprint {

@@ -4,6 +4,7 @@ import { copyOfSpan, newSpan } from "../../../base/span.ts";
 import * as pb from "../../../proto/gen/shardpb.ts";
 import { FIRST_REVISION } from "../../../state/mvcc/types.ts";
 import type { Backend } from "../../../storage/backend/backend.ts";
+import { Routing } from "./routing.ts";
 
 /** etcd reads this bucket by key only, and Raft snapshots and defragmentation copy it. */
 const BUCKET = "cluster";
@@ -32,6 +33,7 @@ export interface ControlState {
 export class Ledger {
   /** The revision of the whole key space. */
   revision = FIRST_REVISION;
+  routing: Routing;
   readonly #backend: Backend;
   readonly #counts: pb.ShardCount[];
   /** For each shard, the resolutions above its `logged`, in order. */
@@ -39,6 +41,7 @@ export class Ledger {
 
   constructor(backend: Backend, shards: number) {
     this.#backend = backend;
+    this.routing = new Routing(shards);
     this.#counts = Array.from({ length: shards }, pb.createShardCount);
     this.#unlogged = Array.from({ length: shards }, () => []);
     const cursor = backend.cursor(BUCKET);

@@ -24,7 +24,7 @@ import { EventScan } from "../../../state/mvcc/watch/event-scan.ts";
 import { NO_END, WatchFlag } from "../../../state/mvcc/watch/watcher.ts";
 import type { Backend } from "../../../storage/backend/backend.ts";
 import { takesRevision } from "./footprint.ts";
-import type { Keys } from "./layout.ts";
+import type { Keys } from "./routing.ts";
 
 /**
  * The changes of a commit's operation begin at its rank times this, so that watches can order the

@@ -9,7 +9,7 @@ import * as pb from "../../../proto/gen/shardpb.ts";
 import type { TxnPlan } from "../../../state/kv/txn/plan.ts";
 import type { Backend } from "../../../storage/backend/backend.ts";
 import { Footprint, keysOf, operationsOf } from "./footprint.ts";
-import { isOneKey, type Keys } from "./layout.ts";
+import { isOneKey, type Keys } from "./routing.ts";
 import { answerOf, ShardKeys } from "./shard-keys.ts";
 
 const PROGRESS_KEY = new TextEncoder().encode("progress");
