@@ -30,6 +30,7 @@ import type { ClientView } from "./view.ts";
 import { Changes } from "./changes.ts";
 import { Federation } from "./federation.ts";
 import { Settings } from "./settings.ts";
+import { Shards } from "./shards/shards.ts";
 
 /** Where a server with default settings listens. */
 const DEFAULT_ENDPOINT = "127.0.0.1:2379";
@@ -157,6 +158,8 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
   readonly changes: Changes;
   /** Standby clusters: status, switch-over and promotion. */
   readonly federation: Federation;
+  /** The shards of a cluster that was created with `--shards`. */
+  readonly shards: Shards;
   readonly platform: ClientPlatform;
   readonly prefix: Uint8Array;
   #channels: Channel[];
@@ -232,6 +235,7 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     this.settings = new Settings(this.#rpc);
     this.changes = new Changes(this.#rpc);
     this.federation = new Federation(this.#rpc);
+    this.shards = new Shards(this.#rpc);
     if (clusters.length > 1) this.#failOverBetween(clusters, options);
   }
 

@@ -282,6 +282,11 @@ const RULES = {
   "skeinpb.Settings/FeatureDisable": { decode: skein.decodeFeatureRequest, access: "root" },
   "skeinpb.Settings/RoleDenyDelete": { decode: skein.decodeDeleteDenial, access: "root" },
   "skeinpb.Settings/RoleAllowDelete": { decode: skein.decodeDeleteDenial, access: "root" },
+  "skeinpb.Shards/Status": {
+    decode: skein.decodeShardStatusRequest,
+    access: "authenticated",
+    onLearner: "allowed",
+  },
   "v3electionpb.Election/Campaign": {
     decode: election.decodeCampaignRequest,
     access: "delegated",

@@ -28,6 +28,8 @@ export interface HandlerParts {
   readonly compactions: CompactionWaits;
   readonly reads: Pick<PendingReads, "cancel">;
   readonly federation: Handler;
+  /** For every method of skeinpb.Shards. A sharded cluster replaces it. */
+  readonly unsharded: Handler;
   readonly watch: WatchService;
   readonly leases: LeaseCalls;
   readonly cluster: ClusterCalls;
@@ -97,7 +99,7 @@ export function bindHandlers(parts: HandlerParts): readonly (Handler | null)[] {
     "etcdserverpb.Maintenance/Downgrade": afterRead(maintenance.downgrade, maintenance),
     ...authHandlers(parts),
     ...{ ...changeHandlers(parts), ...federationHandlers(parts), ...insightHandlers(parts) },
-    ...membersHandlers(parts.cluster),
+    ...{ ...membersHandlers(parts.cluster), ...shardHandlers(parts) },
     "grpc.health.v1.Health/Check": { request: health.check.bind(health) },
     "grpc.health.v1.Health/List": { request: health.list.bind(health) },
     "grpc.health.v1.Health/Watch": health,
@@ -153,6 +155,12 @@ function federationHandlers({ federation }: HandlerParts): Handlers<"skeinpb.Fed
     "skeinpb.Federation/Rejoin": federation,
     "skeinpb.Federation/Divergence": federation,
     "skeinpb.Federation/Peer": federation,
+  };
+}
+
+function shardHandlers({ unsharded }: HandlerParts): Handlers<"skeinpb.Shards/"> {
+  return {
+    "skeinpb.Shards/Status": unsharded,
   };
 }
 

@@ -56,6 +56,7 @@ import { timeoutReason } from "./propose/timeout-reason.ts";
 import { RangeService } from "./range/range-service.ts";
 import { PendingReads } from "./reads.ts";
 import { type ReplySink, type CallId, needsLeader } from "../rpc/rpc.ts";
+import { unshardedHandler } from "./cluster/unsharded.ts";
 import { UnreadReplies } from "./unread-replies.ts";
 import { bindHandlers, type HandlerParts } from "./handlers.ts";
 import { WatchService, type WatchServiceOptions } from "./watch/watch-service.ts";
@@ -228,6 +229,7 @@ export class Service implements RpcService {
       maintenance: this.#newMaintenance(header),
       reads: { cancel: (id) => [this.reads, data.reads].forEach((reads) => reads.cancel(id)) },
       federation: federationHandler(admin),
+      unsharded: unshardedHandler(admin),
       watch: this.watch,
       leases: this.leases,
       locks: this.locks,

@@ -578,6 +578,34 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
   "skeinpb.PeerMessage": [
     { name: "payload", jsonName: "payload", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
+  "skeinpb.ShardStatusRequest": [
+    { name: "all", jsonName: "all", number: 1, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.ShardStatus": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "shard_count", jsonName: "shardCount", number: 2, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "replica_count", jsonName: "replicaCount", number: 3, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "members", jsonName: "members", number: 4, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.ShardMember", values: undefined },
+    { name: "shards", jsonName: "shards", number: 5, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.ShardInfo", values: undefined },
+  ],
+  "skeinpb.ShardMember": [
+    { name: "ID", jsonName: "ID", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "name", jsonName: "name", number: 2, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "reachable", jsonName: "reachable", number: 3, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "replicas", jsonName: "replicas", number: 4, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "leaders", jsonName: "leaders", number: 5, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "keys", jsonName: "keys", number: 6, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "db_size", jsonName: "dbSize", number: 7, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "db_size_in_use", jsonName: "dbSizeInUse", number: 8, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.ShardInfo": [
+    { name: "shard", jsonName: "shard", number: 1, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "leader", jsonName: "leader", number: 2, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "members", jsonName: "members", number: 3, kind: "uint64", repeated: true, oneof: undefined, message: undefined, values: undefined },
+    { name: "available", jsonName: "available", number: 4, kind: "uint64", repeated: true, oneof: undefined, message: undefined, values: undefined },
+    { name: "moving", jsonName: "moving", number: 5, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "keys", jsonName: "keys", number: 6, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
   "v3electionpb.CampaignRequest": [
     { name: "name", jsonName: "name", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "lease", jsonName: "lease", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },

@@ -541,6 +541,14 @@ export const methodEntries: readonly MethodEntry[] = [
     paths: [],
   },
   {
+    service: "skeinpb.Shards",
+    name: "Status",
+    kind: "unary",
+    request: "skeinpb.ShardStatusRequest",
+    response: "skeinpb.ShardStatus",
+    paths: ["/v3/skein/shards/status"],
+  },
+  {
     service: "v3electionpb.Election",
     name: "Campaign",
     kind: "unary",

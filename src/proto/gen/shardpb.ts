@@ -1920,6 +1920,7 @@ export type RequestKind =
   | { case: "command"; value: Uint8Array }
   | { case: "read"; value: Read }
   | { case: "scan"; value: Scan }
+  | { case: "inventory"; value: boolean }
   | undefined;
 
 /** shardpb.Request */
@@ -1983,6 +1984,9 @@ export function mergeRequest(m: Request, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 120:
+        m.kind = { case: "inventory", value: readBool(c) };
+        break;
       default:
         skipField(c, tag);
     }
@@ -2010,6 +2014,10 @@ export function sizeRequest(m: Request): number {
       }
       case "scan": {
         n += 1 + delimitedSize(sizeScan(o0.value));
+        break;
+      }
+      case "inventory": {
+        n += 1 + 1;
         break;
       }
     }
@@ -2045,6 +2053,11 @@ export function encodeRequest(m: Request, into: Uint8Array, start: number): numb
         into[at++] = 42;
         at = writeVarint(sizeScan(o0.value), into, at);
         at = encodeScan(o0.value, into, at);
+        break;
+      }
+      case "inventory": {
+        into[at++] = 120;
+        into[at++] = o0.value ? 1 : 0;
         break;
       }
     }
@@ -2305,6 +2318,7 @@ export interface Answer {
   events: ScannedEvent[];
   more: boolean;
   sub: number;
+  inventory: Inventory | undefined;
 }
 
 export function createAnswer(): Answer {
@@ -2318,6 +2332,7 @@ export function createAnswer(): Answer {
     events: [],
     more: false,
     sub: 0,
+    inventory: undefined,
   };
 }
 
@@ -2373,6 +2388,13 @@ export function mergeAnswer(m: Answer, c: Cursor): void {
       case 72:
         m.sub = readUint32(c);
         break;
+      case 122: {
+        const outer = enter(c, readUint(c));
+        const value = (m.inventory ??= createInventory());
+        mergeInventory(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -2407,6 +2429,9 @@ export function sizeAnswer(m: Answer): number {
   }
   if (m.sub !== 0) {
     n += 1 + varintSize(m.sub);
+  }
+  if (m.inventory !== undefined) {
+    n += 1 + delimitedSize(sizeInventory(m.inventory));
   }
   return n;
 }
@@ -2451,12 +2476,223 @@ export function encodeAnswer(m: Answer, into: Uint8Array, start: number): number
     into[at++] = 72;
     at = writeVarint(m.sub, into, at);
   }
+  if (m.inventory !== undefined) {
+    into[at++] = 122;
+    at = writeVarint(sizeInventory(m.inventory), into, at);
+    at = encodeInventory(m.inventory, into, at);
+  }
   return finish(into, at);
 }
 
 export function encodeAnswerToBytes(m: Answer): Uint8Array {
   const into = new Uint8Array(sizeAnswer(m));
   encodeAnswer(m, into, 0);
+  return into;
+}
+
+/** shardpb.Inventory */
+export interface Inventory {
+  replicas: HeldReplica[];
+  dbSize: number;
+  dbSizeInUse: number;
+}
+
+export function createInventory(): Inventory {
+  return {
+    replicas: [],
+    dbSize: 0,
+    dbSizeInUse: 0,
+  };
+}
+
+export function decodeInventory(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Inventory {
+  const m = createInventory();
+  const c = new Cursor(bytes, start, end);
+  mergeInventory(m, c);
+  return m;
+}
+
+export function mergeInventory(m: Inventory, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = createHeldReplica();
+        m.replicas.push(value);
+        mergeHeldReplica(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 16:
+        m.dbSize = readInt(c);
+        break;
+      case 24:
+        m.dbSizeInUse = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeInventory(m: Inventory): number {
+  let n = 0;
+  for (const v of m.replicas) {
+    n += 1 + delimitedSize(sizeHeldReplica(v));
+  }
+  if (m.dbSize !== 0) {
+    n += 1 + varintSize(m.dbSize);
+  }
+  if (m.dbSizeInUse !== 0) {
+    n += 1 + varintSize(m.dbSizeInUse);
+  }
+  return n;
+}
+
+export function encodeInventory(m: Inventory, into: Uint8Array, start: number): number {
+  let at = start;
+  for (const v of m.replicas) {
+    into[at++] = 10;
+    at = writeVarint(sizeHeldReplica(v), into, at);
+    at = encodeHeldReplica(v, into, at);
+  }
+  if (m.dbSize !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.dbSize, into, at);
+  }
+  if (m.dbSizeInUse !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.dbSizeInUse, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeInventoryToBytes(m: Inventory): Uint8Array {
+  const into = new Uint8Array(sizeInventory(m));
+  encodeInventory(m, into, 0);
+  return into;
+}
+
+/** shardpb.HeldReplica */
+export interface HeldReplica {
+  shard: number;
+  term: number;
+  isLeader: boolean;
+  isVoter: boolean;
+  isMoving: boolean;
+  keys: number;
+}
+
+export function createHeldReplica(): HeldReplica {
+  return {
+    shard: 0,
+    term: 0,
+    isLeader: false,
+    isVoter: false,
+    isMoving: false,
+    keys: 0,
+  };
+}
+
+export function decodeHeldReplica(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): HeldReplica {
+  const m = createHeldReplica();
+  const c = new Cursor(bytes, start, end);
+  mergeHeldReplica(m, c);
+  return m;
+}
+
+export function mergeHeldReplica(m: HeldReplica, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.shard = readUint32(c);
+        break;
+      case 16:
+        m.term = readUint(c);
+        break;
+      case 24:
+        m.isLeader = readBool(c);
+        break;
+      case 32:
+        m.isVoter = readBool(c);
+        break;
+      case 40:
+        m.isMoving = readBool(c);
+        break;
+      case 48:
+        m.keys = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeHeldReplica(m: HeldReplica): number {
+  let n = 0;
+  if (m.shard !== 0) {
+    n += 1 + varintSize(m.shard);
+  }
+  if (m.term !== 0) {
+    n += 1 + varintSize(m.term);
+  }
+  if (m.isLeader) {
+    n += 1 + 1;
+  }
+  if (m.isVoter) {
+    n += 1 + 1;
+  }
+  if (m.isMoving) {
+    n += 1 + 1;
+  }
+  if (m.keys !== 0) {
+    n += 1 + varintSize(m.keys);
+  }
+  return n;
+}
+
+export function encodeHeldReplica(m: HeldReplica, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.shard !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.shard, into, at);
+  }
+  if (m.term !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.term, into, at);
+  }
+  if (m.isLeader) {
+    into[at++] = 24;
+    into[at++] = m.isLeader ? 1 : 0;
+  }
+  if (m.isVoter) {
+    into[at++] = 32;
+    into[at++] = m.isVoter ? 1 : 0;
+  }
+  if (m.isMoving) {
+    into[at++] = 40;
+    into[at++] = m.isMoving ? 1 : 0;
+  }
+  if (m.keys !== 0) {
+    into[at++] = 48;
+    at = writeVarint(m.keys, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeHeldReplicaToBytes(m: HeldReplica): Uint8Array {
+  const into = new Uint8Array(sizeHeldReplica(m));
+  encodeHeldReplica(m, into, 0);
   return into;
 }
 

@@ -35,6 +35,7 @@ import {
   readBytes,
   readInt,
   readInt32,
+  readLength,
   readString,
   readTag,
   readUint,
@@ -3613,5 +3614,472 @@ export function encodePeerMessage(m: PeerMessage, into: Uint8Array, start: numbe
 export function encodePeerMessageToBytes(m: PeerMessage): Uint8Array {
   const into = new Uint8Array(sizePeerMessage(m));
   encodePeerMessage(m, into, 0);
+  return into;
+}
+
+/** skeinpb.ShardStatusRequest */
+export interface ShardStatusRequest {
+  all: boolean;
+}
+
+export function createShardStatusRequest(): ShardStatusRequest {
+  return {
+    all: false,
+  };
+}
+
+export function decodeShardStatusRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ShardStatusRequest {
+  const m = createShardStatusRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeShardStatusRequest(m, c);
+  return m;
+}
+
+export function mergeShardStatusRequest(m: ShardStatusRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.all = readBool(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeShardStatusRequest(m: ShardStatusRequest): number {
+  let n = 0;
+  if (m.all) {
+    n += 1 + 1;
+  }
+  return n;
+}
+
+export function encodeShardStatusRequest(m: ShardStatusRequest, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.all) {
+    into[at++] = 8;
+    into[at++] = m.all ? 1 : 0;
+  }
+  return finish(into, at);
+}
+
+export function encodeShardStatusRequestToBytes(m: ShardStatusRequest): Uint8Array {
+  const into = new Uint8Array(sizeShardStatusRequest(m));
+  encodeShardStatusRequest(m, into, 0);
+  return into;
+}
+
+/** skeinpb.ShardStatus */
+export interface ShardStatus {
+  header: ResponseHeader | undefined;
+  shardCount: number;
+  replicaCount: number;
+  members: ShardMember[];
+  shards: ShardInfo[];
+}
+
+export function createShardStatus(): ShardStatus {
+  return {
+    header: undefined,
+    shardCount: 0,
+    replicaCount: 0,
+    members: [],
+    shards: [],
+  };
+}
+
+export function decodeShardStatus(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ShardStatus {
+  const m = createShardStatus();
+  const c = new Cursor(bytes, start, end);
+  mergeShardStatus(m, c);
+  return m;
+}
+
+export function mergeShardStatus(m: ShardStatus, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.header ??= createResponseHeader());
+        mergeResponseHeader(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 16:
+        m.shardCount = readUint32(c);
+        break;
+      case 24:
+        m.replicaCount = readUint32(c);
+        break;
+      case 34: {
+        const outer = enter(c, readUint(c));
+        const value = createShardMember();
+        m.members.push(value);
+        mergeShardMember(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 42: {
+        const outer = enter(c, readUint(c));
+        const value = createShardInfo();
+        m.shards.push(value);
+        mergeShardInfo(value, c);
+        leave(c, outer);
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeShardStatus(m: ShardStatus): number {
+  let n = 0;
+  if (m.header !== undefined) {
+    n += 1 + delimitedSize(sizeResponseHeader(m.header));
+  }
+  if (m.shardCount !== 0) {
+    n += 1 + varintSize(m.shardCount);
+  }
+  if (m.replicaCount !== 0) {
+    n += 1 + varintSize(m.replicaCount);
+  }
+  for (const v of m.members) {
+    n += 1 + delimitedSize(sizeShardMember(v));
+  }
+  for (const v of m.shards) {
+    n += 1 + delimitedSize(sizeShardInfo(v));
+  }
+  return n;
+}
+
+export function encodeShardStatus(m: ShardStatus, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.header !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizeResponseHeader(m.header), into, at);
+    at = encodeResponseHeader(m.header, into, at);
+  }
+  if (m.shardCount !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.shardCount, into, at);
+  }
+  if (m.replicaCount !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.replicaCount, into, at);
+  }
+  for (const v of m.members) {
+    into[at++] = 34;
+    at = writeVarint(sizeShardMember(v), into, at);
+    at = encodeShardMember(v, into, at);
+  }
+  for (const v of m.shards) {
+    into[at++] = 42;
+    at = writeVarint(sizeShardInfo(v), into, at);
+    at = encodeShardInfo(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeShardStatusToBytes(m: ShardStatus): Uint8Array {
+  const into = new Uint8Array(sizeShardStatus(m));
+  encodeShardStatus(m, into, 0);
+  return into;
+}
+
+/** skeinpb.ShardMember */
+export interface ShardMember {
+  id: bigint;
+  name: string;
+  reachable: boolean;
+  replicas: number;
+  leaders: number;
+  keys: number;
+  dbSize: number;
+  dbSizeInUse: number;
+}
+
+export function createShardMember(): ShardMember {
+  return {
+    id: 0n,
+    name: "",
+    reachable: false,
+    replicas: 0,
+    leaders: 0,
+    keys: 0,
+    dbSize: 0,
+    dbSizeInUse: 0,
+  };
+}
+
+export function decodeShardMember(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ShardMember {
+  const m = createShardMember();
+  const c = new Cursor(bytes, start, end);
+  mergeShardMember(m, c);
+  return m;
+}
+
+export function mergeShardMember(m: ShardMember, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.id = readUint64(c);
+        break;
+      case 18:
+        m.name = readString(c);
+        break;
+      case 24:
+        m.reachable = readBool(c);
+        break;
+      case 32:
+        m.replicas = readUint32(c);
+        break;
+      case 40:
+        m.leaders = readUint32(c);
+        break;
+      case 48:
+        m.keys = readInt(c);
+        break;
+      case 56:
+        m.dbSize = readInt(c);
+        break;
+      case 64:
+        m.dbSizeInUse = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeShardMember(m: ShardMember): number {
+  let n = 0;
+  if (m.id !== 0n) {
+    n += 1 + varint64Size(m.id);
+  }
+  if (m.name.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.name));
+  }
+  if (m.reachable) {
+    n += 1 + 1;
+  }
+  if (m.replicas !== 0) {
+    n += 1 + varintSize(m.replicas);
+  }
+  if (m.leaders !== 0) {
+    n += 1 + varintSize(m.leaders);
+  }
+  if (m.keys !== 0) {
+    n += 1 + varintSize(m.keys);
+  }
+  if (m.dbSize !== 0) {
+    n += 1 + varintSize(m.dbSize);
+  }
+  if (m.dbSizeInUse !== 0) {
+    n += 1 + varintSize(m.dbSizeInUse);
+  }
+  return n;
+}
+
+export function encodeShardMember(m: ShardMember, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.id !== 0n) {
+    into[at++] = 8;
+    at = writeVarint64(m.id, into, at);
+  }
+  if (m.name.length !== 0) {
+    into[at++] = 18;
+    at = writeText(m.name, into, at);
+  }
+  if (m.reachable) {
+    into[at++] = 24;
+    into[at++] = m.reachable ? 1 : 0;
+  }
+  if (m.replicas !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.replicas, into, at);
+  }
+  if (m.leaders !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.leaders, into, at);
+  }
+  if (m.keys !== 0) {
+    into[at++] = 48;
+    at = writeVarint(m.keys, into, at);
+  }
+  if (m.dbSize !== 0) {
+    into[at++] = 56;
+    at = writeVarint(m.dbSize, into, at);
+  }
+  if (m.dbSizeInUse !== 0) {
+    into[at++] = 64;
+    at = writeVarint(m.dbSizeInUse, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeShardMemberToBytes(m: ShardMember): Uint8Array {
+  const into = new Uint8Array(sizeShardMember(m));
+  encodeShardMember(m, into, 0);
+  return into;
+}
+
+/** skeinpb.ShardInfo */
+export interface ShardInfo {
+  shard: number;
+  leader: bigint;
+  members: bigint[];
+  available: bigint[];
+  moving: boolean;
+  keys: number;
+}
+
+export function createShardInfo(): ShardInfo {
+  return {
+    shard: 0,
+    leader: 0n,
+    members: [],
+    available: [],
+    moving: false,
+    keys: 0,
+  };
+}
+
+export function decodeShardInfo(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ShardInfo {
+  const m = createShardInfo();
+  const c = new Cursor(bytes, start, end);
+  mergeShardInfo(m, c);
+  return m;
+}
+
+export function mergeShardInfo(m: ShardInfo, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.shard = readUint32(c);
+        break;
+      case 16:
+        m.leader = readUint64(c);
+        break;
+      case 24:
+        m.members.push(readUint64(c));
+        break;
+      case 26: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.members.push(readUint64(c));
+        c.end = outer;
+        break;
+      }
+      case 32:
+        m.available.push(readUint64(c));
+        break;
+      case 34: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.available.push(readUint64(c));
+        c.end = outer;
+        break;
+      }
+      case 40:
+        m.moving = readBool(c);
+        break;
+      case 48:
+        m.keys = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeShardInfo(m: ShardInfo): number {
+  let n = 0;
+  if (m.shard !== 0) {
+    n += 1 + varintSize(m.shard);
+  }
+  if (m.leader !== 0n) {
+    n += 1 + varint64Size(m.leader);
+  }
+  if (m.members.length !== 0) {
+    let packed = 0;
+    for (const v of m.members) packed += varint64Size(v);
+    n += 1 + delimitedSize(packed);
+  }
+  if (m.available.length !== 0) {
+    let packed = 0;
+    for (const v of m.available) packed += varint64Size(v);
+    n += 1 + delimitedSize(packed);
+  }
+  if (m.moving) {
+    n += 1 + 1;
+  }
+  if (m.keys !== 0) {
+    n += 1 + varintSize(m.keys);
+  }
+  return n;
+}
+
+export function encodeShardInfo(m: ShardInfo, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.shard !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.shard, into, at);
+  }
+  if (m.leader !== 0n) {
+    into[at++] = 16;
+    at = writeVarint64(m.leader, into, at);
+  }
+  if (m.members.length !== 0) {
+    into[at++] = 26;
+    let packed = 0;
+    for (const v of m.members) packed += varint64Size(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.members) at = writeVarint64(v, into, at);
+  }
+  if (m.available.length !== 0) {
+    into[at++] = 34;
+    let packed = 0;
+    for (const v of m.available) packed += varint64Size(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.available) at = writeVarint64(v, into, at);
+  }
+  if (m.moving) {
+    into[at++] = 40;
+    into[at++] = m.moving ? 1 : 0;
+  }
+  if (m.keys !== 0) {
+    into[at++] = 48;
+    at = writeVarint(m.keys, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeShardInfoToBytes(m: ShardInfo): Uint8Array {
+  const into = new Uint8Array(sizeShardInfo(m));
+  encodeShardInfo(m, into, 0);
   return into;
 }

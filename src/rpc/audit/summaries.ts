@@ -125,6 +125,7 @@ const SUMMARIES: {
   "skeinpb.Members/Demote": (r) => write({ member: hexId(r.id) }),
   "skeinpb.Members/Statuses": () => read(),
   "skeinpb.Members/TransferLeader": (r) => write({ member: hexId(r.targetID) }),
+  "skeinpb.Shards/Status": () => read(),
   "skeinpb.Settings/Get": () => read(),
   "skeinpb.Settings/MemberFeatures": () => read(),
   "skeinpb.Settings/FeatureEnable": (r) => write({ feature: truncate(r.name) }),

@@ -58,7 +58,8 @@ test("only the listed methods answer a caller without a user, or without permiss
     "LeaseRevoke",
     "LeaseTimeToLive",
     "MemberList",
-    // Of Maintenance, and of Federation.
+    // Of Maintenance, Federation and Shards.
+    "Status",
     "Status",
     "Status",
     "Statuses",

@@ -29,6 +29,7 @@ const COMMANDS: readonly Command[] = [
   lazy("member", async () => (await import("./member.ts")).MEMBER),
   extension("migrate", async () => (await import("../maintenance/migrate.ts")).MIGRATE),
   lazy("move-leader", async () => (await import("../maintenance/move-leader.ts")).MOVE_LEADER),
+  extension("shard", async () => (await import("../maintenance/shard.ts")).SHARD),
   lazy("snapshot", async () => (await import("../maintenance/snapshot.ts")).SNAPSHOT),
   extension("top", async () => (await import("../top/top.ts")).TOP),
   lazy("elect", async () => (await import("../concurrency/elect.ts")).ELECT),

@@ -25,6 +25,7 @@ import { RangeStreams } from "./range-streams.ts";
 import { Sequencer } from "./sequencer.ts";
 import { ShardClient } from "./shard-client.ts";
 import { ShardHub } from "./shard-hub.ts";
+import { ShardStatuses } from "./shard-statuses.ts";
 
 /** The methods that need only the control group. One that is not here or replaced is refused. */
 const UNCHANGED: readonly RegExp[] = [
@@ -145,6 +146,7 @@ export class ShardService implements ServiceExtension {
           else timeToLive.request!(callId, bytes, start, end);
         },
       },
+      "skeinpb.Shards/Status": new ShardStatuses({ ...this.#options, flows }),
       "etcdserverpb.Maintenance/Status": { request: this.#status.bind(this) },
       "etcdserverpb.Maintenance/Defragment": new DefragmentCalls({
         sink: context.sink,

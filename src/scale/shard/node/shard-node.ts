@@ -57,7 +57,7 @@ export class ShardNode {
     this.#options = options;
     this.streams = new PeerStreams({ ...platform, ...options });
     this.#server = new ShardServer({
-      ...{ clock, scheduler, raft, patienceMs: config.electionTimeoutMs },
+      ...{ clock, scheduler, database, raft, patienceMs: config.electionTimeoutMs },
       onCommand: () => control().checkQuota(),
     });
     this.driver = new ShardDriver({

@@ -6,6 +6,7 @@ import type { Clock } from "../../../platform/clock.ts";
 import type { Scheduler, Task } from "../../../platform/sched/scheduler.ts";
 import * as pb from "../../../proto/gen/shardpb.ts";
 import { answerOf } from "../protocol/shard-keys.ts";
+import type { ShardDatabase } from "../store/shard-database.ts";
 import type { OnAnswer } from "./link.ts";
 import type { ShardReplica } from "./shard-replica.ts";
 
@@ -23,6 +24,7 @@ interface Received {
 export interface ShardServerOptions {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
+  readonly database: ShardDatabase;
   readonly raft: () => MultiRaft<ShardReplica>;
   /** How long a read waits for its replica. The asking member has turned to another by then. */
   readonly patienceMs: number;
@@ -80,7 +82,8 @@ export class ShardServer {
     const { request, onAnswer } = received;
     const { shard, slots, kind } = request;
     const state = this.#options.raft().stateMachine(shard)?.state;
-    if (state === undefined || kind === undefined) refuse(onAnswer);
+    if (kind?.case === "inventory") onAnswer(answerOf({ inventory: this.#inventory() }));
+    else if (state === undefined || kind === undefined) refuse(onAnswer);
     else if (kind.case === "command") {
       if (state.pendingBytes >= PENDING_BYTES_MAX) refuse(onAnswer);
       else this.#propose(shard, kind.value, onAnswer);
@@ -91,6 +94,18 @@ export class ShardServer {
       this.#earlyCount += 1;
     } else if (kind.case === "read") onAnswer(state.keys.read(kind.value));
     else onAnswer(state.keys.scan(kind.value));
+  }
+
+  #inventory(): pb.Inventory {
+    const raft = this.#options.raft();
+    const { sizeBytes: dbSize, sizeInUseBytes: dbSizeInUse } = this.#options.database.backend;
+    const replicas = raft.groups().map((shard) => {
+      const { term, leader, voters, isMoving } = raft.status(shard)!;
+      const keys = raft.stateMachine(shard)!.state.keys.store.keyCount;
+      const [isLeader, isVoter] = [leader === raft.id, voters.includes(raft.id)];
+      return { shard, term, isLeader, isVoter, isMoving, keys };
+    });
+    return { replicas, dbSize, dbSizeInUse };
   }
 
   #propose(shard: number, command: Uint8Array, onAnswer: OnAnswer): void {

@@ -1,0 +1,108 @@
+import { EtcdError, GrpcCode } from "../../../client/index.ts";
+import type { ShardInfo, Shards, ShardStatus } from "../../../client/index.ts";
+import { Exit, ToolError } from "../../common/exit.ts";
+import { renderTable } from "../../common/table.ts";
+import { toByteString } from "../../go/go-text.ts";
+import { humanBytes } from "../../../base/units.ts";
+import { requireArgs } from "../auth/auth.ts";
+import { type Session, withSession } from "../command/session.ts";
+import type { Command, Invocation } from "../io.ts";
+import { unsupported } from "../print/printer.ts";
+
+const NOT_SHARDED = "This cluster has no shards. Only a new cluster can have --shards.";
+
+/** What a command works with. */
+interface Context {
+  readonly session: Session;
+  readonly shards: Shards;
+  /** Prints `text`, or `json` if that format was chosen. */
+  readonly print: (text: string, json: object) => void;
+}
+
+function withShards(
+  invocation: Invocation,
+  work: (context: Context) => Promise<void>,
+): Promise<number> {
+  const { flags, io } = invocation;
+  return withSession(invocation, async (session) => {
+    const format = flags.text("write-out");
+    if (!["simple", "table", "json"].includes(format)) unsupported(format);
+    const print: Context["print"] = (text, json) =>
+      io.out(toByteString(`${format === "json" ? JSON.stringify(json) : text}\n`));
+    try {
+      await work({ session, shards: (await session.client()).shards, print });
+      return Exit.ok;
+    } catch (error) {
+      if (!(error instanceof EtcdError)) throw error;
+      const isEtcd = error.grpcCode === GrpcCode.unimplemented;
+      const text = isEtcd ? "this command needs an endpoint that runs Skein" : error.message;
+      throw new ToolError(Exit.error, toByteString(text));
+    }
+  });
+}
+
+function table(header: string[], cells: (string | number)[][]): string[] {
+  const rows = cells.map((row) => row.map((cell) => toByteString(String(cell))));
+  return rows.length === 0 ? [] : [renderTable({ header, rows }).trimEnd()];
+}
+
+/** What is special about a shard, in the words of the summary. */
+function conditionsOf({ leader, available, moving }: ShardInfo, replicaCount: number): string[] {
+  return [
+    ...(leader === 0n ? ["without a leader"] : []),
+    ...(available.length < replicaCount ? ["with too few replicas"] : []),
+    ...(moving ? ["moving"] : []),
+  ];
+}
+
+function describe({ shardCount, replicaCount, members, shards }: ShardStatus): string {
+  if (shardCount === 0) return NOT_SHARDED;
+  const conditions = shards.flatMap((shard) => conditionsOf(shard, replicaCount));
+  const counts = [...new Set(conditions)].map(
+    (condition) => `${conditions.filter((each) => each === condition).length} ${condition}`,
+  );
+  const nameOf = (id: bigint): string =>
+    members.find((member) => member.id === id)?.name || id.toString(16);
+  const memberRows = members.map(({ id, reachable, replicas, leaders, keys, dbSize }) => {
+    const figures = reachable ? [leaders, keys, humanBytes(dbSize)] : ["", "", ""];
+    return [id.toString(16), nameOf(id), reachable ? "up" : "unreachable", replicas, ...figures];
+  });
+  const shardRows = shards.map((each) => [
+    each.shard,
+    conditionsOf(each, replicaCount).join(", ") || "healthy",
+    each.leader === 0n ? "" : nameOf(each.leader),
+    each.available.map(nameOf).join(","),
+    each.members.flatMap((id) => (each.available.includes(id) ? [] : [nameOf(id)])).join(","),
+    each.keys,
+  ]);
+  return [
+    `Shards:   ${shardCount} (${counts.join(", ") || "all healthy"})`,
+    `Replicas: ${replicaCount} of each`,
+    ...table(["ID", "NAME", "STATE", "REPLICAS", "LEADERS", "KEYS", "DB SIZE"], memberRows),
+    ...table(["SHARD", "STATE", "LEADER", "REPLICAS", "MISSING", "KEYS"], shardRows),
+  ].join("\n");
+}
+
+function runStatus(invocation: Invocation): Promise<number> {
+  requireArgs(invocation, 0, "shard status command requires no arguments");
+  return withShards(invocation, async ({ session, shards, print }) => {
+    const all = invocation.flags.flag("all");
+    const status = await shards.status({ all, timeoutMs: session.timeoutMs });
+    print(describe(status), status);
+  });
+}
+
+/** The `shard` commands. */
+export const SHARD: Command = {
+  name: "shard",
+  summary: "Commands about a sharded cluster (Skein only)",
+  group: "Cluster maintenance commands",
+  children: [
+    {
+      name: "status",
+      summary: "Shows what each member holds, and the shards that lack a leader or replicas",
+      flags: [{ name: "all", type: "bool", fallback: "false", usage: "list all shards" }],
+      run: runStatus,
+    },
+  ],
+};

@@ -1,0 +1,40 @@
+/** What an operator sees of a sharded cluster: `skeinctl shard status`, metrics and health. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { testCluster, testMember } from "../../src/embed/testing.ts";
+import { until } from "../compat/cluster/raft-snapshots.ts";
+import { runHere } from "../compat/ctl/in-process.ts";
+import type { Step } from "../compat/ctl/step.ts";
+
+async function status(endpoint: string, ...flags: string[]): Promise<string> {
+  const args = [`--endpoints=${endpoint}`, "shard", "status", ...flags];
+  const { exitCode, stdout, stderr } = await runHere({ stdin: "" } as Step, args);
+  assert.equal(exitCode, 0, String(stderr));
+  return String(stdout);
+}
+
+function shows(endpoint: string, pattern: RegExp): Promise<unknown> {
+  return until(String(pattern), async () => pattern.test(await status(endpoint)));
+}
+
+test("the status follows the loss of members, also without a quorum", async (t) => {
+  const { client, members } = await testCluster(t, { flags: { shards: 6 } });
+  const { endpoint } = members[0]!;
+  await Promise.all(Array.from({ length: 20 }, (_, at) => client.kv.put(`k${at}`, "v")));
+  await shows(endpoint, /^Shards: +6 \(all healthy\)(?:[^]*? up │ +6 │ +\d │ +20 │){3}/u);
+  assert.doesNotMatch(await status(endpoint), /MISSING/u);
+  const { shards } = JSON.parse(await status(endpoint, "--all", "-w", "json")) as {
+    shards: { keys: number }[];
+  };
+  assert.deepEqual([shards.length, shards.reduce((sum, { keys }) => sum + keys, 0)], [6, 20]);
+
+  await members[2]!.stop();
+  await shows(endpoint, /\(6 with too few replicas\)[^]* m3 │ unreachable │ +6 │[^]* m3 │/u);
+  await members[1]!.stop();
+  await shows(endpoint, /\(6 without a leader, 6 with too few replicas\)/u);
+});
+
+test("a cluster without shards says so", async (t) => {
+  const { endpoints } = await testMember(t);
+  assert.match(await status(endpoints[0]!), /has no shards/u);
+});
