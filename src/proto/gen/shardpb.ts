@@ -37,13 +37,17 @@ import {
   readInt32,
   readInt64,
   readLength,
+  readString,
   readTag,
   readUint,
   readUint32,
+  readUint64,
   skipField,
+  textSize,
   varint64Size,
   varintSize,
   writeBytes,
+  writeText,
   writeVarint,
   writeVarint64,
 } from "../wire.ts";
@@ -65,6 +69,7 @@ export type RecordRecord =
   | { case: "registration"; value: Registration }
   | { case: "commit"; value: Commit }
   | { case: "abort"; value: Abort }
+  | { case: "placement"; value: PlacementChange }
   | undefined;
 
 /** shardpb.Record */
@@ -138,6 +143,17 @@ export function mergeRecord(m: Record, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 82: {
+        const outer = enter(c, readUint(c));
+        let o = m.record;
+        if (o?.case !== "placement") {
+          m.record = o = { case: "placement", value: createPlacementChange() };
+        }
+        const value = o.value;
+        mergePlacementChange(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -184,6 +200,10 @@ export function measureRecord(m: Record, tape: SizeTape): number {
         n += 1 + tape.set(slot, measureAbort(o0.value, tape));
         break;
       }
+      case "placement": {
+        n += 1 + delimitedSize(sizePlacementChange(o0.value));
+        break;
+      }
     }
   }
   return n;
@@ -221,6 +241,12 @@ export function putRecord(
         into[at++] = 34;
         at = writeVarint(tape.take(), into, at);
         at = putAbort(o0.value, into, at, tape);
+        break;
+      }
+      case "placement": {
+        into[at++] = 82;
+        at = writeVarint(sizePlacementChange(o0.value), into, at);
+        at = encodePlacementChange(o0.value, into, at);
         break;
       }
     }
@@ -1247,6 +1273,681 @@ export function encodeLeaseShards(m: LeaseShards, into: Uint8Array, start: numbe
 export function encodeLeaseShardsToBytes(m: LeaseShards): Uint8Array {
   const into = new Uint8Array(sizeLeaseShards(m));
   encodeLeaseShards(m, into, 0);
+  return into;
+}
+
+/** shardpb.PlacementChange */
+export interface PlacementChange {
+  moves: Move[];
+  arrivals: Arrival[];
+  start: MemberStart | undefined;
+  drain: MemberDrain | undefined;
+}
+
+export function createPlacementChange(): PlacementChange {
+  return {
+    moves: [],
+    arrivals: [],
+    start: undefined,
+    drain: undefined,
+  };
+}
+
+export function decodePlacementChange(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): PlacementChange {
+  const m = createPlacementChange();
+  const c = new Cursor(bytes, start, end);
+  mergePlacementChange(m, c);
+  return m;
+}
+
+export function mergePlacementChange(m: PlacementChange, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = createMove();
+        m.moves.push(value);
+        mergeMove(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 18: {
+        const outer = enter(c, readUint(c));
+        const value = createArrival();
+        m.arrivals.push(value);
+        mergeArrival(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 26: {
+        const outer = enter(c, readUint(c));
+        const value = (m.start ??= createMemberStart());
+        mergeMemberStart(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 34: {
+        const outer = enter(c, readUint(c));
+        const value = (m.drain ??= createMemberDrain());
+        mergeMemberDrain(value, c);
+        leave(c, outer);
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizePlacementChange(m: PlacementChange): number {
+  let n = 0;
+  for (const v of m.moves) {
+    n += 1 + delimitedSize(sizeMove(v));
+  }
+  for (const v of m.arrivals) {
+    n += 1 + delimitedSize(sizeArrival(v));
+  }
+  if (m.start !== undefined) {
+    n += 1 + delimitedSize(sizeMemberStart(m.start));
+  }
+  if (m.drain !== undefined) {
+    n += 1 + delimitedSize(sizeMemberDrain(m.drain));
+  }
+  return n;
+}
+
+export function encodePlacementChange(m: PlacementChange, into: Uint8Array, start: number): number {
+  let at = start;
+  for (const v of m.moves) {
+    into[at++] = 10;
+    at = writeVarint(sizeMove(v), into, at);
+    at = encodeMove(v, into, at);
+  }
+  for (const v of m.arrivals) {
+    into[at++] = 18;
+    at = writeVarint(sizeArrival(v), into, at);
+    at = encodeArrival(v, into, at);
+  }
+  if (m.start !== undefined) {
+    into[at++] = 26;
+    at = writeVarint(sizeMemberStart(m.start), into, at);
+    at = encodeMemberStart(m.start, into, at);
+  }
+  if (m.drain !== undefined) {
+    into[at++] = 34;
+    at = writeVarint(sizeMemberDrain(m.drain), into, at);
+    at = encodeMemberDrain(m.drain, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodePlacementChangeToBytes(m: PlacementChange): Uint8Array {
+  const into = new Uint8Array(sizePlacementChange(m));
+  encodePlacementChange(m, into, 0);
+  return into;
+}
+
+/** shardpb.Move */
+export interface Move {
+  shard: number;
+  epoch: number;
+  target: bigint[];
+}
+
+export function createMove(): Move {
+  return {
+    shard: 0,
+    epoch: 0,
+    target: [],
+  };
+}
+
+export function decodeMove(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Move {
+  const m = createMove();
+  const c = new Cursor(bytes, start, end);
+  mergeMove(m, c);
+  return m;
+}
+
+export function mergeMove(m: Move, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.shard = readUint32(c);
+        break;
+      case 16:
+        m.epoch = readUint(c);
+        break;
+      case 24:
+        m.target.push(readUint64(c));
+        break;
+      case 26: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.target.push(readUint64(c));
+        c.end = outer;
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeMove(m: Move): number {
+  let n = 0;
+  if (m.shard !== 0) {
+    n += 1 + varintSize(m.shard);
+  }
+  if (m.epoch !== 0) {
+    n += 1 + varintSize(m.epoch);
+  }
+  if (m.target.length !== 0) {
+    let packed = 0;
+    for (const v of m.target) packed += varint64Size(v);
+    n += 1 + delimitedSize(packed);
+  }
+  return n;
+}
+
+export function encodeMove(m: Move, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.shard !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.shard, into, at);
+  }
+  if (m.epoch !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.epoch, into, at);
+  }
+  if (m.target.length !== 0) {
+    into[at++] = 26;
+    let packed = 0;
+    for (const v of m.target) packed += varint64Size(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.target) at = writeVarint64(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeMoveToBytes(m: Move): Uint8Array {
+  const into = new Uint8Array(sizeMove(m));
+  encodeMove(m, into, 0);
+  return into;
+}
+
+/** shardpb.Arrival */
+export interface Arrival {
+  shard: number;
+  epoch: number;
+}
+
+export function createArrival(): Arrival {
+  return {
+    shard: 0,
+    epoch: 0,
+  };
+}
+
+export function decodeArrival(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Arrival {
+  const m = createArrival();
+  const c = new Cursor(bytes, start, end);
+  mergeArrival(m, c);
+  return m;
+}
+
+export function mergeArrival(m: Arrival, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.shard = readUint32(c);
+        break;
+      case 16:
+        m.epoch = readUint(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeArrival(m: Arrival): number {
+  let n = 0;
+  if (m.shard !== 0) {
+    n += 1 + varintSize(m.shard);
+  }
+  if (m.epoch !== 0) {
+    n += 1 + varintSize(m.epoch);
+  }
+  return n;
+}
+
+export function encodeArrival(m: Arrival, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.shard !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.shard, into, at);
+  }
+  if (m.epoch !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.epoch, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeArrivalToBytes(m: Arrival): Uint8Array {
+  const into = new Uint8Array(sizeArrival(m));
+  encodeArrival(m, into, 0);
+  return into;
+}
+
+/** shardpb.MemberStart */
+export interface MemberStart {
+  member: bigint;
+  zone: string;
+}
+
+export function createMemberStart(): MemberStart {
+  return {
+    member: 0n,
+    zone: "",
+  };
+}
+
+export function decodeMemberStart(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): MemberStart {
+  const m = createMemberStart();
+  const c = new Cursor(bytes, start, end);
+  mergeMemberStart(m, c);
+  return m;
+}
+
+export function mergeMemberStart(m: MemberStart, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.member = readUint64(c);
+        break;
+      case 18:
+        m.zone = readString(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeMemberStart(m: MemberStart): number {
+  let n = 0;
+  if (m.member !== 0n) {
+    n += 1 + varint64Size(m.member);
+  }
+  if (m.zone.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.zone));
+  }
+  return n;
+}
+
+export function encodeMemberStart(m: MemberStart, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.member !== 0n) {
+    into[at++] = 8;
+    at = writeVarint64(m.member, into, at);
+  }
+  if (m.zone.length !== 0) {
+    into[at++] = 18;
+    at = writeText(m.zone, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeMemberStartToBytes(m: MemberStart): Uint8Array {
+  const into = new Uint8Array(sizeMemberStart(m));
+  encodeMemberStart(m, into, 0);
+  return into;
+}
+
+/** shardpb.MemberDrain */
+export interface MemberDrain {
+  member: bigint;
+  isDrained: boolean;
+}
+
+export function createMemberDrain(): MemberDrain {
+  return {
+    member: 0n,
+    isDrained: false,
+  };
+}
+
+export function decodeMemberDrain(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): MemberDrain {
+  const m = createMemberDrain();
+  const c = new Cursor(bytes, start, end);
+  mergeMemberDrain(m, c);
+  return m;
+}
+
+export function mergeMemberDrain(m: MemberDrain, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.member = readUint64(c);
+        break;
+      case 16:
+        m.isDrained = readBool(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeMemberDrain(m: MemberDrain): number {
+  let n = 0;
+  if (m.member !== 0n) {
+    n += 1 + varint64Size(m.member);
+  }
+  if (m.isDrained) {
+    n += 1 + 1;
+  }
+  return n;
+}
+
+export function encodeMemberDrain(m: MemberDrain, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.member !== 0n) {
+    into[at++] = 8;
+    at = writeVarint64(m.member, into, at);
+  }
+  if (m.isDrained) {
+    into[at++] = 16;
+    into[at++] = m.isDrained ? 1 : 0;
+  }
+  return finish(into, at);
+}
+
+export function encodeMemberDrainToBytes(m: MemberDrain): Uint8Array {
+  const into = new Uint8Array(sizeMemberDrain(m));
+  encodeMemberDrain(m, into, 0);
+  return into;
+}
+
+/** shardpb.PlacedShard */
+export interface PlacedShard {
+  epoch: number;
+  replicas: bigint[];
+  targets: PlacedTarget[];
+}
+
+export function createPlacedShard(): PlacedShard {
+  return {
+    epoch: 0,
+    replicas: [],
+    targets: [],
+  };
+}
+
+export function decodePlacedShard(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): PlacedShard {
+  const m = createPlacedShard();
+  const c = new Cursor(bytes, start, end);
+  mergePlacedShard(m, c);
+  return m;
+}
+
+export function mergePlacedShard(m: PlacedShard, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.epoch = readUint(c);
+        break;
+      case 16:
+        m.replicas.push(readUint64(c));
+        break;
+      case 18: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.replicas.push(readUint64(c));
+        c.end = outer;
+        break;
+      }
+      case 26: {
+        const outer = enter(c, readUint(c));
+        const value = createPlacedTarget();
+        m.targets.push(value);
+        mergePlacedTarget(value, c);
+        leave(c, outer);
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizePlacedShard(m: PlacedShard): number {
+  let n = 0;
+  if (m.epoch !== 0) {
+    n += 1 + varintSize(m.epoch);
+  }
+  if (m.replicas.length !== 0) {
+    let packed = 0;
+    for (const v of m.replicas) packed += varint64Size(v);
+    n += 1 + delimitedSize(packed);
+  }
+  for (const v of m.targets) {
+    n += 1 + delimitedSize(sizePlacedTarget(v));
+  }
+  return n;
+}
+
+export function encodePlacedShard(m: PlacedShard, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.epoch !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.epoch, into, at);
+  }
+  if (m.replicas.length !== 0) {
+    into[at++] = 18;
+    let packed = 0;
+    for (const v of m.replicas) packed += varint64Size(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.replicas) at = writeVarint64(v, into, at);
+  }
+  for (const v of m.targets) {
+    into[at++] = 26;
+    at = writeVarint(sizePlacedTarget(v), into, at);
+    at = encodePlacedTarget(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodePlacedShardToBytes(m: PlacedShard): Uint8Array {
+  const into = new Uint8Array(sizePlacedShard(m));
+  encodePlacedShard(m, into, 0);
+  return into;
+}
+
+/** shardpb.PlacedTarget */
+export interface PlacedTarget {
+  members: bigint[];
+}
+
+export function createPlacedTarget(): PlacedTarget {
+  return {
+    members: [],
+  };
+}
+
+export function decodePlacedTarget(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): PlacedTarget {
+  const m = createPlacedTarget();
+  const c = new Cursor(bytes, start, end);
+  mergePlacedTarget(m, c);
+  return m;
+}
+
+export function mergePlacedTarget(m: PlacedTarget, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.members.push(readUint64(c));
+        break;
+      case 10: {
+        const outer = c.end;
+        const length = readLength(c);
+        c.end = c.pos + length;
+        while (c.pos < c.end) m.members.push(readUint64(c));
+        c.end = outer;
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizePlacedTarget(m: PlacedTarget): number {
+  let n = 0;
+  if (m.members.length !== 0) {
+    let packed = 0;
+    for (const v of m.members) packed += varint64Size(v);
+    n += 1 + delimitedSize(packed);
+  }
+  return n;
+}
+
+export function encodePlacedTarget(m: PlacedTarget, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.members.length !== 0) {
+    into[at++] = 10;
+    let packed = 0;
+    for (const v of m.members) packed += varint64Size(v);
+    at = writeVarint(packed, into, at);
+    for (const v of m.members) at = writeVarint64(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodePlacedTargetToBytes(m: PlacedTarget): Uint8Array {
+  const into = new Uint8Array(sizePlacedTarget(m));
+  encodePlacedTarget(m, into, 0);
+  return into;
+}
+
+/** shardpb.PlacedMember */
+export interface PlacedMember {
+  hasStarted: boolean;
+  zone: string;
+  isDrained: boolean;
+}
+
+export function createPlacedMember(): PlacedMember {
+  return {
+    hasStarted: false,
+    zone: "",
+    isDrained: false,
+  };
+}
+
+export function decodePlacedMember(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): PlacedMember {
+  const m = createPlacedMember();
+  const c = new Cursor(bytes, start, end);
+  mergePlacedMember(m, c);
+  return m;
+}
+
+export function mergePlacedMember(m: PlacedMember, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.hasStarted = readBool(c);
+        break;
+      case 18:
+        m.zone = readString(c);
+        break;
+      case 24:
+        m.isDrained = readBool(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizePlacedMember(m: PlacedMember): number {
+  let n = 0;
+  if (m.hasStarted) {
+    n += 1 + 1;
+  }
+  if (m.zone.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.zone));
+  }
+  if (m.isDrained) {
+    n += 1 + 1;
+  }
+  return n;
+}
+
+export function encodePlacedMember(m: PlacedMember, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.hasStarted) {
+    into[at++] = 8;
+    into[at++] = m.hasStarted ? 1 : 0;
+  }
+  if (m.zone.length !== 0) {
+    into[at++] = 18;
+    at = writeText(m.zone, into, at);
+  }
+  if (m.isDrained) {
+    into[at++] = 24;
+    into[at++] = m.isDrained ? 1 : 0;
+  }
+  return finish(into, at);
+}
+
+export function encodePlacedMemberToBytes(m: PlacedMember): Uint8Array {
+  const into = new Uint8Array(sizePlacedMember(m));
+  encodePlacedMember(m, into, 0);
   return into;
 }
 

@@ -16,6 +16,7 @@ import { openLayout, sharedDirOf } from "./node/directory.ts";
 import { type LogTuning, ShardNode } from "./node/shard-node.ts";
 import type { Layout } from "./protocol/layout.ts";
 import type { Ledger } from "./protocol/ledger.ts";
+import type { Placement } from "./protocol/placement.ts";
 import { openingShardDatabase, type ShardDatabase } from "./store/shard-database.ts";
 
 export { controlConfig } from "./node/directory.ts";
@@ -52,13 +53,17 @@ export class Sharding {
     this.#platform = scopeResources(options.platform);
   }
 
-  /** This, `ledger` and `database` exist from `opened` on. */
+  /** This, `ledger`, `placement` and `database` exist from `opened` on. */
   get node(): ShardNode {
     return this.#node!;
   }
 
   get ledger(): Ledger {
     return this.#control!.service.sequencer.ledger;
+  }
+
+  get placement(): Placement {
+    return this.#control!.service.sequencer.placement;
   }
 
   get database(): ShardDatabase {

@@ -10,14 +10,16 @@ import type { LeaseEntries } from "../../../state/apply/lease-entries.ts";
 import type { Quota } from "../../../state/apply/quota.ts";
 import type { Backend } from "../../../storage/backend/backend.ts";
 import type { Control } from "../node/control.ts";
+import type { Layout } from "../protocol/layout.ts";
 import { Ledger } from "../protocol/ledger.ts";
+import { Placement } from "../protocol/placement.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
 
 export interface SequencerOptions {
   readonly context: ServiceContext;
   /** The control group's database. */
   readonly backend: Backend;
-  readonly shards: number;
+  readonly layout: Layout;
   /** The quota of this member's shards. */
   readonly quota: Quota;
   readonly flows: Flows;
@@ -29,12 +31,14 @@ export interface SequencerOptions {
  */
 export class Sequencer implements Control {
   readonly ledger: Ledger;
+  readonly placement: Placement;
   readonly #options: SequencerOptions;
   readonly #waiting = new Set<() => void>();
 
   constructor(options: SequencerOptions) {
     this.#options = options;
-    this.ledger = new Ledger(options.backend, options.shards);
+    this.ledger = new Ledger(options.backend, options.layout.all.length);
+    this.placement = new Placement(options.backend, options.layout);
     options.context.store.advanceTo(this.ledger.revision);
   }
 
@@ -43,8 +47,13 @@ export class Sequencer implements Control {
   }
 
   apply({ index, term }: Entry, { record }: ShardEntry, leases: LeaseEntries): void {
-    const { store, lessor } = this.#options.context;
-    this.ledger.apply(pb.decodeRecord(record, 0, record.length), {
+    const { store, lessor, membership } = this.#options.context;
+    const decoded = pb.decodeRecord(record, 0, record.length);
+    if (decoded.record?.case === "placement") {
+      const members = membership.list().map(({ id }) => id);
+      this.placement.apply(decoded.record.value, members);
+    }
+    this.ledger.apply(decoded, {
       ...{ index, term, compactRevision: store.compactRevision },
       hasLease: (id) => lessor.has(id),
       revoke: (id) => void inOneGo(leases.revokeInSteps(id)),

@@ -2,13 +2,13 @@
 
 import * as pb from "../../../proto/gen/shardpb.ts";
 import type { Link, OnAnswer } from "../node/link.ts";
-import type { Layout } from "../protocol/layout.ts";
 import type { Ledger } from "../protocol/ledger.ts";
+import type { Placement } from "../protocol/placement.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
 
 export interface ShardClientOptions {
   readonly memberId: bigint;
-  readonly layout: Layout;
+  readonly placement: Placement;
   readonly ledger: Ledger;
   readonly flows: Flows;
   readonly link: () => Link;
@@ -73,12 +73,16 @@ export class ShardClient {
     this.#options.link().ask(this.#replica(shard, tries), { shard, slots: 0, kind }, onAnswer);
   }
 
-  /** This member comes first, then the reachable ones, beginning with the preferred leader. */
+  /**
+   * The reachable holders in turn, beginning with the preferred leader. This member comes first,
+   * unless the shard is moving: a replica that leaves would drop the requests in flight.
+   */
   #replica(shard: number, tries: number): bigint {
-    const { memberId, layout, isReachable } = this.#options;
-    const all = layout.replicasOf(shard);
-    const others = all.filter((member) => member !== memberId && isReachable(member));
-    const usable = all.includes(memberId) ? [memberId, ...others] : others;
+    const { memberId, placement, isReachable } = this.#options;
+    const all = placement.holdersOf(shard);
+    const usable = all.filter((member) => member === memberId || isReachable(member));
+    const own = usable.indexOf(memberId);
+    if (own > 0 && !placement.moves.has(shard)) usable.unshift(...usable.splice(own, 1));
     const replicas = usable.length > 0 ? usable : all;
     return replicas[tries % replicas.length]!;
   }

@@ -62,12 +62,13 @@ export class ShardService implements ServiceExtension {
     const flows = new Flows(clock);
     const quota = new Quota(database.backend, context.quota.configuredBytes, context.quota.disk);
     const { backend } = replica.storage;
-    const sequencer = new Sequencer({ context, backend, shards: layout.all.length, quota, flows });
+    const sequencer = new Sequencer({ context, backend, layout, quota, flows });
     const { ledger } = sequencer;
     const client = new ShardClient({
       ...options,
       memberId,
       ledger,
+      placement: sequencer.placement,
       flows,
       link: () => node().link,
     });

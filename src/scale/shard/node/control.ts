@@ -2,10 +2,12 @@
 
 import type * as pb from "../../../proto/gen/shardpb.ts";
 import type { Ledger } from "../protocol/ledger.ts";
+import type { Placement } from "../protocol/placement.ts";
 
 /** The local view of the control group. It may be behind, but everything in it is committed. */
 export interface Control {
   readonly ledger: Ledger;
+  readonly placement: Placement;
   readonly compactRevision: number;
   /** Calls `done` when the record was applied here, refused or given up; possibly at once. */
   propose(record: pb.RecordRecord, done?: () => void): void;

@@ -50,7 +50,7 @@ export class ShardNode {
   constructor(options: ShardNodeOptions) {
     const { platform, config, memberId, layout, database, control } = options;
     const { clock, scheduler, random } = platform;
-    const shards = layout.all.filter((shard) => layout.replicasOf(shard).includes(memberId));
+    const shards = layout.all.filter((shard) => layout.firstReplicasOf(shard).includes(memberId));
     const electionTicks = Math.floor(config.electionTimeoutMs / config.heartbeatIntervalMs);
     const requestTimeoutMs = proposalTimeoutMs(config.electionTimeoutMs);
     const raft = (): MultiRaft<ShardReplica> => this.raft;
@@ -84,7 +84,7 @@ export class ShardNode {
     });
     for (const shard of shards) {
       // A failure of the disk is reported through `onFailure`.
-      this.raft.createGroup(shard, layout.replicasOf(shard), () => {});
+      this.raft.createGroup(shard, layout.firstReplicasOf(shard), () => {});
       this.driver.changed(shard);
     }
     this.#timer = clock.startTimer(config.heartbeatIntervalMs, this.#tick);

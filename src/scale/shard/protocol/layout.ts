@@ -1,24 +1,25 @@
-// Which members hold a shard. It is fixed at creation.
+// What is fixed at the creation of a cluster.
 
-/** The placement of a cluster. */
+/** The numbers of shards and replicas, and the first placement. All members have the same. */
 export class Layout {
   /** The numbers of all shards, ascending from 0. */
   readonly all: readonly number[];
+  /** `--shard-replicas`. */
+  readonly replicas: number;
   readonly #members: readonly bigint[];
-  readonly #replicas: number;
 
   /** With fewer members than `replicas`, every member holds every shard. */
   constructor(shards: number, replicas: number, members: readonly bigint[]) {
     this.all = Array.from({ length: shards }, (_, shard) => shard);
     this.#members = members.toSorted((a, b) => (a < b ? -1 : 1));
-    this.#replicas = Math.min(replicas, members.length);
+    this.replicas = replicas;
   }
 
-  /** The members that hold `shard`. The first one is its preferred leader. */
-  replicasOf(shard: number): bigint[] {
+  /** The members that create `shard`. `Placement` tells where it is now. */
+  firstReplicasOf(shard: number): bigint[] {
     const members = this.#members;
     return Array.from(
-      { length: this.#replicas },
+      { length: Math.min(this.replicas, members.length) },
       (_, at) => members[(shard + at) % members.length]!,
     );
   }

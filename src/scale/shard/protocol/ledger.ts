@@ -5,6 +5,7 @@ import * as pb from "../../../proto/gen/shardpb.ts";
 import { FIRST_REVISION } from "../../../state/mvcc/types.ts";
 import type { Backend } from "../../../storage/backend/backend.ts";
 import { Routing } from "./routing.ts";
+import { placementProblem } from "./placement.ts";
 
 /** etcd reads this bucket by key only, and Raft snapshots and defragmentation copy it. */
 const BUCKET = "cluster";
@@ -82,7 +83,7 @@ export class Ledger {
       for (const lease of leases) this.#register(lease, shard, state);
     } else if (record?.case === "commit" && this.#isValid(record.value, state)) {
       this.#commit(record.value, state);
-    } else if (record !== undefined) {
+    } else if (record?.case === "commit" || record?.case === "abort") {
       this.#abort(record.value.parts);
     }
   }
@@ -172,6 +173,7 @@ export class Ledger {
 /** Why a record from another member must not enter the log, or null. */
 export function recordProblem({ record }: pb.Record, shards: number): string | null {
   if (record === undefined) return "unknown shard record";
+  if (record.case === "placement") return placementProblem(record.value, shards);
   const { case: kind, value } = record;
   const named = kind === "cut" ? value.reports : kind === "registration" ? [value] : value.parts;
   const distinct = new Set(named.map(({ shard }) => shard));
