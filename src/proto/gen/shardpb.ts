@@ -2622,6 +2622,8 @@ export type RequestKind =
   | { case: "read"; value: Read }
   | { case: "scan"; value: Scan }
   | { case: "inventory"; value: boolean }
+  | { case: "history"; value: History }
+  | { case: "hold"; value: Hold }
   | undefined;
 
 /** shardpb.Request */
@@ -2688,6 +2690,28 @@ export function mergeRequest(m: Request, c: Cursor): void {
       case 120:
         m.kind = { case: "inventory", value: readBool(c) };
         break;
+      case 162: {
+        const outer = enter(c, readUint(c));
+        let o = m.kind;
+        if (o?.case !== "history") {
+          m.kind = o = { case: "history", value: createHistory() };
+        }
+        const value = o.value;
+        mergeHistory(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 170: {
+        const outer = enter(c, readUint(c));
+        let o = m.kind;
+        if (o?.case !== "hold") {
+          m.kind = o = { case: "hold", value: createHold() };
+        }
+        const value = o.value;
+        mergeHold(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -2719,6 +2743,14 @@ export function sizeRequest(m: Request): number {
       }
       case "inventory": {
         n += 1 + 1;
+        break;
+      }
+      case "history": {
+        n += 2 + delimitedSize(sizeHistory(o0.value));
+        break;
+      }
+      case "hold": {
+        n += 2 + delimitedSize(sizeHold(o0.value));
         break;
       }
     }
@@ -2759,6 +2791,20 @@ export function encodeRequest(m: Request, into: Uint8Array, start: number): numb
       case "inventory": {
         into[at++] = 120;
         into[at++] = o0.value ? 1 : 0;
+        break;
+      }
+      case "history": {
+        into[at++] = 162;
+        into[at++] = 1;
+        at = writeVarint(sizeHistory(o0.value), into, at);
+        at = encodeHistory(o0.value, into, at);
+        break;
+      }
+      case "hold": {
+        into[at++] = 170;
+        into[at++] = 1;
+        at = writeVarint(sizeHold(o0.value), into, at);
+        at = encodeHold(o0.value, into, at);
         break;
       }
     }
@@ -3008,6 +3054,300 @@ export function encodeScanToBytes(m: Scan): Uint8Array {
   return into;
 }
 
+/** shardpb.History */
+export interface History {
+  compactRevision: number;
+  first: number;
+  firstSub: number;
+  last: number;
+  bytesMax: number;
+}
+
+export function createHistory(): History {
+  return {
+    compactRevision: 0,
+    first: 0,
+    firstSub: 0,
+    last: 0,
+    bytesMax: 0,
+  };
+}
+
+export function decodeHistory(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): History {
+  const m = createHistory();
+  const c = new Cursor(bytes, start, end);
+  mergeHistory(m, c);
+  return m;
+}
+
+export function mergeHistory(m: History, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.compactRevision = readInt(c);
+        break;
+      case 16:
+        m.first = readInt(c);
+        break;
+      case 24:
+        m.firstSub = readUint32(c);
+        break;
+      case 32:
+        m.last = readInt(c);
+        break;
+      case 40:
+        m.bytesMax = readUint32(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeHistory(m: History): number {
+  let n = 0;
+  if (m.compactRevision !== 0) {
+    n += 1 + varintSize(m.compactRevision);
+  }
+  if (m.first !== 0) {
+    n += 1 + varintSize(m.first);
+  }
+  if (m.firstSub !== 0) {
+    n += 1 + varintSize(m.firstSub);
+  }
+  if (m.last !== 0) {
+    n += 1 + varintSize(m.last);
+  }
+  if (m.bytesMax !== 0) {
+    n += 1 + varintSize(m.bytesMax);
+  }
+  return n;
+}
+
+export function encodeHistory(m: History, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.compactRevision !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.compactRevision, into, at);
+  }
+  if (m.first !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.first, into, at);
+  }
+  if (m.firstSub !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.firstSub, into, at);
+  }
+  if (m.last !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.last, into, at);
+  }
+  if (m.bytesMax !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.bytesMax, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeHistoryToBytes(m: History): Uint8Array {
+  const into = new Uint8Array(sizeHistory(m));
+  encodeHistory(m, into, 0);
+  return into;
+}
+
+/** shardpb.Hold */
+export interface Hold {
+  id: number;
+  revision: number;
+  isOver: boolean;
+}
+
+export function createHold(): Hold {
+  return {
+    id: 0,
+    revision: 0,
+    isOver: false,
+  };
+}
+
+export function decodeHold(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Hold {
+  const m = createHold();
+  const c = new Cursor(bytes, start, end);
+  mergeHold(m, c);
+  return m;
+}
+
+export function mergeHold(m: Hold, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.id = readUint(c);
+        break;
+      case 16:
+        m.revision = readInt(c);
+        break;
+      case 24:
+        m.isOver = readBool(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeHold(m: Hold): number {
+  let n = 0;
+  if (m.id !== 0) {
+    n += 1 + varintSize(m.id);
+  }
+  if (m.revision !== 0) {
+    n += 1 + varintSize(m.revision);
+  }
+  if (m.isOver) {
+    n += 1 + 1;
+  }
+  return n;
+}
+
+export function encodeHold(m: Hold, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.id !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.id, into, at);
+  }
+  if (m.revision !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.revision, into, at);
+  }
+  if (m.isOver) {
+    into[at++] = 24;
+    into[at++] = m.isOver ? 1 : 0;
+  }
+  return finish(into, at);
+}
+
+export function encodeHoldToBytes(m: Hold): Uint8Array {
+  const into = new Uint8Array(sizeHold(m));
+  encodeHold(m, into, 0);
+  return into;
+}
+
+/** shardpb.StoredChange */
+export interface StoredChange {
+  revision: number;
+  sub: number;
+  isTombstone: boolean;
+  isCurrent: boolean;
+  value: Uint8Array;
+}
+
+export function createStoredChange(): StoredChange {
+  return {
+    revision: 0,
+    sub: 0,
+    isTombstone: false,
+    isCurrent: false,
+    value: EMPTY_BYTES,
+  };
+}
+
+export function decodeStoredChange(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): StoredChange {
+  const m = createStoredChange();
+  const c = new Cursor(bytes, start, end);
+  mergeStoredChange(m, c);
+  return m;
+}
+
+export function mergeStoredChange(m: StoredChange, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.revision = readInt(c);
+        break;
+      case 16:
+        m.sub = readUint32(c);
+        break;
+      case 24:
+        m.isTombstone = readBool(c);
+        break;
+      case 32:
+        m.isCurrent = readBool(c);
+        break;
+      case 42:
+        m.value = readBytes(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeStoredChange(m: StoredChange): number {
+  let n = 0;
+  if (m.revision !== 0) {
+    n += 1 + varintSize(m.revision);
+  }
+  if (m.sub !== 0) {
+    n += 1 + varintSize(m.sub);
+  }
+  if (m.isTombstone) {
+    n += 1 + 1;
+  }
+  if (m.isCurrent) {
+    n += 1 + 1;
+  }
+  if (m.value.length !== 0) {
+    n += 1 + delimitedSize(m.value.length);
+  }
+  return n;
+}
+
+export function encodeStoredChange(m: StoredChange, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.revision !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.revision, into, at);
+  }
+  if (m.sub !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.sub, into, at);
+  }
+  if (m.isTombstone) {
+    into[at++] = 24;
+    into[at++] = m.isTombstone ? 1 : 0;
+  }
+  if (m.isCurrent) {
+    into[at++] = 32;
+    into[at++] = m.isCurrent ? 1 : 0;
+  }
+  if (m.value.length !== 0) {
+    into[at++] = 42;
+    at = writeBytes(m.value, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeStoredChangeToBytes(m: StoredChange): Uint8Array {
+  const into = new Uint8Array(sizeStoredChange(m));
+  encodeStoredChange(m, into, 0);
+  return into;
+}
+
 /** shardpb.Answer */
 export interface Answer {
   status: number;
@@ -3020,6 +3360,7 @@ export interface Answer {
   more: boolean;
   sub: number;
   inventory: Inventory | undefined;
+  changes: StoredChange[];
 }
 
 export function createAnswer(): Answer {
@@ -3034,6 +3375,7 @@ export function createAnswer(): Answer {
     more: false,
     sub: 0,
     inventory: undefined,
+    changes: [],
   };
 }
 
@@ -3096,6 +3438,14 @@ export function mergeAnswer(m: Answer, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 162: {
+        const outer = enter(c, readUint(c));
+        const value = createStoredChange();
+        m.changes.push(value);
+        mergeStoredChange(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -3133,6 +3483,9 @@ export function sizeAnswer(m: Answer): number {
   }
   if (m.inventory !== undefined) {
     n += 1 + delimitedSize(sizeInventory(m.inventory));
+  }
+  for (const v of m.changes) {
+    n += 2 + delimitedSize(sizeStoredChange(v));
   }
   return n;
 }
@@ -3181,6 +3534,12 @@ export function encodeAnswer(m: Answer, into: Uint8Array, start: number): number
     into[at++] = 122;
     at = writeVarint(sizeInventory(m.inventory), into, at);
     at = encodeInventory(m.inventory, into, at);
+  }
+  for (const v of m.changes) {
+    into[at++] = 162;
+    into[at++] = 1;
+    at = writeVarint(sizeStoredChange(v), into, at);
+    at = encodeStoredChange(v, into, at);
   }
   return finish(into, at);
 }

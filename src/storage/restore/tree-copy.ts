@@ -109,15 +109,15 @@ function pairAt(keyStart: number, keyEnd: number, end: number, flags: number): L
   return { keyStart, keyEnd, end, flags };
 }
 
-/** Copies one tree, from the first key to the last. */
-class TreeCopy {
-  readonly #to: PageOutput;
+/** Builds one tree from its pairs in key order. Their bytes must not change afterwards. */
+export class TreeCopy {
+  readonly #to: PageAllocator;
   readonly #leaf = new LeafBuilder();
   /** Branches by height, from 1 on; the children of the one at height 1 are leaves. */
   readonly #branches: BranchBuilder[] = [];
   readonly #fillBytes: number;
 
-  constructor(to: PageOutput) {
+  constructor(to: PageAllocator) {
     this.#to = to;
     this.#fillBytes = Math.floor(to.pageBytes * FILL);
   }
@@ -128,6 +128,7 @@ class TreeCopy {
     this.#leaf.add(bytes, pair);
   }
 
+  /** Returns the root page. */
   finish(): number {
     if (this.#branches.length === 0) return this.#leaf.finish(this.#to);
     this.#flush(0);

@@ -6,7 +6,8 @@ import { ShardKeys, SUBS_PER_RANK } from "../../../src/scale/shard/protocol/shar
 import type { KvStore } from "../../../src/state/mvcc/store/store.ts";
 import type { Chronicle } from "../cluster/simulation/chronicle.ts";
 
-interface Stored {
+/** One change, as a shard has stored it. */
+export interface Stored {
   readonly key: Uint8Array;
   readonly sub: number;
   readonly kind: "put" | "tombstone";
@@ -24,6 +25,8 @@ interface Executed {
  * key space. It does not use the ledger, so a wrong numbering shows as a hole or a mixed revision.
  */
 export class Executions {
+  /** After `publish`: the changes of each revision, in etcd's order. */
+  readonly history = new Map<number, readonly Stored[]>();
   readonly #revisions = new Map<number, Executed>();
   readonly #chronicle: Chronicle;
   readonly #routing: Routing;
@@ -69,6 +72,7 @@ export class Executions {
       const rank = ({ sub }: Stored): number => Math.floor(sub / SUBS_PER_RANK);
       if (executed.byShard.size > 1)
         changes.sort((a, b) => rank(a) - rank(b) || compareBytes(a.key, b.key));
+      this.history.set(currentRevision, changes);
       const readChange: KvStore["readChange"] = (_revision, sub, out) => {
         if (sub < changes.length) Object.assign(out, newSpan(changes[sub]!.bytes));
         return changes[sub]?.kind ?? null;

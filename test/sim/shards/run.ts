@@ -19,6 +19,7 @@ import type { SimMember } from "../sim-member.ts";
 import { Bank } from "./bank.ts";
 import { Executions } from "./executions.ts";
 import { LeaseRaces } from "./lease-races.ts";
+import { Snapshots } from "./snapshots.ts";
 import { shardedWorld, shardsOf } from "./world.ts";
 
 /** How long faults happen, in virtual ms. */
@@ -99,6 +100,8 @@ class ShardSimulation {
     clients.start(3);
     bank.start(2);
     races.start();
+    const snapshots = new Snapshots(this.#world, this.#around());
+    snapshots.start();
     // With skewed clocks no lease can be kept exactly.
     if (!isSkewed) holders.start(2);
     for (let at = 0; at < 4; at += 1)
@@ -114,10 +117,11 @@ class ShardSimulation {
     for (const host of field.machines) host.mendDisk();
     const transfers = this.#tally.counts.get("transfer") ?? 0;
     this.#until("new transfer", () => (this.#tally.counts.get("transfer") ?? 0) > transfers);
-    for (const each of [clients, holders, bank, races]) each.stop();
+    for (const each of [clients, holders, bank, races, snapshots]) each.stop();
     this.#run(STRAGGLERS_MS);
     this.#until("state at rest", () => this.#isAtRest());
     this.#executions.publish(field.machines[0]!.running!.replica.store.currentRevision);
+    snapshots.check(this.#executions.history);
     this.#until("watchers that know all", () => watchers.areThrough);
     this.#judge(watchers);
   }

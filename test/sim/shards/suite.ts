@@ -20,7 +20,7 @@ export function run(options: LongOptions): Promise<LongResult> {
       ...["audit", "transfer", "transfer refused", "attached in time", "attached too late"],
       ...["lease granted", "lease renewed", "lease revoked", "lease expired", "lease looked at"],
       ...["watch events", "watch resumed", "watch compacted", "watch progress"],
-      ...["control snapshot", "shard snapshot", "stopped by its disk"],
+      ...["control snapshot", "shard snapshot", "stopped by its disk", "snapshot saved"],
     ],
   };
   return runSeeds(suite, options);

@@ -17,6 +17,7 @@ import type { WatchHubOptions } from "../../../state/mvcc/watch/hub.ts";
 import type { ShardNode } from "../node/shard-node.ts";
 import type { Layout } from "../protocol/layout.ts";
 import { recordProblem } from "../protocol/ledger.ts";
+import { HistoryCalls } from "../snapshot/history-calls.ts";
 import type { ShardDatabase } from "../store/shard-database.ts";
 import { Coordinator } from "./coordinator.ts";
 import { Failure, Flows } from "./flows.ts";
@@ -132,6 +133,7 @@ export class ShardService implements ServiceExtension {
       quota,
       replies,
     });
+    const history = new HistoryCalls({ ...this.#options, flows, client: this.#client });
     const timeToLive = handlers[methodIdOf("etcdserverpb.Lease/LeaseTimeToLive")]!;
     const own: Partial<Record<MethodPath, Handler>> = {
       "etcdserverpb.KV/Range": { request: kv.range.bind(kv) },
@@ -148,6 +150,8 @@ export class ShardService implements ServiceExtension {
         },
       },
       "skeinpb.Shards/Status": new ShardStatuses({ ...this.#options, flows }),
+      "etcdserverpb.Maintenance/Snapshot": history.snapshot,
+      "etcdserverpb.Maintenance/HashKV": history.hashKv,
       "etcdserverpb.Maintenance/Status": { request: this.#status.bind(this) },
       "etcdserverpb.Maintenance/Defragment": new DefragmentCalls({
         sink: context.sink,

@@ -187,7 +187,8 @@ export class ShardDriver {
   /** Evaluation reads only the newest state, so each replica may compact when it likes. */
   #compact(shard: number): void {
     const { store } = this.#stateOf(shard).keys;
-    const revision = Math.min(this.#compactRevision, store.currentRevision);
+    const { holds } = this.#options.database;
+    const revision = Math.min(this.#compactRevision, store.currentRevision, holds.limit());
     if (revision > Math.max(store.compactRevision, 1)) store.compact(revision);
     if (store.finishedCompactRevision === store.compactRevision) return;
     this.#compacting.add(shard);

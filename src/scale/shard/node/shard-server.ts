@@ -6,6 +6,7 @@ import type { Clock } from "../../../platform/clock.ts";
 import type { Scheduler, Task } from "../../../platform/sched/scheduler.ts";
 import * as pb from "../../../proto/gen/shardpb.ts";
 import { answerOf } from "../protocol/shard-keys.ts";
+import { readHistory } from "../snapshot/history-page.ts";
 import type { ShardDatabase } from "../store/shard-database.ts";
 import type { OnAnswer } from "./link.ts";
 import type { ShardReplica } from "./shard-replica.ts";
@@ -45,7 +46,11 @@ export class ShardServer {
 
   /** Each request is one step of a task, since one range may ask all shards of a member. */
   serve(request: pb.Request, onAnswer: OnAnswer): void {
-    const { clock, patienceMs } = this.#options;
+    const { clock, patienceMs, database } = this.#options;
+    if (request.kind?.case === "hold") {
+      database.holds.update(request.kind.value);
+      return onAnswer(answerOf({}));
+    }
     if (this.#inbox.size + this.#earlyCount >= REQUESTS_MAX) return refuse(onAnswer);
     this.#enqueue({ request, onAnswer, untilMs: clock.monotonicMs() + patienceMs });
   }
@@ -93,7 +98,8 @@ export class ShardServer {
       early.push(received);
       this.#earlyCount += 1;
     } else if (kind.case === "read") onAnswer(state.keys.read(kind.value));
-    else onAnswer(state.keys.scan(kind.value));
+    else if (kind.case === "history") onAnswer(readHistory(state.keys.store, kind.value));
+    else if (kind.case === "scan") onAnswer(state.keys.scan(kind.value));
   }
 
   #inventory(): pb.Inventory {

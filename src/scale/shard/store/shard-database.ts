@@ -9,6 +9,7 @@ import { DefragmentationDriver } from "../../../replica/compactor/defragmentatio
 import type { MemberConfig } from "../../../replica/config.ts";
 import { Committer } from "../../../state/apply/committer.ts";
 import { type BoltBackend, openingBolt } from "../../../storage/bolt/tree/bolt-backend.ts";
+import { CompactionHolds } from "./compaction-holds.ts";
 import { PrefixCursor, SpaceBackend, leadingUint32, uint32Bytes } from "./space-backend.ts";
 import { SPACES_BUCKET } from "./space-backend.ts";
 
@@ -48,6 +49,7 @@ export function* openingShardDatabase(
 export class ShardDatabase {
   readonly backend: BoltBackend;
   readonly defragmentation: DefragmentationDriver;
+  readonly holds: CompactionHolds;
   readonly #platform: ProcessPlatform;
   readonly #committer: Committer;
   readonly #discarded: number[] = [];
@@ -56,6 +58,7 @@ export class ShardDatabase {
   constructor(platform: ProcessPlatform, config: MemberConfig, backend: BoltBackend) {
     this.#platform = platform;
     this.backend = backend;
+    this.holds = new CompactionHolds(platform.clock);
     // Its consistent index only counts calls of `changed`. Each shard stores its own log index.
     const committer = new Committer(backend, undefined, {
       intervalMs: config.backendBatchIntervalMs,
