@@ -149,7 +149,11 @@ export class ShardService implements ServiceExtension {
           else timeToLive.request!(callId, bytes, start, end);
         },
       },
-      "skeinpb.Shards/Status": new ShardStatuses({ ...this.#options, flows }),
+      "skeinpb.Shards/Status": new ShardStatuses({
+        ...this.#options,
+        flows,
+        placement: this.sequencer.placement,
+      }),
       "etcdserverpb.Maintenance/Snapshot": history.snapshot,
       "etcdserverpb.Maintenance/HashKV": history.hashKv,
       "etcdserverpb.Maintenance/Status": { request: this.#status.bind(this) },

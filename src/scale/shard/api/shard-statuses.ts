@@ -8,11 +8,13 @@ import type { CallId } from "../../../rpc/rpc.ts";
 import type { ServiceContext } from "../../../service/service.ts";
 import type { Link } from "../node/link.ts";
 import type { Layout } from "../protocol/layout.ts";
+import type { Placement } from "../protocol/placement.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
 
 export interface ShardStatusesOptions {
   readonly context: ServiceContext;
   readonly layout: Layout;
+  readonly placement: Placement;
   readonly flows: Flows;
   readonly node: () => { readonly link: Link };
   readonly isReachable: (member: bigint) => boolean;
@@ -81,16 +83,18 @@ export class ShardStatuses implements Handler {
   }
 
   #statusOf(polled: readonly Polled[]): pb.ShardStatus {
-    const { context, layout } = this.#options;
+    const { context, layout, placement } = this.#options;
     const held = layout.all.map(() => new Map<bigint, HeldReplica>());
     for (const { id, inventory } of polled) {
       for (const replica of inventory?.replicas ?? []) held[replica.shard]?.set(id, replica);
     }
-    const shards = held.map((own, shard) => shardInfo(shard, layout.replicasOf(shard), own));
+    const shards = held.map((own, shard) => {
+      return shardInfo(shard, placement.moves.get(shard)?.to ?? placement.replicasOf(shard), own);
+    });
     return {
       header: context.header.toObject(context.store.currentRevision),
       shardCount: shards.length,
-      replicaCount: layout.replicasOf(0).length,
+      replicaCount: Math.min(layout.replicas, polled.length),
       members: polled.map((member) => memberInfo(member, shards)),
       shards,
     };
