@@ -45,6 +45,7 @@ import { LeaderAbsence } from "./leader-absence.ts";
 import { LeaseCalls } from "./lease/lease-calls.ts";
 import type { LeaseKeeper } from "./lease/lease-keeper.ts";
 import { LockCalls } from "./lock/lock-calls.ts";
+import { LocalLockStore, type LockStore } from "./lock/lock-store.ts";
 import { BackendHashes } from "./maintenance/backend-hashes.ts";
 import { DefragmentCalls } from "./maintenance/defragment-calls.ts";
 import { type DatabaseSnapshot, SnapshotStreams } from "./maintenance/snapshot-streams.ts";
@@ -125,6 +126,7 @@ export type ServiceContext = Context;
 /** Replaces the parts that need local keys, in the control group of a sharded cluster. */
 export interface ServiceExtension extends ApplyExtension {
   readonly newHub: NonNullable<WatchServiceOptions["newHub"]>;
+  readonly lockStore: LockStore;
   /** Returns the handlers to use instead of `handlers`; both are indexed by method id. */
   bind(handlers: readonly (Handler | null)[], replies: LargeReplies): readonly (Handler | null)[];
   /** Why a forwarded ShardEntry must not enter the log, or null. @throws ProtoError */
@@ -213,7 +215,7 @@ export class Service implements RpcService {
       keepAliveMemory: memory.account("keepAlives"),
       keeper: federatedKeeper(options.leaseKeeper, options.federation),
     });
-    this.locks = new LockCalls({ ...data, memory: memory.account("locks"), hub: this.watch.hub });
+    this.locks = this.#newLocks();
 
     // Administration is not on a hot path, so it uses the generated encoders and header objects.
     const header = (revision = store.currentRevision) => context.header.toObject(revision);
@@ -334,6 +336,16 @@ export class Service implements RpcService {
       calls: context.dispatcher.calls,
       progressIntervalMs: context.watchProgressIntervalMs,
       newHub: this.extension?.newHub,
+    });
+  }
+
+  #newLocks(): LockCalls {
+    const context = this.#context;
+    return new LockCalls({
+      ...{ ...context, ...context.data },
+      memory: context.memory.account("locks"),
+      hub: this.watch.hub,
+      lockStore: this.extension?.lockStore ?? new LocalLockStore(context.store, context.clock),
     });
   }
 

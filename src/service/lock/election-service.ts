@@ -1,7 +1,6 @@
 import type { ReplyBuffers } from "../reply-buffers.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
-import { copyOf, newSpan } from "../../base/span.ts";
-import { newKeyState } from "../../state/mvcc/types.ts";
+import { copyOf } from "../../base/span.ts";
 import {
   decodeCampaignRequest,
   decodeLeaderRequest,
@@ -15,6 +14,7 @@ import type { Waiters, WaitersOptions } from "./waiters.ts";
 import { LOCK_ERRORS, withoutCode } from "./errors.ts";
 import { prefixOf, readBelow } from "./key-names.ts";
 import { LeaderResponses, type LeaderResponsesOptions } from "./leader-responses.ts";
+import type { OldestKey } from "./lock-store.ts";
 import type { OldestKeyQuery, WaitQueue } from "./wait-queue.ts";
 import { Observer, type ObserverContext } from "./observer.ts";
 import { deleteTxn, type OwnedKey, putTxn } from "./transactions.ts";
@@ -43,7 +43,6 @@ export class ElectionService {
   readonly #responses: LeaderResponses;
   readonly #observerContext: ObserverContext;
   readonly #out = new ByteWriter();
-  readonly #state = newKeyState();
 
   constructor(options: ElectionServiceOptions) {
     this.#options = options;
@@ -79,9 +78,9 @@ export class ElectionService {
     const prefix = prefixOf(decodeLeaderRequest(bytes, start, end).name);
     if (!this.#hold(callId, prefix)) return;
     const { consensus, reads, queues } = this.#options;
-    const oldest = (key: OwnedKey | null): void => {
+    const oldest = (key: OldestKey | null, revision: number): void => {
       this.#leaderQueries.delete(callId);
-      if (this.#mayRead(callId, prefix)) this.#answerLeader(callId, key);
+      if (this.#mayRead(callId, prefix)) this.#answerLeader(callId, key, revision);
     };
     const query = { oldest };
     const queryOldest = (): void => {
@@ -174,15 +173,10 @@ export class ElectionService {
     return refusal === null;
   }
 
-  #answerLeader(callId: CallId, key: OwnedKey | null): void {
+  #answerLeader(callId: CallId, key: OldestKey | null, revision: number): void {
     this.#releaseMemory(callId);
-    if (key === null) {
-      this.#fail(callId, LOCK_ERRORS.noLeader);
-      return;
-    }
-    const { store } = this.#options;
-    store.find(newSpan(key.key), store.currentRevision, this.#state);
-    this.#responses.reply(callId, this.#state);
+    if (key === null) this.#fail(callId, LOCK_ERRORS.noLeader);
+    else this.#responses.reply(callId, key, revision);
   }
 
   /** Reserves memory for a call. If that fails, refuses the call and returns false. */

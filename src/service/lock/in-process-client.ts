@@ -12,9 +12,12 @@ import type { Caller } from "../../rpc/rpc.ts";
 /** The TTL of the lease that etcd grants when a caller names none. */
 const LEASE_TTL_S = 60;
 
+/** Receives whether the comparison of a transaction succeeded, and the revision after it. */
+export type TxnDone = (succeeded: boolean, revision: number) => void;
+
 /**
  * The KV and Lease calls that locks and elections make, with the identity of their caller. Either
- * `done` or `failed` is called, once, before the store changes again (possibly during apply).
+ * `done` or `failed` is called, once, possibly during apply.
  */
 export class InProcessClient {
   readonly #frontEnd: InProcessFrontEnd;
@@ -24,18 +27,21 @@ export class InProcessClient {
   }
 
   /**
-   * `done` receives whether the comparison succeeded. `late` receives it instead if the transaction
-   * is applied after `failed` has reported a timeout.
+   * `done` receives the outcome. `late` receives it instead if the transaction is applied after
+   * `failed` has reported a timeout. A sharded cluster never calls `late`.
    */
   txn(
     caller: Caller,
     request: Uint8Array,
-    done: (succeeded: boolean) => void,
+    done: TxnDone,
     failed: (error: WireError) => void,
-    late?: (succeeded: boolean) => void,
+    late?: TxnDone,
   ): void {
-    const tell = (to: (succeeded: boolean) => void): InProcessCall["answered"] => {
-      return (bytes, start, end) => to(decodeTxnResponse(bytes, start, end).succeeded);
+    const tell = (to: TxnDone): InProcessCall["answered"] => {
+      return (bytes, start, end) => {
+        const { succeeded, header } = decodeTxnResponse(bytes, start, end);
+        to(succeeded, header!.revision);
+      };
     };
     const call: InProcessCall = { answered: tell(done), refused: failed };
     const lateHandler = late && { answered: tell(late), refused: (): void => {} };

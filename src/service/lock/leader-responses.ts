@@ -3,11 +3,12 @@ import { assert } from "../../base/assert.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
 import type { KvStore, ReadView } from "../../state/mvcc/store/store.ts";
-import type { KeyState } from "../../state/mvcc/types.ts";
+import { type KeyState, newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
+import type { OldestKey } from "./lock-store.ts";
 import { StoredKeyValue, TAG_KV } from "./stored-key-value.ts";
 
 export interface LeaderResponsesOptions {
@@ -33,23 +34,25 @@ export class LeaderResponses {
     this.#options = options;
   }
 
-  /** Answers a unary call with a key as it is at the current revision. */
-  reply(callId: CallId, state: KeyState): void {
-    const { store, sink } = this.#options;
-    const large = this.#write(state, store.currentRevision, null);
+  /** Answers a unary call with the key that was the oldest at `revision`. */
+  reply(callId: CallId, key: OldestKey, revision: number): void {
+    const { sink } = this.#options;
+    const large = this.#writeOldest(key, revision);
     if (large !== null) sink.replyFrom(callId, large.totalBytes, large.source);
     else sink.reply(callId, this.#out.bytes, 0, this.#out.length);
   }
 
+  /** Like `reply`, on a stream. Returns false if the stream is full. */
+  sendOldest(callId: CallId, key: OldestKey, revision: number): boolean {
+    return this.#send(callId, this.#writeOldest(key, revision));
+  }
+
   /**
    * Sends a key on a stream, with `revision` in the header. `view` protects `state` from
-   * compaction, and is null for the current revision. Returns false if the stream is full.
+   * compaction. Returns false if the stream is full.
    */
-  send(callId: CallId, state: KeyState, revision: number, view: ReadView | null): boolean {
-    const large = this.#write(state, revision, view);
-    if (large === null) return this.#send(callId);
-    this.#options.sink.sendFrom(callId, large.totalBytes, large.source);
-    return false;
+  send(callId: CallId, state: KeyState, revision: number, view: ReadView): boolean {
+    return this.#send(callId, this.#write(state, revision, view));
   }
 
   /** Like `send`, for a `kv` field that is already encoded. */
@@ -61,11 +64,27 @@ export class LeaderResponses {
     end: number,
   ): boolean {
     this.#begin(revision).raw(bytes, start, end);
-    return this.#send(callId);
+    return this.#send(callId, null);
   }
 
-  #send(callId: CallId): boolean {
-    return this.#options.sink.send(callId, this.#out.bytes, 0, this.#out.length);
+  #send(callId: CallId, large: LargeResponse | null): boolean {
+    const { sink } = this.#options;
+    if (large === null) return sink.send(callId, this.#out.bytes, 0, this.#out.length);
+    sink.sendFrom(callId, large.totalBytes, large.source);
+    return false;
+  }
+
+  #writeOldest({ key, kv }: OldestKey, revision: number): LargeResponse | null {
+    if (kv === undefined) {
+      const state = newKeyState();
+      this.#options.store.find(newSpan(key), revision, state);
+      return this.#write(state, revision, null);
+    }
+    const out = this.#begin(revision);
+    out.byte(TAG_KV);
+    out.varint(kv.length);
+    out.raw(kv, 0, kv.length);
+    return null;
   }
 
   /** Returns a source for a large response. Writes a small one to `#out` and returns null. */

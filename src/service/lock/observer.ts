@@ -19,7 +19,7 @@ import type { LeaderResponses } from "./leader-responses.ts";
 import type { OldestKeyQuery, WaitQueue } from "./wait-queue.ts";
 import type { WaitQueues } from "./wait-queues.ts";
 import { TAG_KV } from "./stored-key-value.ts";
-import type { OwnedKey } from "./transactions.ts";
+import type { OldestKey } from "./lock-store.ts";
 
 /** What observers share. */
 export interface ObserverContext {
@@ -59,7 +59,7 @@ export class Observer implements OldestKeyQuery, WatchOwner {
     this.#queryOldest();
   }
 
-  oldest(key: OwnedKey | null, revision: number): void {
+  oldest(key: OldestKey | null, revision: number): void {
     this.#queriedQueue = null;
     if (!this.#context.authorize(this.callId, this.prefix)) return;
     if (!this.#hasCapacity) {
@@ -71,11 +71,8 @@ export class Observer implements OldestKeyQuery, WatchOwner {
       this.#watch(spec, revision + 1);
       return;
     }
-    const { store, responses } = this.#context;
-    const state = newKeyState();
-    store.find(newSpan(key.key), revision, state);
-    this.#hasCapacity = responses.send(this.callId, state, revision, null);
-    this.#watch(watchOf(key.key), revision + 1);
+    this.#hasCapacity = this.#context.responses.sendOldest(this.callId, key, revision);
+    this.#watch(watchOf(copyOf(key.key)), revision + 1);
   }
 
   deliver(watcher: Watcher, delivery: Delivery): boolean {

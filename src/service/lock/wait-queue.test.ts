@@ -7,6 +7,7 @@ import type { Delivery, Watcher } from "../../state/mvcc/watch/watcher.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { prefixOf } from "./key-names.ts";
+import { LocalLockStore } from "./lock-store.ts";
 import { WaitQueue } from "./wait-queue.ts";
 
 const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -34,7 +35,7 @@ test("a waiter is notified even if the watcher of the oldest key was compacted",
     isAwake = true;
   };
   const queue = new WaitQueue(
-    { store, hub, clock: new VirtualClock(), onWork },
+    { store, hub, lockStore: new LocalLockStore(store, new VirtualClock()), onWork },
     prefixOf(utf8("l")),
   );
   const work = (): void => {

@@ -1,12 +1,11 @@
-import { newSpan } from "../../base/span.ts";
+import { copyOf } from "../../base/span.ts";
+import { compareBytes } from "../../base/text.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { WatcherHub } from "../../state/mvcc/watch/hub.ts";
 import { type Starter, StartHeap } from "../../state/mvcc/watch/start-heap.ts";
 import { WatchFlag, Watcher, type WatchOwner } from "../../state/mvcc/watch/watcher.ts";
-import { newKeyState } from "../../state/mvcc/types.ts";
-import type { Clock } from "../../platform/clock.ts";
+import type { LockStore, Oldest, OldestKey, OldestSearch } from "./lock-store.ts";
 import type { OwnedKey } from "./transactions.ts";
-import { QueueScan } from "./queue-scan.ts";
 
 /** Waiters and queries notified in one step. */
 const NOTIFIED_PER_STEP = 16;
@@ -22,14 +21,14 @@ export interface QueuedWaiter extends Starter {
 /** A one-time query for the oldest key. */
 export interface OldestKeyQuery {
   /** Receives the oldest key at `revision`, or null if the queue was empty. */
-  oldest(key: OwnedKey | null, revision: number): void;
+  oldest(key: OldestKey | null, revision: number): void;
 }
 
 /** Dependencies that all wait queues share. */
 export interface WaitQueueContext {
-  readonly store: KvStore;
+  readonly store: Pick<KvStore, "currentRevision">;
+  readonly lockStore: LockStore;
   readonly hub: WatcherHub;
-  readonly clock: Clock;
   /** Must schedule a call of `queue.step`. */
   readonly onWork: (queue: WaitQueue) => void;
 }
@@ -47,21 +46,18 @@ export class WaitQueue implements WatchOwner {
   readonly #waiters = new StartHeap<QueuedWaiter>();
   /** Pending queries, each with the revision at which it was made. */
   readonly #queries = new Map<OldestKeyQuery, number>();
-  /** The oldest keys as they were found, oldest first; those before `#at` are deleted. */
-  #keys: readonly OwnedKey[] = [];
-  #at = 0;
-  /** The last revision at which a scan found no key. */
-  #emptyRevision = 0;
-  #scan: QueueScan | null = null;
+  readonly #search: OldestSearch;
+  /** The member's revision at the last reason to look for the oldest key. */
+  #wokenRevision = 0;
   #watcher: Watcher | null = null;
   #watchedKey: OwnedKey | null = null;
   /** The revision at which the watched key was found to be the oldest. */
   #watchedRevision = 0;
-  readonly #state = newKeyState();
 
   constructor(context: WaitQueueContext, prefix: Uint8Array) {
     this.#context = context;
     this.prefix = prefix;
+    this.#search = context.lockStore.search(prefix, () => context.onWork(this));
   }
 
   /** True if there are no waiters and no queries. */
@@ -72,7 +68,7 @@ export class WaitQueue implements WatchOwner {
   wait(waiter: QueuedWaiter): void {
     waiter.queue = this;
     this.#waiters.push(waiter);
-    this.#context.onWork(this);
+    this.#wake();
   }
 
   /** Removes `waiter`. Returns the last revision at which its key was seen behind another, or 0. */
@@ -86,7 +82,7 @@ export class WaitQueue implements WatchOwner {
 
   queryOldest(query: OldestKeyQuery): void {
     this.#queries.set(query, this.#context.store.currentRevision);
-    this.#context.onWork(this);
+    this.#wake();
   }
 
   forget(query: OldestKeyQuery): void {
@@ -95,106 +91,74 @@ export class WaitQueue implements WatchOwner {
 
   /** The watched key has changed. */
   deliver(): boolean {
-    this.#context.onWork(this);
+    this.#wake();
     return true;
   }
 
   /** Replaces the watcher, whose history was compacted. */
   compacted(): void {
-    this.#watch(null);
-    this.#context.onWork(this);
+    this.#unwatch();
+    this.#wake();
   }
 
   /** Works for less than a millisecond. Returns true when the queue is idle. */
   step(): boolean {
     if (this.isEmpty) return true;
-    const oldest = this.#findOldest();
-    if (oldest === undefined) return false;
+    const oldest = this.#search.step();
+    if (typeof oldest === "string") return oldest === "waiting";
     for (let left = NOTIFIED_PER_STEP; left > 0; left -= 1) {
       if (this.#notifyOne(oldest)) continue;
+      this.#search.discard();
       // The remaining callers came after the last key was deleted.
-      if (oldest === null) return this.isEmpty;
-      this.#watch(oldest);
-      this.#watchedRevision = this.#context.store.currentRevision;
-      return true;
+      if (oldest.key === null) return this.isEmpty;
+      this.#watch(oldest.key, oldest.revision + 1);
+      this.#watchedRevision = oldest.revision;
+      return oldest.revision >= this.#wokenRevision;
     }
     return false;
   }
 
   /** Frees the resources of the queue. */
   close(): void {
-    this.#scan?.close();
-    this.#scan = null;
-    this.#watch(null);
+    this.#search.close();
+    this.#unwatch();
+  }
+
+  #wake(): void {
+    this.#wokenRevision = this.#context.store.currentRevision;
+    this.#context.onWork(this);
   }
 
   /** Notifies one waiter or query. Returns false if none is ready. */
-  #notifyOne(oldest: OwnedKey | null): boolean {
+  #notifyOne({ key, revision }: Oldest): boolean {
     const waiter = this.#waiters.peek();
-    if (waiter !== undefined && waiter.from <= (oldest?.createRevision ?? this.#emptyRevision)) {
+    if (waiter !== undefined && waiter.from <= (key?.createRevision ?? revision)) {
       waiter.first(this.leave(waiter));
       return true;
     }
-    const revision = oldest === null ? this.#emptyRevision : this.#context.store.currentRevision;
     for (const [query, queryRevision] of this.#queries) {
       if (queryRevision > revision) return false;
       this.#queries.delete(query);
-      query.oldest(oldest, revision);
+      query.oldest(key, revision);
       return true;
     }
     return false;
   }
 
-  /**
-   * Returns the oldest key, null if the queue was empty at `#emptyRevision`, or undefined if a scan
-   * is still needed.
-   */
-  #findOldest(): OwnedKey | null | undefined {
-    if (this.#scan === null) {
-      while (this.#at < this.#keys.length && !this.#exists(this.#keys[this.#at]!)) this.#at += 1;
-      if (this.#at < this.#keys.length) return this.#keys[this.#at]!;
-      if (this.#isAwaited(this.#emptyRevision)) return null;
-      const { store, clock } = this.#context;
-      this.#scan = new QueueScan(store, this.prefix, clock.monotonicMs());
-    }
-    return this.#continueScan(this.#scan);
+  #watch({ key, createRevision }: OwnedKey, from: number): void {
+    const watched = this.#watchedKey;
+    if (watched?.createRevision === createRevision && compareBytes(watched.key, key) === 0) return;
+    this.#unwatch();
+    // A copy, which does not keep the answer of a shard in memory.
+    this.#watchedKey = { key: copyOf(key), createRevision };
+    const spec = { key: this.#watchedKey.key, end: null, flags: WatchFlag.noPut };
+    this.#watcher = new Watcher(this, spec);
+    this.#context.hub.add(this.#watcher, from);
   }
 
-  #continueScan(scan: QueueScan): OwnedKey | null | undefined {
-    const end = scan.step(this.#context.clock.monotonicMs());
-    if (end === false) return undefined;
-    this.#scan = null;
-    scan.close();
-    if (end === "lost") return undefined;
-    this.#keys = scan.take();
-    this.#at = 0;
-    if (this.#keys.length > 0) return undefined;
-    this.#emptyRevision = scan.revision;
-    return null;
-  }
-
-  /** True if the queue being empty at `revision` resolves a waiter or a query. */
-  #isAwaited(revision: number): boolean {
-    const waiter = this.#waiters.peek();
-    if (waiter !== undefined && waiter.from <= revision) return true;
-    for (const queryRevision of this.#queries.values()) return queryRevision <= revision;
-    return false;
-  }
-
-  #exists({ key, createRevision }: OwnedKey): boolean {
-    const { store } = this.#context;
-    const exists = store.find(newSpan(key), store.currentRevision, this.#state);
-    return exists && this.#state.createRevision === createRevision;
-  }
-
-  #watch(key: OwnedKey | null): void {
-    if (key === this.#watchedKey) return;
-    const { hub, store } = this.#context;
-    if (this.#watcher !== null) hub.remove(this.#watcher);
+  #unwatch(): void {
+    if (this.#watcher !== null) this.#context.hub.remove(this.#watcher);
     this.#watcher = null;
-    this.#watchedKey = key;
-    if (key === null) return;
-    this.#watcher = new Watcher(this, { key: key.key, end: null, flags: WatchFlag.noPut });
-    hub.add(this.#watcher, store.currentRevision + 1);
+    this.#watchedKey = null;
   }
 }

@@ -1,17 +1,11 @@
 import { bytesToKeyText } from "../../base/text.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
-import type { RangeCursor } from "../../state/mvcc/store/store.ts";
-import { keysBelow } from "./key-names.ts";
 import {
   type OldestKeyQuery,
   WaitQueue,
   type WaitQueueContext,
   type QueuedWaiter,
 } from "./wait-queue.ts";
-
-/** Keys checked inline before a wait queue is created. Most locks have one key. */
-const INLINE_SCAN_KEYS = 16;
-const INLINE_SCAN_SKIPS = 64;
 
 export interface WaitQueuesOptions extends Omit<WaitQueueContext, "onWork"> {
   readonly scheduler: Scheduler;
@@ -26,14 +20,12 @@ export class WaitQueues implements Task {
   readonly #context: WaitQueueContext;
   readonly #queues = new Map<string, WaitQueue>();
   readonly #busy = new Set<WaitQueue>();
-  readonly #cursor: RangeCursor;
   /** The queue whose `step` is running. */
   #running: WaitQueue | null = null;
   #isStopped = false;
 
   constructor(options: WaitQueuesOptions) {
     this.#options = options;
-    this.#cursor = options.store.newCursor();
     this.#context = { ...options, onWork: (queue) => this.#wake(queue) };
   }
 
@@ -47,7 +39,7 @@ export class WaitQueues implements Task {
    * the case, but never during apply.
    */
   enter(prefix: Uint8Array, waiter: QueuedWaiter): boolean {
-    if (this.#isFirst(prefix, waiter.from)) return true;
+    if (this.#options.lockStore.isFirst(prefix, waiter.from)) return true;
     this.#queueFor(prefix).wait(waiter);
     return false;
   }
@@ -94,20 +86,6 @@ export class WaitQueues implements Task {
       return false;
     }
     return true;
-  }
-
-  /**
-   * True if the key is known to be the oldest. False if it is not, or if the check would be slow.
-   */
-  #isFirst(prefix: Uint8Array, createRevision: number): boolean {
-    const cursor = this.#cursor;
-    cursor.open(keysBelow(prefix), this.#options.store.currentRevision);
-    cursor.skipsLeft = INLINE_SCAN_SKIPS;
-    for (let left = INLINE_SCAN_KEYS; left > 0; left -= 1) {
-      if (!cursor.next()) return !cursor.isPaused;
-      if (cursor.createRevision < createRevision) return false;
-    }
-    return false;
   }
 
   #queueFor(prefix: Uint8Array): WaitQueue {

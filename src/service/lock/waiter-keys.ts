@@ -1,11 +1,9 @@
 import { Queue } from "../../base/queue.ts";
-import { newSpan } from "../../base/span.ts";
 import type { Scheduler, Task } from "../../platform/sched/scheduler.ts";
 import type { Caller } from "../../rpc/rpc.ts";
-import type { KvStore } from "../../state/mvcc/store/store.ts";
-import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Consensus } from "../consensus.ts";
 import { keyOf } from "./key-names.ts";
+import type { FoundKey, LockStore } from "./lock-store.ts";
 import type { WaitQueues } from "./wait-queues.ts";
 import type { InProcessClient } from "./in-process-client.ts";
 import { deleteUntouchedTxn, idOf, type OwnedKey } from "./transactions.ts";
@@ -44,7 +42,7 @@ interface Deletion {
 }
 
 export interface WaiterKeysOptions {
-  readonly store: KvStore;
+  readonly lockStore: LockStore;
   readonly consensus: Consensus;
   readonly client: InProcessClient;
   readonly queues: WaitQueues;
@@ -67,7 +65,6 @@ export class WaiterKeys implements Task {
   readonly #all = new Map<string, WaiterKey>();
   /** Keys queued for deletion. Some of the deletions may have been cancelled since. */
   readonly #waiting = new Queue<WaiterKey>();
-  readonly #state = newKeyState();
   #inFlight = 0;
   /** A deletion was refused: the next try is at the next tick. */
   #isPaused = false;
@@ -191,12 +188,12 @@ export class WaiterKeys implements Task {
   }
 
   #begin(one: WaiterKey, deletion: Deletion): void {
-    if (!this.#exists(one)) {
-      this.#end(one);
-      return;
-    }
     this.#inFlight += 1;
     deletion.isInFlight = true;
+    this.#ifExists(one, () => this.#deleteIfFree(one));
+  }
+
+  #deleteIfFree(one: WaiterKey): void {
     const { freeRevision, modRevision } = one;
     if (freeRevision > 0 && freeRevision >= modRevision) this.#send(one);
     else
@@ -217,21 +214,22 @@ export class WaiterKeys implements Task {
 
   #send(one: WaiterKey): void {
     const done = (isDeleted: boolean): void => {
-      if (isDeleted || !this.#exists(one)) this.#settled(one);
-      else this.#putByAnother(one, this.#state.modRevision);
-    };
-    const failed = (error: WireError): void => {
-      // As in etcd, the key then stays until its lease ends.
-      if (isRefusal(error)) return this.#settled(one);
-      this.#isPaused = true;
-      this.#later(one);
+      if (isDeleted) this.#settled(one);
+      else this.#ifExists(one, (modRevision) => this.#putByAnother(one, modRevision));
     };
     this.#options.client.txn(
       one.caller,
       deleteUntouchedTxn(one.key, one.modRevision),
       done,
-      failed,
+      (error) => this.#failed(one, error),
     );
+  }
+
+  #failed(one: WaiterKey, error: WireError): void {
+    // As in etcd, the key then stays until its lease ends.
+    if (isRefusal(error)) return this.#settled(one);
+    this.#isPaused = true;
+    this.#later(one);
   }
 
   /**
@@ -269,10 +267,13 @@ export class WaiterKeys implements Task {
     if (calls === 0 && deletion === null) this.#all.delete(id);
   }
 
-  #exists({ key, createRevision }: OwnedKey): boolean {
-    const { store } = this.#options;
-    const exists = store.find(newSpan(key), store.currentRevision, this.#state);
-    return exists && this.#state.createRevision === createRevision;
+  /** Continues a deletion in flight with `next`, or ends it if the key is gone. */
+  #ifExists(one: WaiterKey, next: (modRevision: number) => void): void {
+    const done = (found: FoundKey | null): void => {
+      if (found?.createRevision === one.createRevision) next(found.modRevision);
+      else this.#settled(one);
+    };
+    this.#options.lockStore.find(one.key, done, (error) => this.#failed(one, error));
   }
 
   #schedule(): void {

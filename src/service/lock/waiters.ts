@@ -13,9 +13,7 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { compareSpans, copyOf, newSpan } from "../../base/span.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import { valueOf } from "../../state/kv/range/key-value.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
-import { newKeyState } from "../../state/mvcc/types.ts";
 import { encodeLeaderKeyToBytes } from "../../proto/gen/v3electionpb.ts";
 import type { Consensus } from "../consensus.ts";
 import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
@@ -27,7 +25,8 @@ import { LOCK_ERRORS, withoutCode } from "./errors.ts";
 import { keyOf, prefixOf, readBelow } from "./key-names.ts";
 import type { QueuedWaiter } from "./wait-queue.ts";
 import type { WaitQueues } from "./wait-queues.ts";
-import type { InProcessClient } from "./in-process-client.ts";
+import type { InProcessClient, TxnDone } from "./in-process-client.ts";
+import type { FoundKey, LockStore } from "./lock-store.ts";
 import { etcdWaiterBytes, putTxn, touchTxn } from "./transactions.ts";
 import type { ReadAccess } from "../auth/access-control.ts";
 import { AlarmType, type Alarms } from "../../state/membership/alarms.ts";
@@ -53,6 +52,7 @@ export interface WaiterRequest {
 
 export interface WaitersOptions {
   readonly store: KvStore;
+  readonly lockStore: LockStore;
   readonly header: HeaderWriter;
   readonly consensus: Consensus;
   readonly reads: PendingReads;
@@ -99,8 +99,6 @@ interface Waiter extends QueuedWaiter {
 export class Waiters {
   readonly #options: WaitersOptions;
   readonly #waiters = new Map<CallId, Waiter>();
-  readonly #state = newKeyState();
-  readonly #span = newSpan();
   readonly #out = new ByteWriter();
 
   constructor(options: WaitersOptions) {
@@ -171,7 +169,10 @@ export class Waiters {
     // If permissions change after this check, the transaction fails for its old auth revision.
     const refusal = this.#options.access.check(waiter.callId, readBelow(prefix));
     if (refusal !== null) return this.#fail(waiter, this.#alarmBefore(refusal));
-    const onKeyPut = (isNew: boolean): void => this.#onKeyPut(waiter, isNew);
+    const onKeyPut: TxnDone = (isNew, revision) => {
+      if (isNew) this.#onKeyCreated(waiter, revision);
+      else this.#onKeyExists(waiter);
+    };
     const failed = (error: WireError): void => this.#fail(waiter, error);
     // If the put is applied after the call has timed out, the key is deleted again.
     const txn = putTxn({ key: put.key, createRevision: 0 }, put.value, lease);
@@ -185,41 +186,47 @@ export class Waiters {
     return isDenied && isFull ? WIRE_ERRORS.noSpace : refusal;
   }
 
-  #onKeyPut(waiter: Waiter, isNew: boolean): void {
-    const isOver = waiter.state === "over";
-    // A key that existed before may be held by an earlier call.
-    if (isOver && !isNew) {
-      this.#giveUp(waiter);
-      return;
-    }
-    this.#find(keyOf(waiter.prefix, waiter.lease));
-    waiter.revision = this.#options.store.currentRevision;
-    if (!isNew) {
-      this.#take(waiter, () => this.#createKey(waiter, waiter.lease));
-      return;
-    }
-    const key = this.#join(waiter);
-    key.modRevision = key.createRevision;
+  #onKeyCreated(waiter: Waiter, revision: number): void {
+    waiter.revision = revision;
+    const key = this.#join(waiter, revision);
+    key.modRevision = revision;
     // A new key has not been granted ownership yet.
-    key.freeRevision = key.createRevision;
-    if (isOver) this.#giveUp(waiter);
+    key.freeRevision = revision;
+    if (waiter.state === "over") this.#giveUp(waiter);
     else this.#enter(waiter);
+  }
+
+  #onKeyExists(waiter: Waiter): void {
+    // A key that existed before may be held by an earlier call, so a cancelled one leaves it.
+    if (waiter.state === "over") return this.#giveUp(waiter);
+    const again = (): void => this.#createKey(waiter, waiter.lease);
+    const done = (found: FoundKey | null, revision: number): void => {
+      if (waiter.state === "over" || found === null) return again();
+      waiter.revision = revision;
+      this.#take(waiter, found, again);
+    };
+    const key = keyOf(waiter.prefix, waiter.lease);
+    this.#options.lockStore.find(key, done, (error) => this.#fail(waiter, error));
   }
 
   /**
    * Makes this member responsible for a key that another call created (see `waiter-keys.ts`). Calls
    * `again` if the key is deleted meanwhile.
    */
-  #take(waiter: Waiter, again: () => void): void {
+  #take(waiter: Waiter, found: FoundKey, again: () => void): void {
     const { keys } = this.#options;
-    const { createRevision, modRevision } = this.#state;
+    const { createRevision, modRevision } = found;
     waiter.state = "writing";
     // An earlier call with this lease may just have been cancelled.
     const owned = { key: keyOf(waiter.prefix, waiter.lease), createRevision };
     if (!keys.keep(owned, again)) return;
-    const key = this.#join(waiter);
+    const key = this.#join(waiter, createRevision);
     const { kind, value, lease } = waiter;
-    if (kind === "campaign" && value !== null && !this.#isValue(value)) {
+    if (
+      kind === "campaign" &&
+      value !== null &&
+      compareSpans(found.value(), newSpan(value)) !== 0
+    ) {
       // As in etcd, a candidate that cannot write its new value resigns.
       const failed = (error: WireError): void =>
         keys.resign(key, modRevision, () => this.#fail(waiter, error));
@@ -231,21 +238,14 @@ export class Waiters {
     } else this.#putAgain(waiter, touchTxn(owned), again, (error) => this.#fail(waiter, error));
   }
 
-  /** Joins the key whose state was just read. */
-  #join(waiter: Waiter): WaiterKey {
+  #join(waiter: Waiter, createRevision: number): WaiterKey {
     const { keys } = this.#options;
-    const key = keys.join(waiter.caller, waiter.prefix, waiter.lease, this.#state.createRevision);
+    const key = keys.join(waiter.caller, waiter.prefix, waiter.lease, createRevision);
     if (waiter.key !== null) keys.leave(waiter.key);
     waiter.key = key;
     // Share the bytes to save memory.
     waiter.prefix = key.prefix;
     return key;
-  }
-
-  /** True when the key whose state was just read has this value. */
-  #isValue(value: Uint8Array): boolean {
-    this.#options.store.readKeyValue(this.#state, this.#span);
-    return compareSpans(valueOf(this.#span), newSpan(value)) === 0;
   }
 
   /** Puts an existing key again: from then on this member is responsible for it. */
@@ -255,18 +255,20 @@ export class Waiters {
     gone: () => void,
     failed: (error: WireError) => void,
   ): void {
-    const done = (succeeded: boolean): void => {
+    const { createRevision } = waiter.key!;
+    const done: TxnDone = (succeeded, revision) => {
       if (succeeded) {
-        this.#find(keyOf(waiter.prefix, waiter.lease));
-        this.#join(waiter).modRevision = this.#state.modRevision;
+        const key = this.#join(waiter, createRevision);
+        // The answers of a sharded cluster may overtake each other.
+        key.modRevision = Math.max(key.modRevision, revision);
       }
       if (waiter.state === "over") this.#giveUp(waiter);
       else if (succeeded) this.#enter(waiter);
       else gone();
     };
     // As in `#createKey`: a key that is put too late is deleted again, unless it may be held.
-    const late = (succeeded: boolean): void => {
-      if (waiter.state === "over") done(succeeded);
+    const late: TxnDone = (succeeded, revision) => {
+      if (waiter.state === "over") done(succeeded, revision);
     };
     this.#options.client.txn(waiter.caller, txn, done, failed, late);
   }
@@ -282,14 +284,15 @@ export class Waiters {
   }
 
   #first(waiter: Waiter, behindRevision: number): void {
-    const { keys, consensus } = this.#options;
+    const { keys, consensus, lockStore } = this.#options;
     keys.sawFree(waiter.key!, behindRevision);
     const startConfirm = (): void => this.#startConfirm(waiter);
     // Another call with this lease may just have been cancelled, which deletes the key.
     if (!keys.keep(waiter.key!, startConfirm)) return;
     // etcd does not check that a new leader's key still exists. With several members we do: a call
     // with the same lease, cancelled on another member, may have deleted the key.
-    if (waiter.kind === "campaign" && consensus.readNow()) this.#succeed(waiter);
+    if (waiter.kind === "campaign" && lockStore.isLocal && consensus.readNow())
+      this.#succeed(waiter);
     else startConfirm();
   }
 
@@ -299,13 +302,14 @@ export class Waiters {
       return;
     }
     waiter.state = "confirming";
-    const { consensus, reads } = this.#options;
+    const { consensus, reads, lockStore } = this.#options;
     // A shutdown may have ended the call meanwhile.
-    const whileWanted = (next: () => void) => (): void => {
-      if (waiter.state === "confirming") next();
+    const isWanted = (): boolean => waiter.state === "confirming";
+    const lose = (): void => void (isWanted() && this.#lose(waiter));
+    const done = (found: FoundKey | null, revision: number): void => {
+      if (isWanted()) this.#confirm(waiter, found, revision);
     };
-    const confirm = whileWanted(() => this.#confirm(waiter));
-    const lose = whileWanted(() => this.#lose(waiter));
+    const confirm = (): void => void (isWanted() && lockStore.find(waiter.key!.key, done, lose));
     if (consensus.readNow()) confirm();
     else reads.add(confirm, lose, waiter.callId);
   }
@@ -314,19 +318,19 @@ export class Waiters {
    * Checks that the key still exists. A client or a lease expiry may have deleted it during the
    * wait.
    */
-  #confirm(waiter: Waiter): void {
-    const { keys, store } = this.#options;
+  #confirm(waiter: Waiter, found: FoundKey | null, revision: number): void {
+    const { keys } = this.#options;
     const key = waiter.key!;
-    if (waiter.kind === "lock") waiter.revision = store.currentRevision;
-    if (!this.#find(key.key)) {
+    if (waiter.kind === "lock") waiter.revision = revision;
+    if (found === null) {
       this.#finish(waiter, LOCK_ERRORS[waiter.kind === "lock" ? "sessionExpired" : "notLeader"]);
       return;
     }
-    const { createRevision, modRevision } = this.#state;
+    const { createRevision, modRevision } = found;
     // Otherwise the key was created again, behind others (etcd would then have two holders); or
     // another member is responsible for it.
     if (createRevision === waiter.from && keys.isOurs(key, modRevision)) this.#succeed(waiter);
-    else this.#take(waiter, () => this.#startConfirm(waiter));
+    else this.#take(waiter, found, () => this.#startConfirm(waiter));
   }
 
   /** Fails a waiter whose confirming read has timed out. */
@@ -394,12 +398,6 @@ export class Waiters {
   #leave(waiter: Waiter): void {
     if (waiter.key !== null) this.#options.keys.leave(waiter.key);
     waiter.key = null;
-  }
-
-  /** Reads the key's present state; false when it does not exist. */
-  #find(key: Uint8Array): boolean {
-    const { store } = this.#options;
-    return store.find(newSpan(key), store.currentRevision, this.#state);
   }
 }
 

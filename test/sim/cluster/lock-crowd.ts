@@ -37,10 +37,10 @@ export class ClusterCrowd {
   /**
    * `isHasty`: clients ask another member soon, and sometimes without cancelling the call before.
    */
-  constructor(seed: number, clients: number, isHasty = false) {
+  constructor(seed: number, clients: number, isHasty = false, world = new ClusterWorld(seed, 3)) {
     this.#prng = new Prng(seed);
     this.#isHasty = isHasty;
-    this.world = new ClusterWorld(seed, 3);
+    this.world = world;
     this.world.start();
     this.world.newLeader();
     for (let at = 0; at < clients; at += 1) this.#begin();

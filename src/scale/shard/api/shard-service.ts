@@ -27,12 +27,14 @@ import { Sequencer } from "./sequencer.ts";
 import { ShardClient } from "./shard-client.ts";
 import { ShardHub } from "./shard-hub.ts";
 import { ShardStatuses } from "./shard-statuses.ts";
+import { ShardLockStore } from "./shard-lock-store.ts";
 
 /** The methods that need only the control group. One that is not here or replaced is refused. */
 const UNCHANGED: readonly RegExp[] = [
   /^etcdserverpb\.(Watch|Lease)\//u,
   /^etcdserverpb\.(KV\/Compact|Cluster\/MemberList|Maintenance\/(Alarm|MoveLeader))$/u,
   /^etcdserverpb\.Auth\/(?!AuthEnable$)/u,
+  /^(v3lockpb|v3electionpb)\./u,
   /^grpc\.health\.v1\.Health\//u,
   /^skeinpb\.(Members\/(Statuses|TransferLeader)|Settings\/(Get|MemberFeatures))$/u,
 ];
@@ -51,6 +53,7 @@ export interface ShardServiceOptions {
 /** Lives as long as one replica of the control group. */
 export class ShardService implements ServiceExtension {
   readonly sequencer: Sequencer;
+  readonly lockStore: ShardLockStore;
   readonly #options: ShardServiceOptions;
   readonly #flows: Flows;
   readonly #quota: Quota;
@@ -84,6 +87,8 @@ export class ShardService implements ServiceExtension {
       patienceMs: electionTimeoutMs,
       term: () => consensus.appliedTerm(),
     });
+    const timeoutMs = proposalTimeoutMs(electionTimeoutMs);
+    this.lockStore = new ShardLockStore({ flows, coordinator: this.#coordinator, timeoutMs });
   }
 
   readonly newHub = (options: WatchHubOptions): ShardHub => {
