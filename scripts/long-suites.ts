@@ -76,6 +76,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "sharded clusters in virtual time: order, watches, a bank, lease races; --from --to",
     inCi: false,
   },
+  "shard-policy-sim": {
+    module: "test/sim/shards/policy/suite.ts",
+    what: "rights, alarms and routing rules of shards change during writes; --from --to, --mutants",
+    inCi: false,
+  },
   "mutation-shards": {
     module: "test/sim/shards/mutation.ts",
     what: "mutants of the shard protocols: which seed of shard-sim finds each; --only PATTERN",

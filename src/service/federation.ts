@@ -8,7 +8,8 @@ import { type CallId, Code, type ReplySink } from "../rpc/rpc.ts";
 import type { Consensus } from "./consensus.ts";
 import type { LeaseKeeper } from "./lease/lease-keeper.ts";
 
-const SHARDED = "skein: a sharded cluster cannot be in a federation";
+/** The refusal of a sharded cluster. */
+export const SHARDED = "skein: a sharded cluster cannot be in a federation";
 
 /** What a federation changes in the service. */
 export interface FederationHooks {

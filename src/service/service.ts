@@ -42,6 +42,7 @@ import { LargeReplies } from "./kv/large-replies.ts";
 import { ReadTimes } from "./kv/read-times.ts";
 import { ReadTxns } from "./kv/read-txns.ts";
 import { LeaderAbsence } from "./leader-absence.ts";
+import type { RenewalCheck } from "./lease/keep-alives.ts";
 import { LeaseCalls } from "./lease/lease-calls.ts";
 import type { LeaseKeeper } from "./lease/lease-keeper.ts";
 import { LockCalls } from "./lock/lock-calls.ts";
@@ -127,6 +128,7 @@ export type ServiceContext = Context;
 export interface ServiceExtension extends ApplyExtension {
   readonly newHub: NonNullable<WatchServiceOptions["newHub"]>;
   readonly lockStore: LockStore;
+  readonly leaseChecks: RenewalCheck;
   /** Returns the handlers to use instead of `handlers`; both are indexed by method id. */
   bind(handlers: readonly (Handler | null)[], replies: LargeReplies): readonly (Handler | null)[];
   /** Why a forwarded ShardEntry must not enter the log, or null. @throws ProtoError */
@@ -212,6 +214,7 @@ export class Service implements RpcService {
     this.watch = this.#newWatch();
     this.leases = new LeaseCalls({
       ...replying,
+      renewalCheck: this.extension?.leaseChecks,
       keepAliveMemory: memory.account("keepAlives"),
       keeper: federatedKeeper(options.leaseKeeper, options.federation),
     });

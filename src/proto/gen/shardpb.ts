@@ -323,6 +323,7 @@ export interface Report {
   shard: number;
   slots: number;
   logged: number;
+  policy: number;
 }
 
 export function createReport(): Report {
@@ -330,6 +331,7 @@ export function createReport(): Report {
     shard: 0,
     slots: 0,
     logged: 0,
+    policy: 0,
   };
 }
 
@@ -357,6 +359,9 @@ export function mergeReport(m: Report, c: Cursor): void {
       case 24:
         m.logged = readUint(c);
         break;
+      case 32:
+        m.policy = readUint(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -374,6 +379,9 @@ export function sizeReport(m: Report): number {
   if (m.logged !== 0) {
     n += 1 + varintSize(m.logged);
   }
+  if (m.policy !== 0) {
+    n += 1 + varintSize(m.policy);
+  }
   return n;
 }
 
@@ -390,6 +398,10 @@ export function encodeReport(m: Report, into: Uint8Array, start: number): number
   if (m.logged !== 0) {
     into[at++] = 24;
     at = writeVarint(m.logged, into, at);
+  }
+  if (m.policy !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.policy, into, at);
   }
   return finish(into, at);
 }
@@ -489,6 +501,7 @@ export interface Commit {
   takesRevision: boolean;
   compactRevision: number;
   revocation: Revocation | undefined;
+  policy: number;
 }
 
 export function createCommit(): Commit {
@@ -497,6 +510,7 @@ export function createCommit(): Commit {
     takesRevision: false,
     compactRevision: 0,
     revocation: undefined,
+    policy: 0,
   };
 }
 
@@ -537,6 +551,9 @@ export function mergeCommit(m: Commit, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 40:
+        m.policy = readUint(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -575,6 +592,9 @@ export function measureCommit(m: Commit, tape: SizeTape): number {
   if (m.revocation !== undefined) {
     n += 1 + delimitedSize(sizeRevocation(m.revocation));
   }
+  if (m.policy !== 0) {
+    n += 1 + varintSize(m.policy);
+  }
   return n;
 }
 
@@ -602,6 +622,10 @@ export function putCommit(
     into[at++] = 34;
     at = writeVarint(sizeRevocation(m.revocation), into, at);
     at = encodeRevocation(m.revocation, into, at);
+  }
+  if (m.policy !== 0) {
+    into[at++] = 40;
+    at = writeVarint(m.policy, into, at);
   }
   return at;
 }
@@ -2101,12 +2125,14 @@ export function putCommand(
 export interface Write {
   txn: TxnRequest | undefined;
   fence: number;
+  policy: number;
 }
 
 export function createWrite(): Write {
   return {
     txn: undefined,
     fence: 0,
+    policy: 0,
   };
 }
 
@@ -2135,6 +2161,9 @@ export function mergeWrite(m: Write, c: Cursor): void {
       }
       case 16:
         m.fence = readUint(c);
+        break;
+      case 24:
+        m.policy = readUint(c);
         break;
       default:
         skipField(c, tag);
@@ -2168,6 +2197,9 @@ export function measureWrite(m: Write, tape: SizeTape): number {
   if (m.fence !== 0) {
     n += 1 + varintSize(m.fence);
   }
+  if (m.policy !== 0) {
+    n += 1 + varintSize(m.policy);
+  }
   return n;
 }
 
@@ -2186,6 +2218,10 @@ export function putWrite(
   if (m.fence !== 0) {
     into[at++] = 16;
     at = writeVarint(m.fence, into, at);
+  }
+  if (m.policy !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.policy, into, at);
   }
   return at;
 }
@@ -2825,6 +2861,8 @@ export interface Read {
   ranges: RangeRequest[];
   lease: bigint;
   leaseKeysMax: number;
+  allLeases: boolean;
+  leaseKeysExcept: KeyRange[];
 }
 
 export function createRead(): Read {
@@ -2834,6 +2872,8 @@ export function createRead(): Read {
     ranges: [],
     lease: 0n,
     leaseKeysMax: 0,
+    allLeases: false,
+    leaseKeysExcept: [],
   };
 }
 
@@ -2877,6 +2917,17 @@ export function mergeRead(m: Read, c: Cursor): void {
       case 40:
         m.leaseKeysMax = readUint(c);
         break;
+      case 160:
+        m.allLeases = readBool(c);
+        break;
+      case 170: {
+        const outer = enter(c, readUint(c));
+        const value = createKeyRange();
+        m.leaseKeysExcept.push(value);
+        mergeKeyRange(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -2899,6 +2950,12 @@ export function sizeRead(m: Read): number {
   }
   if (m.leaseKeysMax !== 0) {
     n += 1 + varintSize(m.leaseKeysMax);
+  }
+  if (m.allLeases) {
+    n += 2 + 1;
+  }
+  for (const v of m.leaseKeysExcept) {
+    n += 2 + delimitedSize(sizeKeyRange(v));
   }
   return n;
 }
@@ -2927,12 +2984,93 @@ export function encodeRead(m: Read, into: Uint8Array, start: number): number {
     into[at++] = 40;
     at = writeVarint(m.leaseKeysMax, into, at);
   }
+  if (m.allLeases) {
+    into[at++] = 160;
+    into[at++] = 1;
+    into[at++] = m.allLeases ? 1 : 0;
+  }
+  for (const v of m.leaseKeysExcept) {
+    into[at++] = 170;
+    into[at++] = 1;
+    at = writeVarint(sizeKeyRange(v), into, at);
+    at = encodeKeyRange(v, into, at);
+  }
   return finish(into, at);
 }
 
 export function encodeReadToBytes(m: Read): Uint8Array {
   const into = new Uint8Array(sizeRead(m));
   encodeRead(m, into, 0);
+  return into;
+}
+
+/** shardpb.KeyRange */
+export interface KeyRange {
+  key: Uint8Array;
+  rangeEnd: Uint8Array;
+}
+
+export function createKeyRange(): KeyRange {
+  return {
+    key: EMPTY_BYTES,
+    rangeEnd: EMPTY_BYTES,
+  };
+}
+
+export function decodeKeyRange(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): KeyRange {
+  const m = createKeyRange();
+  const c = new Cursor(bytes, start, end);
+  mergeKeyRange(m, c);
+  return m;
+}
+
+export function mergeKeyRange(m: KeyRange, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.key = readBytes(c);
+        break;
+      case 18:
+        m.rangeEnd = readBytes(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeKeyRange(m: KeyRange): number {
+  let n = 0;
+  if (m.key.length !== 0) {
+    n += 1 + delimitedSize(m.key.length);
+  }
+  if (m.rangeEnd.length !== 0) {
+    n += 1 + delimitedSize(m.rangeEnd.length);
+  }
+  return n;
+}
+
+export function encodeKeyRange(m: KeyRange, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.key.length !== 0) {
+    into[at++] = 10;
+    at = writeBytes(m.key, into, at);
+  }
+  if (m.rangeEnd.length !== 0) {
+    into[at++] = 18;
+    at = writeBytes(m.rangeEnd, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeKeyRangeToBytes(m: KeyRange): Uint8Array {
+  const into = new Uint8Array(sizeKeyRange(m));
+  encodeKeyRange(m, into, 0);
   return into;
 }
 

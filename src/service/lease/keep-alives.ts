@@ -7,7 +7,7 @@ import { type Lessor, Renewal } from "../../state/lease/lessor.ts";
 import { Cursor, readPair, readTag, skipField } from "../../proto/wire.ts";
 import type { Handler } from "../../rpc/call.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
-import { WIRE_ERRORS } from "../../rpc/errors.ts";
+import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { Proposer } from "../propose/proposer.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import type { PendingReads } from "../reads.ts";
@@ -68,6 +68,13 @@ interface KeepAliveCall {
 /** What a call takes along to the next service. `ids` holds all unanswered requests. */
 type SuspendedCall = Pick<KeepAliveCall, "ids" | "isHalfClosed" | "isBlocked">;
 
+/** Checks the caller's permission on the keys of a lease, if those are stored in shards. */
+export interface RenewalCheck {
+  isNeeded(callId: CallId): boolean;
+  /** Reports a success only after it has returned. */
+  check(callId: CallId, id: bigint, done: (error: WireError | null) => void): void;
+}
+
 export interface KeepAlivesOptions {
   readonly clock: RangeContext["clock"];
   readonly store: RangeContext["store"];
@@ -80,6 +87,7 @@ export interface KeepAlivesOptions {
   readonly proposer: Proposer;
   readonly sink: ReplySink;
   readonly access: ReadAccess;
+  readonly renewalCheck?: RenewalCheck | undefined;
   readonly keeper: LeaseKeeper;
   readonly leadership: LeadershipCheck;
   /** The gate FastLeaseKeepAlive is off: a renewal waits until committed entries are applied. */
@@ -230,7 +238,10 @@ export class KeepAlives implements Handler {
     const nowMs = clock.monotonicMs();
     call.current.high = high;
     call.current.low = low;
+    // A request that is still unanswered is being repeated, and has had this check.
+    const needsCheck = !call.isUnanswered && this.#options.renewalCheck?.isNeeded(call.callId);
     call.isUnanswered = true;
+    if (needsCheck) return this.#checkKeys(call, high, low);
     if (lessor.isPrimary && !leadership.isSure(nowMs)) {
       call.isWaiting = true;
       const again = (): void => this.#again(call, high, low);
@@ -254,6 +265,15 @@ export class KeepAlives implements Handler {
     else if (ttl === Renewal.ending) this.#awaitEnd(call, joinLeaseId(high, low), revision);
     else if (ttl === Renewal.checkpointed) this.#clearCheckpoint(call, high, low);
     else this.#forwardToLeader(call, high, low);
+  }
+
+  #checkKeys(call: KeepAliveCall, high: number, low: number): void {
+    const { renewalCheck } = this.#options;
+    call.isWaiting = true;
+    renewalCheck!.check(call.callId, joinLeaseId(high, low), (error) => {
+      if (error !== null) this.#end(call, error.code, error.message);
+      else this.#again(call, high, low);
+    });
   }
 
   /** Forwards the renewal to the leader. */

@@ -8,7 +8,7 @@ import type { RangeContext } from "../range/range-service.ts";
 import type { PendingReads } from "../reads.ts";
 import { Checkpoints } from "./checkpoints.ts";
 import { Expiry } from "./expiry.ts";
-import { KeepAlives } from "./keep-alives.ts";
+import { KeepAlives, type RenewalCheck } from "./keep-alives.ts";
 import type { LeaseKeeper } from "./lease-keeper.ts";
 import { LeaseLists } from "./lease-lists.ts";
 import { LeaseService } from "./lease-service.ts";
@@ -25,6 +25,7 @@ export interface LeaseCallsOptions extends RangeContext {
   readonly proposer: Proposer;
   readonly reads: PendingReads;
   readonly access: AccessControl;
+  readonly renewalCheck?: RenewalCheck | undefined;
   readonly keepAliveMemory: MemoryAccount;
   readonly quota: Quota;
   readonly noSpace: NoSpaceAlarm;

@@ -239,7 +239,7 @@ export class Applier implements StateMachine {
       this.#fail(requestId, refused);
       return;
     }
-    if (this.#options.extension?.apply(entry, requestId, inner, this.#leases) === true) return;
+    if (this.#options.extension?.apply(entry, requestId, inner, this.#leases, user)) return;
     switch (inner.case) {
       case "deleteRange":
         this.#long = this.#applyDelete(requestId, inner.value);

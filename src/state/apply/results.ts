@@ -1,6 +1,7 @@
 import type { InternalRaftRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { Entry } from "../../raft/types.ts";
 import type { Sliced } from "../../base/sliced.ts";
+import type { AuthInfo } from "../auth/auth-store.ts";
 import type { Alarm } from "../membership/alarms.ts";
 import type { GrantedLease, LeaseEntries, LeaseEvents } from "./lease-entries.ts";
 import type { RequestError } from "../kv/errors.ts";
@@ -67,6 +68,7 @@ export interface ApplyExtension {
     requestId: number,
     request: NonNullable<InternalRaftRequest["request"]>,
     leases: LeaseEntries,
+    user: AuthInfo,
   ): boolean;
 }
 

@@ -38,6 +38,11 @@ export class KeySet {
     }
   }
 
+  /** What it was constructed from. */
+  get ranges(): readonly KeyRange[] {
+    return this.#ranges;
+  }
+
   /** True if the set contains `key`. Allocates nothing. */
   has(key: ByteSpan): boolean {
     return this.#find(key) !== null;

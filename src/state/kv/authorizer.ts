@@ -99,6 +99,7 @@ export class Authorizer {
       case "clusterMemberAttrSet":
       case "downgradeInfoSet":
       case "downgradeVersionTest":
+      case "shardEntry":
         return null;
       default:
         return this.checkRoot(info);

@@ -5,6 +5,7 @@ import type { MemberConfig } from "../../../src/replica/config.ts";
 import { isClientStreaming, METHODS } from "../../../src/rpc/methods.ts";
 import type { CallId } from "../../../src/rpc/rpc.ts";
 import { ClusterWorld, type Machine, putBytes } from "../cluster/world.ts";
+import { shardedWorld } from "../shards/world.ts";
 
 export const DENIED = "etcdserver: permission denied";
 export const INVALID = "etcdserver: invalid auth token";
@@ -109,6 +110,8 @@ export class AuthWorld extends ClusterWorld {
 
   constructor(seed: number, size: number, config: Partial<MemberConfig> = {}) {
     super(seed, size, { config });
+    if (config.shards)
+      this.tuning = shardedWorld(seed, { members: 0, config: { shards: config.shards } }).tuning;
     this.start();
     this.first = this.newLeader();
     this.follower = this.machines.find((each) => each !== this.first) ?? this.first;

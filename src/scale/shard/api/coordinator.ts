@@ -23,11 +23,16 @@ export interface CoordinatorOptions extends CutReaderOptions, FreezesOptions {
   readonly term: () => number;
 }
 
+/** Returns only if the member's present policy allows the request. @throws Failure */
+export type Check = () => Flow<void>;
+
 /** A valid transaction. */
 export interface Job {
   readonly txn: TxnRequest;
   readonly footprint: Footprint;
   readonly untilMs: number;
+  /** Absent for the member's own reads. */
+  readonly check?: Check;
 }
 
 /** The response to a transaction, and the revision for its header. */
@@ -40,6 +45,7 @@ export interface Outcome {
  * Invariant: an outcome without a revision, errors included, is that of an evaluation at one cut.
  * Unless the request is serializable, that cut has everything acknowledged before it arrived.
  * Invariant: a write is repeated only after its shard has said that it had no effect.
+ * Invariant: a request is checked in the step that chooses its cut or its policy.
  * Invariant: the local ledger has a write before it is acknowledged.
  */
 export class Coordinator {
@@ -50,46 +56,54 @@ export class Coordinator {
   }
 
   /** Runs work that changes nothing, at one cut. */
-  *read<T>(isSerializable: boolean, untilMs: number, work: (cut: CutReader) => Flow<T>): Flow<T> {
+  *read<T>(
+    isSerializable: boolean,
+    untilMs: number,
+    work: (cut: CutReader) => Flow<T>,
+    check?: Check,
+  ): Flow<T> {
     if (!isSerializable) yield* this.#options.sequencer.catchUp(untilMs);
-    return yield* this.#repeat(untilMs, () => atCut(this.#options, untilMs, work));
+    return yield* this.#repeat(untilMs, () => atCut(this.#options, untilMs, work, check));
   }
 
   /** A transaction without puts and deletions. */
-  readTxn({ txn, footprint, untilMs }: Job, isSerializable: boolean): Flow<Outcome> {
-    return this.read(isSerializable, untilMs, function* (cut) {
+  readTxn({ txn, footprint, untilMs, check }: Job, isSerializable: boolean): Flow<Outcome> {
+    const work = function* (cut: CutReader): Flow<Outcome> {
       return yield* unchanged(cut, (yield* cut.evaluate(txn, footprint)).plan);
-    });
+    };
+    return this.read(isSerializable, untilMs, work, check);
   }
 
   *writeTxn(job: Job): Flow<Outcome> {
-    const { txn, footprint, untilMs } = job;
-    const shards = [
-      ...byShard(this.#options.sequencer.ledger.routing, footprint.all, (keys) => keys).keys(),
-    ];
-    shards.sort((a, b) => a - b);
-    const isAlone = shards.length === 1 && !footprint.namesRevision;
+    const { txn, footprint, untilMs, check } = job;
+    const { ledger } = this.#options.sequencer;
+    const shardsNow = (): number[] =>
+      [...byShard(ledger.routing, footprint.all, (keys) => keys).keys()].sort((a, b) => a - b);
+    // Failed compares, empty deletions and errors need neither a log entry nor a freeze.
+    const asRead = function* (cut: CutReader): Flow<{ outcome: Outcome | null }> {
+      const { plan, takesRevision } = yield* cut.evaluate(txn, footprint);
+      return { outcome: takesRevision ? null : yield* unchanged(cut, plan) };
+    };
     for (let declines = 0; ; declines += 1) {
-      const isDirect = isAlone && declines < DECLINES_MAX;
+      if (check !== undefined) yield* check();
+      const shards = shardsNow();
+      const isDirect = shards.length === 1 && !footprint.namesRevision && declines < DECLINES_MAX;
       const written = isDirect ? yield* this.#writeDirectly(job, shards[0]!) : null;
       if (written !== null) return written;
-      // Failed compares, empty deletions and errors need neither a log entry nor a freeze.
-      const read = yield* this.read(false, untilMs, function* (cut) {
-        const { plan, takesRevision } = yield* cut.evaluate(txn, footprint);
-        return { outcome: takesRevision ? null : yield* unchanged(cut, plan) };
-      });
-      if (read.outcome !== null) return read.outcome;
+      const { outcome } = yield* this.read(false, untilMs, asRead, check);
+      if (outcome !== null) return outcome;
       if (!isDirect) break;
     }
     return yield* this.#frozen(
-      () => shards,
+      shardsNow,
       untilMs,
       (held, cut) => this.#commit(job, held, cut),
+      check,
     );
   }
 
   /** Deletes a registered lease and its keys in one revision. Returns the revision after that. */
-  *revoke(revocation: pb.Revocation, untilMs: number): Flow<number> {
+  *revoke(revocation: pb.Revocation, untilMs: number, check: Check): Flow<number> {
     const options = this.#options;
     const { ledger } = options.sequencer;
     let shards: readonly number[] = [];
@@ -100,18 +114,19 @@ export class Coordinator {
       shards = registered.shards;
       return shards;
     };
-    return yield* this.#frozen(shardsNow, untilMs, function* (held, cut) {
+    const work = function* (held: Freezes, cut: CutReader): Flow<number | null> {
       const takesRevision = (yield* cut.leaseKeys(revocation.lease, shards, 1)).length > 0;
       const commit = { takesRevision, compactRevision: 0, revocation };
       const answers = yield* held.commit(commit, () => [], untilMs);
       return answers && (takesRevision ? answers[0]!.revision : ledger.revision);
-    });
+    };
+    return yield* this.#frozen(shardsNow, untilMs, work, check);
   }
 
   /** The usual path: one entry in one shard. Returns null if the write has had no effect. */
   *#writeDirectly({ txn, footprint, untilMs }: Job, shard: number): Flow<Outcome | null> {
     const { sequencer, client, flows } = this.#options;
-    const { ledger } = sequencer;
+    const { ledger, policy } = sequencer;
     const { leases } = footprint;
     const areRegistered = (): boolean =>
       leases.every((lease) => ledger.leaseShards(lease)?.shards.includes(shard) === true);
@@ -121,7 +136,7 @@ export class Coordinator {
       });
       if (!areRegistered()) return null;
     }
-    const write = { txn, fence: ledger.count(shard).fence };
+    const write = { txn, fence: ledger.count(shard).fence, policy };
     const { status, revision, result } = yield* client.write(shard, write, untilMs);
     if (status === pb.AnswerStatus.DECLINED) return null;
     yield* sequencer.until(untilMs, () => ledger.revision >= revision);
@@ -157,13 +172,14 @@ export class Coordinator {
     shards: () => readonly number[],
     untilMs: number,
     work: (held: Freezes, cut: CutReader) => Flow<T | null>,
+    check?: Check,
   ): Flow<T> {
     const options = this.#options;
     return this.#repeat(untilMs, function* (tries) {
       const held = new Freezes(options, tries);
       try {
         if (!(yield* held.take(shards(), untilMs))) return null;
-        return yield* atCut(options, untilMs, (cut) => work(held, cut));
+        return yield* atCut(options, untilMs, (cut) => work(held, cut), check);
       } finally {
         held.release();
       }
@@ -190,7 +206,9 @@ function* atCut<T>(
   options: CutReaderOptions,
   untilMs: number,
   work: (cut: CutReader) => Flow<T>,
+  check?: Check,
 ): Flow<T> {
+  if (check !== undefined) yield* check();
   const cut = new CutReader(options, untilMs);
   try {
     return yield* work(cut);

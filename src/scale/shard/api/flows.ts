@@ -17,6 +17,11 @@ export class Failure extends Error {
   }
 }
 
+/** @throws Failure unless `error` is null. */
+export function failOn(error: RequestError | null): void {
+  if (error !== null) throw new Failure(error);
+}
+
 /** Runs flows. After `stop`, every wait fails with "stopped". */
 export class Flows {
   readonly #clock: Clock;

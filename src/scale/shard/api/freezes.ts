@@ -33,12 +33,15 @@ export class Freezes {
   readonly #options: FreezesOptions;
   /** How many attempts came before. */
   readonly #tries: number;
+  /** The policy before the shards were chosen. The commit is valid only under it. */
+  readonly #policy: number;
   readonly #freezes: Freeze[] = [];
   #wake: () => void = () => {};
 
   constructor(options: FreezesOptions, tries: number) {
     this.#options = options;
     this.#tries = tries;
+    this.#policy = options.sequencer.policy;
   }
 
   /**
@@ -74,15 +77,17 @@ export class Freezes {
    * too, or null if it was aborted. @throws Failure if the outcome is unknown.
    */
   *commit(
-    commit: Omit<pb.Commit, "parts">,
+    commit: Omit<pb.Commit, "parts" | "policy">,
     stepsOf: (shard: number) => pb.Step[],
     untilMs: number,
   ): Flow<pb.Answer[] | null> {
     const { sequencer } = this.#options;
-    const freezes = this.#freezes;
+    const [freezes, policy] = [this.#freezes, this.#policy];
+    // The caller has checked the request under the present one.
+    if (policy !== sequencer.policy) return null;
     const parts = freezes.map(({ shard, slot }) => ({ shard, slot, steps: stepsOf(shard) }));
     // If the record is lost, the shards abort the freezes after a while.
-    sequencer.propose({ case: "commit", value: { ...commit, parts } });
+    sequencer.propose({ case: "commit", value: { ...commit, parts, policy } });
     const isAborted = (): boolean =>
       freezes.some(({ end }) => end?.status === pb.AnswerStatus.DECLINED);
     yield* this.#until(untilMs, () => isAborted() || freezes.every(({ end }) => end !== null));

@@ -4,7 +4,7 @@ import { copyOf } from "../../../base/span.ts";
 import { compareBytes } from "../../../base/text.ts";
 import type { MemoryAccount } from "../../../platform/sched/memory-budget.ts";
 import * as pb from "../../../proto/gen/etcdserverpb.ts";
-import { WIRE_ERRORS, type WireError } from "../../../rpc/errors.ts";
+import type { WireError } from "../../../rpc/errors.ts";
 import { SMALL_REPLY_BYTES } from "../../../rpc/parts.ts";
 import type { CallId } from "../../../rpc/rpc.ts";
 import { checkDeleteRange, checkPut, checkRange, checkTxn } from "../../../service/kv/check.ts";
@@ -14,12 +14,14 @@ import type { LargeReplies } from "../../../service/kv/large-replies.ts";
 import { proposalTimeoutMs } from "../../../service/propose/proposer.ts";
 import type { ServiceContext } from "../../../service/service.ts";
 import type { Quota } from "../../../state/apply/quota.ts";
+import type { AuthInfo } from "../../../state/auth/auth-store.ts";
 import type { RequestError } from "../../../state/kv/errors.ts";
 import { refusedByAlarm, txnCost } from "../../../state/kv/gate.ts";
 import { NO_CHUNKS } from "../../../state/kv/txn/result.ts";
 import { Footprint } from "../protocol/footprint.ts";
-import type { Coordinator, Outcome } from "./coordinator.ts";
-import { Failure, type Flow, type Flows } from "./flows.ts";
+import type { Check, Coordinator, Outcome } from "./coordinator.ts";
+import { Failure, failOn, type Flow, type Flows } from "./flows.ts";
+import type { Permissions } from "./permissions.ts";
 import type { Sequencer } from "./sequencer.ts";
 
 /** What an entry of an unsharded member adds to a request, and counts towards its size limit. */
@@ -36,6 +38,7 @@ export interface KvCallsOptions {
   readonly flows: Flows;
   readonly coordinator: Coordinator;
   readonly sequencer: Sequencer;
+  readonly permissions: Permissions;
   readonly quota: Quota;
   readonly replies: LargeReplies;
 }
@@ -55,12 +58,13 @@ export class KvCalls {
 
   range(...raw: Raw): void {
     const request = decodeOwn(pb.decodeRangeRequest, raw);
-    this.run(raw[0], this.#range(request, sizeOf(raw)));
+    this.run(raw[0], this.#range(raw[0], request, sizeOf(raw)));
   }
 
   put(...raw: Raw): void {
     const value = decodeOwn(pb.decodePutRequest, raw);
     const flow = this.#write(
+      raw[0],
       "put",
       txnOf({ case: "requestPut", value }),
       checkPut(value),
@@ -72,12 +76,12 @@ export class KvCalls {
   deleteRange(...raw: Raw): void {
     const value = decodeOwn(pb.decodeDeleteRangeRequest, raw);
     const txn = txnOf({ case: "requestDeleteRange", value });
-    const flow = this.#write("deleteRange", txn, checkDeleteRange(value), sizeOf(raw));
+    const flow = this.#write(raw[0], "deleteRange", txn, checkDeleteRange(value), sizeOf(raw));
     this.run(raw[0], this.#encodeOnly(flow, pb.encodeDeleteRangeResponseToBytes));
   }
 
   txn(...raw: Raw): void {
-    this.run(raw[0], this.#txn(decodeOwn(pb.decodeTxnRequest, raw), sizeOf(raw)));
+    this.run(raw[0], this.#txn(raw[0], decodeOwn(pb.decodeTxnRequest, raw), sizeOf(raw)));
   }
 
   /** The keys are those of the lease's shards. The rest comes from the unsharded service. */
@@ -86,18 +90,21 @@ export class KvCalls {
     const request = pb.encodeLeaseTimeToLiveRequestToBytes({ id, keys: false });
     inProcess.call("etcdserverpb.Lease/LeaseTimeToLive", sink.caller(callId), request, {
       answered: (bytes, start, end) => {
-        this.run(callId, this.#withKeys(pb.decodeLeaseTimeToLiveResponse(bytes, start, end)));
+        this.run(
+          callId,
+          this.#withKeys(callId, pb.decodeLeaseTimeToLiveResponse(bytes, start, end)),
+        );
       },
       refused: (error) => this.fail(callId, error),
     });
   }
 
   /** Reads a range at one cut. The response has its header. */
-  *read(request: pb.RangeRequest, bytes: number): Flow<pb.RangeResponse> {
+  *read(callId: CallId, request: pb.RangeRequest, bytes: number): Flow<pb.RangeResponse> {
     // Outside of transactions, every revision below 1 means the newest.
     const value = { ...request, revision: Math.max(0, request.revision) };
     const txn = txnOf({ case: "requestRange", value });
-    const { revision, response } = yield* this.#execute(txn, bytes);
+    const { revision, response } = yield* this.#read(callId, txn, bytes);
     const header = this.#options.context.header.toObject(revision);
     return { ...(response.responses[0]!.response!.value as pb.RangeResponse), header };
   }
@@ -106,38 +113,54 @@ export class KvCalls {
   run(callId: CallId, flow: Flow<Uint8Array>): void {
     const { context, flows, replies } = this.#options;
     flows.run(flow, (outcome) => {
-      if (outcome instanceof Failure) return this.fail(callId, WIRE_ERRORS[outcome.code]);
+      if (outcome instanceof Failure) return this.refuse(callId, outcome);
       const bytes = outcome.length;
       if (bytes <= SMALL_REPLY_BYTES) context.sink.reply(callId, outcome, 0, bytes);
       else replies.chunks(callId, outcome, NO_CHUNKS);
     });
   }
 
+  /** Ends a call with a failure, which counts in the metrics if it is a denial. */
+  refuse(callId: CallId, { code }: Failure): void {
+    this.fail(callId, this.#options.context.access.refuse(code)!);
+  }
+
   fail(callId: CallId, { code, message }: WireError): void {
     this.#options.context.sink.finish(callId, code, message);
   }
 
-  *#range(request: pb.RangeRequest, bytes: number): Flow<Uint8Array> {
+  *#range(callId: CallId, request: pb.RangeRequest, bytes: number): Flow<Uint8Array> {
     failOn(checkRange(request));
-    return pb.encodeRangeResponseToBytes(yield* this.read(request, bytes));
+    return pb.encodeRangeResponseToBytes(yield* this.read(callId, request, bytes));
   }
 
-  *#txn(txn: pb.TxnRequest, bytes: number): Flow<Uint8Array> {
+  *#txn(callId: CallId, txn: pb.TxnRequest, bytes: number): Flow<Uint8Array> {
     const { header, maxTxnOps } = this.#options.context;
     const error = checkTxn(txn, maxTxnOps);
     const isRead = error === null && isReadOnly(txn);
-    const flow = isRead ? this.#execute(txn, bytes) : this.#write("txn", txn, error, bytes);
+    const flow = isRead
+      ? this.#read(callId, txn, bytes)
+      : this.#write(callId, "txn", txn, error, bytes);
     const { revision, response } = yield* flow;
     return pb.encodeTxnResponseToBytes({ ...response, header: header.toObject(revision) });
   }
 
+  #read(callId: CallId, txn: pb.TxnRequest, bytes: number): Flow<Outcome> {
+    const { access } = this.#options.context;
+    // oxlint-disable-next-line require-yield
+    return this.#execute(txn, new Footprint(txn), bytes, function* () {
+      failOn(access.verdict(callId, { case: "txn", value: txn }));
+    });
+  }
+
   *#write(
+    callId: CallId,
     kind: "put" | "deleteRange" | "txn",
     txn: pb.TxnRequest,
     invalid: RequestError | null,
     bytes: number,
   ): Flow<Outcome> {
-    const { context, quota, flows, sequencer } = this.#options;
+    const { context, quota, flows, permissions } = this.#options;
     const cost = txnCost(txn);
     if (!quota.admits(cost)) {
       const error = yield* flows.wait<RequestError>(Infinity, (done) =>
@@ -146,20 +169,25 @@ export class KvCalls {
       throw new Failure(error!);
     }
     failOn(invalid);
-    if (bytes + ENTRY_OVERHEAD_BYTES > context.maxRequestBytes)
+    if (entryBytes(bytes, permissions.userOf(callId)) > context.maxRequestBytes)
       throw new Failure("requestTooLarge");
-    if (refusedByAlarm(context.alarms, kind, cost) !== null) {
-      // This member may not have applied the end of the alarm yet.
-      yield* sequencer.catchUp(this.#deadlineMs());
-      failOn(refusedByAlarm(context.alarms, kind, cost));
-    }
-    return yield* this.#execute(txn, bytes);
+    const footprint = new Footprint(txn);
+    const refusal = (user: AuthInfo): RequestError | null =>
+      refusedByAlarm(context.alarms, kind, cost) ??
+      context.authorizer.check(user, { case: "txn", value: txn });
+    const demand = { user: callId, right: "write", leases: footprint.leases, refusal } as const;
+    const untilMs = this.#deadlineMs();
+    return yield* this.#execute(txn, footprint, bytes, () => permissions.check(demand, untilMs));
   }
 
-  *#execute(txn: pb.TxnRequest, requestBytes: number): Flow<Outcome> {
+  *#execute(
+    txn: pb.TxnRequest,
+    footprint: Footprint,
+    requestBytes: number,
+    check: Check,
+  ): Flow<Outcome> {
     const { sequencer, coordinator } = this.#options;
     const { routing } = sequencer.ledger;
-    const footprint = new Footprint(txn);
     if (footprint.depth > NESTING_MAX) throw new Failure("tooManyOps");
     let fanOutBytes = 0;
     for (const keys of footprint.all) {
@@ -175,7 +203,7 @@ export class KvCalls {
     const heldBytes = requestBytes + fanOutBytes;
     if (!this.#memory.tryTake(heldBytes)) throw new Failure("tooManyRequests");
     try {
-      const job = { txn, footprint, untilMs: this.#deadlineMs() };
+      const job = { txn, footprint, untilMs: this.#deadlineMs(), check };
       return yield* isReadOnly(txn)
         ? coordinator.readTxn(job, isSerializable(txn))
         : coordinator.writeTxn(job);
@@ -194,14 +222,15 @@ export class KvCalls {
     return encode({ ...response.responses[0]!.response!.value, header } as Response);
   }
 
-  *#withKeys(response: pb.LeaseTimeToLiveResponse): Flow<Uint8Array> {
-    const { coordinator, sequencer } = this.#options;
+  *#withKeys(callId: CallId, response: pb.LeaseTimeToLiveResponse): Flow<Uint8Array> {
+    const { coordinator, sequencer, permissions } = this.#options;
     const { id, grantedTTL } = response;
     // The call for the time has already waited for a read index.
     const keys = yield* coordinator.read(true, this.#deadlineMs(), (cut) => {
       const shards = grantedTTL > 0 ? sequencer.ledger.leaseShards(id)?.shards : undefined;
       return cut.leaseKeys(id, shards ?? [], 0);
     });
+    permissions.checkKeys(callId, "read", keys);
     return pb.encodeLeaseTimeToLiveResponseToBytes({ ...response, keys: keys.sort(compareBytes) });
   }
 
@@ -219,9 +248,9 @@ export function decodeOwn<T>(
   return decode(copyOf(bytes, start, end), 0, end - start);
 }
 
-/** @throws Failure unless `error` is null. */
-export function failOn(error: RequestError | null): void {
-  if (error !== null) throw new Failure(error);
+/** The size of the entry that an unsharded member would make. */
+function entryBytes(requestBytes: number, user: AuthInfo): number {
+  return ENTRY_OVERHEAD_BYTES + requestBytes + pb.sizeRequestHeader({ ...user, id: 0n });
 }
 
 function sizeOf([, , start, end]: Raw): number {

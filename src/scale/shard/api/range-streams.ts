@@ -3,15 +3,14 @@
 import { joinBytes } from "../../../base/span.ts";
 import * as pb from "../../../proto/gen/etcdserverpb.ts";
 import type { Handler } from "../../../rpc/call.ts";
-import { WIRE_ERRORS } from "../../../rpc/errors.ts";
 import { type CallId, Code } from "../../../rpc/rpc.ts";
 import { checkRange } from "../../../service/kv/check.ts";
 import { checkStream } from "../../../service/kv/kv-service.ts";
 import { FIRST_CHUNK_KEYS } from "../../../service/range/range-stream.ts";
 import type { ServiceContext } from "../../../service/service.ts";
 import { SortTarget } from "../../../state/kv/range/range-plan.ts";
-import { Failure, type Flow, type Flows } from "./flows.ts";
-import { decodeOwn, failOn, type KvCalls } from "./kv-calls.ts";
+import { Failure, failOn, type Flow, type Flows } from "./flows.ts";
+import { decodeOwn, type KvCalls } from "./kv-calls.ts";
 
 /** Sends the next chunk when the client has taken the last. */
 export class RangeStreams implements Handler {
@@ -32,7 +31,7 @@ export class RangeStreams implements Handler {
     this.#calls.set(callId, () => {});
     this.#flows.run(this.#stream(callId, request, end - start), (outcome) => {
       this.#calls.delete(callId);
-      if (outcome instanceof Failure) this.#kv.fail(callId, WIRE_ERRORS[outcome.code]);
+      if (outcome instanceof Failure) this.#kv.refuse(callId, outcome);
       else this.#context.sink.finish(callId, Code.ok, "");
     });
   }
@@ -56,7 +55,11 @@ export class RangeStreams implements Handler {
     let next = { ...request, sortTarget: SortTarget.key as number, keysOnly };
     let first: pb.RangeResponse | null = null;
     for (let keysMax = FIRST_CHUNK_KEYS; this.#calls.has(callId);) {
-      const chunk = yield* this.#kv.read({ ...next, limit: Math.min(keysMax, left) }, bytes);
+      const chunk = yield* this.#kv.read(
+        callId,
+        { ...next, limit: Math.min(keysMax, left) },
+        bytes,
+      );
       const { kvs, more } = chunk;
       first ??= { ...chunk, kvs: [] };
       if (request.keysOnly) for (const kv of kvs) kv.value = kv.value.subarray(0, 0);

@@ -8,6 +8,7 @@ import { RequestField } from "../../../service/propose/proposer.ts";
 import type { ServiceContext } from "../../../service/service.ts";
 import type { LeaseEntries } from "../../../state/apply/lease-entries.ts";
 import type { Quota } from "../../../state/apply/quota.ts";
+import { AlarmType } from "../../../state/membership/alarms.ts";
 import type { Backend } from "../../../storage/backend/backend.ts";
 import type { Control } from "../node/control.ts";
 import type { Layout } from "../protocol/layout.ts";
@@ -46,6 +47,20 @@ export class Sequencer implements Control {
     return this.#options.context.store.compactRevision;
   }
 
+  /**
+   * Stands for everything that a coordinator checks before a write: users, roles, whether they
+   * apply, and the alarms. Two states with the same number give the same verdicts.
+   */
+  get policy(): number {
+    const { authStore, alarms } = this.#options.context;
+    const flags = [
+      authStore.isEnabled,
+      alarms.active(AlarmType.noSpace),
+      alarms.active(AlarmType.corrupt),
+    ];
+    return flags.reduce((policy, flag) => 2 * policy + Number(flag), authStore.revision);
+  }
+
   apply({ index, term }: Entry, { record }: ShardEntry, leases: LeaseEntries): void {
     const { store, lessor, membership } = this.#options.context;
     const decoded = pb.decodeRecord(record, 0, record.length);
@@ -54,7 +69,7 @@ export class Sequencer implements Control {
       this.placement.apply(decoded.record.value, members);
     }
     this.ledger.apply(decoded, {
-      ...{ index, term, compactRevision: store.compactRevision },
+      ...{ index, term, compactRevision: store.compactRevision, policy: this.policy },
       hasLease: (id) => lessor.has(id),
       revoke: (id) => void inOneGo(leases.revokeInSteps(id)),
     });

@@ -1,18 +1,23 @@
 // Makes the service of a control replica answer for the whole key space.
 
+import { FEDERATION } from "../../../proto/features.ts";
 import * as pb from "../../../proto/gen/etcdserverpb.ts";
 import { decodeRecord, type Revocation } from "../../../proto/gen/shardpb.ts";
+import { decodeFeatureRequest } from "../../../proto/gen/skeinpb.ts";
 import type { Entry } from "../../../raft/types.ts";
 import type { Replica } from "../../../replica/replica.ts";
 import type { Handler } from "../../../rpc/call.ts";
 import { type MethodPath, methodIdOf, METHODS } from "../../../rpc/methods.ts";
 import { type CallId, Code } from "../../../rpc/rpc.ts";
+import { SHARDED } from "../../../service/federation.ts";
 import type { LargeReplies } from "../../../service/kv/large-replies.ts";
 import { DefragmentCalls } from "../../../service/maintenance/defragment-calls.ts";
 import { proposalTimeoutMs } from "../../../service/propose/proposer.ts";
 import type { ServiceContext, ServiceExtension } from "../../../service/service.ts";
 import type { LeaseEntries } from "../../../state/apply/lease-entries.ts";
 import { Quota } from "../../../state/apply/quota.ts";
+import type { AuthInfo } from "../../../state/auth/auth-store.ts";
+import { refusedByAlarm } from "../../../state/kv/gate.ts";
 import type { WatchHubOptions } from "../../../state/mvcc/watch/hub.ts";
 import type { ShardNode } from "../node/shard-node.ts";
 import type { Layout } from "../protocol/layout.ts";
@@ -22,21 +27,23 @@ import type { ShardDatabase } from "../store/shard-database.ts";
 import { Coordinator } from "./coordinator.ts";
 import { Failure, Flows } from "./flows.ts";
 import { KvCalls } from "./kv-calls.ts";
+import { LeaseChecks } from "./lease-checks.ts";
+import { Permissions } from "./permissions.ts";
 import { RangeStreams } from "./range-streams.ts";
 import { Sequencer } from "./sequencer.ts";
 import { ShardClient } from "./shard-client.ts";
 import { ShardHub } from "./shard-hub.ts";
 import { ShardStatuses } from "./shard-statuses.ts";
 import { ShardLockStore } from "./shard-lock-store.ts";
+import { WatchGate } from "./watch-gate.ts";
 
 /** The methods that need only the control group. One that is not here or replaced is refused. */
 const UNCHANGED: readonly RegExp[] = [
-  /^etcdserverpb\.(Watch|Lease)\//u,
+  /^etcdserverpb\.(Lease|Auth)\//u,
   /^etcdserverpb\.(KV\/Compact|Cluster\/MemberList|Maintenance\/(Alarm|MoveLeader))$/u,
-  /^etcdserverpb\.Auth\/(?!AuthEnable$)/u,
   /^(v3lockpb|v3electionpb)\./u,
   /^grpc\.health\.v1\.Health\//u,
-  /^skeinpb\.(Members\/(Statuses|TransferLeader)|Settings\/(Get|MemberFeatures))$/u,
+  /^skeinpb\.(Members\/(Statuses|TransferLeader)|Settings\/\w+)$/u,
 ];
 
 export interface ShardServiceOptions {
@@ -54,6 +61,8 @@ export interface ShardServiceOptions {
 export class ShardService implements ServiceExtension {
   readonly sequencer: Sequencer;
   readonly lockStore: ShardLockStore;
+  readonly leaseChecks: LeaseChecks;
+  readonly #permissions: Permissions;
   readonly #options: ShardServiceOptions;
   readonly #flows: Flows;
   readonly #quota: Quota;
@@ -89,6 +98,8 @@ export class ShardService implements ServiceExtension {
     });
     const timeoutMs = proposalTimeoutMs(electionTimeoutMs);
     this.lockStore = new ShardLockStore({ flows, coordinator: this.#coordinator, timeoutMs });
+    this.#permissions = new Permissions({ context, flows, client, sequencer });
+    this.leaseChecks = new LeaseChecks(context, flows, this.#permissions);
   }
 
   readonly newHub = (options: WatchHubOptions): ShardHub => {
@@ -106,6 +117,7 @@ export class ShardService implements ServiceExtension {
     requestId: number,
     request: NonNullable<pb.InternalRaftRequest["request"]>,
     leases: LeaseEntries,
+    user: AuthInfo,
   ): boolean {
     const { replica, node } = this.#options;
     if (request.case === "shardEntry") {
@@ -122,7 +134,7 @@ export class ShardService implements ServiceExtension {
     // The entry itself changes nothing. The member that waits for it has the shards commit.
     if (replica.service.proposer.proposedMs(requestId) < Infinity) {
       const revocation = { lease, since: registered.since, term: entry.term };
-      replica.clock.defer(() => this.#revoke(requestId, revocation));
+      replica.clock.defer(() => this.#revoke(requestId, revocation, user));
     }
     return true;
   }
@@ -135,17 +147,26 @@ export class ShardService implements ServiceExtension {
       flows,
       coordinator,
       sequencer: this.sequencer,
+      permissions: this.#permissions,
       quota,
       replies,
     });
     const history = new HistoryCalls({ ...this.#options, flows, client: this.#client });
-    const timeToLive = handlers[methodIdOf("etcdserverpb.Lease/LeaseTimeToLive")]!;
+    const usual = (path: MethodPath): Handler => handlers[methodIdOf(path)]!;
+    const timeToLive = usual("etcdserverpb.Lease/LeaseTimeToLive");
     const own: Partial<Record<MethodPath, Handler>> = {
       "etcdserverpb.KV/Range": { request: kv.range.bind(kv) },
       "etcdserverpb.KV/RangeStream": new RangeStreams(context, flows, kv),
       "etcdserverpb.KV/Put": { request: kv.put.bind(kv) },
       "etcdserverpb.KV/DeleteRange": { request: kv.deleteRange.bind(kv) },
       "etcdserverpb.KV/Txn": { request: kv.txn.bind(kv) },
+      "etcdserverpb.Watch/Watch": new WatchGate(context, usual("etcdserverpb.Watch/Watch")),
+      "etcdserverpb.Lease/LeaseRevoke": this.leaseChecks.beforeRevoke(
+        usual("etcdserverpb.Lease/LeaseRevoke"),
+      ),
+      "etcdserverpb.Lease/LeaseLeases": this.leaseChecks.beforeList(
+        usual("etcdserverpb.Lease/LeaseLeases"),
+      ),
       "etcdserverpb.Lease/LeaseTimeToLive": {
         ...timeToLive,
         request: (callId, bytes, start, end) => {
@@ -161,6 +182,9 @@ export class ShardService implements ServiceExtension {
       }),
       "etcdserverpb.Maintenance/Snapshot": history.snapshot,
       "etcdserverpb.Maintenance/HashKV": history.hashKv,
+      "skeinpb.Settings/FeatureEnable": this.#withoutFederation(
+        usual("skeinpb.Settings/FeatureEnable"),
+      ),
       "etcdserverpb.Maintenance/Status": { request: this.#status.bind(this) },
       "etcdserverpb.Maintenance/Defragment": new DefragmentCalls({
         sink: context.sink,
@@ -184,15 +208,29 @@ export class ShardService implements ServiceExtension {
     this.#flows.stop();
   }
 
-  #revoke(requestId: number, revocation: Revocation): void {
+  #revoke(requestId: number, revocation: Revocation, user: AuthInfo): void {
     const { context, replica } = this.#options;
     const { results } = replica.service;
     const untilMs = this.#flows.nowMs + proposalTimeoutMs(context.electionTimeoutMs);
-    this.#flows.run(this.#coordinator.revoke(revocation, untilMs), (outcome) => {
+    const refusal = () => refusedByAlarm(context.alarms, "leaseRevoke", 0);
+    const demand = { user, right: "delete", leases: [revocation.lease], refusal } as const;
+    const check = () => this.#permissions.check(demand, untilMs);
+    this.#flows.run(this.#coordinator.revoke(revocation, untilMs, check), (outcome) => {
       if (!(outcome instanceof Failure)) results.leaseRevoked(requestId, outcome);
       // After "timeout", the leader would never again try to revoke an expired lease.
       else results.failed(requestId, outcome.code === "timeout" ? "leaderFailed" : outcome.code);
     });
+  }
+
+  #withoutFederation(enable: Handler): Handler {
+    const { sink } = this.#options.context;
+    return {
+      ...enable,
+      request: (callId, ...raw) => {
+        if (decodeFeatureRequest(...raw).name !== FEDERATION) enable.request!(callId, ...raw);
+        else sink.finish(callId, Code.failedPrecondition, SHARDED);
+      },
+    };
   }
 
   /** Compact is answered before the shards have removed anything, so this waits for them. */

@@ -127,10 +127,10 @@ export class ShardDriver {
     const control = this.#options.control();
     const reports: pb.Report[] = [];
     for (const shard of this.#unreported) {
-      const { slots, progress } = this.#stateOf(shard);
+      const { slots, progress, policy } = this.#stateOf(shard);
       const known = control.ledger.count(shard);
       if (slots > known.resolved || progress.logged > known.logged) {
-        reports.push({ shard, slots, logged: progress.logged });
+        reports.push({ shard, slots, logged: progress.logged, policy });
       }
     }
     this.#unreported.clear();

@@ -17,7 +17,7 @@ function rig() {
   const backend = openMemoryBackend();
   const ledger = new Ledger(backend, 3);
   const leases = new Set([LEASE]);
-  const state = { index: 0, term: 1, compactRevision: -1 };
+  const state = { index: 0, term: 1, compactRevision: -1, policy: 8 };
   const apply = (record: pb.RecordRecord): void => {
     state.index += 1;
     ledger.apply(
@@ -28,12 +28,12 @@ function rig() {
   return {
     ...{ backend, ledger, leases, state, apply },
     cut: (shard: number, slots: number, logged = 0) =>
-      apply({ case: "cut", value: { reports: [{ shard, slots, logged }] } }),
+      apply({ case: "cut", value: { reports: [{ shard, slots, logged, policy: 8 }] } }),
     register: (shard: number) => apply({ case: "registration", value: { shard, leases: [LEASE] } }),
     commit: (parts: pb.Part[], revocation?: pb.Revocation) =>
       apply({
         case: "commit",
-        value: { parts, takesRevision: true, compactRevision: -1, revocation },
+        value: { parts, takesRevision: true, compactRevision: -1, revocation, policy: 8 },
       }),
     revisionsOf: (shard: number) =>
       ledger.unlogged(shard).map((each) => [each.slot, each.revision]),
@@ -55,6 +55,15 @@ test("cuts give out dense revisions once, and are kept until the shard has logge
     assert.deepEqual(reopened.count(shard), ledger.count(shard));
     assert.deepEqual(reopened.unlogged(shard), ledger.unlogged(shard));
   }
+});
+
+test("writes and commits that were checked under another policy get no revision", () => {
+  const { ledger, state, cut, commit, revisionsOf } = rig();
+  cut(0, 1);
+  state.policy = 9;
+  cut(0, 3);
+  commit([part(0, 4)]);
+  assert.deepEqual([ledger.revision, revisionsOf(0).flat()], [2, [1, 2, 2, 0, 4, 0]]);
 });
 
 test("a commit after the abort of one freeze aborts the others; a later abort does nothing", () => {

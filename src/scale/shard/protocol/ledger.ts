@@ -18,6 +18,8 @@ export interface ControlState {
   readonly index: number;
   readonly term: number;
   readonly compactRevision: number;
+  /** See `Sequencer.policy`. */
+  readonly policy: number;
   hasLease(id: bigint): boolean;
   /** Removes the lease itself. Its keys are deleted by the shards. */
   revoke(id: bigint): void;
@@ -28,6 +30,7 @@ export interface ControlState {
  *
  * Invariant: every revision from 2 to `revision` belongs to one write slot or to one commit.
  * Invariant: a shard's slots are resolved once each, in order, and with rising revisions.
+ * Invariant: a write gets a revision only under the policy under which it was checked.
  * Invariant: a resolution is kept until the shard's own log has it.
  * Invariant: every shard that holds a key of a lease is registered for that lease.
  */
@@ -77,7 +80,7 @@ export class Ledger {
   /** Applies a committed record. Repeated and late records are harmless. */
   apply({ record }: pb.Record, state: ControlState): void {
     if (record?.case === "cut") {
-      for (const report of record.value.reports) this.#cut(report);
+      for (const report of record.value.reports) this.#cut(report, state);
     } else if (record?.case === "registration") {
       const { shard, leases } = record.value;
       for (const lease of leases) this.#register(lease, shard, state);
@@ -88,7 +91,7 @@ export class Ledger {
     }
   }
 
-  #cut({ shard, slots, logged }: pb.Report): void {
+  #cut({ shard, slots, logged, policy }: pb.Report, state: ControlState): void {
     const count = this.#counts[shard]!;
     const unlogged = this.#unlogged[shard]!;
     if (logged > count.logged) {
@@ -101,6 +104,7 @@ export class Ledger {
     }
     if (slots <= count.resolved) return;
     const added = slots - count.resolved;
+    if (policy !== state.policy) return this.#resolve(shard, { slots: added });
     this.#resolve(shard, { slots: added, revision: this.revision + 1 });
     this.revision += added;
   }
@@ -114,8 +118,12 @@ export class Ledger {
   }
 
   /** A commit is valid if nothing that its evaluation has read can have changed since. */
-  #isValid({ parts, compactRevision, revocation }: pb.Commit, state: ControlState): boolean {
+  #isValid(
+    { parts, compactRevision, revocation, policy }: pb.Commit,
+    state: ControlState,
+  ): boolean {
     if (!parts.every((part) => this.#isFrozen(part))) return false;
+    if (policy !== state.policy) return false;
     if (revocation === undefined) {
       const leases = parts.flatMap(leasesOf);
       return compactRevision === state.compactRevision && leases.every((id) => state.hasLease(id));

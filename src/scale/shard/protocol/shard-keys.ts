@@ -10,6 +10,7 @@ import { PAYLOAD_BYTES_MAX } from "../../../consensus/multi/types.ts";
 import type { RangeRequest, TxnRequest } from "../../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../../proto/gen/shardpb.ts";
 import { EMPTY_BYTES } from "../../../proto/wire.ts";
+import { KeySet } from "../../../state/auth/key-set.ts";
 import { keyRangeOf, RangeReader } from "../../../state/kv/range/range-reader.ts";
 import { Comparer } from "../../../state/kv/txn/compare.ts";
 import { Executor, type TxnFailure } from "../../../state/kv/txn/execute.ts";
@@ -99,13 +100,15 @@ export class ShardKeys {
       const result = inOneGo(this.#executor.runInSteps(plan, run));
       if (typeof result !== "string") responses.push(...result.responses);
     }
-    for (const key of this.#keysOf(revokedLease, 0).sort(compareBytes)) store.delete(newSpan(key));
+    for (const key of this.#keysOf({ ...pb.createRead(), lease: revokedLease }).sort(compareBytes))
+      store.delete(newSpan(key));
     store.end();
     return resultAnswer(run.failure ?? newTxnResult(true, responses), { revision });
   }
 
   /** The caller has waited until every write up to `read.revision` was executed. */
-  read({ revision, probes, ranges, lease, leaseKeysMax }: pb.Read): pb.Answer {
+  read(read: pb.Read): pb.Answer {
+    const { revision, probes, ranges } = read;
     const { store } = this;
     const wanted = (range: RangeRequest): number =>
       range.revision > 0 ? range.revision : revision;
@@ -122,7 +125,7 @@ export class ShardKeys {
         exists: this.#exists(probe, at),
         holds: inOneGo(this.#comparer.holdAllInSteps([probe], at)),
       })),
-      leaseKeys: this.#keysOf(lease, leaseKeysMax),
+      leaseKeys: this.#keysOf(read),
     });
   }
 
@@ -162,13 +165,14 @@ export class ShardKeys {
     return cursor.next();
   }
 
-  /** At most `keysMax` keys of a lease, or all with 0, in no order. */
-  #keysOf(lease: bigint, keysMax: number): Uint8Array[] {
-    const keys: Uint8Array[] = [];
-    const key = newSpan();
-    for (const keyId of this.#keyIdsByLease.get(lease) ?? []) {
+  /** The keys of leases that `read` asks for, in no order. */
+  #keysOf({ lease, allLeases, leaseKeysMax, leaseKeysExcept }: pb.Read): Uint8Array[] {
+    const keyIds = allLeases ? this.#leaseByKeyId.keys() : this.#keyIdsByLease.get(lease);
+    if (keyIds === undefined) return [];
+    const [keys, key, except] = [[] as Uint8Array[], newSpan(), new KeySet(leaseKeysExcept)];
+    for (const keyId of keyIds) {
       this.store.keyOf(keyId, key);
-      if (keys.push(copyOfSpan(key)) === keysMax) break;
+      if (!except.has(key) && keys.push(copyOfSpan(key)) === leaseKeysMax) break;
     }
     return keys;
   }

@@ -9,12 +9,18 @@ const { DONE, DECLINED, FROZEN } = pb.AnswerStatus;
 const FREEZE: pb.CommandCommand = { case: "freeze", value: {} };
 
 /** Puts a key; with `modRevision`, only if it was last changed then. */
-function put(name: string, { modRevision = -1, lease = 0n, fence = 0 } = {}): pb.CommandCommand {
+function put(
+  name: string,
+  { modRevision = -1, lease = 0n, fence = 0, policy = 0 } = {},
+): pb.CommandCommand {
   const key = Buffer.from(name);
   const targetUnion = { case: "modRevision", value: modRevision } as const;
   const compare = modRevision < 0 ? [] : [{ ...createCompare(), key, target: 2, targetUnion }];
   const request = { case: "requestPut", value: { ...createPutRequest(), key, lease } } as const;
-  return { case: "write", value: { txn: { compare, success: [{ request }], failure: [] }, fence } };
+  return {
+    case: "write",
+    value: { txn: { compare, success: [{ request }], failure: [] }, fence, policy },
+  };
 }
 
 function resolution(slot: number, fields: Partial<pb.Resolution>): pb.Resolution[] {
@@ -48,6 +54,17 @@ test("a compare waits for the revision of its key, and of no other", () => {
     [DONE, 40],
     [DECLINED, 0],
   ]);
+});
+
+test("a write waits for those of another policy, and a declined one leaves no trace", () => {
+  const { state, answers, apply } = rig();
+  apply(put("a", { policy: 8 }));
+  apply(put("b", { policy: 9 }));
+  apply(put("a", { policy: 9, modRevision: 0 }));
+  assert.deepEqual([state.slots, state.policy], [1, 8]);
+  state.advance(resolution(1, {}));
+  assert.deepEqual([state.slots, state.policy], [3, 9]);
+  assert.deepEqual([answers, state.keys.store.keyCount], [[[DECLINED, 0]], 0]);
 });
 
 test("a freeze holds after earlier writes and before later ones, also across a restart", () => {

@@ -46,6 +46,8 @@ interface Pending extends Ticket {
  * Invariant: the store holds exactly the effects of the first `executed` slots.
  * Invariant: a freeze gets its slot when all earlier ones are executed, and none follows before it
  * is executed itself.
+ * Invariant: no evaluation depends on a slotted write, so the control group may still decline it.
+ * Invariant: all slotted writes have the same policy.
  * Invariant: between calls, the backend holds everything that a restart needs.
  */
 export class ShardState {
@@ -87,6 +89,11 @@ export class ShardState {
   /** How many slots the control group may number. A freeze is resolved by its commit or abort. */
   get slots(): number {
     return this.#progress.executed + (this.frozenSlot > 0 ? 0 : this.#slotted.size);
+  }
+
+  /** The policy under which the slotted writes were checked. */
+  get policy(): number {
+    return this.#slotted.peek()?.write?.policy ?? 0;
   }
 
   /** Applies a committed entry. A write or a freeze is only queued, until the next `advance`. */
@@ -140,9 +147,8 @@ export class ShardState {
     const next = this.#unevaluated.peek();
     if (next === undefined || this.frozenSlot > 0) return false;
     const { write, read } = next;
-    if (write === null ? this.#slotted.size > 0 : read.some((keys) => this.#isWritten(keys))) {
-      return false;
-    }
+    if (this.#slotted.size > 0 && write?.policy !== this.policy) return false;
+    if (read.some((keys) => this.#isWritten(keys))) return false;
     this.#unevaluated.shift();
     if (write === null) {
       this.#slotted.push(next);
@@ -166,11 +172,11 @@ export class ShardState {
     const isWanted = next.onAnswer !== null;
     const { revision, revokedLease } = resolution;
     this.#progress.executed = slot;
-    if (next.plan !== null) {
-      this.#countWritten(next.plan, -1);
-      this.#finish(next, this.keys.execute(next.plan, revision + slot - resolution.slot, isWanted));
-    } else if (revision === 0 && revokedLease === 0n) {
+    if (next.plan !== null) this.#countWritten(next.plan, -1);
+    if (revision === 0 && revokedLease === 0n) {
       this.#finish(next, answerOf({ status: pb.AnswerStatus.DECLINED }));
+    } else if (next.plan !== null) {
+      this.#finish(next, this.keys.execute(next.plan, revision + slot - resolution.slot, isWanted));
     } else {
       if (revokedLease !== 0n) this.#recordRevocation(revokedLease, slot);
       this.#finish(next, this.keys.commit(resolution, isWanted));
