@@ -218,3 +218,20 @@ groups:
         annotations:
           summary: "{{ $labels.job }} had writes that a fail-over lost."
           description: Read them with skeinctl federation divergence. Then delete the report files.
+  # A member that is cut off takes all shards for lost, so only members with a leader count.
+  - name: skein-shards
+    rules:
+      - alert: SkeinShardWithoutLeader
+        expr: max by (job) (skein_shards_without_leader and on (job, instance) etcd_server_has_leader == 1) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.job }} have no leader."
+          description: Writes to their keys fail. skeinctl shard status names the missing members. Start those.
+      - alert: SkeinShardUnderReplicated
+        expr: max by (job) (skein_shards_under_replicated and on (job, instance) etcd_server_has_leader == 1) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.job }} have too few replicas."
+          description: Another failure can stop them. skeinctl shard status names the missing members. Start or replace those.

@@ -234,6 +234,8 @@ function healthSource(host: ReplicaHost): HealthSource {
         : [],
     hasLeader: () => host.isOpen && host.replica.group.leader !== 0n,
     isLearner: () => host.isOpen && host.replica.service.cluster.isLearner,
+    shardProblem: () =>
+      host.isOpen ? host.replica.service.extension?.monitor.problem() : undefined,
     read: (kind: ReadKind, done) => {
       if (!host.isOpen) return done("the member is opening its storage");
       if (kind === "serializable") return done(null);

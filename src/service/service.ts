@@ -5,7 +5,7 @@ import type { AuthStore } from "../state/auth/auth-store.ts";
 import type { Alarms } from "../state/membership/alarms.ts";
 import type { Membership } from "../state/membership/membership.ts";
 import type { Lessor } from "../state/lease/lessor.ts";
-import type { KvStore } from "../state/mvcc/store/store.ts";
+import type { KvStore, OperationCounts } from "../state/mvcc/store/store.ts";
 import type { Clock } from "../platform/clock.ts";
 import type { Digest, Passwords } from "../platform/crypto.ts";
 import type { Logger } from "../platform/logger.ts";
@@ -124,11 +124,20 @@ export interface ServiceOptions {
 /** What an extension is built on. */
 export type ServiceContext = Context;
 
+/** What etcd's metrics say about the keys that a member holds. */
+export interface KeyFigures {
+  readonly backend: SizedBackend;
+  keyCount(): number;
+  count(name: keyof OperationCounts): number;
+}
+
 /** Replaces the parts that need local keys, in the control group of a sharded cluster. */
 export interface ServiceExtension extends ApplyExtension {
   readonly newHub: NonNullable<WatchServiceOptions["newHub"]>;
   readonly lockStore: LockStore;
   readonly leaseChecks: RenewalCheck;
+  /** `problem` tells why the health check of the shards fails, or is null. */
+  readonly monitor: { registerMetrics(metrics: Metrics): KeyFigures; problem(): string | null };
   /** Returns the handlers to use instead of `handlers`; both are indexed by method id. */
   bind(handlers: readonly (Handler | null)[], replies: LargeReplies): readonly (Handler | null)[];
   /** Why a forwarded ShardEntry must not enter the log, or null. @throws ProtoError */

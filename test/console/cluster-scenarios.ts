@@ -3,6 +3,7 @@ import { createHash } from "node:crypto";
 import { readFileSync, rmSync } from "node:fs";
 import type { Page } from "playwright-core";
 import { startMember } from "../../src/embed/embedded-member.ts";
+import { testCluster } from "../../src/embed/testing.ts";
 import type { Process } from "../compat/cluster/processes.ts";
 import { spawnServer, withTempDir } from "../integration/program.ts";
 import {
@@ -224,10 +225,29 @@ async function federation(world: World): Promise<void> {
   });
 }
 
+async function shardMap(world: World, isFull: boolean): Promise<void> {
+  const [size, shards] = isFull ? [6, 128] : [3, 6];
+  const flags = { shards, "shard-replicas": size >> 1, "election-timeout": 2000 };
+  await using cluster = await testCluster({ size, flags });
+  for (let at = 0; at < shards; at++) await eventually(() => cluster.client.kv.put(`k${at}`, "v"));
+  const page = await world.open("overview", null);
+  await page.goto(`${cluster.endpoints[0]}/console/`);
+  await eventually(async () => assert.equal(await page.locator("td i.leader").count(), shards));
+  await page.setViewportSize({ width: 1280, height: 1200 });
+  await world.look(page, "shards");
+  // Of any three out of six members, two share some shards.
+  for (const member of cluster.members.slice(1, isFull ? 4 : 2)) await member.stop();
+  await see(page, "shards have no leader");
+  await page.locator("td i.missing").first().waitFor();
+  await world.look(page, "shards-down");
+  await page.close();
+}
+
 export const CLUSTER_SCENARIOS: readonly Scenario[] = [
   { name: "overview with charts; dark, Chinese and narrow", run: overview },
   { name: "the last backup, and a late one", run: lastBackup },
   { name: "role, epoch and lag in a federation", run: federation },
+  { name: "the shard map, and shards without a leader", run: shardMap },
   { name: "move leader, compact, defragment, snapshot, alarm", run: maintenance },
   { name: "add, promote, update and remove a member", run: membership },
   { name: "the member comes back with an older revision", run: freshStart },

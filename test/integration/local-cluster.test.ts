@@ -81,6 +81,18 @@ test("--standby adds a second cluster that follows the first", () =>
     assert.equal(clusters.find(({ role }) => role === "primary")?.name, "east");
   }));
 
+test("--shards creates a sharded cluster, also with an even number of members", () =>
+  withTempDir(async (dir) => {
+    await prepare(dir, 2);
+    const program = run([process.execPath, MAIN, "2", "--shards", "4", "--data-dir", dir]);
+    await program.saw(/ shard status/);
+    using client = new Client({ endpoints: await endpointsOf(program), timeoutMs: CALL_MS });
+    const { shardCount, members } = await client.shards.status();
+    program.child.kill("SIGTERM");
+    await program.exited;
+    assert.deepEqual([shardCount, members.length], [4, 2]);
+  }));
+
 test("where a default port is taken it uses others; its own directory goes with it", async () => {
   const taken = net.createServer().listen(2379, "127.0.0.1");
   // It does not matter who uses the port.

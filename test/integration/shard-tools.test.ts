@@ -1,10 +1,13 @@
 /** What an operator sees of a sharded cluster: `skeinctl shard status`, metrics and health. */
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { testCluster, testMember } from "../../src/embed/testing.ts";
 import { until } from "../compat/cluster/raft-snapshots.ts";
 import { runHere } from "../compat/ctl/in-process.ts";
 import type { Step } from "../compat/ctl/step.ts";
+
+const ALERTS = new URL("../../deploy/monitoring/alerts.yaml", import.meta.url);
 
 async function status(endpoint: string, ...flags: string[]): Promise<string> {
   const args = [`--endpoints=${endpoint}`, "shard", "status", ...flags];
@@ -17,6 +20,14 @@ function shows(endpoint: string, pattern: RegExp): Promise<unknown> {
   return until(String(pattern), async () => pattern.test(await status(endpoint)));
 }
 
+/** Waits until the metrics have these values. */
+function measures(endpoint: string, expected: Record<string, number>): Promise<unknown> {
+  return until(JSON.stringify(expected), async () => {
+    const text = await (await fetch(`${endpoint}/metrics`)).text();
+    return Object.entries(expected).every(([name, value]) => text.includes(`\n${name} ${value}\n`));
+  });
+}
+
 test("the status follows the loss of members, also without a quorum", async (t) => {
   const { client, members } = await testCluster(t, { flags: { shards: 6 } });
   const { endpoint } = members[0]!;
@@ -27,14 +38,25 @@ test("the status follows the loss of members, also without a quorum", async (t) 
     shards: { keys: number }[];
   };
   assert.deepEqual([shards.length, shards.reduce((sum, { keys }) => sum + keys, 0)], [6, 20]);
+  // A misspelt metric would make an alert rule silent for ever.
+  const alerted = readFileSync(ALERTS, "utf8").match(/skein_shards_\w+/gu)!;
+  await measures(endpoint, Object.fromEntries(alerted.map((name) => [name, 0])));
+  await measures(endpoint, { etcd_debugging_mvcc_keys_total: 20, etcd_mvcc_put_total: 20 });
 
   await members[2]!.stop();
   await shows(endpoint, /\(6 with too few replicas\)[^]* m3 │ unreachable │ +6 │[^]* m3 │/u);
+  await measures(endpoint, { skein_shards_under_replicated: 6, skein_shards_without_leader: 0 });
+  await until("health", async () => (await fetch(`${endpoint}/readyz/shards`)).ok);
   await members[1]!.stop();
   await shows(endpoint, /\(6 without a leader, 6 with too few replicas\)/u);
+  await measures(endpoint, { skein_shards_without_leader: 6 });
+  const health = await fetch(`${endpoint}/readyz/shards`);
+  assert.equal(health.status, 503);
+  assert.match(await health.text(), /6 of 6 shards have no leader/u);
 });
 
 test("a cluster without shards says so", async (t) => {
   const { endpoints } = await testMember(t);
   assert.match(await status(endpoints[0]!), /has no shards/u);
+  assert.equal((await fetch(`${endpoints[0]}/readyz/shards`)).status, 404);
 });

@@ -68,7 +68,7 @@ export async function heartbeat(): Promise<void> {
   setTimeout(() => void heartbeat(), HEARTBEAT_MS);
 }
 
-export function memberName({ name, ID }: Member): string {
+export function memberName({ name, ID }: Pick<Member, "name" | "ID">): string {
   return name ?? hexId(ID);
 }
 

@@ -4,6 +4,7 @@ import { backupStatus } from "../api/backup.ts";
 import { alarmsOf, memberName, type MemberStatus, memberStatuses, status } from "../api/cluster.ts";
 import { type FederationStatus, federationStatus } from "../api/federation.ts";
 import { ApiError, call, Code } from "../api/gateway.ts";
+import { type ShardStatus, shardStatus } from "../api/shards.ts";
 import { duration, hexId, number, size, t, type Text } from "../lib/i18n.ts";
 import { increase, type Metrics, parseMetrics, quantile, total } from "../lib/metrics.ts";
 import { link } from "../lib/route.ts";
@@ -12,6 +13,7 @@ import { openDialog } from "../ui/dialog.tsx";
 import { useQuery } from "../ui/hooks.ts";
 import { Badge, Card, Loaded, Notice, Page } from "../ui/parts.tsx";
 import { MemberTable } from "./members.tsx";
+import { leaderless, ShardMap, ShardNotice } from "./shard-map.tsx";
 
 const REFRESH_MS = 2000;
 const BACKUP_REFRESH_MS = 10_000;
@@ -155,9 +157,11 @@ function Alarm({ memberID, alarm, member }: { memberID: string; alarm: string; m
   );
 }
 
-function Health({ members }: { members: readonly MemberStatus[] }) {
+function Health(props: { members: readonly MemberStatus[]; shards: ShardStatus | null }) {
+  const { members, shards } = props;
   const own = status.value!;
-  if (own.leader === undefined) return <Badge tone="bad">{t("No leader")}</Badge>;
+  const lacksLeader = own.leader === undefined || (shards && leaderless(shards).length > 0);
+  if (lacksLeader) return <Badge tone="bad">{t("No leader")}</Badge>;
   if (alarmsOf(own).length > 0) return <Badge tone="bad">{t("Alarm")}</Badge>;
   const isWhole = members.every(({ reachable }) => reachable);
   return <Badge tone={isWhole ? "good" : "warn"}>{isWhole ? t("Healthy") : t("Degraded")}</Badge>;
@@ -205,6 +209,7 @@ export function Overview() {
   // A user that may not read the status key sees nothing about backups.
   const backup = useQuery(backupStatus, [], { everyMs: BACKUP_REFRESH_MS }).data;
   const federation = useQuery(federationStatus, [], { everyMs: REFRESH_MS }).data;
+  const shards = useQuery(shardStatus, [], { everyMs: REFRESH_MS }).data ?? null;
   const own = status.value!;
   const members = statuses.data ?? [];
   const nameOf = (id: string) =>
@@ -215,8 +220,10 @@ export function Overview() {
     term: own.raftTerm ?? "0",
   });
   const reachable = members.filter((each) => each.reachable).length;
+  const health = statuses.data && <Health members={members} shards={shards} />;
   return (
-    <Page title={t("Overview")} hint={hint} tools={statuses.data && <Health members={members} />}>
+    <Page title={t("Overview")} hint={hint} tools={health}>
+      {shards && <ShardNotice status={shards} />}
       {alarmsOf(own).map((alarm) => (
         <Alarm {...alarm} member={nameOf(alarm.memberID)} />
       ))}
@@ -253,6 +260,7 @@ export function Overview() {
       <Card>
         <Loaded query={statuses}>{(all) => <MemberTable members={all} />}</Loaded>
       </Card>
+      {shards && <ShardMap status={shards} />}
       <h2 class="muted">{t("Activity of {member}", { member: nameOf(own.header.member_id) })}</h2>
       <Charts points={recorded} />
     </Page>

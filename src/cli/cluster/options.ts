@@ -18,6 +18,12 @@ const FLAGS: readonly FlagSpec[] = [
     usage: "also run a standby cluster with this many members",
   },
   {
+    name: "shards",
+    type: "int",
+    fallback: "0",
+    usage: "spread the keys over this many shards",
+  },
+  {
     name: "tls",
     type: "bool",
     fallback: "false",
@@ -40,9 +46,10 @@ export const HELP = `Runs a cluster of Skein on this machine, for trying things 
 Usage:
   npm run cluster -- [MEMBERS] [flags]
 
-MEMBERS is 1, 3, 5 or 7; 3 by default. They listen on 2379, 22379, 32379 and so on, or on a free
-port in place of one that is taken. The cluster ends with this program. With --standby, the
-clusters are called east and west, and west listens on 3379, 23379 and so on.
+MEMBERS is 1, 3, 5 or 7, or with --shards any number up to 7; 3 by default. They listen on 2379,
+22379, 32379 and so on, or on a free port in place of one that is taken. The cluster ends with this
+program. With --standby, the clusters are called east and west, and west listens on 3379, 23379 and
+so on.
 
 Flags:
 ${flagTable(FLAGS)}
@@ -57,6 +64,8 @@ export interface ClusterOptions {
   readonly size: number;
   /** The members of the standby cluster; 0 for none. */
   readonly standbySize: number;
+  /** 0 for a cluster without shards. */
+  readonly shards: number;
   /** Null: a temporary directory. */
   readonly dataDir: string | null;
   readonly usesTls: boolean;
@@ -69,17 +78,26 @@ export function readOptions(argv: readonly string[]): ClusterOptions {
   const [text = String(SIZE_DEFAULT), ...more] = flags.parse(argv);
   refuseFlagsTakenByNpm("cluster", flags, process.env);
   const size = Number(text);
-  if (!SIZES.includes(size)) throw new UsageError(`${text} members: 1, 3, 5 or 7`);
+  const shards = Number(flags.number("shards"));
+  if (shards < 0) throw new UsageError(`--shards ${shards}: a positive number, such as 128`);
+  // Each shard has its own majority, so an even number of members is of use.
+  if (shards === 0 ? !SIZES.includes(size) : !(Number.isInteger(size) && size >= 1))
+    throw new UsageError(`${text} members: 1, 3, 5 or 7`);
   if (more.length > 0) throw new UsageError(`unexpected argument: ${more.join(" ")}`);
   const standbySize = Number(flags.number("standby"));
   if (standbySize !== 0 && !SIZES.includes(standbySize))
     throw new UsageError(`--standby ${standbySize}: 1, 3 or 5`);
-  if (size + standbySize > KEYS.stop.length)
-    throw new UsageError(`at most ${KEYS.stop.length} members in both clusters together`);
+  if (standbySize > 0 && shards > 0)
+    throw new UsageError("a sharded cluster cannot have a standby");
+  if (size + standbySize > KEYS.stop.length) {
+    const where = standbySize > 0 ? " in both clusters together" : "";
+    throw new UsageError(`at most ${KEYS.stop.length} members${where}`);
+  }
   const dataDir = flags.text("data-dir");
   return {
     size,
     standbySize,
+    shards,
     dataDir: dataDir === "" ? null : dataDir,
     usesTls: flags.flag("tls"),
     printsLogs: flags.flag("logs"),

@@ -83,7 +83,7 @@ async function runMembers<T>(
   try {
     const starting = Promise.all(members.map((member) => startMember(member, run)));
     if ((await Promise.race([starting, ending.then(() => null)])) === null) return await ending;
-    printBanner(members, run.security);
+    printBanner(members, run);
     const isTable =
       process.stdout.isTTY && process.env["TERM"] !== "dumb" && !run.options.printsLogs;
     const hints = hintsOf(run, isTable);
@@ -106,6 +106,7 @@ async function newMembers(run: Run): Promise<readonly LocalMember[]> {
       .map((peer) => `${peer.name}=${security.scheme}://127.0.0.1:${peer.peerPort}`)
       .join(",");
     const moreFlags = options.standbySize === 0 ? [] : federationFlags(ports, layout, security);
+    if (options.shards > 0) moreFlags.push(`--shards=${options.shards}`);
     const label = process.stdout.isTTY ? `\u001B[${COLOURS[at]}m${name}\u001B[0m` : name;
     writeFileSync(logPath(run, name), "");
     const onLine = (line: string): void => {
@@ -142,7 +143,8 @@ function endpointsOf(layout: readonly MemberPorts[], ofStandby: boolean): string
 }
 
 /** Prints commands to try, and the console's address. */
-function printBanner(members: readonly LocalMember[], { clientFlags, scheme }: Security): void {
+function printBanner(members: readonly LocalMember[], { options, security }: Run): void {
+  const { clientFlags, scheme } = security;
   const layout = members.map(({ ports }) => ports);
   const [endpoints, standbys] = [endpointsOf(layout, false), endpointsOf(layout, true)];
   const standbyFlags = [`--endpoints=${standbys.join(",")}`, ...clientFlags].join(" ");
@@ -157,6 +159,7 @@ function printBanner(members: readonly LocalMember[], { clientFlags, scheme }: S
     "",
     ...(isDefault && clientFlags.length === 0 ? [`  ${tool} put greeting hello`] : []),
     `  ${tool} ${flags.join(" ")} endpoint status -w table`,
+    ...(options.shards === 0 ? [] : [`  ${tool} ${flags.join(" ")} shard status`]),
     ...(standbys.length === 0 ? [] : ["status", "switchover"]).map(
       (command) => `  ${tool} ${standbyFlags} federation ${command}`,
     ),

@@ -12,6 +12,8 @@ export interface HealthSource {
   isOpening(): boolean;
   hasLeader(): boolean;
   isLearner(): boolean;
+  /** Why some shards accept no writes, or null. Undefined in a cluster without shards. */
+  shardProblem?(): string | null | undefined;
   /**
    * Checks that a read of this kind could be served. Calls `done` once, with null or an error text.
    * The source enforces the timeout.

@@ -23,6 +23,12 @@ const dataCorruption: Check = (source, done) =>
 const nonLearner: Check = (source, done) =>
   done(source.isLearner() ? "not supported for learner" : null);
 
+/**
+ * `/readyz/shards`. It is no part of `/readyz`: it fails on all members at once, and a load
+ * balancer would then also stop the requests for healthy shards.
+ */
+const shards: Check = (source, done) => done(source.shardProblem?.() ?? null);
+
 /** The checks of each endpoint, as in etcd. */
 const ENDPOINTS: Readonly<Record<string, ReadonlyMap<string, Check>>> = {
   livez: new Map([["serializable_read", liveness]]),
@@ -92,7 +98,8 @@ export class Health {
       const chosen = [...checks].filter(([each]) => !excluded.includes(each));
       return this.#run(type, chosen, query.has("verbose"), respond);
     }
-    const check = checks.get(name);
+    const isOfShards = path === "/readyz/shards" && this.#source.shardProblem?.() !== undefined;
+    const check = isOfShards ? shards : checks.get(name);
     if (check === undefined) return respond(notFound());
     this.#run(type, [[name, check]], query.has("verbose"), respond);
   }

@@ -2,6 +2,7 @@ import { alarmName } from "../../state/membership/alarms.ts";
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 import { stopwatch } from "../../platform/metrics.ts";
+import type { KeyFigures } from "../../service/service.ts";
 import { DEFAULT_FEATURE_GATES, type FeatureGates, type MemberConfig } from "../config.ts";
 import type { Replica } from "../replica.ts";
 import { registerClusterMetrics } from "./cluster-metrics.ts";
@@ -22,8 +23,13 @@ export function registerMemberMetrics(
     metrics.sampled({ name, help, type: "counter" }, read);
   registerServer(replica, config, gauge, counter);
   registerClusterMetrics(metrics, replica);
-  registerStore(replica, gauge);
-  registerOperations(replica, gauge, counter);
+  const keys: KeyFigures = replica.service.extension?.monitor.registerMetrics(metrics) ?? {
+    backend: replica.storage.backend,
+    keyCount: () => replica.store.keyCount,
+    count: (name) => replica.store.counts[name],
+  };
+  registerStore(replica, keys, gauge);
+  registerOperations(replica, keys, gauge, counter);
   metrics.sampled(
     {
       name: "etcd_debugging_mvcc_total_put_size_in_bytes",
@@ -31,7 +37,7 @@ export function registerMemberMetrics(
       type: "gauge",
       isCumulative: true,
     },
-    () => replica.store.counts.putBytes,
+    () => keys.count("putBytes"),
   );
   registerGates(metrics, config.featureGates);
   registerHashes(metrics, replica);
@@ -88,9 +94,8 @@ function registerServer(
   );
 }
 
-function registerStore(replica: Replica, gauge: Register): void {
-  const { store, storage } = replica;
-  const { backend } = storage;
+function registerStore({ store }: Replica, keys: KeyFigures, gauge: Register): void {
+  const { backend } = keys;
   gauge(
     "etcd_mvcc_db_total_size_in_bytes",
     "Bytes of the database, free pages included.",
@@ -101,7 +106,7 @@ function registerStore(replica: Replica, gauge: Register): void {
     "Bytes of the database without its free pages.",
     () => backend.sizeInUseBytes,
   );
-  gauge("etcd_debugging_mvcc_keys_total", "Keys that exist now.", () => store.keyCount);
+  gauge("etcd_debugging_mvcc_keys_total", "Keys that exist now.", () => keys.keyCount());
   gauge(
     "etcd_debugging_mvcc_current_revision",
     "Revision of the latest write.",
@@ -114,13 +119,18 @@ function registerStore(replica: Replica, gauge: Register): void {
   );
 }
 
-function registerOperations(replica: Replica, gauge: Register, counter: Register): void {
+function registerOperations(
+  replica: Replica,
+  keys: KeyFigures,
+  gauge: Register,
+  counter: Register,
+): void {
   const { store, storage, authStore } = replica;
-  const { counts } = store;
-  counter("etcd_mvcc_put_total", "Puts, also those in transactions.", () => counts.puts);
-  counter("etcd_mvcc_delete_total", "Deletions of a key or a range.", () => counts.deletes);
-  counter("etcd_mvcc_range_total", "Reads of a key or a range, compares too.", () => counts.ranges);
-  counter("etcd_mvcc_txn_total", "Reads and writes of several operations.", () => counts.txns);
+  const count = (name: Parameters<KeyFigures["count"]>[0]) => () => keys.count(name);
+  counter("etcd_mvcc_put_total", "Puts, also those in transactions.", count("puts"));
+  counter("etcd_mvcc_delete_total", "Deletions of a key or a range.", count("deletes"));
+  counter("etcd_mvcc_range_total", "Reads of a key or a range, compares too.", count("ranges"));
+  counter("etcd_mvcc_txn_total", "Reads and writes of several operations.", count("txns"));
   counter(
     "etcd_debugging_mvcc_db_compaction_keys_total",
     "Old revisions of keys that compactions have removed.",

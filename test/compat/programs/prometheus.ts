@@ -74,8 +74,8 @@ export async function prometheus(harness: Harness): Promise<void> {
   for (const { name, query, health } of await rules()) {
     assert.equal(health, "ok", name);
     for (const metric of query.match(/\b(etcd|skein|process|grpc_server)_\w+/g) ?? []) {
-      // This cluster is in no federation. federation-tools.test.ts checks these names.
-      if (metric.startsWith("skein_federation_")) continue;
+      // federation-tools.test.ts and shard-tools.test.ts check these names.
+      if (/^skein_(federation|shards)_/u.test(metric)) continue;
       assert.ok(await hasData(metric), `${name} reads ${metric}`);
     }
   }

@@ -33,6 +33,7 @@ import { RangeStreams } from "./range-streams.ts";
 import { Sequencer } from "./sequencer.ts";
 import { ShardClient } from "./shard-client.ts";
 import { ShardHub } from "./shard-hub.ts";
+import { ShardMonitor } from "./shard-monitor.ts";
 import { ShardStatuses } from "./shard-statuses.ts";
 import { ShardLockStore } from "./shard-lock-store.ts";
 import { WatchGate } from "./watch-gate.ts";
@@ -63,6 +64,7 @@ export class ShardService implements ServiceExtension {
   readonly lockStore: ShardLockStore;
   readonly leaseChecks: LeaseChecks;
   readonly #permissions: Permissions;
+  readonly monitor: ShardMonitor;
   readonly #options: ShardServiceOptions;
   readonly #flows: Flows;
   readonly #quota: Quota;
@@ -90,6 +92,7 @@ export class ShardService implements ServiceExtension {
     this.#quota = quota;
     this.#client = client;
     this.sequencer = sequencer;
+    this.monitor = new ShardMonitor(options);
     this.#coordinator = new Coordinator({
       ...{ flows, client, sequencer, lessor, random },
       memory: context.memory.account("ranges"),
