@@ -136,6 +136,8 @@ export interface ServiceExtension extends ApplyExtension {
   readonly newHub: NonNullable<WatchServiceOptions["newHub"]>;
   readonly lockStore: LockStore;
   readonly leaseChecks: RenewalCheck;
+  /** The database with the member's keys, for the sizes in its status. */
+  readonly backend: SizedBackend;
   /** `problem` tells why the health check of the shards fails, or is null. */
   readonly monitor: { registerMetrics(metrics: Metrics): KeyFigures; problem(): string | null };
   /** Returns the handlers to use instead of `handlers`; both are indexed by method id. */
@@ -366,6 +368,7 @@ export class Service implements RpcService {
     return new MaintenanceService({
       ...this.#context,
       header,
+      backend: this.extension?.backend ?? this.#context.backend,
       hashes: this.hashes,
       isLearner: () => this.cluster.isLearner,
       quotaBytes: quota.configuredBytes,

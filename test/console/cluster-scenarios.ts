@@ -234,6 +234,8 @@ async function shardMap(world: World, isFull: boolean): Promise<void> {
   await page.goto(`${cluster.endpoints[0]}/console/`);
   await eventually(async () => assert.equal(await page.locator("td i.leader").count(), shards));
   await page.setViewportSize({ width: 1280, height: 1200 });
+  await see(page, "Healthy");
+  if (isFull) await page.locator("td i.follower").first().waitFor();
   await world.look(page, "shards");
   // Of any three out of six members, two share some shards.
   for (const member of cluster.members.slice(1, isFull ? 4 : 2)) await member.stop();

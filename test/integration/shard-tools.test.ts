@@ -20,28 +20,36 @@ function shows(endpoint: string, pattern: RegExp): Promise<unknown> {
   return until(String(pattern), async () => pattern.test(await status(endpoint)));
 }
 
-/** Waits until the metrics have these values. */
-function measures(endpoint: string, expected: Record<string, number>): Promise<unknown> {
+/** Waits until the metrics match these values or patterns. */
+function measures(endpoint: string, expected: Record<string, number | string>): Promise<unknown> {
   return until(JSON.stringify(expected), async () => {
     const text = await (await fetch(`${endpoint}/metrics`)).text();
-    return Object.entries(expected).every(([name, value]) => text.includes(`\n${name} ${value}\n`));
+    return Object.entries(expected).every(([name, value]) =>
+      RegExp(`^${name} ${value}$`, "mu").test(text),
+    );
   });
 }
 
 test("the status follows the loss of members, also without a quorum", async (t) => {
   const { client, members } = await testCluster(t, { flags: { shards: 6 } });
   const { endpoint } = members[0]!;
-  await Promise.all(Array.from({ length: 20 }, (_, at) => client.kv.put(`k${at}`, "v")));
+  // On a busy machine a put can time out.
+  const put = (key: string) => until(key, () => client.kv.put(key, "v").catch(() => null));
+  await Promise.all(Array.from({ length: 20 }, (_, at) => put(`k${at}`)));
   await shows(endpoint, /^Shards: +6 \(all healthy\)(?:[^]*? up │ +6 │ +\d │ +20 │){3}/u);
-  assert.doesNotMatch(await status(endpoint), /MISSING/u);
+  await shows(endpoint, /^(?![^]*MISSING)/u);
   const { shards } = JSON.parse(await status(endpoint, "--all", "-w", "json")) as {
     shards: { keys: number }[];
   };
   assert.deepEqual([shards.length, shards.reduce((sum, { keys }) => sum + keys, 0)], [6, 20]);
+  // The gateway must convert packed lists.
+  const request = { method: "POST", body: '{"all":true}' };
+  const json = await (await fetch(`${endpoint}/v3/skein/shards/status`, request)).text();
+  assert.match(json, /"members":\["\d+","\d+","\d+"\],"available":\["\d+","\d+","\d+"\]/u);
   // A misspelt metric would make an alert rule silent for ever.
   const alerted = readFileSync(ALERTS, "utf8").match(/skein_shards_\w+/gu)!;
   await measures(endpoint, Object.fromEntries(alerted.map((name) => [name, 0])));
-  await measures(endpoint, { etcd_debugging_mvcc_keys_total: 20, etcd_mvcc_put_total: 20 });
+  await measures(endpoint, { etcd_debugging_mvcc_keys_total: 20, etcd_mvcc_put_total: "[2-9]\\d" });
 
   await members[2]!.stop();
   await shows(endpoint, /\(6 with too few replicas\)[^]* m3 │ unreachable │ +6 │[^]* m3 │/u);

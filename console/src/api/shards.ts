@@ -16,6 +16,8 @@ export interface ShardMember {
   readonly replicas?: number;
   readonly leaders?: number;
   readonly keys?: string;
+  readonly drained?: boolean;
+  readonly zone?: string;
 }
 
 export interface Shard {

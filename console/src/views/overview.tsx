@@ -20,10 +20,11 @@ const BACKUP_REFRESH_MS = 10_000;
 const SCRAPE_TIMEOUT_MS = 10_000;
 /** Five minutes. */
 const HISTORY_S = 300;
+const KEYS_METRIC = "etcd_debugging_mvcc_keys_total";
 
 /** Figures from one scrape. A tile whose metric is absent is not shown. */
 const TILES: readonly (readonly [Text, metric: string, format: (value: number) => string])[] = [
-  ["Keys", "etcd_debugging_mvcc_keys_total", number],
+  ["Keys", KEYS_METRIC, number],
   ["Revision", "etcd_debugging_mvcc_current_revision", number],
   ["Watchers", "etcd_debugging_mvcc_watcher_total", number],
   ["Memory", "process_resident_memory_bytes", size],
@@ -220,6 +221,10 @@ export function Overview() {
     term: own.raftTerm ?? "0",
   });
   const reachable = members.filter((each) => each.reachable).length;
+  // The metric counts only the keys in this member's shards.
+  const figures = new Map(metrics);
+  const keys = shards?.shards.reduce((sum, each) => sum + Number(each.keys ?? 0), 0);
+  if (keys !== undefined) figures.set(KEYS_METRIC, keys);
   const health = statuses.data && <Health members={members} shards={shards} />;
   return (
     <Page title={t("Overview")} hint={hint} tools={health}>
@@ -252,7 +257,7 @@ export function Overview() {
         />
         {TILES.map(
           ([label, name, format]) =>
-            metrics?.has(name) && <Tile label={t(label)} value={format(metrics.get(name)!)} />,
+            figures.has(name) && <Tile label={t(label)} value={format(figures.get(name)!)} />,
         )}
         {federation && <FederationTiles federation={federation} />}
         {backup && <Tile label={t("Last backup")} value={ago(backup.timeMs)} />}

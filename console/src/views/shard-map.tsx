@@ -42,12 +42,17 @@ export function ShardNotice({ status }: { status: ShardStatus }) {
   );
 }
 
+function byName(a: ShardMember, b: ShardMember): number {
+  return memberName(a).localeCompare(memberName(b), "en", { numeric: true });
+}
+
 function Row({ member, shards }: { member: ShardMember; shards: readonly Shard[] }) {
   const figure = (value = 0): string => (member.reachable ? number(value) : "–");
   return (
     <tr>
       <td class="nowrap">
-        <strong>{memberName(member)}</strong>
+        <strong>{memberName(member)}</strong> <small class="muted">{member.zone}</small>{" "}
+        {member.drained && <Badge>{member.replicas ? t("Draining") : t("Drained")}</Badge>}
       </td>
       <td class="right">{number(member.replicas ?? 0)}</td>
       <td class="right">{figure(member.leaders)}</td>
@@ -83,7 +88,7 @@ export function ShardMap({ status }: { status: ShardStatus }) {
   return (
     <Card title={t("{count|shard|shards}", { count: shards.length })} tools={tools}>
       <Table head={[t("Member"), ...figures, t("Shard map")]}>
-        {members.map((member) => (
+        {members.toSorted(byName).map((member) => (
           <Row key={member.ID} member={member} shards={shards} />
         ))}
       </Table>

@@ -29,8 +29,6 @@ test("every API message: JSON equal to another library's, and back", () => {
         const bytes = encode(fullName, message);
         const expected = library.toJson(model, bytes);
         assert.deepEqual(parse(fullName, JSON.stringify(expected, null, 1)), message, fullName);
-        // These two have a packed field, which no response has.
-        if (/\.Watch(Create)?Request$/.test(fullName)) return;
         const text = print(fullName, message);
         assert.deepEqual(JSON.parse(text), expected, fullName);
         const encoder = new JsonEncoder(descriptor, bytes.length);

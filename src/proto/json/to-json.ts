@@ -31,8 +31,8 @@ export function toJson(
  * strings, bytes as padded base64, enums by name. Zero values are omitted, except in lists and
  * oneofs. Memory does not depend on the size of the message.
  *
- * The input must come from this server: the elements of a repeated field are adjacent and not
- * packed, and other fields occur at most once.
+ * The input must come from this server: the elements of a repeated field are adjacent, and
+ * other fields occur at most once.
  */
 export class JsonEncoder {
   readonly #open: OpenMessage[];
@@ -45,6 +45,8 @@ export class JsonEncoder {
   #carry: Uint8Array = NO_BYTES;
   /** Bytes of the current `bytes` field that are not converted yet. */
   #base64Bytes = 0;
+  /** The last packed list of integers, and the offset of its end. */
+  #packed: { readonly field: FieldDescriptor; readonly end: number } | null = null;
 
   constructor(descriptor: MessageDescriptor, totalBytes: number) {
     this.#open = [{ fields: descriptor, end: totalBytes, lastField: null }];
@@ -69,6 +71,9 @@ export class JsonEncoder {
   #advance(): boolean {
     if (this.#base64Bytes > 0) return this.#base64();
     const message = this.#open[this.#open.length - 1]!;
+    if (this.#packed !== null && this.#offset + this.#at < this.#packed.end) {
+      return this.#element(message, this.#packed.field);
+    }
     if (this.#offset + this.#at >= message.end) {
       this.#json += message.lastField?.repeated === true ? "]}" : "}";
       this.#open.pop();
@@ -83,15 +88,17 @@ export class JsonEncoder {
     const field = message.fields.find(({ number }) => number === tag >>> 3);
     if (field === undefined) return isVarint || this.#take(value);
     const { kind } = field;
+    if (!isVarint && kind !== "message" && kind !== "string" && kind !== "bytes") {
+      this.#packed = { field, end: this.#offset + this.#at + value };
+      return true;
+    }
     if (kind === "string" && !this.#take(value)) return false;
     if (value === 0 && kind !== "message" && !field.repeated && field.oneof === undefined) {
       return true;
     }
     this.#name(message, field);
-    if (isVarint) {
-      const exact = Number.isSafeInteger(value) ? value : this.#bigVarint(valueStart, field);
-      this.#json += integerJson(field, exact);
-    } else if (kind === "message") {
+    if (isVarint) this.#integer(field, value, valueStart);
+    else if (kind === "message") {
       const fields = messageDescriptors[field.message!]!;
       this.#open.push({ fields, end: this.#offset + this.#at + value, lastField: null });
       this.#json += "{";
@@ -102,6 +109,22 @@ export class JsonEncoder {
       this.#base64Bytes = value;
     }
     return true;
+  }
+
+  /** Converts one element of a packed list. */
+  #element(message: OpenMessage, field: FieldDescriptor): boolean {
+    const start = this.#at;
+    const value = this.#varint();
+    if (value < 0) return false;
+    this.#name(message, field);
+    this.#integer(field, value, start);
+    return true;
+  }
+
+  /** Writes the varint that was just read from `start`. */
+  #integer(field: FieldDescriptor, value: number, start: number): void {
+    const exact = Number.isSafeInteger(value) ? value : this.#bigVarint(start, field);
+    this.#json += integerJson(field, exact);
   }
 
   /** Writes what precedes a value of `field`. */

@@ -7,11 +7,13 @@ import type { KeyFigures, ServiceContext } from "../../../service/service.ts";
 import type { KvStore, OperationCounts } from "../../../state/mvcc/store/store.ts";
 import type { ShardReplica } from "../node/shard-replica.ts";
 import type { Layout } from "../protocol/layout.ts";
+import type { Placement } from "../protocol/placement.ts";
 import type { ShardDatabase } from "../store/shard-database.ts";
 
 export interface ShardMonitorOptions {
-  readonly context: Pick<ServiceContext, "memberId">;
+  readonly context: Pick<ServiceContext, "memberId" | "membership">;
   readonly layout: Layout;
+  readonly placement: Placement;
   readonly database: ShardDatabase;
   readonly node: () => { readonly raft: MultiRaft<ShardReplica> };
   readonly isReachable: (member: bigint) => boolean;
@@ -34,7 +36,7 @@ export class ShardMonitor {
 
   /** No metric has a series for each shard. Returns the sums for etcd's metrics. */
   registerMetrics(metrics: Metrics): KeyFigures {
-    const { context, database, node } = this.#options;
+    const { context, placement, database, node } = this.#options;
     const statusOf = (shard: number) => node().raft.status(shard);
     const gauge = (name: string, help: string, isCounted: (shard: number) => boolean): void =>
       metrics.sampled({ name, help, type: "gauge" }, () => this.#count(isCounted));
@@ -44,6 +46,9 @@ export class ShardMonitor {
     );
     gauge("skein_shards_under_replicated", "Shards with too few reachable replicas.", (shard) =>
       this.#lacksReplicas(shard),
+    );
+    gauge("skein_shards_moving", "Shards whose replicas are moving.", (shard) =>
+      placement.moves.has(shard),
     );
     gauge("skein_shards_held", "Replicas on this member.", (shard) => !!statusOf(shard));
     gauge(
@@ -67,19 +72,21 @@ export class ShardMonitor {
   }
 
   #reachableReplicas(shard: number): number {
-    const { context, layout, isReachable } = this.#options;
-    return layout.replicasOf(shard).filter((id) => id === context.memberId || isReachable(id))
-      .length;
+    const { context, placement, isReachable } = this.#options;
+    const isUp = (id: bigint): boolean => id === context.memberId || isReachable(id);
+    return placement.replicasOf(shard).filter(isUp).length;
   }
 
   #lacksLeader(shard: number): boolean {
-    const { layout, node } = this.#options;
-    const hasQuorum = this.#reachableReplicas(shard) >= quorumOf(layout.replicasOf(shard).length);
-    return !hasQuorum || node().raft.status(shard)?.leader === null;
+    const { placement, node } = this.#options;
+    const quorum = quorumOf(placement.replicasOf(shard).length);
+    return this.#reachableReplicas(shard) < quorum || node().raft.status(shard)?.leader === null;
   }
 
   #lacksReplicas(shard: number): boolean {
-    return this.#reachableReplicas(shard) < this.#options.layout.replicasOf(shard).length;
+    const { context, layout } = this.#options;
+    const wanted = Math.min(layout.replicas, context.membership.list().length);
+    return this.#reachableReplicas(shard) < wanted;
   }
 
   #stores(): KvStore[] {

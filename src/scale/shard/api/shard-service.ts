@@ -15,7 +15,7 @@ import { DefragmentCalls } from "../../../service/maintenance/defragment-calls.t
 import { proposalTimeoutMs } from "../../../service/propose/proposer.ts";
 import type { ServiceContext, ServiceExtension } from "../../../service/service.ts";
 import type { LeaseEntries } from "../../../state/apply/lease-entries.ts";
-import { Quota } from "../../../state/apply/quota.ts";
+import { Quota, type SizedBackend } from "../../../state/apply/quota.ts";
 import type { AuthInfo } from "../../../state/auth/auth-store.ts";
 import { refusedByAlarm } from "../../../state/kv/gate.ts";
 import type { WatchHubOptions } from "../../../state/mvcc/watch/hub.ts";
@@ -41,7 +41,7 @@ import { WatchGate } from "./watch-gate.ts";
 /** The methods that need only the control group. One that is not here or replaced is refused. */
 const UNCHANGED: readonly RegExp[] = [
   /^etcdserverpb\.(Lease|Auth)\//u,
-  /^etcdserverpb\.(KV\/Compact|Cluster\/MemberList|Maintenance\/(Alarm|MoveLeader))$/u,
+  /^etcdserverpb\.(KV\/Compact|Cluster\/MemberList|Maintenance\/(Alarm|Status|MoveLeader))$/u,
   /^(v3lockpb|v3electionpb)\./u,
   /^grpc\.health\.v1\.Health\//u,
   /^skeinpb\.(Members\/(Statuses|TransferLeader)|Settings\/\w+)$/u,
@@ -65,6 +65,7 @@ export class ShardService implements ServiceExtension {
   readonly leaseChecks: LeaseChecks;
   readonly #permissions: Permissions;
   readonly monitor: ShardMonitor;
+  readonly backend: SizedBackend;
   readonly #options: ShardServiceOptions;
   readonly #flows: Flows;
   readonly #quota: Quota;
@@ -92,7 +93,8 @@ export class ShardService implements ServiceExtension {
     this.#quota = quota;
     this.#client = client;
     this.sequencer = sequencer;
-    this.monitor = new ShardMonitor(options);
+    this.monitor = new ShardMonitor({ ...options, placement: sequencer.placement });
+    this.backend = database.backend;
     this.#coordinator = new Coordinator({
       ...{ flows, client, sequencer, lessor, random },
       memory: context.memory.account("ranges"),
@@ -188,7 +190,6 @@ export class ShardService implements ServiceExtension {
       "skeinpb.Settings/FeatureEnable": this.#withoutFederation(
         usual("skeinpb.Settings/FeatureEnable"),
       ),
-      "etcdserverpb.Maintenance/Status": { request: this.#status.bind(this) },
       "etcdserverpb.Maintenance/Defragment": new DefragmentCalls({
         sink: context.sink,
         defragment: (done) => context.defragment(() => this.#defragmentShards(done)),
@@ -240,15 +241,5 @@ export class ShardService implements ServiceExtension {
   #defragmentShards(done: () => void): void {
     const { node, database } = this.#options;
     node().driver.compactNow(() => database.defragmentation.request(done));
-  }
-
-  /** The sizes are those of this member's shards, to which its quota applies. */
-  #status(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const { context, replica, database } = this.#options;
-    pb.decodeStatusRequest(bytes, start, end);
-    const { sizeBytes: dbSize, sizeInUseBytes: dbSizeInUse } = database.backend;
-    const own = replica.service.cluster.statuses.own();
-    const message = pb.encodeStatusResponseToBytes({ ...own, dbSize, dbSizeInUse });
-    context.sink.reply(callId, message, 0, message.length);
   }
 }
