@@ -2,7 +2,7 @@
 import { cpSync, globSync, readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import path from "node:path";
-import { build } from "rolldown";
+import { build, type OutputBundle } from "rolldown";
 import { bundleFileOf, PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
 import { exportedSources, type Manifest, stemOf } from "./manifest.ts";
 
@@ -22,6 +22,16 @@ function fileOf(name: string): string {
   return name.startsWith("src/") ? name : createRequire(import.meta.url).resolve(name);
 }
 
+/**
+ * V8 keeps the source of a module, with two bytes per character if a single one is outside Latin-1.
+ */
+function escapeWideCharacters(_options: unknown, bundle: OutputBundle): void {
+  const escape = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  for (const file of Object.values(bundle)) {
+    if (file.type === "chunk") file.code = file.code.replaceAll(/(?<!\\)[\u0100-\uffff]/g, escape);
+  }
+}
+
 /** Writes the JavaScript and its source maps. Returns the paths of all files that went into it. */
 export async function writeBundle(manifest: Manifest, dist: string): Promise<string[]> {
   // Libraries with native code, and those that the user's program must share with us.
@@ -39,6 +49,7 @@ export async function writeBundle(manifest: Manifest, dist: string): Promise<str
     external,
     platform: "node",
     transform: { target: "node20" },
+    plugins: [{ name: "one-byte-source", generateBundle: escapeWideCharacters }],
     // A warning, such as an import that cannot be resolved, would be a failure at run time.
     onLog: (level, log, handle) => handle(level === "warn" ? "error" : level, log),
     checks: { pluginTimings: false, ineffectiveDynamicImport: false },

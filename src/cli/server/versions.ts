@@ -1,4 +1,3 @@
-import { execFileSync } from "node:child_process";
 import { ownManifest, PACKAGE_ROOT } from "../../platform/node/assets.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 
@@ -10,6 +9,7 @@ export function ownVersion(): string {
 /** The commit of the clone that this runs from; `unknown` outside of a clone. */
 function commit(): string {
   try {
+    const { execFileSync } = process.getBuiltinModule("node:child_process");
     return execFileSync("git", ["-C", PACKAGE_ROOT, "rev-parse", "--short=12", "HEAD"], {
       encoding: "utf8",
       stdio: ["ignore", "pipe", "ignore"],

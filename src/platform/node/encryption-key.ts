@@ -1,4 +1,3 @@
-import { spawn } from "node:child_process";
 import { createHmac } from "node:crypto";
 import { readFile } from "node:fs/promises";
 
@@ -76,6 +75,7 @@ async function readKeyFile(path: string): Promise<string> {
 function runKeyCommand(command: string): Promise<string> {
   return new Promise((resolve, reject) => {
     // Its own process group, so that a time-out also ends the programs that the shell started.
+    const { spawn } = process.getBuiltinModule("node:child_process");
     const child = spawn(command, {
       shell: true,
       detached: true,

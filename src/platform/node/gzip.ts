@@ -1,8 +1,10 @@
-import { constants, gunzipSync, gzipSync } from "node:zlib";
 import type { Gzip, Unpacked } from "../gzip.ts";
 
 /** The fastest level, as this runs on the event loop; text still becomes 3 to 5 times smaller. */
-const LEVEL = constants.Z_BEST_SPEED;
+const LEVEL = 1;
+
+/** Few clients compress, and the module takes most of a MiB. */
+const zlib = () => process.getBuiltinModule("node:zlib");
 
 /** gzip by zlib on the calling thread, for data so small that it takes at most milliseconds. */
 export class NodeGzip implements Gzip {
@@ -10,7 +12,9 @@ export class NodeGzip implements Gzip {
   unpack(bytes: Uint8Array, start: number, end: number, maxBytes: number): Unpacked {
     try {
       // zlib does not accept a limit of 0, and an empty message is within it.
-      return gunzipSync(bytes.subarray(start, end), { maxOutputLength: Math.max(maxBytes, 1) });
+      return zlib().gunzipSync(bytes.subarray(start, end), {
+        maxOutputLength: Math.max(maxBytes, 1),
+      });
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;
       return code === "ERR_BUFFER_TOO_LARGE" ? "tooLarge" : "corrupt";
@@ -19,6 +23,6 @@ export class NodeGzip implements Gzip {
 
   /** Compresses `bytes[start, end)`. */
   pack(bytes: Uint8Array, start: number, end: number): Uint8Array {
-    return gzipSync(bytes.subarray(start, end), { level: LEVEL });
+    return zlib().gzipSync(bytes.subarray(start, end), { level: LEVEL });
   }
 }

@@ -1,4 +1,3 @@
-import { spawnSync } from "node:child_process";
 import { loadModule } from "../assets.ts";
 import { DiskError } from "../../disk.ts";
 import type { LockKind } from "../../disk.ts";
@@ -135,6 +134,7 @@ export function tryLockByChild(
     throw new DiskError("ENOTSUP", path, "lock");
   }
   for (const tool of tools) {
+    const { spawnSync } = process.getBuiltinModule("node:child_process");
     const result = spawnSync(tool.command, tool.args, {
       stdio: ["ignore", "ignore", "ignore", fd],
       env: { ...process.env, PATH: process.env["PATH"] || "/usr/bin:/bin" },
