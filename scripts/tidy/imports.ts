@@ -78,7 +78,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   "cli/utl": {
     values: [
       ...["storage", "state", "base", "proto", "platform", "platform/node"],
-      ...["cli/go", "cli/common", "tools/backup", "scale/federation"],
+      ...["cli/go", "cli/common", "tools/backup", "scale/federation", "scale/shard"],
     ],
     types: ["raft"],
   },

@@ -1,3 +1,4 @@
+import { resolve } from "node:path";
 import { DiskError } from "../../platform/disk.ts";
 import type { FileId } from "../../platform/disk.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
@@ -43,6 +44,7 @@ export async function openLocked(world: World, request: OpenRequest): Promise<Fi
 /** As `openLocked`, without looking at the contents. */
 export async function lockFile(world: World, request: OpenRequest): Promise<FileId> {
   const { path, timeoutMs, write = false } = request;
+  if (!world.disk.existsSync(path)) refuseSharded(world, path);
   // Checked first, to have the error text of etcdutl.
   if (!world.disk.existsSync(path)) throw new DiskError("ENOENT", path, "stat");
   const file = world.disk.openSync(path, { write });
@@ -57,6 +59,21 @@ export async function lockFile(world: World, request: OpenRequest): Promise<File
     world.disk.closeSync(file);
     throw error;
   }
+}
+
+/**
+ * Refuses a database of a sharded member, and the path where an ordinary member has its database.
+ * @throws ToolError
+ */
+export function refuseSharded({ disk }: World, path: string): void {
+  const match = /^(.*\/)?(?:shards\/db|shards\/control\/member\/snap\/db)$/u.exec(resolve(path));
+  const [, dir] = match ?? /^(.*\/)member\/snap\/db$/u.exec(resolve(path)) ?? [];
+  if (dir === undefined || !disk.existsSync(`${dir}shards/layout`)) return;
+  throw new ToolError(
+    Exit.error,
+    `${resolve(dir)} belongs to a sharded cluster, and has no database of etcd's format. ` +
+      "Run skeinctl snapshot save against the cluster, and use that file.",
+  );
 }
 
 /** Warns if a member's database has checksums beside it which cannot be used. @throws DiskError. */

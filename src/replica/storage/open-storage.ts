@@ -187,10 +187,11 @@ function uint53(random: Random): number {
   return random.uint32() + (random.uint32() >>> 11) * 2 ** 32;
 }
 
-function refuseHalfRestored(disk: Disk, dataDir: string): void {
+/** @throws StartError, which names `shownDir`. */
+export function refuseHalfRestored(disk: Disk, dataDir: string, shownDir = dataDir): void {
   if (!isHalfRestored(disk, dataDir)) return;
   throw new StartError(
-    `the restore of a snapshot into ${dataDir} was cut off`,
+    `the restore of a snapshot into ${shownDir} was cut off`,
     "Remove the directory, and restore again.",
   );
 }

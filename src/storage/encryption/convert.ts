@@ -31,7 +31,7 @@ export function convertMember(conversion: Conversion): number {
   if (segments.length === 0) {
     throw new EncryptionError(`${walDir} has no log`, "Give the member's --wal-dir.");
   }
-  const database = databasePathOf(conversion);
+  const database = databasePathOf(disk, conversion);
   const { files, dirs } = listMember(disk, conversion);
   const others = files.filter((path) => path !== database && !segments.includes(path));
   const isLeftover = (path: string): boolean => path.endsWith(`/${CONVERSION_TEMPORARY}`);

@@ -25,17 +25,26 @@ export class EncryptionError extends Error {
   }
 }
 
-/** The path of a member's database. */
-export function databasePathOf({ dataDir }: MemberDirs): string {
-  return `${dataDir}/member/snap/db`;
+/** The same directories, or for a member of a sharded cluster those of its control group. */
+export function replicaDirsOf(disk: Disk, { dataDir, walDir }: MemberDirs): MemberDirs {
+  if (!disk.existsSync(`${dataDir}/shards`)) return { dataDir, walDir };
+  const control = `${dataDir}/shards/control`;
+  const isUsual = walDir === `${dataDir}/member/wal`;
+  return { dataDir: control, walDir: isUsual ? `${control}/member/wal` : walDir };
+}
+
+/** The path of a member's database, which a running member locks. */
+export function databasePathOf(disk: Disk, member: MemberDirs): string {
+  return `${replicaDirsOf(disk, member).dataDir}/member/snap/db`;
 }
 
 /** The paths of a member's WAL segments. @throws DiskError. */
-export function segmentPaths(disk: Disk, { walDir }: MemberDirs): string[] {
+export function segmentPaths(disk: Disk, member: MemberDirs): string[] {
+  const { walDir } = replicaDirsOf(disk, member);
   return listSegments(disk, walDir).map(({ name }) => `${walDir}/${name}`);
 }
 
-/** Everything in and below `member/` and the WAL directory. @throws DiskError. */
+/** Everything in and below `member/` or `shards/`, and the WAL directory. @throws DiskError. */
 export function listMember(disk: Disk, member: MemberDirs): { files: string[]; dirs: string[] } {
   const [files, dirs] = [new Set<string>(), new Set<string>()];
   const visit = (path: string): void => {
@@ -51,8 +60,9 @@ export function listMember(disk: Disk, member: MemberDirs): { files: string[]; d
     dirs.add(path);
     for (const name of names) if (name !== "lost+found") visit(`${path}/${name}`);
   };
-  visit(`${member.dataDir}/member`);
-  visit(member.walDir);
+  const { dataDir, walDir } = replicaDirsOf(disk, member);
+  visit(`${member.dataDir}/${dataDir === member.dataDir ? "member" : "shards"}`);
+  visit(walDir);
   return { files: [...files], dirs: [...dirs] };
 }
 
@@ -63,7 +73,7 @@ export function listMember(disk: Disk, member: MemberDirs): { files: string[]; d
  */
 export function checkMember(disk: Disk, member: MemberDirs, keys: MasterKeys | null): void {
   // The first temporary file of a conversion is here. Later, the kinds of the files differ.
-  if (disk.existsSync(`${member.walDir}/${CONVERSION_TEMPORARY}`)) {
+  if (disk.existsSync(`${replicaDirsOf(disk, member).walDir}/${CONVERSION_TEMPORARY}`)) {
     throw new EncryptionError(
       `the conversion of ${member.dataDir} was interrupted`,
       "Run skeinutl encrypt or skeinutl decrypt again.",
@@ -78,7 +88,7 @@ export function checkMember(disk: Disk, member: MemberDirs, keys: MasterKeys | n
     }
   };
   let isProven = false;
-  for (const path of [databasePathOf(member), ...segmentPaths(disk, member)]) {
+  for (const path of [databasePathOf(disk, member), ...segmentPaths(disk, member)]) {
     const kind = kindOf(path);
     if (kind === "plain" && keys !== null) throw notEncrypted(path);
     isProven ||= kind !== "blank";

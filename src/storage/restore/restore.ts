@@ -108,41 +108,52 @@ export function restore(restoring: Restore): void {
   endRestore(disk, restoring.dataDir);
 }
 
-/** Deletes what a failed restore made: `member/`, and the log when it is elsewhere. */
+/** Deletes what a failed restore made: `member`, `shards/`, and the log when it is elsewhere. */
 export function removeRestored({
   disk,
   dataDir,
   walDir,
 }: Pick<Restore, "disk" | "dataDir" | "walDir">): void {
   disk.removeTreeSync(`${dataDir}/member`);
+  disk.removeTreeSync(`${dataDir}/shards`);
   disk.removeTreeSync(walDir);
 }
 
-/**
- * Verifies the snapshot and copies it without its digest. Returns the copy's length. The backend
- * syncs the copy later.
- */
+/** Copies the snapshot without its digest, and returns the length. The backend syncs it later. */
 function copySnapshot(disk: Disk, path: string, restoring: Restore): number {
-  const { source, skipDigest, newDigest } = restoring;
-  const from = disk.openSync(source, {});
+  const from = disk.openSync(restoring.source, {});
   const to = disk.openSync(path, { write: true, create: true, exclusive: true });
   try {
-    const { snapshotBytes, digest } = snapshotShape(disk, from);
-    if (digest === null && !skipDigest) {
-      throw new SnapshotFileError("snapshot missing hash but --skip-hash-check=false");
-    }
-    if (digest === null) compareWithChecksums(disk, from, restoring);
-    const onProgress = (done: number, total: number): void =>
-      restoring.onProgress("copying", done, total);
-    const pass = { disk, file: from, path: source, newDigest, onProgress };
-    const found = scanSnapshot(pass, snapshotBytes, to);
-    const problem = digest === null || skipDigest ? null : digestProblem(digest, found);
-    if (problem !== null) throw new SnapshotFileError(problem);
-    return snapshotBytes;
+    return verifySnapshot(disk, from, restoring, to);
   } finally {
     disk.closeSync(from);
     disk.closeSync(to);
   }
+}
+
+/**
+ * Checks the open snapshot against its digest or its page checksums, and copies its database to
+ * `to` if given. Returns the database's length. @throws SnapshotFileError, BoltError, DiskError.
+ */
+export function verifySnapshot(
+  disk: Disk,
+  from: FileId,
+  restoring: Restore,
+  to: FileId | null,
+): number {
+  const { source, skipDigest, newDigest } = restoring;
+  const { snapshotBytes, digest } = snapshotShape(disk, from);
+  if (digest === null && !skipDigest) {
+    throw new SnapshotFileError("snapshot missing hash but --skip-hash-check=false");
+  }
+  if (digest === null) compareWithChecksums(disk, from, restoring);
+  const onProgress = (done: number, total: number): void =>
+    restoring.onProgress("copying", done, total);
+  const pass = { disk, file: from, path: source, newDigest, onProgress };
+  const found = scanSnapshot(pass, snapshotBytes, to);
+  const problem = digest === null || skipDigest ? null : digestProblem(digest, found);
+  if (problem !== null) throw new SnapshotFileError(problem);
+  return snapshotBytes;
 }
 
 /** The database of a stopped member has no digest, but may have checksums beside it. */
@@ -184,16 +195,26 @@ function openBackend(
  * schedules a compaction at it.
  */
 function bump(backend: Backend, amount: number, onBump: Restore["onBump"]): void {
-  const main = lastMain(backend);
+  const main = scheduleBump(backend, lastMain(backend), amount, onBump);
+  backend.appendChange({ main, sub: 0, isTombstone: false }, 0, newSpan());
+}
+
+/** Schedules the compaction of a bump from `main`, and returns the new revision. */
+export function scheduleBump(
+  backend: Backend,
+  main: number,
+  amount: number,
+  onBump: Restore["onBump"],
+): number {
   const bumped = main + amount;
   if (!Number.isSafeInteger(bumped)) {
     throw new SnapshotFileError(`revision ${main} cannot be raised by ${amount}: beyond 2^53`);
   }
   onBump?.(main, bumped);
-  backend.appendChange({ main: bumped, sub: 0, isTombstone: false }, 0, newSpan());
   const mark = new Uint8Array(REVISION_BYTES);
   writeRevisionKey(mark, bumped, 0);
   writeEntry(backend, SCHEDULED, mark);
+  return bumped;
 }
 
 /** The log of a new cluster: one entry for each member that joins, by id ascending. */

@@ -197,7 +197,8 @@ export class BackupService {
     }
     if (etcd === null) throw failure;
     const loss = "A restore loses the writes since the last snapshot; see --snapshot-interval.";
-    logger.log("warn", "etcd has no change stream; taking snapshots only", { loss });
+    const text = "etcd and sharded clusters have no change stream; taking snapshots only";
+    logger.log("warn", text, { loss });
     return openEtcdSnapshot(etcd, signal);
   }
 

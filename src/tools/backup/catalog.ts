@@ -20,7 +20,7 @@ export interface Backup {
   readonly id: string;
   /** In hexadecimal. */
   readonly clusterId: string;
-  /** False for a snapshot of etcd, which has no change stream. */
+  /** False for a snapshot of etcd or of a sharded cluster, which have no change stream. */
   readonly hasChanges: boolean;
   /** True if the previous backup could not be continued. */
   readonly followsGap: boolean;

@@ -1,3 +1,4 @@
+import { shardFlagsProblem } from "../../common/shard-flags.ts";
 import { checkFederation } from "./federation.ts";
 import { checkTlsVersions } from "./tls-versions.ts";
 import { MAX_CLUSTER_VERSIONS } from "../../../replica/config.ts";
@@ -17,10 +18,6 @@ const LISTEN_FLAGS = [
 ] as const;
 
 const ELECTION_MAX_MS = 50_000;
-/** A range asks every shard, so more would only cost. */
-const SHARDS_MAX = 1024;
-/** The largest Raft group of `consensus/multi`. */
-const SHARD_REPLICAS_MAX = 9;
 const TRACING_RATE_MAX = 1_000_000;
 
 /**
@@ -95,10 +92,7 @@ function checkUrls(settings: Settings): string | null {
 
 function checkShards(settings: Settings): string | null {
   const [shards, replicas] = [settings.number("shards"), settings.number("shard-replicas")];
-  if (shards > SHARDS_MAX) return `--shards must be at most ${SHARDS_MAX}`;
-  if (shards === 0 && settings.isSet("shard-replicas")) return "--shard-replicas needs --shards";
-  const isValid = replicas >= 1 && replicas <= SHARD_REPLICAS_MAX;
-  return isValid ? null : `--shard-replicas must be from 1 to ${SHARD_REPLICAS_MAX}`;
+  return shardFlagsProblem(shards, replicas, settings.isSet("shard-replicas"));
 }
 
 /** Only an explicit `--initial-cluster` conflicts with discovery; its default does not. */

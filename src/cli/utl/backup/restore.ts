@@ -5,7 +5,12 @@ import { DamagedFileError } from "../../../tools/backup/envelope.ts";
 import { BackupError } from "../../../tools/backup/target.ts";
 import { Exit } from "../../common/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
-import { clusterOfFlags, DESTINATION_FLAGS, destinationOf } from "../command/snapshot-restore.ts";
+import {
+  clusterOfFlags,
+  DESTINATION_FLAGS,
+  destinationOf,
+  shardedRestoreOf,
+} from "../command/snapshot-restore.ts";
 import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
 import { END, type Goal, rebuild, type Rebuild, type Rebuilt } from "./rebuild.ts";
 import { openSource, SOURCE_FLAGS, timeText } from "./source.ts";
@@ -107,6 +112,8 @@ function choose(backups: readonly Backup[], { revision, timeMs }: Goal): Backup 
 export interface BackupRestore extends Omit<Rebuild, "path"> {
   readonly destination: Omit<Restore, "source" | "skipDigest" | "cluster">;
   readonly cluster: (rebuilt: Rebuilt) => Restore["cluster"];
+  /** Makes a sharded directory instead of an ordinary one. */
+  readonly restoreShards?: typeof restore | undefined;
 }
 
 /** Makes a data directory, or removes all that it has made. @throws as `rebuild` and `restore`. */
@@ -114,13 +121,15 @@ export async function restoreBackup(work: BackupRestore): Promise<Rebuilt> {
   const { destination, progress } = work;
   const { disk, dataDir } = destination;
   // In the data directory, which has capacity for a database and is as private as one.
-  const path = `${dataDir}/member/replay.db`;
+  const replicaDir = work.restoreShards === undefined ? dataDir : `${dataDir}/shards/control`;
+  const path = `${replicaDir}/member/replay.db`;
   try {
-    disk.mkdirSync(`${dataDir}/member`);
-    beginRestore(disk, dataDir);
+    disk.mkdirSync(`${replicaDir}/member`);
+    beginRestore(disk, replicaDir);
     const rebuilt = await rebuild({ ...work, path });
     progress.end();
-    restore({ ...destination, source: path, skipDigest: true, cluster: work.cluster(rebuilt) });
+    const cluster = work.cluster(rebuilt);
+    (work.restoreShards ?? restore)({ ...destination, source: path, skipDigest: true, cluster });
     disk.unlinkSync(path);
     return rebuilt;
   } catch (error) {
@@ -133,6 +142,7 @@ export async function restoreBackup(work: BackupRestore): Promise<Rebuilt> {
 async function run(invocation: Invocation): Promise<number> {
   const { world, flags } = invocation;
   const [goal, bump, place] = [goalOf(flags), bumpOf(flags), destinationOf(invocation)];
+  const sharded = await shardedRestoreOf(flags);
   const { repository, backups, revisionMax } = await openSource(invocation);
   const backup = choose(backups, goal);
   const isExact = bump === null || flags.changed("bump-revision");
@@ -140,15 +150,20 @@ async function run(invocation: Invocation): Promise<number> {
   const destination = { ...place, bumpRevision };
   // Members that were restored to different states get different cluster ids, and so cannot join.
   const cluster = ({ index }: Rebuilt) =>
-    clusterOfFlags(invocation, ` ${backup.id} ${index} ${bumpRevision}`);
+    clusterOfFlags(
+      invocation,
+      `${sharded?.tokenSuffix ?? ""} ${backup.id} ${index} ${bumpRevision}`,
+    );
   const progress = newProgress(world);
   const checked = flags.flag("skip-hash-check") ? { ...backup, hashes: [] } : backup;
   const work = { world, progress, repository, backup: checked, goal, destination, cluster };
-  const rebuilt = await restoreBackup(work).catch((error: unknown) => {
-    if (!(error instanceof DamagedFileError)) throw error;
-    const remedy = "Replace the file, or choose an earlier state with --to-revision or --backup.";
-    throw new BackupError(`${error.message}. Nothing was restored. ${remedy}`);
-  });
+  const rebuilt = await restoreBackup({ ...work, restoreShards: sharded?.restore }).catch(
+    (error: unknown) => {
+      if (!(error instanceof DamagedFileError)) throw error;
+      const remedy = "Replace the file, or choose an earlier state with --to-revision or --backup.";
+      throw new BackupError(`${error.message}. Nothing was restored. ${remedy}`);
+    },
+  );
   const complete = timeText(rebuilt.completeMs);
   if (goal.timeMs !== Infinity && goal.timeMs - rebuilt.completeMs > TIME_TOLERANCE_MS) {
     world.err(`Warning: changes between ${complete} and --to-time may be missing.\n`);

@@ -24,8 +24,9 @@ async function run(direction: Conversion["direction"], { flags, world }: Invocat
   }
   const dataDir = textFlag(flags, "data-dir").replace(/\/+$/, "");
   const walDir = textFlag(flags, "wal-dir").replace(/\/+$/, "") || `${dataDir}/member/wal`;
-  refuseKeyIn([`${dataDir}/member`, walDir], textFlag(flags, "encryption-key-file"));
-  const path = databasePathOf({ dataDir, walDir });
+  const dirs = [`${dataDir}/member`, `${dataDir}/shards`, walDir];
+  refuseKeyIn(dirs, textFlag(flags, "encryption-key-file"));
+  const path = databasePathOf(world.disk, { dataDir, walDir });
   const lock = await lockFile(world, { path, timeoutMs: flags.durationMs("timeout"), write: true });
   const progress = newProgress(world);
   try {

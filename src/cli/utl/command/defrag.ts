@@ -15,7 +15,13 @@ const STAGE_TEXTS: Readonly<Record<DefragmentationStage, string>> = {
 };
 
 async function defragDirectory(world: World, dataDir: string, timeoutMs: number): Promise<void> {
-  const path = `${dataDir.replace(/\/+$/, "")}/member/snap/db`;
+  const dir = dataDir.replace(/\/+$/, "");
+  const isSharded = world.disk.existsSync(`${dir}/shards`);
+  const names = isSharded ? ["shards/control/member/snap/db", "shards/db"] : ["member/snap/db"];
+  for (const name of names) await defragFile(world, `${dir}/${name}`, timeoutMs);
+}
+
+async function defragFile(world: World, path: string, timeoutMs: number): Promise<void> {
   const { disk } = world;
   const file = await openLocked(world, { path, timeoutMs, write: true });
   const progress = newProgress(world);

@@ -7,7 +7,7 @@ import { SnapshotFileError } from "../../../storage/restore/snapshot-file.ts";
 import { ReadOnlyBackend } from "../../../storage/restore/read-only-backend.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
-import { openLocked } from "../open-database.ts";
+import { openLocked, refuseSharded } from "../open-database.ts";
 import { formatOf, hashText, type KvHash } from "../print/print.ts";
 import type { World } from "../world.ts";
 
@@ -40,6 +40,7 @@ function hashOf(world: World, store: KvStore, wanted: bigint): KvHash {
 async function run({ args, flags, world }: Invocation): Promise<number> {
   const path = args[0]!;
   const format = formatOf(textFlag(flags, "write-out"));
+  refuseSharded(world, path);
   const file = await openLocked(world, { path, timeoutMs: flags.durationMs("timeout") });
   const progress = newProgress(world);
   try {

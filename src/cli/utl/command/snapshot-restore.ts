@@ -1,12 +1,14 @@
 import { DiskError } from "../../../platform/disk.ts";
 import { removeRestored, restore, type Restore } from "../../../storage/restore/restore.ts";
+import { snapshotShape } from "../../../storage/restore/snapshot-file.ts";
+import { shardFlagsProblem } from "../../common/shard-flags.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
 import { clusterOf } from "../initial-cluster.ts";
 import { logInfo } from "../log.ts";
 import { quoted } from "../print/print.ts";
-import { warnOfChecksums } from "../open-database.ts";
+import { refuseSharded, warnOfChecksums } from "../open-database.ts";
 import type { World } from "../world.ts";
 import type { ClusterSettings } from "../../../proto/gen/skeinpb.ts";
 import { fromByteString, goQuote } from "../../go/go-text.ts";
@@ -45,6 +47,13 @@ export const DESTINATION_FLAGS: readonly FlagSpec[] = [
     fallback: "http://localhost:2380",
     usage: "this member's peer URLs",
   },
+  {
+    name: "shards",
+    type: "int64",
+    fallback: "0",
+    usage: "restore into a cluster with this many shards",
+  },
+  { name: "shard-replicas", type: "int64", fallback: "3", usage: "members that hold each shard" },
 ];
 
 const FLAGS: readonly FlagSpec[] = [
@@ -104,6 +113,7 @@ function restoreOf(invocation: Invocation): Restore {
   if (bumpRevision > 0 !== flags.flag("mark-compacted")) {
     throw new ToolError(Exit.badArgs, "--mark-compacted required if --revision-bump > 0");
   }
+  refuseSharded(invocation.world, source);
   return {
     ...destinationOf(invocation),
     source,
@@ -183,17 +193,53 @@ function isEmpty(disk: World["disk"], dir: string): boolean {
   }
 }
 
-function run(invocation: Invocation): Promise<number> {
+/** The restore that `--shards` asks for; null without that flag. @throws UsageError */
+export async function shardedRestoreOf(
+  flags: FlagSet,
+): Promise<{ readonly tokenSuffix: string; readonly restore: typeof restore } | null> {
+  const [shards, replicas] = [
+    Number(flags.number("shards")),
+    Number(flags.number("shard-replicas")),
+  ];
+  const problem = shardFlagsProblem(shards, replicas, flags.changed("shard-replicas"));
+  if (problem !== null) throw new UsageError(problem);
+  if (shards === 0) return null;
+  const { restoreSharded, tokenSuffixOf } =
+    await import("../../../scale/shard/snapshot/restore.ts");
+  return {
+    tokenSuffix: tokenSuffixOf({ shards, replicas }),
+    restore: (work) => restoreSharded(work, shards, replicas),
+  };
+}
+
+/** A text that tells restored states apart: the snapshot's digest, if it has one, and the bump. */
+function stateOf({ disk, source, bumpRevision }: Restore): string {
+  const file = disk.openSync(source, {});
+  try {
+    const { digest } = snapshotShape(disk, file);
+    return ` ${Buffer.from(digest ?? []).toString("hex")} ${bumpRevision}`;
+  } finally {
+    disk.closeSync(file);
+  }
+}
+
+async function run(invocation: Invocation): Promise<number> {
   const { world } = invocation;
   const work = restoreOf(invocation);
-  const { source, dataDir, walDir, cluster } = work;
+  const { source, dataDir, walDir } = work;
+  const sharded = await shardedRestoreOf(invocation.flags);
   const paths = { path: source, "wal-dir": walDir, "data-dir": dataDir };
   const places = { ...paths, "snap-dir": `${dataDir}/member/snap` };
   logInfo(world, "restoring snapshot", places);
   if (world.disk.existsSync(source)) matchesKeys(world, source);
   warnOfChecksums(world, source);
+  // Members that were restored from different snapshots get different cluster ids, and cannot join.
+  const cluster =
+    sharded === null
+      ? work.cluster
+      : clusterOfFlags(invocation, sharded.tokenSuffix + stateOf(work));
   try {
-    restore(work);
+    (sharded?.restore ?? restore)({ ...work, cluster });
   } catch (error) {
     // A partially restored directory must not be left for a member to start from.
     removeRestored(work);
@@ -208,7 +254,7 @@ function run(invocation: Invocation): Promise<number> {
     });
   }
   logInfo(world, "restored snapshot", places);
-  return Promise.resolve(Exit.ok);
+  return Exit.ok;
 }
 
 /** The command `snapshot restore FILE --data-dir DIR`. */

@@ -7,7 +7,7 @@ import {
 } from "../../../storage/restore/snapshot-status.ts";
 import { ToolError, Exit } from "../../common/exit.ts";
 import { type Command, type Invocation, newProgress, textFlag } from "../world.ts";
-import { openLocked } from "../open-database.ts";
+import { openLocked, refuseSharded } from "../open-database.ts";
 import { formatOf, statusText } from "../print/print.ts";
 import type { World } from "../world.ts";
 
@@ -33,6 +33,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   if (path === undefined || args.length !== 1) {
     throw new ToolError(Exit.badArgs, "snapshot status requires exactly one argument");
   }
+  refuseSharded(world, path);
   const file = await openLocked(world, { path, timeoutMs: flags.durationMs("timeout") });
   try {
     // After opening the file, as etcdutl reports a missing file first.

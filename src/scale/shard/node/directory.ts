@@ -11,6 +11,7 @@ import type { Disk } from "../../../platform/disk.ts";
 import { type MemberConfig, shardsDirOf } from "../../../replica/config.ts";
 import { StartError } from "../../../replica/start-error.ts";
 import { makeDurableDirectory } from "../../../replica/storage/directories.ts";
+import { refuseHalfRestored } from "../../../replica/storage/open-storage.ts";
 import { memberId } from "../../../state/membership/identity.ts";
 import { walExists } from "../../../storage/wal/wal.ts";
 import { Layout } from "../protocol/layout.ts";
@@ -20,7 +21,8 @@ const REQUEST_BYTES_MAX = 4 * 1024 * 1024;
 const MARKER = "This member is part of a sharded Skein cluster. Its data are in shards/.\n";
 const LAYOUT = /^shards (\d+)\nreplicas (\d+)\nmembers ([0-9a-f ]+)\n$/u;
 
-interface StoredLayout {
+/** What the file `layout` holds. */
+export interface StoredLayout {
   readonly shards: number;
   readonly replicas: number;
   readonly members: readonly bigint[];
@@ -33,6 +35,7 @@ interface StoredLayout {
 export function controlConfig(disk: Disk, config: MemberConfig): MemberConfig {
   const dir = shardsDirOf(config);
   const usualWalDir = `${config.dataDir}/member/wal`;
+  refuseHalfRestored(disk, `${dir}/control`, config.dataDir);
   const stored = readLayout(disk, dir);
   const walDir = config.walDir === usualWalDir ? `${dir}/control/member/wal` : config.walDir;
   const hasWal = walExists({ disk, dir: walDir });
@@ -65,11 +68,15 @@ export function controlConfig(disk: Disk, config: MemberConfig): MemberConfig {
   return {
     ...config,
     ...{ dataDir: `${dir}/control`, walDir, shards, shardReplicas: replicas },
-    // Members that disagree on the layout get different cluster ids, and so never exchange entries.
-    initialClusterToken: `${config.initialClusterToken}/${shards} shards/${replicas} replicas`,
+    initialClusterToken: config.initialClusterToken + tokenSuffixOf({ shards, replicas }),
     // A repair may give the member a new id, which the placement does not know.
     selfRepair: "off",
   };
+}
+
+/** Members that disagree on the layout get different cluster ids, and so never exchange entries. */
+export function tokenSuffixOf({ shards, replicas }: Omit<StoredLayout, "members">): string {
+  return `/${shards} shards/${replicas} replicas`;
 }
 
 /** The folder `shards`, for a result of `controlConfig`. */
@@ -85,29 +92,37 @@ export function openLayout(disk: Disk, crypto: Crypto, config: MemberConfig): La
   const dir = sharedDirOf(config);
   if (!walExists({ disk, dir: config.walDir })) {
     const idOf = (urls: readonly string[]) => memberId(crypto, urls, config.initialClusterToken);
-    const members = config.initialCluster.map(({ peerUrls }) => idOf(peerUrls).toString(16));
-    const { shards, shardReplicas } = config;
-    makeDurableDirectory(disk, dir);
-    writeDurably(disk, dir.slice(0, dir.lastIndexOf("/")), "member", MARKER);
-    const text = `shards ${shards}\nreplicas ${shardReplicas}\nmembers ${members.join(" ")}\n`;
-    writeDurably(disk, dir, "layout", text);
+    const members = config.initialCluster.map(({ peerUrls }) => idOf(peerUrls));
+    writeLayout(disk, dir, { shards: config.shards, replicas: config.shardReplicas, members });
   }
   const { shards, replicas, members } = readLayout(disk, dir)!;
   return new Layout(shards, replicas, members);
 }
 
+/** Durably makes the folder `shards`, given as `dir`, with its layout. @throws DiskError */
+export function writeLayout(disk: Disk, dir: string, layout: StoredLayout): void {
+  const { shards, replicas } = layout;
+  const members = layout.members.map((id) => id.toString(16)).join(" ");
+  makeDurableDirectory(disk, dir);
+  writeDurably(disk, dir.slice(0, dir.lastIndexOf("/")), "member", MARKER);
+  writeDurably(disk, dir, "layout", `shards ${shards}\nreplicas ${replicas}\nmembers ${members}\n`);
+}
+
 function refuseUnsupported(config: MemberConfig): void {
-  const { file, command } = config.encryptionKey;
-  const refused = [
-    config.forceNewCluster && "--force-new-cluster",
-    config.federation.standbyOf.length > 0 && "--standby-of",
-    config.selfRepair === "on" && "--self-repair",
-    config.maxClusterVersion !== "" && "--max-cluster-version",
-    (file !== "" || command !== "") && "encryption at rest",
-    config.maxRequestBytes > REQUEST_BYTES_MAX && "--max-request-bytes above 4 MiB",
-  ].find((name) => name !== false);
-  if (refused === undefined) return;
-  throw new StartError(`a sharded cluster does not support ${refused} yet`, "Start without it.");
+  const refuse = (what: string, remedy: string): never => {
+    throw new StartError(`a sharded cluster does not support ${what}`, remedy);
+  };
+  if (config.forceNewCluster) {
+    refuse("--force-new-cluster", "Restore a snapshot with skeinutl snapshot restore --shards.");
+  }
+  if (config.federation.standbyOf.length > 0) {
+    refuse("--standby-of", "Keep snapshots in the other region instead, with skein backup.");
+  }
+  if (config.selfRepair === "on") refuse("--self-repair", "Start without it.");
+  if (config.maxClusterVersion !== "") refuse("--max-cluster-version", "Start without it.");
+  if (config.maxRequestBytes > REQUEST_BYTES_MAX) {
+    refuse("--max-request-bytes above 4 MiB", "Choose a smaller value.");
+  }
 }
 
 function readLayout(disk: Disk, dir: string): StoredLayout | null {

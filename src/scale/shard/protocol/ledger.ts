@@ -77,6 +77,20 @@ export class Ledger {
     return pb.decodeLeaseShards(found.bytes, found.start, found.end);
   }
 
+  /** For a restore: the key space begins at `revision`, and any shard may have changes up to it. */
+  beginAt(revision: number): void {
+    this.revision = revision;
+    for (const [shard, count] of this.#counts.entries()) {
+      count.lastRevision = revision;
+      this.#storeCount(shard);
+    }
+  }
+
+  /** For a restore: registers a shard for a lease that exists. */
+  restoreRegistration(lease: bigint, shard: number): void {
+    this.#register(lease, shard, { index: 0, hasLease: () => true });
+  }
+
   /** Applies a committed record. Repeated and late records are harmless. */
   apply({ record }: pb.Record, state: ControlState): void {
     if (record?.case === "cut") {
@@ -109,7 +123,7 @@ export class Ledger {
     this.revision += added;
   }
 
-  #register(lease: bigint, shard: number, state: ControlState): void {
+  #register(lease: bigint, shard: number, state: Pick<ControlState, "index" | "hasLease">): void {
     if (!state.hasLease(lease)) return;
     const { since, shards } = this.leaseShards(lease) ?? { since: state.index, shards: [] };
     if (shards.includes(shard)) return;

@@ -34,7 +34,7 @@ import type { Keys } from "./routing.ts";
  */
 export const SUBS_PER_RANK = 2 ** 20;
 /** Leaves half of the sub-revisions to the last operations. */
-const RANK_MAX = 1023;
+export const RANK_MAX = 1023;
 /** An answer is one message between members. */
 const ANSWER_BYTES_MAX = PAYLOAD_BYTES_MAX - 64 * 1024;
 /** A scan stops after this many bytes of events, since a watch may ask all shards at once. */

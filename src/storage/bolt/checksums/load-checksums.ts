@@ -53,8 +53,9 @@ export interface LoadedChecksums {
   readonly crc: number;
 }
 
-/** Where the checksums of the database `member/snap/db` are: `member/db.sums`. */
+/** The checksum file: `member/db.sums` for `member/snap/db`, `shards/db.sums` for `shards/db`. */
 export function checksumsPathOf(database: string): string {
+  if (/(^|\/)shards\/db$/u.test(database)) return `${database}.sums`;
   const dir = database.slice(0, database.lastIndexOf("/") + 1);
   return dir.endsWith("/snap/") ? `${dir.slice(0, -"snap/".length)}db.sums` : `${dir}../db.sums`;
 }

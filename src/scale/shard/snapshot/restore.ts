@@ -1,0 +1,182 @@
+// Makes the data directory of a sharded member from an ordinary database snapshot.
+
+import { inOneGo } from "../../../base/sliced.ts";
+import { copyOfSpan, newSpan } from "../../../base/span.ts";
+import { compareBytes } from "../../../base/text.ts";
+import { decodeKeyValue } from "../../../proto/gen/mvccpb.ts";
+import { EMPTY_BYTES } from "../../../proto/wire.ts";
+import { shardsDirOf } from "../../../replica/config.ts";
+import { makeDurableDirectory } from "../../../replica/storage/directories.ts";
+import { newStoredFields } from "../../../state/mvcc/key-value.ts";
+import { readCompactionMarks } from "../../../state/mvcc/store/compaction.ts";
+import { HistoryChecker } from "../../../state/mvcc/store/restore.ts";
+import { FIRST_REVISION } from "../../../state/mvcc/types.ts";
+import { type BackendReader, type ChangeId } from "../../../storage/backend/backend.ts";
+import { COMMIT_BYTES_MAX, PLAIN_BUCKETS } from "../../../storage/backend/backend.ts";
+import { checksumsPathOf } from "../../../storage/bolt/checksums/load-checksums.ts";
+import { checkDatabase } from "../../../storage/bolt/pages/check.ts";
+import { type BoltBackend, openBolt } from "../../../storage/bolt/tree/bolt-backend.ts";
+import { replicaDirsOf } from "../../../storage/encryption/directory.ts";
+import { BlockingDisk } from "../../../storage/restore/blocking-disk.ts";
+import { CountedPages } from "../../../storage/restore/counted-pages.ts";
+import { beginRestore } from "../../../storage/restore/half-restored.ts";
+import { ReadOnlyBackend } from "../../../storage/restore/read-only-backend.ts";
+import { restore, type Restore, scheduleBump } from "../../../storage/restore/restore.ts";
+import { verifySnapshot } from "../../../storage/restore/restore.ts";
+import { SnapshotFileError } from "../../../storage/restore/snapshot-file.ts";
+import { readLeases } from "../../../storage/schema/leases.ts";
+import { writeLayout } from "../node/directory.ts";
+import { Layout } from "../protocol/layout.ts";
+import { Ledger } from "../protocol/ledger.ts";
+import { RANK_MAX, SUBS_PER_RANK } from "../protocol/shard-keys.ts";
+import { SpaceBackend } from "../store/space-backend.ts";
+
+export { tokenSuffixOf } from "../node/directory.ts";
+
+/**
+ * Like `restore`, for a member of a new sharded cluster. The member gets the keys of its shards,
+ * and the control group everything else. The snapshot is not copied, so the disk needs space only
+ * for that share. After a failure, call `removeRestored`.
+ *
+ * Each shard begins with an empty log. Its first replicas are equal because all members split the
+ * same snapshot; a replica that is added later gets a Raft snapshot.
+ * @throws SnapshotFileError, DamagedStoreError, BoltError, SchemaError, WalError, DiskError.
+ */
+export function restoreSharded(work: Restore, shards: number, replicas: number): void {
+  const disk = new BlockingDisk(work.disk);
+  const dir = shardsDirOf(work);
+  const members = work.cluster.members.map(({ id }) => id);
+  makeDurableDirectory(disk, `${dir}/control/member`);
+  const control = replicaDirsOf(disk, work);
+  // Until `restore` removes this mark, no member starts on the directory.
+  beginRestore(disk, control.dataDir);
+  writeLayout(disk, dir, { shards, replicas, members });
+  const source = `${dir}/control.tmp`;
+  const file = disk.openSync(work.source, {});
+  try {
+    verifySnapshot(disk, file, work, null);
+    const pages = new CountedPages(disk, file, work.source, (done, total) => {
+      work.onProgress("checking", done, total);
+    });
+    const [problem] = checkDatabase(pages).problems;
+    if (problem !== undefined) throw new SnapshotFileError(`the database is damaged: ${problem}`);
+    pages.resetProgress();
+    using keys = new NewDatabase(disk, `${dir}/db`, true);
+    using rest = new NewDatabase(disk, source, false);
+    const layout = new Layout(shards, replicas, members);
+    split(work, new ReadOnlyBackend(pages), { layout, keys, rest });
+    work.onProgress("checking", pages.endPage, pages.endPage);
+  } finally {
+    disk.closeSync(file);
+  }
+  restore({ ...work, ...control, source, skipDigest: true, bumpRevision: null });
+  disk.unlinkSync(source);
+}
+
+/** A database that is filled in batches. */
+class NewDatabase implements Disposable {
+  readonly backend: BoltBackend;
+  readonly #disk: BlockingDisk;
+
+  constructor(disk: BlockingDisk, path: string, hasChecksums: boolean) {
+    const onFailure = (error: Error): never => {
+      throw error;
+    };
+    const checksums = { path: checksumsPathOf(path), tuning: { partPages: Infinity } };
+    this.#disk = disk;
+    this.backend = openBolt({ disk, path, onFailure, ...(hasChecksums ? { checksums } : {}) });
+  }
+
+  commitIfLarge(): void {
+    if (this.backend.pendingBytes >= COMMIT_BYTES_MAX) this.commit();
+  }
+
+  commit(): void {
+    this.backend.commit();
+    this.#disk.settle();
+    while (this.backend.maintain(Infinity));
+  }
+
+  [Symbol.dispose](): void {
+    if (this.backend.isIdle) this.backend.close();
+  }
+}
+
+interface Targets {
+  readonly layout: Layout;
+  /** For this member's shards. */
+  readonly keys: NewDatabase;
+  /** For the control group. */
+  readonly rest: NewDatabase;
+}
+
+function split(work: Restore, snapshot: BackendReader, { layout, keys, rest }: Targets): void {
+  // Without the bucket `cluster`, the members decide on their version as those of a new cluster do.
+  for (const bucket of PLAIN_BUCKETS.filter((name) => name !== "cluster")) {
+    for (const cursor = snapshot.cursor(bucket); cursor.next(); rest.commitIfLarge()) {
+      rest.backend.put(bucket, copyOfSpan(cursor.key), copyOfSpan(cursor.value));
+    }
+  }
+  const ledger = new Ledger(rest.backend, layout.all.length);
+  const leases = new Set<bigint>();
+  inOneGo(readLeases(snapshot, ({ id }) => leases.add(id)));
+  const spaces = layout.all.map((shard) => {
+    const isOwn = layout.firstReplicasOf(shard).includes(work.cluster.memberId);
+    return isOwn ? new SpaceBackend(keys.backend, shard) : null;
+  });
+  const [checker, fields, out] = [new HistoryChecker(), newStoredFields(), newSpan()];
+  const append = (shard: number, change: ChangeId, value: Uint8Array): void => {
+    const space = spaces[shard]!;
+    if (space === null) return;
+    space.appendChange(change, value.length, out);
+    out.bytes.set(value, out.start);
+    space.settle();
+    keys.commitIfLarge();
+  };
+  const compacted = readCompactionMarks(snapshot).scheduled;
+  const subs = new ShardSubs();
+  for (const cursor = snapshot.changes(); cursor.next(); rest.commitIfLarge()) {
+    const { main, isTombstone } = cursor;
+    const value = copyOfSpan(cursor.value);
+    if (!checker.read(cursor, value, 0, value.length, fields)) break;
+    const { key, lease } = decodeKeyValue(value, 0, value.length);
+    const shard = ledger.routing.shardOf(key);
+    // Also for a value that was replaced since: a needless registration does no harm.
+    if (leases.has(lease)) ledger.restoreRegistration(lease, shard);
+    const isWatchable = main >= compacted && work.bumpRevision === null;
+    const sub = isWatchable ? subs.next(cursor, key) : cursor.sub;
+    append(shard, { main, sub, isTombstone }, value);
+  }
+  const last = checker.finish(compacted);
+  let revision = Math.max(FIRST_REVISION, last, compacted);
+  if (work.bumpRevision !== null) {
+    revision = scheduleBump(
+      rest.backend,
+      Math.max(last, compacted),
+      work.bumpRevision,
+      work.onBump,
+    );
+    const change = { main: revision, sub: 0, isTombstone: false };
+    append(ledger.routing.shardOf(EMPTY_BYTES), change, EMPTY_BYTES);
+  }
+  ledger.beginAt(revision);
+  keys.commit();
+  rest.commit();
+}
+
+/**
+ * Gives changes the sub-revisions that a commit over several shards would. Watches order the events
+ * of a revision by rank and then by key, so only deletions in key order may share a rank.
+ */
+class ShardSubs {
+  #previous = { main: 0, sub: 0, isTombstone: false, key: EMPTY_BYTES as Uint8Array };
+
+  next({ main, isTombstone }: ChangeId, key: Uint8Array): number {
+    const previous = this.#previous;
+    const sharesRank = isTombstone && previous.isTombstone && compareBytes(previous.key, key) < 0;
+    const rank = Math.min(Math.floor(previous.sub / SUBS_PER_RANK) + 1, RANK_MAX);
+    const following = Math.max(previous.sub + 1, sharesRank ? 0 : rank * SUBS_PER_RANK);
+    this.#previous = { main, sub: main === previous.main ? following : 0, isTombstone, key };
+    return this.#previous.sub;
+  }
+}
