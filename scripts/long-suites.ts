@@ -187,12 +187,12 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   robustness: {
     module: "test/compat/etcd-suites/robustness.ts",
-    what: "the traffic, faults and validators of etcd's robustness suite; --only REGEX, --etcd",
+    what: "the traffic, faults and validators of etcd's robustness suite; --only, --etcd, --shards N",
     inCi: false,
   },
   programs: {
     module: "test/compat/programs/suite.ts",
-    what: "Kubernetes, Patroni, tooz, Vault and CoreDNS through a leader kill; --only, --etcd",
+    what: "Kubernetes, Patroni and others through a leader kill; --only, --etcd, --shards N",
     inCi: false,
   },
   v2: {

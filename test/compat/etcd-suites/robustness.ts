@@ -16,7 +16,11 @@ const TIMEOUT_MS = 180_000;
 export async function run({ args }: LongOptions): Promise<LongResult> {
   const { values } = parseArgs({
     args: [...args],
-    options: { only: { type: "string", default: "" }, etcd: { type: "boolean" } },
+    options: {
+      only: { type: "string", default: "" },
+      etcd: { type: "boolean" },
+      shards: { type: "string" },
+    },
   });
   const build = [path.join(ROOT, "scripts/oracles.ts"), "robustness"];
   execFileSync(process.execPath, build, { stdio: "inherit" });
@@ -24,7 +28,10 @@ export async function run({ args }: LongOptions): Promise<LongResult> {
   const tests = all.filter((test) => new RegExp(values.only).test(test));
   if (tests.length === 0) throw new Error(`--only matches none of ${all.join(", ")}`);
   mkdirSync(LOG_DIR, { recursive: true });
-  const sandbox = new Sandbox(values.etcd ? "etcd" : "skein");
+  const sandbox = new Sandbox(
+    values.etcd ? "etcd" : "skein",
+    values.shards && `--shards=${values.shards}`,
+  );
   try {
     let passed = 0;
     for (const test of tests) if (await passes(sandbox, test)) passed += 1;
@@ -40,7 +47,8 @@ async function passes(sandbox: Sandbox, test: string): Promise<boolean> {
   writeFileSync(logFile, output);
   const outcome = outcomeOf(output);
   console.log(`${outcome} ${test} (${wallSeconds.toFixed(1)} s)`);
-  for (const [, line] of output.matchAll(/driver_test\.go:\d+: (.*)/g)) console.log(`  ${line}`);
+  for (const [, line] of output.matchAll(/(?:driver|sharded)_test\.go:\d+: (.*)/g))
+    console.log(`  ${line}`);
   if (outcome !== "passed") console.log(`  see ${logFile}`);
   return outcome === "passed";
 }

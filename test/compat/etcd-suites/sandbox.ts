@@ -48,8 +48,8 @@ export class Sandbox {
   readonly #dir: string;
   readonly #bin: string;
 
-  /** @throws Error when an oracle is missing, or namespaces cannot be created. */
-  constructor(server: "skein" | "etcd") {
+  /** Only Skein gets `flag`. @throws Error without an oracle, or without namespaces. */
+  constructor(server: "skein" | "etcd", flag = "--max-cluster-version=3.7") {
     try {
       execFileSync("unshare", [...UNSHARE_ARGS, "true"]);
     } catch (cause) {
@@ -73,7 +73,7 @@ export class Sandbox {
     const script = [
       "#!/bin/sh",
       `case "$1" in gateway | grpc-proxy) exec ${command} "$@" ;; esac`,
-      `exec ${command} ${server === "etcd" ? "" : "--max-cluster-version=3.7"} "$@"`,
+      `exec ${command} ${server === "etcd" ? "" : flag} "$@"`,
     ];
     writeFileSync(path.join(this.#bin, "etcd"), `${script.join("\n")}\n`, { mode: 0o755 });
   }

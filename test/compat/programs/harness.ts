@@ -25,13 +25,15 @@ export class Harness {
   /** The working directory of all programs. It also holds their logs. */
   readonly dir = mkdtempSync(path.join(tmpdir(), "skein-programs-"));
   readonly #maker: Maker;
+  readonly #flags: readonly string[];
   readonly #env: NodeJS.ProcessEnv;
   readonly #daemons = new Map<string, ChildProcess>();
   #cluster: ProcessCluster | undefined;
   #client: Client | undefined;
 
-  /** `bin` is searched first for commands. */
-  constructor(maker: Maker, bin: string) {
+  /** `bin` is searched first for commands. All members get `flags`. */
+  constructor(maker: Maker, bin: string, flags: readonly string[] = []) {
+    this.#flags = flags;
     this.#maker = maker;
     // Variables such as KUBECONFIG, PGHOST and HTTP_PROXY must not redirect the programs.
     this.#env = { PATH: `${bin}:${process.env["PATH"]}`, HOME: this.dir };
@@ -45,7 +47,7 @@ export class Harness {
   /** Starts the cluster. Returns the members' client addresses as `host:port`, the leader first. */
   async startCluster(options: StartOptions = {}): Promise<string[]> {
     const makers = [this.#maker, this.#maker, this.#maker];
-    const flags = [...FLAGS, ...(options.flags ?? [])];
+    const flags = [...FLAGS, ...this.#flags, ...(options.flags ?? [])];
     this.#cluster = await ProcessCluster.start(makers, { ...options, flags });
     const { members } = this.#cluster;
     const leader = await this.until("a leader", () => leaderOf(members));

@@ -22,19 +22,27 @@ const SCENARIOS = [
   { scenario: kubernetes, packages: PACKAGES.kubernetes },
 ];
 
-/** `--only REGEX` selects scenarios by name. `--etcd` runs them on etcd 3.7.1 as a control. */
+/**
+ * `--only REGEX` selects scenarios by name. `--etcd` runs them on etcd 3.7.1 as a control, and
+ * `--shards N` on a sharded cluster.
+ */
 export async function run({ args }: LongOptions): Promise<LongResult> {
-  const options = { only: { type: "string", default: "" }, etcd: { type: "boolean" } } as const;
-  const { only, etcd } = parseArgs({ args: [...args], options }).values;
+  const options = {
+    only: { type: "string", default: "" },
+    etcd: { type: "boolean" },
+    shards: { type: "string" },
+  } as const;
+  const { only, etcd, shards } = parseArgs({ args: [...args], options }).values;
   const selected = SCENARIOS.filter(({ scenario }) => new RegExp(only).test(scenario.name));
   if (selected.length === 0) {
     throw new Error(
       `--only must match one of ${SCENARIOS.map(({ scenario }) => scenario.name).join(", ")}`,
     );
   }
+  const flags = shards === undefined ? [] : [`--shards=${shards}`];
   let failed = 0;
   for (const { scenario, packages } of selected) {
-    const harness = new Harness(etcd === true ? "etcd" : "skein", install(packages));
+    const harness = new Harness(etcd === true ? "etcd" : "skein", install(packages), flags);
     try {
       await scenario(harness);
       await harness.verifyCluster();

@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/tests/v3/robustness/client"
 	"go.etcd.io/etcd/tests/v3/robustness/failpoint"
 	"go.etcd.io/etcd/tests/v3/robustness/identity"
+	"go.etcd.io/etcd/tests/v3/robustness/model"
 	"go.etcd.io/etcd/tests/v3/robustness/report"
 	"go.etcd.io/etcd/tests/v3/robustness/scenarios"
 	"go.etcd.io/etcd/tests/v3/robustness/traffic"
@@ -72,8 +73,10 @@ func run(t *testing.T, scenario scenarios.TestScenario) {
 		t.Errorf("VIOLATION: HashKV: %v", err)
 	}
 	// Without entries, the validators for watches and serializable reads would be skipped.
-	entries, err := report.PersistedRequestsCluster(log, cluster)
-	if err != nil || len(entries) == 0 {
+	var entries []model.EtcdRequest
+	if isSharded(cluster) {
+		checkWithoutLog(t, history)
+	} else if entries, err = report.PersistedRequestsCluster(log, cluster); err != nil || len(entries) == 0 {
 		t.Errorf("cannot read requests from the WALs: %v", err)
 	}
 	config := validate.Config{ExpectRevisionUnique: scenario.Traffic.ExpectUniqueRevision()}
