@@ -43,7 +43,14 @@ export type {
   FederationStatus,
   Promotion,
 } from "./federation.ts";
-export type { ShardInfo, ShardMember, Shards, ShardStatus } from "./shards/shards.ts";
+export type {
+  ShardInfo,
+  ShardMember,
+  ShardRule,
+  ShardRules,
+  Shards,
+  ShardStatus,
+} from "./shards/shards.ts";
 export { prefixEnd } from "./keys.ts";
 export type { JsonBytes } from "./json.ts";
 export type { KeyValueJson } from "./key-value.ts";

@@ -45,6 +45,22 @@ export const WIRE_ERRORS = {
   requestTooLarge: failure(Code.invalidArgument, "etcdserver: request is too large"),
   // Declared ResourceExhausted; 3.7.1 sends Unknown, since gRPC does not know the error's type.
   tooManyRequests: failure(Code.unknown, "etcdserver: too many requests"),
+  shardRulePrefix: failure(
+    Code.invalidArgument,
+    "skein: the prefix of a rule must have 1 to 1024 bytes",
+  ),
+  shardRuleOverlap: failure(
+    Code.failedPrecondition,
+    "skein: the prefix overlaps that of another rule; remove that rule first",
+  ),
+  shardRulesTooMany: failure(
+    Code.resourceExhausted,
+    "skein: a cluster can have at most 100 rules; remove one first",
+  ),
+  shardRuleInUse: failure(
+    Code.failedPrecondition,
+    "skein: the prefix has keys or history; delete its keys, then compact at a later revision",
+  ),
   shardReplyTooLarge: failure(
     Code.resourceExhausted,
     "skein: one shard's part of the reply is above 15 MiB, ask for fewer keys; any writes are done",

@@ -282,6 +282,8 @@ const RULES = {
   "skeinpb.Settings/FeatureDisable": { decode: skein.decodeFeatureRequest, access: "root" },
   "skeinpb.Settings/RoleDenyDelete": { decode: skein.decodeDeleteDenial, access: "root" },
   "skeinpb.Settings/RoleAllowDelete": { decode: skein.decodeDeleteDenial, access: "root" },
+  "skeinpb.Shards/Rules": { decode: skein.decodeShardRulesRequest, access: "root" },
+  "skeinpb.Shards/SetRule": { decode: skein.decodeShardRule, access: "root" },
   "skeinpb.Shards/Status": {
     decode: skein.decodeShardStatusRequest,
     access: "authenticated",

@@ -160,6 +160,8 @@ function federationHandlers({ federation }: HandlerParts): Handlers<"skeinpb.Fed
 
 function shardHandlers({ unsharded }: HandlerParts): Handlers<"skeinpb.Shards/"> {
   return {
+    "skeinpb.Shards/Rules": unsharded,
+    "skeinpb.Shards/SetRule": unsharded,
     "skeinpb.Shards/Status": unsharded,
   };
 }

@@ -1,10 +1,11 @@
 import * as pb from "../../proto/gen/skeinpb.ts";
 import { withJson } from "../json.ts";
+import { toBytes } from "../keys.ts";
 import { headerOf } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { Policy } from "../transport/method.ts";
 import type { Rpc } from "../transport/rpc.ts";
-import type { ResponseHeader } from "../types.ts";
+import type { Bytes, ResponseHeader } from "../types.ts";
 
 /** What one member holds. */
 export interface ShardMember {
@@ -46,6 +47,18 @@ export interface ShardStatus {
   readonly shards: readonly ShardInfo[];
 }
 
+/** Keys with `prefix` are in one shard if they agree in their first `segments` path segments. */
+export interface ShardRule {
+  readonly prefix: Uint8Array;
+  readonly segments: number;
+}
+
+/** All routing rules, by prefix. */
+export interface ShardRules {
+  readonly header: ResponseHeader;
+  readonly rules: readonly ShardRule[];
+}
+
 /** Operates a sharded cluster. `status` needs a user, the rest the root role. etcd lacks it. */
 export class Shards {
   readonly #rpc: Rpc;
@@ -62,7 +75,28 @@ export class Shards {
     return withJson({ ...status, header: headerOf(status) });
   }
 
+  /** Lists the routing rules. */
+  async rules(options: CallOptions = {}): Promise<ShardRules> {
+    return rulesOf(await this.#call("Rules", "read", new Uint8Array(0), options));
+  }
+
+  /**
+   * Keeps the keys with `prefix` in one shard for each value of their first `segments` path
+   * segments, counted from the start of the key. 0 removes the rule. Fails while the prefix has
+   * keys or uncompacted history, or overlaps that of another rule.
+   */
+  async setRule(prefix: Bytes, segments: number, options: CallOptions = {}): Promise<ShardRules> {
+    if (segments !== segments >>> 0) throw new RangeError("segments must be an integer from 0 up");
+    const request = pb.encodeShardRuleToBytes({ prefix: toBytes(prefix, "prefix"), segments });
+    return rulesOf(await this.#call("SetRule", "write", request, options));
+  }
+
   #call(name: string, policy: Policy, request: Uint8Array, options: CallOptions) {
     return this.#rpc.unary({ path: `/skeinpb.Shards/${name}`, policy }, request, options);
   }
+}
+
+function rulesOf(reply: Uint8Array): ShardRules {
+  const response = pb.decodeShardRules(reply, 0, reply.length);
+  return withJson({ ...response, header: headerOf(response) });
 }

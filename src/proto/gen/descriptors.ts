@@ -578,6 +578,16 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
   "skeinpb.PeerMessage": [
     { name: "payload", jsonName: "payload", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
+  "skeinpb.ShardRulesRequest": [
+  ],
+  "skeinpb.ShardRule": [
+    { name: "prefix", jsonName: "prefix", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "segments", jsonName: "segments", number: 2, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
+  "skeinpb.ShardRules": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "rules", jsonName: "rules", number: 2, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.ShardRule", values: undefined },
+  ],
   "skeinpb.ShardStatusRequest": [
     { name: "all", jsonName: "all", number: 1, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],

@@ -549,6 +549,22 @@ export const methodEntries: readonly MethodEntry[] = [
     paths: ["/v3/skein/shards/status"],
   },
   {
+    service: "skeinpb.Shards",
+    name: "Rules",
+    kind: "unary",
+    request: "skeinpb.ShardRulesRequest",
+    response: "skeinpb.ShardRules",
+    paths: ["/v3/skein/shards/rules"],
+  },
+  {
+    service: "skeinpb.Shards",
+    name: "SetRule",
+    kind: "unary",
+    request: "skeinpb.ShardRule",
+    response: "skeinpb.ShardRules",
+    paths: ["/v3/skein/shards/set-rule"],
+  },
+  {
     service: "v3electionpb.Election",
     name: "Campaign",
     kind: "unary",

@@ -502,6 +502,7 @@ export interface Commit {
   compactRevision: number;
   revocation: Revocation | undefined;
   policy: number;
+  rule: Rule | undefined;
 }
 
 export function createCommit(): Commit {
@@ -511,6 +512,7 @@ export function createCommit(): Commit {
     compactRevision: 0,
     revocation: undefined,
     policy: 0,
+    rule: undefined,
   };
 }
 
@@ -554,6 +556,13 @@ export function mergeCommit(m: Commit, c: Cursor): void {
       case 40:
         m.policy = readUint(c);
         break;
+      case 50: {
+        const outer = enter(c, readUint(c));
+        const value = (m.rule ??= createRule());
+        mergeRule(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -595,6 +604,9 @@ export function measureCommit(m: Commit, tape: SizeTape): number {
   if (m.policy !== 0) {
     n += 1 + varintSize(m.policy);
   }
+  if (m.rule !== undefined) {
+    n += 1 + delimitedSize(sizeRule(m.rule));
+  }
   return n;
 }
 
@@ -627,7 +639,170 @@ export function putCommit(
     into[at++] = 40;
     at = writeVarint(m.policy, into, at);
   }
+  if (m.rule !== undefined) {
+    into[at++] = 50;
+    at = writeVarint(sizeRule(m.rule), into, at);
+    at = encodeRule(m.rule, into, at);
+  }
   return at;
+}
+
+/** shardpb.Rule */
+export interface Rule {
+  prefix: Uint8Array;
+  segments: number;
+}
+
+export function createRule(): Rule {
+  return {
+    prefix: EMPTY_BYTES,
+    segments: 0,
+  };
+}
+
+export function decodeRule(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Rule {
+  const m = createRule();
+  const c = new Cursor(bytes, start, end);
+  mergeRule(m, c);
+  return m;
+}
+
+export function mergeRule(m: Rule, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.prefix = readBytes(c);
+        break;
+      case 16:
+        m.segments = readUint32(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeRule(m: Rule): number {
+  let n = 0;
+  if (m.prefix.length !== 0) {
+    n += 1 + delimitedSize(m.prefix.length);
+  }
+  if (m.segments !== 0) {
+    n += 1 + varintSize(m.segments);
+  }
+  return n;
+}
+
+export function encodeRule(m: Rule, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.prefix.length !== 0) {
+    into[at++] = 10;
+    at = writeBytes(m.prefix, into, at);
+  }
+  if (m.segments !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.segments, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeRuleToBytes(m: Rule): Uint8Array {
+  const into = new Uint8Array(sizeRule(m));
+  encodeRule(m, into, 0);
+  return into;
+}
+
+/** shardpb.Rules */
+export interface Rules {
+  list: Rule[];
+  changes: number;
+  since: number;
+}
+
+export function createRules(): Rules {
+  return {
+    list: [],
+    changes: 0,
+    since: 0,
+  };
+}
+
+export function decodeRules(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Rules {
+  const m = createRules();
+  const c = new Cursor(bytes, start, end);
+  mergeRules(m, c);
+  return m;
+}
+
+export function mergeRules(m: Rules, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = createRule();
+        m.list.push(value);
+        mergeRule(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 16:
+        m.changes = readUint(c);
+        break;
+      case 24:
+        m.since = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeRules(m: Rules): number {
+  let n = 0;
+  for (const v of m.list) {
+    n += 1 + delimitedSize(sizeRule(v));
+  }
+  if (m.changes !== 0) {
+    n += 1 + varintSize(m.changes);
+  }
+  if (m.since !== 0) {
+    n += 1 + varintSize(m.since);
+  }
+  return n;
+}
+
+export function encodeRules(m: Rules, into: Uint8Array, start: number): number {
+  let at = start;
+  for (const v of m.list) {
+    into[at++] = 10;
+    at = writeVarint(sizeRule(v), into, at);
+    at = encodeRule(v, into, at);
+  }
+  if (m.changes !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.changes, into, at);
+  }
+  if (m.since !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.since, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeRulesToBytes(m: Rules): Uint8Array {
+  const into = new Uint8Array(sizeRules(m));
+  encodeRules(m, into, 0);
+  return into;
 }
 
 /** shardpb.Part */

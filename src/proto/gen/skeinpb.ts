@@ -3617,6 +3617,195 @@ export function encodePeerMessageToBytes(m: PeerMessage): Uint8Array {
   return into;
 }
 
+/** skeinpb.ShardRulesRequest */
+export interface ShardRulesRequest {
+}
+
+export function createShardRulesRequest(): ShardRulesRequest {
+  return {};
+}
+
+export function decodeShardRulesRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ShardRulesRequest {
+  const m = createShardRulesRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeShardRulesRequest(m, c);
+  return m;
+}
+
+export function mergeShardRulesRequest(_m: ShardRulesRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    skipField(c, tag);
+  }
+}
+
+export function sizeShardRulesRequest(_m: ShardRulesRequest): number {
+  return 0;
+}
+
+export function encodeShardRulesRequest(_m: ShardRulesRequest, _into: Uint8Array, at: number): number {
+  return at;
+}
+
+export function encodeShardRulesRequestToBytes(_m: ShardRulesRequest): Uint8Array {
+  return new Uint8Array(0);
+}
+
+/** skeinpb.ShardRule */
+export interface ShardRule {
+  prefix: Uint8Array;
+  segments: number;
+}
+
+export function createShardRule(): ShardRule {
+  return {
+    prefix: EMPTY_BYTES,
+    segments: 0,
+  };
+}
+
+export function decodeShardRule(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ShardRule {
+  const m = createShardRule();
+  const c = new Cursor(bytes, start, end);
+  mergeShardRule(m, c);
+  return m;
+}
+
+export function mergeShardRule(m: ShardRule, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.prefix = readBytes(c);
+        break;
+      case 16:
+        m.segments = readUint32(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeShardRule(m: ShardRule): number {
+  let n = 0;
+  if (m.prefix.length !== 0) {
+    n += 1 + delimitedSize(m.prefix.length);
+  }
+  if (m.segments !== 0) {
+    n += 1 + varintSize(m.segments);
+  }
+  return n;
+}
+
+export function encodeShardRule(m: ShardRule, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.prefix.length !== 0) {
+    into[at++] = 10;
+    at = writeBytes(m.prefix, into, at);
+  }
+  if (m.segments !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.segments, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeShardRuleToBytes(m: ShardRule): Uint8Array {
+  const into = new Uint8Array(sizeShardRule(m));
+  encodeShardRule(m, into, 0);
+  return into;
+}
+
+/** skeinpb.ShardRules */
+export interface ShardRules {
+  header: ResponseHeader | undefined;
+  rules: ShardRule[];
+}
+
+export function createShardRules(): ShardRules {
+  return {
+    header: undefined,
+    rules: [],
+  };
+}
+
+export function decodeShardRules(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ShardRules {
+  const m = createShardRules();
+  const c = new Cursor(bytes, start, end);
+  mergeShardRules(m, c);
+  return m;
+}
+
+export function mergeShardRules(m: ShardRules, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.header ??= createResponseHeader());
+        mergeResponseHeader(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 18: {
+        const outer = enter(c, readUint(c));
+        const value = createShardRule();
+        m.rules.push(value);
+        mergeShardRule(value, c);
+        leave(c, outer);
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeShardRules(m: ShardRules): number {
+  let n = 0;
+  if (m.header !== undefined) {
+    n += 1 + delimitedSize(sizeResponseHeader(m.header));
+  }
+  for (const v of m.rules) {
+    n += 1 + delimitedSize(sizeShardRule(v));
+  }
+  return n;
+}
+
+export function encodeShardRules(m: ShardRules, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.header !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizeResponseHeader(m.header), into, at);
+    at = encodeResponseHeader(m.header, into, at);
+  }
+  for (const v of m.rules) {
+    into[at++] = 18;
+    at = writeVarint(sizeShardRule(v), into, at);
+    at = encodeShardRule(v, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeShardRulesToBytes(m: ShardRules): Uint8Array {
+  const into = new Uint8Array(sizeShardRules(m));
+  encodeShardRules(m, into, 0);
+  return into;
+}
+
 /** skeinpb.ShardStatusRequest */
 export interface ShardStatusRequest {
   all: boolean;

@@ -125,6 +125,9 @@ const SUMMARIES: {
   "skeinpb.Members/Demote": (r) => write({ member: hexId(r.id) }),
   "skeinpb.Members/Statuses": () => read(),
   "skeinpb.Members/TransferLeader": (r) => write({ member: hexId(r.targetID) }),
+  "skeinpb.Shards/Rules": () => read(),
+  "skeinpb.Shards/SetRule": (r) =>
+    write({ ...bytesField("prefix", r.prefix), segments: r.segments }),
   "skeinpb.Shards/Status": () => read(),
   "skeinpb.Settings/Get": () => read(),
   "skeinpb.Settings/MemberFeatures": () => read(),

@@ -5,6 +5,7 @@ import { renderTable } from "../../common/table.ts";
 import { toByteString } from "../../go/go-text.ts";
 import { humanBytes } from "../../../base/units.ts";
 import { requireArgs } from "../auth/auth.ts";
+import { rawBytes } from "../command/key-args.ts";
 import { type Session, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
 import { unsupported } from "../print/printer.ts";
@@ -92,12 +93,59 @@ function runStatus(invocation: Invocation): Promise<number> {
   });
 }
 
+function runRuleList(invocation: Invocation): Promise<number> {
+  requireArgs(invocation, 0, "shard rule list command requires no arguments");
+  return withShards(invocation, async ({ session, shards, print }) => {
+    const response = await shards.rules({ timeoutMs: session.timeoutMs });
+    const text = new TextDecoder();
+    const lines = response.rules.map((rule) => `${text.decode(rule.prefix)} ${rule.segments}`);
+    print(lines.join("\n") || "No rules", response);
+  });
+}
+
+function setRule(invocation: Invocation, segments: number): Promise<number> {
+  return withShards(invocation, async ({ session, shards, print }) => {
+    const prefix = rawBytes(invocation.args[0]!);
+    print("OK", await shards.setRule(prefix, segments, { timeoutMs: session.timeoutMs }));
+  });
+}
+
+const RULE: Command = {
+  name: "rule",
+  summary: "Commands about the rules that keep directories in one shard",
+  children: [
+    { name: "list", summary: "Lists the prefix and the segments of each rule", run: runRuleList },
+    {
+      name: "remove",
+      args: "<prefix>",
+      summary: "Removes the rule of a prefix that has no keys or history",
+      run: (invocation) => {
+        requireArgs(invocation, 1, "shard rule remove command requires a prefix");
+        return setRule(invocation, 0);
+      },
+    },
+    {
+      name: "set",
+      args: "<prefix> <segments>",
+      summary: "Routes the keys of an unused prefix by their first path segments",
+      run: (invocation) => {
+        const message = "shard rule set command requires a prefix, and segments from 1 to 999";
+        requireArgs(invocation, 2, message);
+        if (!/^[1-9]\d{0,2}$/u.test(invocation.args[1]!))
+          throw new ToolError(Exit.badArgs, message);
+        return setRule(invocation, Number(invocation.args[1]));
+      },
+    },
+  ],
+};
+
 /** The `shard` commands. */
 export const SHARD: Command = {
   name: "shard",
   summary: "Commands about a sharded cluster (Skein only)",
   group: "Cluster maintenance commands",
   children: [
+    RULE,
     {
       name: "status",
       summary: "Shows what each member holds, and the shards that lack a leader or replicas",

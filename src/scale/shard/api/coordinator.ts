@@ -94,7 +94,7 @@ export class Coordinator {
       if (outcome !== null) return outcome;
       if (!isDirect) break;
     }
-    return yield* this.#frozen(
+    return yield* this.frozen(
       shardsNow,
       untilMs,
       (held, cut) => this.#commit(job, held, cut),
@@ -116,11 +116,30 @@ export class Coordinator {
     };
     const work = function* (held: Freezes, cut: CutReader): Flow<number | null> {
       const takesRevision = (yield* cut.leaseKeys(revocation.lease, shards, 1)).length > 0;
-      const commit = { takesRevision, compactRevision: 0, revocation };
+      const commit = { takesRevision, revocation };
       const answers = yield* held.commit(commit, () => [], untilMs);
       return answers && (takesRevision ? answers[0]!.revision : ledger.revision);
     };
-    return yield* this.#frozen(shardsNow, untilMs, work, check);
+    return yield* this.frozen(shardsNow, untilMs, work, check);
+  }
+
+  /** Runs `work` while the shards are frozen, until it returns something other than null. */
+  frozen<T>(
+    shards: () => readonly number[],
+    untilMs: number,
+    work: (held: Freezes, cut: CutReader) => Flow<T | null>,
+    check?: Check,
+  ): Flow<T> {
+    const options = this.#options;
+    return this.#repeat(untilMs, function* (tries) {
+      const held = new Freezes(options, tries);
+      try {
+        if (!(yield* held.take(shards(), untilMs))) return null;
+        return yield* atCut(options, untilMs, (cut) => work(held, cut), check);
+      } finally {
+        held.release();
+      }
+    });
   }
 
   /** The usual path: one entry in one shard. Returns null if the write has had no effect. */
@@ -159,31 +178,12 @@ export class Coordinator {
       order.push(own);
       return own.map((op) => steps.get(op)!);
     };
-    const commit = { takesRevision, compactRevision: cut.compactRevision, revocation: undefined };
+    const commit = { takesRevision, compactRevision: cut.compactRevision };
     const answers = yield* held.commit(commit, partOf, untilMs);
     if (answers === null) return null;
     for (const [at, { result }] of answers.entries()) responses.add(order[at]!, result);
     const { revision } = answers[0]!;
     return { revision, response: responses.of(plan, revision - 1) };
-  }
-
-  /** Runs `work` while the shards are frozen, until it returns something other than null. */
-  #frozen<T>(
-    shards: () => readonly number[],
-    untilMs: number,
-    work: (held: Freezes, cut: CutReader) => Flow<T | null>,
-    check?: Check,
-  ): Flow<T> {
-    const options = this.#options;
-    return this.#repeat(untilMs, function* (tries) {
-      const held = new Freezes(options, tries);
-      try {
-        if (!(yield* held.take(shards(), untilMs))) return null;
-        return yield* atCut(options, untilMs, (cut) => work(held, cut), check);
-      } finally {
-        held.release();
-      }
-    });
   }
 
   /** Repeats an attempt that returns null or is overtaken. Neither has had an effect. */

@@ -9,6 +9,7 @@ import * as pb from "../../../proto/gen/shardpb.ts";
 import { EMPTY_BYTES } from "../../../proto/wire.ts";
 import { NO_END, type Watcher, WatchFlag } from "../../../state/mvcc/watch/watcher.ts";
 import type { Ledger } from "../protocol/ledger.ts";
+import type { Routing } from "../protocol/routing.ts";
 import { SUBS_PER_RANK } from "../protocol/shard-keys.ts";
 import type { Flow, Flows } from "./flows.ts";
 import type { ShardClient } from "./shard-client.ts";
@@ -83,12 +84,10 @@ export function* fetchEvents(
   let ofRanges: pb.Scan | undefined;
   for (const watcher of watchers) {
     const scan = scanOf(watcher, target);
-    if (watcher.spec.end !== null) ofRanges = cover(scan, ofRanges);
-    else {
-      const shard = routing.shardOf(watcher.spec.key);
-      if (ledger.count(shard).lastRevision >= scan.first)
-        scans.set(shard, cover(scan, scans.get(shard)));
-    }
+    const shard = onlyShardOf(routing, watcher);
+    if (shard < 0) ofRanges = cover(scan, ofRanges);
+    else if (ledger.count(shard).lastRevision >= scan.first)
+      scans.set(shard, cover(scan, scans.get(shard)));
   }
   for (const shard of ofRanges === undefined ? [] : routing.all) {
     if (ledger.count(shard).lastRevision < ofRanges!.first) continue;
@@ -102,14 +101,22 @@ export function* fetchEvents(
     [...scans].map(([shard, scan]) => scanShard(options, shard, scan, untilMs)),
   );
   const short = parts.filter(({ shard, complete }) => complete < written.get(shard)!);
-  const completeFor = ({ spec, from }: Watcher): number => {
-    const own = short.length === 0 || spec.end !== null ? -1 : routing.shardOf(spec.key);
+  const completeFor = (watcher: Watcher): number => {
+    const { from } = watcher;
+    const own = short.length === 0 ? -1 : onlyShardOf(routing, watcher);
     const needed = short.filter(
       ({ shard }) => (own < 0 || shard === own) && written.get(shard)! >= from,
     );
     return needed.reduce((least, { complete }) => Math.min(least, complete), target);
   };
   return { target, events: merged(parts.flatMap(({ events }) => events)), completeFor };
+}
+
+/** The shard that has all events that the watcher still needs; -1 if any shard may have some. */
+function onlyShardOf(routing: Routing, { spec: { key, end }, from }: Watcher): number {
+  if (end === NO_END) return -1;
+  const shards = routing.shardsOf({ key, rangeEnd: end ?? EMPTY_BYTES }, from);
+  return shards.length === 1 ? shards[0]! : -1;
 }
 
 interface Scanned {

@@ -74,10 +74,11 @@ export class Freezes {
 
   /**
    * Proposes the commit. Returns the answers of the shards in order, once the local ledger has it
-   * too, or null if it was aborted. @throws Failure if the outcome is unknown.
+   * too, or null if it was aborted or has changed no shard.
+   * @throws Failure if the outcome is unknown.
    */
   *commit(
-    commit: Omit<pb.Commit, "parts" | "policy">,
+    commit: Partial<Omit<pb.Commit, "parts" | "policy">>,
     stepsOf: (shard: number) => pb.Step[],
     untilMs: number,
   ): Flow<pb.Answer[] | null> {
@@ -87,7 +88,10 @@ export class Freezes {
     if (policy !== sequencer.policy) return null;
     const parts = freezes.map(({ shard, slot }) => ({ shard, slot, steps: stepsOf(shard) }));
     // If the record is lost, the shards abort the freezes after a while.
-    sequencer.propose({ case: "commit", value: { ...commit, parts, policy } });
+    sequencer.propose({
+      case: "commit",
+      value: { ...pb.createCommit(), ...commit, parts, policy },
+    });
     const isAborted = (): boolean =>
       freezes.some(({ end }) => end?.status === pb.AnswerStatus.DECLINED);
     yield* this.#until(untilMs, () => isAborted() || freezes.every(({ end }) => end !== null));

@@ -49,7 +49,7 @@ export class Sequencer implements Control {
 
   /**
    * Stands for everything that a coordinator checks before a write: users, roles, whether they
-   * apply, and the alarms. Two states with the same number give the same verdicts.
+   * apply, the alarms and the routing. Two states with the same number give the same verdicts.
    */
   get policy(): number {
     const { authStore, alarms } = this.#options.context;
@@ -58,7 +58,8 @@ export class Sequencer implements Control {
       alarms.active(AlarmType.noSpace),
       alarms.active(AlarmType.corrupt),
     ];
-    return flags.reduce((policy, flag) => 2 * policy + Number(flag), authStore.revision);
+    const changes = authStore.revision + this.ledger.routing.rules.changes;
+    return flags.reduce((policy, flag) => 2 * policy + Number(flag), changes);
   }
 
   apply({ index, term }: Entry, { record }: ShardEntry, leases: LeaseEntries): void {

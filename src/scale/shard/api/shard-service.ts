@@ -30,6 +30,7 @@ import { KvCalls } from "./kv-calls.ts";
 import { LeaseChecks } from "./lease-checks.ts";
 import { Permissions } from "./permissions.ts";
 import { RangeStreams } from "./range-streams.ts";
+import { RuleCalls } from "./rule-calls.ts";
 import { Sequencer } from "./sequencer.ts";
 import { ShardClient } from "./shard-client.ts";
 import { ShardHub } from "./shard-hub.ts";
@@ -157,6 +158,12 @@ export class ShardService implements ServiceExtension {
       replies,
     });
     const history = new HistoryCalls({ ...this.#options, flows, client: this.#client });
+    const rules = new RuleCalls({
+      ...{ context, flows, coordinator, kv },
+      client: this.#client,
+      sequencer: this.sequencer,
+      permissions: this.#permissions,
+    });
     const usual = (path: MethodPath): Handler => handlers[methodIdOf(path)]!;
     const timeToLive = usual("etcdserverpb.Lease/LeaseTimeToLive");
     const own: Partial<Record<MethodPath, Handler>> = {
@@ -187,6 +194,8 @@ export class ShardService implements ServiceExtension {
       }),
       "etcdserverpb.Maintenance/Snapshot": history.snapshot,
       "etcdserverpb.Maintenance/HashKV": history.hashKv,
+      "skeinpb.Shards/Rules": rules.list,
+      "skeinpb.Shards/SetRule": rules.set,
       "skeinpb.Settings/FeatureEnable": this.#withoutFederation(
         usual("skeinpb.Settings/FeatureEnable"),
       ),

@@ -33,7 +33,14 @@ function rig() {
     commit: (parts: pb.Part[], revocation?: pb.Revocation) =>
       apply({
         case: "commit",
-        value: { parts, takesRevision: true, compactRevision: -1, revocation, policy: 8 },
+        value: {
+          parts,
+          takesRevision: true,
+          compactRevision: -1,
+          revocation,
+          policy: 8,
+          rule: undefined,
+        },
       }),
     revisionsOf: (shard: number) =>
       ledger.unlogged(shard).map((each) => [each.slot, each.revision]),

@@ -10,7 +10,7 @@ import { placementProblem } from "./placement.ts";
 /** etcd reads this bucket by key only, and Raft snapshots and defragmentation copy it. */
 const BUCKET = "cluster";
 /** The first byte of a key. etcd's own keys in the bucket begin with a letter. */
-const Kind = { count: 1, resolution: 2, lease: 3 } as const;
+const Kind = { count: 1, resolution: 2, lease: 3, rules: 4 } as const;
 const KEY_BYTES = 13;
 
 /** The rest of the control group's state, at the entry that is being applied. */
@@ -37,6 +37,7 @@ export interface ControlState {
 export class Ledger {
   /** The revision of the whole key space. */
   revision = FIRST_REVISION;
+  /** Replaced when a rule changes. */
   routing: Routing;
   readonly #backend: Backend;
   readonly #counts: pb.ShardCount[];
@@ -45,7 +46,10 @@ export class Ledger {
 
   constructor(backend: Backend, shards: number) {
     this.#backend = backend;
-    this.routing = new Routing(shards);
+    const stored = newSpan();
+    backend.get(BUCKET, keyOf(Kind.rules, 0, 0n), stored);
+    const rules = copyOfSpan(stored);
+    this.routing = new Routing(shards, pb.decodeRules(rules, 0, rules.length));
     this.#counts = Array.from({ length: shards }, pb.createShardCount);
     this.#unlogged = Array.from({ length: shards }, () => []);
     const cursor = backend.cursor(BUCKET);
@@ -133,11 +137,12 @@ export class Ledger {
 
   /** A commit is valid if nothing that its evaluation has read can have changed since. */
   #isValid(
-    { parts, compactRevision, revocation, policy }: pb.Commit,
+    { parts, compactRevision, revocation, policy, rule }: pb.Commit,
     state: ControlState,
   ): boolean {
     if (!parts.every((part) => this.#isFrozen(part))) return false;
     if (policy !== state.policy) return false;
+    if (rule !== undefined && this.routing.problemOf(rule) !== null) return false;
     if (revocation === undefined) {
       const leases = parts.flatMap(leasesOf);
       return compactRevision === state.compactRevision && leases.every((id) => state.hasLease(id));
@@ -154,7 +159,15 @@ export class Ledger {
     return this.#counts[shard]!.resolved === slot - 1;
   }
 
-  #commit({ parts, takesRevision, revocation }: pb.Commit, state: ControlState): void {
+  #commit({ parts, takesRevision, revocation, rule }: pb.Commit, state: ControlState): void {
+    if (rule !== undefined) {
+      this.routing = this.routing.with(rule, state.compactRevision);
+      this.#backend.put(
+        BUCKET,
+        keyOf(Kind.rules, 0, 0n),
+        pb.encodeRulesToBytes(this.routing.rules),
+      );
+    }
     if (takesRevision) this.revision += 1;
     const revision = takesRevision ? this.revision : 0;
     const revokedLease = revocation?.lease ?? 0n;

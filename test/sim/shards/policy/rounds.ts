@@ -1,6 +1,7 @@
 import type { Prng } from "../../../../src/base/prng.ts";
 import { prefixEnd } from "../../../../src/client/keys.ts";
 import * as pb from "../../../../src/proto/gen/etcdserverpb.ts";
+import { encodeShardRuleToBytes } from "../../../../src/proto/gen/skeinpb.ts";
 import type { Flow, Flows } from "../../../../src/scale/shard/api/flows.ts";
 import { AlarmType } from "../../../../src/state/membership/alarms.ts";
 import { watchBytes } from "../../auth/world.ts";
@@ -13,7 +14,7 @@ import { putOp } from "../requests.ts";
 
 /** What must happen in a run of many seeds. */
 export const HAPPENINGS = [
-  ...["enabled", "revoked", "alarm raised"],
+  ...["enabled", "revoked", "alarm raised", "rule set", "rule refused"],
   ...["written", "write refused", "read refused", "watch refused"],
 ];
 const WRITERS = 4;
@@ -48,6 +49,7 @@ export class Rounds {
   readonly #options: RoundsOptions;
   readonly #bans: Ban[] = [];
   readonly #written: string[] = [];
+  readonly #ruled: string[] = [];
   #root = "";
   #count = 0;
   #keys = 0;
@@ -71,6 +73,7 @@ export class Rounds {
     const prefix = `r${(this.#count += 1)}/`;
     this.#root = yield* this.#logIn("root");
     if (this.#root === "") yield* this.#enable(prefix);
+    else if (this.#options.prng.chance(0.3)) yield* this.#setRule(prefix);
     else if (this.#options.prng.chance(0.6)) yield* this.#revoke(prefix);
     else yield* this.#raiseAlarm(prefix);
   }
@@ -87,6 +90,11 @@ export class Rounds {
     }
     const lost = this.#written.find((key) => !stored.has(key));
     if (lost !== undefined) throw new Violation("answer", `${lost} is lost`);
+    for (const prefix of this.#ruled) {
+      const listed = yield* this.#list(prefix);
+      const missed = [...stored.keys()].find((key) => key.startsWith(prefix) && !listed.has(key));
+      if (missed !== undefined) throw new Violation("answer", `${missed} is in the wrong shard`);
+    }
   }
 
   *#enable(prefix: string): Flow<void> {
@@ -116,6 +124,26 @@ export class Rounds {
     if (until !== null) return;
     do this.#root = yield* this.#logIn("root");
     while ((yield* alarm(2)) === null);
+  }
+
+  /** The first writes to the prefix begin while its rule is being set. */
+  *#setRule(prefix: string): Flow<void> {
+    const { flows, prng, disturb, tally } = this.#options;
+    const race = { isOver: false };
+    const write = this.#write(prefix, this.#root, race);
+    const later = function* (): Flow<void> {
+      yield* flows.sleep(prng.below(30));
+      yield* write;
+    };
+    disturb();
+    flows.run(later(), () => {});
+    this.#ruled.push(prefix);
+    const rule = encodeShardRuleToBytes({ prefix: utf8(prefix), segments: 1 });
+    const outcome = yield* this.#call("skeinpb.Shards/SetRule", rule, this.#root);
+    if (outcome?.ok) tally.count("rule set");
+    else if (outcome?.text.includes("has keys")) tally.count("rule refused");
+    yield* flows.sleep(prng.below(60));
+    race.isOver = true;
   }
 
   #ban(what: string, ban: Ban): void {
