@@ -183,12 +183,16 @@ class Fixture {
   }
 }
 
-/** Runs the matrix over gRPC and the gateway. At CI size, each gets a different kind of token. */
-export async function run({ seed, size }: LongOptions): Promise<LongResult> {
+/**
+ * Runs the matrix over gRPC and the gateway. At CI size, each gets a different kind of token.
+ * `--shards N` shards Skein's keys.
+ */
+export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
+  const shards = args.includes("--shards") ? Number(args[args.indexOf("--shards") + 1]) : 0;
   const total = { passed: 0, failed: 0 };
   for (const [at, via] of ["gRPC", "gateway"].entries()) {
     for (const tokens of variantsFor(TOKEN_KINDS, { seed: seed + at, size })) {
-      const sides = await startSides(skeinProgram(), 1, tokens);
+      const sides = await startSides(skeinProgram(), 1, tokens, false, shards);
       try {
         const { passed, failed } = await compare(
           sides.map((side) => new Fixture(side)),

@@ -37,10 +37,8 @@ const NEVER_DAMAGED: ReadonlySet<Call> = new Set([
   "Proclaim",
 ]);
 
-const NOT_WITH_SHARDS: ReadonlySet<Call> = new Set([
-  ...(["HashKV", "Hash", "Snapshot", "Lock", "Unlock"] as const),
-  ...(["Campaign", "Proclaim", "Resign", "Leader"] as const),
-]);
+/** A sharded cluster refuses this hash of one member's database file. */
+const NOT_WITH_SHARDS: Call = "Hash";
 
 /**
  * Functions that make the programs of a run, so that each program is only made when it is needed.
@@ -57,8 +55,9 @@ export function programsOf(seed: number, count: number, members = 1, isSharded =
     const own = prng.uint32();
     const choosesLeases = number % BLOCK_PROGRAMS === BLOCK_PROGRAMS - 1;
     return () => {
-      const program = generateProgram(own, { choosesLeases, hasAuth: !isSharded });
-      return isSharded ? forShards(program, own, members) : spread(program, own, members);
+      const program = generateProgram(own, { choosesLeases });
+      const kept = isSharded ? program.filter(({ call }) => call !== NOT_WITH_SHARDS) : program;
+      return spread(kept, own, members);
     };
   });
 }
@@ -70,7 +69,7 @@ export function programsOf(seed: number, count: number, members = 1, isSharded =
  */
 function generateProgram(
   seed: number,
-  { choosesLeases = false, hasAuth = true, steps = PROGRAM_STEPS } = {},
+  { choosesLeases = false, steps = PROGRAM_STEPS } = {},
 ): Step[] {
   const prng = new Prng(seed);
   const values = new Values(prng);
@@ -104,22 +103,8 @@ function generateProgram(
     program.push(isDamaged ? { ...step, damage: drawDamage(values, call) } : step);
   }
   program.push(...clearing.map(({ step }) => step));
-  const all = values.chance(AUTH_CHANCE) && hasAuth ? withAuth(program, values) : program;
+  const all = values.chance(AUTH_CHANCE) ? withAuth(program, values) : program;
   return values.chance(GATEWAY_CHANCE) ? withGateway(all, values) : all;
-}
-
-/**
- * Leaves out what a sharded cluster refuses. An alarm stops a member's writes only once that member
- * has applied it, so a linearizable read through each member follows it.
- */
-function forShards(program: readonly Step[], seed: number, members: number): readonly Step[] {
-  const reads = Array.from({ length: members }, (_, member): Step => {
-    return { call: "Range", fields: { key: Uint8Array.of(1) }, member };
-  });
-  const supported = program.filter(({ call }) => !NOT_WITH_SHARDS.has(call));
-  return spread(supported, seed, members).flatMap((step) => {
-    return step.call === "Alarm" ? [step, ...reads] : [step];
-  });
 }
 
 /** Sends half of the steps as JSON. RangeStream has no route, and Watch calls stay on gRPC. */
