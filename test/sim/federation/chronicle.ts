@@ -15,7 +15,7 @@ export interface Answer {
   readonly host: string;
   readonly callMs: number;
   readonly returnMs: number;
-  /** The epoch of the member when it answered. */
+  /** The epoch of the member when it answered; for a renewal, of the lessor that granted it. */
   readonly epoch: number;
   /** 0 for a renewal. */
   readonly revision: number;

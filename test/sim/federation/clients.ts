@@ -1,6 +1,7 @@
 /** Writers, readers, holders of leases and watchers, which move between all clusters. */
 import type { Prng } from "../../../src/base/prng.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
+import type { Lessor } from "../../../src/state/lease/lessor.ts";
 import type { Tally } from "../seeds/tally.ts";
 import { Violation } from "../seeds/violation.ts";
 import type { Outcome } from "../sim-member.ts";
@@ -26,6 +27,18 @@ export interface ClientsOptions {
   readonly tally: Tally;
   /** The hosts that clients may use now. */
   readonly hosts: () => readonly Host[];
+}
+
+/**
+ * Makes a lessor answer a renewal with its epoch instead of the TTL. The member that relays the
+ * answer may be in an earlier or a later epoch, so its own proves nothing.
+ */
+export function signRenewals(lessor: Lessor, epoch: () => number): void {
+  const renew = lessor.renew.bind(lessor);
+  lessor.renew = (high, low, nowMs) => {
+    const ttl = renew(high, low, nowMs);
+    return ttl > 0 ? epoch() : ttl;
+  };
 }
 
 export class Clients {
@@ -59,13 +72,13 @@ export class Clients {
   }
 
   /** Returns a function that records the success of a call that begins now. */
-  #begin(host: Host, kind: Answer["kind"]): (revision: number) => void {
+  #begin(host: Host, kind: Answer["kind"]): (revision: number, epoch?: number) => void {
     const { world, chronicle, tally } = this.#options;
     const callMs = world.clock.monotonicMs();
-    return (revision) => {
-      const { epoch, isPrimary } = stateOf(host)!;
+    return (revision, epoch = stateOf(host)!.epoch!.number) => {
+      const { isPrimary } = stateOf(host)!;
       const times = { callMs, returnMs: world.clock.monotonicMs() };
-      chronicle.answers.push({ kind, host: host.name, ...times, epoch: epoch!.number, revision });
+      chronicle.answers.push({ kind, host: host.name, ...times, epoch, revision });
       tally.count(isPrimary ? kind : `${kind} at a standby`);
     };
   }
@@ -177,8 +190,9 @@ export class Clients {
     const record = this.#begin(host, "renewal");
     const callMs = world.clock.monotonicMs();
     const callId = member.open("Lease/LeaseKeepAlive", (bytes) => {
-      if (pb.decodeLeaseKeepAliveResponse(bytes, 0, bytes.length).ttl === 0) return;
-      record(0);
+      const { ttl: epoch } = pb.decodeLeaseKeepAliveResponse(bytes, 0, bytes.length);
+      if (epoch === 0) return;
+      record(0, epoch);
       chronicle.promised(`lease${id}`, callMs + TRUSTED_MS);
     });
     member.send(callId, pb.encodeLeaseKeepAliveRequestToBytes({ id }));

@@ -8,7 +8,7 @@ import { Violation, type Wrong } from "../seeds/violation.ts";
 import type { SimMemberOptions } from "../sim-member.ts";
 import { Calls } from "./calls.ts";
 import { Chronicle, type Report } from "./chronicle.ts";
-import { Clients } from "./clients.ts";
+import { Clients, signRenewals } from "./clients.ts";
 import { FAULTS, type Field, primaryOf, WITNESS_TTL_S } from "./faults.ts";
 import { FederationWorld, type Host, serves, stateOf, statusOf } from "./world.ts";
 
@@ -79,9 +79,11 @@ class FederationSimulation {
     return {
       beforeRun: (replica, _surroundings, run) => {
         const { store, service, federation } = replica;
+        const epochNow = (): number =>
+          (federation.active?.router as FederatedState | undefined)?.epoch?.number ?? 0;
+        signRenewals(replica.lessor, epochNow);
         const note = (): void => {
-          const epoch =
-            (federation.active?.router as FederatedState | undefined)?.epoch?.number ?? 0;
+          const epoch = epochNow();
           try {
             this.#chronicle.published(host.name, store, { atMs: world.clock.monotonicMs(), epoch });
           } catch (error) {
