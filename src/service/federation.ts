@@ -19,6 +19,8 @@ export interface FederationHooks {
   /** This cluster has confirmed a ReadIndex round. Reads of keys may have to wait for more. */
   confirm(round: number): void;
   admit(call: Call): WireError | null;
+  /** Why a peer's federationpb.Control must not enter the log, or null. @throws ProtoError */
+  problemOf(control: Uint8Array): string | null;
   /** Handles a call of skeinpb.Federation. `request` is decoded from a copy. */
   handle(callId: CallId, method: RpcMethod, request: unknown): void;
 }

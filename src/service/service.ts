@@ -184,8 +184,11 @@ export class Service implements RpcService {
   readonly hashes: KvHashes;
   readonly backendHashes: BackendHashes;
   readonly extension: ServiceExtension | null;
-  /** For `scale/federation`, which is built later. */
-  readonly context: Pick<Context, "consensus" | "data" | "leaseKeeper" | "access" | "header">;
+  /** For `scale/federation`, which is built later, and for the checks of what peers propose. */
+  readonly context: Pick<
+    Context,
+    "consensus" | "data" | "leaseKeeper" | "access" | "header" | "authorizer" | "federation"
+  >;
   readonly #context: Context;
   readonly #parts: HandlerParts;
   readonly #unread: UnreadReplies;

@@ -44,6 +44,7 @@ import {
   readString,
   readTag,
   readUint,
+  readUint32,
   skipField,
   textSize,
   varint64Size,
@@ -1926,6 +1927,7 @@ export interface Response {
   sequence: number;
   found: boolean;
   seconds: number;
+  refusals: Refusal[];
 }
 
 export function createResponse(): Response {
@@ -1934,6 +1936,7 @@ export function createResponse(): Response {
     sequence: 0,
     found: false,
     seconds: 0,
+    refusals: [],
   };
 }
 
@@ -1968,6 +1971,14 @@ export function mergeResponse(m: Response, c: Cursor): void {
       case 32:
         m.seconds = readInt(c);
         break;
+      case 42: {
+        const outer = enter(c, readUint(c));
+        const value = createRefusal();
+        m.refusals.push(value);
+        mergeRefusal(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -1987,6 +1998,9 @@ export function sizeResponse(m: Response): number {
   }
   if (m.seconds !== 0) {
     n += 1 + varintSize(m.seconds);
+  }
+  for (const v of m.refusals) {
+    n += 1 + delimitedSize(sizeRefusal(v));
   }
   return n;
 }
@@ -2010,12 +2024,99 @@ export function encodeResponse(m: Response, into: Uint8Array, start: number): nu
     into[at++] = 32;
     at = writeVarint(m.seconds, into, at);
   }
+  for (const v of m.refusals) {
+    into[at++] = 42;
+    at = writeVarint(sizeRefusal(v), into, at);
+    at = encodeRefusal(v, into, at);
+  }
   return finish(into, at);
 }
 
 export function encodeResponseToBytes(m: Response): Uint8Array {
   const into = new Uint8Array(sizeResponse(m));
   encodeResponse(m, into, 0);
+  return into;
+}
+
+/** federationpb.Refusal */
+export interface Refusal {
+  index: number;
+  code: number;
+  message: string;
+}
+
+export function createRefusal(): Refusal {
+  return {
+    index: 0,
+    code: 0,
+    message: "",
+  };
+}
+
+export function decodeRefusal(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Refusal {
+  const m = createRefusal();
+  const c = new Cursor(bytes, start, end);
+  mergeRefusal(m, c);
+  return m;
+}
+
+export function mergeRefusal(m: Refusal, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.index = readUint32(c);
+        break;
+      case 16:
+        m.code = readUint32(c);
+        break;
+      case 26:
+        m.message = readString(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeRefusal(m: Refusal): number {
+  let n = 0;
+  if (m.index !== 0) {
+    n += 1 + varintSize(m.index);
+  }
+  if (m.code !== 0) {
+    n += 1 + varintSize(m.code);
+  }
+  if (m.message.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.message));
+  }
+  return n;
+}
+
+export function encodeRefusal(m: Refusal, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.index !== 0) {
+    into[at++] = 8;
+    at = writeVarint(m.index, into, at);
+  }
+  if (m.code !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.code, into, at);
+  }
+  if (m.message.length !== 0) {
+    into[at++] = 26;
+    at = writeText(m.message, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeRefusalToBytes(m: Refusal): Uint8Array {
+  const into = new Uint8Array(sizeRefusal(m));
+  encodeRefusal(m, into, 0);
   return into;
 }
 

@@ -60,9 +60,15 @@ export class Peers {
   readonly #corruption: CorruptionMonitor;
   readonly #promotion: SelfPromotion;
   readonly #options: PeersOptions;
-  readonly #forwarded = new ForwardedProposals((record) => {
-    const { extension } = this.#options.service();
-    return extension === null ? "the cluster has no shards" : extension.problemOf(record);
+  readonly #forwarded = new ForwardedProposals({
+    shard: (record) => {
+      const { extension } = this.#options.service();
+      return extension === null ? "the cluster has no shards" : extension.problemOf(record);
+    },
+    federation: (control) => {
+      const active = this.#options.service().context.federation?.active;
+      return active ? active.problemOf(control) : "the cluster is in no federation";
+    },
   });
   #warnedMs = Number.NEGATIVE_INFINITY;
   /** The transport belongs to this replica only while it is `started` or `serving`. */

@@ -12,7 +12,7 @@ import { isClientStreaming, type RpcMethod } from "../methods.ts";
 import { type CallId, Code } from "../rpc.ts";
 import { type AuditPlatform, AuditWriter, CHAR_BYTES } from "./audit-writer.ts";
 import { type Fields, keyFields, truncate } from "./fields.ts";
-import { summarizeRequest, summarizeResponse } from "./summaries.ts";
+import { PEER, summarizeRequest, summarizeResponse } from "./summaries.ts";
 
 /** A summary up to this length is not charged: the front end's charge for the call bounds it. */
 const SMALL_SUMMARY_CHARS = 256;
@@ -63,8 +63,11 @@ export class AuditLog implements Interceptor {
   }
 
   received(call: Call, bytes: Uint8Array, start: number, end: number): WireError | null {
-    if (call.frontEnd!.isInProcess === true || isRoutine(call.method)) return null;
-    const { isWrite, fields, isTruncated } = summarizeRequest(call.method, bytes, start, end);
+    const { method } = call;
+    if (call.frontEnd!.isInProcess === true) return null;
+    if (isRoutine(method) && method.path !== PEER) return null;
+    const { isWrite, fields, isTruncated } = summarizeRequest(method, bytes, start, end);
+    if (isRoutine(method) && !isWrite) return null;
     let request = fields && JSON.stringify(fields);
     let chargedBytes = 0;
     if (request !== undefined && request.length > SMALL_SUMMARY_CHARS) {
@@ -108,8 +111,9 @@ export class AuditLog implements Interceptor {
 
   ended(call: Call, code: Code, message: string): void {
     if (call.frontEnd!.isInProcess === true) return;
-    if (isRoutine(call.method) && (code === Code.ok || code === Code.canceled)) return;
     const pending = this.#pending.get(call.id);
+    const isUneventful = code === Code.ok || code === Code.canceled;
+    if (pending === undefined && isRoutine(call.method) && isUneventful) return;
     this.#pending.delete(call.id);
     this.#memory.release(pending?.chargedBytes ?? 0);
     this.#record(call, pending?.request, {

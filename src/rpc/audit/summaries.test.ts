@@ -3,6 +3,8 @@ import { test } from "node:test";
 import { inOneGo } from "../../base/sliced.ts";
 import { messageDescriptors } from "../../proto/gen/descriptors.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
+import * as fed from "../../proto/gen/federationpb.ts";
+import { encodePeerMessageToBytes, encodeSettingsChangeToBytes } from "../../proto/gen/skeinpb.ts";
 import { fromJson } from "../../proto/json/from-json.ts";
 import { methodIdOf, METHODS, type RpcMethod } from "../methods.ts";
 import { bytesField } from "./fields.ts";
@@ -129,4 +131,41 @@ test("huge transactions are truncated, and long compares do not hide a write", (
       text.length < 2 * 256 * 1024 && text.includes("target") && text.endsWith('"truncated":true}'),
     );
   }
+});
+
+test("a standby's batch lists users, methods and keys, no secrets, and is bounded", () => {
+  const summaryOf = (...all: pb.InternalRaftRequest["request"][]): string => {
+    const header = { ...pb.createRequestHeader(), username: "ann" };
+    const requests = all.map((each) =>
+      pb.encodeInternalRaftRequestToBytes({
+        ...pb.createInternalRaftRequest(),
+        header,
+        request: each,
+      }),
+    );
+    const forward = { case: "forward", value: { requests } } as const;
+    const payload = fed.encodeRequestToBytes({ ...fed.createRequest(), request: forward });
+    return summary(
+      METHODS[methodIdOf("skeinpb.Federation/Peer")]!,
+      encodePeerMessageToBytes({ payload }),
+    );
+  };
+  const put = { ...pb.createPutRequest(), key: Buffer.from("k"), value: Buffer.from("secret") };
+  const success: pb.RequestOp[] = [{ request: { case: "requestPut", value: put } }];
+  const added = { ...pb.createAuthUserAddRequest(), name: "bob", hashedPassword: "secret" };
+  const change = { case: "disable", value: { name: "f" } } as const;
+  const text = summaryOf(
+    { case: "txn", value: { compare: [], success, failure: [] } },
+    { case: "authUserAdd", value: added },
+    { case: "settingsChange", value: encodeSettingsChangeToBytes({ change }) },
+  );
+  const listed = [
+    ["etcdserverpb.KV/Txn", { ops: [{ op: "put", branch: "success", key: "k" }] }],
+    ["etcdserverpb.Auth/UserAdd", { user: "bob" }],
+    ["skeinpb.Settings/FeatureDisable", { feature: "f" }],
+  ].map(([method, fields]) => ({ user: "ann", method, request: fields }));
+  assert.deepEqual(JSON.parse(text), { forwarded: listed });
+  const long = { case: "put", value: { ...put, key: Buffer.alloc(1000, "k") } } as const;
+  const many = summaryOf(...Array.from({ length: 1500 }, () => long));
+  assert.ok(many.length < 1100 * 1024 && many.endsWith('"truncated":true}'));
 });

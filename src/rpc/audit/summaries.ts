@@ -7,8 +7,15 @@ import { PermissionType } from "../../proto/gen/authpb.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import type { LeaderKey } from "../../proto/gen/v3electionpb.ts";
 import { Cursor, ProtoError, readBytes, readTag } from "../../proto/wire.ts";
-import type { MethodPath, RequestOf, RpcMethod } from "../methods.ts";
+import {
+  methodIdOf,
+  type MethodPath,
+  METHODS,
+  type RequestOf,
+  type RpcMethod,
+} from "../methods.ts";
 import { bytesField, type Fields, hexId, keyFields, truncate } from "./fields.ts";
+import { peerFields, peerResponseFields } from "./peer-summary.ts";
 import { TxnSummary } from "./txn-summary.ts";
 
 /** The loggable part of a request. */
@@ -21,6 +28,8 @@ export interface RequestSummary {
 }
 
 const TXN = "etcdserverpb.KV/Txn";
+/** The method whose calls are routine unless they are writes. */
+export const PEER = "skeinpb.Federation/Peer";
 const TAG_HEADER = 0x0a;
 const TAG_SUCCEEDED = 0x10;
 
@@ -118,8 +127,10 @@ const SUMMARIES: {
   "skeinpb.Federation/Promote": (r) => (r.dryRun ? read() : write()),
   "skeinpb.Federation/Rejoin": () => write(),
   "skeinpb.Federation/Divergence": () => read(),
-  // A forwarded write is logged with its user at the standby that received it.
-  "skeinpb.Federation/Peer": () => read(),
+  [PEER]: (r) => {
+    const fields = peerFields(r, (path, bytes) => summarize(path, bytes, 0, bytes.length).fields);
+    return { isWrite: fields !== undefined, fields };
+  },
   "skeinpb.Insight/Activity": () => read(),
   "skeinpb.Insight/Sizes": (r) => read(keyFields({ key: r.prefix })),
   "skeinpb.Members/Demote": (r) => write({ member: hexId(r.id) }),
@@ -151,17 +162,25 @@ export function summarizeRequest(
   start: number,
   end: number,
 ): RequestSummary {
-  const path = method.path as MethodPath;
   try {
-    if (path === TXN) {
-      const { isWrite, fields, isTruncated } = new TxnSummary(bytes, start, end);
-      return { isWrite, fields, isTruncated };
-    }
-    return SUMMARIES[path](method.decode(bytes, start, end) as never);
+    return summarize(method.path as MethodPath, bytes, start, end);
   } catch (error) {
     if (error instanceof ProtoError) return read();
     throw error;
   }
+}
+
+function summarize(
+  path: MethodPath,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): RequestSummary {
+  if (path !== TXN) {
+    return SUMMARIES[path](METHODS[methodIdOf(path)]!.decode(bytes, start, end) as never);
+  }
+  const { isWrite, fields, isTruncated } = new TxnSummary(bytes, start, end);
+  return { isWrite, fields, isTruncated };
 }
 
 /**
@@ -174,6 +193,7 @@ export function summarizeResponse(
   start: number,
   end: number,
 ): Fields {
+  if (path === PEER) return peerResponseFields(bytes, start, end);
   const cursor = new Cursor(bytes, start, end);
   if (start === end || readTag(cursor) !== TAG_HEADER) return {};
   const header = readBytes(cursor);

@@ -1,6 +1,7 @@
 /** The methods of skeinpb.Federation that operators call. */
 import { GrpcCode } from "../../client/errors.ts";
 import * as pb from "../../proto/gen/skeinpb.ts";
+import { rangeProblem } from "./admission.ts";
 import type { Context } from "./context.ts";
 import { readReport } from "./divergence.ts";
 import type { PrimaryDuties } from "./duties.ts";
@@ -13,11 +14,6 @@ import { Witness } from "./witness.ts";
 
 /** With the grace period and an election, a standby then takes over within 15 s. */
 const WITNESS_TTL_DEFAULT_S = 8;
-/** A shorter lease would end during an election, in either cluster. */
-const WITNESS_TTL_MIN_S = 3;
-const WITNESS_TTL_MAX_S = 3600;
-/** Below this, a standby would be dropped between two of its reports. */
-const DROP_AFTER_MIN_MS = 2000;
 /** How long a call waits for the clusters to settle. Less than a client's default time limit. */
 const SETTLE_MS = 20_000;
 /** How long a switch-over waits for the standby to catch up, before it changes anything. */
@@ -257,17 +253,4 @@ export class AdminService {
     if (data === null) reply(`this member has no report about epoch ${epoch}; try the others`);
     else reply(pb.encodeDivergenceResponseToBytes({ data }));
   }
-}
-
-function rangeProblem({ change }: pb.ConfigureRequest): string | null {
-  if (change?.case === "mode") {
-    const { dropAfterMs } = change.value;
-    const isValid = dropAfterMs === 0 || dropAfterMs >= DROP_AFTER_MIN_MS;
-    return isValid ? null : `the time until a drop must be 0 or at least ${DROP_AFTER_MIN_MS} ms`;
-  }
-  const { endpoints = [], ttlSeconds = WITNESS_TTL_DEFAULT_S } = change?.value ?? {};
-  if (ttlSeconds < WITNESS_TTL_MIN_S || ttlSeconds > WITNESS_TTL_MAX_S) {
-    return `the witness's TTL must be from ${WITNESS_TTL_MIN_S} to ${WITNESS_TTL_MAX_S} seconds`;
-  }
-  return endpoints.map(urlProblem).find((problem) => problem !== null) ?? null;
 }

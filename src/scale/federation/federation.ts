@@ -14,6 +14,7 @@ import { type CallId, Code } from "../../rpc/rpc.ts";
 import type { Consensus } from "../../service/consensus.ts";
 import { proposalTimeoutMs, RequestField } from "../../service/propose/proposer.ts";
 import { AdminService, type Reply } from "./admin-service.ts";
+import { controlProblem } from "./admission.ts";
 import type { Context } from "./context.ts";
 import { listReports } from "./divergence.ts";
 import { Enrolment, PrimaryDuties } from "./duties.ts";
@@ -25,6 +26,7 @@ import { Links } from "./links.ts";
 import { Outbox } from "./outbox.ts";
 import { PeerService } from "./peer-service.ts";
 import { FederatedReads } from "./reads.ts";
+import { readLeft, writeLeft } from "./records.ts";
 import { adjustStores, hasData, storeEffects } from "./store-effects.ts";
 import { nameOf } from "./shared.ts";
 import { type Change, FederatedState, isEnd } from "./state.ts";
@@ -67,6 +69,8 @@ export class Federation implements ReplicaFederation {
   readonly #peers: PeerService;
   readonly #status: () => pb.FederationStatus;
   #isEnabled: boolean;
+  /** `--standby-of` is set, and the cluster has never left a federation. */
+  #wantsPrimary = false;
   /** False after a restart until the other clusters were asked for a newer epoch. */
   #hasAsked: boolean;
   /** When this member could last serve writes. */
@@ -90,6 +94,7 @@ export class Federation implements ReplicaFederation {
     // A feature that an entry has just enabled has no records, unless a restore left old ones.
     if (this.#isEnabled && replica.federation.isOpening) this.router.load();
     else if (this.#isEnabled) this.router.erase();
+    this.#readFlag();
     this.#hasAsked = !this.router.isPrimary;
     this.#servedMs = context.now();
     const refusal = this.#standbyRefusal();
@@ -129,7 +134,7 @@ export class Federation implements ReplicaFederation {
 
   get isStandby(): boolean {
     const { stored, isPrimary } = this.router;
-    return stored === null ? this.#options.config.federation.standbyOf.length > 0 : !isPrimary;
+    return stored === null ? this.#wantsPrimary : !isPrimary;
   }
 
   start(): void {
@@ -148,7 +153,10 @@ export class Federation implements ReplicaFederation {
   featuresChanged(features: readonly string[]): void {
     if (features.includes(FEDERATION) === this.#isEnabled) return;
     this.#isEnabled = !this.#isEnabled;
+    const { storage, start } = this.#context.replica;
+    if (this.router.stored !== null) writeLeft(storage.backend, start.clusterId);
     this.router.erase();
+    this.#readFlag();
     this.#adjustReplica();
   }
 
@@ -163,6 +171,10 @@ export class Federation implements ReplicaFederation {
   admit({ method }: Call): WireError | null {
     if (this.router.shared !== undefined || !this.isStandby) return null;
     return ALLOWED_UNSEEDED.test(method.path) ? null : UNSEEDED;
+  }
+
+  problemOf(control: Uint8Array): string | null {
+    return controlProblem(control);
   }
 
   handle(callId: CallId, { name }: RpcMethod, request: unknown): void {
@@ -185,6 +197,18 @@ export class Federation implements ReplicaFederation {
       if (typeof result === "string") return reply(result);
       const response = fed.encodeResponseToBytes({ ...fed.createResponse(), ...result });
       reply(pb.encodePeerMessageToBytes({ payload: response }));
+    });
+  }
+
+  /** A promoted standby usually keeps its flags, also after it has disabled the feature. */
+  #readFlag(): void {
+    const { replica, config, platform } = this.#context;
+    if (config.federation.standbyOf.length === 0) return;
+    this.#wantsPrimary = !readLeft(replica.storage.backend, replica.start.clusterId);
+    if (this.#wantsPrimary) return;
+    const remedy = "Remove the flag. A new standby needs empty data directories.";
+    platform.logger.log("warn", "ignoring --standby-of: this cluster has left its federation", {
+      remedy,
     });
   }
 

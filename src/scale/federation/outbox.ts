@@ -1,7 +1,9 @@
 import { Queue } from "../../base/queue.ts";
+import type { WireError } from "../../rpc/errors.ts";
 import { Code } from "../../rpc/rpc.ts";
 import type { Consensus } from "../../service/consensus.ts";
 import { RequestField } from "../../service/propose/proposer.ts";
+import { refusalOf } from "./admission.ts";
 import type { Context } from "./context.ts";
 import { kindOf, requestFieldOf, requestIdOf } from "./entries.ts";
 import { callPeer, type Links } from "./links.ts";
@@ -81,7 +83,10 @@ export class Outbox {
     while (held.size > 0 && now() - held.peek()!.atMs > timeoutMs) held.shift();
     while (held.size > 0 && this.isOpen) {
       const { data, hasPriority } = held.peek()!;
-      if (this.#local.propose(data, hasPriority) !== null) return;
+      // This cluster may have been a standby that lagged when it admitted the call.
+      const refusal = this.#isAwaited(data) ? refusalOf(this.#context.replica, data) : null;
+      if (refusal !== null) this.#reject(data, refusal);
+      else if (this.#local.propose(data, hasPriority) !== null) return;
       held.shift();
     }
     const remote = held.size > 0 && now() >= this.#retryMs ? this.#links.current : undefined;
@@ -92,6 +97,11 @@ export class Outbox {
   #hold(request: Request): void {
     this.#held.push(request);
     this.#context.wake();
+  }
+
+  #reject(data: Uint8Array, error: WireError): void {
+    const { service, start } = this.#context.replica;
+    service.proposer.reject(requestIdOf(start.memberId, data), error);
   }
 
   #isAwaited(data: Uint8Array): boolean {
@@ -130,7 +140,13 @@ export class Outbox {
     callPeer(this.#context, { remote, timeoutMs }, { case: "forward", value }, (result) => {
       this.#inFlight -= 1;
       if (this.#held.size > 0) wake();
-      if (!(result instanceof CallError)) return;
+      if (!(result instanceof CallError)) {
+        for (const { index, code, message } of result.refusals) {
+          const data = value.requests[index];
+          if (data !== undefined) this.#reject(data, { code: code as Code, message });
+        }
+        return;
+      }
       this.#links.doubt();
       if (!result.isUnprocessed && result.code !== Code.failedPrecondition) return;
       this.#retryMs = now() + RETRY_MS;

@@ -1,13 +1,11 @@
 /** Federation.Peer: what a member does for the members of other clusters. */
 import type * as pb from "../../proto/gen/federationpb.ts";
-import { type Entry, EntryType } from "../../raft/types.ts";
 import type { KeeperFailure } from "../../service/lease/lease-keeper.ts";
-import { ForwardedProposals } from "../../service/propose/forwarded.ts";
 import { ttlMinSeconds } from "../../state/lease/limits.ts";
+import { refusalOf, requestsProblem } from "./admission.ts";
 import { type Context, newId } from "./context.ts";
 import type { PrimaryDuties } from "./duties.ts";
 import { SILENT_MS } from "./duties.ts";
-import { kindOf } from "./entries.ts";
 import type { Links } from "./links.ts";
 import type { Outbox } from "./outbox.ts";
 import { findSite } from "./shared.ts";
@@ -28,12 +26,11 @@ export interface PeerServiceOptions {
 
 /**
  * The caller has the root role. A forwarded request carries its own user, whose permissions are
- * checked when it is applied.
+ * checked here or when it is applied.
  */
 export class PeerService {
   readonly #context: Context;
   readonly #options: PeerServiceOptions;
-  readonly #validator = new ForwardedProposals(() => "not a request");
 
   constructor(context: Context, options: PeerServiceOptions) {
     this.#context = context;
@@ -137,15 +134,20 @@ export class PeerService {
     );
   }
 
-  #forward({ requests }: pb.Requests, reply: Reply): void {
-    for (const data of requests) {
-      const entry: Entry = { type: EntryType.normal, index: 0, term: 0, data };
-      const problem = this.#validator.problemOf(entry);
-      if (problem !== null || kindOf(data) !== "request") return reply(problem ?? "not a request");
-    }
+  #forward({ requests: all }: pb.Requests, reply: Reply): void {
+    const { replica, propose } = this.#context;
+    const problem = requestsProblem(all);
+    if (problem !== null) return reply(problem);
     if (!this.#options.outbox.isOpen) return reply("too many writes wait");
-    const isTaken = this.#context.propose({ case: "forwarded", value: { requests } });
-    reply(isTaken ? {} : "too many requests");
+    const requests: Uint8Array[] = [];
+    const refusals: pb.Refusal[] = [];
+    for (const [index, data] of all.entries()) {
+      const refusal = refusalOf(replica, data);
+      if (refusal === null) requests.push(data);
+      else refusals.push({ index, ...refusal });
+    }
+    const isTaken = requests.length === 0 || propose({ case: "forwarded", value: { requests } });
+    reply(isTaken ? { refusals } : "too many requests");
   }
 
   #renew(id: bigint, reply: Reply): void {

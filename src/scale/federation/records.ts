@@ -13,6 +13,8 @@ import type { Place } from "../../storage/schema/error.ts";
 export const KEY_PREFIX = "skein/federation/";
 const STORED: Place = { bucket: "cluster", key: `${KEY_PREFIX}record` };
 const QUEUE_PREFIX = `${KEY_PREFIX}queue/`;
+/** Outlasts the other records. It has the cluster's id, as seeds and backups carry it to others. */
+const LEFT: Place = { bucket: "cluster", key: "skein/left-federation" };
 /** Hexadecimal digits of a number in a key. */
 const KEY_DIGITS = 14;
 /** Memory of a queued request besides its data. */
@@ -27,6 +29,17 @@ export function readStored(reader: BackendReader): Stored | null {
 /** Puts the record into the open batch. */
 export function writeStored(backend: Backend, stored: Stored): void {
   writeEntry(backend, STORED, encodeStoredToBytes(stored));
+}
+
+/** Records that this cluster was in a federation, and has disabled the feature. */
+export function writeLeft(backend: Backend, clusterId: bigint): void {
+  writeEntry(backend, LEFT, new TextEncoder().encode(clusterId.toString(16)));
+}
+
+/** True after `writeLeft` for this cluster. */
+export function readLeft(reader: BackendReader, clusterId: bigint): boolean {
+  const value = readEntry(reader, LEFT);
+  return value !== null && new TextDecoder().decode(value) === clusterId.toString(16);
 }
 
 /** Where a chunk of a seed is stored. */

@@ -14,6 +14,8 @@ import * as rules from "./shared.ts";
 /** Revisions that a promotion skips per epoch if a tail may be lost. No tail is that long. */
 export const REVISION_BUMP = 2 ** 36;
 
+/** No promotion goes beyond it, so that revisions stay exact. It allows 65,536 bumps. */
+const REVISION_MAX = 2 ** 52;
 /** An `End` entry is smaller, so larger ones need not be decoded to find one. */
 const END_BYTES_MAX = 64;
 
@@ -239,7 +241,10 @@ export class FederatedState implements EntryRouter {
     const { shared } = stored;
     const isOwn = given.primary === stored.id;
     if (shared === undefined || given.number <= rules.epochOf(shared).number) return;
-    if (!isOwn && !rules.continuesWith(shared, given)) return;
+    if (!isOwn && (given.start === undefined || !rules.continuesWith(shared, given))) return;
+    // Each epoch that this cluster has missed may have bumped the revision too.
+    const bump = given.lossless ? 0 : REVISION_BUMP * (given.number - rules.epochOf(shared).number);
+    if (bump > REVISION_MAX - this.#host.revision()) return;
     yield* this.#dropSeed();
     // The old primary may have acknowledged any request that has got here.
     shared.released = shared.sequence;
@@ -253,8 +258,7 @@ export class FederatedState implements EntryRouter {
       revision: this.#host.revision(),
     };
     const epoch = isOwn ? { ...given, ...point } : given;
-    // Each epoch that this cluster has missed may have bumped the revision too.
-    if (!epoch.lossless) this.#host.bump(REVISION_BUMP * (epoch.number - previous.number));
+    if (bump > 0) this.#host.bump(bump);
     this.#host.clearCheckpoints();
     rules.beginEpoch(shared, epoch);
     stored.cursor = epoch.start;

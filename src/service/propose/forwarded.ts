@@ -27,8 +27,16 @@ import { readPlainRequest } from "./plain-request.ts";
 const TAG_HEADER = 100 * 8 + 2;
 const TAG_USERNAME = 2 * 8 + 2;
 
-/** Why the record of a ShardEntry must not enter the log, or null. @throws ProtoError */
-type ShardProblem = (record: Uint8Array) => string | null;
+/** Fields of InternalRaftRequest that hold no request: ID, v2 and header. */
+const OTHER_FIELDS: ReadonlySet<number> = new Set([1, 2, 100]);
+
+/** The checks of opt-in features. Each says why the bytes must not enter the log, or null. */
+interface FeatureChecks {
+  /** For the record of a ShardEntry. @throws ProtoError */
+  readonly shard: (record: Uint8Array) => string | null;
+  /** For a federationpb.Control. @throws ProtoError */
+  readonly federation: (control: Uint8Array) => string | null;
+}
 
 /**
  * Validates the proposals that peers forward. A committed entry that cannot be applied would stop
@@ -36,10 +44,10 @@ type ShardProblem = (record: Uint8Array) => string | null;
  */
 export class ForwardedProposals {
   readonly #cursor = new Cursor(NO_DATA, 0, 0);
-  readonly #shardProblem: ShardProblem;
+  readonly #features: FeatureChecks;
 
-  constructor(shardProblem: ShardProblem) {
-    this.#shardProblem = shardProblem;
+  constructor(features: FeatureChecks) {
+    this.#features = features;
   }
 
   /** Returns the reason why `entry` must not enter the log, or null. */
@@ -49,7 +57,7 @@ export class ForwardedProposals {
       if (type !== EntryType.normal) return "unsupported entry type";
       // The state machine would take it for the first entry of a term.
       if (data.length === 0) return "empty entry";
-      return this.#isPlain(data) ? null : requestProblem(data, this.#shardProblem);
+      return this.#isPlain(data) ? null : requestProblem(data, this.#features);
     } catch (error) {
       // The Raft library's decoder asserts, because it normally reads only the log.
       if (error instanceof ProtoError || error instanceof AssertionError) return error.message;
@@ -73,9 +81,11 @@ export class ForwardedProposals {
   }
 }
 
-function requestProblem(data: Uint8Array, shardProblem: ShardProblem): string | null {
+function requestProblem(data: Uint8Array, features: FeatureChecks): string | null {
   const v2Method = peekV2Method(data, 0, data.length);
   if (v2Method !== undefined) return v2Method === "PUT" ? v2Problem(data) : null;
+  // A federation routes an entry by its first request, and the decoder keeps the last.
+  if (countRequests(data) > 1) return "several requests";
   const { request } = decodeInternalRaftRequest(data, 0, data.length);
   switch (request?.case) {
     case undefined:
@@ -92,7 +102,9 @@ function requestProblem(data: Uint8Array, shardProblem: ShardProblem): string | 
     case "downgradeInfoSet":
       return request.value.enabled ? versionProblem(request.value.ver) : null;
     case "shardEntry":
-      return shardProblem(request.value.record);
+      return features.shard(request.value.record);
+    case "federation":
+      return features.federation(request.value);
     case "settingsChange":
       return readKnownChange(request.value) === null ? "unknown settings change" : null;
     case "authUserAdd":
@@ -107,6 +119,17 @@ function requestProblem(data: Uint8Array, shardProblem: ShardProblem): string | 
     default:
       return null;
   }
+}
+
+function countRequests(data: Uint8Array): number {
+  const cursor = new Cursor(data, 0, data.length);
+  let count = 0;
+  while (cursor.pos < cursor.end) {
+    const tag = readTag(cursor);
+    if (!OTHER_FIELDS.has(tag >>> 3)) count += 1;
+    skipField(cursor, tag);
+  }
+  return count;
 }
 
 function v2Problem(data: Uint8Array): string | null {

@@ -249,6 +249,12 @@ export class Proposer {
     return lateHandler.callId;
   }
 
+  /** Fails the call that waits for `requestId`, if any. Its entry must not be in any log. */
+  reject(requestId: number, error: WireError): void {
+    const callId = this.take(requestId, "notLeader");
+    if (callId !== NOBODY) this.#giveUp(callId, error);
+  }
+
   /**
    * Fails proposals that have timed out (etcd: 5 s + 2 × election timeout). Unlike etcd, it does
    * not wait for the timeout if a proposal was lost in a leader change.

@@ -115,6 +115,14 @@ export class Authorizer {
     return account.isRoot ? null : "permissionDenied";
   }
 
+  /** Requires a user who was identified at the present auth revision, and maybe the root role. */
+  checkCurrent(info: AuthInfo, needsRoot: boolean): Verdict {
+    if (!this.#auth.isEnabled) return null;
+    const account = this.#currentAccount(info);
+    if (typeof account === "string") return account;
+    return account.isRoot || !needsRoot ? null : "permissionDenied";
+  }
+
   /** The rule for a put, which the put fast path calls directly. */
   checkPut(info: AuthInfo, put: PutRequest): Verdict {
     if (!this.#auth.isEnabled) return null;

@@ -132,4 +132,11 @@ test("a write at a standby has its user's permissions and denials, and is audite
       (line) => /"app"/u.test(line) && /Put/u.test(line) && /app\/kept/u.test(line),
     );
   });
+  const user = "app";
+  const forwarded = [{ user, method: "etcdserverpb.KV/Put", request: { key: "app/kept" } }];
+  const record = `"outcome":"success","code":"OK","request":${JSON.stringify({ forwarded })}`;
+  const atPrimary = (): string => readFileSync(`${dir}/east.audit`, "utf8");
+  await until("the primary's audit record", async () => atPrimary().includes(record));
+  assert.match(atPrimary(), /"request":\{"join":"west"\}/u);
+  assert.doesNotMatch(atPrimary(), /Peer","outcome":"success","code":"OK"\}/u, "greetings");
 });

@@ -38,6 +38,7 @@ const MALFORMED: Record<string, [EntryType, Uint8Array]> = {
   "role name beyond bbolt's key size": request(1200, field(1, "x".repeat(40_000))),
   "truncated settings change": request(2047, Uint8Array.of(0x0a, 5, 1)),
   "shard entry without shards": request(2046, NO_DATA),
+  "federation entry without a federation": request(2045, NO_DATA),
   "empty settings change": request(2047, NO_DATA),
   "unknown feature": request(2047, field(1, field(1, "unknown"))),
   "invalid UTF-8": [

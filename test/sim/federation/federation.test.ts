@@ -4,12 +4,12 @@ import { Replay } from "../../../src/cli/utl/backup/replay.ts";
 import type { World } from "../../../src/cli/utl/world.ts";
 import * as etcd from "../../../src/proto/gen/etcdserverpb.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
-import { DEFAULT_FEDERATION, type MemberConfig } from "../../../src/replica/config.ts";
+import { DEFAULT_FEDERATION } from "../../../src/replica/config.ts";
 import { REVISION_BUMP } from "../../../src/scale/federation/state.ts";
 import { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import type { Outcome } from "../sim-member.ts";
 import {
-  Calls,
+  type Calls,
   decoded,
   errorOf,
   getRequest,
@@ -17,32 +17,15 @@ import {
   putRequest,
   witnessRequest,
 } from "./calls.ts";
-import { type Cluster, FederationWorld, type Host, serves, stateOf, statusOf } from "./world.ts";
-
-interface Setup {
-  readonly size?: number;
-  readonly config?: Partial<MemberConfig>;
-  readonly standbyConfig?: Partial<MemberConfig>;
-  /** Runs when the primary serves, and before the standby starts. */
-  readonly prepare?: (calls: Calls, host: Host) => void;
-}
-
-/** A primary `east` with one key, a seeded standby `west`, and a witness that is not used yet. */
-function started({ size = 1, config = {}, standbyConfig = {}, prepare }: Setup = {}) {
-  const world = new FederationWorld(1);
-  world.tuning = () => ({ walSegmentBytes: 16 * 1024 });
-  const calls = new Calls(world);
-  const east = world.add("east", size, undefined, config);
-  const west = world.add("west", size, east, { ...config, ...standbyConfig });
-  const witness = world.add("witness", 1);
-  const [e, w] = [east.hosts.at(-1)!, west.hosts.at(-1)!];
-  world.start([...east.hosts, ...witness.hosts]);
-  calls.put(e, "seeded", "1");
-  prepare?.(calls, e);
-  world.start(west.hosts);
-  world.until("a standby", () => serves(west, "STANDBY") && serves(east, "PRIMARY"));
-  return { world, calls, east, west, witness, e, w };
-}
+import { enableAuth, logIn, started } from "./setup.ts";
+import {
+  type Cluster,
+  type FederationWorld,
+  type Host,
+  serves,
+  stateOf,
+  statusOf,
+} from "./world.ts";
 
 function assertEqual(world: FederationWorld, calls: Calls, clusters: readonly Cluster[]): void {
   const hosts = clusters.flatMap((cluster) => cluster.hosts);
@@ -151,37 +134,6 @@ test("a standby keeps its data when the primary is replaced by another cluster",
   assert.equal(calls.get(w, "other", true), undefined);
   assert.equal(statusOf(e)!.role, pb.FederationRole.NONE);
 });
-
-function enableAuth(calls: Calls, host: Host): void {
-  const call = (method: string, request: Uint8Array) =>
-    assert.ok(calls.call(host, `Auth/${method}`, request).ok);
-  for (const name of ["root", "app"]) {
-    call(
-      "UserAdd",
-      etcd.encodeAuthUserAddRequestToBytes({
-        ...etcd.createAuthUserAddRequest(),
-        name,
-        password: name,
-      }),
-    );
-    call("RoleAdd", etcd.encodeAuthRoleAddRequestToBytes({ name }));
-    call("UserGrantRole", etcd.encodeAuthUserGrantRoleRequestToBytes({ user: name, role: name }));
-  }
-  const perm = { permType: 2, key: Buffer.from("mine"), rangeEnd: new Uint8Array(0) };
-  call(
-    "RoleGrantPermission",
-    etcd.encodeAuthRoleGrantPermissionRequestToBytes({ name: "app", perm }),
-  );
-  call("AuthEnable", new Uint8Array(0));
-}
-
-function logIn(calls: Calls, host: Host, name: string): void {
-  const request = etcd.encodeAuthenticateRequestToBytes({ name, password: name });
-  calls.token = decoded(
-    calls.call(host, "Auth/Authenticate", request),
-    etcd.decodeAuthenticateResponse,
-  ).token;
-}
 
 test("a standby forwards with the caller's permissions, and root can log in to promote it", () => {
   const credentials = {
@@ -483,4 +435,24 @@ test("a successor that missed the end of the epoch gets it from the old primary"
   world.start(west.hosts);
   world.until("the takeover", () => serves(west, "PRIMARY") && serves(east, "STANDBY"), 5000);
   assert.equal(calls.put(w, "b", "1"), revision + 1);
+});
+
+test("a promoted standby that leaves its federation ignores --standby-of from then on", () => {
+  const { world, calls, east, west, w } = started();
+  world.kill(east.hosts);
+  assert.ok(calls.promote(w).ok);
+  assert.ok(calls.federation(w, "Remove", pb.encodeClusterNameToBytes({ name: "east" })).ok);
+  const feature = pb.encodeFeatureRequestToBytes({ name: "federation" });
+  assert.ok(calls.call(w, "skeinpb.Settings/FeatureDisable", feature).ok);
+  for (const key of ["before a restart", "after it"]) {
+    world.clock.runFor(500);
+    calls.put(w, key, "1");
+    assert.equal(statusOf(w)!.role, pb.FederationRole.NONE);
+    world.clock.runFor(500);
+    world.kill(west.hosts);
+    world.start(west.hosts);
+  }
+  const north = world.add("north", 1, west);
+  world.start(north.hosts);
+  world.until("a new federation", () => serves(north, "STANDBY") && serves(west, "PRIMARY"));
 });
