@@ -143,3 +143,11 @@ export function hostOf(address: string): string {
   if (address.startsWith(IPV4_MAPPED)) return address.slice(IPV4_MAPPED.length, colon - 1);
   return address.slice(0, colon);
 }
+
+/** The host of a `Host` header, without its port and the brackets of an IPv6 address. */
+export function hostName(host: string): string {
+  const bracketed = /^\[([^\]]*)\](?::[0-9]*)?$/.exec(host);
+  if (bracketed !== null) return bracketed[1] ?? "";
+  const colon = host.indexOf(":");
+  return colon < 0 || host.indexOf(":", colon + 1) >= 0 ? host : host.slice(0, colon);
+}

@@ -34,7 +34,11 @@ class Server {
   }
 
   static async start(t: TestContext, endpoints: readonly string[], ...flags: string[]) {
-    const listen = ["--listen=127.0.0.1:0", "--listen-manage=127.0.0.1:0"];
+    const listen = [
+      "--listen=127.0.0.1:0",
+      "--listen-manage=127.0.0.1:0",
+      "--host-whitelist=metad.lan",
+    ];
     const program = spawnServer(["metad", `--endpoints=${endpoints.join()}`, ...listen, ...flags]);
     t.after(() => program.kill("SIGKILL"));
     await program.saw(/serving metadata.*\n/);
@@ -186,6 +190,10 @@ async function checkWrites(server: Server): Promise<void> {
     assert.equal((await server.manage(line, body)).status, status, line);
   }
   assert.equal((await server.manage("POST /v1/data", {}, { origin: "http://x" })).status, 403);
+  const hosts = { "evil.example:9611": 421, "localhost:1": 200, "[::1]:1": 200, "metad.lan": 200 };
+  for (const [host, status] of Object.entries(hosts)) {
+    assert.equal((await server.manage("GET /v1/data", undefined, { host })).status, status, host);
+  }
   assert.deepEqual(await data(), expected);
   const { version } = await server.manage("GET /v1/data");
   const large = await server.manage("POST /v1/data/big", Array(1999).fill(1));

@@ -28,6 +28,12 @@ export const COMMAND: ToolCommand = {
   flags: [
     flag("listen", "string", ":80", "address of the metadata API"),
     flag("listen-manage", "string", "127.0.0.1:9611", "address of the management API"),
+    flag(
+      "host-whitelist",
+      "strings",
+      "",
+      "host names by which the management API is reached, or *",
+    ),
     flag("prefix", "string", "/", "prefix of the metadata's keys; all of them are kept in memory"),
     flag("group", "string", "default", "servers of one group share mappings and rules"),
     flag("xff", "bool", "false", "trust X-Forwarded-For; only if callers must pass a proxy"),
@@ -73,5 +79,6 @@ function settingsOf(flags: FlagSet) {
     throw new UsageError(`--prefix must be outside ${CONTROL_PREFIX}, which holds the rules`);
   }
   if (!/^[^/]+$/.test(group)) throw new UsageError("--group must be a name without a slash");
-  return { prefix, group, trustsForwardedFor: flags.flag("xff") };
+  const managementHosts = flags.list("host-whitelist");
+  return { prefix, group, managementHosts, trustsForwardedFor: flags.flag("xff") };
 }

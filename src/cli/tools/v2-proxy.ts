@@ -1,6 +1,7 @@
 // `skein v2-proxy`: the v2 API in front of any cluster that has the v3 API.
 
 import { type Client, EtcdError } from "../../client/index.ts";
+import { judgeOrigin, originRefused } from "../../edge/http/origin.ts";
 import { errorReply, jsonReply } from "../../edge/http/reply.ts";
 import type { HttpHandler, HttpReply } from "../../platform/http.ts";
 import { V2Api } from "../../tools/v2/v2-api.ts";
@@ -28,6 +29,7 @@ export const COMMAND: ToolCommand = {
   flags: [
     flag("listen-addr", "string", "127.0.0.1:4001", "address for v2 clients"),
     flag("advertise-client-urls", "strings", "", "URLs to report; default: that of the request"),
+    flag("cors", "strings", "", "origins of the web pages that may send requests, or *"),
     ...CLIENT_FLAGS,
     ...LISTENER_TLS_FLAGS,
     METRICS_FLAG,
@@ -54,10 +56,15 @@ export const COMMAND: ToolCommand = {
         "/metrics": () => metricsReply(context),
         "/version": () => versionReply(service),
       });
-      const handler: HttpHandler = (request, response) =>
-        request.target.startsWith("/v2/")
-          ? api.handle(request, response, [])
-          : others(request, response);
+      const origins = flags.list("cors");
+      const handler: HttpHandler = (request, response) => {
+        if (!request.target.startsWith("/v2/")) return others(request, response);
+        // A proxy does not know whether the cluster has authentication, so it assumes none.
+        const verdict = judgeOrigin(request, origins, () => false);
+        if (verdict !== "refused") return api.handle(request, response, []);
+        response.send(originRefused(request, "proxy"));
+        return null;
+      };
       const tls = await listenerTls(context, flags);
       const address = await serveHttp(context, flags.text("listen-addr"), handler, tls);
       await serveMetrics(context, flags, check);

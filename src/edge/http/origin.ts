@@ -2,7 +2,8 @@
 // sends a POST without asking first, and applies no CORS to a WebSocket.
 
 import { addressOf, isLoopback } from "../../base/address.ts";
-import type { HttpRequest } from "../../platform/http.ts";
+import type { HttpReply, HttpRequest } from "../../platform/http.ts";
+import { errorReply } from "./reply.ts";
 
 /** "anonymous": the request passes without its cookies, which the page did not choose to send. */
 export type OriginVerdict = "trusted" | "anonymous" | "refused";
@@ -32,6 +33,15 @@ export function judgeOrigin(
   if (isLocal && !isLocalPage && !isAuthEnabled()) return "refused";
   if (isOwn) return "trusted";
   return allowed.length === 0 ? "anonymous" : "refused";
+}
+
+/** The response to the verdict "refused". */
+export function originRefused({ headers }: HttpRequest, server: "member" | "proxy"): HttpReply {
+  const origin = JSON.stringify(headers.get("origin"));
+  return errorReply(
+    403,
+    `Pages from ${origin} may not use this ${server}. Add the origin to --cors.`,
+  );
 }
 
 /** True for a client on this machine. A unix socket has the address `@`. */

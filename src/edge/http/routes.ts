@@ -9,7 +9,8 @@ import type {
 import type { Metrics } from "../../platform/metrics.ts";
 import { Health } from "./health.ts";
 import type { HealthSource, Versions } from "./health-source.ts";
-import { judgeOrigin } from "./origin.ts";
+import { hostName } from "../../base/address.ts";
+import { judgeOrigin, originRefused } from "./origin.ts";
 import {
   acceptsGzip,
   errorReply,
@@ -102,7 +103,7 @@ export class HttpRoutes {
       ? judgeOrigin(request, this.#origins, this.#isAuthEnabled)
       : "trusted";
     if (filtered !== null || verdict === "refused") {
-      response.send(filtered ?? originRefused(request));
+      response.send(filtered ?? originRefused(request, "member"));
       return null;
     }
     if (gateway !== undefined && path.startsWith("/v3/") && cleanPath(path) === path) {
@@ -226,23 +227,10 @@ function allows(list: readonly string[], value: string): boolean {
   return list.length === 0 || list.includes("*") || list.includes(value);
 }
 
-/** The host name without its port, and without the brackets of an IPv6 address. */
-function hostName(host: string): string {
-  const bracketed = /^\[([^\]]*)\](?::[0-9]*)?$/.exec(host);
-  if (bracketed !== null) return bracketed[1] ?? "";
-  const colon = host.indexOf(":");
-  return colon < 0 || host.indexOf(":", colon + 1) >= 0 ? host : host.slice(0, colon);
-}
-
 function withoutCookies(request: HttpRequest): HttpRequest {
   const headers = new Map(request.headers);
   headers.delete("cookie");
   return { ...request, headers };
-}
-
-function originRefused({ headers }: HttpRequest): HttpReply {
-  const origin = JSON.stringify(headers.get("origin"));
-  return errorReply(403, `Pages from ${origin} may not use this member. Add the origin to --cors.`);
 }
 
 /** The response to an unknown `Host`, which may be a DNS rebinding attack. */

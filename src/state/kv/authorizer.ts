@@ -19,6 +19,7 @@ import type { Account, AuthInfo, AuthStore } from "../auth/auth-store.ts";
 import type { AuthError } from "../auth/errors.ts";
 import type { KeySet } from "../auth/key-set.ts";
 import type { KeyRange } from "../auth/permissions.ts";
+import { v2ExpiryOf } from "../auth/v2-expiry.ts";
 import { NO_SLOT } from "../lease/lease-table.ts";
 import type { Lessor } from "../lease/lessor.ts";
 import type { KvStore } from "../mvcc/store/store.ts";
@@ -133,6 +134,7 @@ export class Authorizer {
     return (
       this.checkKey(info, "write", key) ??
       (put.lease !== 0n || put.ignoreLease ? this.#checkDeletable(info, key) : null) ??
+      this.#checkV2Expiry(info, put) ??
       (put.prevKv ? this.checkKey(info, "read", key) : null) ??
       (put.lease === 0n ? null : this.#checkLease(info, "write", this.#lessor.find(put.lease)))
     );
@@ -228,6 +230,11 @@ export class Authorizer {
   /** Writing a key with a lease schedules its deletion, so a delete denial forbids it. */
   #checkDeletable(info: AuthInfo, key: ByteSpan): Verdict {
     return this.#undeletable(info)?.has(key) === true ? "permissionDenied" : null;
+  }
+
+  #checkV2Expiry(info: AuthInfo, put: PutRequest): Verdict {
+    const range = v2ExpiryOf(put);
+    return range !== null && this.#undeletable(info)?.overlaps(range) ? "permissionDenied" : null;
   }
 
   #undeletable({ username }: AuthInfo): KeySet | null {

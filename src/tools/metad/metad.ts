@@ -1,6 +1,7 @@
 // The two HTTP APIs of `skein metad`. See docs/metad.md.
 
 import { hash } from "node:crypto";
+import { hostName, isHostName } from "../../base/address.ts";
 import { type Client, EtcdError } from "../../client/index.ts";
 import type { HttpHandler, HttpListener, HttpRequest, HttpResponse } from "../../platform/http.ts";
 import type { Counter, Labelled } from "../../platform/metrics.ts";
@@ -29,6 +30,8 @@ export interface MetadOptions {
   readonly group: string;
   /** Takes the caller's address from `X-Forwarded-For`, which any caller can set. */
   readonly trustsForwardedFor: boolean;
+  /** Names for the management API, besides IP addresses and `localhost`; `*` allows all. */
+  readonly managementHosts: readonly string[];
   /** Stops following the cluster, and answers all waiting requests. */
   readonly signal: AbortSignal;
 }
@@ -111,6 +114,7 @@ export class Metad {
     const run = async (): Promise<Document | null> => {
       // Any web page can make a browser send a POST to a loopback address.
       if (request.headers.has("origin")) throw new Refusal(403, "web pages may not use this API");
+      this.#checkHost(request);
       if (length > BODY_BYTES_MAX) throw new Refusal(413, "the body is too large; split it");
       const { method } = request;
       const [path, body] = [this.#admit(exchange), Buffer.concat(chunks).toString()];
@@ -130,6 +134,15 @@ export class Metad {
       },
     };
   };
+
+  /** After DNS rebinding, a page's reads have no `Origin`, but the page's name as `Host`. */
+  #checkHost(request: HttpRequest): void {
+    const host = hostName(request.host).toLowerCase();
+    const names = ["localhost", ...this.#options.managementHosts];
+    if (!isHostName(host) || names.some((name) => name === "*" || name.toLowerCase() === host))
+      return;
+    throw new Refusal(421, `unknown host ${JSON.stringify(host)}; add it to --host-whitelist`);
+  }
 
   /** Returns the path of a request that can be served. @throws Refusal */
   #admit({ api, request }: Exchange): Path {

@@ -4,6 +4,8 @@
 //   /skein/v2/keys/app/host/   file update 7 1767225600000\n10.0.0.1
 //   /skein/v2/removal          expire
 //
+// Delete denials depend on this layout too; see state/auth/v2-expiry.ts.
+//
 // Invariant: every ancestor of a node is a directory. The root needs no key.
 // Invariant: one v2 write is one transaction, and its revision is the v2 index.
 

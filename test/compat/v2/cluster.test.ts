@@ -4,8 +4,9 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import net from "node:net";
 import { test } from "node:test";
-import { Client } from "../../../src/client/index.ts";
+import { Client, ops } from "../../../src/client/index.ts";
 import { testCluster, testMember } from "../../../src/embed/testing.ts";
+import { encodeNode, keyOf } from "../../../src/tools/v2/layout.ts";
 import { runHere } from "../ctl/in-process.ts";
 import { skeinProgram } from "../ctl/servers.ts";
 import { begin, send, startProxy, startV2Member, until, type V2Answer } from "./servers.ts";
@@ -193,12 +194,51 @@ test("v2 callers have the rights of their v3 user", LIMIT, async (t) => {
     await send(url, "PUT /top/app/k?value=revoked", "root:r");
     assert.equal((await watch.answer).text, "");
   }
-  const powerless = await startProxy(t, [member]);
+  const powerless = await startProxy(t, [member], "--cors=http://ui.example");
+  for (const [{ url }, origin, status] of [
+    [proxy, "http://ui.example", 403],
+    [proxy, "http://localhost:3000", 401],
+    [powerless, "http://ui.example", 401],
+    [powerless, "http://evil.example", 403],
+  ] as const) {
+    const init = { method: "POST", headers: { origin } };
+    assert.equal((await fetch(`${url}/v2/keys/q`, init)).status, status, origin);
+  }
   const refused = await send(powerless.url, "PUT /x?value=1&ttl=5", "root:r");
   assert.match(refused.cause!, /give v2-proxy a --user/);
   assert.equal((await send(member, "GET /top/apple", "exact:e")).status, 401);
   await auth.userChangePassword("exact", "new");
   assert.equal((await send(member, "PUT /top?prevExist=true", "exact:e")).status, 401);
+});
+
+test("a delete denial forbids a TTL that a v3 client writes into a node", LIMIT, async (t) => {
+  const { client, endpoints } = await testMember(t, { flags: { "bcrypt-cost": 4 } });
+  const { auth, settings } = client;
+  for (const name of ["root", "app"]) {
+    await auth.userAdd(name, name);
+    await auth.roleAdd(name);
+    await auth.userGrantRole(name, name);
+  }
+  await auth.roleGrantPermission("app", { type: "readwrite", key: "", prefix: true });
+  await settings.featureEnable("delete-denial");
+  await settings.roleDenyDelete("app", { key: `${KEYS}/top/kept/`, prefix: true });
+  await auth.enable();
+  using app = new Client({ endpoints, auth: { username: "app", password: "app" } });
+  for (const [path, isDirectory, expiresMs, isAllowed] of [
+    ["/top", true, 1, false],
+    ["/top/kept/file", false, 0, false],
+    ["/top", true, null, true],
+    ["/top", false, 1, true],
+    ["/top/kept/file", false, null, true],
+    ["/top/kep", true, 1, true],
+  ] as const) {
+    const node = { path, isDirectory, expiresMs, value: "1\n", action: "set", createdIndex: 7 };
+    const [key, value] = [keyOf(path), encodeNode(node)];
+    const inTxn = () => app.kv.runTxn({ success: [ops.put(key, value)] });
+    for (const write of [() => app.kv.put(key, value), inTxn]) {
+      await (isAllowed ? write() : assert.rejects(write(), /permission denied/u, path));
+    }
+  }
 });
 
 function text(bytes: Uint8Array): string {
