@@ -3,6 +3,7 @@ import { parseArgs } from "node:util";
 import { withCoresAwake } from "./cores.ts";
 import { runCatchUp } from "./cluster/catch-up.ts";
 import { runCluster } from "./cluster/compare.ts";
+import { runFederation } from "./cluster/federation.ts";
 import { chooseDir, compare } from "./compare.ts";
 import { runDisk } from "./disk/figures.ts";
 import { measureMemory } from "./disk/memory.ts";
@@ -56,6 +57,10 @@ npm run bench -- security [options]: mutual TLS, tokens, JSON gateway; needs lib
 
 npm run bench -- catch-up [options]: a third member joins, with a database of 1 GiB
   --rounds N --servers A,B --dir D --record as above
+
+npm run bench -- federation [options]: the lag of a standby cluster, and its cost to the primary
+  --rate N --delay-ms N   puts a second (10000); the link's delay in each direction (50)
+  --rounds N --seconds S --dir D --record as above
 
 npm run bench -- restart [options]: time until a server with many keys is healthy again
 npm run bench -- memory [options]: its resident memory
@@ -147,6 +152,7 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "streams") return runStreams(argv.slice(1));
   if (argv[0] === "cluster") return runCluster(argv.slice(1));
   if (argv[0] === "catch-up") return withCoresAwake(() => runCatchUp(argv.slice(1)));
+  if (argv[0] === "federation") return withCoresAwake(() => runFederation(argv.slice(1)));
   if (argv[0] === "security") return runSecurity(argv);
   if (argv[0] === "restart") return runDisk(measureRestart, argv);
   if (argv[0] === "memory") return runDisk(measureMemory, argv);

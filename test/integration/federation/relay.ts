@@ -6,10 +6,15 @@ export class Relay {
   readonly #server = net.createServer((socket) => this.#accept(socket));
   readonly #sockets = new Set<net.Socket>();
   #target: string | null = null;
+  #delayMs = 0;
 
-  /** Starts a relay that refuses connections until `route` is called. */
-  static async start(): Promise<Relay> {
+  /**
+   * Starts a relay that refuses connections until `route` is called. With `delayMs` it holds all
+   * bytes for that time, and applies no backpressure.
+   */
+  static async start(delayMs = 0): Promise<Relay> {
     const relay = new Relay();
+    relay.#delayMs = delayMs;
     await once(relay.#server.listen(0, "127.0.0.1"), "listening");
     return relay;
   }
@@ -39,7 +44,9 @@ export class Relay {
 
   #forward(from: net.Socket, to: net.Socket): void {
     this.#sockets.add(from);
-    from.setNoDelay(true).pipe(to);
+    from.setNoDelay(true);
+    if (this.#delayMs === 0) from.pipe(to);
+    else from.on("data", (bytes) => setTimeout(() => to.write(bytes), this.#delayMs));
     // A reset is followed by "close".
     from.on("error", () => {});
     from.on("close", () => {
