@@ -75,7 +75,7 @@ export class SnapshotStreams {
   begin(callId: CallId, describe: Describe | null): void {
     const features = this.#shared.membership?.features.join(",") ?? "";
     if (features !== "") {
-      const text = "restoring this snapshot will disable Skein features and drop their rules";
+      const text = "etcdutl restore would disable Skein features and drop their rules";
       this.#shared.logger?.log("warn", text, { features });
     }
     const onEnd = (): void => void this.#streams.delete(callId);

@@ -4,6 +4,7 @@ import { newSpan } from "../../base/span.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Digest } from "../../platform/crypto.ts";
 import type { Disk, DiskError, FileId } from "../../platform/disk.ts";
+import { DELETE_DENIAL } from "../../proto/features.ts";
 import { encodeConfChangeToBytes } from "../../proto/gen/raftpb.ts";
 import type { ConfState, Entry, EntryType } from "../../raft/types.ts";
 import type { Backend } from "../backend/backend.ts";
@@ -23,7 +24,7 @@ import { beginRestore, endRestore } from "./half-restored.ts";
 import { digestProblem, SnapshotFileError, snapshotShape, scanSnapshot } from "./snapshot-file.ts";
 import { lastMain } from "./last-revision.ts";
 import type { ClusterSettings } from "../../proto/gen/skeinpb.ts";
-import { readSettings } from "../schema/settings.ts";
+import { readSettings, writeSettings } from "../schema/settings.ts";
 
 /** Term of the entries that a restore writes, as for any new cluster. */
 const TERM = 1;
@@ -33,6 +34,12 @@ const CONF_CHANGE: EntryType = 1;
 const ADD_NODE = 0;
 /** The entry that makes the next start carry out a compaction. */
 const SCHEDULED = { bucket: "meta", key: "scheduledCompactRev" } as const;
+
+/**
+ * Changes the cluster id. etcdutl drops delete denials, and a member without them would diverge
+ * from the others, so it must not be able to join them.
+ */
+const WITH_DENIALS = 0xdd00n;
 
 /** The restored member and its cluster. */
 export interface RestoredCluster {
@@ -66,18 +73,18 @@ export interface Restore {
   readonly onProgress: (stage: "copying" | "checking", done: number, total: number) => void;
   /** Called with the old and the new revision, for the log. */
   readonly onBump?: (from: number, to: number) => void;
-  /** Called if the snapshot has Skein features enabled. The restored cluster has none. */
-  readonly onSettingsDropped?: (settings: ClusterSettings) => void;
+  /** Called if the snapshot has Skein features enabled, with what remains of them. */
+  readonly onSettings?: (kept: ClusterSettings, disabled: readonly string[]) => void;
 }
 
 /**
  * Creates the data directory for a member of a new cluster from a database snapshot. Keys, leases,
- * users, alarms and the cluster version are kept. The membership is replaced, and a new WAL begins
- * with it. The snapshot is not modified, and the result is durable on return. After a failure, call
- * `removeRestored`.
+ * users, delete denials, alarms and the cluster version are kept. The membership is replaced, and a
+ * new WAL begins with it. The snapshot is not modified, and the result is durable on return. After
+ * a failure, call `removeRestored`. Returns the cluster's id, which delete denials change.
  * @throws SnapshotFileError, BoltError, SchemaError, WalError, DiskError.
  */
-export function restore(restoring: Restore): void {
+export function restore(restoring: Restore): bigint {
   const disk = new BlockingDisk(restoring.disk);
   const snapDir = `${restoring.dataDir}/member/snap`;
   const path = `${snapDir}/db`;
@@ -87,10 +94,15 @@ export function restore(restoring: Restore): void {
   const backend = openBackend(disk, path, (bytes) => {
     restoring.onProgress("checking", Math.min(bytes, snapshotBytes), snapshotBytes);
   });
+  const cluster = { ...restoring.cluster };
   try {
-    const settings = readSettings(backend);
-    if (settings.features.length > 0) restoring.onSettingsDropped?.(settings);
+    const { features, deleteDenials } = readSettings(backend);
+    const kept = { features: deleteDenials.length > 0 ? [DELETE_DENIAL] : [], deleteDenials };
+    const disabled = features.filter((name) => !kept.features.includes(name));
+    if (features.length > 0) restoring.onSettings?.(kept, disabled);
+    if (deleteDenials.length > 0) cluster.clusterId ^= WITH_DENIALS;
     clearMembers(backend);
+    writeSettings(backend, kept);
     for (const member of restoring.cluster.members) writeMember(backend, member);
     const { bumpRevision, onBump } = restoring;
     if (bumpRevision !== null) bump(backend, bumpRevision, onBump);
@@ -100,12 +112,13 @@ export function restore(restoring: Restore): void {
     disk.settle();
     // Otherwise a power loss could leave a WAL without a database, which looks like a new member.
     disk.syncDirSync(snapDir);
-    writeLog(disk, snapDir, restoring, entriesOf(backend, restoring.cluster));
+    writeLog(disk, snapDir, { ...restoring, cluster }, entriesOf(backend, cluster));
     assert(backend.isIdle, "restore: a commit is in flight");
   } finally {
     if (backend.isIdle) backend.close();
   }
   endRestore(disk, restoring.dataDir);
+  return cluster.clusterId;
 }
 
 /** Deletes what a failed restore made: `member`, `shards/`, and the log when it is elsewhere. */

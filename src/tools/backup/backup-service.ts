@@ -1,5 +1,5 @@
 import { type Client, EtcdError } from "../../client/index.ts";
-import { type Backup, newBackupId, type SourceHash } from "./catalog.ts";
+import { type Backup, historyOf, manifestFile, newBackupId, type SourceHash } from "./catalog.ts";
 import { CatalogWriter } from "./catalog-writer.ts";
 import { Monitor, type MonitorOptions, type Operation } from "./monitor.ts";
 import { Recorder } from "./recorder.ts";
@@ -72,7 +72,11 @@ export class BackupService {
   /** Takes over the target. @throws BackupError if it cannot be read and written. */
   static async open(options: BackupServiceOptions): Promise<BackupService> {
     const service = new BackupService(options, await CatalogWriter.open(options.repository));
-    const newest = service.#catalog.saved;
+    const { saved: newest, isRebuilt } = service.#catalog;
+    if (isRebuilt) {
+      const remedy = "Other files may be lost too. Run skeinutl backup verify.";
+      options.logger.log("warn", "rebuilt a missing or damaged catalog", { remedy });
+    }
     const [missing] = newest === null ? [] : await options.repository.missingFiles(newest);
     if (missing !== undefined) service.#noteGap(`${missing} is missing`);
     return service;
@@ -137,6 +141,7 @@ export class BackupService {
     const { repository, logger } = this.#options;
     // Before the snapshot, so that both this backup and the previous one reach its revision.
     const hash = this.#catalog.saved?.hasChanges === false ? null : await this.#hash();
+    const previous = structuredClone(this.#catalog.backups.at(-1));
     const download = new AbortController();
     let next: Recording | null = null;
     let backup: Backup;
@@ -144,12 +149,14 @@ export class BackupService {
       const signal = AbortSignal.any([download.signal, this.#stopping.signal]);
       const { chunks, ...snapshot } = await this.#openSnapshot(signal);
       const hashes = hash !== null && snapshot.hasChanges ? [hash] : [];
-      backup = newBackup({ ...snapshot, hashes, followsGap: this.#hasGap });
+      backup = newBackup({ ...snapshot, hashes, followsGap: this.#hasGap }, previous);
       // At once, because the log could be purged before a large snapshot is stored.
       if (backup.hasChanges) next = this.#record(backup);
       const bytes = await storeSnapshot(repository, backup, chunks);
       backup.storedBytes += bytes;
       this.monitor.writtenBytes.add(bytes);
+      const manifest: Backup = { ...backup, end: backup.start, runs: [], hashes };
+      await repository.write(manifestFile(backup), Buffer.from(JSON.stringify(manifest)));
     } catch (error) {
       next?.recorder.stop();
       await next?.ended;
@@ -288,7 +295,9 @@ export class BackupService {
 
 function newBackup(
   known: Pick<Backup, "clusterId" | "hasChanges" | "start" | "hashes" | "followsGap">,
+  previous: Backup | undefined,
 ): Backup {
   const empty = { snapshotFiles: 0, databaseBytes: 0, storedBytes: 0, runs: [] };
-  return { id: newBackupId(known.start.completeMs), ...known, end: known.start, ...empty };
+  const backup = { id: newBackupId(known.start.completeMs), ...known, end: known.start, ...empty };
+  return { ...backup, history: historyOf(previous, backup) };
 }

@@ -20,6 +20,8 @@ export interface Backup {
   readonly id: string;
   /** In hexadecimal. */
   readonly clusterId: string;
+  /** The id of the first backup of its history, which may have expired; see `historyOf`. */
+  readonly history: string;
   /** False for a snapshot of etcd or of a sharded cluster, which have no change stream. */
   readonly hasChanges: boolean;
   /** True if the previous backup could not be continued. */
@@ -72,6 +74,11 @@ export function newBackupId(timeMs: number): string {
   return `${new Date(timeMs).toISOString().replaceAll(/[-:]|\.\d+/g, "")}-${randomId()}`;
 }
 
+/** The file with the `Backup` as it was before any change. Only a lost catalog needs it. */
+export function manifestFile({ id }: Pick<Backup, "id">): string {
+  return `${id}/manifest`;
+}
+
 /** The name of a part of the snapshot, counted from 1. */
 export function snapshotFile({ id }: Backup, number: number): string {
   return `${id}/snapshot-${String(number).padStart(6, "0")}`;
@@ -97,29 +104,36 @@ export function changesFiles(backup: Backup): string[] {
 /** True if `next` does not continue `previous`, although both record changes. */
 export function hasGap(previous: Backup, next: Backup): boolean {
   if (!previous.hasChanges || !next.hasChanges) return false;
-  const isSameCluster = previous.clusterId === next.clusterId;
-  return next.followsGap || !isSameCluster || previous.end.index < next.start.index;
+  return (
+    next.followsGap || previous.history !== next.history || previous.end.index < next.start.index
+  );
 }
 
 /**
- * True if `next` is of another cluster than `previous`, or of one that was restored or emptied.
- * A revision can then mean a different state in each.
+ * A new history begins if `next` is of another cluster than `previous`, or of one that was restored
+ * or emptied. A revision can then mean a different state in each. Only neighbours show that, so it
+ * is decided once, before retention removes any. `previous` must be as it was before the snapshot
+ * of `next` was requested, because the two overlap.
  */
-export function beginsHistory(previous: Backup, next: Backup): boolean {
-  // Without a gap, backups overlap.
-  const { revision } = next.followsGap ? previous.end : previous.start;
-  return previous.clusterId !== next.clusterId || next.start.revision < revision;
+export function historyOf(previous: Backup | undefined, next: Omit<Backup, "history">): string {
+  if (previous?.clusterId !== next.clusterId) return next.id;
+  return next.start.revision < previous.end.revision ? next.id : previous.history;
 }
 
 /** The backups before the history that `backup` belongs to, the oldest first. */
 export function beforeHistoryOf(backups: readonly Backup[], backup: Backup): Backup[] {
-  let first = backups.indexOf(backup);
-  while (first > 0 && !beginsHistory(backups[first - 1]!, backups[first]!)) first -= 1;
-  return backups.slice(0, first);
+  return backups.slice(
+    0,
+    backups.findIndex(({ history }) => history === backup.history),
+  );
 }
 
-/** The backups that are needed to restore any time from `sinceMs` on. The newest always is. */
+/**
+ * The backups that are needed to restore any time from `sinceMs` on, and the last one of each
+ * history. A cluster that has lost its data is backed up like any other, which must not
+ * displace the backups of that data.
+ */
 export function retained(backups: readonly Backup[], sinceMs: number): Backup[] {
   const first = backups.findLastIndex(({ start }) => start.completeMs <= sinceMs);
-  return backups.slice(Math.max(first, 0));
+  return backups.filter(({ history }, at) => at >= first || history !== backups[at + 1]!.history);
 }

@@ -30,6 +30,12 @@ export class DamagedFileError extends BackupError {
   override readonly name = "DamagedFileError";
 }
 
+/** A rejection handler that turns a DamagedFileError into null. */
+export function ifDamaged(error: unknown): null {
+  if (error instanceof DamagedFileError) return null;
+  throw error;
+}
+
 /** Compresses, encrypts and checksums the content of the file `name`. */
 export async function seal(name: string, content: Uint8Array, keys: BackupKeys): Promise<Buffer> {
   const packed = await promisify(zstdCompress)(content);

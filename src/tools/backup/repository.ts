@@ -10,7 +10,7 @@ import { BackupError, type Target } from "./target.ts";
 
 /** The file with the `Catalog`. */
 export const CATALOG = "catalog";
-/** At most a minute older than the catalog, so that one bad file does not lose all backups. */
+/** At most a minute older than the catalog, so that a lost one is rebuilt from few files. */
 export const CATALOG_COPY = "catalog.copy";
 /** A file is closed when its content reaches this size. It bounds the memory of both sides. */
 export const FILE_BYTES = 8 * 1024 * 1024;
@@ -129,11 +129,9 @@ export class Repository {
       return JSON.parse((await this.read(CATALOG)).toString()) as Catalog;
     } catch (error) {
       if (!(error instanceof DamagedFileError)) throw error;
-      if ((await this.target.get(CATALOG_COPY)) === null) {
-        if ((await this.backupFolders()).length === 0) return null;
-        throw error;
-      }
-      const remedy = `copy ${CATALOG_COPY} over it, which may lack the last minute of changes`;
+      const hasCopy = (await this.target.get(CATALOG_COPY)) !== null;
+      if (!hasCopy && (await this.backupFolders()).length === 0) return null;
+      const remedy = "run skeinutl backup rebuild-catalog";
       throw new DamagedFileError(`${error.message}; ${remedy}`);
     }
   }

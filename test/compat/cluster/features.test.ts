@@ -100,7 +100,7 @@ test("etcd blocks a feature, is then kept out, and can return", OPTIONS, async (
   await untilValue(t, second, "4");
 });
 
-test("etcd runs on a restored snapshot, and the tools warn", OPTIONS, async (t) => {
+test("etcd runs on etcdutl's restore, and skeinutl's keeps the denials", OPTIONS, async (t) => {
   const { cluster, first, client, restart } = await start(t);
   await client.settings.featureEnable(DELETE_DENIAL);
   await client.auth.roleAdd("app");
@@ -115,13 +115,16 @@ test("etcd runs on a restored snapshot, and the tools warn", OPTIONS, async (t) 
   const etcdutl = oraclePath("etcdutl", "3.7")!;
   await run(etcdutl, ["snapshot", "status", file]);
   const args = ["snapshot", "restore", file, "--data-dir", first.dataDir];
-  const dropped = /dropped delete denial: role "app", key "a\/", range end "a0"/u;
-  for (const maker of ["etcd", "skein"]) {
+  const clusterIds = new Set<bigint>();
+  for (const maker of ["etcd", "skein"] as const) {
     await cluster.end(first, "SIGKILL");
     rmSync(first.dataDir, { recursive: true });
     if (maker === "etcd") await run(etcdutl, args);
-    else assert.match((await tool("utl", args)).stderr, dropped);
-    await restart(first, "etcd");
+    else assert.match((await tool("utl", args)).stderr, /Delete denials kept: 1/u);
+    await restart(first, maker);
     await untilValue(t, first, "1");
+    await until(t, async () => clusterIds.add((await client.kv.range("key")).header.clusterId));
   }
+  assert.equal((await client.settings.get()).deleteDenials.length, 1);
+  assert.equal(clusterIds.size, 2, "members of both tools cannot form a cluster");
 });

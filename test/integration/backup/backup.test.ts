@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, readFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync } from "node:fs";
 import { renameSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { test, type TestContext } from "node:test";
@@ -219,16 +219,66 @@ test("damaged files are named, and so is a replay that differs from the cluster"
   }
   await repository.write("catalog", Buffer.from(JSON.stringify({ writer: "", backups: [backup] })));
 
-  // The remedy for a lost catalog works, and a backup with a missing file is not continued.
-  await rig.start(endpoints);
-  await rig.stop();
-  rmSync(`${rig.location}/catalog`);
-  await assert.rejects(rig.start(endpoints), /catalog is missing; copy catalog.copy over it/);
-  copyFileSync(`${rig.location}/catalog.copy`, `${rig.location}/catalog`);
+  // A backup with a missing file is not continued.
   rmSync(`${rig.location}/${changesFiles(backup)[0]}`);
   await rig.start(endpoints);
   await rig.reached(1, ({ id }) => id !== backup.id);
   await rig.assertRestores(await stateOf(client));
+});
+
+test("a lost catalog is rebuilt, with the changes that no copy lists", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  const path = (name: string): string => `${rig.location}/${name}`;
+  await rig.start(endpoints);
+  const { id } = await rig.put(client, "a");
+  rmSync(path("catalog"));
+  await client.kv.put("while it runs", "");
+  await until("the catalog", async () => readdirSync(rig.location).includes("catalog"));
+  await rig.put(client, "b");
+  await rig.stop();
+
+  // A process stores a file, and crashes before the catalog lists it.
+  const [catalog, copy] = [readFileSync(path("catalog")), readFileSync(path("catalog.copy"))];
+  await rig.start(endpoints);
+  await rig.put(client, "c");
+  await rig.stop();
+  writeFileSync(path("catalog"), catalog);
+  await client.kv.put("d", "");
+  await rig.start(endpoints);
+  await rig.put(client, "e");
+  await rig.stop();
+
+  assert.match(await rig.failure("rebuild-catalog"), /has an intact catalog/);
+  for (const lost of [copy, "damaged"]) {
+    rmSync(path("catalog"));
+    writeFileSync(path("catalog.copy"), lost);
+    assert.match(await rig.failure("list"), /catalog is missing; run skeinutl backup rebuild-cat/);
+    assert.equal((await rig.utl("rebuild-catalog")).code, 0);
+    await rig.assertRestores(await stateOf(client));
+  }
+  for (const name of ["catalog", "catalog.copy"]) rmSync(path(name));
+  await rig.start(endpoints);
+  assert.match(rig.log, /rebuilt a missing or damaged catalog/);
+  assert.equal((await rig.put(client, "f")).id, id, "the stream continues");
+  await rig.assertRestores(await stateOf(client));
+});
+
+test("a restore keeps delete denials", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  await rig.start(endpoints);
+  await rig.put(client, "before");
+  await client.auth.roleAdd("app");
+  await client.settings.featureEnable("delete-denial");
+  await client.settings.roleDenyDelete("app", { key: "kept" });
+  await rig.put(client, "after");
+  const { deleteDenials } = await client.settings.get();
+  await rig.restored([], async ({ settings }, { out }) => {
+    const found = await settings.get();
+    assert.deepEqual([found.features, found.deleteDenials], [["delete-denial"], deleteDenials]);
+    assert.ok(out.includes(`id is ${found.header.clusterId.toString(16)}.`));
+  });
 });
 
 test("an outage of the target is reported, and loses nothing", async (t) => {
@@ -295,10 +345,17 @@ test("backups overlap, a new history is a gap, and retention deletes only ours",
     async () => rig.log.includes(`"${first.id}",`) && /deleted/.test(rig.log),
   );
   await rig.stop();
+  const { id: last, history } = (await rig.backups())[0]!;
+  assert.equal(history, first.id);
+  assert.equal(await valueIn("--backup", last), "old", "the old history does not expire");
   const left = readdirSync(rig.location);
   assert.ok(left.includes("foreign"));
   assert.ok(!left.some((name) => name === first.id || name.startsWith("2001")));
   assert.equal((await rig.utl("verify")).code, 0);
+
+  rmSync(`${rig.location}/${last}`, { recursive: true });
+  await rig.start(other.endpoints, { snapshotIntervalMs: 100, retentionMs: 1 });
+  await until("its removal", async () => (await rig.backups())[0]!.id !== last);
 });
 
 test("of several histories none is restored by mistake, and the bump passes all", async (t) => {

@@ -49,7 +49,7 @@ async function warnOfSettings(io: Io, client: Client, timeoutMs: number): Promis
       timeoutMs,
     });
     if (features.length === 0) return;
-    log(io, "warn", "restoring this snapshot will disable Skein features and drop their rules", {
+    log(io, "warn", "etcdutl restore would disable Skein features and drop their rules", {
       features: features.join(","),
       "delete-denials": deleteDenials.length,
     });

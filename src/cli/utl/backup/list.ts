@@ -1,4 +1,4 @@
-import { type Backup, beginsHistory, hasGap } from "../../../tools/backup/catalog.ts";
+import { type Backup, hasGap } from "../../../tools/backup/catalog.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { renderTable } from "../../common/table.ts";
 import { type Command, type Invocation, textFlag } from "../world.ts";
@@ -18,7 +18,7 @@ function rowOf({ id, start, end, hasChanges, storedBytes }: Backup): string[] {
 function gapRow(previous: Backup, next: Backup): string[] {
   const { end } = previous;
   const [first, last] = [end.revision + 1, next.start.revision - 1];
-  const isSame = !beginsHistory(previous, next) && end.index <= next.start.index;
+  const isSame = previous.history === next.history && end.index <= next.start.index;
   const revisions = !isSame ? "new history" : first <= last ? `${first}-${last}` : "-";
   return ["gap", timeText(end.completeMs), timeText(next.start.timeMs), revisions, "-"];
 }

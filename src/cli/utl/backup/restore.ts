@@ -117,7 +117,9 @@ export interface BackupRestore extends Omit<Rebuild, "path"> {
 }
 
 /** Makes a data directory, or removes all that it has made. @throws as `rebuild` and `restore`. */
-export async function restoreBackup(work: BackupRestore): Promise<Rebuilt> {
+export async function restoreBackup(
+  work: BackupRestore,
+): Promise<Rebuilt & { readonly clusterId: bigint }> {
   const { destination, progress } = work;
   const { disk, dataDir } = destination;
   // In the data directory, which has capacity for a database and is as private as one.
@@ -129,9 +131,10 @@ export async function restoreBackup(work: BackupRestore): Promise<Rebuilt> {
     const rebuilt = await rebuild({ ...work, path });
     progress.end();
     const cluster = work.cluster(rebuilt);
-    (work.restoreShards ?? restore)({ ...destination, source: path, skipDigest: true, cluster });
+    const replayed = { ...destination, source: path, skipDigest: true, cluster };
+    const clusterId = (work.restoreShards ?? restore)(replayed);
     disk.unlinkSync(path);
-    return rebuilt;
+    return { ...rebuilt, clusterId };
   } catch (error) {
     progress.end();
     removeRestored(destination);
@@ -180,7 +183,7 @@ async function run(invocation: Invocation): Promise<number> {
   const from = `revision ${rebuilt.revision} from ${backup.id}`;
   world.out(`Restored ${from} into ${destination.dataDir}.\n`);
   world.out(`It has every change before ${complete}.\n`);
-  world.out(`The new cluster's id is ${cluster(rebuilt).clusterId.toString(16)}.\n`);
+  world.out(`The new cluster's id is ${rebuilt.clusterId.toString(16)}.\n`);
   return Exit.ok;
 }
 

@@ -26,6 +26,10 @@ const COMMANDS: readonly Command[] = [
     isExtension: true,
     children: [
       lazy("list", async () => (await import("../backup/list.ts")).LIST),
+      lazy(
+        "rebuild-catalog",
+        async () => (await import("../backup/rebuild-catalog.ts")).REBUILD_CATALOG,
+      ),
       lazy("restore", async () => keyed((await import("../backup/restore.ts")).RESTORE)),
       lazy("verify", async () => (await import("../backup/verify.ts")).VERIFY),
     ],

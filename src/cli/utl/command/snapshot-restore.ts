@@ -11,7 +11,6 @@ import { quoted } from "../print/print.ts";
 import { refuseSharded, warnOfChecksums } from "../open-database.ts";
 import type { World } from "../world.ts";
 import type { ClusterSettings } from "../../../proto/gen/skeinpb.ts";
-import { fromByteString, goQuote } from "../../go/go-text.ts";
 import { matchesKeys } from "../keys.ts";
 
 /** The flags that `destinationOf` reads. */
@@ -155,7 +154,7 @@ export function destinationOf(
       if (done === total) progress.end();
       else progress.show(stage, done, total);
     },
-    onSettingsDropped: (settings) => warnOfSettings(world, settings),
+    onSettings: (kept, disabled) => reportSettings(world, kept, disabled),
     onBump: (from, to) => {
       const change = { "latest-revision": from, "bump-amount": to - from };
       logInfo(world, "bumping latest revision", { ...change, "new-latest-revision": to });
@@ -164,16 +163,10 @@ export function destinationOf(
   };
 }
 
-function warnOfSettings({ err }: World, { features, deleteDenials }: ClusterSettings): void {
-  err(
-    `Warning: the restore disables ${features.join(", ")} and drops all rules. ` +
-      "Run skeinctl feature enable, and add the rules again before clients connect.\n",
-  );
-  const shown = (bytes: Uint8Array): string => goQuote(Buffer.from(bytes).toString("latin1"));
-  for (const { role, key, rangeEnd } of deleteDenials) {
-    const range = fromByteString(`key ${shown(key)}, range end ${shown(rangeEnd)}`);
-    err(`Warning: dropped delete denial: role ${quoted(role)}, ${range}\n`);
-  }
+function reportSettings({ err }: World, kept: ClusterSettings, disabled: readonly string[]): void {
+  if (disabled.length > 0) err(`Warning: the restore disables ${disabled.join(", ")}.\n`);
+  const count = kept.deleteDenials.length;
+  if (count > 0) err(`Delete denials kept: ${count}. To run etcd, restore with etcdutl instead.\n`);
 }
 
 /** Refuses to write over anything that exists. */
@@ -238,8 +231,9 @@ async function run(invocation: Invocation): Promise<number> {
     sharded === null
       ? work.cluster
       : clusterOfFlags(invocation, sharded.tokenSuffix + stateOf(work));
+  let clusterId: bigint;
   try {
-    (sharded?.restore ?? restore)({ ...work, cluster });
+    clusterId = (sharded?.restore ?? restore)({ ...work, cluster });
   } catch (error) {
     // A partially restored directory must not be left for a member to start from.
     removeRestored(work);
@@ -247,7 +241,7 @@ async function run(invocation: Invocation): Promise<number> {
   }
   for (const { id, name, peerUrls } of cluster.members) {
     logInfo(world, "added member", {
-      "cluster-id": cluster.clusterId.toString(16),
+      "cluster-id": clusterId.toString(16),
       "added-peer-id": id.toString(16),
       "added-peer-name": name,
       "added-peer-peer-urls": peerUrls,

@@ -42,7 +42,7 @@ export { tokenSuffixOf } from "../node/directory.ts";
  * same snapshot; a replica that is added later gets a Raft snapshot.
  * @throws SnapshotFileError, DamagedStoreError, BoltError, SchemaError, WalError, DiskError.
  */
-export function restoreSharded(work: Restore, shards: number, replicas: number): void {
+export function restoreSharded(work: Restore, shards: number, replicas: number): bigint {
   const disk = new BlockingDisk(work.disk);
   const dir = shardsDirOf(work);
   const members = work.cluster.members.map(({ id }) => id);
@@ -69,8 +69,9 @@ export function restoreSharded(work: Restore, shards: number, replicas: number):
   } finally {
     disk.closeSync(file);
   }
-  restore({ ...work, ...control, source, skipDigest: true, bumpRevision: null });
+  const clusterId = restore({ ...work, ...control, source, skipDigest: true, bumpRevision: null });
   disk.unlinkSync(source);
+  return clusterId;
 }
 
 /** A database that is filled in batches. */

@@ -1,0 +1,35 @@
+import { CatalogWriter } from "../../../tools/backup/catalog-writer.ts";
+import { DamagedFileError } from "../../../tools/backup/envelope.ts";
+import { openRepository } from "../../../tools/backup/repository.ts";
+import { BackupError } from "../../../tools/backup/target.ts";
+import { Exit } from "../../common/exit.ts";
+import { type Command, type Invocation, textFlag } from "../world.ts";
+import { SOURCE_FLAGS } from "./source.ts";
+
+async function run({ flags, world }: Invocation): Promise<number> {
+  const flag = (name: string): string => textFlag(flags, name);
+  const repository = await openRepository(flag("from"), flag, world.env);
+  const { location } = repository.target;
+  try {
+    const problem = (await repository.readCatalog()) === null ? "no backup" : "an intact catalog";
+    throw new BackupError(`${location} has ${problem}; nothing was changed`);
+  } catch (error) {
+    if (!(error instanceof DamagedFileError)) throw error;
+  }
+  const { backups } = await CatalogWriter.open(repository);
+  world.out(
+    `Rebuilt the catalog. Backups in it: ${backups.length}. Check them with backup verify.\n`,
+  );
+  return Exit.ok;
+}
+
+/** The command `backup rebuild-catalog`. */
+export const REBUILD_CATALOG: Command = {
+  name: "rebuild-catalog",
+  args: "--from <target>",
+  summary: "Replaces a missing or damaged catalog, from the files of the backups",
+  flags: SOURCE_FLAGS.filter(({ name }) => name !== "backup"),
+  required: ["from"],
+  argCount: 0,
+  run,
+};
