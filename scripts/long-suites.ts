@@ -81,6 +81,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "rights, alarms and routing rules of shards change during writes; --from --to, --mutants",
     inCi: false,
   },
+  "shard-growth": {
+    module: "test/integration/shards/growth.ts",
+    what: "sharded processes under load: grow to six, lose one, drain one, damage two; --shards N",
+    inCi: false,
+  },
   "mutation-shards": {
     module: "test/sim/shards/mutation.ts",
     what: "mutants of the shard protocols: which seed of shard-sim finds each; --only PATTERN",
@@ -187,7 +192,7 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
   },
   robustness: {
     module: "test/compat/etcd-suites/robustness.ts",
-    what: "the traffic, faults and validators of etcd's robustness suite; --only, --etcd, --shards N",
+    what: "traffic, faults and validators of etcd's robustness suite; --only, --etcd, --shards N",
     inCi: false,
   },
   programs: {

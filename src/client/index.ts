@@ -44,6 +44,7 @@ export type {
   Promotion,
 } from "./federation.ts";
 export type {
+  DrainStatus,
   ShardInfo,
   ShardMember,
   ShardRule,

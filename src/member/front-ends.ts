@@ -233,7 +233,7 @@ function healthSource(host: ReplicaHost): HealthSource {
         ? host.replica.alarms.list(AlarmType.none).map(({ type }) => alarmName(type))
         : [],
     hasLeader: () => host.isOpen && host.replica.group.leader !== 0n,
-    isLearner: () => host.isOpen && host.replica.service.cluster.isLearner,
+    isLearner: () => host.isOpen && host.replica.service.cluster.isRestricted,
     shardProblem: () =>
       host.isOpen ? host.replica.service.extension?.monitor.problem() : undefined,
     read: (kind: ReadKind, done) => {

@@ -20,6 +20,7 @@ import { restartConfig, Restarts } from "../replica/repair/restarts.ts";
 import type { ReplicaTuning } from "../replica/replica.ts";
 import {
   learnersError,
+  OtherLayoutError,
   RemovedError,
   type StartError,
   UnknownClusterError,
@@ -105,7 +106,13 @@ export async function startMember(
   });
   const abort = (): void => runs.abort(signal!.reason);
   signal?.addEventListener("abort", abort);
-  await runs.start().finally(() => signal?.removeEventListener("abort", abort));
+  try {
+    await runs.start().finally(() => signal?.removeEventListener("abort", abort));
+  } catch (error) {
+    if (!(error instanceof OtherLayoutError)) throw error;
+    (await import("../scale/shard/sharding.ts")).adoptLayout(platform.disk, given, error);
+    return startMember(given, platform, { signal, ...rest });
+  }
   const { clientUrls, repaired } = runs.run;
   return {
     ...{ clientUrls, repaired, closed: runs.closed, close: () => runs.close() },

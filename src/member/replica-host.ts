@@ -168,7 +168,8 @@ export class ReplicaHost {
     this.sharding?.fail();
     if (this.#replica === null) return false;
     this.#replica.failed();
-    return markForRepair(this.#options.platform.disk, config, this.#replica, error);
+    const cause = this.sharding?.damageOf(error) ?? error;
+    return markForRepair(this.#options.platform.disk, config, this.#replica, cause);
   }
 
   /** Closes the replica in any phase. `done` gets the error of the last WAL write, if any. */
@@ -180,7 +181,8 @@ export class ReplicaHost {
     };
     if (this.#phase === "opening") this.#afterOpen.push(() => this.close(done));
     else if (this.#replica === null) closed(null);
-    else this.#replica.close(closed);
+    else if (this.sharding === null) this.#replica.close(closed);
+    else this.sharding.handOver(() => this.replica.close(closed));
   }
 
   #events(config: MemberConfig, metrics: MetricsRegistry): ReplicaEvents {

@@ -108,6 +108,12 @@ export interface MemberConfig {
   /** The number of shards of a new cluster; 0 for none. A sharded directory remembers both. */
   readonly shards: number;
   readonly shardReplicas: number;
+  /** Replicas of a shard are spread over zones. Empty for none. */
+  readonly shardZone: string;
+  /** The replicas of a member that is unreachable for this long are rebuilt on others. */
+  readonly shardReplaceAfterMs: number;
+  /** Not a flag: `ShardRules.layout` as the data directory has it. Empty without shards. */
+  readonly shardLayout: string;
 
   readonly listenPeerUrls: readonly MemberUrl[];
   /** gRPC, and HTTP too unless `listenClientHttpUrls` is not empty. */
@@ -298,6 +304,9 @@ const DEFAULT_BEHAVIOUR = {
   learnerAutoPromote: false,
   shards: 0,
   shardReplicas: 3,
+  shardZone: "",
+  shardReplaceAfterMs: 300_000,
+  shardLayout: "",
   maxClusterVersion: "" as const,
   cors: [],
   hostWhitelist: ["*"],

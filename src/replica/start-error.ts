@@ -37,6 +37,17 @@ export class UnknownClusterError extends StartError {
   }
 }
 
+/** A member without data has found that its cluster has other shards than its directory. */
+export class OtherLayoutError extends StartError {
+  /** The cluster's `ShardRules.layout`; empty if it has no shards. */
+  readonly layout: string;
+
+  constructor(layout: string) {
+    super("the cluster has other shards", "Start with an empty data directory, without --shards.");
+    this.layout = layout;
+  }
+}
+
 /** Ends a member that was removed from its cluster. */
 export class RemovedError extends StartError {
   constructor() {

@@ -149,6 +149,15 @@ export const WIRE_ERRORS = {
     Code.failedPrecondition,
     "etcdserver: can only promote a learner member which is in sync with leader",
   ),
+  shardsNeedMember: failure(
+    Code.failedPrecondition,
+    "skein: a shard would lose its quorum without this member; " +
+      "start the members that are down, or run skeinctl shard drain first",
+  ),
+  lastUndrained: failure(
+    Code.failedPrecondition,
+    "skein: no other member could take the shards; add a member, or undo a drain",
+  ),
   demotionDisabled: failure(
     Code.failedPrecondition,
     "skein: demotion is off; run skeinctl feature enable member-demotion",

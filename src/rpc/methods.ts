@@ -284,6 +284,7 @@ const RULES = {
   "skeinpb.Settings/RoleAllowDelete": { decode: skein.decodeDeleteDenial, access: "root" },
   "skeinpb.Shards/Rules": { decode: skein.decodeShardRulesRequest, access: "root" },
   "skeinpb.Shards/SetRule": { decode: skein.decodeShardRule, access: "root" },
+  "skeinpb.Shards/Drain": { decode: skein.decodeShardDrainRequest, access: "root" },
   "skeinpb.Shards/Status": {
     decode: skein.decodeShardStatusRequest,
     access: "authenticated",

@@ -162,6 +162,7 @@ function shardHandlers({ unsharded }: HandlerParts): Handlers<"skeinpb.Shards/">
   return {
     "skeinpb.Shards/Rules": unsharded,
     "skeinpb.Shards/SetRule": unsharded,
+    "skeinpb.Shards/Drain": unsharded,
     "skeinpb.Shards/Status": unsharded,
   };
 }

@@ -272,7 +272,7 @@ export class Service implements RpcService {
     const { data, sink, access, federation } = this.#context;
     const unseeded = federation?.active?.admit(call) ?? null;
     if (unseeded !== null) return unseeded;
-    if (this.cluster.isLearner) {
+    if (this.cluster.isRestricted) {
       const { learnerReads } = this.#context.control;
       if (!isServedByLearner(call, learnerReads, { bytes, start, end })) {
         return WIRE_ERRORS.learnerUnsupported;

@@ -156,7 +156,7 @@ export interface SimMemberOptions {
   /** Default: nothing is logged. */
   readonly logger?: Logger;
   /** For a member of a sharded cluster. */
-  readonly shards?: Pick<typeof sharding, "controlConfig" | "newSharding">;
+  readonly shards?: Pick<typeof sharding, "adoptLayout" | "controlConfig" | "newSharding">;
   /** Other settings of the member. */
   readonly config?: Partial<MemberConfig>;
   /**

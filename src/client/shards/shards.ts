@@ -19,6 +19,22 @@ export interface ShardMember {
   /** Of the file with all its shards, in bytes. */
   readonly dbSize: number;
   readonly dbSizeInUse: number;
+  /** It gives up its replicas, and gets no new ones. */
+  readonly drained: boolean;
+  /** Its `--shard-zone`. */
+  readonly zone: string;
+}
+
+/** How far a member is drained. */
+export interface DrainStatus {
+  readonly header: ResponseHeader;
+  readonly drained: boolean;
+  /** The shards that the member may still hold. At 0 it can be removed. */
+  readonly replicas: number;
+  /** How many replicas each shard has on the members that are not drained. */
+  readonly replicaCount: number;
+  /** That is less than `--shard-replicas`. */
+  readonly reduced: boolean;
 }
 
 /** One shard. Members are given by their ids. */
@@ -89,6 +105,29 @@ export class Shards {
     if (segments !== segments >>> 0) throw new RangeError("segments must be an integer from 0 up");
     const request = pb.encodeShardRuleToBytes({ prefix: toBytes(prefix, "prefix"), segments });
     return rulesOf(await this.#call("SetRule", "write", request, options));
+  }
+
+  /** Begins to move all replicas off a member. Fails if no other member could take them. */
+  drain(id: bigint, options: CallOptions = {}): Promise<DrainStatus> {
+    return this.#drain({ id, action: pb.ShardDrainRequestAction.DRAIN }, options);
+  }
+
+  /** Lets a drained member take replicas again. */
+  undrain(id: bigint, options: CallOptions = {}): Promise<DrainStatus> {
+    return this.#drain({ id, action: pb.ShardDrainRequestAction.UNDO }, options);
+  }
+
+  /** Tells whether a member is drained, and how many replicas it still has. */
+  drainStatus(id: bigint, options: CallOptions = {}): Promise<DrainStatus> {
+    return this.#drain({ id, action: pb.ShardDrainRequestAction.GET }, options);
+  }
+
+  /** Repeating any of the actions is harmless. */
+  async #drain(request: pb.ShardDrainRequest, options: CallOptions): Promise<DrainStatus> {
+    const bytes = pb.encodeShardDrainRequestToBytes(request);
+    const reply = await this.#call("Drain", "read", bytes, options);
+    const status = pb.decodeShardDrainResponse(reply, 0, reply.length);
+    return withJson({ ...status, header: headerOf(status) });
   }
 
   #call(name: string, policy: Policy, request: Uint8Array, options: CallOptions) {

@@ -143,7 +143,10 @@ export class Applier {
     } else if (data[TAG_BYTES - 1] === Payload.target) {
       const input = new Reader(data, TAG_BYTES);
       const target = input.list(() => input.nodeId());
-      membership = { ...membership, version: membership.version + 1, target };
+      const epoch = input.number();
+      if (epoch >= membership.epoch) {
+        membership = { ...membership, version: membership.version + 1, target, epoch };
+      }
     } else if (data.length > 0 && index > storedIndex) {
       const command = data.subarray(TAG_BYTES);
       this.#isPaused = machine.canApply?.(command, index) === false;

@@ -50,12 +50,22 @@ export function uint32At(bytes: Uint8Array, at: number): number {
   );
 }
 
+/** A file of the node has lost or changed data. */
+export class DamagedFileError extends FormatError {
+  /** The message without its remedy. */
+  readonly reason: string;
+
+  constructor(reason: string) {
+    const remedy =
+      "Start a node with a new id and an empty directory, and move this node's replicas to it.";
+    super(`${reason}. ${remedy}`);
+    this.reason = reason;
+  }
+}
+
 /** The error for a file that cannot be used. */
-export function damaged(path: string, why: string): FormatError {
-  return new FormatError(
-    `${path} is damaged: ${why}. Start a node with a new id and an empty directory, ` +
-      "and move this node's replicas to it.",
-  );
+export function damaged(path: string, why: string): DamagedFileError {
+  return new DamagedFileError(`${path} is damaged: ${why}`);
 }
 
 type Extension = "log" | "snap";

@@ -10,6 +10,7 @@ export {
   type OwnStorage,
   type SnapshotSink,
   type StateMachine,
+  type Target,
   type Transport,
   type Tuning,
 } from "./types.ts";

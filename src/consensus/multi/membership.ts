@@ -31,6 +31,8 @@ export interface Membership {
   readonly nodes: ReadonlyMap<bigint, bigint>;
   /** The nodes that should be the voters, ascending. */
   readonly target: readonly bigint[];
+  /** See `Target.epoch`. */
+  readonly epoch: number;
 }
 
 /** A sorted copy. */
@@ -48,6 +50,7 @@ export function firstMembership(nodes: readonly bigint[]): Membership {
     conf: { ...NO_CONF_STATE, voters },
     nodes: new Map(voters.map((id, at) => [id, target[at]!])),
     target,
+    epoch: 0,
   };
 }
 
@@ -135,7 +138,7 @@ export function writeNodes(out: ByteWriter, nodes: readonly bigint[]): void {
 
 /** The inverse of `readMembership`. */
 export function writeMembership(out: ByteWriter, membership: Membership): void {
-  const { version, nextId, conf, nodes, target } = membership;
+  const { version, nextId, conf, nodes, target, epoch } = membership;
   out.varint(version);
   out.varint(Number(nextId));
   for (const ids of [conf.voters, conf.learners, conf.votersOutgoing, conf.learnersNext]) {
@@ -148,6 +151,7 @@ export function writeMembership(out: ByteWriter, membership: Membership): void {
     writeNodeId(out, node);
   }
   writeNodes(out, target);
+  out.varint(epoch);
 }
 
 /** @throws FormatError */
@@ -165,6 +169,7 @@ export function readMembership(input: Reader): Membership {
     },
     nodes: new Map(input.list(() => [input.replicaId(), input.nodeId()] as const)),
     target: input.list(() => input.nodeId()),
+    epoch: input.number(),
   };
 }
 

@@ -14,6 +14,7 @@ import {
   type MultiRaftOptions,
   PAYLOAD_BYTES_MAX,
   type StateMachine,
+  type Target,
   type Tuning,
 } from "./types.ts";
 
@@ -122,16 +123,18 @@ export class MultiRaft<Machine extends StateMachine = StateMachine> {
   }
 
   /**
-   * Moves, adds and removes replicas until exactly `nodes` are the voters. Once the group has
+   * Moves, adds and removes replicas until exactly these nodes are the voters. Once the group has
    * committed this target, it pursues it through restarts and elections, and the request waits
    * without a timeout. A later call replaces the target; that also cancels a move.
    */
-  setReplicas(group: number, nodes: readonly bigint[]): Promise<void>;
-  setReplicas(group: number, nodes: readonly bigint[], done: Done): void;
-  setReplicas(group: number, nodes: readonly bigint[], done?: Done): Promise<void> | void {
+  setReplicas(group: number, to: readonly bigint[] | Target): Promise<void>;
+  setReplicas(group: number, to: readonly bigint[] | Target, done: Done): void;
+  setReplicas(group: number, to: readonly bigint[] | Target, done?: Done): Promise<void> | void {
+    const { nodes, epoch } = "epoch" in to ? to : { nodes: to, epoch: 0 };
     return this.#requestOf(group, done, (replica, end) => {
       const error = checkNodes(nodes);
       if (error !== undefined) return error;
+      if (!Number.isSafeInteger(epoch) || epoch < 0) return invalid("an epoch is a whole number");
       const target = ascending(nodes);
       const check = (): ErrorCode | null | undefined => {
         const { newest, membership, isClosed } = replica;
@@ -142,6 +145,7 @@ export class MultiRaft<Machine extends StateMachine = StateMachine> {
       };
       const out = new ByteWriter();
       writeNodes(out, target);
+      out.varint(epoch);
       return replica.requests.propose(Payload.target, written(out), (failure) => {
         if (failure !== null) end(failure);
         else replica.requests.await({ done: end, deadlineMs: Infinity, check });

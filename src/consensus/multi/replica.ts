@@ -122,7 +122,7 @@ export class Replica implements Task {
 
   status(): GroupStatus {
     const { lead, term, log } = this.node.core;
-    const { conf, nodes, target } = this.membership;
+    const { conf, nodes, target, epoch } = this.membership;
     const nodesOf = (ids: Iterable<bigint>): bigint[] =>
       ascending(Array.from(ids, (id) => nodes.get(id)!));
     return {
@@ -133,6 +133,7 @@ export class Replica implements Task {
       voters: nodesOf(new Set([...conf.voters, ...conf.votersOutgoing])),
       learners: nodesOf(conf.learners),
       target,
+      epoch,
       isMoving: isMoving(this.membership),
       isAsleep: this.#isAsleep,
     };
@@ -200,7 +201,9 @@ export class Replica implements Task {
     // A transfer stops proposals for up to an election timeout, so it must be likely to succeed.
     if (!this.isUp(transferee)) return;
     this.#wake();
-    this.node.transferLeader(transferee);
+    const { tracker, log } = this.node.core;
+    const match = tracker.progress(transferee)?.match ?? 0;
+    if (match >= Math.min(this.#recentCommit, log.committed)) this.node.transferLeader(transferee);
   }
 
   receive(node: bigint, { from, body }: Packet): void {

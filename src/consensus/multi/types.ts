@@ -108,6 +108,16 @@ export interface MultiRaftOptions<Machine extends StateMachine> extends Partial<
   readonly onFailure?: (error: Error) => void;
 }
 
+/** The nodes that should be a group's voters. */
+export interface Target {
+  readonly nodes: readonly bigint[];
+  /**
+   * The group ignores a target with a lower epoch than its own. So a request that is delayed, or
+   * comes from a node with old knowledge, cannot undo a later move. A plain list has epoch 0.
+   */
+  readonly epoch: number;
+}
+
 /** A group as the local replica knows it. Nodes are ascending. */
 export interface GroupStatus {
   /** The leader's node; null if none is known. */
@@ -120,6 +130,8 @@ export interface GroupStatus {
   readonly learners: readonly bigint[];
   /** The nodes of the last `setReplicas` or of `createGroup`. */
   readonly target: readonly bigint[];
+  /** The epoch of `target`. */
+  readonly epoch: number;
   /** True until the replicas are exactly `target`, and all are voters. */
   readonly isMoving: boolean;
   readonly isAsleep: boolean;

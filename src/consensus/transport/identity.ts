@@ -17,6 +17,9 @@ const OLDEST_CLUSTER_VERSION = "3.0.0";
 /** Announces the features that this binary supports. etcd ignores the field and never sends it. */
 export const CAPABILITIES_FIELD: HeadField = ["X-Skein-Capabilities", CAPABILITIES.join(",")];
 
+/** In the response to `/members` of a sharded cluster: its layout. */
+export const LAYOUT_FIELD = "x-skein-shards";
+
 /** Why a peer that sent these header fields is refused while `features` are enabled, or null. */
 export function capabilityRefusal(
   features: readonly string[],

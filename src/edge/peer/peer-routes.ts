@@ -24,7 +24,7 @@ import {
 } from "../../consensus/transport/raft-routes.ts";
 import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
 import type { Versions } from "../http/health-source.ts";
-import { capabilityRefusal } from "../../consensus/transport/identity.ts";
+import { capabilityRefusal, LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
 import { encodeMemberReportToBytes } from "../../proto/gen/skeinpb.ts";
 import { encodeStatusResponseToBytes } from "../../proto/gen/etcdserverpb.ts";
 import { type MemberStatuses, STATUS_PATH } from "../../service/cluster/member-statuses.ts";
@@ -97,8 +97,13 @@ export class PeerRoutes {
   }
 
   #members(exchange: Exchange): void {
-    const members = this.#options.membership.list().map(encodeMember);
-    this.#answerGet(exchange, "application/json", `[${members.join(",")}]\n`);
+    const { membership } = this.#options;
+    const body = `[${membership.list().map(encodeMember).join(",")}]\n`;
+    const layout = membership.shards?.layout;
+    if (layout === undefined) this.#answerGet(exchange, "application/json", body);
+    else if (exchange.head.fields.has("x-skein-capabilities")) {
+      this.#answerGet(exchange, "application/json", body, [[LAYOUT_FIELD, layout]]);
+    } else exchange.reply(...plainError(412, "etcd cannot join a sharded cluster"));
   }
 
   #features(exchange: Exchange): void {
@@ -125,13 +130,18 @@ export class PeerRoutes {
     );
   }
 
-  #answerGet({ head, reply }: Exchange, type: string, body: string | Uint8Array): void {
+  #answerGet(
+    { head, reply }: Exchange,
+    type: string,
+    body: string | Uint8Array,
+    fields: readonly HeadField[] = [],
+  ): void {
     if (head.line[0] !== "GET") {
       reply(...wrongMethod("GET"));
       return;
     }
     const cluster: HeadField = ["X-Etcd-Cluster-ID", this.#options.clusterId.toString(16)];
-    reply(200, [cluster, ["Content-Type", type]], body);
+    reply(200, [cluster, ["Content-Type", type], ...fields], body);
   }
 
   #version({ head, reply }: Exchange): void {

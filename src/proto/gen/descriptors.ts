@@ -588,6 +588,17 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
     { name: "rules", jsonName: "rules", number: 2, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.ShardRule", values: undefined },
   ],
+  "skeinpb.ShardDrainRequest": [
+    { name: "ID", jsonName: "ID", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "action", jsonName: "action", number: 2, kind: "enum", repeated: false, oneof: undefined, message: undefined, values: skeinpb.ShardDrainRequestAction },
+  ],
+  "skeinpb.ShardDrainResponse": [
+    { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
+    { name: "drained", jsonName: "drained", number: 2, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "replicas", jsonName: "replicas", number: 3, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "replica_count", jsonName: "replicaCount", number: 4, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "reduced", jsonName: "reduced", number: 5, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
   "skeinpb.ShardStatusRequest": [
     { name: "all", jsonName: "all", number: 1, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
@@ -607,6 +618,8 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "keys", jsonName: "keys", number: 6, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "db_size", jsonName: "dbSize", number: 7, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "db_size_in_use", jsonName: "dbSizeInUse", number: 8, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "drained", jsonName: "drained", number: 9, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "zone", jsonName: "zone", number: 10, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
   "skeinpb.ShardInfo": [
     { name: "shard", jsonName: "shard", number: 1, kind: "uint32", repeated: false, oneof: undefined, message: undefined, values: undefined },

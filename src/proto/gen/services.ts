@@ -550,6 +550,14 @@ export const methodEntries: readonly MethodEntry[] = [
   },
   {
     service: "skeinpb.Shards",
+    name: "Drain",
+    kind: "unary",
+    request: "skeinpb.ShardDrainRequest",
+    response: "skeinpb.ShardDrainResponse",
+    paths: ["/v3/skein/shards/drain"],
+  },
+  {
+    service: "skeinpb.Shards",
     name: "Rules",
     kind: "unary",
     request: "skeinpb.ShardRulesRequest",

@@ -2720,12 +2720,14 @@ export type MessageBody =
 export interface Message {
   id: number;
   body: MessageBody;
+  shard: number;
 }
 
 export function createMessage(): Message {
   return {
     id: 0,
     body: undefined,
+    shard: 0,
   };
 }
 
@@ -2769,6 +2771,9 @@ export function mergeMessage(m: Message, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 32:
+        m.shard = readUint32(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -2792,6 +2797,9 @@ export function sizeMessage(m: Message): number {
         break;
       }
     }
+  }
+  if (m.shard !== 0) {
+    n += 1 + varintSize(m.shard);
   }
   return n;
 }
@@ -2818,6 +2826,10 @@ export function encodeMessage(m: Message, into: Uint8Array, start: number): numb
         break;
       }
     }
+  }
+  if (m.shard !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.shard, into, at);
   }
   return finish(into, at);
 }

@@ -66,6 +66,13 @@ export const SynchronousState = {
   LEAVING: 3,
 } as const;
 
+/** skeinpb.ShardDrainRequest.Action; unknown numbers may occur. */
+export const ShardDrainRequestAction = {
+  GET: 0,
+  DRAIN: 1,
+  UNDO: 2,
+} as const;
+
 /** skeinpb.StatusesResponse */
 export interface StatusesResponse {
   header: ResponseHeader | undefined;
@@ -3806,6 +3813,187 @@ export function encodeShardRulesToBytes(m: ShardRules): Uint8Array {
   return into;
 }
 
+/** skeinpb.ShardDrainRequest */
+export interface ShardDrainRequest {
+  id: bigint;
+  action: number;
+}
+
+export function createShardDrainRequest(): ShardDrainRequest {
+  return {
+    id: 0n,
+    action: 0,
+  };
+}
+
+export function decodeShardDrainRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ShardDrainRequest {
+  const m = createShardDrainRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeShardDrainRequest(m, c);
+  return m;
+}
+
+export function mergeShardDrainRequest(m: ShardDrainRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.id = readUint64(c);
+        break;
+      case 16:
+        m.action = readInt32(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeShardDrainRequest(m: ShardDrainRequest): number {
+  let n = 0;
+  if (m.id !== 0n) {
+    n += 1 + varint64Size(m.id);
+  }
+  if (m.action !== 0) {
+    n += 1 + varintSize(m.action);
+  }
+  return n;
+}
+
+export function encodeShardDrainRequest(m: ShardDrainRequest, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.id !== 0n) {
+    into[at++] = 8;
+    at = writeVarint64(m.id, into, at);
+  }
+  if (m.action !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.action, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeShardDrainRequestToBytes(m: ShardDrainRequest): Uint8Array {
+  const into = new Uint8Array(sizeShardDrainRequest(m));
+  encodeShardDrainRequest(m, into, 0);
+  return into;
+}
+
+/** skeinpb.ShardDrainResponse */
+export interface ShardDrainResponse {
+  header: ResponseHeader | undefined;
+  drained: boolean;
+  replicas: number;
+  replicaCount: number;
+  reduced: boolean;
+}
+
+export function createShardDrainResponse(): ShardDrainResponse {
+  return {
+    header: undefined,
+    drained: false,
+    replicas: 0,
+    replicaCount: 0,
+    reduced: false,
+  };
+}
+
+export function decodeShardDrainResponse(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): ShardDrainResponse {
+  const m = createShardDrainResponse();
+  const c = new Cursor(bytes, start, end);
+  mergeShardDrainResponse(m, c);
+  return m;
+}
+
+export function mergeShardDrainResponse(m: ShardDrainResponse, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.header ??= createResponseHeader());
+        mergeResponseHeader(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 16:
+        m.drained = readBool(c);
+        break;
+      case 24:
+        m.replicas = readUint32(c);
+        break;
+      case 32:
+        m.replicaCount = readUint32(c);
+        break;
+      case 40:
+        m.reduced = readBool(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeShardDrainResponse(m: ShardDrainResponse): number {
+  let n = 0;
+  if (m.header !== undefined) {
+    n += 1 + delimitedSize(sizeResponseHeader(m.header));
+  }
+  if (m.drained) {
+    n += 1 + 1;
+  }
+  if (m.replicas !== 0) {
+    n += 1 + varintSize(m.replicas);
+  }
+  if (m.replicaCount !== 0) {
+    n += 1 + varintSize(m.replicaCount);
+  }
+  if (m.reduced) {
+    n += 1 + 1;
+  }
+  return n;
+}
+
+export function encodeShardDrainResponse(m: ShardDrainResponse, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.header !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizeResponseHeader(m.header), into, at);
+    at = encodeResponseHeader(m.header, into, at);
+  }
+  if (m.drained) {
+    into[at++] = 16;
+    into[at++] = m.drained ? 1 : 0;
+  }
+  if (m.replicas !== 0) {
+    into[at++] = 24;
+    at = writeVarint(m.replicas, into, at);
+  }
+  if (m.replicaCount !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.replicaCount, into, at);
+  }
+  if (m.reduced) {
+    into[at++] = 40;
+    into[at++] = m.reduced ? 1 : 0;
+  }
+  return finish(into, at);
+}
+
+export function encodeShardDrainResponseToBytes(m: ShardDrainResponse): Uint8Array {
+  const into = new Uint8Array(sizeShardDrainResponse(m));
+  encodeShardDrainResponse(m, into, 0);
+  return into;
+}
+
 /** skeinpb.ShardStatusRequest */
 export interface ShardStatusRequest {
   all: boolean;
@@ -3997,6 +4185,8 @@ export interface ShardMember {
   keys: number;
   dbSize: number;
   dbSizeInUse: number;
+  drained: boolean;
+  zone: string;
 }
 
 export function createShardMember(): ShardMember {
@@ -4009,6 +4199,8 @@ export function createShardMember(): ShardMember {
     keys: 0,
     dbSize: 0,
     dbSizeInUse: 0,
+    drained: false,
+    zone: "",
   };
 }
 
@@ -4051,6 +4243,12 @@ export function mergeShardMember(m: ShardMember, c: Cursor): void {
       case 64:
         m.dbSizeInUse = readInt(c);
         break;
+      case 72:
+        m.drained = readBool(c);
+        break;
+      case 82:
+        m.zone = readString(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -4082,6 +4280,12 @@ export function sizeShardMember(m: ShardMember): number {
   }
   if (m.dbSizeInUse !== 0) {
     n += 1 + varintSize(m.dbSizeInUse);
+  }
+  if (m.drained) {
+    n += 1 + 1;
+  }
+  if (m.zone.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.zone));
   }
   return n;
 }
@@ -4119,6 +4323,14 @@ export function encodeShardMember(m: ShardMember, into: Uint8Array, start: numbe
   if (m.dbSizeInUse !== 0) {
     into[at++] = 64;
     at = writeVarint(m.dbSizeInUse, into, at);
+  }
+  if (m.drained) {
+    into[at++] = 72;
+    into[at++] = m.drained ? 1 : 0;
+  }
+  if (m.zone.length !== 0) {
+    into[at++] = 82;
+    at = writeText(m.zone, into, at);
   }
   return finish(into, at);
 }

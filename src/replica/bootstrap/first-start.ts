@@ -1,8 +1,9 @@
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
+import { LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
 import { clusterId, memberId } from "../../state/membership/identity.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { MemberConfig } from "../config.ts";
-import { DamageError, type StartError } from "../start-error.ts";
+import { DamageError, OtherLayoutError, type StartError } from "../start-error.ts";
 import { tryUrls } from "./try-urls.ts";
 import { readMemberList } from "./member-list.ts";
 
@@ -16,7 +17,7 @@ const RESPONSE_TIMEOUT_MS = 1000;
  */
 export function checkFirstStart(
   platform: Pick<Platform, "clock" | "network" | "crypto">,
-  { name, initialCluster, initialClusterToken }: MemberConfig,
+  { name, initialCluster, initialClusterToken, shardLayout }: MemberConfig,
   done: (error: StartError | null) => void,
 ): void {
   const own = initialCluster.find((each) => each.name === name);
@@ -38,7 +39,7 @@ export function checkFirstStart(
   const read = ({ fields, body }: PeerResponse) => {
     const members = readMemberList(new TextDecoder().decode(body));
     const isOurs = fields.get("x-etcd-cluster-id") === clusterId(platform.crypto, ids).toString(16);
-    return members && { members, isOurs };
+    return members && { members, isOurs, layout: fields.get(LAYOUT_FIELD) ?? "" };
   };
   tryUrls(platform, request, read, (reported) => {
     // A member that has rejoined since the bootstrap has another id, at the same URLs.
@@ -48,7 +49,10 @@ export function checkFirstStart(
     );
     // A member that has run before has published its client URLs.
     const hasRun = known !== undefined && known.clientUrls.length > 0;
-    done(hasRun ? alreadyBootstrapped(known.id) : null);
+    if (!hasRun) done(null);
+    // A repair needs the layout, which was lost with the directory.
+    else if (reported!.layout !== shardLayout) done(new OtherLayoutError(reported!.layout));
+    else done(alreadyBootstrapped(known.id));
   });
 }
 

@@ -1,4 +1,5 @@
 import type { ClusterMember } from "../../state/membership/membership.ts";
+import { LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 import {
@@ -9,7 +10,7 @@ import {
 } from "../../storage/schema/version.ts";
 import { walExists } from "../../storage/wal/wal.ts";
 import type { InitialMember, MemberConfig } from "../config.ts";
-import { learnersError, StartError } from "../start-error.ts";
+import { learnersError, OtherLayoutError, StartError } from "../start-error.ts";
 import { tryUrls } from "./try-urls.ts";
 import { checkFirstStart } from "./first-start.ts";
 import { type Joining, saveJoining } from "./joining.ts";
@@ -54,7 +55,8 @@ export function joinCluster(
     const clusterId = fields.get("x-etcd-cluster-id") ?? "";
     const members = readMemberList(new TextDecoder().decode(body));
     if (members === null || !/^[0-9a-f]{1,16}$/u.test(clusterId)) return null;
-    return { clusterId: BigInt(`0x${clusterId}`), members };
+    const layout = fields.get(LAYOUT_FIELD) ?? "";
+    return { clusterId: BigInt(`0x${clusterId}`), members, layout };
   };
   tryUrls(platform, request, read, (reported) => {
     if (reported === null) {
@@ -66,6 +68,8 @@ export function joinCluster(
         done(joining);
         return;
       }
+      if (reported.layout !== config.shardLayout)
+        return done(new OtherLayoutError(reported.layout));
       checkVersions(platform, joining, (error) => {
         if (error === null) saveJoining(disk, config.dataDir, joining);
         done(error);

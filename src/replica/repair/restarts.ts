@@ -56,6 +56,7 @@ export class Restarts<Run extends MemberRun> {
     } catch (error) {
       await this.run.close();
       if (this.#renew()) return this.start();
+      this.#metrics.abandon();
       this.#resolveClosed(this.#aborted === null ? (error as Error) : null);
       throw error;
     }

@@ -139,6 +139,8 @@ const SUMMARIES: {
   "skeinpb.Shards/Rules": () => read(),
   "skeinpb.Shards/SetRule": (r) =>
     write({ ...bytesField("prefix", r.prefix), segments: r.segments }),
+  "skeinpb.Shards/Drain": (r) =>
+    r.action === 0 ? read() : write({ member: hexId(r.id), undo: r.action === 2 }),
   "skeinpb.Shards/Status": () => read(),
   "skeinpb.Settings/Get": () => read(),
   "skeinpb.Settings/MemberFeatures": () => read(),

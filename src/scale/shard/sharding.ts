@@ -7,11 +7,12 @@ import { type ProcessPlatform, releaseResources } from "../../platform/sched/res
 import { scopeResources } from "../../platform/sched/resources.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import type { Replica } from "../../replica/replica.ts";
-import { UnknownClusterError } from "../../replica/start-error.ts";
+import { type DamageError, StartError, UnknownClusterError } from "../../replica/start-error.ts";
 import type { ServiceContext } from "../../service/service.ts";
 import { walExists } from "../../storage/wal/wal.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import { ShardService } from "./api/shard-service.ts";
+import { claimFiles, shardDamage } from "./node/damage.ts";
 import { openLayout, sharedDirOf } from "./node/directory.ts";
 import { type LogTuning, ShardNode } from "./node/shard-node.ts";
 import type { Layout } from "./protocol/layout.ts";
@@ -19,7 +20,7 @@ import type { Ledger } from "./protocol/ledger.ts";
 import type { Placement } from "./protocol/placement.ts";
 import { openingShardDatabase, type ShardDatabase } from "./store/shard-database.ts";
 
-export { controlConfig } from "./node/directory.ts";
+export { adoptLayout, controlConfig } from "./node/directory.ts";
 
 export interface ShardingOptions {
   readonly platform: ProcessPlatform;
@@ -27,6 +28,15 @@ export interface ShardingOptions {
   readonly transport: Transport;
   readonly onFatal: (error: Error) => void;
   readonly shardLogTuning?: LogTuning;
+}
+
+/** What `opening` finds. */
+interface Files {
+  readonly config: MemberConfig;
+  readonly layout: Layout;
+  /** See `ShardRules.layout`. */
+  readonly layoutLine: string;
+  readonly database: ShardDatabase;
 }
 
 /** For `ReplicaHostOptions`. */
@@ -41,7 +51,7 @@ export function newSharding(options: ShardingOptions): Sharding {
 export class Sharding {
   readonly #options: ShardingOptions;
   readonly #platform: ProcessPlatform;
-  #files: { config: MemberConfig; layout: Layout; database: ShardDatabase } | null = null;
+  #files: Files | null = null;
   #control: { replica: Replica; service: ShardService } | null = null;
   #node: ShardNode | null = null;
   /** Callbacks for the end of `#stop`; null once it has ended. */
@@ -77,9 +87,14 @@ export class Sharding {
     const isNew = !walExists({ disk: platform.disk, dir: config.walDir });
     if (isNew && config.initialCluster.length === 0) throw new UnknownClusterError();
     const layout = openLayout(platform.disk, platform.crypto, config);
+    claimFiles(platform.disk, config);
     const path = `${sharedDirOf(config)}/db`;
-    const database = yield* openingShardDatabase(platform, config, path, this.#options.onFatal);
-    this.#files = { config, layout, database };
+    try {
+      const database = yield* openingShardDatabase(platform, config, path, this.#options.onFatal);
+      this.#files = { config, ...layout, database };
+    } catch (error) {
+      throw shardDamage(config, error) ?? error;
+    }
   }
 
   /** For `ReplicaOptions.extend`. */
@@ -88,24 +103,56 @@ export class Sharding {
     const service = new ShardService({
       ...{ ...files, context, replica, heartbeatMs: files.config.heartbeatIntervalMs },
       node: () => this.node,
-      isReachable: (member) => this.#options.transport.activeSinceMs(member) !== null,
+      isReachable: this.#isReachable,
     });
+    const { placement } = service.sequencer;
+    const canLose = placement.canLose.bind(placement);
+    replica.membership.shards = { layout: files.layoutLine, canLose };
     this.#control = { replica, service };
     return service;
   };
 
   /** Starts the shards, once a control replica is open. @throws Error for damaged files. */
   opened(): void {
+    try {
+      if (this.#node === null) this.#startNode();
+    } catch (error) {
+      const damage = this.damageOf(error);
+      if (damage === null) throw error;
+      // The control replica is open, so only a restart can repair the member.
+      this.#options.onFatal(damage);
+      throw new StartError(damage.message, damage.remedy);
+    }
+    this.node.driver.ledgerChanged();
+  }
+
+  /** The error for self-repair if `error` shows damage of the shards' files; otherwise null. */
+  damageOf(error: unknown): DamageError | null {
+    return this.#files === null ? null : shardDamage(this.#files.config, error);
+  }
+
+  /** Begins a graceful shutdown: transfers the leaderships of shards. `done` is always called. */
+  handOver(done: () => void): void {
+    if (this.#node === null || this.#isStopped) done();
+    else this.#node.handOver(done);
+  }
+
+  readonly #isReachable = (member: bigint): boolean =>
+    this.#options.transport.activeSinceMs(member) !== null;
+
+  #startNode(): void {
     const { memberId, clusterId } = this.#control!.replica.start;
     // The node stops its scheduler before the database, which needs one, is closed.
-    this.#node ??= new ShardNode({
+    this.#node = new ShardNode({
       ...{ ...this.#files!, platform: scopeResources(this.#platform), memberId, clusterId },
       urlsOf: (member) => this.#control!.replica.membership.get(member)?.peerUrls ?? [],
       control: () => this.#control!.service.sequencer,
+      replica: () => this.#control!.replica,
+      isReachable: this.#isReachable,
       logTuning: this.#options.shardLogTuning ?? {},
       onFatal: this.#options.onFatal,
     });
-    this.#node.driver.ledgerChanged();
+    this.#node.start();
   }
 
   /** Takes a request of the peer port. Returns null if it is not for the shards. */

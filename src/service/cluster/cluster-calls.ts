@@ -48,4 +48,9 @@ export class ClusterCalls {
     const { membership, memberId } = this.#options;
     return membership.hasLearners && membership.get(memberId)?.isLearner === true;
   }
+
+  /** True for a learner that refuses most calls. In a sharded cluster, learners serve all. */
+  get isRestricted(): boolean {
+    return this.isLearner && this.#options.membership.shards === null;
+  }
 }

@@ -97,15 +97,26 @@ export class MemberChanges {
   }
 
   remove(id: bigint, done: ChangeDone): void {
-    const refusal = this.#refusalOfRemoval(id);
+    const refusalNow = (): RequestError | null =>
+      this.#refusalOfRemoval(id) ?? this.#refusalByShards(id);
+    const refusal = refusalNow();
     if (refusal !== null) {
       done(refusal);
       return;
     }
     const change = { type: ConfChangeType.removeNode, nodeId: id, context: NO_DATA };
     this.#options.leader.transferAwayFrom(id, () => {
-      this.#propose(change, () => this.#refusalOfRemoval(id), done);
+      this.#propose(change, refusalNow, done);
     });
+  }
+
+  /** The state machine makes the same check, but cannot know which members are reachable. */
+  #refusalByShards(id: bigint): RequestError | null {
+    const { control, membership, memberId } = this.#options;
+    const isUp = (other: bigint): boolean =>
+      other === memberId || control.activeSinceMs(other) !== null;
+    const isNeeded = control.isStrict && membership.shards?.canLose(id, isUp) === false;
+    return isNeeded && membership.get(id) !== undefined ? "shardsNeedMember" : null;
   }
 
   #refusalOfRemoval(id: bigint): RequestError | null {

@@ -52,6 +52,8 @@ export type RequestError =
   | "demotionDisabled"
   | "memberNotVoter"
   | "lastVoter"
+  | "shardsNeedMember"
+  | "lastUndrained"
   | "learnerUnsupported"
   | "notLeader"
   | "badLeaderTransferee"

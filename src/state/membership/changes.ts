@@ -14,6 +14,7 @@ type Refusal =
   | "memberNotLearner"
   | "notEnoughStarted"
   | "peerUrlExists"
+  | "shardsNeedMember"
   | "tooManyLearners";
 
 /**
@@ -31,7 +32,9 @@ export function refusalOfChange(
     if (present === undefined) return "memberNotFound";
     // Two concurrent removals can both pass the checks before proposal. Applying the second would
     // make etcd panic at every start.
-    return membership.isOnlyVoter(nodeId) ? "notEnoughStarted" : null;
+    if (membership.isOnlyVoter(nodeId)) return "notEnoughStarted";
+    const isMember = (id: bigint): boolean => membership.get(id) !== undefined;
+    return membership.shards?.canLose(nodeId, isMember) === false ? "shardsNeedMember" : null;
   }
   const wanted = decodeMemberContext(context);
   assert(wanted !== null && wanted.id === nodeId, "a change of membership names another member");
@@ -58,7 +61,8 @@ function refusalOfDemotion(
   id: bigint,
   learnersMax: number,
 ): Refusal | null {
-  if (!membership.features.includes(MEMBER_DEMOTION)) return "demotionDisabled";
+  const isEnabled = membership.shards !== null || membership.features.includes(MEMBER_DEMOTION);
+  if (!isEnabled) return "demotionDisabled";
   const member = membership.get(id);
   if (member === undefined) return "memberNotFound";
   if (member.isLearner) return "memberNotVoter";

@@ -20,6 +20,14 @@ export interface StoredMembership {
   readonly clusterVersion: string | null;
 }
 
+/** What the shards of a cluster add to the rules of its control group's membership (ADR 0043). */
+export interface ShardRules {
+  /** What a joining member must know about the shards, in one line. */
+  readonly layout: string;
+  /** True if each shard of member `id` has a quorum of other members that are `usable`. */
+  canLose(id: bigint, isUsable: (other: bigint) => boolean): boolean;
+}
+
 /**
  * The replicated cluster membership.
  *
@@ -43,6 +51,8 @@ export class Membership {
   downgradeIndex = 0;
   /** True while a federation has another cluster or a witness, and so cannot be disabled. */
   isFederated = false;
+  /** Null unless the cluster is sharded. */
+  shards: ShardRules | null = null;
   #hasLearners = false;
 
   /**

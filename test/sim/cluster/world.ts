@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { prepareDirectories } from "../../../src/replica/storage/directories.ts";
 import { type MemberConfig, memberConfig } from "../../../src/replica/config.ts";
 import { joinCluster } from "../../../src/replica/bootstrap/join.ts";
+import { OtherLayoutError } from "../../../src/replica/start-error.ts";
 import type { Disk } from "../../../src/platform/disk.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
 import {
@@ -159,9 +160,15 @@ export class ClusterWorld {
       crypto: nodeCrypto,
       logger: this.logger ?? SILENT,
     };
-    const config = memberConfig({ dataDir: "data", ...this.configOf(machine) });
+    const given = memberConfig({ dataDir: "data", ...this.configOf(machine) });
+    const { shards } = this.tuning;
+    const config = shards?.controlConfig(platform.disk, given) ?? given;
     prepareDirectories(platform.disk, config);
-    joinCluster(platform, config, done);
+    joinCluster(platform, config, (error) => {
+      if (!(error instanceof OtherLayoutError)) return done(error);
+      shards!.adoptLayout(platform.disk, given, error);
+      this.identify(machine, done);
+    });
   }
 
   /** Waits until `machine` has caught up and published its name in the cluster. */

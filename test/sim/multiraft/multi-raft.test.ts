@@ -147,6 +147,16 @@ test("a move to a node that is down leaves the voters alone, and can be cancelle
   assert.equal(node.status(0)!.isMoving, false);
 });
 
+test("a target of an earlier epoch does not undo a move", () => {
+  const world = worldOf(1, { nodes: 4 });
+  const later = { nodes: [2n, 3n, 4n], epoch: 2 };
+  outcomeOf<void>(world, (done) => world.node(2n).setReplicas(0, later, done));
+  const stale = (done: Done) => world.node(4n).setReplicas(0, { nodes: THREE, epoch: 1 }, done);
+  assert.deepEqual(failureOf<void>(world, stale), ["superseded", true]);
+  const { target, epoch } = world.node(4n).status(0)!;
+  assert.deepEqual({ nodes: target, epoch }, later);
+});
+
 test("idle groups and a dead follower do not keep the log from shrinking", () => {
   const world = worldOf(8, { options: { logBytes: 40_000, segmentBytes: 10_000 } });
   for (let group = 1; group < 8; group += 1) outcomeOf(world, proposal(world, 1n, group, 1));

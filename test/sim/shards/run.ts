@@ -19,6 +19,8 @@ import type { SimMember } from "../sim-member.ts";
 import { Bank } from "./bank.ts";
 import { Executions } from "./executions.ts";
 import { LeaseRaces } from "./lease-races.ts";
+import { ShardOperator } from "./operator.ts";
+import { placementProblem } from "./placement-check.ts";
 import { Snapshots } from "./snapshots.ts";
 import { shardedWorld, shardsOf } from "./world.ts";
 
@@ -32,6 +34,10 @@ const FAST_DISK_MS = { min: 0.1, max: 1.5 } as const;
 const SHARDS = [1, 2, 3, 6, 6] as const;
 /** With more than three, some requests are for shards that their member does not hold. */
 const MEMBERS = [3, 4, 4, 5] as const;
+/** With fewer than three, every removal needs a drain. */
+const REPLICAS = [1, 2, 3, 3, 3, 3, 3, 3] as const;
+/** The share of runs in which an operator changes the members. */
+const OPERATOR_SHARE = 0.6;
 const CONVERGENCE_MS = 40_000;
 /** Time for requests that clients have given up to take effect or get lost. */
 const STRAGGLERS_MS = 8000;
@@ -63,6 +69,11 @@ class ShardSimulation {
       shardLogTuning: { logBytes: prng.between(20, 400) * 1024, segmentBytes: 64 * 1024 },
       config: {
         shards,
+        shardReplicas: REPLICAS[prng.below(REPLICAS.length)]!,
+        // So short that many faults make replicas move.
+        shardReplaceAfterMs: prng.between(300, 6000),
+        // Under faults, the strict checks refuse most changes.
+        strictReconfigCheck: prng.chance(0.3),
         snapshotCount: prng.between(50, 500),
         snapshotCatchupEntries: prng.between(10, 300),
         watchProgressNotifyIntervalMs: 2000,
@@ -102,6 +113,9 @@ class ShardSimulation {
     races.start();
     const snapshots = new Snapshots(this.#world, this.#around());
     snapshots.start();
+    const operator = new ShardOperator(field, this.#around());
+    if (!prng.chance(OPERATOR_SHARE) || this.#plan.without.includes("operator")) operator.stop();
+    operator.start();
     // With skewed clocks no lease can be kept exactly.
     if (!isSkewed) holders.start(2);
     for (let at = 0; at < 4; at += 1)
@@ -111,6 +125,7 @@ class ShardSimulation {
     this.#run(Math.min(TROUBLE_MS, this.#plan.troubleMsMax));
 
     field.isCalm = true;
+    operator.stop();
     for (const end of this.#ends) end();
     this.#ends.clear();
     calm(field);
@@ -119,7 +134,8 @@ class ShardSimulation {
     this.#until("new transfer", () => (this.#tally.counts.get("transfer") ?? 0) > transfers);
     for (const each of [clients, holders, bank, races, snapshots]) each.stop();
     this.#run(STRAGGLERS_MS);
-    this.#until("state at rest", () => this.#isAtRest());
+    this.#until("end of the operator's task", () => operator.isIdle);
+    this.#until("state at rest", () => this.#isAtRest() && this.#placementProblem() === null);
     this.#executions.publish(field.machines[0]!.running!.replica.store.currentRevision);
     snapshots.check(this.#executions.history);
     this.#until("watchers that know all", () => watchers.areThrough);
@@ -160,11 +176,16 @@ class ShardSimulation {
     });
   }
 
+  #placementProblem(): string | null {
+    const members = this.#field.machines.flatMap(({ running }) => running ?? []);
+    return placementProblem(members, this.#world.config.shards!);
+  }
+
   #judge(watchers: Watchers): void {
     const problems = [...this.#chronicle.check(), ...watchers.check()];
     const keyCounts = new Map<number, number>();
     for (const { name, running } of this.#field.machines) {
-      const { database } = running!.host.sharding!;
+      const { database, node } = running!.host.sharding!;
       for (const [shard, { keys }] of shardsOf(running!)) {
         const cursor = keys.store.newCursor();
         const all = { bytes: Uint8Array.of(0), start: 0, end: 1 };
@@ -175,6 +196,7 @@ class ShardSimulation {
         keyCounts.set(shard, known);
         if (known !== keys.store.keyCount) problems.push(`${name} has other keys in ${shard}`);
         if (database.open(shard).space !== shard) this.#tally.count("shard snapshot");
+        if (node.raft.status(shard)!.epoch > 0) this.#tally.count("replica of a moved shard");
       }
     }
     this.#tally.count("lease expired", this.#chronicle.leases.expired);
@@ -188,7 +210,7 @@ class ShardSimulation {
   #until(what: string, isDone: () => boolean): void {
     for (let passedMs = 0; !isDone(); passedMs += 100) {
       if (passedMs >= CONVERGENCE_MS) {
-        const states = this.#field.machines.map(show).join("\n");
+        const states = [...this.#field.machines.map(show), this.#placementProblem()].join("\n");
         throw new Violation("liveness", `no ${what} within ${CONVERGENCE_MS} ms\n${states}`);
       }
       this.#run(100);
@@ -210,17 +232,23 @@ class ShardSimulation {
 
 function show({ name, running }: Host): string {
   if (running === null) return `${name} is down`;
-  const { group, lessor } = running.replica;
-  const { ledger, node } = running.host.sharding!;
+  const { group, lessor, start, membership } = running.replica;
+  const { ledger, node, placement } = running.host.sharding!;
   const shards = [...shardsOf(running)].map(([shard, state]) => {
     const { resolved, logged } = ledger.count(shard);
-    const { applied, commit, term, leader } = node.raft.status(shard)!;
-    const log = `log ${applied}/${commit}, term ${term} under ${leader?.toString(16)}`;
+    const { applied, commit, term, leader, voters, learners, epoch } = node.raft.status(shard)!;
+    const log = `log ${applied}/${commit}, term ${term} under ${hex([leader ?? 0n])}`;
     const slots = `${state.progress.executed}/${state.slots}, frozen ${state.frozenSlot}`;
-    return `\n  shard ${shard}: ${log}; slots ${slots}; ledger ${logged}/${resolved}`;
+    const place = `epoch ${epoch}/${placement.epochOf(shard)}, ${hex(voters)} + ${hex(learners)}`;
+    return `\n  shard ${shard}: ${log}; slots ${slots}; ledger ${logged}/${resolved}; ${place}`;
   });
   const control = `log ${group.appliedIndex}/${group.commitIndex}, term ${group.term}`;
-  return `${name}: ${control}, at ${ledger.revision}, ${lessor.size} leases${shards.join("")}`;
+  const who = `${name} (${hex([start.memberId])}; voters ${hex(membership.confState().voters)})`;
+  return `${who}: ${control}, at ${ledger.revision}, ${lessor.size} leases${shards.join("")}`;
+}
+
+function hex(ids: readonly bigint[]): string {
+  return ids.map((id) => id.toString(16).slice(0, 4)).join();
 }
 
 /** Runs one simulation of a sharded cluster. The plan determines everything that happens. */

@@ -1,7 +1,7 @@
 import type { MemberConfig } from "../../../src/replica/config.ts";
 import type { LogTuning } from "../../../src/scale/shard/node/shard-node.ts";
 import type { ShardState } from "../../../src/scale/shard/protocol/shard-state.ts";
-import { controlConfig, newSharding } from "../../../src/scale/shard/sharding.ts";
+import { adoptLayout, controlConfig, newSharding } from "../../../src/scale/shard/sharding.ts";
 import { ClusterWorld } from "../cluster/world.ts";
 import type { SimMember } from "../sim-member.ts";
 
@@ -19,6 +19,7 @@ export function shardedWorld(seed: number, { members, ...shape }: Shape): Cluste
   world.tuning = {
     walSegmentBytes: 64 * 1024,
     shards: {
+      adoptLayout,
       controlConfig,
       newSharding: (options) => newSharding({ ...options, shardLogTuning }),
     },

@@ -11,6 +11,8 @@ import type { Command, Invocation } from "../io.ts";
 import { unsupported } from "../print/printer.ts";
 
 const NOT_SHARDED = "This cluster has no shards. Only a new cluster can have --shards.";
+/** A move takes about this long, or longer. */
+const DRAIN_POLL_MS = 1000;
 
 /** What a command works with. */
 interface Context {
@@ -64,9 +66,13 @@ function describe({ shardCount, replicaCount, members, shards }: ShardStatus): s
   );
   const nameOf = (id: bigint): string =>
     members.find((member) => member.id === id)?.name || id.toString(16);
-  const memberRows = members.map(({ id, reachable, replicas, leaders, keys, dbSize }) => {
+  const memberRows = members.map((member) => {
+    const { id, reachable, drained, zone, replicas, leaders, keys, dbSize } = member;
+    const draining = drained ? [replicas > 0 ? "draining" : "drained"] : [];
+    const state = [reachable ? "up" : "unreachable", ...draining].join(", ");
+    const name = zone === "" ? nameOf(id) : `${nameOf(id)} (${zone})`;
     const figures = reachable ? [leaders, keys, humanBytes(dbSize)] : ["", "", ""];
-    return [id.toString(16), nameOf(id), reachable ? "up" : "unreachable", replicas, ...figures];
+    return [id.toString(16), name, state, replicas, ...figures];
   });
   const shardRows = shards.map((each) => [
     each.shard,
@@ -139,6 +145,39 @@ const RULE: Command = {
   ],
 };
 
+function runDrain(invocation: Invocation): Promise<number> {
+  requireArgs(invocation, 1, "shard drain command requires the name or the ID of a member");
+  const { args, flags, io } = invocation;
+  const given = args[0]!;
+  return withShards(invocation, async ({ session, shards, print }) => {
+    const options = { timeoutMs: session.timeoutMs };
+    const { members } = await shards.status(options);
+    const id = members.find((each) => each.name === given || each.id.toString(16) === given)?.id;
+    if (id === undefined) {
+      const text = `no member has the name or the ID ${given}; see skeinctl member list`;
+      throw new ToolError(Exit.error, toByteString(members.length === 0 ? NOT_SHARDED : text));
+    }
+    if (flags.flag("undo")) {
+      return print(`Member ${given} takes shards again`, await shards.undrain(id, options));
+    }
+    let status = await shards.drain(id, options);
+    if (status.reduced) {
+      const left = `each shard will have only ${status.replicaCount}`;
+      io.err(`Warning: too few members are left for all replicas: ${left}\n`);
+    }
+    for (let shown = 0; flags.flag("wait") && status.replicas > 0;) {
+      if (shown !== status.replicas) io.err(`Shards left to move: ${status.replicas}\n`);
+      shown = status.replicas;
+      await io.sleep(DRAIN_POLL_MS);
+      status = await shards.drainStatus(id, options);
+      if (!status.drained) throw new ToolError(Exit.error, "the drain was undone");
+    }
+    const { replicas } = status;
+    const state = replicas > 0 ? `is draining, and has ${replicas} shards left` : "is drained";
+    print(`Member ${given} ${state}`, status);
+  });
+}
+
 /** The `shard` commands. */
 export const SHARD: Command = {
   name: "shard",
@@ -151,6 +190,16 @@ export const SHARD: Command = {
       summary: "Shows what each member holds, and the shards that lack a leader or replicas",
       flags: [{ name: "all", type: "bool", fallback: "false", usage: "list all shards" }],
       run: runStatus,
+    },
+    {
+      name: "drain",
+      args: "<member name or id>",
+      summary: "Moves all shards off a member, so that it can be removed",
+      flags: [
+        { name: "undo", type: "bool", fallback: "false", usage: "let it take shards again" },
+        { name: "wait", type: "bool", fallback: "true", usage: "wait until no shard is left" },
+      ],
+      run: runDrain,
     },
   ],
 };

@@ -161,6 +161,13 @@ export const CLUSTERING_FLAGS = section("Clustering", [
   ["initial-cluster-token", "string", "etcd-cluster", "Makes cluster and member ids unique."],
   ["shards", "uint", "0", "Experimental: spreads a new cluster's keys over this many Raft groups."],
   ["shard-replicas", "uint", "3", "Members that hold each shard."],
+  ["shard-zone", "string", "", "This member's zone. A shard's replicas are spread over the zones."],
+  [
+    "shard-replace-after",
+    "duration",
+    "5m0s",
+    "The shards of a member that is down for this long are rebuilt on others.",
+  ],
   [
     "advertise-client-urls",
     "urls",

@@ -18,6 +18,8 @@ const LISTEN_FLAGS = [
 ] as const;
 
 const ELECTION_MAX_MS = 50_000;
+/** The placement of shards accepts no longer name. */
+const ZONE_LENGTH_MAX = 63;
 const TRACING_RATE_MAX = 1_000_000;
 
 /**
@@ -92,6 +94,10 @@ function checkUrls(settings: Settings): string | null {
 
 function checkShards(settings: Settings): string | null {
   const [shards, replicas] = [settings.number("shards"), settings.number("shard-replicas")];
+  if (settings.text("shard-zone").length > ZONE_LENGTH_MAX) {
+    return `--shard-zone must have at most ${ZONE_LENGTH_MAX} characters`;
+  }
+  if (settings.number("shard-replace-after") <= 0) return "--shard-replace-after must be positive";
   return shardFlagsProblem(shards, replicas, settings.isSet("shard-replicas"));
 }
 

@@ -66,8 +66,9 @@ export class Flows {
         else clock.defer(() => resume(value));
       };
       this.#waits.add(end);
-      if (untilMs < Infinity)
-        timer = clock.startTimer(Math.max(0, untilMs - this.nowMs), () => end(null));
+      // Rounded up: a caller that loops until its deadline must not spin on a tiny remainder.
+      const delayMs = Math.max(0, Math.ceil(untilMs - this.nowMs));
+      if (untilMs < Infinity) timer = clock.startTimer(delayMs, () => end(null));
       start(end);
     };
     this.#failIfStopped();

@@ -20,6 +20,7 @@ import type { AuthInfo } from "../../../state/auth/auth-store.ts";
 import { refusedByAlarm } from "../../../state/kv/gate.ts";
 import type { WatchHubOptions } from "../../../state/mvcc/watch/hub.ts";
 import type { ShardNode } from "../node/shard-node.ts";
+import { DrainCalls } from "../placement/drain-calls.ts";
 import type { Layout } from "../protocol/layout.ts";
 import { recordProblem } from "../protocol/ledger.ts";
 import { HistoryCalls } from "../snapshot/history-calls.ts";
@@ -42,7 +43,7 @@ import { WatchGate } from "./watch-gate.ts";
 /** The methods that need only the control group. One that is not here or replaced is refused. */
 const UNCHANGED: readonly RegExp[] = [
   /^etcdserverpb\.(Lease|Auth)\//u,
-  /^etcdserverpb\.(KV\/Compact|Cluster\/MemberList|Maintenance\/(Alarm|Status|MoveLeader))$/u,
+  /^etcdserverpb\.(KV\/Compact|Cluster\/\w+|Maintenance\/(Alarm|Status|MoveLeader))$/u,
   /^(v3lockpb|v3electionpb)\./u,
   /^grpc\.health\.v1\.Health\//u,
   /^skeinpb\.(Members\/(Statuses|TransferLeader)|Settings\/\w+)$/u,
@@ -148,6 +149,8 @@ export class ShardService implements ServiceExtension {
   bind(handlers: readonly (Handler | null)[], replies: LargeReplies): readonly (Handler | null)[] {
     const { context } = this.#options;
     const [flows, coordinator, quota] = [this.#flows, this.#coordinator, this.#quota];
+    const { sequencer } = this;
+    const { placement } = sequencer;
     const kv = new KvCalls({
       context,
       flows,
@@ -187,11 +190,8 @@ export class ShardService implements ServiceExtension {
           else timeToLive.request!(callId, bytes, start, end);
         },
       },
-      "skeinpb.Shards/Status": new ShardStatuses({
-        ...this.#options,
-        flows,
-        placement: this.sequencer.placement,
-      }),
+      "skeinpb.Shards/Drain": new DrainCalls({ ...this.#options, flows, sequencer }),
+      "skeinpb.Shards/Status": new ShardStatuses({ ...this.#options, flows, placement }),
       "etcdserverpb.Maintenance/Snapshot": history.snapshot,
       "etcdserverpb.Maintenance/HashKV": history.hashKv,
       "skeinpb.Shards/Rules": rules.list,

@@ -95,7 +95,7 @@ export class ShardStatuses implements Handler {
       header: context.header.toObject(context.store.currentRevision),
       shardCount: shards.length,
       replicaCount: Math.min(layout.replicas, polled.length),
-      members: polled.map((member) => memberInfo(member, shards)),
+      members: polled.map((member) => memberInfo(member, shards, placement)),
       shards,
     };
   }
@@ -124,6 +124,7 @@ function shardInfo(
 function memberInfo(
   { id, name, inventory }: Polled,
   shards: readonly pb.ShardInfo[],
+  placement: Placement,
 ): pb.ShardMember {
   const replicas = inventory?.replicas ?? shards.filter(({ members }) => members.includes(id));
   return {
@@ -135,5 +136,7 @@ function memberInfo(
     keys: inventory?.replicas.reduce((sum, { keys }) => sum + keys, 0) ?? 0,
     dbSize: inventory?.dbSize ?? 0,
     dbSizeInUse: inventory?.dbSizeInUse ?? 0,
+    drained: placement.isDrained(id),
+    zone: placement.zoneOf(id) ?? "",
   };
 }

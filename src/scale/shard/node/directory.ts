@@ -5,11 +5,14 @@
 //   shards/control/  an ordinary data directory, of the control group
 //   shards/log/      the log of all shards
 //   shards/db        the keys of all shards, with page checksums in db.sums
+//   shards/owner     for a member that has joined: the member id to which log and db belong
+//   shards/damaged/  log and db of an earlier member id, after a repair
 
 import type { Crypto } from "../../../platform/crypto.ts";
 import type { Disk } from "../../../platform/disk.ts";
 import { type MemberConfig, shardsDirOf } from "../../../replica/config.ts";
-import { StartError } from "../../../replica/start-error.ts";
+import { Marks } from "../../../replica/repair/marks.ts";
+import { type OtherLayoutError, StartError } from "../../../replica/start-error.ts";
 import { makeDurableDirectory } from "../../../replica/storage/directories.ts";
 import { refuseHalfRestored } from "../../../replica/storage/open-storage.ts";
 import { memberId } from "../../../state/membership/identity.ts";
@@ -18,6 +21,10 @@ import { Layout } from "../protocol/layout.ts";
 
 /** A write, with the resolutions of several, has to fit into one entry of a shard's log. */
 const REQUEST_BYTES_MAX = 4 * 1024 * 1024;
+/** Every member beyond five is a learner. */
+const LEARNERS_MAX = 1000;
+/** A repair removes the member for a while, which only a shard with a spare replica survives. */
+const REPAIR_REPLICAS_MIN = 3;
 const MARKER = "This member is part of a sharded Skein cluster. Its data are in shards/.\n";
 const LAYOUT = /^shards (\d+)\nreplicas (\d+)\nmembers ([0-9a-f ]+)\n$/u;
 
@@ -45,10 +52,11 @@ export function controlConfig(disk: Disk, config: MemberConfig): MemberConfig {
       "Start it without --shards. Shards can only be chosen for a new cluster.",
     );
   }
-  if (hasWal ? stored === null : disk.existsSync(`${dir}/log`)) {
+  const isRejoining = new Marks(disk, `${dir}/control`).has("rejoining");
+  if (hasWal ? stored === null : disk.existsSync(`${dir}/log`) && !isRejoining) {
     throw new StartError(
       `${hasWal ? `${dir}/layout` : walDir} is missing`,
-      "Put it back. A member of a sharded cluster cannot be rebuilt yet.",
+      "Put it back. Or empty the data directory, and let the member join its cluster again.",
     );
   }
   const wanted = { shards: config.shards, replicas: config.shardReplicas };
@@ -64,14 +72,32 @@ export function controlConfig(disk: Disk, config: MemberConfig): MemberConfig {
         : `Give --shards ${shards} --shard-replicas ${replicas}, or neither: they are fixed.`,
     );
   }
-  refuseUnsupported(config);
+  refuseUnsupported({ ...config, shardReplicas: replicas });
   return {
     ...config,
     ...{ dataDir: `${dir}/control`, walDir, shards, shardReplicas: replicas },
     initialClusterToken: config.initialClusterToken + tokenSuffixOf({ shards, replicas }),
-    // A repair may give the member a new id, which the placement does not know.
-    selfRepair: "off",
+    shardLayout: stored === null ? "unknown" : lineOf(stored),
+    maxLearners: LEARNERS_MAX,
+    selfRepair: replicas < REPAIR_REPLICAS_MIN ? "off" : config.selfRepair,
   };
+}
+
+/**
+ * Prepares the directory of a member without data for the cluster that it is about to join. Takes
+ * the member's own configuration, not that of `controlConfig`. If its flags disagree with the
+ * cluster, the next `controlConfig` says so. @throws StartError, DiskError
+ */
+export function adoptLayout(disk: Disk, config: MemberConfig, cause: OtherLayoutError): void {
+  const [dir, marker] = [shardsDirOf(config), `${config.dataDir}/member`];
+  const layout = parseLayout(`${cause.layout.replaceAll(", ", "\n")}\n`);
+  if (layout === null) throw cause;
+  if (!disk.existsSync(dir)) {
+    // The attempt to join without shards has left only the empty folder `member/snap`.
+    if (disk.listSync(marker).length + disk.listSync(`${marker}/snap`).length > 1) throw cause;
+    disk.removeTreeSync(marker);
+  }
+  writeLayout(disk, dir, layout);
 }
 
 /** Members that disagree on the layout get different cluster ids, and so never exchange entries. */
@@ -85,27 +111,36 @@ export function sharedDirOf({ dataDir }: MemberConfig): string {
 }
 
 /**
- * Reads the layout. Before the control group has a WAL, it writes it. `config` is a result of
+ * Reads the layout, which the first members write before they have a WAL. `config` is a result of
  * `controlConfig`, with the initial cluster. @throws StartError, DiskError
  */
-export function openLayout(disk: Disk, crypto: Crypto, config: MemberConfig): Layout {
+export function openLayout(
+  disk: Disk,
+  crypto: Crypto,
+  config: MemberConfig,
+): { layout: Layout; layoutLine: string } {
   const dir = sharedDirOf(config);
-  if (!walExists({ disk, dir: config.walDir })) {
+  if (config.initialClusterState === "new" && !walExists({ disk, dir: config.walDir })) {
     const idOf = (urls: readonly string[]) => memberId(crypto, urls, config.initialClusterToken);
     const members = config.initialCluster.map(({ peerUrls }) => idOf(peerUrls));
     writeLayout(disk, dir, { shards: config.shards, replicas: config.shardReplicas, members });
   }
-  const { shards, replicas, members } = readLayout(disk, dir)!;
-  return new Layout(shards, replicas, members);
+  const stored = readLayout(disk, dir)!;
+  const layout = new Layout(stored.shards, stored.replicas, stored.members);
+  return { layout, layoutLine: lineOf(stored) };
 }
 
 /** Durably makes the folder `shards`, given as `dir`, with its layout. @throws DiskError */
 export function writeLayout(disk: Disk, dir: string, layout: StoredLayout): void {
-  const { shards, replicas } = layout;
-  const members = layout.members.map((id) => id.toString(16)).join(" ");
   makeDurableDirectory(disk, dir);
   writeDurably(disk, dir.slice(0, dir.lastIndexOf("/")), "member", MARKER);
-  writeDurably(disk, dir, "layout", `shards ${shards}\nreplicas ${replicas}\nmembers ${members}\n`);
+  writeDurably(disk, dir, "layout", `${lineOf(layout).replaceAll(", ", "\n")}\n`);
+}
+
+/** See `ShardRules.layout`. */
+function lineOf({ shards, replicas, members }: StoredLayout): string {
+  const ids = members.map((id) => id.toString(16)).sort();
+  return `shards ${shards}, replicas ${replicas}, members ${ids.join(" ")}`;
 }
 
 function refuseUnsupported(config: MemberConfig): void {
@@ -118,7 +153,9 @@ function refuseUnsupported(config: MemberConfig): void {
   if (config.federation.standbyOf.length > 0) {
     refuse("--standby-of", "Keep snapshots in the other region instead, with skein backup.");
   }
-  if (config.selfRepair === "on") refuse("--self-repair", "Start without it.");
+  if (config.selfRepair === "on" && config.shardReplicas < REPAIR_REPLICAS_MIN) {
+    refuse("--self-repair with fewer than three replicas", "Start without it.");
+  }
   if (config.maxClusterVersion !== "") refuse("--max-cluster-version", "Start without it.");
   if (config.maxRequestBytes > REQUEST_BYTES_MAX) {
     refuse("--max-request-bytes above 4 MiB", "Choose a smaller value.");
@@ -127,18 +164,32 @@ function refuseUnsupported(config: MemberConfig): void {
 
 function readLayout(disk: Disk, dir: string): StoredLayout | null {
   const path = `${dir}/layout`;
+  const text = readText(disk, path);
+  if (text === null) return null;
+  const layout = parseLayout(text);
+  if (layout === null) throw new StartError(`${path} is damaged`, "Copy it from another member.");
+  return layout;
+}
+
+function parseLayout(text: string): StoredLayout | null {
+  const match = LAYOUT.exec(text);
+  if (match === null) return null;
+  const members = match[3]!.split(" ").map((id) => BigInt(`0x${id}`));
+  return { shards: Number(match[1]), replicas: Number(match[2]), members };
+}
+
+/** The content of a small file; null if it does not exist. @throws DiskError */
+export function readText(disk: Disk, path: string): string | null {
   if (!disk.existsSync(path)) return null;
   const file = disk.openSync(path, {});
   const bytes = new Uint8Array(disk.sizeSync(file));
   disk.readSync(file, bytes, 0);
   disk.closeSync(file);
-  const match = LAYOUT.exec(new TextDecoder().decode(bytes));
-  if (match === null) throw new StartError(`${path} is damaged`, "Copy it from another member.");
-  const members = match[3]!.split(" ").map((id) => BigInt(`0x${id}`));
-  return { shards: Number(match[1]), replicas: Number(match[2]), members };
+  return new TextDecoder().decode(bytes);
 }
 
-function writeDurably(disk: Disk, dir: string, name: string, text: string): void {
+/** Replaces a small file atomically. @throws DiskError */
+export function writeDurably(disk: Disk, dir: string, name: string, text: string): void {
   const temporary = `${dir}/${name}.tmp`;
   const file = disk.openSync(temporary, { write: true, create: true });
   disk.truncateSync(file, 0);

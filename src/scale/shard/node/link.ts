@@ -18,6 +18,8 @@ export interface LinkOptions {
   /** Answers are no longer expected after this time. */
   readonly patienceMs: number;
   readonly send: (to: bigint, message: Uint8Array) => void;
+  /** A freeze holds, and its requester has given up or was an earlier process. */
+  readonly onOrphanedFreeze: (shard: number, slot: number) => void;
   readonly serve: (request: pb.Request, onAnswer: OnAnswer) => void;
 }
 
@@ -38,19 +40,25 @@ export class Link {
     if (member === memberId) return serve(request, onAnswer);
     this.#lastId += 1;
     this.#waiting.set(this.#lastId, { onAnswer, untilMs: clock.monotonicMs() + patienceMs });
-    this.#send(member, { id: this.#lastId, body: { case: "request", value: request } });
+    this.#send(member, { id: this.#lastId, shard: 0, body: { case: "request", value: request } });
   }
 
   /** Takes a message of another member's link. */
   receive(from: bigint, bytes: Uint8Array): void {
-    const { id, body } = decoded(bytes);
+    const { id, shard, body } = decoded(bytes);
     if (body?.case === "request") {
-      const answer: OnAnswer = (value) => this.#send(from, { id, body: { case: "answer", value } });
+      const about = { id, shard: body.value.shard };
+      const answer: OnAnswer = (value) =>
+        this.#send(from, { ...about, body: { case: "answer", value } });
       this.#options.serve(body.value, answer);
     } else if (body?.case === "answer") {
       const waiting = this.#waiting.get(id);
       if (isLast(body.value)) this.#waiting.delete(id);
-      waiting?.onAnswer(body.value);
+      if (waiting !== undefined) waiting.onAnswer(body.value);
+      // Left to time out, such freezes would make the queue so long that the next is orphaned too.
+      else if (body.value.status === pb.AnswerStatus.FROZEN) {
+        this.#options.onOrphanedFreeze(shard, body.value.slot);
+      }
     }
   }
 

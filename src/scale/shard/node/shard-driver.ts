@@ -28,8 +28,6 @@ export interface ShardDriverOptions {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
   readonly database: ShardDatabase;
-  /** The shards that this member holds. */
-  readonly shards: readonly number[];
   readonly electionTicks: number;
   readonly raft: () => MultiRaft<ShardReplica>;
   readonly control: () => Control;
@@ -78,7 +76,7 @@ export class ShardDriver {
   /** Compacts without the usual delay, and calls `done` at a tick after that. */
   compactNow(done: () => void): void {
     this.#compactRevision = this.#options.control().compactRevision;
-    for (const shard of this.#options.shards) this.#compact(shard);
+    for (const shard of this.#options.raft().groups()) this.#compact(shard);
     this.#afterCompaction.push(done);
   }
 
@@ -86,7 +84,7 @@ export class ShardDriver {
     this.#ticks += 1;
     this.#adoptCompaction();
     if (this.#compacting.size === 0) for (const done of this.#afterCompaction.splice(0)) done();
-    for (const shard of this.#options.shards) {
+    for (const shard of this.#options.raft().groups()) {
       this.#unreported.add(shard);
       this.#abortIfLate(shard);
       if ((this.#ticks + shard) % LOG_EVERY_TICKS !== 0) continue;
@@ -110,8 +108,9 @@ export class ShardDriver {
 
   #advance(shard: number): void {
     const { control, database, onExecuted } = this.#options;
-    const state = this.#stateOf(shard);
     this.#due.delete(shard);
+    if (this.#hasLeft(shard)) return;
+    const state = this.#stateOf(shard);
     state.advance(control().ledger.unlogged(shard));
     database.changed();
     if (state.pendingBytes > 0) this.#unresolved.add(shard);
@@ -127,6 +126,7 @@ export class ShardDriver {
     const control = this.#options.control();
     const reports: pb.Report[] = [];
     for (const shard of this.#unreported) {
+      if (this.#hasLeft(shard)) continue;
       const { slots, progress, policy } = this.#stateOf(shard);
       const known = control.ledger.count(shard);
       if (slots > known.resolved || progress.logged > known.logged) {
@@ -201,6 +201,7 @@ export class ShardDriver {
       const [shard] = this.#compacting;
       // The next tick of that shard continues.
       if (shard === undefined || database.isBehind) return true;
+      if (this.#hasLeft(shard)) return false;
       const { store } = this.#stateOf(shard).keys;
       const isDone =
         store.compactStep(COMPACTION_STEP) === "idle" && !store.maintain(MAINTAIN_BYTES);
@@ -209,6 +210,13 @@ export class ShardDriver {
       return false;
     },
   };
+
+  /** True if the local replica was removed. The shard is then forgotten. */
+  #hasLeft(shard: number): boolean {
+    if (this.#options.raft().stateMachine(shard) !== undefined) return false;
+    for (const shards of [this.#unresolved, this.#freezes, this.#compacting]) shards.delete(shard);
+    return true;
+  }
 
   #leads(shard: number): boolean {
     return this.#options.raft().status(shard)?.leader === this.#options.memberId;

@@ -1,11 +1,16 @@
 // The shards that one process holds, and its connections to those of the others.
 
+import { damaged } from "../../../consensus/multi/files.ts";
 import { MultiRaft } from "../../../consensus/multi/multi-raft.ts";
 import type { TimerHandle } from "../../../platform/clock.ts";
 import type { ProcessPlatform } from "../../../platform/sched/resources.ts";
 import type { MemberConfig } from "../../../replica/config.ts";
+import type { Replica } from "../../../replica/replica.ts";
 import { proposalTimeoutMs } from "../../../service/propose/proposer.ts";
+import { Balancer } from "../placement/balancer.ts";
+import { Mover } from "../placement/mover.ts";
 import type { Layout } from "../protocol/layout.ts";
+import { appliedIndexOf } from "../protocol/shard-state.ts";
 import type { ShardDatabase } from "../store/shard-database.ts";
 import type { Control } from "./control.ts";
 import { sharedDirOf } from "./directory.ts";
@@ -28,13 +33,15 @@ export interface ShardNodeOptions extends Pick<PeerStreamsOptions, "clusterId" |
   readonly memberId: bigint;
   readonly layout: Layout;
   readonly database: ShardDatabase;
-  /** A Raft snapshot of the control group replaces it. */
+  /** A Raft snapshot of the control group replaces these two. */
   readonly control: () => Control;
+  readonly replica: () => Replica;
+  readonly isReachable: (member: bigint) => boolean;
   readonly logTuning: LogTuning;
   readonly onFatal: (error: Error) => void;
 }
 
-/** Runs from its construction until `stop`. */
+/** Runs from `start` until `stop`. Call `stop` also if `start` fails. */
 export class ShardNode {
   readonly raft: MultiRaft<ShardReplica>;
   readonly link: Link;
@@ -42,15 +49,18 @@ export class ShardNode {
   readonly driver: ShardDriver;
   readonly #options: ShardNodeOptions;
   readonly #server: ShardServer;
+  readonly #mover: Mover;
+  readonly #balancer: Balancer;
   /** Shards that wait for the database to catch up. */
   readonly #paused = new Set<number>();
   #timer: TimerHandle = 0;
+  /** From then on, a new replica begins with a Raft snapshot. */
+  #hasStarted = false;
 
   /** @throws Error if the log is damaged, DamagedStoreError, DiskError. */
   constructor(options: ShardNodeOptions) {
     const { platform, config, memberId, layout, database, control } = options;
     const { clock, scheduler, random } = platform;
-    const shards = layout.all.filter((shard) => layout.firstReplicasOf(shard).includes(memberId));
     const electionTicks = Math.floor(config.electionTimeoutMs / config.heartbeatIntervalMs);
     const requestTimeoutMs = proposalTimeoutMs(config.electionTimeoutMs);
     const raft = (): MultiRaft<ShardReplica> => this.raft;
@@ -61,33 +71,61 @@ export class ShardNode {
       onCommand: () => control().checkQuota(),
     });
     this.driver = new ShardDriver({
-      ...{ memberId, clock, scheduler, database, shards, electionTicks, raft, control },
+      ...{ memberId, clock, scheduler, database, electionTicks, raft, control },
       onExecuted: (shard, executed) => this.#server.advanced(shard, executed),
     });
     this.link = new Link({
       ...{ memberId, clock, random, patienceMs: 2 * requestTimeoutMs },
       send: (to, message) => this.raft.send(to, message),
+      onOrphanedFreeze: (shard, slot) => {
+        if (shard >= layout.all.length) return;
+        control().propose({ case: "abort", value: { parts: [{ shard, slot, steps: [] }] } });
+      },
       serve: (request, onAnswer) => this.#server.serve(request, onAnswer),
     });
+    this.#mover = new Mover({
+      ...{ ...options, clock, electionTicks, raft },
+      heartbeatMs: config.heartbeatIntervalMs,
+    });
+    this.#balancer = new Balancer({ ...platform, ...options });
     const onChange = (shard: number): void => this.driver.changed(shard);
     const onPause = (shard: number): void => void this.#paused.add(shard);
-    database.discardAllBut(shards);
+    database.discardAllBut(layout.all);
     this.raft = new MultiRaft({
       ...options.logTuning,
       ...{ id: memberId, dir: `${sharedDirOf(config)}/log`, platform, scheduler },
       ...{ tickMs: config.heartbeatIntervalMs, electionTicks, requestTimeoutMs },
       transport: this.streams.transport,
-      createStateMachine: (shard) =>
-        new ShardReplica({ shard, database, random, onChange, onPause }),
+      createStateMachine: (shard) => {
+        const needsSnapshot = this.#hasStarted;
+        return new ShardReplica({ shard, database, random, onChange, onPause, needsSnapshot });
+      },
+      deleteStorage: (shard) => database.clear(shard),
       onMessage: (from, message) => this.link.receive(from, message),
       onFailure: options.onFatal,
     });
-    for (const shard of shards) {
-      // A failure of the disk is reported through `onFailure`.
-      this.raft.createGroup(shard, layout.firstReplicasOf(shard), () => {});
-      this.driver.changed(shard);
+  }
+
+  /** At the first start, creates the shards of the first placement. @throws DamagedFileError */
+  start(): void {
+    const { platform, config, layout, database } = this.#options;
+    for (const shard of layout.all) {
+      if (this.raft.status(shard) !== undefined || appliedIndexOf(database.open(shard)) === 0)
+        continue;
+      throw damaged(`${sharedDirOf(config)}/log`, `it has lost shard ${shard}`);
     }
-    this.#timer = clock.startTimer(config.heartbeatIntervalMs, this.#tick);
+    // A failure of the disk is reported through `onFailure`.
+    for (const shard of layout.all)
+      this.raft.createGroup(shard, layout.firstReplicasOf(shard), () => {});
+    for (const shard of this.raft.groups()) this.driver.changed(shard);
+    this.#hasStarted = true;
+    this.#timer = platform.clock.startTimer(config.heartbeatIntervalMs, this.#tick);
+  }
+
+  /** Sends new writes to other members, and transfers all leaderships. */
+  handOver(done: () => void): void {
+    this.#server.isLeaving = true;
+    this.#mover.handOver(done);
   }
 
   /** Nothing is applied or answered afterwards. Calls `done` when the log is closed. */
@@ -105,6 +143,10 @@ export class ShardNode {
     this.link.expire(nowMs);
     this.#server.expire(nowMs);
     this.driver.tick();
+    if (!this.#server.isLeaving) {
+      this.#mover.tick();
+      this.#balancer.tick();
+    }
     database.tick(nowMs);
     const paused = [...this.#paused];
     this.#paused.clear();

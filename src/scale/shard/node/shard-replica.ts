@@ -9,6 +9,8 @@ export interface ShardReplicaOptions {
   readonly shard: number;
   readonly database: ShardDatabase;
   readonly random: Random;
+  /** The replica is added by a move. */
+  readonly needsSnapshot: boolean;
   /** The state has new entries, or was replaced. */
   readonly onChange: (shard: number) => void;
   /** The group waits for `MultiRaft.resume`. */
@@ -19,6 +21,8 @@ export interface ShardReplicaOptions {
 export class ShardReplica implements StateMachine<Ticket | null> {
   /** A Raft snapshot replaces it. */
   state: ShardState;
+  /** While true, `state` is no state of the shard and must not be read. */
+  needsSnapshot: boolean;
   readonly storage: OwnStorage;
   readonly #options: ShardReplicaOptions;
   /** The space of a snapshot that is being received. */
@@ -27,6 +31,7 @@ export class ShardReplica implements StateMachine<Ticket | null> {
   constructor(options: ShardReplicaOptions) {
     this.#options = options;
     this.state = this.#load();
+    this.needsSnapshot = options.needsSnapshot;
     this.storage = {
       appliedIndex: this.state.progress.index,
       flush: (done) => options.database.flush(done),
@@ -64,10 +69,15 @@ export class ShardReplica implements StateMachine<Ticket | null> {
         database.assign(shard, space);
         this.state = this.#load();
         this.state.setIndex(index);
+        this.needsSnapshot = false;
         database.changed();
         onChange(shard);
       },
     };
+  }
+
+  close(): void {
+    if (this.#incoming !== null) this.#options.database.discard(this.#incoming);
   }
 
   #load(): ShardState {

@@ -34,6 +34,8 @@ export interface ShardServerOptions {
 
 /** Invariant: a read is answered only by a replica that has executed the slots that it names. */
 export class ShardServer {
+  /** Set at a graceful shutdown. Commands are then refused, since their answers could be lost. */
+  isLeaving = false;
   readonly #options: ShardServerOptions;
   readonly #inbox = new Queue<Received>();
   /** Reads that wait, by shard. */
@@ -86,11 +88,12 @@ export class ShardServer {
   #answer(received: Received): void {
     const { request, onAnswer } = received;
     const { shard, slots, kind } = request;
-    const state = this.#options.raft().stateMachine(shard)?.state;
+    const replica = this.#options.raft().stateMachine(shard);
+    const state = replica?.needsSnapshot === false ? replica.state : undefined;
     if (kind?.case === "inventory") onAnswer(answerOf({ inventory: this.#inventory() }));
     else if (state === undefined || kind === undefined) refuse(onAnswer);
     else if (kind.case === "command") {
-      if (state.pendingBytes >= PENDING_BYTES_MAX) refuse(onAnswer);
+      if (this.isLeaving || state.pendingBytes >= PENDING_BYTES_MAX) refuse(onAnswer);
       else this.#propose(shard, kind.value, onAnswer);
     } else if (state.progress.executed < slots) {
       const early = this.#early.get(shard) ?? [];

@@ -54,6 +54,12 @@ test("no replica moves to a drained or removed member, and one member stays undr
   assert.deepEqual([placement.moves.size, reopened().zoneOf(E)], [0, undefined]);
 });
 
+test("a shard does not shrink to a quorum that needs a removed member", () => {
+  const { placement, apply } = rig();
+  apply({ moves: [{ shard: 0, epoch: 0, target: [A, B] }] }, [A, C]);
+  assert.equal(placement.moves.size, 0);
+});
+
 test("a member is needed while any configuration that the shard may have depends on it", () => {
   const { placement, move, arrive } = rig();
   const without = (lost: bigint) => (id: bigint) => id !== lost;

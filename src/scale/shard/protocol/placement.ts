@@ -19,7 +19,7 @@ const BUCKET = "cluster";
 const Kind = { shard: 16, member: 17 } as const;
 const KEY_BYTES = 9;
 /** Enough for any cloud's zone names. */
-export const ZONE_LENGTH_MAX = 63;
+const ZONE_LENGTH_MAX = 63;
 /** The limit of the multi-Raft library. */
 const REPLICAS_MAX = 9;
 
@@ -112,7 +112,11 @@ export class Placement {
   /** Applies a committed change. Repeated and late ones are harmless. `members` are all ids. */
   apply({ moves, arrivals, start, drain }: pb.PlacementChange, members: readonly bigint[]): void {
     const isOpen: IsMember = (id) => members.includes(id) && !this.isDrained(id);
-    for (const move of moves) this.#move(move, isOpen);
+    for (const move of moves) {
+      // The planner may not have seen a removal yet.
+      const present = move.target.filter((id) => members.includes(id));
+      if (present.length >= quorumOf(move.target.length)) this.#move(move, isOpen);
+    }
     for (const { shard, epoch } of arrivals) {
       const move = this.#moves.get(shard);
       if (move?.epoch === epoch) this.#store(shard, { epoch, replicas: [...move.to], targets: [] });

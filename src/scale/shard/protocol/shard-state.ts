@@ -230,6 +230,11 @@ export class ShardState {
   }
 }
 
+/** The last log entry that a stored shard reflects; 0 if there is none. */
+export function appliedIndexOf(backend: Backend): number {
+  return readRecord(backend, PROGRESS_KEY, pb.decodeProgress).index;
+}
+
 /** A missing record has its default values. */
 function readRecord<T>(
   backend: Backend,

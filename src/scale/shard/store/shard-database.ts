@@ -104,6 +104,13 @@ export class ShardDatabase {
     this.backend.put("meta", uint32Bytes(shard), uint32Bytes(space));
   }
 
+  /** Gives `shard` an empty space, unless it has one. */
+  clear(shard: number): void {
+    if (!new PrefixCursor(this.backend, uint32Bytes(this.open(shard).space)).next()) return;
+    this.assign(shard, this.newSpace());
+    this.changed();
+  }
+
   discard(space: number): void {
     this.#discarded.push(space);
     this.#platform.scheduler.add(this.#deleting);

@@ -1,0 +1,44 @@
+// Damaged files of the shards. Self-repair treats them like a lost log: the member joins again with
+// a new id and no replicas, and the planner rebuilds those of the old id (ADR 0043).
+
+import { DamagedFileError } from "../../../consensus/multi/files.ts";
+import type { Disk } from "../../../platform/disk.ts";
+import { readJoining } from "../../../replica/bootstrap/joining.ts";
+import type { MemberConfig } from "../../../replica/config.ts";
+import { damagedPart, reasonOf, setAside } from "../../../replica/repair/damage.ts";
+import { DamageError } from "../../../replica/start-error.ts";
+import { DamagedStoreError } from "../../../state/mvcc/store/restore.ts";
+import { BoltError } from "../../../storage/bolt/pages/error.ts";
+import { DAMAGED_DIRECTORY } from "../../../storage/wal/wal.ts";
+import { readText, sharedDirOf, writeDurably } from "./directory.ts";
+
+const REMEDY = "Remove this member from the cluster, and add it again with an empty directory.";
+
+/** The error for self-repair if `error` shows damage of the shards' files; otherwise null. */
+export function shardDamage(config: MemberConfig, error: unknown): DamageError | null {
+  const isOfDatabase =
+    error instanceof BoltError &&
+    error.file.startsWith(`${sharedDirOf(config)}/db`) &&
+    damagedPart(error) !== null;
+  if (error instanceof DamagedFileError) return new DamageError("log", error.reason, REMEDY);
+  if (!isOfDatabase && !(error instanceof DamagedStoreError)) return null;
+  return new DamageError("log", reasonOf(error), REMEDY);
+}
+
+/**
+ * Call before the shards' files are opened. Sets those of an earlier member id aside.
+ * @throws DamageError if the database is lost; DiskError.
+ */
+export function claimFiles(disk: Disk, config: MemberConfig): void {
+  const dir = sharedDirOf(config);
+  const joined = readJoining(disk, config.dataDir)?.memberId.toString(16);
+  if (joined !== undefined && joined !== readText(disk, `${dir}/owner`)) {
+    const earlier = `${dir}/${DAMAGED_DIRECTORY}/log`;
+    if (disk.existsSync(`${dir}/log`) && disk.existsSync(earlier)) disk.removeTreeSync(earlier);
+    setAside(disk, dir, dir, ["log", "db", "db.sums"]);
+    writeDurably(disk, dir, "owner", joined);
+  }
+  if (disk.existsSync(`${dir}/log`) && !disk.existsSync(`${dir}/db`)) {
+    throw new DamageError("log", `${dir}/db is missing`, REMEDY);
+  }
+}

@@ -1,0 +1,81 @@
+/** Members of a sharded cluster join, repair themselves, are drained and leave. */
+import assert from "node:assert/strict";
+import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { test } from "node:test";
+import { type EmbeddedMember, startMember } from "../../src/embed/embedded-member.ts";
+import type { MemberOptions } from "../../src/embed/options.ts";
+import { until } from "../compat/cluster/raft-snapshots.ts";
+import { runHere } from "../compat/ctl/in-process.ts";
+import type { Step } from "../compat/ctl/step.ts";
+import { freePorts } from "./server-process.ts";
+
+const FLAGS = { "heartbeat-interval": 25, "election-timeout": 500, "strict-reconfig-check": false };
+const KEYS = 20;
+
+test("one member grows to three, one of them is damaged, and two leave", async (t) => {
+  const dir = mkdtempSync(path.join(tmpdir(), "skein-shards-"));
+  const peerUrls = (await freePorts(3)).map((port) => `http://127.0.0.1:${port}`);
+  const members: EmbeddedMember[] = [];
+  t.after(async () => {
+    await Promise.all(members.map((member) => member.close()));
+    rmSync(dir, { recursive: true, force: true });
+  });
+  const start = async (at: number, flags: MemberOptions["flags"] = {}): Promise<void> => {
+    const known = peerUrls.slice(0, Math.max(at + 1, members.length));
+    members[at] = await startMember({
+      ...{ name: `m${at}`, dataDir: path.join(dir, `m${at}`), flags: { ...FLAGS, ...flags } },
+      ...{ listenClientUrls: ["http://127.0.0.1:0"], listenPeerUrls: [peerUrls[at]!] },
+      initialCluster: Object.fromEntries(known.map((url, each) => [`m${each}`, url])),
+      initialClusterState: at === 0 ? "new" : "existing",
+    });
+  };
+  const ctl = async (...args: string[]): Promise<string> => {
+    const all = [`--endpoints=${members[0]!.clientUrls[0]!}`, ...args];
+    const { stdout, stderr } = await runHere({ stdin: "" } as Step, all);
+    return `${String(stderr)}${String(stdout)}`;
+  };
+  const prints = (pattern: RegExp, ...args: string[]) =>
+    until(String(pattern), async () => pattern.test(await ctl(...args)));
+  await start(0, { shards: 2 });
+  const client = members[0]!.client();
+  const allHoldAll = (count: number) =>
+    until(`${count} full members`, async () => {
+      const status = await client.shards.status();
+      const full = status.members.filter(({ keys }) => keys === KEYS);
+      return status.shards.length === 0 && full.length === count;
+    });
+  await Promise.all(Array.from({ length: KEYS }, (_, at) => client.kv.put(`k${at}`, "v")));
+
+  await prints(/added|already/u, "member", "add", "m1", `--peer-urls=${peerUrls[1]!}`, "--learner");
+  await assert.rejects(start(1, { shards: 3 }), /other values of --shards/u);
+  await start(1, { "shard-zone": "east" });
+  await members[1]!.client().kv.put("k0", "written at a learner");
+  const idOf = (at: number): string => members[at]!.status().memberId.toString(16);
+  await prints(/promoted|only promote a learner member\n/u, "member", "promote", idOf(1));
+  await prints(/added|already/u, "member", "add", "m2", `--peer-urls=${peerUrls[2]!}`);
+  await start(2);
+  await allHoldAll(3);
+  assert.equal((await fetch(`${peerUrls[0]!}/members`)).status, 412, "etcd cannot join");
+
+  const [oldId, shards] = [idOf(2), path.join(dir, "m2/shards")];
+  await members[2]!.close();
+  rmSync(`${shards}/log`, { recursive: true });
+  await start(2);
+  assert.notEqual(idOf(2), oldId);
+  assert.ok(existsSync(`${shards}/damaged/db`));
+  await allHoldAll(3);
+
+  await prints(/removed|not found/u, "member", "remove", idOf(2));
+  await prints(/run skeinctl shard drain first/u, "member", "remove", idOf(1));
+  await prints(/only 1\n[^]*Member m1 is drained/u, "shard", "drain", "m1");
+  assert.match(await ctl("shard", "drain", "m0"), /no other member could take the shards/u);
+  await prints(/m1 \(east\) +│ up, drained/u, "shard", "status");
+  await prints(/takes shards again/u, "shard", "drain", "--undo", idOf(1));
+  await allHoldAll(2);
+  await prints(/is drained/u, "shard", "drain", "m1");
+  await prints(/removed|not found/u, "member", "remove", idOf(1));
+  assert.equal(await client.kv.getText("k0"), "written at a learner");
+  await allHoldAll(1);
+});

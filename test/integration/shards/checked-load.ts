@@ -1,0 +1,111 @@
+import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Client, ops } from "../../../src/client/index.ts";
+import { until } from "../../compat/cluster/raft-snapshots.ts";
+
+const WRITERS = 8;
+/** Between two writes of one writer, so that a small machine can also move replicas. */
+const PAUSE_MS = 40;
+/** Every such write is a transaction over two keys, which are mostly in two shards. */
+const PAIR_EVERY = 20;
+const WRITES_PER_PHASE = 300;
+const PREFIX = "load/";
+const PAGE_KEYS = 2000;
+
+/** Writes keys that are all different through all members, and watches them. */
+export class CheckedLoad {
+  readonly #clients: readonly Client[];
+  /** The revision of each key whose write was acknowledged. */
+  readonly #acknowledged = new Map<string, number>();
+  readonly #events: { readonly key: string; readonly revision: number }[] = [];
+  #writers: Promise<void>[] = [];
+  #watchFailure: unknown = null;
+  #failed = 0;
+  #isStopped = false;
+
+  /** Each client prefers another endpoint. */
+  constructor(endpoints: readonly string[]) {
+    this.#clients = endpoints.map((_, at) => {
+      return new Client({ endpoints: [...endpoints.slice(at), ...endpoints.slice(0, at)] });
+    });
+  }
+
+  get summary(): string {
+    return `${this.#acknowledged.size} keys acknowledged, ${this.#failed} writes in doubt`;
+  }
+
+  /** The cluster must be empty. */
+  start(): void {
+    this.#writers = Array.from({ length: WRITERS }, (_, writer) => this.#write(writer));
+    this.#watch().catch((error: unknown) => (this.#watchFailure = error));
+  }
+
+  /** Waits for some more acknowledged writes, if the load has started. */
+  async progress(): Promise<void> {
+    const wanted = this.#writers.length === 0 ? 0 : this.#acknowledged.size + WRITES_PER_PHASE;
+    await until("more writes", async () => this.#acknowledged.size >= wanted);
+  }
+
+  /** Stops writing. The events must be exactly the stored keys, and include all acknowledged. */
+  async check(): Promise<string> {
+    this.#isStopped = true;
+    await Promise.all(this.#writers);
+    const { kv } = this.#clients[0]!;
+    const { revision } = (await until("last write", () => kv.put(`${PREFIX}end`, ""))).header;
+    const stored = new Map<string, number>();
+    for (let from = PREFIX, more = true; more;) {
+      const page = await kv.range(from, { rangeEnd: "load0", revision, limit: PAGE_KEYS });
+      for (const { key, modRevision } of page.kvs) stored.set(textOf(key), modRevision);
+      [from, more] = [`${textOf(page.kvs.at(-1)!.key)}\0`, page.more];
+    }
+    for (const [key, at] of this.#acknowledged) assert.equal(stored.get(key), at, `${key} is lost`);
+    const isOver = (): boolean => (this.#events.at(-1)?.revision ?? 0) >= revision;
+    await until("last event", async () => isOver() || this.#watchFailure !== null);
+    assert.ifError(this.#watchFailure);
+    const events = this.#events.filter((event) => event.revision <= revision);
+    assert.equal(events.length, stored.size, "as many events as keys");
+    assert.deepEqual(new Map(events.map(({ key, revision: at }) => [key, at])), stored);
+    for (const [at, event] of events.entries()) {
+      const step = event.revision - (events[at - 1]?.revision ?? 1);
+      assert.ok(step === 0 || step === 1, `revision ${event.revision} is out of order`);
+    }
+    return `${events.length} events up to revision ${revision}: none lost, missed or out of order`;
+  }
+
+  close(): void {
+    this.#isStopped = true;
+    for (const client of this.#clients) client.close();
+  }
+
+  async #write(writer: number): Promise<void> {
+    const { kv } = this.#clients[writer % this.#clients.length]!;
+    for (let count = 1; !this.#isStopped; count += 1) {
+      const key = `${PREFIX}${writer}/${count}`;
+      const keys = count % PAIR_EVERY === 0 ? [key, `${key}/pair`] : [key];
+      try {
+        const puts = keys.map((each) => ops.put(each, "v".repeat(200)));
+        const { header } = await kv
+          .txn()
+          .then(...puts)
+          .commit();
+        for (const each of keys) this.#acknowledged.set(each, header.revision);
+      } catch {
+        this.#failed += 1;
+      }
+      await sleep(PAUSE_MS);
+    }
+  }
+
+  /** Its first endpoint is that of the second member. */
+  async #watch(): Promise<void> {
+    const batches = this.#clients[1]!.watch(PREFIX, { prefix: true, startRevision: 1 });
+    for await (const { events } of batches) {
+      for (const { kv } of events)
+        this.#events.push({ key: textOf(kv.key), revision: kv.modRevision });
+    }
+  }
+}
+
+function textOf(bytes: Uint8Array): string {
+  return Buffer.from(bytes).toString();
+}

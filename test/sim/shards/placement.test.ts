@@ -1,0 +1,76 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
+import { type ClusterWorld, type Machine, peerUrl } from "../cluster/world.ts";
+import { placementProblem } from "./placement-check.ts";
+import { shardedWorld, shardsOf } from "./world.ts";
+
+const LIMIT_MS = 60_000;
+
+function settle(world: ClusterWorld, isReady = (): boolean => true): void {
+  const members = world.machines.flatMap(({ member }) => member ?? []);
+  const problem = () => (isReady() ? placementProblem(members, world.config.shards!) : "not ready");
+  for (let ms = 0; ms < LIMIT_MS && problem() !== null; ms += 500) world.clock.runFor(500);
+  assert.equal(problem(), null);
+}
+
+function idOf({ member }: Machine): bigint {
+  return member!.replica.start.memberId;
+}
+
+function ledBy({ member }: Machine): number[] {
+  const { raft } = member!.host.sharding!.node;
+  return raft.groups().filter((shard) => raft.status(shard)!.leader === raft.id);
+}
+
+test("replicas and votes spread over the zones, and leave a member that stays down", () => {
+  const config = { shards: 2, shardReplaceAfterMs: 3000, strictReconfigCheck: false };
+  const world = shardedWorld(1, { members: 4, config });
+  const zones = ["a", "b", "c", "c"];
+  for (const [at, machine] of world.machines.entries()) {
+    world.config = { ...config, shardZone: zones[at]! };
+    world.start([machine]);
+  }
+  const [a, b, ...inC] = world.machines as [Machine, Machine, Machine, Machine];
+  const held = (): number[] =>
+    world.machines.map(({ member }) => (member ? shardsOf(member).size : 0));
+  settle(world, () => String(held()) === "2,2,1,1");
+  const { membership } = a.member!.replica;
+  const learner = inC.find((machine) => membership.get(idOf(machine))!.isLearner)!;
+  assert.ok(world.put(learner, "k", "v").ok);
+  world.kill(b, "power");
+  settle(world, () => !membership.get(idOf(learner))!.isLearner);
+  assert.deepEqual([held(), world.get(learner, "k")], [[2, 0, 2, 2], "v"]);
+});
+
+test("leaderships leave before a graceful shutdown, and return to the member's new URL", () => {
+  const world = shardedWorld(1, { members: 3, config: { shards: 3 } });
+  world.start();
+  settle(world);
+  const [leaving, ...others] = world.machines as [Machine, Machine, Machine];
+  const update = { id: idOf(leaving), peerURLs: [peerUrl("moved")] };
+  assert.equal(ledBy(leaving).length, 1);
+  let isClosed = false;
+  leaving.member!.host.close(() => (isClosed = true));
+  assert.ok(world.clock.runUntil(() => isClosed, LIMIT_MS));
+  assert.equal(others.flatMap(ledBy).length, 3);
+  world.kill(leaving, "kill");
+  const request = pb.encodeMemberUpdateRequestToBytes(update);
+  assert.ok(world.call(world.newLeader(), "Cluster/MemberUpdate", request).ok);
+  Object.assign(leaving, { name: "moved" });
+  world.start([leaving]);
+  settle(world);
+  assert.equal(ledBy(leaving).length, 1);
+});
+
+test("also without strict checks, a removal that costs a shard its quorum is refused", () => {
+  const world = shardedWorld(1, { members: 3, config: { shards: 1, strictReconfigCheck: false } });
+  world.start();
+  const leader = world.newLeader();
+  const outcomes = world.machines
+    .filter((machine) => machine !== leader)
+    .map((machine) => pb.encodeMemberRemoveRequestToBytes({ id: idOf(machine) }))
+    .map((request) => world.call(leader, "Cluster/MemberRemove", request));
+  assert.ok(outcomes[0]!.ok);
+  assert.match(JSON.stringify(outcomes[1]), /a shard would lose its quorum/u);
+});
