@@ -54,10 +54,31 @@ func (b boundedBlackhole) Inject(
 	return history, err
 }
 
+// dropProxyErrors keeps a member's peer proxy running. The proxy stops accepting connections once
+// 16 of its errors are unread, and each dial to a member that is down is such an error.
+func dropProxyErrors(ctx context.Context, member e2e.EtcdProcess) {
+	for ctx.Err() == nil {
+		var errors <-chan error
+		if proxy := member.PeerProxy(); proxy != nil {
+			errors = proxy.Error()
+		}
+		select {
+		case <-errors:
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+}
+
 func run(t *testing.T, scenario scenarios.TestScenario) {
 	log := zaptest.NewLogger(t)
 	scenario.Cluster.Logger = log
-	cluster, err := e2e.NewEtcdProcessCluster(t.Context(), t, e2e.WithConfig(&scenario.Cluster))
+	cluster, err := e2e.InitEtcdProcessCluster(t, &scenario.Cluster)
+	if err == nil {
+		for _, member := range cluster.Procs {
+			go dropProxyErrors(t.Context(), member)
+		}
+		cluster, err = e2e.StartEtcdProcessCluster(t.Context(), t, cluster, &scenario.Cluster)
+	}
 	if err != nil {
 		t.Fatalf("the cluster did not start: %v", err)
 	}
@@ -68,6 +89,9 @@ func run(t *testing.T, scenario scenarios.TestScenario) {
 		cluster.ConcurrentStop()
 	}()
 
+	if isSharded(cluster) {
+		traffic.RequestTimeout = shardedRequestTimeout
+	}
 	history := recordHistory(t, log, cluster, scenario)
 	if err := client.CheckEndOfTestHashKV(t.Context(), cluster); err != nil {
 		t.Errorf("VIOLATION: HashKV: %v", err)
@@ -75,7 +99,7 @@ func run(t *testing.T, scenario scenarios.TestScenario) {
 	// Without entries, the validators for watches and serializable reads would be skipped.
 	var entries []model.EtcdRequest
 	if isSharded(cluster) {
-		checkWithoutLog(t, history)
+		history = checkWithoutLog(t, history)
 	} else if entries, err = report.PersistedRequestsCluster(log, cluster); err != nil || len(entries) == 0 {
 		t.Errorf("cannot read requests from the WALs: %v", err)
 	}
@@ -102,6 +126,8 @@ func recordHistory(
 	defer cancel()
 
 	lastRevision := make(chan int64, 1)
+	// Deferred, because the watchers must also end if the traffic fails with t.Fatal.
+	defer close(lastRevision)
 	watch := client.CollectClusterWatchEventsParam{
 		Lg: log, Endpoints: cluster.EndpointsGRPC(), MaxRevisionChan: lastRevision, ClientSet: watchers,
 	}
@@ -135,7 +161,6 @@ func recordHistory(
 	profile.KeyValue = &anyRate
 	history := traffic.SimulateTraffic(ctx, t, log, cluster, profile, scenario.Traffic, stopTraffic, clients)
 	lastRevision <- report.OperationsMaxRevision(history)
-	close(lastRevision)
 	background.Wait()
 
 	stats := traffic.CalculateStats(history, 0, undisturbedTime)

@@ -6,15 +6,21 @@ package robustness
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/tests/v3/framework/e2e"
 	"go.etcd.io/etcd/tests/v3/robustness/model"
 	"go.etcd.io/etcd/tests/v3/robustness/report"
 )
+
+// A range asks every shard. With etcd's 200 ms, a busy machine would answer almost no request.
+const shardedRequestTimeout = 2 * time.Second
 
 func isSharded(cluster *e2e.EtcdProcessCluster) bool {
 	_, err := os.Stat(filepath.Join(cluster.Procs[0].Config().DataDirPath, "shards"))
@@ -22,16 +28,16 @@ func isSharded(cluster *e2e.EtcdProcessCluster) bool {
 }
 
 // checkWithoutLog requires that one history, with one write at each revision, explains all
-// acknowledged transactions, all ranges and all watches.
-func checkWithoutLog(t *testing.T, reports []report.ClientReport) {
+// acknowledged transactions, all ranges and all watches. It returns the reports to linearize.
+func checkWithoutLog(t *testing.T, reports []report.ClientReport) []report.ClientReport {
 	writes := acknowledgedWrites(t, reports)
-	acknowledged := len(writes)
+	acknowledged := maps.Clone(writes)
 	addWatchedWrites(writes, reports)
 	var requests []model.EtcdRequest
 	for revision := int64(2); len(requests) < len(writes); revision++ {
 		if writes[revision] == nil {
 			t.Errorf("INCONCLUSIVE: no client saw revision %d; it is a hole, or was compacted", revision)
-			return
+			return reports
 		}
 		txn := &model.TxnRequest{OperationsOnSuccess: writes[revision]}
 		requests = append(requests, model.EtcdRequest{Type: model.Txn, Txn: txn})
@@ -57,7 +63,70 @@ func checkWithoutLog(t *testing.T, reports []report.ClientReport) {
 		}
 	}
 	t.Logf("checked %d ranges and %d events against %d revisions, %d of them from responses",
-		ranges, events, len(writes), acknowledged)
+		ranges, events, len(writes), len(acknowledged))
+	unexplained := map[model.Event]int64{}
+	for _, event := range replay.Events {
+		if acknowledged[event.Revision] == nil {
+			unexplained[event.Event] = event.Revision
+		}
+	}
+	return settleTransactions(t, reports, unexplained)
+}
+
+// settleTransactions decides unanswered transactions by the events that no response explains, as
+// each open one doubles the search for a linearization. A wrong decision can only fail that search.
+func settleTransactions(
+	t *testing.T, reports []report.ClientReport, unexplained map[model.Event]int64,
+) []report.ClientReport {
+	settled, open := slices.Clone(reports), map[model.RequestType]int{}
+	for at, client := range reports {
+		settled[at].KeyValue = nil
+		for _, call := range client.KeyValue {
+			request := call.Input.(model.EtcdRequest)
+			isOpen := call.Output.(model.MaybeEtcdResponse).Error != "" && !request.IsRead()
+			if isOpen && request.Type == model.Txn {
+				revision, mayHaveDeleted := outcomeOf(request.Txn, unexplained)
+				if revision == 0 && !mayHaveDeleted {
+					continue
+				}
+				if revision != 0 {
+					call.Output = model.MaybeEtcdResponse{Persisted: true, PersistedRevision: revision}
+					call.Return, isOpen = max(call.Call+1, firstSeen(reports, revision)), false
+				}
+			}
+			if isOpen {
+				open[request.Type]++
+			}
+			settled[at].KeyValue = append(settled[at].KeyValue, call)
+		}
+	}
+	t.Logf("requests with an unknown outcome: %v", open)
+	return settled
+}
+
+// outcomeOf returns the revision of the transaction's puts, whose values are unique, or 0.
+func outcomeOf(txn *model.TxnRequest, unexplained map[model.Event]int64) (revision int64, mayHaveDeleted bool) {
+	for _, each := range txn.AllOperations() {
+		if each.Type == model.PutOperation {
+			revision = max(revision, unexplained[model.Event{Type: each.Type, Key: each.Put.Key, Value: each.Put.Value}])
+		} else if unexplained[model.Event{Type: each.Type, Key: each.Delete.Key}] != 0 {
+			mayHaveDeleted = true
+		}
+	}
+	return revision, mayHaveDeleted
+}
+
+// firstSeen returns the time of the first response with at least this revision.
+func firstSeen(reports []report.ClientReport, revision int64) int64 {
+	first := int64(math.MaxInt64)
+	for _, client := range reports {
+		for _, call := range client.KeyValue {
+			if call.Output.(model.MaybeEtcdResponse).Revision >= revision {
+				first = min(first, call.Return)
+			}
+		}
+	}
+	return first
 }
 
 // acknowledgedWrites returns the effects of the answered transactions, by revision.
