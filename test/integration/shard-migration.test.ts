@@ -152,6 +152,7 @@ test(`encrypted members restore their shares of a snapshot, and give it back (SE
         ...[`--data-dir=${dir}/data/${at}`, `--initial-advertise-peer-urls=${url}`],
         `--initial-cluster=${urls.map((each, index) => `m${index}=${each}`).join()}`,
         `--encryption-key-file=${key}`,
+        "--shard-rule=new/=1",
       );
       assert.equal(error, "");
       const flags = { "encryption-key-file": key };
@@ -163,6 +164,7 @@ test(`encrypted members restore their shares of a snapshot, and give it back (SE
       const client = members[0]!.client();
       const expected = await describe(plain.client());
       assert.deepEqual(await describe(client), expected);
+      assert.equal((await client.shards.rules()).rules.length, 1);
       // The first writes wait for elections. A repeated revocation would take no revision.
       await until("revocation", () =>
         client.lease
@@ -204,6 +206,7 @@ test("offline tools work on a sharded directory, or say what to do", () =>
     }
     const restore = ["snapshot", "restore", snapshot, dataFlag, "--shards=2"];
     assert.match(await utl(...restore, "--shard-replicas=0"), /must be from 1 to 9/u);
+    assert.match(await utl(...restore, "--shard-rule=a=1,ab=1"), /overlaps/u);
     const good = fs.readFileSync(snapshot);
     fs.writeFileSync(
       snapshot,

@@ -53,6 +53,7 @@ export const DESTINATION_FLAGS: readonly FlagSpec[] = [
     usage: "restore into a cluster with this many shards",
   },
   { name: "shard-replicas", type: "int64", fallback: "3", usage: "members that hold each shard" },
+  { name: "shard-rule", type: "strings", fallback: "", usage: "routing rules, as prefix=segments" },
 ];
 
 const FLAGS: readonly FlagSpec[] = [
@@ -196,12 +197,19 @@ export async function shardedRestoreOf(
   ];
   const problem = shardFlagsProblem(shards, replicas, flags.changed("shard-replicas"));
   if (problem !== null) throw new UsageError(problem);
+  const rules = flags.list("shard-rule").map((text) => {
+    const [, prefix, segments] = /^(.+)=([1-9]\d{0,2})$/su.exec(text) ?? [];
+    if (prefix === undefined) throw new UsageError("--shard-rule must look like /pods/=2");
+    return { prefix: Buffer.from(prefix, "latin1"), segments: Number(segments) };
+  });
+  if (shards === 0 && rules.length > 0) throw new UsageError("--shard-rule needs --shards");
   if (shards === 0) return null;
-  const { restoreSharded, tokenSuffixOf } =
-    await import("../../../scale/shard/snapshot/restore.ts");
+  const sharded = await import("../../../scale/shard/snapshot/restore.ts");
+  const routing = sharded.routingOf(shards, rules);
+  if (typeof routing === "string") throw new UsageError(`--shard-rule: ${routing}`);
   return {
-    tokenSuffix: tokenSuffixOf({ shards, replicas }),
-    restore: (work) => restoreSharded(work, shards, replicas),
+    tokenSuffix: sharded.restoredSuffixOf({ routing, replicas }),
+    restore: (work) => sharded.restoreSharded(work, { routing, replicas }),
   };
 }
 

@@ -90,6 +90,12 @@ export class Ledger {
     }
   }
 
+  /** Stores the rules. Only a restore, before it places any key, may do that without a commit. */
+  setRouting(routing: Routing): void {
+    this.routing = routing;
+    this.#backend.put(BUCKET, keyOf(Kind.rules, 0, 0n), pb.encodeRulesToBytes(routing.rules));
+  }
+
   /** For a restore: registers a shard for a lease that exists. */
   restoreRegistration(lease: bigint, shard: number): void {
     this.#register(lease, shard, { index: 0, hasLease: () => true });
@@ -160,14 +166,7 @@ export class Ledger {
   }
 
   #commit({ parts, takesRevision, revocation, rule }: pb.Commit, state: ControlState): void {
-    if (rule !== undefined) {
-      this.routing = this.routing.with(rule, state.compactRevision);
-      this.#backend.put(
-        BUCKET,
-        keyOf(Kind.rules, 0, 0n),
-        pb.encodeRulesToBytes(this.routing.rules),
-      );
-    }
+    if (rule !== undefined) this.setRouting(this.routing.with(rule, state.compactRevision));
     if (takesRevision) this.revision += 1;
     const revision = takesRevision ? this.revision : 0;
     const revokedLease = revocation?.lease ?? 0n;

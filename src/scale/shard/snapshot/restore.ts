@@ -4,9 +4,11 @@ import { inOneGo } from "../../../base/sliced.ts";
 import { copyOfSpan, newSpan } from "../../../base/span.ts";
 import { compareBytes } from "../../../base/text.ts";
 import { decodeKeyValue } from "../../../proto/gen/mvccpb.ts";
+import { encodeRulesToBytes, type Rule } from "../../../proto/gen/shardpb.ts";
 import { EMPTY_BYTES } from "../../../proto/wire.ts";
 import { shardsDirOf } from "../../../replica/config.ts";
 import { makeDurableDirectory } from "../../../replica/storage/directories.ts";
+import { WIRE_ERRORS } from "../../../rpc/errors.ts";
 import { newStoredFields } from "../../../state/mvcc/key-value.ts";
 import { readCompactionMarks } from "../../../state/mvcc/store/compaction.ts";
 import { HistoryChecker } from "../../../state/mvcc/store/restore.ts";
@@ -25,13 +27,35 @@ import { restore, type Restore, scheduleBump } from "../../../storage/restore/re
 import { verifySnapshot } from "../../../storage/restore/restore.ts";
 import { SnapshotFileError } from "../../../storage/restore/snapshot-file.ts";
 import { readLeases } from "../../../storage/schema/leases.ts";
-import { writeLayout } from "../node/directory.ts";
+import { tokenSuffixOf, writeLayout } from "../node/directory.ts";
 import { Layout } from "../protocol/layout.ts";
 import { Ledger } from "../protocol/ledger.ts";
+import { Routing } from "../protocol/routing.ts";
 import { RANK_MAX, SUBS_PER_RANK } from "../protocol/shard-keys.ts";
 import { SpaceBackend } from "../store/space-backend.ts";
 
-export { tokenSuffixOf } from "../node/directory.ts";
+/** What all members of the new cluster must agree on. */
+export interface RestoredShards {
+  readonly routing: Routing;
+  readonly replicas: number;
+}
+
+/** The routing with these rules, or why one of them is invalid. */
+export function routingOf(shards: number, rules: readonly Rule[]): Routing | string {
+  let routing = new Routing(shards);
+  for (const rule of rules) {
+    const problem = routing.problemOf(rule);
+    if (problem !== null) return WIRE_ERRORS[problem].message;
+    if (!routing.has(rule)) routing = routing.with(rule, 0);
+  }
+  return routing;
+}
+
+/** For the cluster token, so that members that disagree get different cluster ids. */
+export function restoredSuffixOf({ routing, replicas }: RestoredShards): string {
+  const rules = encodeRulesToBytes(routing.rules).join();
+  return `${tokenSuffixOf({ shards: routing.all.length, replicas })}/${rules}`;
+}
 
 /**
  * Like `restore`, for a member of a new sharded cluster. The member gets the keys of its shards,
@@ -42,7 +66,8 @@ export { tokenSuffixOf } from "../node/directory.ts";
  * same snapshot; a replica that is added later gets a Raft snapshot.
  * @throws SnapshotFileError, DamagedStoreError, BoltError, SchemaError, WalError, DiskError.
  */
-export function restoreSharded(work: Restore, shards: number, replicas: number): bigint {
+export function restoreSharded(work: Restore, { routing, replicas }: RestoredShards): bigint {
+  const shards = routing.all.length;
   const disk = new BlockingDisk(work.disk);
   const dir = shardsDirOf(work);
   const members = work.cluster.members.map(({ id }) => id);
@@ -64,7 +89,7 @@ export function restoreSharded(work: Restore, shards: number, replicas: number):
     using keys = new NewDatabase(disk, `${dir}/db`, true);
     using rest = new NewDatabase(disk, source, false);
     const layout = new Layout(shards, replicas, members);
-    split(work, new ReadOnlyBackend(pages), { layout, keys, rest });
+    split(work, new ReadOnlyBackend(pages), { layout, routing, keys, rest });
     work.onProgress("checking", pages.endPage, pages.endPage);
   } finally {
     disk.closeSync(file);
@@ -105,13 +130,15 @@ class NewDatabase implements Disposable {
 
 interface Targets {
   readonly layout: Layout;
+  readonly routing: Routing;
   /** For this member's shards. */
   readonly keys: NewDatabase;
   /** For the control group. */
   readonly rest: NewDatabase;
 }
 
-function split(work: Restore, snapshot: BackendReader, { layout, keys, rest }: Targets): void {
+function split(work: Restore, snapshot: BackendReader, targets: Targets): void {
+  const { layout, routing, keys, rest } = targets;
   // Without the bucket `cluster`, the members decide on their version as those of a new cluster do.
   for (const bucket of PLAIN_BUCKETS.filter((name) => name !== "cluster")) {
     for (const cursor = snapshot.cursor(bucket); cursor.next(); rest.commitIfLarge()) {
@@ -119,6 +146,7 @@ function split(work: Restore, snapshot: BackendReader, { layout, keys, rest }: T
     }
   }
   const ledger = new Ledger(rest.backend, layout.all.length);
+  ledger.setRouting(routing);
   const leases = new Set<bigint>();
   inOneGo(readLeases(snapshot, ({ id }) => leases.add(id)));
   const spaces = layout.all.map((shard) => {
@@ -141,7 +169,7 @@ function split(work: Restore, snapshot: BackendReader, { layout, keys, rest }: T
     const value = copyOfSpan(cursor.value);
     if (!checker.read(cursor, value, 0, value.length, fields)) break;
     const { key, lease } = decodeKeyValue(value, 0, value.length);
-    const shard = ledger.routing.shardOf(key);
+    const shard = routing.shardOf(key);
     // Also for a value that was replaced since: a needless registration does no harm.
     if (leases.has(lease)) ledger.restoreRegistration(lease, shard);
     const isWatchable = main >= compacted && work.bumpRevision === null;
@@ -158,7 +186,7 @@ function split(work: Restore, snapshot: BackendReader, { layout, keys, rest }: T
       work.onBump,
     );
     const change = { main: revision, sub: 0, isTombstone: false };
-    append(ledger.routing.shardOf(EMPTY_BYTES), change, EMPTY_BYTES);
+    append(routing.shardOf(EMPTY_BYTES), change, EMPTY_BYTES);
   }
   ledger.beginAt(revision);
   keys.commit();
