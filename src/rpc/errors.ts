@@ -61,6 +61,10 @@ export const WIRE_ERRORS = {
     Code.failedPrecondition,
     "skein: the prefix has keys or history; delete its keys, then compact at a later revision",
   ),
+  shardReadTooLarge: failure(
+    Code.resourceExhausted,
+    "skein: the reply is above this member's memory budget; use a limit, or RangeStream",
+  ),
   shardReplyTooLarge: failure(
     Code.resourceExhausted,
     "skein: one shard's part of the reply is above 15 MiB, ask for fewer keys; any writes are done",

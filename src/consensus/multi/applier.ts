@@ -32,6 +32,7 @@ interface Restore {
   readonly reader: SnapshotReader;
   /** Null until the log's record of the snapshot is durable. */
   sink: SnapshotSink | null;
+  isRead: boolean;
 }
 
 /** Applies entries in order. A restore holds them back until it is complete. */
@@ -87,7 +88,7 @@ export class Applier {
     while (this.#queue.size > 0) dropped.push(this.#queue.shift()!);
     this.#acknowledge(dropped);
     const reader = new SnapshotReader(this.#options.context.dir, base.file);
-    this.#restore = { base, reader, sink: null };
+    this.#restore = { base, reader, sink: null, isRead: false };
     this.#isPaused = false;
     this.#options.requests.skipped(base.term);
     this.#setMembership(base.membership);
@@ -103,7 +104,8 @@ export class Applier {
   restoreBlock(): boolean {
     if (this.#restore === null || this.#restore.sink === null) return false;
     const { base, reader, sink } = this.#restore;
-    if (!reader.readInto(sink)) return true;
+    this.#restore.isRead ||= reader.readInto(sink);
+    if (!this.#restore.isRead || sink.prepare?.() === false) return true;
     this.#restore = null;
     this.applied = base.index;
     this.machineIndex = base.index;

@@ -35,6 +35,8 @@ export interface StateMachine<Result = unknown> {
 export interface SnapshotSink {
   /** `chunk` may be kept. */
   write(chunk: Uint8Array): void;
+  /** Optional long work after the last chunk, in steps. It is called until it returns true. */
+  prepare?(): boolean;
   /** The snapshot is complete: switch to the new state. Not called if the node stops first. */
   finish(): void;
 }

@@ -62,6 +62,7 @@ export const AnswerStatus = {
   COMPACTED: 5,
   TOO_LARGE: 6,
   QUEUED: 7,
+  DISK_FULL: 8,
 } as const;
 
 export type RecordRecord =
@@ -2854,6 +2855,7 @@ export interface Request {
   shard: number;
   slots: number;
   kind: RequestKind;
+  needsSpace: boolean;
 }
 
 export function createRequest(): Request {
@@ -2861,6 +2863,7 @@ export function createRequest(): Request {
     shard: 0,
     slots: 0,
     kind: undefined,
+    needsSpace: false,
   };
 }
 
@@ -2910,6 +2913,9 @@ export function mergeRequest(m: Request, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 112:
+        m.needsSpace = readBool(c);
+        break;
       case 120:
         m.kind = { case: "inventory", value: readBool(c) };
         break;
@@ -2964,16 +2970,24 @@ export function sizeRequest(m: Request): number {
         n += 1 + delimitedSize(sizeScan(o0.value));
         break;
       }
+    }
+  }
+  if (m.needsSpace) {
+    n += 1 + 1;
+  }
+  const o1 = m.kind;
+  if (o1 !== undefined) {
+    switch (o1.case) {
       case "inventory": {
         n += 1 + 1;
         break;
       }
       case "history": {
-        n += 2 + delimitedSize(sizeHistory(o0.value));
+        n += 2 + delimitedSize(sizeHistory(o1.value));
         break;
       }
       case "hold": {
-        n += 2 + delimitedSize(sizeHold(o0.value));
+        n += 2 + delimitedSize(sizeHold(o1.value));
         break;
       }
     }
@@ -3011,23 +3025,32 @@ export function encodeRequest(m: Request, into: Uint8Array, start: number): numb
         at = encodeScan(o0.value, into, at);
         break;
       }
+    }
+  }
+  if (m.needsSpace) {
+    into[at++] = 112;
+    into[at++] = m.needsSpace ? 1 : 0;
+  }
+  const o1 = m.kind;
+  if (o1 !== undefined) {
+    switch (o1.case) {
       case "inventory": {
         into[at++] = 120;
-        into[at++] = o0.value ? 1 : 0;
+        into[at++] = o1.value ? 1 : 0;
         break;
       }
       case "history": {
         into[at++] = 162;
         into[at++] = 1;
-        at = writeVarint(sizeHistory(o0.value), into, at);
-        at = encodeHistory(o0.value, into, at);
+        at = writeVarint(sizeHistory(o1.value), into, at);
+        at = encodeHistory(o1.value, into, at);
         break;
       }
       case "hold": {
         into[at++] = 170;
         into[at++] = 1;
-        at = writeVarint(sizeHold(o0.value), into, at);
-        at = encodeHold(o0.value, into, at);
+        at = writeVarint(sizeHold(o1.value), into, at);
+        at = encodeHold(o1.value, into, at);
         break;
       }
     }
@@ -3269,6 +3292,7 @@ export interface Scan {
   firstSub: number;
   last: number;
   prevKv: boolean;
+  bytesMax: number;
 }
 
 export function createScan(): Scan {
@@ -3279,6 +3303,7 @@ export function createScan(): Scan {
     firstSub: 0,
     last: 0,
     prevKv: false,
+    bytesMax: 0,
   };
 }
 
@@ -3315,6 +3340,9 @@ export function mergeScan(m: Scan, c: Cursor): void {
       case 48:
         m.prevKv = readBool(c);
         break;
+      case 56:
+        m.bytesMax = readUint(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -3340,6 +3368,9 @@ export function sizeScan(m: Scan): number {
   }
   if (m.prevKv) {
     n += 1 + 1;
+  }
+  if (m.bytesMax !== 0) {
+    n += 1 + varintSize(m.bytesMax);
   }
   return n;
 }
@@ -3369,6 +3400,10 @@ export function encodeScan(m: Scan, into: Uint8Array, start: number): number {
   if (m.prevKv) {
     into[at++] = 48;
     into[at++] = m.prevKv ? 1 : 0;
+  }
+  if (m.bytesMax !== 0) {
+    into[at++] = 56;
+    at = writeVarint(m.bytesMax, into, at);
   }
   return finish(into, at);
 }

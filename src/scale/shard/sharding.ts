@@ -92,6 +92,7 @@ export class Sharding {
     try {
       const database = yield* openingShardDatabase(platform, config, path, this.#options.onFatal);
       this.#files = { config, ...layout, database };
+      yield* database.indexingAll(this.#files.layout.all);
     } catch (error) {
       throw shardDamage(config, error) ?? error;
     }

@@ -29,6 +29,7 @@ export type RequestError =
   | "shardRuleOverlap"
   | "shardRulesTooMany"
   | "shardRuleInUse"
+  | "shardReadTooLarge"
   | "noLeader"
   | "notCapable"
   | "stopped"

@@ -42,13 +42,13 @@ export class Executions {
     // oxlint-disable-next-line typescript/unbound-method
     const { execute, commit } = prototype;
     const saw = (store: KvStore, revision: number): void => this.#saw(store, revision, nowMs());
-    prototype.execute = function (plan, revision, isWanted) {
-      const answer = execute.call(this, plan, revision, isWanted);
+    prototype.execute = function* (plan, revision, isWanted) {
+      const answer = yield* execute.call(this, plan, revision, isWanted);
       saw(this.store, revision);
       return answer;
     };
-    prototype.commit = function (resolution, isWanted) {
-      const answer = commit.call(this, resolution, isWanted);
+    prototype.commit = function* (resolution, isWanted) {
+      const answer = yield* commit.call(this, resolution, isWanted);
       saw(this.store, resolution.revision);
       return answer;
     };

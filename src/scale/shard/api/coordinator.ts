@@ -172,18 +172,18 @@ export class Coordinator {
     const executed = operations.filter((op) => !readsHistory(op));
     const steps = stepsOf(executed);
     const groups = byShard(cut.routing, executed, keysOf);
-    const order: RequestOp[][] = [];
+    const order: (readonly [shard: number, own: RequestOp[]])[] = [];
     const partOf = (shard: number): pb.Step[] => {
       const own = groups.get(shard) ?? [];
-      order.push(own);
+      order.push([shard, own]);
       return own.map((op) => steps.get(op)!);
     };
     const commit = { takesRevision, compactRevision: cut.compactRevision };
     const answers = yield* held.commit(commit, partOf, untilMs);
     if (answers === null) return null;
-    for (const [at, { result }] of answers.entries()) responses.add(order[at]!, result);
+    for (const [at, { result }] of answers.entries()) responses.add(...order[at]!, result);
     const { revision } = answers[0]!;
-    return { revision, response: responses.of(plan, revision - 1) };
+    return { revision, response: yield* cut.respond(responses, plan, revision - 1) };
   }
 
   /** Repeats an attempt that returns null or is overtaken. Neither has had an effect. */
@@ -221,7 +221,7 @@ function* atCut<T>(
 function* unchanged(cut: CutReader, plan: TxnPlan): Flow<Outcome> {
   const responses = new Responses();
   yield* cut.readRanges(operationsOf(plan), responses);
-  return { revision: cut.revision, response: responses.of(plan, cut.revision) };
+  return { revision: cut.revision, response: yield* cut.respond(responses, plan, cut.revision) };
 }
 
 function readsHistory({ request }: RequestOp): boolean {

@@ -6,6 +6,7 @@ import { bytesToKeyText } from "../../../base/text.ts";
 import type { MemoryAccount } from "../../../platform/sched/memory-budget.ts";
 import { type Compare, createCompare } from "../../../proto/gen/etcdserverpb.ts";
 import type { RangeRequest, RequestOp, TxnRequest } from "../../../proto/gen/etcdserverpb.ts";
+import type { TxnResponse } from "../../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../../proto/gen/shardpb.ts";
 import { EMPTY_BYTES } from "../../../proto/wire.ts";
 import { PlanChecker, planTxn, type TxnPlan } from "../../../state/kv/txn/plan.ts";
@@ -13,13 +14,10 @@ import type { Lessor } from "../../../state/lease/lessor.ts";
 import { type Footprint, takesRevision } from "../protocol/footprint.ts";
 import type { Keys, Routing } from "../protocol/routing.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
-import { shardRange } from "./range-merge.ts";
+import { firstShardRange, shardRange, shortShards } from "./range-merge.ts";
 import type { Sequencer } from "./sequencer.ts";
 import { settled, type ShardClient } from "./shard-client.ts";
 import type { Responses } from "./txn-response.ts";
-
-/** An answer is in memory as it came, decoded, and encoded for the client. */
-const ANSWER_COPIES = 3;
 
 /** A shard has compacted the revision. The local ledger is behind, or the read was slow. */
 export class Overtaken extends Failure {
@@ -35,6 +33,8 @@ export interface CutReaderOptions {
   readonly lessor: Pick<Lessor, "has">;
   /** For the answers of the shards. */
   readonly memory: MemoryAccount;
+  /** What one read may hold, even if it is alone in the account. */
+  readonly readBytesMax: number;
 }
 
 /** The chosen branches of a valid transaction. */
@@ -101,10 +101,35 @@ export class CutReader {
   *readRanges(operations: readonly RequestOp[], into: Responses): Flow<void> {
     const ranges = operations.filter(({ request }) => request?.case === "requestRange");
     const rangeOf = (op: RequestOp): RangeRequest => op.request!.value as RangeRequest;
-    const answers = yield* this.#readEach(ranges, rangeOf, (own) => ({
-      ranges: own.map((op) => shardRange(rangeOf(op))),
-    }));
-    for (const [own, { result }] of answers) into.add(own, result);
+    if (ranges.length === 0) return;
+    const { flows } = this.#options;
+    const firsts = new Map(
+      ranges.map((op) => {
+        const range = rangeOf(op);
+        return [op, firstShardRange(range, this.routing.shardsOf(range).length)];
+      }),
+    );
+    yield* this.#readInto(into, byShard(this.routing, ranges, rangeOf), (op) => firsts.get(op)!);
+    const again = new Map<number, RequestOp[]>();
+    for (const op of ranges) {
+      for (const shard of yield* flows.sliced(shortShards(rangeOf(op), into.rangesOf(op)))) {
+        again.set(shard, [...(again.get(shard) ?? []), op]);
+      }
+    }
+    yield* this.#readInto(into, again, (op) => shardRange(rangeOf(op)));
+  }
+
+  /** Merges the responses of the shards. `before` is the revision on which `plan` was executed. */
+  *respond(responses: Responses, plan: TxnPlan, before: number): Flow<TxnResponse> {
+    const { flows, memory } = this.#options;
+    // These are the results of a commit, which can no longer be refused.
+    yield* flows.sliced(
+      responses.decoding((_, bytes) => {
+        memory.take(bytes);
+        this.#heldBytes += bytes;
+      }),
+    );
+    return yield* flows.sliced(responses.of(plan, before));
   }
 
   /** The keys that a lease has now; of each shard at most `keysMax`, unless that is 0. */
@@ -120,12 +145,8 @@ export class CutReader {
 
   *#probe(probes: readonly Compare[]): Flow<Map<Compare, pb.Probed>> {
     const found = new Map<Compare, pb.Probed>();
-    const answers = yield* this.#readEach(
-      probes,
-      (probe) => probe,
-      (own) => ({ probes: own }),
-    );
-    for (const [own, answer] of answers) {
+    const groups = byShard(this.routing, probes, (probe) => probe);
+    for (const [, own, answer] of yield* this.#readEach(groups, (each) => ({ probes: each }))) {
       for (const [at, probe] of own.entries()) {
         const [known, next] = [found.get(probe), answer.probes[at]!];
         // A compare must hold for every key. The verdict on no keys counts only if all are empty.
@@ -135,29 +156,47 @@ export class CutReader {
     return found;
   }
 
-  /** Sends one read to each shard that `items` touch. Returns its items with each answer. */
+  *#readInto(
+    into: Responses,
+    groups: ReadonlyMap<number, RequestOp[]>,
+    rangeOf: (op: RequestOp) => RangeRequest,
+  ): Flow<void> {
+    const answers = yield* this.#readEach(groups, (own) => ({ ranges: own.map(rangeOf) }));
+    for (const [shard, own, { result }] of answers) into.add(shard, own, result);
+    // The decoded keys and values are views of the answer, which is counted already.
+    const onDecoded = (encoded: number, decoded: number): void =>
+      this.#hold(Math.max(0, decoded - encoded));
+    yield* this.#options.flows.sliced(into.decoding(onDecoded));
+  }
+
+  /** Sends one read to each shard of `groups`. Returns the shard and its items with each answer. */
   *#readEach<T>(
-    items: readonly T[],
-    keysOf: (item: T) => Keys,
+    groups: ReadonlyMap<number, T[]>,
     readOf: (own: T[]) => Partial<pb.Read>,
-  ): Flow<(readonly [T[], pb.Answer])[]> {
-    const { flows } = this.#options;
-    const groups = [...byShard(this.routing, items, keysOf)];
-    const answers = yield* flows.all(groups.map(([shard, own]) => this.#read(shard, readOf(own))));
-    return groups.map(([, own], at) => [own, answers[at]!]);
+  ): Flow<(readonly [number, T[], pb.Answer])[]> {
+    const list = [...groups];
+    const reads = list.map(([shard, own]) => this.#read(shard, readOf(own)));
+    const answers = yield* this.#options.flows.all(reads);
+    return list.map(([shard, own], at) => [shard, own, answers[at]!]);
   }
 
   *#read(shard: number, fields: Partial<pb.Read>): Flow<pb.Answer> {
     const value = { ...pb.createRead(), ...fields, revision: this.revision };
     const answer = yield* this.#options.client.query(shard, { case: "read", value }, this.#untilMs);
     if (answer?.status === pb.AnswerStatus.COMPACTED) throw new Overtaken();
-    const bytes = ANSWER_COPIES * (answer?.result.length ?? 0);
+    this.#hold(answer?.result.length ?? 0);
+    return settled(answer);
+  }
+
+  /** Counts memory until `close`. @throws Failure if there is none left. */
+  #hold(bytes: number): void {
+    const { memory, readBytesMax } = this.#options;
+    if (this.#heldBytes + bytes > readBytesMax) throw new Failure("shardReadTooLarge");
     // After one shard's failure, the answers of the others still arrive.
-    if (this.#isClosed || !this.#options.memory.tryTake(bytes, this.#heldBytes)) {
+    if (this.#isClosed || !memory.tryTake(bytes, this.#heldBytes)) {
       throw new Failure("tooManyRequests");
     }
     this.#heldBytes += bytes;
-    return settled(answer);
   }
 }
 

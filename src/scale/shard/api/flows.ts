@@ -1,6 +1,8 @@
 // Requests that wait several times, written as generators. Promises would escape the simulator.
 
+import type { Sliced } from "../../../base/sliced.ts";
 import type { Clock, TimerHandle } from "../../../platform/clock.ts";
+import { Scheduler } from "../../../platform/sched/scheduler.ts";
 import type { RequestError } from "../../../state/kv/errors.ts";
 
 /** Work that waits. It is resumed in a later event-loop iteration, never inside a callback. */
@@ -25,11 +27,13 @@ export function failOn(error: RequestError | null): void {
 /** Runs flows. After `stop`, every wait fails with "stopped". */
 export class Flows {
   readonly #clock: Clock;
+  readonly #scheduler: Scheduler;
   /** Ends each wait that is in progress. */
   readonly #waits = new Set<(value: null) => void>();
   #isStopped = false;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, scheduler = new Scheduler(clock)) {
+    this.#scheduler = scheduler;
     this.#clock = clock;
   }
 
@@ -77,6 +81,21 @@ export class Flows {
 
   *sleep(ms: number): Flow<void> {
     yield* this.wait(this.nowMs + ms, () => {});
+  }
+
+  /** Runs `work` up to its first pause at once, and the rest in the background. */
+  *sliced<T>(work: Sliced<T>): Flow<T> {
+    const first = work.next();
+    if (first.done === true) return first.value;
+    const outcome = yield* this.wait<readonly [T] | Failure>(Infinity, (done) => {
+      const failed = (error: unknown): void => {
+        if (!(error instanceof Failure)) throw error;
+        done(error);
+      };
+      this.#scheduler.run(work, (result) => done([result]), failed);
+    });
+    if (outcome instanceof Failure) throw outcome;
+    return outcome![0];
   }
 
   /** Runs flows side by side, and returns their results in order. Fails as soon as one does. */

@@ -4,6 +4,7 @@ import { copyOf } from "../../../base/span.ts";
 import { compareBytes } from "../../../base/text.ts";
 import type { MemoryAccount } from "../../../platform/sched/memory-budget.ts";
 import * as pb from "../../../proto/gen/etcdserverpb.ts";
+import { EMPTY_BYTES } from "../../../proto/wire.ts";
 import type { WireError } from "../../../rpc/errors.ts";
 import { SMALL_REPLY_BYTES } from "../../../rpc/parts.ts";
 import type { CallId } from "../../../rpc/rpc.ts";
@@ -17,11 +18,13 @@ import type { Quota } from "../../../state/apply/quota.ts";
 import type { AuthInfo } from "../../../state/auth/auth-store.ts";
 import type { RequestError } from "../../../state/kv/errors.ts";
 import { refusedByAlarm, txnCost } from "../../../state/kv/gate.ts";
-import { NO_CHUNKS } from "../../../state/kv/txn/result.ts";
+import { STEP_BYTES } from "../../../state/kv/steps.ts";
+import { type Chunks, NO_CHUNKS } from "../../../state/kv/txn/result.ts";
 import { Footprint } from "../protocol/footprint.ts";
 import type { Check, Coordinator, Outcome } from "./coordinator.ts";
 import { Failure, failOn, type Flow, type Flows } from "./flows.ts";
 import type { Permissions } from "./permissions.ts";
+import { encodeInSteps, encodeResponse, type Response, weightOf } from "./response-chunks.ts";
 import type { Sequencer } from "./sequencer.ts";
 
 /** What an entry of an unsharded member adds to a request, and counts towards its size limit. */
@@ -43,6 +46,9 @@ export interface KvCallsOptions {
   readonly replies: LargeReplies;
 }
 
+/** An encoded response. */
+type Message = Uint8Array | Chunks;
+
 /** A request as the dispatcher lends it. */
 type Raw = readonly [callId: CallId, bytes: Uint8Array, start: number, end: number];
 
@@ -50,10 +56,12 @@ type Raw = readonly [callId: CallId, bytes: Uint8Array, start: number, end: numb
 export class KvCalls {
   readonly #options: KvCallsOptions;
   readonly #memory: MemoryAccount;
+  readonly #encoding: MemoryAccount;
 
   constructor(options: KvCallsOptions) {
     this.#options = options;
     this.#memory = options.context.memory.account("proposals");
+    this.#encoding = options.context.memory.account("ranges");
   }
 
   range(...raw: Raw): void {
@@ -70,14 +78,14 @@ export class KvCalls {
       checkPut(value),
       sizeOf(raw),
     );
-    this.run(raw[0], this.#encodeOnly(flow, pb.encodePutResponseToBytes));
+    this.run(raw[0], this.#encodeOnly(flow));
   }
 
   deleteRange(...raw: Raw): void {
     const value = decodeOwn(pb.decodeDeleteRangeRequest, raw);
     const txn = txnOf({ case: "requestDeleteRange", value });
     const flow = this.#write(raw[0], "deleteRange", txn, checkDeleteRange(value), sizeOf(raw));
-    this.run(raw[0], this.#encodeOnly(flow, pb.encodeDeleteRangeResponseToBytes));
+    this.run(raw[0], this.#encodeOnly(flow));
   }
 
   txn(...raw: Raw): void {
@@ -110,10 +118,11 @@ export class KvCalls {
   }
 
   /** Answers a unary call with the message or the failure of `flow`. */
-  run(callId: CallId, flow: Flow<Uint8Array>): void {
+  run(callId: CallId, flow: Flow<Message>): void {
     const { context, flows, replies } = this.#options;
     flows.run(flow, (outcome) => {
       if (outcome instanceof Failure) return this.refuse(callId, outcome);
+      if ("parts" in outcome) return replies.chunks(callId, EMPTY_BYTES, outcome);
       const bytes = outcome.length;
       if (bytes <= SMALL_REPLY_BYTES) context.sink.reply(callId, outcome, 0, bytes);
       else replies.chunks(callId, outcome, NO_CHUNKS);
@@ -129,12 +138,13 @@ export class KvCalls {
     this.#options.context.sink.finish(callId, code, message);
   }
 
-  *#range(callId: CallId, request: pb.RangeRequest, bytes: number): Flow<Uint8Array> {
+  *#range(callId: CallId, request: pb.RangeRequest, bytes: number): Flow<Message> {
     failOn(checkRange(request));
-    return pb.encodeRangeResponseToBytes(yield* this.read(callId, request, bytes));
+    const value = yield* this.read(callId, request, bytes);
+    return yield* this.#encode({ case: "responseRange", value });
   }
 
-  *#txn(callId: CallId, txn: pb.TxnRequest, bytes: number): Flow<Uint8Array> {
+  *#txn(callId: CallId, txn: pb.TxnRequest, bytes: number): Flow<Message> {
     const { header, maxTxnOps } = this.#options.context;
     const error = checkTxn(txn, maxTxnOps);
     const isRead = error === null && isReadOnly(txn);
@@ -142,7 +152,8 @@ export class KvCalls {
       ? this.#read(callId, txn, bytes)
       : this.#write(callId, "txn", txn, error, bytes);
     const { revision, response } = yield* flow;
-    return pb.encodeTxnResponseToBytes({ ...response, header: header.toObject(revision) });
+    const value = { ...response, header: header.toObject(revision) };
+    return yield* this.#encode({ case: "responseTxn", value });
   }
 
   #read(callId: CallId, txn: pb.TxnRequest, bytes: number): Flow<Outcome> {
@@ -213,13 +224,23 @@ export class KvCalls {
   }
 
   /** The response of a call that was made into a transaction of one operation. */
-  *#encodeOnly<Response>(
-    flow: Flow<Outcome>,
-    encode: (response: Response) => Uint8Array,
-  ): Flow<Uint8Array> {
+  *#encodeOnly(flow: Flow<Outcome>): Flow<Message> {
     const { revision, response } = yield* flow;
-    const header = this.#options.context.header.toObject(revision);
-    return encode({ ...response.responses[0]!.response!.value, header } as Response);
+    const only = response.responses[0]!.response!;
+    only.value.header = this.#options.context.header.toObject(revision);
+    return yield* this.#encode(only);
+  }
+
+  /** A large response is encoded in steps, and counted meanwhile. */
+  *#encode(response: Response): Flow<Message> {
+    const bytes = weightOf(response);
+    if (bytes <= STEP_BYTES) return encodeResponse(response);
+    this.#encoding.take(2 * bytes);
+    try {
+      return yield* this.#options.flows.sliced(encodeInSteps(response));
+    } finally {
+      this.#encoding.release(2 * bytes);
+    }
   }
 
   *#withKeys(callId: CallId, response: pb.LeaseTimeToLiveResponse): Flow<Uint8Array> {

@@ -43,6 +43,10 @@ export class Sequencer implements Control {
     options.context.store.advanceTo(this.ledger.revision);
   }
 
+  get isDiskShort(): boolean {
+    return this.#options.quota.disk.isShort;
+  }
+
   get compactRevision(): number {
     return this.#options.context.store.compactRevision;
   }

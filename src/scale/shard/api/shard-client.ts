@@ -1,10 +1,14 @@
 // Chooses the replica that gets a request, and turns to another if it does not answer.
 
 import * as pb from "../../../proto/gen/shardpb.ts";
+import { txnCost } from "../../../state/kv/gate.ts";
 import type { Link, OnAnswer } from "../node/link.ts";
 import type { Ledger } from "../protocol/ledger.ts";
 import type { Placement } from "../protocol/placement.ts";
 import { Failure, type Flow, type Flows } from "./flows.ts";
+
+/** A replica that works on a long read says so at each heartbeat. It may miss this many. */
+const SILENT_HEARTBEATS_MAX = 5;
 
 export interface ShardClientOptions {
   readonly memberId: bigint;
@@ -34,10 +38,15 @@ export class ShardClient {
    */
   *query(shard: number, kind: Query, untilMs: number): Flow<pb.Answer | null> {
     const { flows, link, ledger, heartbeatMs } = this.#options;
-    const request = { shard, slots: ledger.count(shard).resolved, kind };
+    const request = { shard, slots: ledger.count(shard).resolved, needsSpace: false, kind };
     const first: { answer: pb.Answer | null; wake: () => void } = { answer: null, wake: () => {} };
+    let busyUntilMs = 0;
     const onAnswer: OnAnswer = (answer) => {
       if (answer.status === pb.AnswerStatus.REFUSED) return;
+      if (answer.status === pb.AnswerStatus.QUEUED) {
+        busyUntilMs = flows.nowMs + SILENT_HEARTBEATS_MAX * heartbeatMs;
+        return;
+      }
       first.answer ??= answer;
       first.wake();
     };
@@ -47,6 +56,11 @@ export class ShardClient {
         first.wake = () => done(null);
         link().ask(this.#replica(shard, tries), request, onAnswer);
       });
+      while (first.answer === null && flows.nowMs < Math.min(untilMs, busyUntilMs)) {
+        yield* flows.wait(Math.min(untilMs, busyUntilMs), (done) => {
+          first.wake = () => done(null);
+        });
+      }
     }
     return first.answer;
   }
@@ -56,13 +70,16 @@ export class ShardClient {
    * @throws Failure if the outcome is unknown, or the result too large.
    */
   *write(shard: number, value: pb.Write, untilMs: number): Flow<pb.Answer> {
-    const { flows, heartbeatMs } = this.#options;
-    for (let tries = 0; flows.nowMs < untilMs; tries += 1) {
+    const { flows, placement, heartbeatMs } = this.#options;
+    for (let tries = 0, fullDisks = 0; flows.nowMs < untilMs; tries += 1) {
       const answer = yield* flows.wait<pb.Answer>(untilMs, (done) => {
         this.propose(shard, { case: "write", value }, tries, done);
       });
-      if (answer?.status !== pb.AnswerStatus.REFUSED) return settled(answer);
-      yield* flows.sleep(heartbeatMs);
+      if (answer?.status === pb.AnswerStatus.DISK_FULL) {
+        // As without shards, one member's disk stops only the writes that this member proposes.
+        if (++fullDisks >= placement.holdersOf(shard).length) throw new Failure("diskFull");
+      } else if (answer?.status === pb.AnswerStatus.REFUSED) yield* flows.sleep(heartbeatMs);
+      else return settled(answer);
     }
     throw new Failure("timeout");
   }
@@ -70,7 +87,9 @@ export class ShardClient {
   /** Sends a command to one replica; `tries` counts the earlier ones that refused. */
   propose(shard: number, command: pb.CommandCommand, tries: number, onAnswer: OnAnswer): void {
     const kind = { case: "command", value: pb.encodeCommandToBytes({ command }) } as const;
-    this.#options.link().ask(this.#replica(shard, tries), { shard, slots: 0, kind }, onAnswer);
+    const needsSpace = command?.case === "write" && txnCost(command.value.txn!) > 0;
+    const request = { shard, slots: 0, needsSpace, kind };
+    this.#options.link().ask(this.#replica(shard, tries), request, onAnswer);
   }
 
   /**

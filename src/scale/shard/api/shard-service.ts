@@ -77,7 +77,7 @@ export class ShardService implements ServiceExtension {
   constructor(options: ShardServiceOptions) {
     const { context, replica, layout, database, node } = options;
     const { clock, random, lessor, memberId, consensus, electionTimeoutMs } = context;
-    const flows = new Flows(clock);
+    const flows = new Flows(clock, context.scheduler);
     const quota = new Quota(database.backend, context.quota.configuredBytes, context.quota.disk);
     const { backend } = replica.storage;
     const sequencer = new Sequencer({ context, backend, layout, quota, flows });
@@ -100,6 +100,7 @@ export class ShardService implements ServiceExtension {
     this.#coordinator = new Coordinator({
       ...{ flows, client, sequencer, lessor, random },
       memory: context.memory.account("ranges"),
+      readBytesMax: context.memory.totalBytes,
       patienceMs: electionTimeoutMs,
       term: () => consensus.appliedTerm(),
     });
@@ -115,6 +116,7 @@ export class ShardService implements ServiceExtension {
       ledger: this.sequencer.ledger,
       flows: this.#flows,
       client: this.#client,
+      memory: context.memory,
     };
     return new ShardHub({ ...options, ...parts, patienceMs: context.electionTimeoutMs });
   };

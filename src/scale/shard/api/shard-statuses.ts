@@ -1,6 +1,6 @@
 // skeinpb.Shards/Status: the placement, compared with what each member says that it holds.
 
-import type { HeldReplica, Inventory } from "../../../proto/gen/shardpb.ts";
+import { createRequest, type HeldReplica, type Inventory } from "../../../proto/gen/shardpb.ts";
 import * as pb from "../../../proto/gen/skeinpb.ts";
 import type { Handler } from "../../../rpc/call.ts";
 import { WIRE_ERRORS } from "../../../rpc/errors.ts";
@@ -61,7 +61,7 @@ export class ShardStatuses implements Handler {
   *#poll(id: bigint, name: string): Flow<Polled> {
     const { context, flows, node, isReachable } = this.#options;
     if (id !== context.memberId && !isReachable(id)) return { id, name, inventory: null };
-    const request = { shard: 0, slots: 0, kind: { case: "inventory", value: true } } as const;
+    const request = { ...createRequest(), kind: { case: "inventory", value: true } } as const;
     const untilMs = flows.nowMs + context.electionTimeoutMs;
     const inventory = yield* flows.wait<Inventory>(untilMs, (done) => {
       node().link.ask(id, request, (answer) => done(answer.inventory ?? null));

@@ -9,6 +9,8 @@ export interface Control {
   readonly ledger: Ledger;
   readonly placement: Placement;
   readonly compactRevision: number;
+  /** True while this member's disk is almost full. */
+  readonly isDiskShort: boolean;
   /** Calls `done` when the record was applied here, refused or given up; possibly at once. */
   propose(record: pb.RecordRecord, done?: () => void): void;
   /** Raises the NOSPACE alarm if this member's shards exceed the quota. */

@@ -57,6 +57,8 @@ export class ShardDriver {
   /** The report in flight, with the tick at which it was proposed. */
   #report: { readonly tick: number } | null = null;
   #ticks = 0;
+  /** The shard whose last step has ended within an entry. It is also in `#due`. */
+  #interrupted: number | null = null;
 
   constructor(options: ShardDriverOptions) {
     this.#options = options;
@@ -98,7 +100,7 @@ export class ShardDriver {
 
   readonly #advancing: Task = {
     step: () => {
-      const [shard] = this.#due;
+      const [shard] = this.#interrupted === null ? this.#due : [this.#interrupted];
       if (shard !== undefined) this.#advance(shard);
       if (this.#due.size > 0) return false;
       this.#sendReport();
@@ -107,12 +109,19 @@ export class ShardDriver {
   };
 
   #advance(shard: number): void {
-    const { control, database, onExecuted } = this.#options;
+    const { control, raft, onExecuted } = this.#options;
     this.#due.delete(shard);
+    this.#interrupted = null;
     if (this.#hasLeft(shard)) return;
     const state = this.#stateOf(shard);
-    state.advance(control().ledger.unlogged(shard));
-    database.changed();
+    const replica = raft().stateMachine(shard)!;
+    const outcome = replica.step(control().ledger.unlogged(shard));
+    if (outcome === "paused") this.#interrupted = shard;
+    if (outcome !== "idle") this.#due.add(shard);
+    else if (replica.isCatchingUp) {
+      replica.isCatchingUp = false;
+      raft().resume(shard);
+    }
     if (state.pendingBytes > 0) this.#unresolved.add(shard);
     else this.#unresolved.delete(shard);
     const isNew = state.slots > control().ledger.count(shard).resolved;
@@ -186,7 +195,8 @@ export class ShardDriver {
 
   /** Evaluation reads only the newest state, so each replica may compact when it likes. */
   #compact(shard: number): void {
-    const { store } = this.#stateOf(shard).keys;
+    const { store, isWriting } = this.#stateOf(shard).keys;
+    if (isWriting) return;
     const { holds } = this.#options.database;
     const revision = Math.min(this.#compactRevision, store.currentRevision, holds.limit());
     if (revision > Math.max(store.compactRevision, 1)) store.compact(revision);
@@ -200,7 +210,7 @@ export class ShardDriver {
       const { database } = this.#options;
       const [shard] = this.#compacting;
       // The next tick of that shard continues.
-      if (shard === undefined || database.isBehind) return true;
+      if (shard === undefined || database.isBehind || database.hasOpenWrite) return true;
       if (this.#hasLeft(shard)) return false;
       const { store } = this.#stateOf(shard).keys;
       const isDone =

@@ -69,6 +69,8 @@ export class ShardNode {
     this.#server = new ShardServer({
       ...{ clock, scheduler, database, raft, patienceMs: config.electionTimeoutMs },
       onCommand: () => control().checkQuota(),
+      isDiskShort: () => control().isDiskShort,
+      memory: platform.memory.account("replies"),
     });
     this.driver = new ShardDriver({
       ...{ memberId, clock, scheduler, database, electionTicks, raft, control },

@@ -2,7 +2,9 @@
 
 import type { OwnStorage, SnapshotSink, StateMachine } from "../../../consensus/multi/types.ts";
 import type { Random } from "../../../platform/random.ts";
-import { ShardState, type Ticket } from "../protocol/shard-state.ts";
+import type { Resolution } from "../../../proto/gen/shardpb.ts";
+import { indexing, type ShardIndex } from "../protocol/shard-index.ts";
+import { ShardState, type StepOutcome, type Ticket } from "../protocol/shard-state.ts";
 import type { ShardDatabase } from "../store/shard-database.ts";
 
 export interface ShardReplicaOptions {
@@ -23,6 +25,8 @@ export class ShardReplica implements StateMachine<Ticket | null> {
   state: ShardState;
   /** While true, `state` is no state of the shard and must not be read. */
   needsSnapshot: boolean;
+  /** True if the group has paused until `step` is idle. */
+  isCatchingUp = false;
   readonly storage: OwnStorage;
   readonly #options: ShardReplicaOptions;
   /** The space of a snapshot that is being received. */
@@ -30,7 +34,7 @@ export class ShardReplica implements StateMachine<Ticket | null> {
 
   constructor(options: ShardReplicaOptions) {
     this.#options = options;
-    this.state = this.#load();
+    this.state = this.#load(options.database.takeIndex(options.shard));
     this.needsSnapshot = options.needsSnapshot;
     this.storage = {
       appliedIndex: this.state.progress.index,
@@ -38,10 +42,23 @@ export class ShardReplica implements StateMachine<Ticket | null> {
     };
   }
 
-  canApply(): boolean {
-    const { shard, database, onPause } = this.#options;
+  canApply(command: Uint8Array): boolean {
+    const { shard, database, onPause, onChange } = this.#options;
     if (database.isBehind) onPause(shard);
-    return !database.isBehind;
+    else if (this.state.mustCatchUpFor(command)) {
+      this.isCatchingUp = true;
+      onChange(shard);
+    } else return true;
+    return false;
+  }
+
+  /** Evaluates and executes a little. After "paused", no other shard may step before this one. */
+  step(resolutions: readonly Resolution[]): StepOutcome {
+    const { database } = this.#options;
+    const outcome = this.state.step(resolutions);
+    database.hasOpenWrite = this.state.keys.isWriting;
+    database.changed();
+    return outcome;
   }
 
   apply(command: Uint8Array, index: number): Ticket | null {
@@ -54,20 +71,25 @@ export class ShardReplica implements StateMachine<Ticket | null> {
 
   snapshot(): Iterable<Uint8Array> {
     const { shard, database } = this.#options;
+    this.#finishWrite();
     return database.chunksOf(database.open(shard).space);
   }
 
   restore(index: number): SnapshotSink {
-    const { shard, database, onChange } = this.#options;
+    const { shard, database, random, onChange } = this.#options;
     if (this.#incoming !== null) database.discard(this.#incoming);
     const space = database.newSpace();
     this.#incoming = space;
+    const steps = indexing(database.openSpace(space), random.uint32());
+    let indexed: ShardIndex | undefined;
     return {
       write: (chunk) => database.write(space, chunk),
+      prepare: () => (indexed = steps.next().value) !== undefined,
       finish: () => {
+        this.#finishWrite();
         this.#incoming = null;
         database.assign(shard, space);
-        this.state = this.#load();
+        this.state = this.#load(indexed);
         this.state.setIndex(index);
         this.needsSnapshot = false;
         database.changed();
@@ -77,11 +99,22 @@ export class ShardReplica implements StateMachine<Ticket | null> {
   }
 
   close(): void {
+    this.#finishWrite();
     if (this.#incoming !== null) this.#options.database.discard(this.#incoming);
   }
 
-  #load(): ShardState {
+  /** Before the state is copied or given up, since the database must not keep half a write. */
+  #finishWrite(): void {
+    const { shard, database, onChange } = this.#options;
+    if (!this.state.keys.isWriting || database.isSealed) return;
+    this.state.finishEntry();
+    database.hasOpenWrite = false;
+    database.changed();
+    onChange(shard);
+  }
+
+  #load(indexed: ShardIndex | undefined): ShardState {
     const { shard, database, random } = this.#options;
-    return new ShardState(database.open(shard), random.uint32());
+    return new ShardState(database.open(shard), random.uint32(), indexed);
   }
 }

@@ -3,18 +3,23 @@
 import { Queue } from "../../../base/queue.ts";
 import type { MultiRaft } from "../../../consensus/multi/multi-raft.ts";
 import type { Clock } from "../../../platform/clock.ts";
+import type { MemoryAccount } from "../../../platform/sched/memory-budget.ts";
 import type { Scheduler, Task } from "../../../platform/sched/scheduler.ts";
 import * as pb from "../../../proto/gen/shardpb.ts";
 import { answerOf } from "../protocol/shard-keys.ts";
+import type { ShardState } from "../protocol/shard-state.ts";
 import { readHistory } from "../snapshot/history-page.ts";
 import type { ShardDatabase } from "../store/shard-database.ts";
 import type { OnAnswer } from "./link.ts";
+import { LongReads } from "./long-reads.ts";
 import type { ShardReplica } from "./shard-replica.ts";
 
 /** Requests that wait for their turn or for a replica to catch up: some tens of megabytes. */
 const REQUESTS_MAX = 50_000;
 /** A shard refuses entries while so many bytes wait for the control group, which may be down. */
 const PENDING_BYTES_MAX = 2 * 1024 * 1024;
+/** A long read is given up after this many times `patienceMs`: its request has timed out. */
+const LONG_READ_PATIENCES = 10;
 
 interface Received {
   readonly request: pb.Request;
@@ -30,6 +35,9 @@ export interface ShardServerOptions {
   /** How long a read waits for its replica. The asking member has turned to another by then. */
   readonly patienceMs: number;
   readonly onCommand: () => void;
+  readonly isDiskShort: () => boolean;
+  /** For long reads. */
+  readonly memory: MemoryAccount;
 }
 
 /** Invariant: a read is answered only by a replica that has executed the slots that it names. */
@@ -41,9 +49,11 @@ export class ShardServer {
   /** Reads that wait, by shard. */
   readonly #early = new Map<number, Received[]>();
   #earlyCount = 0;
+  readonly #longReads: LongReads;
 
   constructor(options: ShardServerOptions) {
     this.#options = options;
+    this.#longReads = new LongReads(options);
   }
 
   /** Each request is one step of a task, since one range may ask all shards of a member. */
@@ -64,7 +74,9 @@ export class ShardServer {
     }
   }
 
+  /** Call at every heartbeat. */
   expire(nowMs: number): void {
+    this.#longReads.tick();
     for (const shard of this.#early.keys()) {
       for (const read of this.#takeEarly(shard, ({ untilMs }) => untilMs <= nowMs)) {
         refuse(read.onAnswer);
@@ -94,15 +106,27 @@ export class ShardServer {
     else if (state === undefined || kind === undefined) refuse(onAnswer);
     else if (kind.case === "command") {
       if (this.isLeaving || state.pendingBytes >= PENDING_BYTES_MAX) refuse(onAnswer);
-      else this.#propose(shard, kind.value, onAnswer);
+      else if (request.needsSpace && this.#options.isDiskShort()) {
+        onAnswer(answerOf({ status: pb.AnswerStatus.DISK_FULL }));
+      } else this.#propose(shard, kind.value, onAnswer);
     } else if (state.progress.executed < slots) {
       const early = this.#early.get(shard) ?? [];
       this.#early.set(shard, early);
       early.push(received);
       this.#earlyCount += 1;
-    } else if (kind.case === "read") onAnswer(state.keys.read(kind.value));
+    } else if (kind.case === "read") this.#read(shard, state, kind.value, onAnswer);
     else if (kind.case === "history") onAnswer(readHistory(state.keys.store, kind.value));
     else if (kind.case === "scan") onAnswer(state.keys.scan(kind.value));
+  }
+
+  #read(shard: number, state: ShardState, read: pb.Read, onAnswer: OnAnswer): void {
+    const { clock, raft, patienceMs } = this.#options;
+    this.#longReads.start({
+      steps: state.keys.read(read),
+      onAnswer,
+      untilMs: clock.monotonicMs() + LONG_READ_PATIENCES * patienceMs,
+      isCurrent: () => raft().stateMachine(shard)?.state === state,
+    });
   }
 
   #inventory(): pb.Inventory {

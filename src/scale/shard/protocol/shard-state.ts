@@ -3,6 +3,7 @@
 
 import { assert } from "../../../base/assert.ts";
 import { Queue } from "../../../base/queue.ts";
+import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import { copyOfSpan, newSpan } from "../../../base/span.ts";
 import { bytesToKeyText } from "../../../base/text.ts";
 import * as pb from "../../../proto/gen/shardpb.ts";
@@ -10,6 +11,7 @@ import type { TxnPlan } from "../../../state/kv/txn/plan.ts";
 import type { Backend } from "../../../storage/backend/backend.ts";
 import { Footprint, keysOf, operationsOf } from "./footprint.ts";
 import { isOneKey, type Keys } from "./routing.ts";
+import { indexing, type ShardIndex } from "./shard-index.ts";
 import { answerOf, ShardKeys } from "./shard-keys.ts";
 
 const PROGRESS_KEY = new TextEncoder().encode("progress");
@@ -18,6 +20,13 @@ const REVOKED_KEY = new TextEncoder().encode("revoked");
 const QUEUE_BUCKET = "cluster";
 /** A write with a lease is declined if it has missed more revocations than this. */
 const REVOKED_MAX = 32;
+/** Evaluations and executions of small entries in one step: less than a millisecond. */
+const ENTRIES_PER_STEP = 32;
+/** The first byte of a Command with resolutions. */
+const TAG_RESOLUTIONS = 0x1a;
+
+/** After a step: nothing is left to do, more is, or the step has ended within an entry. */
+export type StepOutcome = "idle" | "more" | "paused";
 
 /** A write or a freeze between its commit in the shard's log and its execution. */
 export interface Ticket {
@@ -48,7 +57,7 @@ interface Pending extends Ticket {
  * is executed itself.
  * Invariant: no evaluation depends on a slotted write, so the control group may still decline it.
  * Invariant: all slotted writes have the same policy.
- * Invariant: between calls, the backend holds everything that a restart needs.
+ * Invariant: unless `keys.isWriting`, the backend holds everything that a restart needs.
  */
 export class ShardState {
   readonly keys: ShardKeys;
@@ -63,11 +72,15 @@ export class ShardState {
   readonly #written = new Map<string, number>();
   /** Freezes that are not executed yet. */
   #freezes = 0;
+  /** The evaluation or execution that has paused. */
+  #work: Sliced<boolean> | null = null;
+  /** The resolutions of the entry that `mustCatchUpFor` holds back. */
+  #awaited: readonly pb.Resolution[] = [];
 
   /** Continues from what `backend` holds. Evaluations are not stored, but repeated. */
-  constructor(backend: Backend, hashSeed: number) {
+  constructor(backend: Backend, hashSeed: number, indexed?: ShardIndex) {
     this.#backend = backend;
-    this.keys = new ShardKeys(backend, hashSeed);
+    this.keys = new ShardKeys(backend, indexed ?? inOneGo(indexing(backend, hashSeed)));
     this.#progress = readRecord(backend, PROGRESS_KEY, pb.decodeProgress);
     this.#revoked = readRecord(backend, REVOKED_KEY, pb.decodeRevoked);
     for (const cursor = backend.cursor(QUEUE_BUCKET); cursor.next();) {
@@ -96,6 +109,15 @@ export class ShardState {
     return this.#slotted.peek()?.write?.policy ?? 0;
   }
 
+  /** True if `apply` would execute entries without a pause. Then `step` until it is idle first. */
+  mustCatchUpFor(bytes: Uint8Array): boolean {
+    if (bytes[0] !== TAG_RESOLUTIONS) return false;
+    const { list } = pb.decodeCommand(bytes, 0, bytes.length).command!.value as pb.Resolutions;
+    if (this.#progress.executed >= lastSlotOf(list)) return false;
+    this.#awaited = list;
+    return true;
+  }
+
   /** Applies a committed entry. A write or a freeze is only queued, until the next `advance`. */
   apply(bytes: Uint8Array, index: number): Ticket | null {
     const decoded = pb.decodeCommand(bytes, 0, bytes.length);
@@ -103,9 +125,8 @@ export class ShardState {
     let ticket: Ticket | null = null;
     if (command?.case === "resolutions") {
       const { list } = command.value;
-      this.advance(list);
-      const last = list.at(-1)!.slot + list.at(-1)!.slots - 1;
-      assert(this.#progress.executed >= last, "shard: the log has a gap in its resolutions");
+      const last = lastSlotOf(list);
+      if (this.#progress.executed < last && this.mustCatchUpFor(bytes)) this.advance([]);
       this.#progress.logged = Math.max(this.#progress.logged, last);
     } else {
       assert(command !== undefined, "shard: the log needs a newer version of Skein");
@@ -124,10 +145,38 @@ export class ShardState {
 
   /** Evaluates and executes as far as `resolutions`, which are in order, allow. */
   advance(resolutions: readonly pb.Resolution[]): void {
+    while (this.step(resolutions) !== "idle");
+  }
+
+  /** A short part of `advance`. */
+  step(resolutions: readonly pb.Resolution[]): StepOutcome {
+    return this.#run(resolutions, ENTRIES_PER_STEP);
+  }
+
+  /** Completes the entry within which a step has ended, if any. */
+  finishEntry(): void {
+    while (this.#work !== null) this.#run([], 1);
+  }
+
+  #run(resolutions: readonly pb.Resolution[], entriesMax: number): StepOutcome {
     const before = this.#progress.executed;
-    do while (this.#evaluateNext());
-    while (this.#executeNext(resolutions));
+    let outcome: StepOutcome = "more";
+    for (let entries = 0; entries < entriesMax && outcome === "more"; entries += 1) {
+      const next = (this.#work ??= this.#next(resolutions)).next();
+      if (next.done === true) this.#work = null;
+      outcome = next.done !== true ? "paused" : next.value ? "more" : "idle";
+    }
     if (this.#progress.executed > before) this.#storeProgress();
+    if (outcome !== "idle") return outcome;
+    const hasGap = this.#progress.executed < lastSlotOf(this.#awaited);
+    assert(!hasGap, "shard: the log has a gap in its resolutions");
+    this.#awaited = [];
+    return outcome;
+  }
+
+  /** Returns false if no entry can be evaluated or executed. */
+  *#next(resolutions: readonly pb.Resolution[]): Sliced<boolean> {
+    return (yield* this.#evaluateNext()) || (yield* this.#executeNext(resolutions));
   }
 
   #enqueue({ command }: pb.Command, index: number, bytes: number): Pending {
@@ -143,7 +192,7 @@ export class ShardState {
     return pending;
   }
 
-  #evaluateNext(): boolean {
+  *#evaluateNext(): Sliced<boolean> {
     const next = this.#unevaluated.peek();
     if (next === undefined || this.frozenSlot > 0) return false;
     const { write, read } = next;
@@ -155,7 +204,8 @@ export class ShardState {
       next.onAnswer?.(answerOf({ status: pb.AnswerStatus.FROZEN, slot: this.frozenSlot }));
       return true;
     }
-    next.plan = this.keys.evaluate(write.txn!, { has: (id) => this.#mayAttach(id, write.fence) });
+    const leases = { has: (id: bigint) => this.#mayAttach(id, write.fence) };
+    next.plan = yield* this.keys.evaluate(write.txn!, leases);
     if (next.plan === null) this.#finish(next, answerOf({ status: pb.AnswerStatus.DECLINED }));
     else {
       this.#slotted.push(next);
@@ -164,23 +214,26 @@ export class ShardState {
     return true;
   }
 
-  #executeNext(resolutions: readonly pb.Resolution[]): boolean {
+  *#executeNext(resolutions: readonly pb.Resolution[]): Sliced<boolean> {
     const slot = this.#progress.executed + 1;
-    const resolution = this.#slotted.size === 0 ? null : resolutionOf(resolutions, slot);
+    const next = this.#slotted.peek();
+    if (next === undefined) return false;
+    const resolution = resolutionOf(resolutions, slot) ?? resolutionOf(this.#awaited, slot);
     if (resolution === null) return false;
-    const next = this.#slotted.shift()!;
     const isWanted = next.onAnswer !== null;
     const { revision, revokedLease } = resolution;
+    let answer: pb.Answer;
+    if (revision === 0 && revokedLease === 0n) {
+      answer = answerOf({ status: pb.AnswerStatus.DECLINED });
+    } else if (next.plan !== null) {
+      answer = yield* this.keys.execute(next.plan, revision + slot - resolution.slot, isWanted);
+    } else answer = yield* this.keys.commit(resolution, isWanted);
+    // Only now may reads rely on the slot.
+    this.#slotted.shift();
     this.#progress.executed = slot;
     if (next.plan !== null) this.#countWritten(next.plan, -1);
-    if (revision === 0 && revokedLease === 0n) {
-      this.#finish(next, answerOf({ status: pb.AnswerStatus.DECLINED }));
-    } else if (next.plan !== null) {
-      this.#finish(next, this.keys.execute(next.plan, revision + slot - resolution.slot, isWanted));
-    } else {
-      if (revokedLease !== 0n) this.#recordRevocation(revokedLease, slot);
-      this.#finish(next, this.keys.commit(resolution, isWanted));
-    }
+    if (revokedLease !== 0n) this.#recordRevocation(revokedLease, slot);
+    this.#finish(next, answer);
     return true;
   }
 
@@ -244,6 +297,12 @@ function readRecord<T>(
   const stored = newSpan();
   backend.get("meta", key, stored);
   return decode(stored.bytes, stored.start, stored.end);
+}
+
+/** 0 for an empty list. */
+function lastSlotOf(resolutions: readonly pb.Resolution[]): number {
+  const last = resolutions.at(-1);
+  return last === undefined ? 0 : last.slot + last.slots - 1;
 }
 
 function resolutionOf(resolutions: readonly pb.Resolution[], slot: number): pb.Resolution | null {

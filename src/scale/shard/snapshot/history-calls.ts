@@ -135,7 +135,7 @@ class HistoryCall {
     const { context, node } = this.#options;
     const kind = { case: "hold", value: { id: this.#holdId, revision, isOver } } as const;
     for (const { id } of context.membership.list()) {
-      node().link.ask(id, { shard: 0, slots: 0, kind }, () => {});
+      node().link.ask(id, { shard: 0, slots: 0, needsSpace: false, kind }, () => {});
     }
   }
 }

@@ -9,6 +9,7 @@ import { DefragmentationDriver } from "../../../replica/compactor/defragmentatio
 import type { MemberConfig } from "../../../replica/config.ts";
 import { Committer } from "../../../state/apply/committer.ts";
 import { type BoltBackend, openingBolt } from "../../../storage/bolt/tree/bolt-backend.ts";
+import { indexing, type ShardIndex } from "../protocol/shard-index.ts";
 import { CompactionHolds } from "./compaction-holds.ts";
 import { PrefixCursor, SpaceBackend, leadingUint32, uint32Bytes } from "./space-backend.ts";
 import { SPACES_BUCKET } from "./space-backend.ts";
@@ -43,16 +44,20 @@ export function* openingShardDatabase(
  * Gives each shard a space. A Raft snapshot is received into a new space, which then replaces the
  * old one in a single write.
  *
- * Invariant: a batch is committed only in `changed` or between calls, when every shard is whole.
+ * Invariant: a batch is committed only in `changed` or between calls, and without an open write.
  * Invariant: the number of a space is never used twice.
  */
 export class ShardDatabase {
   readonly backend: BoltBackend;
   readonly defragmentation: DefragmentationDriver;
   readonly holds: CompactionHolds;
+  /** True while a shard has paused within a write. Only one shard may do so at a time. */
+  hasOpenWrite = false;
   readonly #platform: ProcessPlatform;
   readonly #committer: Committer;
   readonly #discarded: number[] = [];
+  /** By space. */
+  readonly #indexes = new Map<number, ShardIndex>();
   #flushes: { readonly change: number; readonly done: () => void }[] = [];
 
   constructor(platform: ProcessPlatform, config: MemberConfig, backend: BoltBackend) {
@@ -66,7 +71,13 @@ export class ShardDatabase {
       openBytesMax: platform.memory.capBytes("backendBatch"),
     });
     this.#committer = committer;
-    const store = { pendingChanges: 0, counts: { ranges: 0 } };
+    const pendingChanges = (): number => Number(this.hasOpenWrite);
+    const store = {
+      get pendingChanges() {
+        return pendingChanges();
+      },
+      counts: { ranges: 0 },
+    };
     this.defragmentation = new DefragmentationDriver({ ...platform, store, committer, backend });
   }
 
@@ -75,9 +86,35 @@ export class ShardDatabase {
     return this.#committer.isBehind;
   }
 
+  /** True after a fault. */
+  get isSealed(): boolean {
+    return this.#committer.isSealed;
+  }
+
   /** The space that holds `shard`. */
   open(shard: number): SpaceBackend {
-    return new SpaceBackend(this.backend, this.#readNumber(uint32Bytes(shard)) ?? shard);
+    return this.openSpace(this.#readNumber(uint32Bytes(shard)) ?? shard);
+  }
+
+  openSpace(space: number): SpaceBackend {
+    return new SpaceBackend(this.backend, space);
+  }
+
+  /** At the start: builds the indexes of the shards that have keys. @throws DamagedStoreError */
+  *indexingAll(shards: readonly number[]): Sliced<void> {
+    for (const shard of shards) {
+      const backend = this.open(shard);
+      if (!backend.changes().next()) continue;
+      this.#indexes.set(backend.space, yield* indexing(backend, this.#platform.random.uint32()));
+    }
+  }
+
+  /** Hands over what `indexingAll` has built for `shard`, once. */
+  takeIndex(shard: number): ShardIndex | undefined {
+    const { space } = this.open(shard);
+    const index = this.#indexes.get(space);
+    this.#indexes.delete(space);
+    return index;
   }
 
   /** Deletes, in the background, what a restart has left of discarded or half received spaces. */
@@ -112,6 +149,7 @@ export class ShardDatabase {
   }
 
   discard(space: number): void {
+    this.#indexes.delete(space);
     this.#discarded.push(space);
     this.#platform.scheduler.add(this.#deleting);
   }
@@ -153,13 +191,16 @@ export class ShardDatabase {
   /** Call after writing. Commits if the batch is large. */
   changed(): void {
     const committer = this.#committer;
+    if (this.hasOpenWrite) return;
     if (this.backend.pendingOps > 0) committer.advance(committer.consistentIndex + 1, 0);
   }
 
   /** Calls `done` at a later tick, when everything written so far is durable. */
   flush(done: () => void): void {
     this.changed();
-    this.#flushes.push({ change: this.#committer.consistentIndex, done });
+    // The end of an open write counts as the next change.
+    const change = this.#committer.consistentIndex + Number(this.hasOpenWrite);
+    this.#flushes.push({ change, done });
   }
 
   /** Commits if the batch is old, and does maintenance. */
@@ -169,6 +210,7 @@ export class ShardDatabase {
     const durable = committer.durable.index;
     this.#flushes = flushes.filter(({ change }) => change > durable);
     for (const { change, done } of flushes) if (change <= durable) done();
+    if (this.hasOpenWrite) return;
     if (this.#flushes.length > 0 && committer.isFree) committer.commit();
     committer.tick(nowMs);
     committer.maintain();
@@ -183,7 +225,7 @@ export class ShardDatabase {
 
   /** The log has every entry, so the last commit only shortens the next start. */
   close(done: () => void): void {
-    if (!this.#committer.isSealed) this.#committer.commit();
+    if (!this.#committer.isSealed && !this.hasOpenWrite) this.#committer.commit();
     this.seal();
     const wait = (): void => {
       if (!this.backend.isIdle) return void this.#platform.clock.startTimer(CLOSE_POLL_MS, wait);

@@ -1,0 +1,166 @@
+/** Large requests pause, and stay within the memory budget. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
+import type { MemberConfig } from "../../../src/replica/config.ts";
+import { ShardKeys } from "../../../src/scale/shard/protocol/shard-keys.ts";
+import { text, utf8 } from "../cluster/simulation/keys.ts";
+import type { ClusterWorld, Machine } from "../cluster/world.ts";
+import type { Outcome } from "../sim-member.ts";
+import { shardedWorld, shardsOf } from "./world.ts";
+
+const ALL = { key: utf8("k"), rangeEnd: utf8("l") };
+const DELETION = pb.encodeDeleteRangeRequestToBytes({ ...ALL, prevKv: true });
+const LIMIT_MS = 30_000;
+const MIB = 1024 * 1024;
+
+/** Each look at the clock takes `ms`, so that time slices end. */
+function started(members: number, config: Partial<MemberConfig> & { shards: number }, ms = 0) {
+  const world = shardedWorld(1, { members, config: { maxTxnOps: 5000, ...config } });
+  if (ms > 0) world.tuning = { ...world.tuning, msPerRead: ms };
+  world.start();
+  world.newLeader();
+  return { world, machine: world.machines[0]! };
+}
+
+function bytesOf(outcome: Outcome): [Uint8Array, number, number] {
+  assert.ok(outcome.ok, JSON.stringify(outcome));
+  return [outcome.message, 0, outcome.message.length];
+}
+
+/** Puts k0000, k0001, … in one transaction, and returns these keys. */
+function fill(world: ClusterWorld, count: number): string[] {
+  const keys = Array.from({ length: count }, (_, at) => `k${String(at).padStart(4, "0")}`);
+  const success = keys.map((key): pb.RequestOp => {
+    const value = { ...pb.createPutRequest(), key: utf8(key), value: utf8("v") };
+    return { request: { case: "requestPut", value } };
+  });
+  const txn = pb.encodeTxnRequestToBytes({ compare: [], success, failure: [] });
+  bytesOf(world.call(world.machines[0]!, "Txn", txn));
+  return keys;
+}
+
+function rangeBytes(fields: Partial<pb.RangeRequest> = {}): Uint8Array {
+  return pb.encodeRangeRequestToBytes({ ...pb.createRangeRequest(), ...ALL, ...fields });
+}
+
+function namesOf(kvs: readonly { key: Uint8Array }[]): string[] {
+  return kvs.map(({ key }) => text(key));
+}
+
+function usedBytes({ member }: Machine, name: "replies" | "ranges"): number {
+  return member!.platform.memory.account(name).usedBytes;
+}
+
+test("a large deletion pauses, and half of it is neither read nor committed", () => {
+  const { world, machine } = started(1, { shards: 1 }, 1);
+  const keys = fill(world, 2500);
+  const member = machine.member!;
+  const { database, node } = member.host.sharding!;
+  const { store } = shardsOf(member).get(0)!.keys;
+  const deletions: Outcome[] = [];
+  member.call("DeleteRange", DELETION, (outcome) => deletions.push(outcome));
+  assert.ok(world.clock.runUntil(() => store.pendingChanges > 0, LIMIT_MS));
+  const { pendingOps } = database.backend;
+  database.flush(() => {});
+  database.tick(Infinity);
+  node.driver.compactNow(() => {});
+  assert.ok(database.backend.pendingOps >= pendingOps && pendingOps > 0);
+  const count = world.call(machine, "Range", rangeBytes({ countOnly: true, revision: 2 }));
+  assert.equal(pb.decodeRangeResponse(...bytesOf(count)).count, keys.length);
+  assert.ok(world.clock.runUntil(() => deletions.length > 0, LIMIT_MS));
+  assert.deepEqual(namesOf(pb.decodeDeleteRangeResponse(...bytesOf(deletions[0]!)).prevKvs), keys);
+});
+
+test("a Raft snapshot that is taken within a large write has all of it", () => {
+  const { world, machine } = started(1, { shards: 1 }, 1);
+  fill(world, 1500);
+  const replica = machine.member!.host.sharding!.node.raft.stateMachine(0)!;
+  machine.member!.call("DeleteRange", DELETION, () => {});
+  assert.ok(world.clock.runUntil(() => replica.state.keys.store.pendingChanges > 0, LIMIT_MS));
+  const chunks = [...replica.snapshot()];
+  const sink = replica.restore(replica.state.progress.index);
+  for (const chunk of chunks) sink.write(chunk);
+  let steps = 0;
+  while (!sink.prepare!()) steps += 1;
+  sink.finish();
+  assert.ok(steps > 10, "the index is built in steps");
+  assert.equal(replica.state.keys.store.keyCount, 0);
+});
+
+test("a large range lets a get pass, is counted, and has the same answer in a Txn", () => {
+  const { world, machine } = started(1, { shards: 2 }, 0.2);
+  const keys = fill(world, 3000).toReversed();
+  const order: string[] = [];
+  const request = rangeBytes({ sortOrder: 2 });
+  machine.member!.call("Range", request, (outcome) => {
+    order.push("range");
+    assert.deepEqual(namesOf(pb.decodeRangeResponse(...bytesOf(outcome)).kvs), keys);
+  });
+  assert.ok(world.clock.runUntil(() => usedBytes(machine, "replies") > 0, LIMIT_MS));
+  order.push(world.get(machine, "k0001")!);
+  assert.ok(world.clock.runUntil(() => usedBytes(machine, "ranges") > MIB / 2, LIMIT_MS));
+  assert.ok(world.clock.runUntil(() => order.length === 2, LIMIT_MS));
+  assert.deepEqual(order, ["v", "range"]);
+
+  const value = pb.decodeRangeRequest(request, 0, request.length);
+  const txnOf = (op: pb.RequestOpRequest) => ({ ...pb.createTxnRequest(), success: [{ request: op }] });
+  const txn = txnOf({ case: "requestTxn", value: txnOf({ case: "requestRange", value }) });
+  const answer = bytesOf(world.call(machine, "Txn", pb.encodeTxnRequestToBytes(txn)));
+  const outer = pb.decodeTxnResponse(...answer);
+  const inner = outer.responses[0]!.response!.value as pb.TxnResponse;
+  assert.deepEqual(namesOf((inner.responses[0]!.response!.value as pb.RangeResponse).kvs), keys);
+  assert.deepEqual([...pb.encodeTxnResponseToBytes(outer)], [...answer[0]]);
+  assert.deepEqual([usedBytes(machine, "replies"), usedBytes(machine, "ranges")], [0, 0]);
+});
+
+test("a read above the memory budget is refused", () => {
+  // This limit gives the smallest budget, 16 MiB.
+  const { world, machine } = started(1, { shards: 4, memoryLimitBytes: 100 * MIB });
+  for (let at = 0; at < 8; at += 1) bytesOf(world.put(machine, `k${at}`, "x".repeat(MIB / 16)));
+  const request = { case: "requestRange", value: { ...pb.createRangeRequest(), ...ALL } } as const;
+  const txn = { ...pb.createTxnRequest(), success: Array.from({ length: 33 }, () => ({ request })) };
+  const outcome = world.call(machine, "Txn", pb.encodeTxnRequestToBytes(txn));
+  assert.match(outcome.ok ? "" : outcome.text, /above this member's memory budget; use a limit/u);
+  const page = world.call(machine, "Range", rangeBytes({ limit: 2 }));
+  assert.deepEqual(namesOf(pb.decodeRangeResponse(...bytesOf(page)).kvs), ["k0", "k1"]);
+  assert.equal(usedBytes(machine, "ranges"), 0);
+});
+
+test("a write costs the same whatever the number of watchers of other keys", (t) => {
+  const { world, machine } = started(1, { shards: 4 });
+  const member = machine.member!;
+  let events = 0;
+  const callId = member.open("Watch/Watch", (bytes) => {
+    events += pb.decodeWatchResponse(bytes, 0, bytes.length).events.length;
+  });
+  for (let at = 0; at < 300; at += 1) {
+    const value = { ...pb.createWatchCreateRequest(), key: utf8(`k${at}`) };
+    const requestUnion = { case: "createRequest", value } as const;
+    member.send(callId, pb.encodeWatchRequestToBytes({ requestUnion }));
+  }
+  assert.ok(world.clock.runUntil(() => member.replica.service.watch.hub.watchers === 300, LIMIT_MS));
+  const routed = t.mock.method(member.host.sharding!.ledger.routing, "shardOf");
+  const scans = t.mock.method(ShardKeys.prototype, "scan");
+  for (let at = 0; at < 10; at += 1) bytesOf(world.put(machine, `k${at}`, "v"));
+  assert.ok(world.clock.runUntil(() => events === 10, LIMIT_MS));
+  assert.ok(routed.mock.callCount() < 100 && scans.mock.callCount() <= 10);
+  assert.equal(usedBytes(machine, "replies"), 0);
+});
+
+test("a member with an almost full disk refuses puts to its shards, but not deletions", (t) => {
+  const { world, machine } = started(2, { shards: 2, shardReplicas: 1 });
+  const full = world.machines[1]!.member!;
+  const { routing } = full.host.sharding!.ledger;
+  const keys = Array.from({ length: 20 }, (_, at) => `k${at}`);
+  const isThere = (key: string): boolean => shardsOf(full).has(routing.shardOf(utf8(key)));
+  const [there, here] = [keys.find(isThere)!, keys.find((key) => !isThere(key))!];
+  bytesOf(world.put(machine, there, "1"));
+  t.mock.getter(full.replica.storage.quota.disk, "isShort", () => true);
+  const outcome = world.put(machine, there, "2");
+  assert.match(outcome.ok ? "" : outcome.text, /disk/u);
+  bytesOf(world.put(machine, here, "1"));
+  const deletion = { ...pb.createDeleteRangeRequest(), key: utf8(there) };
+  bytesOf(world.call(machine, "DeleteRange", pb.encodeDeleteRangeRequestToBytes(deletion)));
+  assert.equal(world.get(machine, there), undefined);
+});
