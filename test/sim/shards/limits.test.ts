@@ -37,6 +37,8 @@ function fill(world: ClusterWorld, count: number): string[] {
   });
   const txn = pb.encodeTxnRequestToBytes({ compare: [], success, failure: [] });
   bytesOf(world.call(world.machines[0]!, "Txn", txn));
+  // The member's clock has run ahead, and stands still until the world's has caught up.
+  world.clock.runFor(2050);
   return keys;
 }
 
@@ -53,7 +55,7 @@ function usedBytes({ member }: Machine, name: "replies" | "ranges"): number {
 }
 
 test("a large deletion pauses, and half of it is neither read nor committed", () => {
-  const { world, machine } = started(1, { shards: 1 }, 1);
+  const { world, machine } = started(1, { shards: 1 }, 0.6);
   const keys = fill(world, 2500);
   const member = machine.member!;
   const { database, node } = member.host.sharding!;
@@ -73,7 +75,7 @@ test("a large deletion pauses, and half of it is neither read nor committed", ()
 });
 
 test("a Raft snapshot that is taken within a large write has all of it", () => {
-  const { world, machine } = started(1, { shards: 1 }, 1);
+  const { world, machine } = started(1, { shards: 1 }, 0.6);
   fill(world, 1500);
   const replica = machine.member!.host.sharding!.node.raft.stateMachine(0)!;
   machine.member!.call("DeleteRange", DELETION, () => {});
