@@ -92,9 +92,14 @@ export class Sharding {
     try {
       const database = yield* openingShardDatabase(platform, config, path, this.#options.onFatal);
       this.#files = { config, ...layout, database };
-      yield* database.indexingAll(this.#files.layout.all);
     } catch (error) {
       throw shardDamage(config, error) ?? error;
+    }
+    try {
+      yield* this.#files.database.indexingAll(this.#files.layout.all);
+    } catch (error) {
+      // `opened` meets the damage again. With the database open, only a restart can repair it.
+      if (this.damageOf(error) === null) throw error;
     }
   }
 

@@ -106,7 +106,10 @@ test("a large range lets a get pass, is counted, and has the same answer in a Tx
   assert.deepEqual(order, ["v", "range"]);
 
   const value = pb.decodeRangeRequest(request, 0, request.length);
-  const txnOf = (op: pb.RequestOpRequest) => ({ ...pb.createTxnRequest(), success: [{ request: op }] });
+  const txnOf = (op: pb.RequestOpRequest) => ({
+    ...pb.createTxnRequest(),
+    success: [{ request: op }],
+  });
   const txn = txnOf({ case: "requestTxn", value: txnOf({ case: "requestRange", value }) });
   const answer = bytesOf(world.call(machine, "Txn", pb.encodeTxnRequestToBytes(txn)));
   const outer = pb.decodeTxnResponse(...answer);
@@ -121,7 +124,10 @@ test("a read above the memory budget is refused", () => {
   const { world, machine } = started(1, { shards: 4, memoryLimitBytes: 100 * MIB });
   for (let at = 0; at < 8; at += 1) bytesOf(world.put(machine, `k${at}`, "x".repeat(MIB / 16)));
   const request = { case: "requestRange", value: { ...pb.createRangeRequest(), ...ALL } } as const;
-  const txn = { ...pb.createTxnRequest(), success: Array.from({ length: 33 }, () => ({ request })) };
+  const txn = {
+    ...pb.createTxnRequest(),
+    success: Array.from({ length: 33 }, () => ({ request })),
+  };
   const outcome = world.call(machine, "Txn", pb.encodeTxnRequestToBytes(txn));
   assert.match(outcome.ok ? "" : outcome.text, /above this member's memory budget; use a limit/u);
   const page = world.call(machine, "Range", rangeBytes({ limit: 2 }));
@@ -141,7 +147,9 @@ test("a write costs the same whatever the number of watchers of other keys", (t)
     const requestUnion = { case: "createRequest", value } as const;
     member.send(callId, pb.encodeWatchRequestToBytes({ requestUnion }));
   }
-  assert.ok(world.clock.runUntil(() => member.replica.service.watch.hub.watchers === 300, LIMIT_MS));
+  assert.ok(
+    world.clock.runUntil(() => member.replica.service.watch.hub.watchers === 300, LIMIT_MS),
+  );
   const routed = t.mock.method(member.host.sharding!.ledger.routing, "shardOf");
   const scans = t.mock.method(ShardKeys.prototype, "scan");
   for (let at = 0; at < 10; at += 1) bytesOf(world.put(machine, `k${at}`, "v"));
