@@ -26,13 +26,15 @@ const LEARNERS_MAX = 1000;
 /** A repair removes the member for a while, which only a shard with a spare replica survives. */
 const REPAIR_REPLICAS_MIN = 3;
 const MARKER = "This member is part of a sharded Skein cluster. Its data are in shards/.\n";
-const LAYOUT = /^shards (\d+)\nreplicas (\d+)\nmembers ([0-9a-f ]+)\n$/u;
+const LAYOUT = /^shards (\d+)\nreplicas (\d+)\nmembers ([0-9a-f ]+)\n(restored\n)?$/u;
 
 /** What the file `layout` holds. */
 export interface StoredLayout {
   readonly shards: number;
   readonly replicas: number;
   readonly members: readonly bigint[];
+  /** The cluster was created by a restore. */
+  readonly isRestored?: boolean;
 }
 
 /**
@@ -126,7 +128,7 @@ export function openLayout(
     writeLayout(disk, dir, { shards: config.shards, replicas: config.shardReplicas, members });
   }
   const stored = readLayout(disk, dir)!;
-  const layout = new Layout(stored.shards, stored.replicas, stored.members);
+  const layout = new Layout(stored.shards, stored.replicas, stored.members, stored.isRestored);
   return { layout, layoutLine: lineOf(stored) };
 }
 
@@ -138,9 +140,10 @@ export function writeLayout(disk: Disk, dir: string, layout: StoredLayout): void
 }
 
 /** See `ShardRules.layout`. */
-function lineOf({ shards, replicas, members }: StoredLayout): string {
+function lineOf({ shards, replicas, members, isRestored }: StoredLayout): string {
   const ids = members.map((id) => id.toString(16)).sort();
-  return `shards ${shards}, replicas ${replicas}, members ${ids.join(" ")}`;
+  const line = `shards ${shards}, replicas ${replicas}, members ${ids.join(" ")}`;
+  return isRestored === true ? `${line}, restored` : line;
 }
 
 function refuseUnsupported(config: MemberConfig): void {
@@ -175,7 +178,12 @@ function parseLayout(text: string): StoredLayout | null {
   const match = LAYOUT.exec(text);
   if (match === null) return null;
   const members = match[3]!.split(" ").map((id) => BigInt(`0x${id}`));
-  return { shards: Number(match[1]), replicas: Number(match[2]), members };
+  return {
+    shards: Number(match[1]),
+    replicas: Number(match[2]),
+    members,
+    isRestored: match[4] !== undefined,
+  };
 }
 
 /** The content of a small file; null if it does not exist. @throws DiskError */

@@ -110,7 +110,11 @@ export class ShardNode {
 
   /** At the first start, creates the shards of the first placement. @throws DamagedFileError */
   start(): void {
-    const { platform, config, layout, database } = this.#options;
+    const { platform, config, layout, database, memberId } = this.#options;
+    // An empty replica would apply the log as if the restored keys had never existed.
+    if (layout.beginsWithKeys(memberId) && !database.isRestored) {
+      throw damaged(`${sharedDirOf(config)}/db`, "it lacks the keys of the restored snapshot");
+    }
     for (const shard of layout.all) {
       if (this.raft.status(shard) !== undefined || appliedIndexOf(database.open(shard)) === 0)
         continue;

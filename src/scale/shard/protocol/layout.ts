@@ -7,12 +7,21 @@ export class Layout {
   /** `--shard-replicas`. */
   readonly replicas: number;
   readonly #members: readonly bigint[];
+  readonly #isRestored: boolean;
 
   /** With fewer members than `replicas`, every member holds every shard. */
-  constructor(shards: number, replicas: number, members: readonly bigint[]) {
+  constructor(shards: number, replicas: number, members: readonly bigint[], isRestored = false) {
+    this.#isRestored = isRestored;
     this.all = Array.from({ length: shards }, (_, shard) => shard);
     this.#members = members.toSorted((a, b) => (a < b ? -1 : 1));
     this.replicas = replicas;
+  }
+
+  /** True if the shards that `member` creates have keys from a restore, which are in no log. */
+  beginsWithKeys(member: bigint): boolean {
+    return (
+      this.#isRestored && this.all.some((shard) => this.firstReplicasOf(shard).includes(member))
+    );
   }
 
   /** The members that create `shard`. `Placement` tells where it is now. */

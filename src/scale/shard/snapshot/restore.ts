@@ -32,6 +32,7 @@ import { Layout } from "../protocol/layout.ts";
 import { Ledger } from "../protocol/ledger.ts";
 import { Routing } from "../protocol/routing.ts";
 import { RANK_MAX, SUBS_PER_RANK } from "../protocol/shard-keys.ts";
+import { RESTORED_KEY } from "../store/shard-database.ts";
 import { SpaceBackend } from "../store/space-backend.ts";
 
 /** What all members of the new cluster must agree on. */
@@ -75,7 +76,7 @@ export function restoreSharded(work: Restore, { routing, replicas }: RestoredSha
   const control = replicaDirsOf(disk, work);
   // Until `restore` removes this mark, no member starts on the directory.
   beginRestore(disk, control.dataDir);
-  writeLayout(disk, dir, { shards, replicas, members });
+  writeLayout(disk, dir, { shards, replicas, members, isRestored: true });
   const source = `${dir}/control.tmp`;
   const file = disk.openSync(work.source, {});
   try {
@@ -189,6 +190,7 @@ function split(work: Restore, snapshot: BackendReader, targets: Targets): void {
     append(routing.shardOf(EMPTY_BYTES), change, EMPTY_BYTES);
   }
   ledger.beginAt(revision);
+  keys.backend.put("meta", RESTORED_KEY, EMPTY_BYTES);
   keys.commit();
   rest.commit();
 }

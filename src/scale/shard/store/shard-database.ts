@@ -18,6 +18,8 @@ import { SPACES_BUCKET } from "./space-backend.ts";
 const FIRST_NEW_SPACE = 2 ** 16;
 /** In the `meta` bucket, beside the space of each shard under the shard's number. */
 const LAST_SPACE_KEY = new TextEncoder().encode("lastSpace");
+/** In the `meta` bucket of a database that a restore has made. */
+export const RESTORED_KEY = new TextEncoder().encode("restored");
 /** Keys of a discarded space that one step deletes: about a millisecond. */
 const STEP_DELETIONS = 100;
 /** A snapshot is sent in chunks of about this size. */
@@ -89,6 +91,10 @@ export class ShardDatabase {
   /** True after a fault. */
   get isSealed(): boolean {
     return this.#committer.isSealed;
+  }
+
+  get isRestored(): boolean {
+    return this.backend.get("meta", RESTORED_KEY, newSpan());
   }
 
   /** The space that holds `shard`. */

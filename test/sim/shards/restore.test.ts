@@ -1,0 +1,69 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { clusterOf } from "../../../src/cli/utl/initial-cluster.ts";
+import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
+import { Routing } from "../../../src/scale/shard/protocol/routing.ts";
+import { restoreSharded } from "../../../src/scale/shard/snapshot/restore.ts";
+import { ClusterWorld, type Machine, peerUrl } from "../cluster/world.ts";
+import { saveSnapshot } from "./snapshots.ts";
+import { shardedWorld, shardsOf } from "./world.ts";
+
+const LIMIT_MS = 60_000;
+const SHARDS = 4;
+const KEYS = Array.from({ length: 12 }, (_, at) => `k${at}`);
+
+/** Four members with a restored snapshot of KEYS. They are not started yet. */
+function restoredWorld(): ClusterWorld {
+  const plain = new ClusterWorld(1, 1);
+  plain.start();
+  for (const key of KEYS) assert.ok(plain.put(plain.newLeader(), key, key).ok);
+  let file: Uint8Array | string = "";
+  saveSnapshot(plain.newLeader().member!, (result) => (file = result));
+  assert.ok(plain.clock.runUntil(() => typeof file !== "string", LIMIT_MS));
+  const world = shardedWorld(1, {
+    members: 4,
+    config: { shards: SHARDS, shardReplaceAfterMs: 3000 },
+  });
+  const initialCluster = world.machines.map(({ name }) => `${name}=${peerUrl(name)}`).join();
+  for (const { name, disk } of world.machines) {
+    const id = disk.openSync("snapshot", { write: true, create: true });
+    disk.writeSync(id, Buffer.from(file), 0);
+    disk.closeSync(id);
+    const flags = { name, initialCluster, token: "restored", peerUrls: peerUrl(name) };
+    const work = {
+      ...{
+        disk,
+        clock: world.clock,
+        newDigest: () => nodeCrypto.newSha256(),
+        onProgress: () => {},
+      },
+      ...{ source: "snapshot", dataDir: "data", walDir: "data/member/wal" },
+      ...{ cluster: clusterOf(nodeCrypto, flags), skipDigest: false, bumpRevision: null },
+    };
+    restoreSharded(work, { routing: new Routing(SHARDS), replicas: 3 });
+  }
+  return world;
+}
+
+test("a restore survives a loss of power, and a rebuilt replica gets the restored keys", () => {
+  const world = restoredWorld();
+  for (const machine of world.machines) world.kill(machine, "power");
+  world.start();
+  const [lost, ...others] = world.machines as [Machine, Machine];
+  const held = ({ member }: Machine): number =>
+    [...shardsOf(member!).values()].reduce((sum, { keys }) => sum + keys.store.keyCount, 0);
+  assert.ok(others.some((machine) => held(machine) < KEYS.length));
+  world.clock.runFor(2000);
+  world.kill(lost, "power");
+  assert.ok(
+    world.clock.runUntil(() => others.every((each) => held(each) === KEYS.length), LIMIT_MS),
+  );
+  for (const key of KEYS) assert.equal(world.get(world.newLeader(), key), key);
+});
+
+test("a first member of a restored cluster does not start without the restored keys", () => {
+  const world = restoredWorld();
+  const [machine] = world.machines as [Machine];
+  for (const name of ["db", "db.sums"]) machine.disk.unlinkSync(`data/shards/${name}`);
+  assert.throws(() => world.start([machine]), /db.* lacks the keys of the restored snapshot/u);
+});
