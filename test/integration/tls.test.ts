@@ -124,6 +124,27 @@ test("bad settings stop the start with a remedy, and leave no files", async (t) 
   assert.equal(existsSync(dataDir), false);
 });
 
+test("shards replicate over peer TLS, and their path needs a client certificate", async (t) => {
+  const urls = (await freePorts(2)).map((port) => https(port));
+  const configs = urls.map((url, at) => ({
+    name: `m${at}`,
+    initialCluster: urls.map(({ text }, each) => ({ name: `m${each}`, peerUrls: [text] })),
+    ...{ initialAdvertisePeerUrls: [url], listenPeerUrls: [url] },
+    ...{ clientTls: MUTUAL, peerTls: MUTUAL, shards: 2 },
+  }));
+  const [member] = await Promise.all(configs.map((config) => start(t, config)));
+  await until("a put", () =>
+    put(member!.clientUrls, USER).then(
+      () => true,
+      () => false,
+    ),
+  );
+  const post = ["--cacert", ca.own.certFile, "-sm30", "-dx", `${urls[0]!.text}/skein/shards`];
+  await assert.rejects(run("curl", ...post));
+  const identity = ["--cert", user.certFile, "--key", user.keyFile];
+  assert.match(await run("curl", ...identity, ...post), /cluster ID mismatch/);
+});
+
 test("a cluster changes its CA under load without a failed request", async (t) => {
   const files = { ...(await ca.issue("member")), trustedCaFile: path.join(dir, "bundle.crt") };
   writeFileSync(files.trustedCaFile, ca.own.cert);

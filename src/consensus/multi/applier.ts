@@ -4,9 +4,9 @@ import { Queue } from "../../base/queue.ts";
 import { decodeConfChange } from "../../raft/conf-change-codec.ts";
 import { storageApplyResponse } from "../../raft/output/storage-messages.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
-import { type Entry, EntryType } from "../../raft/types.ts";
+import { type Entry, EntryType, NONE } from "../../raft/types.ts";
 import { type Context, Payload, TAG_BYTES } from "./context.ts";
-import { Reader } from "./encoding.ts";
+import { FormatError, Reader } from "./encoding.ts";
 import type { Base } from "./group-log.ts";
 import { afterChange, type Membership, type Position } from "./membership.ts";
 import type { Requests } from "./requests.ts";
@@ -71,6 +71,15 @@ export class Applier {
   position(): Position | null {
     if (this.#restore !== null || this.applied < this.#options.storedIndex) return null;
     return { index: this.applied, term: this.#term, membership: this.membership };
+  }
+
+  /** False for a forwarded proposal that could not be applied. It would stop every replica. */
+  accepts({ type, data }: Entry): boolean {
+    if (type !== EntryType.normal) return false;
+    const payload = data[TAG_BYTES - 1];
+    if (payload === Payload.target) return isTarget(data);
+    const { machine } = this.#options;
+    return payload === Payload.command && machine.accepts?.(data.subarray(TAG_BYTES)) !== false;
   }
 
   push(entries: readonly Entry[]): void {
@@ -143,9 +152,7 @@ export class Applier {
     if (entry.type !== EntryType.normal) {
       membership = afterChange(membership, decodeConfChange(entry), (c) => node.applyConfChange(c));
     } else if (data[TAG_BYTES - 1] === Payload.target) {
-      const input = new Reader(data, TAG_BYTES);
-      const target = input.list(() => input.nodeId());
-      const epoch = input.number();
+      const { target, epoch } = targetOf(data);
       if (epoch >= membership.epoch) {
         membership = { ...membership, version: membership.version + 1, target, epoch };
       }
@@ -172,5 +179,21 @@ export class Applier {
   #acknowledge(entries: readonly Entry[]): void {
     const { node } = this.#options;
     if (entries.length > 0) node.step(storageApplyResponse(node.core, entries));
+  }
+}
+
+/** @throws FormatError */
+function targetOf(data: Uint8Array): { target: bigint[]; epoch: number } {
+  const input = new Reader(data, TAG_BYTES);
+  return { target: input.list(() => input.nodeId()), epoch: input.number() };
+}
+
+function isTarget(data: Uint8Array): boolean {
+  try {
+    const nodes = targetOf(data).target;
+    return nodes.length > 0 && new Set(nodes).size === nodes.length && !nodes.includes(NONE);
+  } catch (error) {
+    if (error instanceof FormatError) return false;
+    throw error;
   }
 }

@@ -361,7 +361,9 @@ export class Replica implements Task {
     }
   }
 
-  #receiveProposals({ from, term, entries }: Message): void {
+  #receiveProposals({ from, term, entries: all }: Message): void {
+    const entries = all.filter((entry) => this.applier.accepts(entry));
+    if (entries.length === 0) return;
     if (this.isLeader && term === this.node.core.term && this.#append(entries)) return;
     this.send(from, { kind: Kind.refusal, term, ids: entries.map(({ data }) => serialOf(data)) });
   }

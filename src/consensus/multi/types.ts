@@ -23,6 +23,8 @@ export interface StateMachine<Result = unknown> {
   snapshot(): Iterable<Uint8Array>;
   /** Begins to replace the whole state with the snapshot that was taken at `index`. */
   restore(index: number): SnapshotSink;
+  /** Checks a command that another node forwards to this leader. If false, it is dropped. */
+  accepts?(command: Uint8Array): boolean;
   /** Returning false pauses this group's apply before `command`, until `MultiRaft.resume`. */
   canApply?(command: Uint8Array, index: number): boolean;
   /** The node stops, or the replica was removed. No other call follows. */

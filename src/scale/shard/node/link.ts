@@ -4,6 +4,7 @@ import type { Clock } from "../../../platform/clock.ts";
 import type { Random } from "../../../platform/random.ts";
 import * as pb from "../../../proto/gen/shardpb.ts";
 import { ProtoError } from "../../../proto/wire.ts";
+import { isValidRequest } from "../protocol/peer-checks.ts";
 
 /** Ids begin at a random multiple of this, so that no answer to an earlier process is accepted. */
 const ID_SPACING = 2 ** 20;
@@ -43,14 +44,14 @@ export class Link {
     this.#send(member, { id: this.#lastId, shard: 0, body: { case: "request", value: request } });
   }
 
-  /** Takes a message of another member's link. */
+  /** Takes a message of another member's link. A malformed one is dropped. */
   receive(from: bigint, bytes: Uint8Array): void {
     const { id, shard, body } = decoded(bytes);
     if (body?.case === "request") {
       const about = { id, shard: body.value.shard };
       const answer: OnAnswer = (value) =>
         this.#send(from, { ...about, body: { case: "answer", value } });
-      this.#options.serve(body.value, answer);
+      if (isValidRequest(body.value)) this.#options.serve(body.value, answer);
     } else if (body?.case === "answer") {
       const waiting = this.#waiting.get(id);
       if (isLast(body.value)) this.#waiting.delete(id);

@@ -3,6 +3,7 @@
 import type { OwnStorage, SnapshotSink, StateMachine } from "../../../consensus/multi/types.ts";
 import type { Random } from "../../../platform/random.ts";
 import type { Resolution } from "../../../proto/gen/shardpb.ts";
+import { isValidCommand } from "../protocol/peer-checks.ts";
 import { indexing, type ShardIndex } from "../protocol/shard-index.ts";
 import { ShardState, type StepOutcome, type Ticket } from "../protocol/shard-state.ts";
 import type { ShardDatabase } from "../store/shard-database.ts";
@@ -40,6 +41,10 @@ export class ShardReplica implements StateMachine<Ticket | null> {
       appliedIndex: this.state.progress.index,
       flush: (done) => options.database.flush(done),
     };
+  }
+
+  accepts(command: Uint8Array): boolean {
+    return isValidCommand(command);
   }
 
   canApply(command: Uint8Array): boolean {

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createPutRequest } from "../../../proto/gen/etcdserverpb.ts";
 import type * as pb from "../../../proto/gen/shardpb.ts";
+import { createCommit } from "../../../proto/gen/shardpb.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
 import { Ledger, recordProblem } from "./ledger.ts";
 
@@ -116,6 +117,14 @@ test("a revocation needs all shards of the lease, the same grant and the same te
   register(0);
   commit([part(0, 4)], revocation);
   assert.deepEqual([ledger.revision, leases.size], [2, 1]);
+});
+
+test("a commit with an operation that no shard could execute is refused", () => {
+  const put = { case: "requestPut", value: createPutRequest() } as const;
+  for (const op of [undefined, { request: undefined }, { request: put }]) {
+    const value = { ...createCommit(), parts: [part(0, 1, [{ rank: 0, op }])] };
+    assert.equal(recordProblem({ record: { case: "commit", value } }, 3), "invalid operation");
+  }
 });
 
 test("a record that names no shard, an unknown one or one twice is refused", () => {

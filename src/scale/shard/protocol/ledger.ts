@@ -4,6 +4,7 @@ import { copyOfSpan, newSpan } from "../../../base/span.ts";
 import * as pb from "../../../proto/gen/shardpb.ts";
 import { FIRST_REVISION } from "../../../state/mvcc/types.ts";
 import type { Backend } from "../../../storage/backend/backend.ts";
+import { isValidStep } from "./peer-checks.ts";
 import { Routing } from "./routing.ts";
 import { placementProblem } from "./placement.ts";
 
@@ -209,6 +210,9 @@ export function recordProblem({ record }: pb.Record, shards: number): string | n
   if (record === undefined) return "unknown shard record";
   if (record.case === "placement") return placementProblem(record.value, shards);
   const { case: kind, value } = record;
+  if (kind === "commit" && !value.parts.every(({ steps }) => steps.every(isValidStep))) {
+    return "invalid operation";
+  }
   const named = kind === "cut" ? value.reports : kind === "registration" ? [value] : value.parts;
   const distinct = new Set(named.map(({ shard }) => shard));
   const isValid = distinct.size === named.length && named.every(({ shard }) => shard < shards);

@@ -1,0 +1,62 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import fc from "fast-check";
+import * as pb from "../../../src/proto/gen/shardpb.ts";
+import { messageOf } from "../../../src/proto/testing/arbitrary.ts";
+import { loadCodecs, parseSchema } from "../../../src/proto/testing/model.ts";
+import { DAMAGE, damaged } from "../../../src/proto/testing/mutate.ts";
+import type { Machine } from "../cluster/world.ts";
+import { shardedWorld } from "./world.ts";
+
+const SEED = Number(process.env["SEED"] ?? 1);
+const RUNS = Number(process.env["RUNS"] ?? 60);
+const CODECS = loadCodecs(parseSchema());
+
+/** Random messages of a type, and as many damaged ones. */
+function samples(name: string): Uint8Array[] {
+  const codec = CODECS.find(({ model }) => model.fullName === `shardpb.${name}`)!;
+  const pairs = fc.sample(fc.tuple(messageOf(codec.model), DAMAGE), { seed: SEED, numRuns: RUNS });
+  return pairs.flatMap(([message, damage]) => {
+    const bytes = codec.encodeToBytes(message);
+    return [bytes, damaged(bytes, damage)];
+  });
+}
+
+/** A Message with a request for shard 0, whose field `number` has these bytes. */
+function requestWith(number: number, bytes: Uint8Array): Uint8Array {
+  const field = (at: number, value: Uint8Array): Uint8Array => {
+    const varint = (n: number): number[] => (n < 128 ? [n] : [(n & 127) | 128, ...varint(n >>> 7)]);
+    return Buffer.concat([
+      Uint8Array.from([...varint(at * 8 + 2), ...varint(value.length)]),
+      value,
+    ]);
+  };
+  return field(2, field(number, bytes));
+}
+
+test(`no request, answer or forwarded command of a peer stops a member (SEED=${SEED})`, () => {
+  const world = shardedWorld(SEED, { members: 2, config: { shards: 1 } });
+  world.start();
+  assert.ok(world.put(world.newLeader(), "k", "v").ok);
+  const raftOf = ({ member }: Machine) => member!.host.sharding!.node.raft;
+  const [leader, peer] = world.machines
+    .map(raftOf)
+    .toSorted((a) => (a.status(0)!.leader === a.id ? -1 : 1));
+  const send = (message: Uint8Array): void => {
+    peer!.send(leader!.id, message);
+    world.clock.runFor(2);
+  };
+  for (const message of samples("Message")) send(message);
+  for (const [name, number] of Object.entries({ Read: 4, Scan: 5, History: 20, Hold: 21 })) {
+    for (const bytes of samples(name)) send(requestWith(number, bytes));
+  }
+  // A freeze is valid, and would only hold the shard up.
+  const [freeze] = pb.encodeCommandToBytes({ command: { case: "freeze", value: {} } });
+  for (const command of samples("Command").filter((bytes) => bytes[0] !== freeze)) {
+    send(requestWith(3, command));
+    peer!.propose(0, command, () => {});
+  }
+  world.clock.runFor(3000);
+  assert.ok(world.put(world.machines[0]!, "k", "w").ok);
+  assert.deepEqual([world.get(world.machines[1]!, "k"), world.fatal], ["w", []]);
+});
