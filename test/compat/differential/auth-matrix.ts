@@ -197,6 +197,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
         const { passed, failed } = await compare(
           sides.map((side) => new Fixture(side)),
           via,
+          shards > 0,
         );
         console.log(
           `${via}, ${tokens} tokens: ${passed} requests agree for all ${CALLERS.length} callers`,
@@ -211,7 +212,11 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   return total;
 }
 
-async function compare(fixtures: readonly Fixture[], via: string): Promise<LongResult> {
+async function compare(
+  fixtures: readonly Fixture[],
+  via: string,
+  isSharded: boolean,
+): Promise<LongResult> {
   await Promise.all(fixtures.map((fixture) => fixture.create()));
   const result = { passed: 0, failed: 0 };
   const codes = new Set<number>();
@@ -221,6 +226,8 @@ async function compare(fixtures: readonly Fixture[], via: string): Promise<LongR
     for (const request of REQUESTS[method.path as keyof typeof REQUESTS]) {
       const differences: string[] = [];
       for (const caller of CALLERS) {
+        // No version of etcd can run a sharded cluster.
+        if (isSharded && method.name === "Downgrade" && caller.endsWith("root")) continue;
         const calls = fixtures.map((fixture) => fixture.call(method, request, caller, via));
         const [etcd, skein] = await Promise.all(calls);
         codes.add(Number.parseInt(etcd!));

@@ -74,6 +74,7 @@ export interface ProgramResult {
 export class Pair {
   readonly #sides: Both<Side>;
   readonly #watching: Watching;
+  readonly #isSharded: boolean;
   #now = 1n;
   #compacted = -1n;
   /** Revisions of transactions that may have deleted a key and put it again. */
@@ -87,7 +88,8 @@ export class Pair {
    */
   #apartMs = 0;
 
-  private constructor(sides: Both<Side>) {
+  private constructor(sides: Both<Side>, isSharded: boolean) {
+    this.#isSharded = isSharded;
     this.#sides = sides;
     this.#watching = new Watching(sides);
   }
@@ -103,7 +105,7 @@ export class Pair {
     isProxied = false,
     shards = 0,
   ): Promise<Pair> {
-    const pair = new Pair(await startSides(skein, members, tokens, isProxied, shards));
+    const pair = new Pair(await startSides(skein, members, tokens, isProxied, shards), shards > 0);
     // The watchers must exist before the first write.
     await pair.#watching.settle(pair.#revisions);
     return pair;
@@ -221,6 +223,8 @@ export class Pair {
   /** The beginning of a line that may differ in the answers to this call. */
   #openLine(call: Call, etcd: readonly string[], skein: readonly string[]): string {
     if (HASHES.has(call) && this.#hasChosenLeases) return "hash: ";
+    // No member of a sharded cluster has the whole database.
+    if (call === "Hash" && this.#isSharded) return "hash: ";
     if (call !== "LeaseTimeToLive") return NO_LINE;
     const [theirs, ours] = [secondsLeft(etcd), secondsLeft(skein)];
     // Both servers round to seconds, and each may have granted the lease and answered later by up

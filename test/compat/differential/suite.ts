@@ -48,7 +48,7 @@ interface Work {
  * - `--programs N`: number of programs
  * - `--members N`: use clusters, where each step goes to one of the members
  * - `--proxy`: put `skein grpc-proxy` before a single Skein
- * - `--shards N`: shard Skein's keys, and leave out the calls that it then refuses
+ * - `--shards N`: shard Skein's keys
  * - `--minutes N`: start no program after this time
  * - `--skein DIR`: test the Skein in another clone
  */
@@ -62,7 +62,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const to = Number(argument(args, "--to") ?? count - 1);
   const isReplay = args.includes("--from");
   const shards = Number(argument(args, "--shards") ?? 0);
-  const programs = programsOf(seed, to + 1, members, shards > 0);
+  const programs = programsOf(seed, to + 1, members);
   const option = isProxied ? " --proxy" : members === 1 ? "" : ` --members ${members}`;
   const sharding = shards > 0 ? ` --shards ${shards}` : "";
   const replay = `npm run long -- differential${option}${sharding} --seed ${seed}`;

@@ -157,7 +157,7 @@ test("a full shard database raises the alarm, and compaction frees its space", (
 
 test("what does not work with shards is refused", () => {
   const world = started(1, { shards: 2 });
-  for (const method of ["Maintenance/Hash", "Maintenance/Downgrade"]) {
+  for (const method of ["Maintenance/Downgrade"]) {
     const refusal = `skein: a sharded cluster does not support etcdserverpb.${method} yet`;
     const outcome = world.call(world.machines[0]!, method, utf8(""));
     assert.deepEqual(outcome, { ok: false, code: Code.unimplemented, text: refusal });

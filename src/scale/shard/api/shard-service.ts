@@ -195,6 +195,7 @@ export class ShardService implements ServiceExtension {
       "skeinpb.Shards/Drain": new DrainCalls({ ...this.#options, flows, sequencer }),
       "skeinpb.Shards/Status": new ShardStatuses({ ...this.#options, flows, placement }),
       "etcdserverpb.Maintenance/Snapshot": history.snapshot,
+      "etcdserverpb.Maintenance/Hash": history.hash,
       "etcdserverpb.Maintenance/HashKV": history.hashKv,
       "skeinpb.Shards/Rules": rules.list,
       "skeinpb.Shards/SetRule": rules.set,

@@ -144,13 +144,18 @@ class HistoryCall {
 export class HistoryCalls {
   readonly snapshot: Handler;
   readonly hashKv: Handler;
+  /** No member has the whole database, so this is HashKV of the newest revision. */
+  readonly hash: Handler;
   readonly #options: HistoryCallsOptions;
 
   constructor(options: HistoryCallsOptions) {
     this.#options = options;
     this.snapshot = this.#handler(pb.decodeSnapshotRequest, (call) => this.#snapshot(call));
     this.hashKv = this.#handler(pb.decodeHashKVRequest, (call, { revision }) => {
-      return this.#hashKv(call, revision);
+      return this.#hashKv(call, revision, pb.encodeHashKVResponseToBytes);
+    });
+    this.hash = this.#handler(pb.decodeHashRequest, (call) => {
+      return this.#hashKv(call, 0, pb.encodeHashResponseToBytes);
     });
   }
 
@@ -224,7 +229,11 @@ export class HistoryCalls {
    * etcd's rule: of the compacted history, only what is current at `revision` counts. If no key
    * exists there, everything counts that the last compaction has left.
    */
-  *#hashKv(call: HistoryCall, wanted: number): Flow<void> {
+  *#hashKv(
+    call: HistoryCall,
+    wanted: number,
+    encode: (response: pb.HashKVResponse) => Uint8Array,
+  ): Flow<void> {
     const { store, header, sink } = this.#options.context;
     const hashRevision = wanted === 0 ? store.currentRevision : wanted;
     const error = wanted < 0 ? null : store.checkRevision(hashRevision);
@@ -245,7 +254,7 @@ export class HistoryCalls {
       if (!isCurrent && revision <= compactRevision) continue;
       ofCurrent = crc32cUpdate(ofCurrent, pair, 0, pair.length);
     }
-    const reply = pb.encodeHashKVResponseToBytes({
+    const reply = encode({
       ...{ header: header.toObject(store.currentRevision), hashRevision, compactRevision },
       hash: hasKeys ? ofCurrent : ofAll,
     });

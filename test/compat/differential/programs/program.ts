@@ -37,9 +37,6 @@ const NEVER_DAMAGED: ReadonlySet<Call> = new Set([
   "Proclaim",
 ]);
 
-/** A sharded cluster refuses this hash of one member's database file. */
-const NOT_WITH_SHARDS: Call = "Hash";
-
 /**
  * Functions that make the programs of a run, so that each program is only made when it is needed.
  */
@@ -49,16 +46,12 @@ export type Programs = readonly (() => readonly Step[])[];
  * The programs of a run. The one at a given index is always the same for the same seed, whatever
  * `count` is. The steps are spread over `members`.
  */
-export function programsOf(seed: number, count: number, members = 1, isSharded = false): Programs {
+export function programsOf(seed: number, count: number, members = 1): Programs {
   const prng = new Prng(seed);
   return Array.from({ length: count }, (_, number) => {
     const own = prng.uint32();
     const choosesLeases = number % BLOCK_PROGRAMS === BLOCK_PROGRAMS - 1;
-    return () => {
-      const program = generateProgram(own, { choosesLeases });
-      const kept = isSharded ? program.filter(({ call }) => call !== NOT_WITH_SHARDS) : program;
-      return spread(kept, own, members);
-    };
+    return () => spread(generateProgram(own, { choosesLeases }), own, members);
   });
 }
 
