@@ -216,8 +216,15 @@ export class Pair {
     const leftOut = this.#openLine(step.call, etcd, skein);
     const text = (lines: readonly string[]): string =>
       lines.filter((line) => !line.startsWith(leftOut)).join("\n");
-    if (text(etcd) === text(skein)) return true;
+    if (text(etcd) === text(skein) || this.#isForgottenHash(step, etcd)) return true;
     return isAllowed({ step, etcd, skein, etcdMayHaveLost: this.#etcdMayHaveLost });
+  }
+
+  /** etcd has answered with the hash that a compaction left. A sharded cluster keeps none. */
+  #isForgottenHash({ call }: Step, etcd: readonly string[]): boolean {
+    const line = etcd.find((each) => each.startsWith("compact_revision: "));
+    if (!this.#isSharded || call !== "HashKV" || line === undefined) return false;
+    return line !== `compact_revision: ${this.#compacted}`;
   }
 
   /** The beginning of a line that may differ in the answers to this call. */

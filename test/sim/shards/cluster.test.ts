@@ -155,6 +155,25 @@ test("a full shard database raises the alarm, and compaction frees its space", (
   assert.ok(status().dbSize < 200_000, String(status().dbSize));
 });
 
+test("a stream of one chunk is sorted as asked", () => {
+  const world = started(1, { shards: 2 });
+  const [machine] = world.machines as [Machine];
+  for (const key of ["k2", "k3", "k1"]) world.put(machine, key, "v");
+  const byModRevision = { ...pb.createRangeRequest(), ...ALL, sortTarget: 3 };
+  const keys: string[] = [];
+  machine.member!.call(
+    "RangeStream",
+    pb.encodeRangeRequestToBytes(byModRevision),
+    () => {},
+    (bytes) => {
+      const { rangeResponse } = pb.decodeRangeStreamResponse(bytes, 0, bytes.length);
+      keys.push(...rangeResponse!.kvs.map(({ key }) => text(key)));
+    },
+  );
+  assert.ok(world.clock.runUntil(() => keys.length > 0, LIMIT_MS));
+  assert.deepEqual(keys, ["k2", "k3", "k1"]);
+});
+
 test("what does not work with shards is refused", () => {
   const world = started(1, { shards: 2 });
   for (const method of ["Maintenance/Downgrade"]) {

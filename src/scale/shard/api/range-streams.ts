@@ -48,7 +48,7 @@ export class RangeStreams implements Handler {
   *#stream(callId: CallId, request: pb.RangeRequest, bytes: number): Flow<void> {
     failOn(checkRange(request) ?? checkStream(request));
     const { maxRequestBytes } = this.#context;
-    // Sorting by value is ignored here, except that it leaves the leases in keys without values.
+    // Sorting by value leaves the leases in keys without values, also if the order is ignored.
     const keepsLease = request.sortTarget === SortTarget.value;
     const keysOnly = request.keysOnly && !keepsLease;
     let left = request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
@@ -61,7 +61,18 @@ export class RangeStreams implements Handler {
         bytes,
       );
       const { kvs, more } = chunk;
+      const isWhole = first === null && (!more || kvs.length === left);
       first ??= { ...chunk, kvs: [] };
+      const revision = request.revision > 0 ? request.revision : first.header!.revision;
+      // As in an unsharded member, only a stream of one chunk is sorted.
+      if (isWhole && request.sortTarget !== SortTarget.key) {
+        const sorted = yield* this.#kv.read(
+          callId,
+          { ...request, revision, serializable: true },
+          bytes,
+        );
+        return yield* this.#send(callId, { ...sorted, header: first.header });
+      }
       if (request.keysOnly) for (const kv of kvs) kv.value = kv.value.subarray(0, 0);
       left -= kvs.length;
       if (!more || left === 0) return yield* this.#send(callId, { ...first, kvs, more });
@@ -70,7 +81,6 @@ export class RangeStreams implements Handler {
       const chunkBytes = pb.sizeRangeResponse(response);
       if (chunkBytes < maxRequestBytes / 2) keysMax *= 2;
       else if (chunkBytes > maxRequestBytes * 2) keysMax = Math.max(1, Math.floor(keysMax / 2));
-      const revision = request.revision > 0 ? request.revision : first.header!.revision;
       const key = joinBytes([kvs.at(-1)!.key, Uint8Array.of(0)]);
       next = { ...next, key, revision, serializable: true };
     }
