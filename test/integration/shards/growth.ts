@@ -12,7 +12,8 @@ import { runHere } from "../../compat/ctl/in-process.ts";
 import type { Step } from "../../compat/ctl/step.ts";
 import { CheckedLoad } from "./checked-load.ts";
 
-const FLAGS = ["--shard-replace-after", "15s"];
+/** The election timeout leaves room for six busy members on two cores. */
+const FLAGS = ["--shard-replace-after", "15s", "--election-timeout", "2000"];
 const POLL_MS = 500;
 /** For one phase: hundreds of moves on a busy machine. */
 const PATIENCE_MS = 600_000;
@@ -48,6 +49,7 @@ class Growth {
       await this.#ctl(/added|exists/u, "member", "add", member.id, `--peer-urls=${member.peerUrl}`);
       cluster.join(member, cluster.members.slice(0, 3 + at));
       await this.#ctl(new RegExp(`started, ${member.id},`, "u"), "member", "list");
+      this.#report(`${member.id} has joined`);
     }
     const { members, shards } = await this.#settled("six members", 6);
     const total = shards.reduce((sum, { keys }) => sum + keys, 0);
@@ -98,10 +100,14 @@ class Growth {
       return isEven && isWhole && found;
     });
     await this.#load.progress();
-    const seconds = ((performance.now() - this.#startMs) / 1000).toFixed(0);
     const loads = status.members.map(({ name, replicas }) => `${name} ${replicas}`).sort();
-    console.log(`${seconds} s, ${phase}: ${loads.join(", ")}; ${this.#load.summary}`);
+    this.#report(`${phase}: ${loads.join(", ")}`);
     return status;
+  }
+
+  #report(text: string): void {
+    const seconds = ((performance.now() - this.#startMs) / 1000).toFixed(0);
+    console.log(`${seconds} s, ${text}; ${this.#load.summary}`);
   }
 
   async #voters(count: number): Promise<void> {
@@ -124,6 +130,8 @@ class Growth {
     for (const endMs = performance.now() + PATIENCE_MS; performance.now() < endMs;) {
       const found = await check().catch(() => false as const);
       if (found !== false) return found;
+      const ended = this.#cluster.members.find(({ child }) => (child?.exitCode ?? 0) !== 0);
+      if (ended !== undefined) throw new Error(`${ended.id} has stopped during: ${what}`);
       await sleep(POLL_MS);
     }
     throw new Error(`timed out: ${what}`);
