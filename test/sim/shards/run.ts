@@ -1,4 +1,5 @@
 import { Prng } from "../../../src/base/prng.ts";
+import type { ShardService } from "../../../src/scale/shard/api/shard-service.ts";
 import { Routing } from "../../../src/scale/shard/protocol/routing.ts";
 import { calm } from "../../../src/sim/cluster/nemesis-target.ts";
 import type { Fault } from "../../../src/sim/workload/nemeses.ts";
@@ -38,6 +39,7 @@ const MEMBERS = [3, 4, 4, 5] as const;
 const REPLICAS = [1, 2, 3, 3, 3, 3, 3, 3] as const;
 /** The share of runs in which an operator changes the members. */
 const OPERATOR_SHARE = 0.6;
+const ABORT_GAP_MS = 100;
 const CONVERGENCE_MS = 40_000;
 /** Time for requests that clients have given up to take effect or get lost. */
 const STRAGGLERS_MS = 8000;
@@ -121,6 +123,7 @@ class ShardSimulation {
     for (let at = 0; at < 4; at += 1)
       clock.startTimer(prng.below(TROUBLE_MS), () => watchers.add());
     if (prng.chance(0.25)) clock.startTimer(prng.below(TROUBLE_MS), () => clients.rush());
+    if (prng.chance(0.3) && !this.#plan.without.includes("early abort")) this.#abortEarly(prng.fork());
     this.#play(every(prng.fork(), FAULT_GAP_MS, clusterFaults(field, isSkewed)));
     this.#run(Math.min(TROUBLE_MS, this.#plan.troubleMsMax));
 
@@ -159,6 +162,24 @@ class ShardSimulation {
       this.#ends.add(end);
       clock.startTimer(what.forMs, () => void (this.#ends.delete(end) && end()));
     });
+  }
+
+  /**
+   * Any replica may abort a freeze at any time. Real ones wait so long that they almost never race
+   * with the commit.
+   */
+  #abortEarly(prng: Prng): void {
+    const { machines, isCalm } = this.#field;
+    if (isCalm) return;
+    this.#world.clock.startTimer(prng.float() * ABORT_GAP_MS, () => this.#abortEarly(prng));
+    const { running, isStalled } = machines[prng.below(machines.length)]!;
+    if (running?.host.isOpen !== true || isStalled) return;
+    const frozen = [...shardsOf(running)].filter(([, { frozenSlot }]) => frozenSlot > 0);
+    if (frozen.length === 0 || prng.chance(0.5)) return;
+    const [shard, { frozenSlot: slot }] = frozen[prng.below(frozen.length)]!;
+    const { sequencer } = running.replica.service.extension as ShardService;
+    sequencer.propose({ case: "abort", value: { parts: [{ shard, slot, steps: [] }] } });
+    this.#tally.count("early abort");
   }
 
   /** No lease is left, every replica has executed everything, and no ledger keeps a resolution. */
