@@ -51,10 +51,15 @@ test("one member grows to three, one of them is damaged, and two leave", async (
   await prints(/added|already/u, "member", "add", "m1", `--peer-urls=${peerUrls[1]!}`, "--learner");
   await assert.rejects(start(1, { shards: 3 }), /other values of --shards/u);
   await start(1, { "shard-zone": "east" });
-  await members[1]!.client().kv.put("k0", "written at a learner");
+  const second = members[1]!.client();
+  await until("write", () => second.kv.put("k0", "written at a learner"));
   const idOf = (at: number): string => members[at]!.status().memberId.toString(16);
   await prints(/promoted|only promote a learner member\n/u, "member", "promote", idOf(1));
   await prints(/added|already/u, "member", "add", "m2", `--peer-urls=${peerUrls[2]!}`);
+  await until(
+    "three members",
+    async () => (await second.cluster.memberList()).members.length === 3,
+  );
   await start(2);
   await allHoldAll(3);
   assert.equal((await fetch(`${peerUrls[0]!}/members`)).status, 412, "etcd cannot join");
@@ -70,7 +75,7 @@ test("one member grows to three, one of them is damaged, and two leave", async (
   await prints(/removed|not found/u, "member", "remove", idOf(2));
   await prints(/run skeinctl shard drain first/u, "member", "remove", idOf(1));
   await prints(/only 1\n[^]*Member m1 is drained/u, "shard", "drain", "m1");
-  assert.match(await ctl("shard", "drain", "m0"), /no other member could take the shards/u);
+  await prints(/no other member could take the shards/u, "shard", "drain", "m0");
   await prints(/m1 \(east\) +│ up, drained/u, "shard", "status");
   await prints(/takes shards again/u, "shard", "drain", "--undo", idOf(1));
   await allHoldAll(2);

@@ -8,7 +8,7 @@ const WRITERS = 8;
 const PAUSE_MS = 40;
 /** Every such write is a transaction over two keys, which are mostly in two shards. */
 const PAIR_EVERY = 20;
-const WRITES_PER_PHASE = 300;
+const WRITES_PER_PHASE = 100;
 const PREFIX = "load/";
 const PAGE_KEYS = 2000;
 

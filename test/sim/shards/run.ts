@@ -1,6 +1,7 @@
 import { Prng } from "../../../src/base/prng.ts";
 import type { ShardService } from "../../../src/scale/shard/api/shard-service.ts";
 import { Routing } from "../../../src/scale/shard/protocol/routing.ts";
+import { AlarmType } from "../../../src/state/membership/alarms.ts";
 import { calm } from "../../../src/sim/cluster/nemesis-target.ts";
 import type { Fault } from "../../../src/sim/workload/nemeses.ts";
 import { every, type Timeline } from "../../../src/sim/workload/timeline.ts";
@@ -123,7 +124,8 @@ class ShardSimulation {
     for (let at = 0; at < 4; at += 1)
       clock.startTimer(prng.below(TROUBLE_MS), () => watchers.add());
     if (prng.chance(0.25)) clock.startTimer(prng.below(TROUBLE_MS), () => clients.rush());
-    if (prng.chance(0.3) && !this.#plan.without.includes("early abort")) this.#abortEarly(prng.fork());
+    if (prng.chance(0.3) && !this.#plan.without.includes("early abort"))
+      this.#abortEarly(prng.fork());
     this.#play(every(prng.fork(), FAULT_GAP_MS, clusterFaults(field, isSkewed)));
     this.#run(Math.min(TROUBLE_MS, this.#plan.troubleMsMax));
 
@@ -206,6 +208,8 @@ class ShardSimulation {
     const problems = [...this.#chronicle.check(), ...watchers.check()];
     const keyCounts = new Map<number, number>();
     for (const { name, running } of this.#field.machines) {
+      if (running!.replica.alarms.list(AlarmType.corrupt).length > 0)
+        problems.push(`${name}: CORRUPT`);
       const { database, node } = running!.host.sharding!;
       for (const [shard, { keys }] of shardsOf(running!)) {
         const cursor = keys.store.newCursor();

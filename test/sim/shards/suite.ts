@@ -21,7 +21,13 @@ export function run(options: LongOptions): Promise<LongResult> {
       ...["lease granted", "lease renewed", "lease revoked", "lease expired", "lease looked at"],
       ...["watch events", "watch resumed", "watch compacted", "watch progress"],
       ...["member added", "member drained", "member removed", "replica of a moved shard"],
-      ...["early abort", "control snapshot", "shard snapshot", "stopped by its disk", "snapshot saved"],
+      ...[
+        "early abort",
+        "control snapshot",
+        "shard snapshot",
+        "stopped by its disk",
+        "snapshot saved",
+      ],
     ],
   };
   return runSeeds(suite, options);
