@@ -196,3 +196,13 @@ test("a directory keeps its layout, and one without shards gets none", () => {
   plain.start();
   assert.throws(() => open({ shards: 2 }, plain.machines[0]!.disk), /a cluster without shards/u);
 });
+
+test("a member that has lost all files of its shards does not start with empty ones", () => {
+  const world = started(1, { shards: 2 });
+  const [machine] = world.machines as [Machine];
+  assert.ok(world.put(machine, "k", "v").ok);
+  world.kill(machine, "kill");
+  machine.disk.removeTreeSync("data/shards/log");
+  machine.disk.unlinkSync("data/shards/db");
+  assert.throws(() => world.start([machine]), /shards\/db is missing/u);
+});

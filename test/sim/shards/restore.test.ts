@@ -64,6 +64,10 @@ test("a restore survives a loss of power, and a rebuilt replica gets the restore
 test("a first member of a restored cluster does not start without the restored keys", () => {
   const world = restoredWorld();
   const [machine] = world.machines as [Machine];
-  for (const name of ["db", "db.sums"]) machine.disk.unlinkSync(`data/shards/${name}`);
+  machine.disk.unlinkSync("data/shards/db.sums");
+  // An empty file becomes a new database.
+  const file = machine.disk.openSync("data/shards/db", { write: true });
+  machine.disk.truncateSync(file, 0);
+  machine.disk.closeSync(file);
   assert.throws(() => world.start([machine]), /db.* lacks the keys of the restored snapshot/u);
 });

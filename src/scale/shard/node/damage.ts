@@ -9,7 +9,7 @@ import { damagedPart, reasonOf, setAside } from "../../../replica/repair/damage.
 import { DamageError } from "../../../replica/start-error.ts";
 import { DamagedStoreError } from "../../../state/mvcc/store/restore.ts";
 import { BoltError } from "../../../storage/bolt/pages/error.ts";
-import { DAMAGED_DIRECTORY } from "../../../storage/wal/wal.ts";
+import { DAMAGED_DIRECTORY, walExists } from "../../../storage/wal/wal.ts";
 import { readText, sharedDirOf, writeDurably } from "./directory.ts";
 
 const REMEDY = "Remove this member from the cluster, and add it again with an empty directory.";
@@ -37,8 +37,12 @@ export function claimFiles(disk: Disk, config: MemberConfig): void {
     if (disk.existsSync(`${dir}/log`) && disk.existsSync(earlier)) disk.removeTreeSync(earlier);
     setAside(disk, dir, dir, ["log", "db", "db.sums"]);
     writeDurably(disk, dir, "owner", joined);
+    return;
   }
-  if (disk.existsSync(`${dir}/log`) && !disk.existsSync(`${dir}/db`)) {
+  // Empty replicas under the old member id would have forgotten their votes, and the writes that
+  // they have acknowledged.
+  const hasRun = disk.existsSync(`${dir}/log`) || walExists({ disk, dir: config.walDir });
+  if (hasRun && !disk.existsSync(`${dir}/db`)) {
     throw new DamageError("log", `${dir}/db is missing`, REMEDY);
   }
 }
