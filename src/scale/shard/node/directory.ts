@@ -151,7 +151,11 @@ function refuseUnsupported(config: MemberConfig): void {
     throw new StartError(`a sharded cluster does not support ${what}`, remedy);
   };
   if (config.forceNewCluster) {
-    refuse("--force-new-cluster", "Restore a snapshot with skeinutl snapshot restore --shards.");
+    refuse(
+      "--force-new-cluster",
+      "Keep the other members running, save a snapshot through one of them or use a backup, " +
+        "and restore it with skeinutl snapshot restore --shards.",
+    );
   }
   if (config.federation.standbyOf.length > 0) {
     refuse("--standby-of", "Keep snapshots in the other region instead, with skein backup.");
