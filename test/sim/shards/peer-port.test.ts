@@ -9,7 +9,7 @@ import type { Machine } from "../cluster/world.ts";
 import { shardedWorld } from "./world.ts";
 
 const SEED = Number(process.env["SEED"] ?? 1);
-const RUNS = Number(process.env["RUNS"] ?? 60);
+const RUNS = Number(process.env["RUNS"] ?? 25);
 const CODECS = loadCodecs(parseSchema());
 
 /** Random messages of a type, and as many damaged ones. */

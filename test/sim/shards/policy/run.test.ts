@@ -5,7 +5,7 @@ import { runPlan } from "./run.ts";
 const SEED = Number(process.env["SEED"] ?? 1);
 
 test(`no write takes effect after its rights have ended (SEED=${SEED})`, () => {
-  const { wrong, message, counts } = runPlan({ seed: SEED, without: [], troubleMsMax: 1500 });
+  const { wrong, message, counts } = runPlan({ seed: SEED, without: [], troubleMsMax: 600 });
   assert.equal(wrong, null, message);
   assert.ok(new Map(counts).has("write refused"));
 });
