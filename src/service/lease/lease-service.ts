@@ -1,9 +1,10 @@
-import { LEASE_GRANT_BYTES } from "../../state/kv/gate.ts";
+import { LEASE_GRANT_BYTES, refusedByAlarm } from "../../state/kv/gate.ts";
 import type { Quota } from "../../state/apply/quota.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { newLeaseId, splitLeaseId } from "../../state/lease/lease-id.ts";
 import { NO_SLOT } from "../../state/lease/lease-table.ts";
+import type { Alarms } from "../../state/membership/alarms.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
 import {
   decodeLeaseGrantRequest,
@@ -33,6 +34,7 @@ const TTL_UNKNOWN = -1;
 const TTL_FOREVER_S = 9_223_372_036;
 
 export interface LeaseServiceOptions extends RangeContext {
+  readonly alarms: Alarms;
   readonly lessor: Lessor;
   readonly consensus: Consensus;
   readonly proposer: Proposer;
@@ -76,11 +78,15 @@ export class LeaseService {
    * is not proposed. The refusal waits for a read index, because this member may be behind.
    */
   revoke(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const { access, consensus, proposer, reads, sink } = this.#options;
+    const { access, alarms, consensus, proposer, reads, sink } = this.#options;
     const value = decodeLeaseRevokeRequest(bytes, start, end);
     const request = { case: "leaseRevoke", value } as const;
     const run = (): void => {
       const refusal = access.check(callId, request);
+      // At apply, an alarm would come before the permissions.
+      const alarm = refusedByAlarm(alarms, "leaseRevoke", 0);
+      if (alarm !== null && refusal === WIRE_ERRORS.permissionDenied)
+        return this.#fail(callId, alarm);
       if (refusal !== null) return sink.finish(callId, refusal.code, refusal.message);
       const entry = encodeLeaseRevokeRequestToBytes(value);
       proposer.propose(RequestField.leaseRevoke, entry, { start: 0, end: entry.length }, callId);

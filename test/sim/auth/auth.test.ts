@@ -238,6 +238,15 @@ test("one forbidden key protects a large lease, which still expires", () => {
   assert.deepEqual(revisions(world), [23, 23, 23]);
 });
 
+test("a CORRUPT alarm is reported before a denied revocation, as in etcd", () => {
+  const world = new AuthWorld(15, 1);
+  const ann = world.newUser("ann");
+  ann.must("LeaseGrant", grant(1n));
+  world.root.put("b", 1n);
+  world.root.must("Alarm", pb.encodeAlarmRequestToBytes({ action: 1, memberID: 1n, alarm: 2 }));
+  assert.match(ann.call("LeaseRevoke", LEASE_1), /corrupt cluster/u);
+});
+
 test("a user that loses its role sees no next leader, and its cleanup is not retried", () => {
   const world = new AuthWorld(12, 1);
   const ann = world.newUser("ann");

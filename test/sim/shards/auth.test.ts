@@ -64,6 +64,11 @@ test("a delete denial covers deletions and leases, and federation cannot be enab
     );
   assert.deepEqual([remove("a2"), remove("a", "b"), remove("a1")], [DENIED, DENIED, "ok"]);
   assert.equal(ann.call("LeaseRevoke", LEASE_1), DENIED);
+  const corrupt = (action: number): Uint8Array =>
+    world.root.must("Alarm", pb.encodeAlarmRequestToBytes({ action, memberID: 1n, alarm: 2 }));
+  corrupt(1);
+  assert.match(ann.call("LeaseRevoke", LEASE_1), /corrupt cluster/u);
+  corrupt(2);
   assert.equal(world.root.put("a2"), "ok");
   ann.must("LeaseRevoke", LEASE_1);
 });

@@ -11,6 +11,7 @@ import type { CallId } from "../../../rpc/rpc.ts";
 import type { RenewalCheck } from "../../../service/lease/keep-alives.ts";
 import { proposalTimeoutMs } from "../../../service/propose/proposer.ts";
 import type { ServiceContext } from "../../../service/service.ts";
+import { refusedByAlarm } from "../../../state/kv/gate.ts";
 import { Failure, type Flows } from "./flows.ts";
 import type { Demand, Permissions } from "./permissions.ts";
 
@@ -42,7 +43,8 @@ export class LeaseChecks implements RenewalCheck {
   beforeRevoke(handler: Handler): Handler {
     return this.#before(handler, (user, request) => {
       const { id } = decodeLeaseRevokeRequest(request, 0, request.length);
-      return { user, right: "delete", leases: [id] };
+      const refusal = () => refusedByAlarm(this.#context.alarms, "leaseRevoke", 0);
+      return { user, right: "delete", leases: [id], refusal };
     });
   }
 
