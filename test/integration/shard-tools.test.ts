@@ -68,3 +68,13 @@ test("a cluster without shards says so", async (t) => {
   assert.match(await status(endpoints[0]!), /has no shards/u);
   assert.equal((await fetch(`${endpoints[0]}/readyz/shards`)).status, 404);
 });
+
+test("commands that a sharded cluster lacks name the shards as the reason", async (t) => {
+  const { endpoints } = await testMember(t, { flags: { shards: 2 } });
+  const commands = ["member demote 1", "federation status", "top --once", "migrate plan"];
+  for (const command of commands) {
+    const args = [`--endpoints=${endpoints[0]!}`, ...command.split(" ")];
+    const { stdout, stderr } = await runHere({ stdin: "" } as Step, args);
+    assert.match(`${String(stdout)}${String(stderr)}`, /a sharded cluster/u, command);
+  }
+});

@@ -1,4 +1,4 @@
-import { Client, CODE_NAMES, EtcdError } from "../../../client/index.ts";
+import { Client, CODE_NAMES, EtcdError, GrpcCode } from "../../../client/index.ts";
 import type { RetryNotice } from "../../../client/index.ts";
 import { certificates, identity } from "../access.ts";
 import { discoveredEndpoints } from "../discovery.ts";
@@ -30,6 +30,11 @@ export interface Session {
    * @throws ToolError (exit code 2) if the login fails.
    */
   client(endpoints?: readonly string[], options?: { logsInNow: boolean }): Promise<Client>;
+}
+
+/** True if the server does not know the method. Skein's own refusals have the same code. */
+export function isUnknownMethod({ grpcCode, message }: EtcdError): boolean {
+  return grpcCode === GrpcCode.unimplemented && !message.startsWith("skein: ");
 }
 
 /** The text of a client's error as etcdctl prints it. */

@@ -3,14 +3,13 @@ import {
   EtcdError,
   type Federation,
   type FederationStatus,
-  GrpcCode,
 } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { renderTable } from "../../common/table.ts";
 import { fromByteString, goDuration, toByteString } from "../../go/go-text.ts";
 import { requireArgs } from "../auth/auth.ts";
-import { type Session, withSession } from "../command/session.ts";
+import { isUnknownMethod, type Session, withSession } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import { unsupported } from "../print/printer.ts";
 
@@ -48,7 +47,7 @@ function withContext(
       return Exit.ok;
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
-      const isEtcd = error.grpcCode === GrpcCode.unimplemented;
+      const isEtcd = isUnknownMethod(error);
       const text = isEtcd ? "this command needs an endpoint that runs Skein" : error.message;
       throw new ToolError(Exit.error, toByteString(text));
     }

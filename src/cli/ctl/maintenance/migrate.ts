@@ -6,6 +6,10 @@ import type { Command, Invocation } from "../io.ts";
 import { unsupported } from "../print/printer.ts";
 import { type MemberFacts, migrationPlan } from "./migration-plan.ts";
 
+const SHARDED =
+  "etcd cannot take over the members of a sharded cluster; " +
+  "save a snapshot, and restore it with etcdutl";
+
 /** Returns the facts about a member, or why it could not be inspected. */
 async function inspect(session: Session, member: Member): Promise<MemberFacts | string> {
   const { name, clientURLs } = member;
@@ -44,12 +48,15 @@ function runPlan(invocation: Invocation): Promise<number> {
   if (args.length > 0) throw new ToolError(Exit.badArgs, "migrate plan accepts no arguments");
   return withSession(invocation, async (session) => {
     if (flags.text("write-out") !== "simple") unsupported(flags.text("write-out"));
-    const { cluster } = await session.client();
+    const { cluster, shards } = await session.client();
     const { members } = await cluster
       .memberList({ timeoutMs: session.timeoutMs, serializable: true })
       .catch((error: unknown) => {
         throw new ToolError(Exit.error, errorText(error));
       });
+    // etcd has no such method. The inspection reports other failures.
+    const status = await shards.status({ timeoutMs: session.timeoutMs }).catch(() => null);
+    if (status !== null && status.shardCount > 0) throw new ToolError(Exit.error, SHARDED);
     const plan = migrationPlan(await Promise.all(members.map((each) => inspect(session, each))));
     io.out(toByteString(plan.text));
     return plan.isBlocked ? Exit.error : Exit.ok;

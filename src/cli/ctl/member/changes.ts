@@ -1,4 +1,4 @@
-import { encodeResult, EtcdError, GrpcCode } from "../../../client/index.ts";
+import { encodeResult, EtcdError } from "../../../client/index.ts";
 import type { Client, MemberAddResult, MemberListResult } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
@@ -9,7 +9,7 @@ import type { Command, Invocation } from "../io.ts";
 import { memberAnswer } from "../print/json.ts";
 import { unsupported } from "../print/printer.ts";
 import { byteText } from "../print/simple.ts";
-import { errorText, withSession } from "../command/session.ts";
+import { errorText, isUnknownMethod, withSession } from "../command/session.ts";
 
 const PEER_URLS: FlagSpec = {
   name: "peer-urls",
@@ -151,7 +151,7 @@ export const MEMBER_DEMOTE: Command = {
     runOn(invocation, "demoted in", ({ cluster }, id, timeoutMs) =>
       cluster.memberDemote(id, { timeoutMs }).catch((error: unknown) => {
         if (!(error instanceof EtcdError)) throw error;
-        if (error.grpcCode !== GrpcCode.unimplemented) {
+        if (!isUnknownMethod(error)) {
           throw new ToolError(Exit.error, toByteString(error.message));
         }
         throw new ToolError(

@@ -1,7 +1,7 @@
 import { type Client, EtcdError, GrpcCode, type StatusResult } from "../../../client/index.ts";
 import * as insight from "../../../client/insight.ts";
 import { fromByteString, toByteString } from "../../go/go-text.ts";
-import { errorText, type Session } from "../command/session.ts";
+import { errorText, isUnknownMethod, type Session } from "../command/session.ts";
 
 /** The time limit of one request. A member that is down must not freeze the screen for long. */
 const TIMEOUT_MS = 2000;
@@ -119,7 +119,8 @@ export class Poller {
 /** A short text for a failed call. Rethrows anything else. */
 function reason(error: unknown): string {
   if (!(error instanceof EtcdError)) throw error;
-  if (error.grpcCode === GrpcCode.unimplemented) return "etcd members do not provide it";
+  if (isUnknownMethod(error)) return "etcd members do not provide it";
+  if (error.grpcCode === GrpcCode.unimplemented) return "a sharded cluster does not provide it";
   if (error.code === "PermissionDenied") return "it needs the root role; use --user";
   if (error.grpcCode === GrpcCode.deadlineExceeded) return "no answer";
   return fromByteString(errorText(error));
