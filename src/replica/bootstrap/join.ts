@@ -91,7 +91,7 @@ function unreached(urls: readonly string[]): StartError {
 /** The local configuration, and the membership that the cluster reports. */
 interface BothSides {
   readonly config: MemberConfig;
-  readonly reported: Omit<Joining, "memberId">;
+  readonly reported: Omit<Joining, "memberId"> & { readonly layout: string };
 }
 
 /** Matches the cluster's members to those of --initial-cluster, resolving names if needed. */
@@ -134,7 +134,9 @@ function match({ config, reported }: BothSides, resolved: Resolved | Error): Joi
   }
   const own = members.find((member) => local(member)!.name === name);
   if (own === undefined) return refuse(`the cluster has no member at the URLs of ${name}`);
-  return learnersError(members, maxLearners) ?? { memberId: own.id, clusterId, members };
+  // A sharded cluster has many learners. A member without --shards does not know that yet.
+  const limit = reported.layout === "" ? maxLearners : Infinity;
+  return learnersError(members, limit) ?? { memberId: own.id, clusterId, members };
 }
 
 /** At least one peer must report a cluster version, and all reported versions must be supported. */

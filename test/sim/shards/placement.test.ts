@@ -74,3 +74,24 @@ test("also without strict checks, a removal that costs a shard its quorum is ref
   assert.ok(outcomes[0]!.ok);
   assert.match(JSON.stringify(outcomes[1]), /a shard would lose its quorum/u);
 });
+
+test("a member that does not know of the shards joins a cluster with several learners", () => {
+  const world = shardedWorld(1, { members: 2, config: { shards: 1, strictReconfigCheck: false } });
+  world.start();
+  const first = world.newLeader();
+  world.clock.runFor(5000);
+  const added = [world.newMachine(), world.newMachine(["m0", "m1", "m2", "m3"])];
+  for (const { name } of added) {
+    const request = pb.encodeMemberAddRequestToBytes({
+      peerURLs: [peerUrl(name)],
+      isLearner: true,
+    });
+    assert.ok(world.call(first, "Cluster/MemberAdd", request).ok);
+  }
+  world.clock.runFor(1000);
+  const shards = world.tuning.shards!;
+  const controlConfig: typeof shards.controlConfig = (disk, config) =>
+    disk.existsSync("data/shards") ? shards.controlConfig(disk, config) : config;
+  world.tuning = { ...world.tuning, shards: { ...shards, controlConfig } };
+  assert.equal(world.join(added[1]!), undefined);
+});
