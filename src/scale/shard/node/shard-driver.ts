@@ -87,9 +87,12 @@ export class ShardDriver {
     this.#adoptCompaction();
     if (this.#compacting.size === 0) for (const done of this.#afterCompaction.splice(0)) done();
     for (const shard of this.#options.raft().groups()) {
+      const isDue = (this.#ticks + shard) % LOG_EVERY_TICKS === 0;
+      // A shard without pending entries has no freeze, and nothing urgent to report.
+      if (!isDue && !this.#unresolved.has(shard)) continue;
       this.#unreported.add(shard);
       this.#abortIfLate(shard);
-      if ((this.#ticks + shard) % LOG_EVERY_TICKS !== 0) continue;
+      if (!isDue) continue;
       this.#logResolutions(shard);
       this.#compact(shard);
     }
