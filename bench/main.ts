@@ -4,6 +4,7 @@ import { withCoresAwake } from "./cores.ts";
 import { runCatchUp } from "./cluster/catch-up.ts";
 import { runCluster } from "./cluster/compare.ts";
 import { runFederation } from "./cluster/federation.ts";
+import { runShards } from "./cluster/shards.ts";
 import { chooseDir, compare } from "./compare.ts";
 import { runDisk } from "./disk/figures.ts";
 import { measureMemory } from "./disk/memory.ts";
@@ -61,6 +62,11 @@ npm run bench -- catch-up [options]: a third member joins, with a database of 1 
 npm run bench -- federation [options]: the lag of a standby cluster, and its cost to the primary
   --rate N --delay-ms N   puts a second (10000); the link's delay in each direction (50)
   --rounds N --seconds S --dir D --record as above
+
+npm run bench -- shards [options]: the cost of a member in sharded clusters of several sizes
+  --members A,B      sizes besides three (6,9)
+  --shards N --rate N   shards (128); puts a second (500)
+  --seconds S --dir D --record as above
 
 npm run bench -- restart [options]: time until a server with many keys is healthy again
 npm run bench -- memory [options]: its resident memory
@@ -153,6 +159,7 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "cluster") return runCluster(argv.slice(1));
   if (argv[0] === "catch-up") return withCoresAwake(() => runCatchUp(argv.slice(1)));
   if (argv[0] === "federation") return withCoresAwake(() => runFederation(argv.slice(1)));
+  if (argv[0] === "shards") return runShards(argv.slice(1));
   if (argv[0] === "security") return runSecurity(argv);
   if (argv[0] === "restart") return runDisk(measureRestart, argv);
   if (argv[0] === "memory") return runDisk(measureMemory, argv);
