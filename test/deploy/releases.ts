@@ -13,6 +13,8 @@ export const CHART = path.join(ROOT, "deploy/helm/skein");
 export interface Values {
   readonly replicas: number;
   readonly bootstrap: boolean;
+  readonly shards: number;
+  readonly shardReplicas: number;
 }
 
 interface PodSpec {
@@ -52,8 +54,9 @@ export function plainRelease(values: Values): Release {
 }
 
 /** The release that Helm renders, with its commands, variables, mounts and certificates. */
-export function helmRelease({ replicas, bootstrap }: Values): Release {
-  const args = ["template", "skein", CHART, `--set=replicas=${replicas},bootstrap=${bootstrap}`];
+export function helmRelease(values: Values): Release {
+  const flags = Object.entries(values).map(([name, value]) => `--set=${name}=${value}`);
+  const args = ["template", "skein", CHART, ...flags];
   const documents = parseAllDocuments(execFileSync("helm", args, { encoding: "utf8" }));
   const manifests = documents.map((document) => document.toJS() as Manifest);
   const podOf = (kind: string) => manifests.find((each) => each.kind === kind)!.spec.template.spec;

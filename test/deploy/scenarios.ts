@@ -86,6 +86,29 @@ export const SCENARIOS: Record<string, (pods: Pods, render: Render) => Promise<v
     assert.equal(Object.keys(await voters(pods, 1)).length, 3);
     await assertKept(pods, 1);
   },
+
+  // With one replica of each shard, a member that is not drained cannot be removed.
+  async "a sharded cluster spreads, shrinks, restarts and is restored"(pods, render) {
+    const status = () => pods.exec(0, "skeinctl shard status --command-timeout=60s");
+    const spread = /^Shards: +3 \(all healthy\)(?:[^]*? up │ +1 │){3}/;
+    await pods.until("the shards to spread", async () => spread.test(await status()));
+    await pods.until("promotions", () => voters(pods, 0).then(Boolean, () => false));
+    await pods.hook(render(1)).done;
+    pods.apply(render(1));
+    await pods.delete(0, 1, 2);
+    pods.create(0);
+    await pods.ready(0);
+    await assertKept(pods, 0);
+
+    await pods.exec(0, "skeinctl snapshot save ../backup.db");
+    await pods.destroy(0);
+    pods.apply(render(1, false));
+    pods.create(0);
+    await pods.exec(0, "node config/entry.mts restore ../backup.db");
+    await pods.ready(0);
+    await assertKept(pods, 0);
+    assert.match(await status(), /^Shards: +3 /);
+  },
 };
 
 /** The ids of the members by name. Fails if one is a learner. */
@@ -101,8 +124,9 @@ async function assertKept(pods: Pods, via: number): Promise<void> {
 }
 
 async function main(name: string, source: string): Promise<void> {
+  const layout = { shards: name.includes("sharded") ? 3 : 0, shardReplicas: 1 };
   const render: Render = (replicas, bootstrap = true) =>
-    (source === "helm" ? helmRelease : plainRelease)({ replicas, bootstrap });
+    (source === "helm" ? helmRelease : plainRelease)({ replicas, bootstrap, ...layout });
   const pods = new Pods(render(3));
   for (const at of [0, 1, 2]) pods.create(at);
   await pods.ready(0, 1, 2);

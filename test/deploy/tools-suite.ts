@@ -18,10 +18,15 @@ const HELM = { conda: ["kubernetes-helm=4.2.0"] };
 
 function lint(): void {
   const own = "tls.serverSecret=a,tls.peerSecret=b,tls.clientSecret=c";
-  for (const values of ["replicas=3", "replicas=1,tls.enabled=false", own]) {
+  for (const values of [
+    "replicas=3",
+    "replicas=1,tls.enabled=false",
+    "replicas=12,shards=8",
+    own,
+  ]) {
     execFileSync("helm", ["lint", "--strict", CHART, `--set=${values}`]);
   }
-  for (const values of ["replicas=0", "tls.peerSecret=b"]) {
+  for (const values of ["replicas=0", "replicas=12", "tls.peerSecret=b"]) {
     assert.notEqual(spawnSync("helm", ["template", CHART, `--set=${values}`]).status, 0, values);
   }
 }

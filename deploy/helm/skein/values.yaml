@@ -1,6 +1,11 @@
 # Members. Change it with `helm upgrade`, never with `kubectl scale`.
 replicas: 3
 
+# Spreads the keys over this many shards, such as 128, each on `shardReplicas` members.
+# Both count only when the cluster is created or restored.
+shards: 0
+shardReplicas: 3
+
 # Lets the first pod create an empty cluster when the volumes of all pods are empty.
 # With false, the pods wait for a restore instead.
 bootstrap: true

@@ -4,7 +4,7 @@
  *
  *   entry.mts start           the command of a pod
  *   entry.mts promote         started beside the server; makes the member a voter
- *   entry.mts shrink          a Helm hook; removes the members beyond `replicas`
+ *   entry.mts shrink          a Helm hook; drains and removes the members beyond `replicas`
  *   entry.mts restore FILE    in the first pod; creates the cluster from a database snapshot
  *
  * Invariant: only the first pod creates a cluster, and only after every other pod has said that
@@ -15,7 +15,7 @@
  * Paths are relative to the working directory, where the chart mounts data/, tls/ and tmp/.
  */
 import { execFile, execFileSync, spawn } from "node:child_process";
-import { existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -27,6 +27,9 @@ interface Settings {
   readonly replicas: number;
   readonly bootstrap: boolean;
   readonly tls: boolean;
+  /** For a new cluster; 0 for no shards. Members that join learn both from the others. */
+  readonly shards: number;
+  readonly shardReplicas: number;
 }
 
 interface Member {
@@ -34,11 +37,14 @@ interface Member {
   readonly id: string;
   readonly peerUrl: string;
   readonly isLearner: boolean;
+  readonly hasStarted: boolean;
 }
 
 const DATA_DIR = "data/skein";
 /** Exists once this pod has run a member. It outlives the container, but not the pod. */
 const STARTED_FILE = "tmp/started";
+/** Exists from joining until the promotion. In a sharded cluster, a learner is ready too. */
+const UNPROMOTED_FILE = "data/unpromoted";
 const STATUS_PORT = 2381;
 const RETRY_MS = 1000;
 /** A pod that takes longer counts as unreachable, which only delays a decision. */
@@ -65,9 +71,13 @@ const podOf = (member: Member): string => new URL(member.peerUrl).hostname.split
 const log = (message: string): void => console.error(`entry: ${message}`);
 
 function hasData(): boolean {
-  const wal = `${DATA_DIR}/member/wal`;
-  const hasWal = existsSync(wal) && readdirSync(wal).some((file) => file.endsWith(".wal"));
-  return hasWal || existsSync(`${DATA_DIR}/member/snap/db`);
+  const hasMember = (dir: string): boolean => {
+    const wal = `${dir}/member/wal`;
+    const hasWal = existsSync(wal) && readdirSync(wal).some((file) => file.endsWith(".wal"));
+    return hasWal || existsSync(`${dir}/member/snap/db`);
+  };
+  const shards = `${DATA_DIR}/shards`;
+  return hasMember(DATA_DIR) || hasMember(`${shards}/control`) || existsSync(`${shards}/log`);
 }
 
 /** Repeats `attempt` until it succeeds, and logs each new reason for a failure. */
@@ -96,13 +106,16 @@ async function answering(candidates: string[], route: (pod: string) => string): 
   return candidates.filter((_, at) => answers[at]);
 }
 
-/** The pods that run a voter which reaches a quorum. */
+/** The pods that reach a quorum, and run a voter or any member of a sharded cluster. */
 const readyAmong = (candidates: string[]) => answering(candidates, () => "/readyz");
+
+/** The route names the pod, because a stale DNS record can lead to another one. */
+const emptyAmong = (candidates: string[]) =>
+  answering(candidates, (pod) => `/empty/${pod}.${settings().domain}`);
 
 async function requireOthersEmpty(): Promise<void> {
   const others = otherPods();
-  // The route names the pod, because a stale DNS record can lead to another one.
-  const empty = await answering(others, (pod) => `/empty/${pod}.${settings().domain}`);
+  const empty = await emptyAmong(others);
   const unknown = others.filter((pod) => !empty.includes(pod));
   if (unknown.length > 0) throw new Error(`no quorum, and ${unknown.join(", ")} may have data`);
 }
@@ -117,9 +130,15 @@ async function skeinctl(pod: string, ...args: string[]): Promise<string> {
 async function members(pod: string): Promise<Member[]> {
   const lines = (await skeinctl(pod, "member", "list", "--consistency=l")).trim().split("\n");
   return lines.map((line) => {
-    const [id, , , url, , isLearner] = line.split(", ");
-    return { id: id!.trim(), peerUrl: url!, isLearner: isLearner === "true" };
+    const [id, status, , url, , isLearner] = line.split(", ");
+    const hasStarted = status === "started";
+    return { id: id!.trim(), peerUrl: url!, isLearner: isLearner === "true", hasStarted };
   });
+}
+
+async function isSharded(via: string): Promise<boolean> {
+  const status = await skeinctl(via, "shard", "status", "--write-out=json");
+  return (JSON.parse(status) as { shardCount: number }).shardCount > 0;
 }
 
 async function ownMember(via: string): Promise<Member | undefined> {
@@ -136,6 +155,18 @@ async function wasRemoved(): Promise<boolean> {
   );
 }
 
+/**
+ * A member cannot start if another one is added meanwhile. Without shards, the limit of one learner
+ * prevents that. With shards, pods join in the order of their numbers.
+ */
+async function requireTurn(via: string): Promise<void> {
+  if (!(await isSharded(via))) return;
+  const earlier = await emptyAmong(pods().slice(0, pods().indexOf(POD)));
+  const starting = (await members(via)).filter(({ hasStarted }) => !hasStarted).map(podOf);
+  const [first] = [...starting, ...earlier];
+  if (first !== undefined) throw new Error(`${first} joins first`);
+}
+
 /** Adds this pod as a learner, in place of its former member. Returns `--initial-cluster`. */
 async function join(via: string): Promise<string> {
   const former = await ownMember(via);
@@ -143,6 +174,8 @@ async function join(via: string): Promise<string> {
     await skeinctl(via, "member", "remove", former.id);
     log(`removed member ${former.id}, because its data is not on this volume`);
   }
+  await requireTurn(via);
+  writeFileSync(UNPROMOTED_FILE, "");
   await skeinctl(via, "member", "add", POD, "--learner", `--peer-urls=${peerUrl(POD)}`);
   log("joining as a learner");
   return (await members(via)).map((member) => `${podOf(member)}=${member.peerUrl}`).join(",");
@@ -150,6 +183,11 @@ async function join(via: string): Promise<string> {
 
 function clusterFlags(state: "new" | "existing", cluster = `${POD}=${peerUrl(POD)}`): string[] {
   return [`--initial-cluster-state=${state}`, `--initial-cluster=${cluster}`];
+}
+
+function shardFlags(): string[] {
+  const { shards, shardReplicas } = settings();
+  return shards > 0 ? [`--shards=${shards}`, `--shard-replicas=${shardReplicas}`] : [];
 }
 
 function requireWanted(): void {
@@ -177,7 +215,7 @@ async function findCluster(): Promise<string[]> {
   if (!settings().bootstrap) throw new Error("no quorum, and `bootstrap` is false");
   await requireOthersEmpty();
   log("all volumes are empty: creating a new cluster");
-  return clusterFlags("new");
+  return [...clusterFlags("new"), ...shardFlags()];
 }
 
 function tlsFlags(): string[] {
@@ -237,10 +275,13 @@ async function start(extraFlags: string[]): Promise<void> {
 }
 
 async function promote(): Promise<void> {
+  const isNew = existsSync(UNPROMOTED_FILE);
+  // A sharded cluster chooses its voters among the members that have been promoted once.
+  if (!isNew && existsSync(`${DATA_DIR}/shards`)) return;
   let attempts = 0;
   await retry(async () => {
     const ready = await readyAmong(pods());
-    if (ready.includes(POD)) return;
+    if (!isNew && ready.includes(POD)) return;
     // With authentication, only the leader accepts a promotion by certificate. Try each in turn.
     const via = ready[attempts++ % ready.length];
     if (via === undefined) throw new Error("no pod has a quorum yet");
@@ -249,6 +290,16 @@ async function promote(): Promise<void> {
     await skeinctl(via, "member", "promote", own.id);
     log("promoted to a voter");
   });
+  rmSync(UNPROMOTED_FILE, { force: true });
+}
+
+/** In a sharded cluster, moves all shards off these members. It waits for the first one. */
+async function drain(via: string, surplus: Member[]): Promise<void> {
+  if (!(await isSharded(via))) return;
+  // All at once, or shards would move to members that leave next.
+  for (const { id } of surplus) await skeinctl(via, "shard", "drain", id, "--wait=false");
+  log(`draining ${podOf(surplus[0]!)}`);
+  await skeinctl(via, "shard", "drain", surplus[0]!.id);
 }
 
 /** Removes one member at a time, and only while all remaining pods are ready voters. */
@@ -259,12 +310,13 @@ async function shrink(): Promise<void> {
       const ready = await readyAmong(kept);
       const [via] = ready;
       if (via === undefined) throw new Error("no pod has a quorum");
-      const surplus = (await members(via)).find((member) => !kept.includes(podOf(member)));
-      if (surplus === undefined) return;
+      const surplus = (await members(via)).filter((member) => !kept.includes(podOf(member)));
+      if (surplus.length === 0) return;
       const unready = kept.filter((pod) => !ready.includes(pod));
       if (unready.length > 0) throw new Error(`${unready.join(", ")} must be ready first`);
-      await skeinctl(via, "member", "remove", surplus.id);
-      log(`removed ${podOf(surplus)}`);
+      await drain(via, surplus);
+      await skeinctl(via, "member", "remove", surplus[0]!.id);
+      log(`removed ${podOf(surplus[0]!)}`);
     }
   });
 }
@@ -276,9 +328,8 @@ async function restore(args: string[]): Promise<void> {
   // The waiting pod starts as soon as it sees data, so the directory must appear complete.
   const partial = `data/restoring-${Date.now()}`;
   const flags = [`--data-dir=${partial}`, `--initial-cluster=${POD}=${peerUrl(POD)}`];
-  execFileSync("skeinutl", ["snapshot", "restore", ...args, ...flags, ...identityFlags()], {
-    stdio: "inherit",
-  });
+  flags.push(...identityFlags(), ...shardFlags());
+  execFileSync("skeinutl", ["snapshot", "restore", ...args, ...flags], { stdio: "inherit" });
   renameSync(partial, DATA_DIR);
 }
 

@@ -24,7 +24,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 
 {{/* The settings of the entry script, as JSON. */}}
 {{- define "skein.settings" -}}
-{{ dict "name" (include "skein.name" .) "domain" (include "skein.domain" .) "replicas" (int .Values.replicas) "bootstrap" .Values.bootstrap "tls" .Values.tls.enabled | toJson }}
+{{ dict "name" (include "skein.name" .) "domain" (include "skein.domain" .) "replicas" (int .Values.replicas) "bootstrap" .Values.bootstrap "tls" .Values.tls.enabled "shards" (int .Values.shards) "shardReplicas" (int .Values.shardReplicas) | toJson }}
 {{- end }}
 
 {{/* The volume of one TLS Secret. Takes a list: the root context, and server, peer or client. */}}

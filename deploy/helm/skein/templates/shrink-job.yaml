@@ -1,5 +1,5 @@
-# Removes surplus members before their pods are deleted. If it fails, Helm changes nothing.
-# The second run removes a pod that was recreated, and joined again, in between.
+# Drains and removes surplus members before their pods are deleted. If it fails, Helm changes
+# nothing. The second run removes a pod that was recreated, and joined again, in between.
 apiVersion: batch/v1
 kind: Job
 metadata:
