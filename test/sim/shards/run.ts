@@ -40,6 +40,8 @@ const MEMBERS = [3, 4, 4, 5] as const;
 const REPLICAS = [1, 2, 3, 3, 3, 3, 3, 3] as const;
 /** The share of runs in which an operator changes the members. */
 const OPERATOR_SHARE = 0.6;
+/** Reads go on while a shard takes no writes, so a rush could otherwise cost minutes. */
+const RUSH_READS_MAX = 2000;
 const ABORT_GAP_MS = 100;
 const CONVERGENCE_MS = 40_000;
 /** Time for requests that clients have given up to take effect or get lost. */
@@ -123,7 +125,8 @@ class ShardSimulation {
     if (!isSkewed) holders.start(2);
     for (let at = 0; at < 4; at += 1)
       clock.startTimer(prng.below(TROUBLE_MS), () => watchers.add());
-    if (prng.chance(0.25)) clock.startTimer(prng.below(TROUBLE_MS), () => clients.rush());
+    if (prng.chance(0.25))
+      clock.startTimer(prng.below(TROUBLE_MS), () => clients.rush(RUSH_READS_MAX));
     if (prng.chance(0.3) && !this.#plan.without.includes("early abort"))
       this.#abortEarly(prng.fork());
     this.#play(every(prng.fork(), FAULT_GAP_MS, clusterFaults(field, isSkewed)));

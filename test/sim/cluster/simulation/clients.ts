@@ -109,7 +109,8 @@ export class Clients {
   }
 
   /** Writes one key several times in quick succession, while others read it through all members. */
-  rush(): void {
+  rush(readsMax = Infinity): void {
+    let reads = 0;
     const key = this.#key();
     let left = RUSH_WRITES;
     const write = (): void => {
@@ -117,7 +118,8 @@ export class Clients {
       if (left >= 0 && !this.#isOver) this.#ask(this.#put(key), write);
     };
     const read = (): void => {
-      if (left < 0 || this.#isOver) return;
+      reads += 1;
+      if (left < 0 || reads > readsMax || this.#isOver) return;
       this.#ask(this.#read("get", 0, [key, `${key}\0`]), () => {
         this.#clock.startTimer(RUSH_GAP_MS * this.#prng.float(), read);
       });
