@@ -1,6 +1,6 @@
 /** Members of a sharded cluster join, repair themselves, are drained and leave. */
 import assert from "node:assert/strict";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { test } from "node:test";
@@ -11,7 +11,12 @@ import { runHere } from "../compat/ctl/in-process.ts";
 import type { Step } from "../compat/ctl/step.ts";
 import { freePorts } from "./server-process.ts";
 
-const FLAGS = { "heartbeat-interval": 25, "election-timeout": 500, "strict-reconfig-check": false };
+const FLAGS = {
+  "heartbeat-interval": 25,
+  "election-timeout": 500,
+  "strict-reconfig-check": false,
+  "self-repair-interval": "1s",
+};
 const KEYS = 20;
 
 test("one member grows to three, one of them is damaged, and two leave", async (t) => {
@@ -64,6 +69,9 @@ test("one member grows to three, one of them is damaged, and two leave", async (
   await allHoldAll(3);
   assert.equal((await fetch(`${peerUrls[0]!}/members`)).status, 412, "etcd cannot join");
 
+  // A member that has received a copy counts for a repair only once a comparison has confirmed it.
+  const marks = path.join(dir, "m1/shards/control/member");
+  await until("confirmation", async () => !readdirSync(marks).includes("copied"));
   const [oldId, shards] = [idOf(2), path.join(dir, "m2/shards")];
   await members[2]!.close();
   rmSync(`${shards}/log`, { recursive: true });
