@@ -19,6 +19,12 @@ const FLAGS = {
 };
 const KEYS = 20;
 
+/** A member that has received a copy counts for a repair only once a comparison confirms it. */
+async function untilConfirmed(dataDir: string): Promise<void> {
+  const marks = path.join(dataDir, "shards/control/member");
+  await until("confirmation", async () => !readdirSync(marks).includes("copied"));
+}
+
 test("one member grows to three, one of them is damaged, and two leave", async (t) => {
   const dir = mkdtempSync(path.join(tmpdir(), "skein-shards-"));
   const peerUrls = (await freePorts(3)).map((port) => `http://127.0.0.1:${port}`);
@@ -61,17 +67,12 @@ test("one member grows to three, one of them is damaged, and two leave", async (
   const idOf = (at: number): string => members[at]!.status().memberId.toString(16);
   await prints(/promoted|only promote a learner member\n/u, "member", "promote", idOf(1));
   await prints(/added|already/u, "member", "add", "m2", `--peer-urls=${peerUrls[2]!}`);
-  await until(
-    "three members",
-    async () => (await second.cluster.memberList()).members.length === 3,
-  );
+  await until("m2 listed", async () => (await second.cluster.memberList()).members.length === 3);
   await start(2);
   await allHoldAll(3);
   assert.equal((await fetch(`${peerUrls[0]!}/members`)).status, 412, "etcd cannot join");
 
-  // A member that has received a copy counts for a repair only once a comparison has confirmed it.
-  const marks = path.join(dir, "m1/shards/control/member");
-  await until("confirmation", async () => !readdirSync(marks).includes("copied"));
+  await untilConfirmed(path.join(dir, "m1"));
   const [oldId, shards] = [idOf(2), path.join(dir, "m2/shards")];
   await members[2]!.close();
   rmSync(`${shards}/log`, { recursive: true });
