@@ -156,7 +156,8 @@ export const WIRE_ERRORS = {
   shardsNeedMember: failure(
     Code.failedPrecondition,
     "skein: a shard would lose its quorum without this member; " +
-      "start the members that are down, or run skeinctl shard drain first",
+      "start the members that are down, or run skeinctl shard drain first; " +
+      "if half of a shard's members are lost for good, restore a snapshot",
   ),
   lastUndrained: failure(
     Code.failedPrecondition,

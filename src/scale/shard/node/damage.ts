@@ -12,7 +12,10 @@ import { BoltError } from "../../../storage/bolt/pages/error.ts";
 import { DAMAGED_DIRECTORY, walExists } from "../../../storage/wal/wal.ts";
 import { readText, sharedDirOf, writeDurably } from "./directory.ts";
 
-const REMEDY = "Remove this member from the cluster, and add it again with an empty directory.";
+const REMEDY =
+  "With three or more replicas, remove this member from the cluster, and add it again with an " +
+  "empty directory. With fewer, keep the other members running, save a snapshot through one of " +
+  "them or use a backup, and restore it with skeinutl snapshot restore --shards.";
 
 /** The error for self-repair if `error` shows damage of the shards' files; otherwise null. */
 export function shardDamage(config: MemberConfig, error: unknown): DamageError | null {
