@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
+import { encodeCommandToBytes } from "../../../src/proto/gen/shardpb.ts";
 import { memberConfig, type MemberConfig } from "../../../src/replica/config.ts";
 import { Code } from "../../../src/rpc/rpc.ts";
 import { Routing } from "../../../src/scale/shard/protocol/routing.ts";
@@ -116,6 +117,16 @@ test("a shard that is down stops only the requests and the watchers that need it
     ofAll.flatMap(({ events }) => events.map(({ kv }) => text(kv!.value)));
   assert.ok(world.clock.runUntil(() => seen().length >= 2, LIMIT_MS));
   assert.deepEqual(seen().slice(0, 2), ["1", "3"]);
+});
+
+test("many freezes without a coordinator hold a write up for one timeout, not one each", () => {
+  const world = started(3, { shards: 1 });
+  const [machine] = world.machines as [Machine];
+  assert.ok(world.put(machine, "k", "1").ok);
+  const freeze = encodeCommandToBytes({ command: { case: "freeze", value: {} } });
+  for (let at = 0; at < 100; at += 1)
+    machine.member!.host.sharding!.node.raft.propose(0, freeze, () => {});
+  assert.ok(world.put(machine, "k", "2").ok);
 });
 
 test("a revision that needs several scans of each shard is watched whole and in order", () => {

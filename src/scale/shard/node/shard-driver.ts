@@ -49,6 +49,8 @@ export class ShardDriver {
   readonly #logging = new Set<number>();
   /** For frozen shards: the slot, and the tick at which it is aborted. */
   readonly #freezes = new Map<number, { readonly slot: number; abortTick: number }>();
+  /** For each shard, the last log index that was applied when one of its freezes timed out. */
+  readonly #timedOutAt = new Map<number, number>();
   readonly #compacting = new Set<number>();
   readonly #afterCompaction: (() => void)[] = [];
   /** The compaction point that the shards may use, and the one that they may use from `tick` on. */
@@ -129,6 +131,7 @@ export class ShardDriver {
     else this.#unresolved.delete(shard);
     const isNew = state.slots > control().ledger.count(shard).resolved;
     if (isNew && this.#leads(shard)) this.#unreported.add(shard);
+    if (state.frozenSlot > 0) this.#abortIfLate(shard);
     onExecuted(shard, state.progress.executed);
   }
 
@@ -175,17 +178,25 @@ export class ShardDriver {
     raft().propose(shard, command, () => this.#logging.delete(shard));
   }
 
+  /**
+   * The freezes that were queued behind one that timed out may have lost their coordinators too.
+   * They are aborted as soon as they hold, or each would stop the shard for a timeout of its own.
+   * A coordinator that is alive tries again.
+   */
   #abortIfLate(shard: number): void {
     const { control, electionTicks } = this.#options;
-    const slot = this.#stateOf(shard).frozenSlot;
-    const freeze = this.#freezes.get(shard);
-    if (slot === 0) this.#freezes.delete(shard);
-    else if (freeze?.slot !== slot) {
-      this.#freezes.set(shard, { slot, abortTick: this.#ticks + FREEZE_TIMEOUTS * electionTicks });
-    } else if (this.#ticks >= freeze.abortTick) {
-      freeze.abortTick = this.#ticks + electionTicks;
-      control().propose({ case: "abort", value: { parts: [{ shard, slot, steps: [] }] } });
+    const { frozenSlot: slot, frozenIndex, progress } = this.#stateOf(shard);
+    if (slot === 0) return void this.#freezes.delete(shard);
+    const isSuspect = frozenIndex <= (this.#timedOutAt.get(shard) ?? 0);
+    let freeze = this.#freezes.get(shard);
+    if (freeze?.slot !== slot) {
+      freeze = { slot, abortTick: this.#ticks + (isSuspect ? 0 : FREEZE_TIMEOUTS * electionTicks) };
+      this.#freezes.set(shard, freeze);
     }
+    if (this.#ticks < freeze.abortTick) return;
+    freeze.abortTick = this.#ticks + electionTicks;
+    if (!isSuspect) this.#timedOutAt.set(shard, progress.index);
+    control().propose({ case: "abort", value: { parts: [{ shard, slot, steps: [] }] } });
   }
 
   #adoptCompaction(): void {

@@ -99,6 +99,11 @@ export class ShardState {
     return this.#slotted.peek()?.write === null ? this.#progress.executed + 1 : 0;
   }
 
+  /** The log index of the freeze that holds; 0 if there is none. */
+  get frozenIndex(): number {
+    return this.frozenSlot > 0 ? this.#slotted.peek()!.index : 0;
+  }
+
   /** How many slots the control group may number. A freeze is resolved by its commit or abort. */
   get slots(): number {
     return this.#progress.executed + (this.frozenSlot > 0 ? 0 : this.#slotted.size);
