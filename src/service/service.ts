@@ -131,6 +131,9 @@ export interface KeyFigures {
   count(name: keyof OperationCounts): number;
 }
 
+/** Gets the time of a finished request. `type` is etcd's name for it, as in "ReadonlyTxn". */
+export type RequestObserver = (type: string, isSuccess: boolean, durationMs: number) => void;
+
 /** Replaces the parts that need local keys, in the control group of a sharded cluster. */
 export interface ServiceExtension extends ApplyExtension {
   readonly newHub: NonNullable<WatchServiceOptions["newHub"]>;
@@ -140,6 +143,8 @@ export interface ServiceExtension extends ApplyExtension {
   readonly backend: SizedBackend;
   /** `problem` tells why the health check of the shards fails, or is null. */
   readonly monitor: { registerMetrics(metrics: Metrics): KeyFigures; problem(): string | null };
+  /** For the KV requests that the extension answers. */
+  requestObserver: RequestObserver;
   /** Returns the handlers to use instead of `handlers`; both are indexed by method id. */
   bind(handlers: readonly (Handler | null)[], replies: LargeReplies): readonly (Handler | null)[];
   /** Why a forwarded ShardEntry must not enter the log, or null. @throws ProtoError */

@@ -82,6 +82,10 @@ async function observe(shards: number, auditLog: string) {
     const answer = await post(`${endpoint}/v3/${path}`, request, tokens.get(name));
     answers.push(`${name} ${path} ${answer.replaceAll(/(eHh4)+/gu, "…")}`);
   }
+  const metrics = await (await fetch(`${endpoint}/metrics`)).text();
+  const timed = /(?<=^etcd_server_request_duration_seconds_count\{success="true",type=")\w+/gmu;
+  const types = new Set(metrics.match(timed));
+  for (const type of ["Range", "Put", "DeleteRange", "Txn"]) assert.ok(types.has(type), type);
   await member.close();
   const records = parseLines(readFileSync(auditLog, "utf8"));
   return { answers, records: records.map((each) => ({ ...each, time: 0, address: 0 })) };

@@ -59,6 +59,10 @@ export function requestMetrics(
     worked: (_isSuccess, eachMs, count) => checkReads("txn", eachMs * count, count),
     answered: byOutcome(requests, "ReadonlyTxn"),
   };
+  if (service.extension) {
+    service.extension.requestObserver = (type, isSuccess, durationMs) =>
+      requests.with(String(isSuccess), type).observe(durationMs / 1000, 1);
+  }
   return new ApplyTimes({
     clock,
     slow: { thresholdMs, report },

@@ -23,8 +23,8 @@ export interface MemberView {
 /** The cluster at one moment. */
 export interface ClusterView {
   readonly members: readonly MemberView[];
-  /** Null until the first measurement has ended. */
-  readonly sizes: insight.SizesResponse | null;
+  /** The last measurement, or why there is none. */
+  readonly sizes: insight.SizesResponse | string;
 }
 
 /** Asks every member for its state. It keeps working while the cluster has no quorum. */
@@ -34,7 +34,7 @@ export class Poller {
   /** The given endpoints by member id. They may work where the advertised URLs do not. */
   readonly #given = new Map<bigint, string>();
   #members: readonly { id: bigint; name: string; clientURLs: readonly string[] }[] = [];
-  #sizes: insight.SizesResponse | null = null;
+  #sizes: ClusterView["sizes"] = "measuring";
   #measuring: Promise<void> = Promise.resolve();
   #measuredMs = -Infinity;
 
@@ -110,7 +110,8 @@ export class Poller {
       }
     } catch (error) {
       // The previous sizes stay on the screen, and the next poll tries again.
-      reason(error);
+      const why = reason(error);
+      if (typeof this.#sizes === "string") this.#sizes = why;
       this.#measuredMs = -Infinity;
     }
   }

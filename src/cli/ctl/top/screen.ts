@@ -92,10 +92,10 @@ function insightPanels({ sizes }: ClusterView, reports: readonly ActivityRespons
     trafficPanel(reports, "prefixes", "BUSIEST PREFIXES"),
     {
       headings: ["LARGEST PREFIXES", "KEYS", "SIZE"],
-      rows: (sizes?.children ?? []).map(({ prefix, keys, bytes }) => [
+      rows: (typeof sizes === "string" ? [] : sizes.children).map(({ prefix, keys, bytes }) => [
         ...[printable(prefix), String(keys), humanBytes(bytes)],
       ]),
-      whenEmpty: sizes === null ? "measuring" : "no keys",
+      whenEmpty: typeof sizes === "string" ? sizes : "no keys",
     },
     {
       headings: ["SLOW REQUESTS", "AT", "TOOK", "CLIENT"],

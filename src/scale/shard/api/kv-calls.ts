@@ -13,7 +13,7 @@ import { isReadOnly } from "../../../service/kv/check.ts";
 import { isSerializable } from "../../../service/kv/kv-service.ts";
 import type { LargeReplies } from "../../../service/kv/large-replies.ts";
 import { proposalTimeoutMs } from "../../../service/propose/proposer.ts";
-import type { ServiceContext } from "../../../service/service.ts";
+import type { RequestObserver, ServiceContext } from "../../../service/service.ts";
 import type { Quota } from "../../../state/apply/quota.ts";
 import type { AuthInfo } from "../../../state/auth/auth-store.ts";
 import type { RequestError } from "../../../state/kv/errors.ts";
@@ -44,6 +44,7 @@ export interface KvCallsOptions {
   readonly permissions: Permissions;
   readonly quota: Quota;
   readonly replies: LargeReplies;
+  readonly onAnswered: RequestObserver;
 }
 
 /** An encoded response. */
@@ -66,7 +67,7 @@ export class KvCalls {
 
   range(...raw: Raw): void {
     const request = decodeOwn(pb.decodeRangeRequest, raw);
-    this.run(raw[0], this.#range(raw[0], request, sizeOf(raw)));
+    this.#runTimed("Range", raw[0], this.#range(raw[0], request, sizeOf(raw)));
   }
 
   put(...raw: Raw): void {
@@ -78,18 +79,24 @@ export class KvCalls {
       checkPut(value),
       sizeOf(raw),
     );
-    this.run(raw[0], this.#encodeOnly(flow));
+    this.#runTimed("Put", raw[0], this.#encodeOnly(flow));
   }
 
   deleteRange(...raw: Raw): void {
     const value = decodeOwn(pb.decodeDeleteRangeRequest, raw);
     const txn = txnOf({ case: "requestDeleteRange", value });
     const flow = this.#write(raw[0], "deleteRange", txn, checkDeleteRange(value), sizeOf(raw));
-    this.run(raw[0], this.#encodeOnly(flow));
+    this.#runTimed("DeleteRange", raw[0], this.#encodeOnly(flow));
   }
 
   txn(...raw: Raw): void {
-    this.run(raw[0], this.#txn(raw[0], decodeOwn(pb.decodeTxnRequest, raw), sizeOf(raw)));
+    const txn = decodeOwn(pb.decodeTxnRequest, raw);
+    const error = checkTxn(txn, this.#options.context.maxTxnOps);
+    const isRead = error === null && isReadOnly(txn);
+    const flow = isRead
+      ? this.#read(raw[0], txn, sizeOf(raw))
+      : this.#write(raw[0], "txn", txn, error, sizeOf(raw));
+    this.#runTimed(isRead ? "ReadonlyTxn" : "Txn", raw[0], this.#encodeTxn(flow));
   }
 
   /** The keys are those of the lease's shards. The rest comes from the unsharded service. */
@@ -118,9 +125,10 @@ export class KvCalls {
   }
 
   /** Answers a unary call with the message or the failure of `flow`. */
-  run(callId: CallId, flow: Flow<Message>): void {
+  run(callId: CallId, flow: Flow<Message>, onEnd?: (isSuccess: boolean) => void): void {
     const { context, flows, replies } = this.#options;
     flows.run(flow, (outcome) => {
+      onEnd?.(!(outcome instanceof Failure));
       if (outcome instanceof Failure) return this.refuse(callId, outcome);
       if ("parts" in outcome) return replies.chunks(callId, EMPTY_BYTES, outcome);
       const bytes = outcome.length;
@@ -138,19 +146,20 @@ export class KvCalls {
     this.#options.context.sink.finish(callId, code, message);
   }
 
+  #runTimed(type: string, callId: CallId, flow: Flow<Message>): void {
+    const { flows, onAnswered } = this.#options;
+    const startMs = flows.nowMs;
+    this.run(callId, flow, (isSuccess) => onAnswered(type, isSuccess, flows.nowMs - startMs));
+  }
+
   *#range(callId: CallId, request: pb.RangeRequest, bytes: number): Flow<Message> {
     failOn(checkRange(request));
     const value = yield* this.read(callId, request, bytes);
     return yield* this.#encode({ case: "responseRange", value });
   }
 
-  *#txn(callId: CallId, txn: pb.TxnRequest, bytes: number): Flow<Message> {
-    const { header, maxTxnOps } = this.#options.context;
-    const error = checkTxn(txn, maxTxnOps);
-    const isRead = error === null && isReadOnly(txn);
-    const flow = isRead
-      ? this.#read(callId, txn, bytes)
-      : this.#write(callId, "txn", txn, error, bytes);
+  *#encodeTxn(flow: Flow<Outcome>): Flow<Message> {
+    const { header } = this.#options.context;
     const { revision, response } = yield* flow;
     const value = { ...response, header: header.toObject(revision) };
     return yield* this.#encode({ case: "responseTxn", value });

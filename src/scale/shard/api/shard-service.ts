@@ -13,7 +13,11 @@ import { SHARDED } from "../../../service/federation.ts";
 import type { LargeReplies } from "../../../service/kv/large-replies.ts";
 import { DefragmentCalls } from "../../../service/maintenance/defragment-calls.ts";
 import { proposalTimeoutMs } from "../../../service/propose/proposer.ts";
-import type { ServiceContext, ServiceExtension } from "../../../service/service.ts";
+import type {
+  RequestObserver,
+  ServiceContext,
+  ServiceExtension,
+} from "../../../service/service.ts";
 import type { LeaseEntries } from "../../../state/apply/lease-entries.ts";
 import { Quota, type SizedBackend } from "../../../state/apply/quota.ts";
 import type { AuthInfo } from "../../../state/auth/auth-store.ts";
@@ -46,7 +50,7 @@ const UNCHANGED: readonly RegExp[] = [
   /^etcdserverpb\.(KV\/Compact|Cluster\/\w+|Maintenance\/(Alarm|Status|MoveLeader))$/u,
   /^(v3lockpb|v3electionpb)\./u,
   /^grpc\.health\.v1\.Health\//u,
-  /^skeinpb\.(Members\/(Statuses|TransferLeader)|Settings\/\w+)$/u,
+  /^skeinpb\.(Members\/(Statuses|TransferLeader)|Settings\/\w+|Insight\/Activity)$/u,
 ];
 
 export interface ShardServiceOptions {
@@ -68,6 +72,7 @@ export class ShardService implements ServiceExtension {
   readonly #permissions: Permissions;
   readonly monitor: ShardMonitor;
   readonly backend: SizedBackend;
+  requestObserver: RequestObserver = () => {};
   readonly #options: ShardServiceOptions;
   readonly #flows: Flows;
   readonly #quota: Quota;
@@ -161,6 +166,7 @@ export class ShardService implements ServiceExtension {
       permissions: this.#permissions,
       quota,
       replies,
+      onAnswered: (...request) => this.requestObserver(...request),
     });
     const history = new HistoryCalls({ ...this.#options, flows, client: this.#client });
     const rules = new RuleCalls({
