@@ -69,7 +69,9 @@ export class FlagSet {
       const shown = spec.short === undefined ? `--${name}` : `-${spec.short}, --${name}`;
       return `invalid argument ${goQuote(text)} for "${shown}" flag: ${parsed.error}`;
     }
-    this.#values.set(name, parsed.value);
+    // As in pflag, a list flag may be repeated.
+    const isAdded = spec.type === "strings" && this.changed(name);
+    this.#values.set(name, isAdded ? this.list(name).concat(parsed.value as string[]) : parsed.value);
     this.#changed.add(name);
     return null;
   }

@@ -72,7 +72,8 @@ export function refuseSharded({ disk }: World, path: string): void {
   throw new ToolError(
     Exit.error,
     `${resolve(dir)} belongs to a sharded cluster, and has no database of etcd's format. ` +
-      "Run skeinctl snapshot save against the cluster, and use that file.",
+      "Run skeinctl snapshot save against the cluster, or skeinutl shard export if that is down, " +
+      "and use that file.",
   );
 }
 

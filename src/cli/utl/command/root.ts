@@ -41,6 +41,12 @@ const COMMANDS: readonly Command[] = [
   lazy("hashkv", async () => keyed((await import("./hashkv.ts")).HASHKV)),
   lazy("migrate", async () => keyed((await import("./migrate.ts")).MIGRATE)),
   {
+    name: "shard",
+    summary: "Commands about the data directories of a sharded cluster",
+    isExtension: true,
+    children: [lazy("export", async () => keyed((await import("./shard-export.ts")).EXPORT))],
+  },
+  {
     name: "snapshot",
     summary: "Commands about snapshot files",
     children: [

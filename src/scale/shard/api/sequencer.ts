@@ -26,29 +26,28 @@ export interface SequencerOptions {
   readonly flows: Flows;
 }
 
+/** The stores of the control group that its records read and change. */
+type Stores = Pick<ServiceContext, "store" | "lessor" | "membership" | "authStore" | "alarms">;
+
 /**
- * The control group's store holds no keys, but has the revision and the compaction point of the
- * whole key space. So headers, Compact and auto-compaction work as in an unsharded cluster.
+ * Applies the control group's records. Its store holds no keys, but has the revision and the
+ * compaction point of the whole key space. So headers, Compact and auto-compaction work as in an
+ * unsharded cluster.
  */
-export class Sequencer implements Control {
+export class RecordApplier {
   readonly ledger: Ledger;
   readonly placement: Placement;
-  readonly #options: SequencerOptions;
-  readonly #waiting = new Set<() => void>();
+  readonly #stores: Stores;
 
-  constructor(options: SequencerOptions) {
-    this.#options = options;
-    this.ledger = new Ledger(options.backend, options.layout.all.length);
-    this.placement = new Placement(options.backend, options.layout);
-    options.context.store.advanceTo(this.ledger.revision);
-  }
-
-  get isDiskShort(): boolean {
-    return this.#options.quota.disk.isShort;
+  constructor(stores: Stores, backend: Backend, layout: Layout) {
+    this.#stores = stores;
+    this.ledger = new Ledger(backend, layout.all.length);
+    this.placement = new Placement(backend, layout);
+    stores.store.advanceTo(this.ledger.revision);
   }
 
   get compactRevision(): number {
-    return this.#options.context.store.compactRevision;
+    return this.#stores.store.compactRevision;
   }
 
   /**
@@ -56,7 +55,7 @@ export class Sequencer implements Control {
    * apply, the alarms and the routing. Two states with the same number give the same verdicts.
    */
   get policy(): number {
-    const { authStore, alarms } = this.#options.context;
+    const { authStore, alarms } = this.#stores;
     const flags = [
       authStore.isEnabled,
       alarms.active(AlarmType.noSpace),
@@ -66,9 +65,8 @@ export class Sequencer implements Control {
     return flags.reduce((policy, flag) => 2 * policy + Number(flag), changes);
   }
 
-  apply({ index, term }: Entry, { record }: ShardEntry, leases: LeaseEntries): void {
-    const { store, lessor, membership } = this.#options.context;
-    const decoded = pb.decodeRecord(record, 0, record.length);
+  applyRecord({ index, term }: Entry, decoded: pb.Record, leases: LeaseEntries): void {
+    const { store, lessor, membership } = this.#stores;
     if (decoded.record?.case === "placement") {
       const members = membership.list().map(({ id }) => id);
       this.placement.apply(decoded.record.value, members);
@@ -79,6 +77,25 @@ export class Sequencer implements Control {
       revoke: (id) => void inOneGo(leases.revokeInSteps(id)),
     });
     store.advanceTo(this.ledger.revision);
+  }
+}
+
+/** The ledger of a running member: it also proposes records, and waits for them. */
+export class Sequencer extends RecordApplier implements Control {
+  readonly #options: SequencerOptions;
+  readonly #waiting = new Set<() => void>();
+
+  constructor(options: SequencerOptions) {
+    super(options.context, options.backend, options.layout);
+    this.#options = options;
+  }
+
+  get isDiskShort(): boolean {
+    return this.#options.quota.disk.isShort;
+  }
+
+  apply(entry: Entry, { record }: ShardEntry, leases: LeaseEntries): void {
+    this.applyRecord(entry, pb.decodeRecord(record, 0, record.length), leases);
     for (const check of this.#waiting) check();
   }
 

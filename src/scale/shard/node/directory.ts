@@ -22,7 +22,7 @@ import { Layout } from "../protocol/layout.ts";
 /** A write, with the resolutions of several, has to fit into one entry of a shard's log. */
 const REQUEST_BYTES_MAX = 4 * 1024 * 1024;
 /** Every member beyond five is a learner. */
-const LEARNERS_MAX = 1000;
+export const LEARNERS_MAX = 1000;
 /** A repair removes the member for a while, which only a shard with a spare replica survives. */
 const REPAIR_REPLICAS_MIN = 3;
 const MARKER = "This member is part of a sharded Skein cluster. Its data are in shards/.\n";
@@ -153,8 +153,8 @@ function refuseUnsupported(config: MemberConfig): void {
   if (config.forceNewCluster) {
     refuse(
       "--force-new-cluster",
-      "Keep the other members running, save a snapshot through one of them or use a backup, " +
-        "and restore it with skeinutl snapshot restore --shards.",
+      "Stop the remaining members, run skeinutl shard export on their data directories, and " +
+        "restore its snapshot with skeinutl snapshot restore --shards.",
     );
   }
   if (config.federation.standbyOf.length > 0) {
@@ -169,7 +169,8 @@ function refuseUnsupported(config: MemberConfig): void {
   }
 }
 
-function readLayout(disk: Disk, dir: string): StoredLayout | null {
+/** The layout in the folder `shards`; null if it has none. @throws StartError, DiskError */
+export function readLayout(disk: Disk, dir: string): StoredLayout | null {
   const path = `${dir}/layout`;
   const text = readText(disk, path);
   if (text === null) return null;

@@ -52,7 +52,7 @@ export class History {
       const change = part.page.changes[part.at];
       if (change === undefined) {
         const { revision: first, sub: firstSub } = part.page;
-        const bytesMax = Math.min(PAGE_BYTES_MAX, Math.floor(PAGES_BYTES / shards.length));
+        const bytesMax = pageBytesOf(shards.length);
         part.page = yield* fetch(part.shard, { compactRevision, last, first, firstSub, bytesMax });
         part.at = 0;
       } else part.at += 1;
@@ -85,6 +85,11 @@ export class History {
     const place = x.revision < this.#source.compactRevision ? likelySub : rankOf;
     return place(x) - place(y) || compareBytes(keyOf(x.value), keyOf(y.value));
   }
+}
+
+/** The size of a page in a merge of so many shards. */
+export function pageBytesOf(shards: number): number {
+  return Math.min(PAGE_BYTES_MAX, Math.floor(PAGES_BYTES / shards));
 }
 
 /** The key of a stored change, as a view. */

@@ -14,10 +14,8 @@ import { readCompactionMarks } from "../../../state/mvcc/store/compaction.ts";
 import { HistoryChecker } from "../../../state/mvcc/store/restore.ts";
 import { FIRST_REVISION } from "../../../state/mvcc/types.ts";
 import { type BackendReader, type ChangeId } from "../../../storage/backend/backend.ts";
-import { COMMIT_BYTES_MAX, PLAIN_BUCKETS } from "../../../storage/backend/backend.ts";
-import { checksumsPathOf } from "../../../storage/bolt/checksums/load-checksums.ts";
+import { PLAIN_BUCKETS } from "../../../storage/backend/backend.ts";
 import { checkDatabase } from "../../../storage/bolt/pages/check.ts";
-import { type BoltBackend, openBolt } from "../../../storage/bolt/tree/bolt-backend.ts";
 import { replicaDirsOf } from "../../../storage/encryption/directory.ts";
 import { BlockingDisk } from "../../../storage/restore/blocking-disk.ts";
 import { CountedPages } from "../../../storage/restore/counted-pages.ts";
@@ -32,6 +30,7 @@ import { Layout } from "../protocol/layout.ts";
 import { Ledger } from "../protocol/ledger.ts";
 import { Routing } from "../protocol/routing.ts";
 import { RANK_MAX, SUBS_PER_RANK } from "../protocol/shard-keys.ts";
+import { OfflineDatabase } from "../store/offline-database.ts";
 import { RESTORED_KEY } from "../store/shard-database.ts";
 import { SpaceBackend } from "../store/space-backend.ts";
 
@@ -87,8 +86,8 @@ export function restoreSharded(work: Restore, { routing, replicas }: RestoredSha
     const [problem] = checkDatabase(pages).problems;
     if (problem !== undefined) throw new SnapshotFileError(`the database is damaged: ${problem}`);
     pages.resetProgress();
-    using keys = new NewDatabase(disk, `${dir}/db`, true);
-    using rest = new NewDatabase(disk, source, false);
+    using keys = new OfflineDatabase(disk, `${dir}/db`, true);
+    using rest = new OfflineDatabase(disk, source, false);
     const layout = new Layout(shards, replicas, members);
     split(work, new ReadOnlyBackend(pages), { layout, routing, keys, rest });
     work.onProgress("checking", pages.endPage, pages.endPage);
@@ -100,42 +99,13 @@ export function restoreSharded(work: Restore, { routing, replicas }: RestoredSha
   return clusterId;
 }
 
-/** A database that is filled in batches. */
-class NewDatabase implements Disposable {
-  readonly backend: BoltBackend;
-  readonly #disk: BlockingDisk;
-
-  constructor(disk: BlockingDisk, path: string, hasChecksums: boolean) {
-    const onFailure = (error: Error): never => {
-      throw error;
-    };
-    const checksums = { path: checksumsPathOf(path), tuning: { partPages: Infinity } };
-    this.#disk = disk;
-    this.backend = openBolt({ disk, path, onFailure, ...(hasChecksums ? { checksums } : {}) });
-  }
-
-  commitIfLarge(): void {
-    if (this.backend.pendingBytes >= COMMIT_BYTES_MAX) this.commit();
-  }
-
-  commit(): void {
-    this.backend.commit();
-    this.#disk.settle();
-    while (this.backend.maintain(Infinity));
-  }
-
-  [Symbol.dispose](): void {
-    if (this.backend.isIdle) this.backend.close();
-  }
-}
-
 interface Targets {
   readonly layout: Layout;
   readonly routing: Routing;
   /** For this member's shards. */
-  readonly keys: NewDatabase;
+  readonly keys: OfflineDatabase;
   /** For the control group. */
-  readonly rest: NewDatabase;
+  readonly rest: OfflineDatabase;
 }
 
 function split(work: Restore, snapshot: BackendReader, targets: Targets): void {

@@ -8,6 +8,7 @@ import type { Task } from "../../../platform/sched/scheduler.ts";
 import { DefragmentationDriver } from "../../../replica/compactor/defragmentation-driver.ts";
 import type { MemberConfig } from "../../../replica/config.ts";
 import { Committer } from "../../../state/apply/committer.ts";
+import type { Backend } from "../../../storage/backend/backend.ts";
 import { type BoltBackend, openingBolt } from "../../../storage/bolt/tree/bolt-backend.ts";
 import { indexing, type ShardIndex } from "../protocol/shard-index.ts";
 import { CompactionHolds } from "./compaction-holds.ts";
@@ -99,7 +100,7 @@ export class ShardDatabase {
 
   /** The space that holds `shard`. */
   open(shard: number): SpaceBackend {
-    return this.openSpace(this.#readNumber(uint32Bytes(shard)) ?? shard);
+    return this.openSpace(spaceOf(this.backend, shard));
   }
 
   openSpace(space: number): SpaceBackend {
@@ -136,7 +137,7 @@ export class ShardDatabase {
 
   /** Returns the number of an empty space. */
   newSpace(): number {
-    const space = (this.#readNumber(LAST_SPACE_KEY) ?? FIRST_NEW_SPACE) + 1;
+    const space = (readNumber(this.backend, LAST_SPACE_KEY) ?? FIRST_NEW_SPACE) + 1;
     this.backend.put("meta", LAST_SPACE_KEY, uint32Bytes(space));
     return space;
   }
@@ -182,15 +183,7 @@ export class ShardDatabase {
 
   /** Adds a chunk of `chunksOf` to a space. */
   write(space: number, chunk: Uint8Array): void {
-    const rest = newSpan(chunk);
-    const take = (): Uint8Array => {
-      const start = rest.start + LENGTH_BYTES;
-      rest.start = start + leadingUint32(rest);
-      return chunk.subarray(start, rest.start);
-    };
-    while (rest.start < rest.end) {
-      this.backend.put(SPACES_BUCKET, joinBytes([uint32Bytes(space), take()]), take());
-    }
+    writeChunk(this.backend, space, chunk);
     this.changed();
   }
 
@@ -254,9 +247,27 @@ export class ShardDatabase {
       return false;
     },
   };
+}
 
-  #readNumber(key: Uint8Array): number | null {
-    const found = newSpan();
-    return this.backend.get("meta", key, found) ? leadingUint32(found) : null;
+/** The number of the space that holds `shard` in a member's database. */
+export function spaceOf(backend: Backend, shard: number): number {
+  return readNumber(backend, uint32Bytes(shard)) ?? shard;
+}
+
+/** Adds a chunk of `ShardDatabase.chunksOf` to a space. */
+export function writeChunk(backend: Backend, space: number, chunk: Uint8Array): void {
+  const rest = newSpan(chunk);
+  const take = (): Uint8Array => {
+    const start = rest.start + LENGTH_BYTES;
+    rest.start = start + leadingUint32(rest);
+    return chunk.subarray(start, rest.start);
+  };
+  while (rest.start < rest.end) {
+    backend.put(SPACES_BUCKET, joinBytes([uint32Bytes(space), take()]), take());
   }
+}
+
+function readNumber(backend: Backend, key: Uint8Array): number | null {
+  const found = newSpan();
+  return backend.get("meta", key, found) ? leadingUint32(found) : null;
 }

@@ -32,6 +32,13 @@ export function readCompactionMarks(backend: BackendReader): CompactionMarks {
   return { scheduled: Math.max(mark(META_SCHEDULED), finished), finished };
 }
 
+/** For a tool that builds a database whose changes are already compacted at `revision`. */
+export function writeCompactionMarks(backend: Backend, revision: number): void {
+  for (const name of [META_SCHEDULED, META_FINISHED]) {
+    backend.put("meta", name, encodeRevision(revision, 0, false));
+  }
+}
+
 type Phase = "idle" | "index" | "storage";
 
 /**

@@ -1,0 +1,165 @@
+import { dirname, resolve } from "node:path";
+import { type Exported, ExportError, exportShards } from "../../../scale/shard/export/export.ts";
+import { databasePathOf, type MemberDirs } from "../../../storage/encryption/directory.ts";
+import { EncryptedDisk } from "../../../storage/encryption/encrypted-disk.ts";
+import { Exit, ToolError } from "../../common/exit.ts";
+import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
+import { fromByteString } from "../../go/go-text.ts";
+import { openLocked, warnOfChecksums } from "../open-database.ts";
+import { type Command, type Invocation, newProgress, type World } from "../world.ts";
+
+const FLAGS: readonly FlagSpec[] = [
+  {
+    name: "data-dir",
+    type: "strings",
+    fallback: "",
+    usage: "data directory of a stopped member; repeat it for each that you have",
+  },
+  {
+    name: "wal-dir",
+    type: "strings",
+    fallback: "",
+    usage: "WAL directories, if outside the data directories: one for each, in the same order",
+  },
+  {
+    name: "allow-missing-shards",
+    type: "bool",
+    fallback: "false",
+    usage: "leave out the shards that have no usable replica, and so their keys",
+  },
+  {
+    name: "committed-only",
+    type: "bool",
+    fallback: "false",
+    usage: "leave out the last writes, which no given log knows to be committed",
+  },
+];
+
+function membersOf(flags: FlagSet): MemberDirs[] {
+  const listOf = (name: string): string[] =>
+    flags.list(name).map((dir) => fromByteString(dir).replace(/(?<=.)\/+$/u, ""));
+  const [dataDirs, walDirs] = [listOf("data-dir"), listOf("wal-dir")];
+  if (dataDirs.length === 0) throw new UsageError("--data-dir must name a directory");
+  if (walDirs.length > 0 && walDirs.length !== dataDirs.length) {
+    throw new UsageError("give one --wal-dir for each --data-dir, or none");
+  }
+  if (new Set(dataDirs.map((dir) => resolve(dir))).size < dataDirs.length) {
+    throw new UsageError("--data-dir names a directory twice");
+  }
+  return dataDirs.map((dataDir, at) => ({
+    dataDir,
+    walDir: walDirs[at] ?? `${dataDir}/member/wal`,
+  }));
+}
+
+function refuseUnsharded({ disk }: World, { dataDir }: MemberDirs): void {
+  if (disk.existsSync(`${dataDir}/shards/layout`)) return;
+  throw new ToolError(
+    Exit.error,
+    `${dataDir} is not the data directory of a sharded member. ` +
+      "A member without shards recovers with skein --force-new-cluster.",
+  );
+}
+
+/** Builds the snapshot in `scratchDir`, and moves it to `path` once it is whole and durable. */
+function write({ world, flags }: Invocation, path: string, scratchDir: string): Exported {
+  // As from `snapshot save`, the snapshot is plain. The copies of the members' files are not.
+  const disk = world.disk instanceof EncryptedDisk ? world.disk.inner : world.disk;
+  const part = `${scratchDir}/snapshot`;
+  const file = disk.openSync(part, { write: true, create: true });
+  const progress = newProgress(world);
+  try {
+    const exported = exportShards({
+      ...{ ...world, scratchDir, members: membersOf(flags) },
+      output: { disk, file, path: part },
+      allowsMissingShards: flags.flag("allow-missing-shards"),
+      isCommittedOnly: flags.flag("committed-only"),
+      onProgress: (stage, done, total) => progress.show(stage, done, total),
+    });
+    disk.syncSync(file);
+    disk.renameSync(part, path);
+    disk.syncDirSync(dirname(path));
+    return exported;
+  } catch (error) {
+    throw error instanceof ExportError ? new ToolError(Exit.error, error.message) : error;
+  } finally {
+    progress.end();
+    disk.closeSync(file);
+  }
+}
+
+/** The lines that tell what the snapshot lacks, or may lack. */
+function gapsOf(exported: Exported): string[] {
+  const { revision, committedRevision, newestRevision, missingShards, shortShards } = exported;
+  const { absentMembers, endedLeases, skippedGrants } = exported;
+  const short = shortShards.length === 0 ? "" : ` These shards end there: ${shortShards.join(" ")}.`;
+  const lines: readonly (readonly [boolean, string])[] = [
+    [
+      missingShards.length > 0,
+      "Missing: the history, and all keys of these shards, also if a transaction wrote them " +
+        `together with others:\n  ${missingShards.join("\n  ")}`,
+    ],
+    [
+      newestRevision > revision,
+      `Missing: the revisions up to ${newestRevision}, of which the directories have only ` +
+        `parts, or no proof.${short}`,
+    ],
+    [
+      skippedGrants > 0,
+      `Missing: ${skippedGrants} last changes that give rights to users, and may not have been ` +
+        "committed. Check users and roles.",
+    ],
+    [
+      absentMembers.length > 0,
+      "May be missing: later changes of keys, users and roles that only these members had: " +
+        `${absentMembers.join(", ")}.`,
+    ],
+    [
+      committedRevision < revision,
+      `The revisions after ${committedRevision} come from the ends of the logs. ` +
+        "Their clients may have seen a timeout.",
+    ],
+    [
+      endedLeases > 0,
+      `${endedLeases} leases ended after revision ${revision}. They expire soon after a restore.`,
+    ],
+  ];
+  return lines.filter(([isTrue]) => isTrue).map(([, line]) => line);
+}
+
+async function run(invocation: Invocation): Promise<number> {
+  const { world, flags, args } = invocation;
+  const { disk } = world;
+  const [path, scratchDir] = [args[0]!, `${args[0]}.part`];
+  const existing = [path, scratchDir].find((each) => disk.existsSync(each));
+  if (existing !== undefined) {
+    throw new ToolError(Exit.error, `${existing} exists. Remove it, or choose another name.`);
+  }
+  using cleanup = new DisposableStack();
+  for (const member of membersOf(flags)) {
+    refuseUnsharded(world, member);
+    const lock = { path: `${member.dataDir}/shards/db`, timeoutMs: flags.durationMs("timeout") };
+    cleanup.adopt(await openLocked(world, lock), (file) => disk.closeSync(file));
+    warnOfChecksums(world, databasePathOf(disk, member));
+  }
+  disk.mkdirSync(scratchDir);
+  cleanup.defer(() => disk.removeTreeSync(scratchDir));
+  const exported = write(invocation, path, scratchDir);
+  world.out(`Exported revision ${exported.revision} to ${path}.\n`);
+  for (const line of gapsOf(exported)) world.out(`${line}\n`);
+  const rules = exported.rules.map(({ prefix, segments }) => `${Buffer.from(prefix).toString()}=${segments}`);
+  if (rules.length > 0) world.out(`The cluster's routing rules: --shard-rule ${rules.join()}\n`);
+  return Exit.ok;
+}
+
+/** The command `shard export --data-dir DIR FILE`, which etcdutl does not have. */
+export const EXPORT: Command = {
+  name: "export",
+  args: "--data-dir <directory> [--data-dir <directory> ...] <filename>",
+  summary: "Makes a snapshot from the data directories of a sharded cluster's stopped members",
+  flags: FLAGS,
+  required: ["data-dir"],
+  argCount: 1,
+  checkFlags: (flags) => void (flags.changed("data-dir") && membersOf(flags)),
+  run,
+};
