@@ -71,7 +71,10 @@ export class FlagSet {
     }
     // As in pflag, a list flag may be repeated.
     const isAdded = spec.type === "strings" && this.changed(name);
-    this.#values.set(name, isAdded ? this.list(name).concat(parsed.value as string[]) : parsed.value);
+    this.#values.set(
+      name,
+      isAdded ? this.list(name).concat(parsed.value as string[]) : parsed.value,
+    );
     this.#changed.add(name);
     return null;
   }

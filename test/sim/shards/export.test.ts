@@ -184,7 +184,6 @@ test(`members that lag, catch up or were cut off give one cut or none (SEED=${SE
   for (const files of crashes) {
     for (const dirs of ["m0 m1", "m1 m2", "m2 m3", "m3 m0"].map((each) => each.split(" "))) {
       const { said, snapshot } = await exportFrom(files, dirs);
-      if (process.env["V"]) console.log(said);
       if (snapshot !== null) assertCut(executions, snapshot, said);
       else assert.match(said, /ends before the history of other shards begins/u);
     }
@@ -235,9 +234,11 @@ test("the end of a deposed shard leader's log does not take the place of later w
   assert.ok(world.put(others[0]!, "acknowledged", "v").ok);
   clock.runFor(2000);
   // The other directory has only the control group, as on a member without this shard.
-  const files = new Map([...crashed(machines)].filter(([path]) => {
-    return path.startsWith(deposed.name) || !path.includes("/shards/log/");
-  }));
+  const files = new Map(
+    [...crashed(machines)].filter(([path]) => {
+      return path.startsWith(deposed.name) || !path.includes("/shards/log/");
+    }),
+  );
   const { said, snapshot } = await exportFrom(files, [deposed.name, others[0]!.name]);
   assert.equal(keysOf(snapshot!).at(-1), "k19");
   assert.match(said, /Missing: the revisions up to 22, .* These shards end there: 0\./u);
@@ -261,6 +262,9 @@ test("of the requests that never got a quorum, those that give rights are left o
   world.clock.runFor(200);
   const { said, snapshot } = await exportFrom(crashed([leader]), [leader.name]);
   const users = ["user-kept", "user-fired", "user-in-doubt"];
-  assert.deepEqual(users.filter((name) => snapshot!.file.includes(name)), ["user-kept"]);
+  assert.deepEqual(
+    users.filter((name) => snapshot!.file.includes(name)),
+    ["user-kept"],
+  );
   assert.match(said, /Missing: 1 last changes that give rights/u);
 });

@@ -92,7 +92,8 @@ function write({ world, flags }: Invocation, path: string, scratchDir: string): 
 function gapsOf(exported: Exported): string[] {
   const { revision, committedRevision, newestRevision, missingShards, shortShards } = exported;
   const { absentMembers, endedLeases, skippedGrants } = exported;
-  const short = shortShards.length === 0 ? "" : ` These shards end there: ${shortShards.join(" ")}.`;
+  const short =
+    shortShards.length === 0 ? "" : ` These shards end there: ${shortShards.join(" ")}.`;
   const lines: readonly (readonly [boolean, string])[] = [
     [
       missingShards.length > 0,
@@ -147,7 +148,9 @@ async function run(invocation: Invocation): Promise<number> {
   const exported = write(invocation, path, scratchDir);
   world.out(`Exported revision ${exported.revision} to ${path}.\n`);
   for (const line of gapsOf(exported)) world.out(`${line}\n`);
-  const rules = exported.rules.map(({ prefix, segments }) => `${Buffer.from(prefix).toString()}=${segments}`);
+  const rules = exported.rules.map(
+    ({ prefix, segments }) => `${Buffer.from(prefix).toString()}=${segments}`,
+  );
   if (rules.length > 0) world.out(`The cluster's routing rules: --shard-rule ${rules.join()}\n`);
   return Exit.ok;
 }

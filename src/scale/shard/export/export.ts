@@ -212,7 +212,7 @@ class Export {
     }
     for (const id of ended) writeLease(backend, { id, ttl: TTL_MIN_S, remaining: 0 });
     if (cut.compactRevision > 0) writeCompactionMarks(backend, cut.compactRevision);
-        const stream: DatabaseStream = new DatabaseStream((pages) => {
+    const stream: DatabaseStream = new DatabaseStream((pages) => {
       const bytes = joinBytes(pages);
       if (bytes.length > 0) output.disk.writeSync(output.file, bytes, offset);
       offset += bytes.length;

@@ -33,7 +33,9 @@ export function logEndOf(
 }
 
 /** The first of the replicas that would win an election among them. */
-export function newestOf<T extends { readonly end: LogEnd }>(replicas: readonly T[]): T | undefined {
+export function newestOf<T extends { readonly end: LogEnd }>(
+  replicas: readonly T[],
+): T | undefined {
   return replicas.toSorted(
     ({ end: { last: a } }, { end: { last: b } }) => b.term - a.term || b.index - a.index,
   )[0];

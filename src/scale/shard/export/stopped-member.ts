@@ -40,7 +40,15 @@ export class ExportError extends Error {
 }
 
 /** What missing or damaged files cause, and a full disk for their copies. */
-const FILE_ERRORS = [DiskError, BoltError, WalError, FormatError, SchemaError, DamagedStoreError, StartError];
+const FILE_ERRORS = [
+  DiskError,
+  BoltError,
+  WalError,
+  FormatError,
+  SchemaError,
+  DamagedStoreError,
+  StartError,
+];
 
 /** Runs `read`, and names the directory if its files fail. @throws ExportError */
 export function reading<T>({ dataDir }: { readonly dataDir: string }, read: () => T): T {
@@ -106,7 +114,8 @@ export class StoppedMember implements Disposable {
     if (this.#logDir === null) {
       this.#logDir = new Directory(this.#disk, to, () => {});
       for (const name of this.#disk.listSync(from)) {
-        if (/^\d+\.(log|snap)$/u.test(name)) copyFile(this.#disk, `${from}/${name}`, `${to}/${name}`);
+        if (/^\d+\.(log|snap)$/u.test(name))
+          copyFile(this.#disk, `${from}/${name}`, `${to}/${name}`);
       }
     }
     const states = Array.from(new Replay(this.#logDir).groups.values(), ({ state }) => state);
@@ -126,7 +135,10 @@ export class StoppedMember implements Disposable {
         const { base, live: entries, group, hardState } = log;
         const applied = appliedIndexOf(new SpaceBackend(backend, spaceOf(backend, group)));
         if (applied < base.flushedIndex || applied > log.lastIndex()) {
-          throw damaged(path, `shard ${group} is at index ${applied}, which its log does not cover`);
+          throw damaged(
+            path,
+            `shard ${group} is at index ${applied}, which its log does not cover`,
+          );
         }
         return logEndOf({ base, entries, applied }, hardState);
       };
