@@ -81,6 +81,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "rights, alarms and routing rules of shards change during writes; --from --to, --mutants",
     inCi: false,
   },
+  "shard-export": {
+    module: "test/sim/shards/export/suite.ts",
+    what: "skeinutl shard export on the disks of sharded clusters that crash under load",
+    inCi: false,
+  },
   "shard-growth": {
     module: "test/integration/shards/growth.ts",
     what: "sharded processes under load: grow to six, lose one, drain one, damage two; --shards N",

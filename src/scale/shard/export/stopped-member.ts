@@ -185,7 +185,7 @@ export class StoppedMember implements Disposable {
   }
 }
 
-/** The control database, or the received one that the member's next start would put in its place. */
+/** The control database, or a received one that the next start would put in its place. */
 function controlPathOf(disk: BlockingDisk, { dataDir, walDir }: MemberDirs): string {
   const dir = `${dataDir}/member/snap`;
   const received = disk.listSync(dir).filter((name) => parseSnapDatabaseName(name) !== null);
