@@ -65,7 +65,7 @@ npm run bench -- federation [options]: the lag of a standby cluster, and its cos
 
 npm run bench -- shards [options]: the cost of a member in sharded clusters of several sizes
   --members A,B      sizes besides three (6,9)
-  --shards N --rate N   shards (128); puts a second (500)
+  --shards N --rate N   shards (128); puts a second (100)
   --seconds S --dir D --record as above
 
 npm run bench -- restart [options]: time until a server with many keys is healthy again

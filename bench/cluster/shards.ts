@@ -228,7 +228,7 @@ export async function runShards(argv: readonly string[]): Promise<number> {
       members: { type: "string", default: "6,9" },
       shards: { type: "string", default: "128" },
       seconds: { type: "string", default: "8" },
-      rate: { type: "string", default: "500" },
+      rate: { type: "string", default: "100" },
       dir: { type: "string", default: chooseDir() },
       record: { type: "boolean", default: false },
     },
