@@ -1,11 +1,9 @@
-import { type CallOptions, EtcdError, GrpcCode, type Settings } from "../../../client/index.ts";
-import { Exit, ToolError } from "../../common/exit.ts";
+import type { CallOptions, Settings } from "../../../client/index.ts";
 import { renderTable, type Rows } from "../../common/table.ts";
 import { fromByteString, toByteString } from "../../go/go-text.ts";
 import { requireArgs } from "../auth/auth.ts";
-import { withSession } from "../command/session.ts";
+import { withExtension } from "../command/extension.ts";
 import type { Command, Invocation } from "../io.ts";
-import { unsupported } from "../print/printer.ts";
 
 /** The result of a settings command. Texts are byte strings. */
 interface Output {
@@ -20,19 +18,9 @@ export function withSettings(
   invocation: Invocation,
   work: (settings: Settings, timeout: CallOptions) => Promise<Output>,
 ): Promise<number> {
-  return withSession(invocation, async (session) => {
-    const format = invocation.flags.text("write-out");
-    if (!["simple", "table", "json"].includes(format)) unsupported(format);
+  return withExtension(invocation, async ({ session, format }) => {
     const { settings } = await session.client();
-    try {
-      invocation.io.out(render(format, await work(settings, { timeoutMs: session.timeoutMs })));
-      return Exit.ok;
-    } catch (error) {
-      if (!(error instanceof EtcdError)) throw error;
-      const isEtcd = error.grpcCode === GrpcCode.unimplemented;
-      const text = isEtcd ? "this command needs an endpoint that runs Skein" : error.message;
-      throw new ToolError(Exit.error, toByteString(text));
-    }
+    invocation.io.out(render(format, await work(settings, { timeoutMs: session.timeoutMs })));
   });
 }
 

@@ -1,17 +1,12 @@
-import {
-  type CallOptions,
-  EtcdError,
-  type Federation,
-  type FederationStatus,
-} from "../../../client/index.ts";
+import type { CallOptions, Federation, FederationStatus } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { renderTable } from "../../common/table.ts";
 import { fromByteString, goDuration, toByteString } from "../../go/go-text.ts";
 import { requireArgs } from "../auth/auth.ts";
-import { isUnknownMethod, type Session, withSession } from "../command/session.ts";
+import { type ExtensionContext, withExtension } from "../command/extension.ts";
+import type { Session } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";
-import { unsupported } from "../print/printer.ts";
 
 /** Without `--command-timeout`: a member waits up to 25 s for the clusters to settle. */
 const CHANGE_TIMEOUT_MS = 30_000;
@@ -23,34 +18,15 @@ const SYNCHRONOUS_STATES = {
   leaving: "it is being dropped",
 } as const;
 
-/** What a command works with. `limit` is the time limit of a call that changes something. */
-interface Context {
-  readonly session: Session;
-  readonly limit: CallOptions;
-  /** Prints `text`, or `json` if that format was chosen. */
-  readonly print: (text: string, json: object) => void;
-}
-
+/** `limit` is the time limit of a call that changes something. */
 function withContext(
   invocation: Invocation,
-  work: (context: Context) => Promise<void>,
+  work: (context: ExtensionContext & { readonly limit: CallOptions }) => Promise<void>,
 ): Promise<number> {
-  const { flags, io } = invocation;
-  return withSession(invocation, async (session) => {
-    const format = flags.text("write-out");
-    if (!["simple", "table", "json"].includes(format)) unsupported(format);
-    const timeoutMs = flags.changed("command-timeout") ? session.timeoutMs : CHANGE_TIMEOUT_MS;
-    const print: Context["print"] = (text, json) =>
-      io.out(toByteString(`${format === "json" ? JSON.stringify(json) : text}\n`));
-    try {
-      await work({ session, limit: { timeoutMs }, print });
-      return Exit.ok;
-    } catch (error) {
-      if (!(error instanceof EtcdError)) throw error;
-      const isEtcd = isUnknownMethod(error);
-      const text = isEtcd ? "this command needs an endpoint that runs Skein" : error.message;
-      throw new ToolError(Exit.error, toByteString(text));
-    }
+  return withExtension(invocation, (context) => {
+    const isGiven = invocation.flags.changed("command-timeout");
+    const timeoutMs = isGiven ? context.session.timeoutMs : CHANGE_TIMEOUT_MS;
+    return work({ ...context, limit: { timeoutMs } });
   });
 }
 

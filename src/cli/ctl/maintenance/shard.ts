@@ -1,46 +1,23 @@
-import { EtcdError, GrpcCode } from "../../../client/index.ts";
 import type { ShardInfo, Shards, ShardStatus } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../common/exit.ts";
 import { renderTable } from "../../common/table.ts";
 import { toByteString } from "../../go/go-text.ts";
 import { humanBytes } from "../../../base/units.ts";
 import { requireArgs } from "../auth/auth.ts";
+import { type ExtensionContext, withExtension } from "../command/extension.ts";
 import { rawBytes } from "../command/key-args.ts";
-import { type Session, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
-import { unsupported } from "../print/printer.ts";
 
 const NOT_SHARDED = "This cluster has no shards. Only a new cluster can have --shards.";
 /** A move takes about this long, or longer. */
 const DRAIN_POLL_MS = 1000;
 
-/** What a command works with. */
-interface Context {
-  readonly session: Session;
-  readonly shards: Shards;
-  /** Prints `text`, or `json` if that format was chosen. */
-  readonly print: (text: string, json: object) => void;
-}
-
 function withShards(
   invocation: Invocation,
-  work: (context: Context) => Promise<void>,
+  work: (context: ExtensionContext & { readonly shards: Shards }) => Promise<void>,
 ): Promise<number> {
-  const { flags, io } = invocation;
-  return withSession(invocation, async (session) => {
-    const format = flags.text("write-out");
-    if (!["simple", "table", "json"].includes(format)) unsupported(format);
-    const print: Context["print"] = (text, json) =>
-      io.out(toByteString(`${format === "json" ? JSON.stringify(json) : text}\n`));
-    try {
-      await work({ session, shards: (await session.client()).shards, print });
-      return Exit.ok;
-    } catch (error) {
-      if (!(error instanceof EtcdError)) throw error;
-      const isEtcd = error.grpcCode === GrpcCode.unimplemented;
-      const text = isEtcd ? "this command needs an endpoint that runs Skein" : error.message;
-      throw new ToolError(Exit.error, toByteString(text));
-    }
+  return withExtension(invocation, async (context) => {
+    await work({ ...context, shards: (await context.session.client()).shards });
   });
 }
 
