@@ -155,6 +155,12 @@ export class AccessControl {
     return WIRE_ERRORS[error];
   }
 
+  /** Like `refuse`, for a call that may have ended. It then has no user, and is not counted. */
+  refuseCall(callId: CallId, error: RequestError): WireError {
+    const hasEnded = this.#options.dispatcher.calls.find(callId) === null;
+    return hasEnded ? WIRE_ERRORS[error] : this.refuse(error)!;
+  }
+
   #require(callId: CallId, needsRoot: boolean): WireError | null {
     const info = this.authenticator.identify(callId);
     if (needsRoot || typeof info === "string") return this.#checkRoot(info);

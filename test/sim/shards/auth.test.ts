@@ -3,7 +3,15 @@ import { test } from "node:test";
 import { DELETE_DENIAL, FEDERATION } from "../../../src/proto/features.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import * as skein from "../../../src/proto/gen/skeinpb.ts";
-import { AuthWorld, DENIED, range, received, watchBytes } from "../auth/world.ts";
+import {
+  AuthWorld,
+  DENIED,
+  NO_USER,
+  range,
+  rangeBytes,
+  received,
+  watchBytes,
+} from "../auth/world.ts";
 import { putBytes } from "../cluster/world.ts";
 
 const SHARDS = { shards: 4, shardReplicas: 2 };
@@ -91,4 +99,20 @@ test("watches that wait on a member that is cut off are decided after its Raft s
   assert.ok(clock.runUntil(() => received(ofBob!).includes("<a>"), 30_000));
   assert.ok(received(ofAnn!).endsWith(DENIED));
   assert.equal(world.replaced, 1);
+});
+
+test("a call that its client cancels is not counted as one without a user", () => {
+  const world = new AuthWorld(5, 3, SHARDS);
+  const ann = world.newUser("ann").at(world.follower);
+  const member = world.follower.member!;
+  const withoutUser = (): string =>
+    /refusals_total\{reason="no_user"\} (\d+)/u.exec(member.metricsText())![1]!;
+  ann.must("LeaseGrant", grant(1n));
+  assert.equal(ann.put("a", 1n), "ok");
+  member.cancel(ann.start("Range", rangeBytes("a")).id);
+  member.cancel(ann.start("LeaseRevoke", LEASE_1).id);
+  world.clock.runFor(1000);
+  assert.equal(withoutUser(), "0");
+  assert.equal(world.nobody.at(world.follower).call("Range", rangeBytes("a")), NO_USER);
+  assert.equal(withoutUser(), "1");
 });

@@ -139,7 +139,7 @@ export class KvCalls {
 
   /** Ends a call with a failure, which counts in the metrics if it is a denial. */
   refuse(callId: CallId, { code }: Failure): void {
-    this.fail(callId, this.#options.context.access.refuse(code)!);
+    this.fail(callId, this.#options.context.access.refuseCall(callId, code));
   }
 
   fail(callId: CallId, { code, message }: WireError): void {

@@ -15,6 +15,8 @@ import { refusedByAlarm } from "../../../state/kv/gate.ts";
 import { Failure, type Flows } from "./flows.ts";
 import type { Demand, Permissions } from "./permissions.ts";
 
+type CallDemand = Demand & { readonly user: CallId };
+
 /** Root, and every caller while authentication is disabled, passes without a wait. */
 export class LeaseChecks implements RenewalCheck {
   readonly #context: ServiceContext;
@@ -55,7 +57,7 @@ export class LeaseChecks implements RenewalCheck {
     });
   }
 
-  #before(handler: Handler, demandOf: (user: CallId, request: Uint8Array) => Demand): Handler {
+  #before(handler: Handler, demandOf: (user: CallId, request: Uint8Array) => CallDemand): Handler {
     const { sink, dispatcher } = this.#context;
     return {
       ...handler,
@@ -70,11 +72,11 @@ export class LeaseChecks implements RenewalCheck {
     };
   }
 
-  #run(demand: Demand, done: Parameters<RenewalCheck["check"]>[2]): void {
+  #run(demand: CallDemand, done: Parameters<RenewalCheck["check"]>[2]): void {
     const { access, electionTimeoutMs } = this.#context;
     const untilMs = this.#flows.nowMs + proposalTimeoutMs(electionTimeoutMs);
     this.#flows.run(this.#permissions.check(demand, untilMs), (outcome) => {
-      done(outcome instanceof Failure ? access.refuse(outcome.code) : null);
+      done(outcome instanceof Failure ? access.refuseCall(demand.user, outcome.code) : null);
     });
   }
 }
