@@ -209,11 +209,12 @@ export class Pair {
     this.#follow(step, etcd);
     if (isAlive(etcd) && isSame(etcd, skein)) return null;
     const lines: Unlike = [theirs.describe(step, etcd), ours.describe(step, skein)];
-    return isAlive(etcd) && this.#agree(step, lines) ? null : lines;
+    return isAlive(etcd) && (await this.#agree(step, lines)) ? null : lines;
   }
 
-  #agree(step: Step, [etcd, skein]: Unlike): boolean {
-    const leftOut = this.#openLine(step.call, etcd, skein);
+  async #agree(step: Step, [etcd, skein]: Unlike): Promise<boolean> {
+    const isHashOpen = await this.#hashesLostSubRevision(step);
+    const leftOut = isHashOpen ? "hash: " : this.#openLine(step.call, etcd, skein);
     const text = (lines: readonly string[]): string =>
       lines.filter((line) => !line.startsWith(leftOut)).join("\n");
     if (text(etcd) === text(skein) || this.#isForgottenHash(step, etcd)) return true;
@@ -225,6 +226,22 @@ export class Pair {
     const line = etcd.find((each) => each.startsWith("compact_revision: "));
     if (!this.#isSharded || call !== "HashKV" || line === undefined) return false;
     return line !== `compact_revision: ${this.#compacted}`;
+  }
+
+  /**
+   * True for a hash over a put whose transaction also had a deletion, and is compacted. Shards no
+   * longer know how many keys that deletion removed, which gives the put's sub-revision.
+   */
+  async #hashesLostSubRevision(step: Step): Promise<boolean> {
+    if (!this.#isSharded || step.call !== "HashKV") return false;
+    const [etcd] = this.#sides;
+    const revision = { base: "compacted", delta: 0 } as const;
+    const kept: Step = { ...step, call: "Range", fields: { ...ALL_KEYS, revision } };
+    const lines = etcd.describe(kept, await etcd.ask(kept, this.#revisions));
+    return lines.some((line) => {
+      const written = BigInt(/^ *mod: (\d+)$/u.exec(line)?.[1] ?? 0);
+      return written < this.#compacted && this.#rewriting.has(written);
+    });
   }
 
   /** The beginning of a line that may differ in the answers to this call. */
