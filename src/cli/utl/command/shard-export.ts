@@ -31,7 +31,7 @@ const FLAGS: readonly FlagSpec[] = [
     name: "committed-only",
     type: "bool",
     fallback: "false",
-    usage: "leave out the last writes, which no given log knows to be committed",
+    usage: "leave out the last writes of keys, which no given log knows to be committed",
   },
 ];
 
@@ -52,13 +52,19 @@ function membersOf(flags: FlagSet): MemberDirs[] {
   }));
 }
 
-function refuseUnsharded({ disk }: World, { dataDir }: MemberDirs): void {
-  if (disk.existsSync(`${dataDir}/shards/layout`)) return;
-  throw new ToolError(
-    Exit.error,
-    `${dataDir} is not the data directory of a sharded member. ` +
-      "A member without shards recovers with skein --force-new-cluster.",
-  );
+/** @throws ToolError; DiskError if the directory is missing or unreadable. */
+function requireSharded({ disk }: World, { dataDir }: MemberDirs): void {
+  if (!disk.listSync(dataDir).includes("shards")) {
+    const isUnsharded = disk.existsSync(`${dataDir}/member/snap`);
+    const advice = " A member without shards recovers with skein --force-new-cluster.";
+    const text = `${dataDir} is not the data directory of a sharded member.`;
+    throw new ToolError(Exit.error, isUnsharded ? text + advice : text);
+  }
+  const names = disk.listSync(`${dataDir}/shards`);
+  const missing = ["layout", "db"].find((name) => !names.includes(name));
+  if (missing === undefined) return;
+  const text = `${dataDir} lacks shards/${missing}. Export from the other directories.`;
+  throw new ToolError(Exit.error, text);
 }
 
 /** Builds the snapshot in `scratchDir`, and moves it to `path` once it is whole and durable. */
@@ -91,7 +97,7 @@ function write({ world, flags }: Invocation, path: string, scratchDir: string): 
 /** The lines that tell what the snapshot lacks, or may lack. */
 function gapsOf(exported: Exported): string[] {
   const { revision, committedRevision, newestRevision, missingShards, shortShards } = exported;
-  const { absentMembers, endedLeases, skippedGrants } = exported;
+  const { absentMembers, endedLeases, skippedGrants, uncommittedAuthChanges } = exported;
   const short =
     shortShards.length === 0 ? "" : ` These shards end there: ${shortShards.join(" ")}.`;
   const lines: readonly (readonly [boolean, string])[] = [
@@ -109,6 +115,11 @@ function gapsOf(exported: Exported): string[] {
       skippedGrants > 0,
       `Missing: ${skippedGrants} last changes that give rights to users, and may not have been ` +
         "committed. Check users and roles.",
+    ],
+    [
+      uncommittedAuthChanges > 0,
+      `Included: ${uncommittedAuthChanges} last changes of users that take rights away or set ` +
+        "a password, and may not have been committed. Check users and roles.",
     ],
     [
       absentMembers.length > 0,
@@ -138,7 +149,7 @@ async function run(invocation: Invocation): Promise<number> {
   }
   using cleanup = new DisposableStack();
   for (const member of membersOf(flags)) {
-    refuseUnsharded(world, member);
+    requireSharded(world, member);
     const lock = { path: `${member.dataDir}/shards/db`, timeoutMs: flags.durationMs("timeout") };
     cleanup.adopt(await openLocked(world, lock), (file) => disk.closeSync(file));
     warnOfChecksums(world, databasePathOf(disk, member));
@@ -147,6 +158,10 @@ async function run(invocation: Invocation): Promise<number> {
   cleanup.defer(() => disk.removeTreeSync(scratchDir));
   const exported = write(invocation, path, scratchDir);
   world.out(`Exported revision ${exported.revision} to ${path}.\n`);
+  // Only the operator can tell that a directory is an old copy.
+  for (const { dataDir, name, revision } of exported.sources) {
+    world.out(`  ${dataDir}: member ${name}, revision ${revision}\n`);
+  }
   for (const line of gapsOf(exported)) world.out(`${line}\n`);
   const rules = exported.rules.map(
     ({ prefix, segments }) => `${Buffer.from(prefix).toString()}=${segments}`,

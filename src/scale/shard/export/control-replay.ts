@@ -24,6 +24,16 @@ const GRANTS: ReadonlySet<Request["case"]> = new Set([
   "authDisable",
 ]);
 
+/** The other requests that change who may do what. */
+const OTHER_AUTH_CHANGES: ReadonlySet<Request["case"]> = new Set([
+  "authEnable",
+  "authUserChangePassword",
+  "authUserDelete",
+  "authUserRevokeRole",
+  "authRoleDelete",
+  "authRoleRevokePermission",
+]);
+
 /** What replays need of their process. */
 export interface Machine {
   readonly disk: BlockingDisk;
@@ -44,6 +54,8 @@ export class ControlReplay implements Disposable {
   readonly records: RecordApplier;
   /** How many requests `applyTail` has left out. */
   skippedGrants = 0;
+  /** How many other changes of users and roles it has applied. */
+  uncommittedAuthChanges = 0;
   readonly #disk: BlockingDisk;
   readonly #applier: Applier;
   /** By shard: what `ShardCount.logged` would be. */
@@ -99,7 +111,9 @@ export class ControlReplay implements Disposable {
       return this.records.ledger.leaseShards(request.value.id) !== null;
     }
     if (request.case !== "shardEntry") {
-      if (!this.#isInTail || !isGrant(request)) return false;
+      if (!this.#isInTail) return false;
+      if (OTHER_AUTH_CHANGES.has(request.case)) this.uncommittedAuthChanges += 1;
+      if (!isGrant(request)) return false;
       this.skippedGrants += 1;
       return true;
     }

@@ -51,6 +51,12 @@ export interface ExportOptions {
   readonly onProgress: (stage: string, done: number, total: number) => void;
 }
 
+interface Source {
+  readonly dataDir: string;
+  readonly name: string;
+  readonly revision: number;
+}
+
 /** What a snapshot has, and what it lacks. */
 export interface Exported {
   readonly revision: number;
@@ -68,6 +74,10 @@ export interface Exported {
   readonly endedLeases: number;
   /** Requests that would give rights, and are not known to be committed. They were left out. */
   readonly skippedGrants: number;
+  /** Other changes of users and roles that are not known to be committed. They are included. */
+  readonly uncommittedAuthChanges: number;
+  /** For each directory: its member's name, and the last revision known to be committed there. */
+  readonly sources: readonly Source[];
   readonly rules: readonly Rule[];
 }
 
@@ -95,6 +105,7 @@ class Export {
   readonly #members: readonly StoppedMember[];
   readonly #control: ControlReplay;
   readonly #ledgers: Ledgers;
+  readonly #sources: readonly Source[];
 
   constructor(options: ExportOptions, files: DisposableStack) {
     const disk = new BlockingDisk(options.disk);
@@ -107,13 +118,18 @@ class Export {
     refuseMixed(members);
     this.#members = members;
     const newest = newestOf(members)!;
+    refuseDiverged(members, newest);
     const others = members.filter((member) => member !== newest);
-    const committed = others.map((member) => this.#committedLedgerOf(member));
-    committed.sort((a, b) => a.revision - b.revision);
+    const views = new Map(others.map((member) => [member, this.#committedLedgerOf(member)]));
+    const committed = [...views.values()].sort((a, b) => a.revision - b.revision);
     const control = reading(newest, () => new ControlReplay(this.#machine, newest));
     this.#control = files.use(control);
     const entries = splitAtCommit(newest.entries, members);
     committed.push(control.apply(entries.committed));
+    this.#sources = members.map((member) => ({
+      ...{ dataDir: member.dataDir, name: this.#nameOf(member.memberId) },
+      revision: (views.get(member) ?? committed.at(-1)!).revision,
+    }));
     const end = control.applyTail(entries.tail);
     const last = newest.end.hasMissedLeader ? committed.at(-1)! : end;
     this.#ledgers = { committed, last, compactRevision: control.records.compactRevision };
@@ -152,6 +168,8 @@ class Export {
       newestRevision: Math.max(ledger.revision, ...all.map((each) => each.newestRevision)),
       shortShards: short.map(({ shard }) => shard).sort((a, b) => a - b),
       absentMembers: absent.map(({ id }) => this.#nameOf(id)),
+      uncommittedAuthChanges: this.#control.uncommittedAuthChanges,
+      sources: this.#sources,
       rules: ledger.routing.rules.list,
     };
   }
@@ -238,11 +256,15 @@ class Export {
   }
 
   #refuse(missingShards: readonly string[]): void {
-    if (missingShards.length === 0 || this.#options.allowsMissingShards) return;
+    const lacksAll = missingShards.length === this.#members[0]!.layout.all.length;
+    if (missingShards.length === 0 || (this.#options.allowsMissingShards && !lacksAll)) return;
+    const alternative = lacksAll
+      ? "Or restore a snapshot."
+      : "Or give --allow-missing-shards, to export the other shards only.";
     throw new ExportError(
-      `the directories lack these shards:\n  ${missingShards.join("\n  ")}\n` +
-        "Add the --data-dir of one of those members. Or give --allow-missing-shards, " +
-        "to export the other shards only.",
+      `the directories lack ${lacksAll ? "all" : "these"} shards:\n` +
+        `  ${missingShards.join("\n  ")}\n` +
+        `Add the --data-dir of another member that holds them. ${alternative}`,
     );
   }
 }
@@ -254,6 +276,20 @@ function refuseMixed(members: readonly StoppedMember[]): void {
   const [a, b] = [first, other].map((it) => `${it.dataDir} to ${it.clusterId.toString(16)}`);
   throw new ExportError(
     `the directories belong to different clusters: ${a}, ${b}. Give those of one cluster.`,
+  );
+}
+
+/**
+ * A cluster that is created again with the same flags has the same ids. Its old directories show
+ * only in that Raft's rule is broken: the log that wins an election has all committed entries.
+ */
+function refuseDiverged(members: readonly StoppedMember[], newest: StoppedMember): void {
+  const other = members.find(({ end }) => end.committed.index > newest.end.last.index);
+  if (other === undefined) return;
+  throw new ExportError(
+    `${other.dataDir} has committed entries that ${newest.dataDir} lacks, although the log of ` +
+      `${newest.dataDir} seems newer. One of them may be from an earlier cluster with the same ` +
+      "flags. Leave out the directory that was in use least recently.",
   );
 }
 

@@ -39,7 +39,10 @@ export class ExportError extends Error {
   override readonly name = "ExportError";
 }
 
-/** What missing or damaged files cause, and a full disk for their copies. */
+/** Only the copies are written, so these errors say nothing about a member's files. */
+const NO_SPACE_CODES: ReadonlySet<string> = new Set(["ENOSPC", "EDQUOT", "EFBIG"]);
+
+/** What missing or damaged files cause. */
 const FILE_ERRORS = [
   DiskError,
   BoltError,
@@ -56,9 +59,16 @@ export function reading<T>({ dataDir }: { readonly dataDir: string }, read: () =
     return read();
   } catch (error) {
     if (!FILE_ERRORS.some((type) => error instanceof type)) throw error;
+    if (error instanceof DiskError && NO_SPACE_CODES.has(error.code)) {
+      throw new ExportError(
+        `no space for a copy of ${dataDir}: ${error.message}. Write the snapshot to a larger disk.`,
+      );
+    }
+    const walAdvice =
+      error instanceof WalError ? "If its member ran with --wal-dir, give that too. " : "";
     const reason = error instanceof DamagedFileError ? error.reason : reasonOf(error as Error);
     throw new ExportError(
-      `cannot read or copy ${dataDir}: ${reason.replace(/\.$/u, "")}. ` +
+      `cannot read or copy ${dataDir}: ${reason.replace(/\.$/u, "")}. ${walAdvice}` +
         "If its files are damaged, export from the other directories.",
     );
   }

@@ -95,4 +95,39 @@ test("of the requests that never got a quorum, those that give rights are left o
     ["user-kept"],
   );
   assert.match(said, /Missing: 1 last changes that give rights/u);
+  assert.match(said, /Included: 1 last changes of users/u);
+});
+
+test("a directory of an earlier cluster with the same flags does not hide newer data", async () => {
+  const earlier = shardedWorld(2, { members: 3, config: { shards: 1 } });
+  earlier.start();
+  for (let terms = 0; terms < 3; terms += 1) {
+    const leader = earlier.newLeader();
+    earlier.kill(leader, "kill");
+    earlier.newLeader();
+    earlier.start([leader]);
+  }
+  earlier.clock.runFor(2000);
+  const world = smallWorld(3, 1);
+  world.clock.runFor(1000);
+  const files = crashed(world.machines);
+  for (const [path, bytes] of crashed(earlier.machines)) files.set(`old-${path}`, bytes);
+  const current = await exportFrom(files, ["m0", "m1"]);
+  assert.match(current.said, /^  m1: member m1, revision 21$/mu);
+  const { said, snapshot } = await exportFrom(files, ["m0", "m1", "old-m2"]);
+  assert.equal(snapshot, null);
+  assert.match(said, /m0 has committed entries that old-m2 lacks/u);
+});
+
+test("an error names the mistake, and no directory that is in order", async () => {
+  const files = crashed(smallWorld(1, 1).machines);
+  const without = (part: string) => new Map([...files].filter(([path]) => !path.includes(part)));
+  const saidOf = async (...args: Parameters<typeof exportFrom>) => (await exportFrom(...args)).said;
+  assert.match(await saidOf(files, ["typo"]), /typo: no such file or directory/u);
+  assert.match(await saidOf(without("shards/db"), ["m0"]), /m0 lacks shards\/db/u);
+  assert.match(await saidOf(without("/wal/"), ["m0"]), /--wal-dir/u);
+  assert.match(
+    await saidOf(without("shards/log/"), ["m0"], "--allow-missing-shards"),
+    /lack all shards/u,
+  );
 });
