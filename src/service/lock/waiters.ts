@@ -90,6 +90,8 @@ interface Waiter extends QueuedWaiter {
   /** Null before the key exists, and at the end. */
   key: WaiterKey | null;
   heldBytes: number;
+  /** A candidate that may not read the other keys. As in etcd, it is refused after its put. */
+  isDenied: boolean;
 }
 
 /**
@@ -122,6 +124,7 @@ export class Waiters {
       ...{ value: copyOf(value), from: 0, place: -1, queue: null },
       revision: 0,
       key: null,
+      isDenied: false,
       caller: this.#options.sink.caller(callId),
       first: (behindRevision) => this.#first(waiter, behindRevision),
     };
@@ -168,7 +171,8 @@ export class Waiters {
     }
     // If permissions change after this check, the transaction fails for its old auth revision.
     const refusal = this.#options.access.check(waiter.callId, readBelow(prefix));
-    if (refusal !== null) return this.#fail(waiter, this.#alarmBefore(refusal));
+    waiter.isDenied = kind === "campaign" && refusal === WIRE_ERRORS.permissionDenied;
+    if (refusal !== null && !waiter.isDenied) return this.#fail(waiter, this.#alarmBefore(refusal));
     const onKeyPut: TxnDone = (isNew, revision) => {
       if (isNew) this.#onKeyCreated(waiter, revision);
       else this.#onKeyExists(waiter);
@@ -274,6 +278,7 @@ export class Waiters {
   }
 
   #enter(waiter: Waiter): void {
+    if (waiter.isDenied) return this.#fail(waiter, WIRE_ERRORS.permissionDenied);
     const valueBytes = waiter.value?.length ?? 0;
     this.#options.memory.release(valueBytes);
     waiter.heldBytes -= valueBytes;

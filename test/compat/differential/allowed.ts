@@ -85,15 +85,6 @@ export const ALLOWANCES: readonly Allowance[] = [
       etcd[0]!.startsWith('code 13 "grpc: ') &&
       REFUSAL.test(skein.join("\n")),
   },
-  {
-    reason:
-      "Skein checks that a candidate may read the election's prefix before it puts the key. etcd " +
-      "does so afterwards, and so first reports a missing lease.",
-    covers: ({ step, etcd, skein }) =>
-      step.call === "Campaign" &&
-      etcd.join("\n") === 'code 2 "etcdserver: requested lease not found"' &&
-      skein.join("\n") === 'code 2 "etcdserver: permission denied"',
-  },
 ];
 
 /** True when one of `ALLOWANCES` explains the difference. */

@@ -271,7 +271,13 @@ test("a lock needs read permission on all its keys, not only on the caller's own
   const request = encodeLockRequestToBytes({ name: Buffer.from("x"), lease: 1n });
   ann.must("LeaseGrant", grant(1n));
   world.grant("ann", 2, "x/1", "");
-  assert.deepEqual([ann.call("Lock", request), ann.call("Campaign", request)], [DENIED, DENIED]);
+  const hasKey = (): boolean =>
+    Buffer.from(world.root.must("Range", rangeBytes("x/1"))).includes("x/1");
+  assert.deepEqual([ann.call("Lock", request), hasKey()], [DENIED, false]);
+  // As in etcd, a candidate's key is put before the refusal, and stays.
+  assert.deepEqual([ann.call("Campaign", request), hasKey()], [DENIED, true]);
+  assert.equal(ann.call("Campaign", request), DENIED);
+  assert.equal(world.first.member!.replica.service.locks.keys.size, 0);
   world.grant("ann", 0, "x/", "x0");
   ann.must("Lock", request);
 });
