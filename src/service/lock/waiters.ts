@@ -29,7 +29,8 @@ import type { InProcessClient, TxnDone } from "./in-process-client.ts";
 import type { FoundKey, LockStore } from "./lock-store.ts";
 import { etcdWaiterBytes, putTxn, touchTxn } from "./transactions.ts";
 import type { ReadAccess } from "../auth/access-control.ts";
-import { AlarmType, type Alarms } from "../../state/membership/alarms.ts";
+import { refusedByAlarm } from "../../state/kv/gate.ts";
+import type { Alarms } from "../../state/membership/alarms.ts";
 
 /** LockResponse.key and CampaignResponse.leader. */
 const TAG_RESULT = 0x12;
@@ -183,11 +184,12 @@ export class Waiters {
     client.txn(waiter.caller, txn, onKeyPut, failed, onKeyPut);
   }
 
-  /** etcd checks permissions when it applies the put, and checks the NOSPACE alarm before them. */
+  /** etcd checks permissions when it applies the put, and checks the alarms before them. */
   #alarmBefore(refusal: WireError): WireError {
-    const isDenied = refusal === WIRE_ERRORS.permissionDenied || refusal === WIRE_ERRORS.userEmpty;
-    const isFull = this.#options.alarms.active(AlarmType.noSpace);
-    return isDenied && isFull ? WIRE_ERRORS.noSpace : refusal;
+    const alarm = refusedByAlarm(this.#options.alarms, "txn", 1);
+    return alarm === null || refusal === WIRE_ERRORS.invalidAuthToken
+      ? refusal
+      : WIRE_ERRORS[alarm];
   }
 
   #onKeyCreated(waiter: Waiter, revision: number): void {

@@ -278,6 +278,11 @@ test("a lock needs read permission on all its keys, not only on the caller's own
   assert.deepEqual([ann.call("Campaign", request), hasKey()], [DENIED, true]);
   assert.equal(ann.call("Campaign", request), DENIED);
   assert.equal(world.first.member!.replica.service.locks.keys.size, 0);
+  const corrupt = (action: number): Uint8Array =>
+    world.root.must("Alarm", pb.encodeAlarmRequestToBytes({ action, memberID: 1n, alarm: 2 }));
+  corrupt(1);
+  assert.match(ann.call("Lock", request), /corrupt cluster/u);
+  corrupt(2);
   world.grant("ann", 0, "x/", "x0");
   ann.must("Lock", request);
 });
