@@ -223,9 +223,10 @@ export class Pair {
 
   /** etcd has answered with the hash that a compaction left. A sharded cluster keeps none. */
   #isForgottenHash({ call }: Step, etcd: readonly string[]): boolean {
+    if (!this.#isSharded || call !== "HashKV" || !etcd[0]!.startsWith("code 0")) return false;
+    // A compact revision of 0 is not printed.
     const line = etcd.find((each) => each.startsWith("compact_revision: "));
-    if (!this.#isSharded || call !== "HashKV" || line === undefined) return false;
-    return line !== `compact_revision: ${this.#compacted}`;
+    return BigInt(line?.split(" ")[1] ?? 0) !== this.#compacted;
   }
 
   /**
