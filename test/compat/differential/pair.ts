@@ -266,6 +266,7 @@ export class Pair {
       this.#compacted = numberIn(request, 1);
       this.#etcdMayHaveLost ||= this.#rewriting.has(this.#compacted);
     }
+    if (step.call === "AuthEnable") this.#watching.authEnabled();
     if (step.call === "LeaseGrant") this.#hasChosenLeases ||= numberIn(request, 2) === 0n;
     // The answer to Campaign may have a lower revision than the value it has written.
     const revision = revisionOf(step, answer);

@@ -280,8 +280,8 @@ function refuseMixed(members: readonly StoppedMember[]): void {
 }
 
 /**
- * A cluster that is created again with the same flags has the same ids. Its old directories show
- * only in that Raft's rule is broken: the log that wins an election has all committed entries.
+ * A cluster that is created again with the same flags has the same ids. Its old directories can
+ * break a rule of Raft: the log that wins an election has all committed entries.
  */
 function refuseDiverged(members: readonly StoppedMember[], newest: StoppedMember): void {
   const other = members.find(({ end }) => end.committed.index > newest.end.last.index);

@@ -8,6 +8,7 @@ import { Replay } from "../../../consensus/multi/log-records.ts";
 import { SnapshotReader } from "../../../consensus/multi/snapshot-files.ts";
 import { DiskError } from "../../../platform/disk.ts";
 import { type Entry, NONE } from "../../../raft/types.ts";
+import { diskFault } from "../../../replica/disk-fault.ts";
 import { reasonOf } from "../../../replica/repair/damage.ts";
 import { StartError } from "../../../replica/start-error.ts";
 import { DamagedStoreError } from "../../../state/mvcc/store/restore.ts";
@@ -39,8 +40,10 @@ export class ExportError extends Error {
   override readonly name = "ExportError";
 }
 
-/** Only the copies are written, so these errors say nothing about a member's files. */
-const NO_SPACE_CODES: ReadonlySet<string> = new Set(["ENOSPC", "EDQUOT", "EFBIG"]);
+/** Only the copies are written, so such an error says nothing about a member's files. */
+function lacksSpace(error: DiskError): boolean {
+  return diskFault(error).kind === "no space" || error.code === "EFBIG";
+}
 
 /** What missing or damaged files cause. */
 const FILE_ERRORS = [
@@ -59,7 +62,7 @@ export function reading<T>({ dataDir }: { readonly dataDir: string }, read: () =
     return read();
   } catch (error) {
     if (!FILE_ERRORS.some((type) => error instanceof type)) throw error;
-    if (error instanceof DiskError && NO_SPACE_CODES.has(error.code)) {
+    if (error instanceof DiskError && lacksSpace(error)) {
       throw new ExportError(
         `no space for a copy of ${dataDir}: ${error.message}. Write the snapshot to a larger disk.`,
       );

@@ -54,6 +54,8 @@ const INVALID_TOKEN = "Unauthenticated desc = etcdserver: invalid auth token";
  * events.
  */
 export class StreamPair {
+  /** True once authentication was enabled after the call began. */
+  isOlderThanAuth = false;
   readonly #sides: Both<Side>;
   readonly #calls: Both<Listener>;
   readonly #watchers = new Map<bigint, Watcher>();
@@ -213,7 +215,8 @@ export class StreamPair {
       const isCancel = (said: Said): boolean => /^cancelled, at revision \d+$/.test(String(said));
       // Skein does not verify the JWT of a stream that began while authentication was disabled.
       // Such a token is always old, and clients log in again after either error.
-      if (String(etcd).replace(OLD_REVISION, INVALID_TOKEN) === skein) return true;
+      const asInvalid = String(etcd).replace(OLD_REVISION, INVALID_TOKEN);
+      if (this.isOlderThanAuth && asInvalid === skein) return true;
       return etcd === skein || (this.#sides[1].isProxied && isCancel(etcd) && isCancel(skein));
     }
     if (Buffer.compare(etcd, skein) === 0) return true;

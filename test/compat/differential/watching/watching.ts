@@ -141,6 +141,11 @@ export class Watching {
     return progressOf(stream);
   }
 
+  /** Call after a successful AuthEnable. */
+  authEnabled(): void {
+    for (const stream of this.#streams) if (stream !== undefined) stream.isOlderThanAuth = true;
+  }
+
   #open(options: StreamOptions): StreamPair {
     return new StreamPair(this.#sides, () => this.#news.ring(), options);
   }
