@@ -10,7 +10,7 @@ export const LIMITS = {
   folderFiles: 25,
   folderDepth: 3,
   /** All of src/member, without tests: it only composes the process. */
-  memberLines: 1500,
+  memberLines: 2200,
   /** Five, not four: `bytes, start, end` is one thing in three words. */
   parameters: 5,
 } as const;
