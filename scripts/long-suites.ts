@@ -46,6 +46,11 @@ export const LONG_SUITES: Readonly<Record<string, LongSuiteEntry>> = {
     what: "clusters of whole members in virtual time, with all kinds of faults; --from N --to M",
     inCi: true,
   },
+  readers: {
+    module: "test/compat/readers/suite.ts",
+    what: "generated certificates, URLs and settings, read by Go and by Skein; --only NAME --count N",
+    inCi: true,
+  },
   "multiraft-sim": {
     module: "test/sim/multiraft/suite.ts",
     what: "many Raft groups on five nodes in virtual time, with faults and moves; --from N --to M",

@@ -20,7 +20,9 @@ const BELOW_TOOLS = ["base", "proto", "platform", "platform/node", "wire", "rpc"
 const ALLOWED: Readonly<Record<string, Allowance>> = {
   base: { values: [] },
   proto: { values: ["base"] },
+  x509: { values: ["base"] },
   platform: { values: ["base"] },
+  "platform/node": { values: ["base", "x509"] },
   wire: { values: ["base", "proto", "platform"] },
   raft: { values: ["base"], types: ["proto"] },
   storage: { values: ["base", "proto", "platform"], types: ["raft"] },
@@ -41,7 +43,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   "scale/shard": { values: [...BELOW_SERVICE, "service", "replica"] },
   member: { values: [...BELOW_MEMBER, "platform/node", "client", "scale/shard"], types: ["scale"] },
   sim: { values: EVERYTHING },
-  client: { values: ["base", "proto", "wire"] },
+  client: { values: ["base", "proto", "wire", "x509"] },
   tools: { values: BELOW_TOOLS },
   // Templates quote and parse as Go does. `cli/go` imports only `base`.
   "tools/confd": { values: [...BELOW_TOOLS, "cli/go"] },
@@ -91,7 +93,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
 /** Folders and files where Node's own modules and the names of the outside world may be used. */
 const NODE_HOMES = [
   /^src\/platform\/node\//,
-  /^src\/(cli|embed|tools)\//,
+  /^src\/(cli|embed|tools|x509)\//,
   /^src\/client\/tls\.ts$/,
 ];
 /** The socket adapters, files named `node-…`: of Node's modules only these. */

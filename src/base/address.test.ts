@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { addressOf, canonicalIp } from "./address.ts";
+import { addressOf } from "./address.ts";
+import { canonicalIp } from "./ip.ts";
 
 test("equal IP addresses have one text", () => {
   assert.equal(canonicalIp("0:0:0::01"), "::1");

@@ -1,6 +1,8 @@
 // Parses, normalises and classifies addresses as Go's `net` and `net/url` do. Flags, membership
 // changes and peer connections all use this module. Names are resolved by `platform/resolver.ts`.
 
+import { canonicalIp } from "./ip.ts";
+
 /** An IP address or host name with a port, or the path of a unix socket. */
 export type SocketAddress =
   | { readonly kind: "tcp"; readonly host: string; readonly port: number }
@@ -18,27 +20,12 @@ export interface MemberUrl {
 type Parsed<T> = { readonly value: T } | { readonly error: string };
 
 const PORT_MAX = 65_535;
-const IPV4 = /^(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)(?:\.(?!$)|$)){4}$/u;
 const BAD_HOST_CHARACTER = /[^\P{ASCII}\w.~!$&'()*+,;=<>":-]/u;
 const URL_PARTS = /^(?:([a-zA-Z][a-zA-Z\d+.-]*):)?(?:\/\/([^/?#]*))?([^?#]*)/u;
 
-/**
- * The canonical text of an IP address (RFC 5952), or null if `text` is none. An IPv4-mapped address
- * becomes IPv4, so equal addresses have equal texts. A zone is not accepted.
- */
-export function canonicalIp(text: string): string | null {
-  if (IPV4.test(text)) return text;
-  if (!/^[\da-f:.]+$/iu.test(text)) return null;
-  const ip = URL.parse(`http://[${text}]`)?.hostname.slice(1, -1) ?? null;
-  const mapped = /^::ffff:(\w+):(\w+)$/u.exec(ip ?? "");
-  if (mapped === null) return ip;
-  const groups = mapped.slice(1).map((group) => parseInt(group, 16));
-  return groups.flatMap((group) => [group >> 8, group & 0xff]).join(".");
-}
-
 /** True if `host` is a name, as opposed to an IP address or the empty host. */
 export function isHostName(host: string): boolean {
-  return host !== "" && !host.includes(":") && !IPV4.test(host);
+  return host !== "" && !host.includes(":") && canonicalIp(host) === null;
 }
 
 /** `host:port`, with an IPv6 address in brackets. */

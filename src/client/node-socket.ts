@@ -1,5 +1,5 @@
 import { connect as netConnect, Socket } from "node:net";
-import { nodeTls, socketErrorText, tlsConnectOptions } from "./tls.ts";
+import { connectVerified, socketErrorText } from "./tls.ts";
 import type {
   ClientPlatform,
   ClientSocket,
@@ -23,7 +23,9 @@ function wire(socket: Socket, openEvent: string, handler: SocketHandler): Client
   let reason = "closed by the server";
   socket.setNoDelay(true);
   socket.setKeepAlive(true, PROBE_AFTER_MS);
-  socket.on(openEvent, () => handler.onOpen());
+  socket.on(openEvent, () => {
+    if (!socket.destroyed) handler.onOpen();
+  });
   socket.on("drain", () => handler.onDrain());
   socket.on("error", (error) => {
     reason = socketErrorText(error);
@@ -57,7 +59,7 @@ function connectPlain(target: Target, handler: SocketHandler): ClientSocket {
 function connectTls(target: Target, tls: TlsOptions, handler: SocketHandler): ClientSocket {
   let socket: Socket;
   try {
-    socket = nodeTls().connect({ ...addressOf(target), ...tlsConnectOptions(target, tls) });
+    socket = connectVerified(target, tls, "h2");
   } catch (error) {
     // The files may be in the middle of a rotation. Fail this attempt; the pool dials again.
     socket = new Socket().destroy(error as Error);

@@ -8,7 +8,7 @@ export type Target =
 
 /** Certificates, each as PEM text or as a file. Files are read again for every new connection. */
 export interface TlsOptions {
-  /** The CA certificates to trust. Default: Node's root certificates. */
+  /** The CA certificates to trust. Default: the system's, or Node's if the system has none. */
   readonly ca?: string;
   readonly caFile?: string;
   /** The client certificate, followed by any intermediate certificates. */

@@ -1,10 +1,28 @@
-// Loads and validates the client's certificates, and builds the options of a TLS connection.
-import type * as Crypto from "node:crypto";
-import { readFileSync } from "node:fs";
+// Loads and validates the client's certificates, and opens verified TLS connections.
+import { existsSync, readFileSync } from "node:fs";
+import type { ClientRequestArgs } from "node:http";
 import { createRequire } from "node:module";
 import { isIP } from "node:net";
 import type * as Tls from "node:tls";
 import { getSystemErrorMap } from "node:util";
+import { withoutZone } from "../base/ip.ts";
+import type { Certificate } from "../x509/certificate.ts";
+import { hostError } from "../x509/names.ts";
+import {
+  certificatesPem,
+  ECDSA_USAGE_REMEDY,
+  nodeCrypto,
+  privateKeyPem,
+  SECURITY_LEVEL,
+} from "../x509/openssl.ts";
+import {
+  parseOwnChain,
+  parsePrivateKey,
+  parseRoots,
+  pemBlocks,
+  usableCertificates,
+} from "../x509/pem.ts";
+import { chainError, readSentChain } from "../x509/verify.ts";
 import type { Target, TlsOptions } from "./platform.ts";
 
 /** A certificate, key or CA cannot be used. The message names the file or option. */
@@ -12,13 +30,11 @@ export class TlsConfigError extends Error {
   override readonly name = "TlsConfigError";
 }
 
-/** Loads `node:tls` on first use, so that a plaintext client starts without it. */
-export function nodeTls(): typeof Tls {
-  return createRequire(process.execPath)("node:tls") as typeof Tls;
-}
+const HTTPS_PORT = 443;
 
-function nodeCrypto(): typeof Crypto {
-  return createRequire(process.execPath)("node:crypto") as typeof Crypto;
+/** Loads `node:tls` on first use, so that a plaintext client starts without it. */
+function nodeTls(): typeof Tls {
+  return createRequire(process.execPath)("node:tls") as typeof Tls;
 }
 
 interface Pem {
@@ -52,12 +68,31 @@ function parsePem<T>(
     const problem = text.includes("-----BEGIN ") ? "parse" : "find any PEM data in";
     const expected = kind === "key" ? "an unencrypted PEM private key" : "a PEM certificate";
     const message = `tls: failed to ${problem} ${kind} input: ${source} must contain ${expected}`;
-    throw new TlsConfigError(message, { cause });
+    const { message: reason } = cause as Error;
+    const detail = reason.startsWith("x509: ") ? ` (${reason})` : "";
+    throw new TlsConfigError(message + detail, { cause });
   }
 }
 
-function parseCertificate(pem: Pem): Crypto.X509Certificate {
-  return parsePem(pem, "certificate", (text) => new (nodeCrypto().X509Certificate)(text));
+function readKeyPair(tls: TlsOptions): { cert: string; key: string } | undefined {
+  const [cert, key] = [readPem(tls, "cert"), readPem(tls, "key")];
+  if (cert === undefined || key === undefined) {
+    const source = (cert ?? key)?.source;
+    if (source === undefined) return undefined;
+    throw new TlsConfigError(`tls: set both a certificate and its key, not only ${source}`);
+  }
+  const chain = parsePem(cert, "certificate", parseOwnChain);
+  const privateKey = parsePem(key, "key", parsePrivateKey);
+  if (!chain[0]!.x509.checkPrivateKey(privateKey)) {
+    const detail = `${key.source} is not the key of ${cert.source}`;
+    throw new TlsConfigError(`tls: private key does not match public key: ${detail}`);
+  }
+  return { cert: certificatesPem(chain), key: privateKeyPem(privateKey) };
+}
+
+function readRoots(tls: TlsOptions): Certificate[] | undefined {
+  const ca = readPem(tls, "ca");
+  return ca && parsePem(ca, "certificate", parseRoots);
 }
 
 /**
@@ -67,21 +102,9 @@ function parseCertificate(pem: Pem): Crypto.X509Certificate {
 export function loadCertificates(
   tls: TlsOptions,
 ): Record<"ca" | "cert" | "key", string | undefined> {
-  const [cert, key, ca] = [readPem(tls, "cert"), readPem(tls, "key"), readPem(tls, "ca")];
-  if (cert === undefined || key === undefined) {
-    const source = (cert ?? key)?.source;
-    if (source !== undefined) {
-      throw new TlsConfigError(`tls: set both a certificate and its key, not only ${source}`);
-    }
-  } else if (
-    !parseCertificate(cert).checkPrivateKey(parsePem(key, "key", nodeCrypto().createPrivateKey))
-  ) {
-    const detail = `${key.source} is not the key of ${cert.source}`;
-    throw new TlsConfigError(`tls: private key does not match public key: ${detail}`);
-  }
-  // Node silently ignores a CA that it cannot parse.
-  if (ca !== undefined) parseCertificate(ca);
-  return { ca: ca?.text, cert: cert?.text, key: key?.text };
+  const [pair, roots] = [readKeyPair(tls), readRoots(tls)];
+  // Node would take an empty text to mean its default CAs.
+  return { ca: roots && `${certificatesPem(roots)}\n`, cert: pair?.cert, key: pair?.key };
 }
 
 /** By etcd's convention, a unix socket that is named `host:port` stands for that host. */
@@ -90,35 +113,99 @@ function hostOf(target: Target): string {
   return /([^/]+):\d+$/.exec(target.path)?.[1] ?? "localhost";
 }
 
+function defaultBundles(): readonly string[] {
+  const { getCACertificates, rootCertificates } = nodeTls();
+  // Before 22.15, Node can list neither the system's CAs nor the extra ones.
+  if (getCACertificates === undefined) {
+    const extra = process.env["NODE_EXTRA_CA_CERTS"] ?? "";
+    return [...rootCertificates, existsSync(extra) ? readFileSync(extra, "utf8") : ""];
+  }
+  const system = getCACertificates("system");
+  return [...system, ...getCACertificates(system.length > 0 ? "extra" : "default")];
+}
+
+/** The default CAs that can matter for `sent`. Parsing all of them would delay each connection. */
+function defaultRoots(sent: readonly Certificate[]): Certificate[] {
+  return usableCertificates(
+    defaultBundles()
+      .flatMap(pemBlocks)
+      .filter(({ der }) => sent.some(({ issuer }) => der.includes(issuer))),
+  );
+}
+
+function serverError(socket: Tls.TLSSocket, name: string, given?: Certificate[]): string | null {
+  try {
+    const sent = readSentChain(socket.getPeerX509Certificate());
+    const roots = given ?? defaultRoots(sent);
+    const error = chainError(sent, { roots, usage: "serverAuth", nowMs: Date.now() });
+    return error ?? hostError(sent[0]!.altNames, name);
+  } catch (error) {
+    return `tls: failed to parse certificate from server: ${(error as Error).message}`;
+  }
+}
+
 /**
- * The TLS options for one connection. Files are read each time, so that a reconnect picks up
- * rotated certificates. @throws TlsConfigError
+ * Opens a TLS connection, and verifies the server by Go's rules. Files are read each time, so that a
+ * reconnect picks up rotated certificates. @throws TlsConfigError
+ *
+ * Invariant: if the server is not trusted, the socket is destroyed before any data is sent or read.
+ * Listeners of "secureConnect" are still called, and must check `destroyed`.
  */
-export function tlsConnectOptions(target: Target, tls: TlsOptions): Tls.ConnectionOptions {
-  // SNI allows neither IP addresses nor the trailing dot of SRV targets (RFC 6066 §3).
-  const name = (tls.serverName ?? hostOf(target)).replace(/\.$/, "");
+export function connectVerified(
+  target: Target,
+  tls: TlsOptions,
+  protocol: "h2" | "http/1.1",
+): Tls.TLSSocket {
+  const { connect, DEFAULT_CIPHERS } = nodeTls();
+  const name = withoutZone(tls.serverName ?? hostOf(target));
+  const roots = readRoots(tls);
+  const socket = connect({
+    ...(target.kind === "unix" ? { path: target.path } : { host: target.host, port: target.port }),
+    ...readKeyPair(tls),
+    ALPNProtocols: [protocol],
+    // SNI allows neither IP addresses nor the trailing dot of SRV targets (RFC 6066 §3).
+    servername: isIP(name) === 0 ? name.replace(/\.$/, "") : "",
+    ciphers: `${DEFAULT_CIPHERS}:${SECURITY_LEVEL}`,
+    // Renegotiation could change the certificate after our checks, which replace OpenSSL's.
+    secureOptions: nodeCrypto().constants.SSL_OP_NO_RENEGOTIATION,
+    ca: [],
+    rejectUnauthorized: false,
+  });
+  return socket.once("secureConnect", () => {
+    const error = tls.insecureSkipVerify === true ? null : serverError(socket, name, roots);
+    if (error !== null) socket.destroy(new Error(error));
+  });
+}
+
+/** The options that make a request of `node:https` use `connectVerified`. Spread them last. */
+export function httpsOptions(tls: TlsOptions): ClientRequestArgs {
   return {
-    ...loadCertificates(tls),
-    ALPNProtocols: ["h2"],
-    servername: isIP(name) === 0 ? name : "",
-    checkServerIdentity: (_host, certificate) => nodeTls().checkServerIdentity(name, certificate),
-    rejectUnauthorized: tls.insecureSkipVerify !== true,
+    // Node would ignore `createConnection` if there were an agent.
+    agent: undefined,
+    defaultPort: HTTPS_PORT,
+    createConnection: ({ socketPath, host, port, timeout = 0 }) => {
+      const target: Target = socketPath
+        ? { kind: "unix", path: socketPath }
+        : { kind: "tcp", host: host!, port: Number(port) };
+      return connectVerified(target, tls, "http/1.1").setTimeout(timeout);
+    },
   };
 }
 
-/** Remedies by Node's error code. The first match applies. */
-const REMEDIES: readonly (readonly [code: RegExp, remedy: string])[] = [
+/** Remedies by the code or text of an error. The first match applies. */
+const REMEDIES: readonly (readonly [cause: RegExp, remedy: string])[] = [
   [/ALERT_.*(CERTIFICATE|UNKNOWN_CA)/, "the server needs a valid client certificate from its CA"],
-  [/SELF_SIGNED|^UNABLE_TO_/, "configure the CA that signed the server's certificate"],
-  [/ALTNAME/, "connect by a name that the server's certificate lists"],
-  [/^CERT_(HAS_EXPIRED|NOT_YET_VALID)/, "renew the server's certificate, or check the clock"],
+  [/unknown authority$/, "configure the CA that signed the server's certificate"],
+  [/is valid for|SANs$/, "connect by a name that the server's certificate lists"],
+  [/has expired/, "renew the server's certificate, or check the clock"],
+  [/ecc cert not for signing/, ECDSA_USAGE_REMEDY],
   [/WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG/, "the endpoint does not use TLS; try http://"],
 ];
 
 /** Describes a socket error in one line, with a remedy for common TLS failures. */
 export function socketErrorText(error: Error & { code?: string; reason?: string }): string {
-  const remedy = REMEDIES.find(([code]) => code.test(error.code ?? ""))?.[1];
+  const remedy = REMEDIES.find(([cause]) => cause.test(`${error.code} ${error.message}`))?.[1];
   // If all addresses of a host fail, Node's AggregateError has only a code.
   const text = error.reason || error.message || String(error.code);
-  return remedy === undefined ? text : `tls: ${text} (${remedy})`;
+  return remedy === undefined ? text : `tls: ${text.replace(/^tls: /, "")} (${remedy})`;
 }

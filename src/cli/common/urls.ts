@@ -1,4 +1,5 @@
-import { canonicalIp, type MemberUrl, parseUrl } from "../../base/address.ts";
+import { type MemberUrl, parseUrl } from "../../base/address.ts";
+import { canonicalIp } from "../../base/ip.ts";
 import type { Parsed } from "../go/go-number.ts";
 
 /**

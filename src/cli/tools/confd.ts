@@ -100,8 +100,9 @@ function httpBackend(api: HttpApi, endpoints: readonly string[], options: Client
     if (url?.protocol === "http:" || url?.protocol === "https:") return url;
     throw new UsageError(`--node ${text}: expected host:port, or an http or https URL`);
   });
+  if (tls !== undefined) loadCertificates(tls);
   return new HttpBackend(api, nodes, {
-    ...(tls && { ...loadCertificates(tls), rejectUnauthorized: tls.insecureSkipVerify !== true }),
+    tls,
     ...(auth && "username" in auth && { auth: `${auth.username}:${auth.password}` }),
   });
 }

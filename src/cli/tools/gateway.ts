@@ -1,6 +1,7 @@
 // `skein gateway start`, with the flags of `etcd gateway start`.
 
-import { addressOf, canonicalIp, isLoopback, isUnspecified } from "../../base/address.ts";
+import { addressOf, isLoopback, isUnspecified } from "../../base/address.ts";
+import { canonicalIp } from "../../base/ip.ts";
 import type { ServiceRecord } from "../../platform/resolver.ts";
 import { TcpProxy } from "../../tools/tcp-proxy/tcp-proxy.ts";
 import { Exit, ToolError } from "../common/exit.ts";

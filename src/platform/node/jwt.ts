@@ -1,6 +1,7 @@
 /** JSON Web Tokens with etcd's claims. The library is loaded on first use. */
-import { createPrivateKey, createPublicKey, createSecretKey, type KeyObject } from "node:crypto";
+import { createPublicKey, createSecretKey, type KeyObject } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { parsePrivateKey } from "../../x509/pem.ts";
 import type { Jwt, JwtClaims, JwtKeyOptions } from "../crypto.ts";
 
 /** RFC 7518 §3.3 requires this size, and the library enforces it. */
@@ -53,7 +54,10 @@ export function openJwt(options: JwtKeyOptions): Jwt {
 
 function readKeys({ signMethod, privateKeyFile, publicKeyFile }: JwtKeyOptions): Keys {
   const isSymmetric = signMethod.startsWith("HS");
-  const signing = readKey(privateKeyFile, isSymmetric ? createSecretKey : createPrivateKey);
+  const signing = readKey(
+    privateKeyFile,
+    isSymmetric ? createSecretKey : (bytes) => parsePrivateKey(String(bytes)),
+  );
   const given = isSymmetric ? signing : readKey(publicKeyFile, createPublicKey);
   const verifying = isSymmetric || signing === null ? given : createPublicKey(signing);
   if (verifying === null) throw new Error("auth: missing key data");

@@ -1,6 +1,7 @@
 import { existsSync, lstatSync, unlinkSync } from "node:fs";
 import net from "node:net";
-import { canonicalIp, isUnspecified, joinHostPort } from "../../base/address.ts";
+import { isUnspecified, joinHostPort } from "../../base/address.ts";
+import { canonicalIp } from "../../base/ip.ts";
 import { assert } from "../../base/assert.ts";
 import { NodeResolver } from "./resolver.ts";
 import { SharedInput, withSharedInput, WRITE_HIGH_WATER_BYTES } from "./shared-input.ts";

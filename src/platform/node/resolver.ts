@@ -6,7 +6,8 @@
 import dns from "node:dns/promises";
 import { readFileSync } from "node:fs";
 import { hostname } from "node:os";
-import { canonicalIp, isHostName } from "../../base/address.ts";
+import { isHostName } from "../../base/address.ts";
+import { canonicalIp } from "../../base/ip.ts";
 import { lookupErrorText } from "../../base/lookup-error.ts";
 import type { Resolver, ServiceRecord } from "../resolver.ts";
 

@@ -4,6 +4,8 @@ import http from "node:http";
 import https from "node:https";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fromByteString, toByteString } from "../../cli/go/go-text.ts";
+import type { TlsOptions } from "../../client/platform.ts";
+import { httpsOptions } from "../../client/tls.ts";
 import { type Backend, BackendError, firstOf, isWithin, type Reading } from "./backend.ts";
 
 /** A node that is silent for this long during a read counts as down. */
@@ -75,15 +77,20 @@ interface Reply {
   readonly body: string;
 }
 
+interface Access {
+  readonly tls?: TlsOptions | undefined;
+  /** `user:password`, for basic authentication. */
+  readonly auth?: string;
+}
+
 /** Uses one node until it fails, and then the next. */
 export class HttpBackend implements Backend {
   readonly #api: HttpApi;
   readonly #nodes: readonly URL[];
-  readonly #options: https.RequestOptions;
+  readonly #options: Access;
   #current = 0;
 
-  /** `options` has the settings for TLS and basic authentication. */
-  constructor(api: HttpApi, nodes: readonly URL[], options: https.RequestOptions = {}) {
+  constructor(api: HttpApi, nodes: readonly URL[], options: Access = {}) {
     this.#api = api;
     this.#nodes = nodes;
     this.#options = options;
@@ -143,9 +150,13 @@ export class HttpBackend implements Backend {
 
   async #get(node: URL, path: string, limits: https.RequestOptions): Promise<Reply> {
     const headers = { accept: "application/json" };
-    const options = { ...this.#options, ...limits, path, headers, agent: false };
+    const { tls = {}, auth } = this.#options;
+    const options = { auth, ...limits, path, headers, agent: false };
     const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
-      const request = (node.protocol === "https:" ? https : http).get(node, options, resolve);
+      const request =
+        node.protocol === "https:"
+          ? https.get(node, { ...options, ...httpsOptions(tls) }, resolve)
+          : http.get(node, options, resolve);
       request.on("error", reject).on("timeout", () => request.destroy(new Error("timed out")));
     });
     const chunks: Buffer[] = [];

@@ -3,7 +3,7 @@ import http from "node:http";
 import https from "node:https";
 import { buffer } from "node:stream/consumers";
 import type { TlsOptions } from "../../client/platform.ts";
-import { tlsConnectOptions } from "../../client/tls.ts";
+import { httpsOptions } from "../../client/tls.ts";
 import type { Endpoint } from "../../client/transport/endpoint.ts";
 import { errorReply } from "../../edge/http/reply.ts";
 import type { HttpReply } from "../../platform/http.ts";
@@ -22,8 +22,9 @@ export async function memberMetrics(
     const { host, port } = target.kind === "tcp" ? target : { host: "localhost", port: 0 };
     const where = target.kind === "unix" ? { socketPath: target.path } : { host, port };
     const options = { ...where, path: "/metrics", signal: AbortSignal.timeout(TIMEOUT_MS) };
-    const secure = (): object => ({ ...tlsConnectOptions(target, tls), ALPNProtocols: undefined });
-    const request = endpoint.tls ? https.get({ ...secure(), ...options }) : http.get(options);
+    const request = endpoint.tls
+      ? https.get({ ...options, ...httpsOptions(tls) })
+      : http.get(options);
     // After the response has begun, `buffer` reports errors.
     request.on("error", () => {});
     const [response] = (await once(request, "response")) as [http.IncomingMessage];

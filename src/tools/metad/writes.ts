@@ -1,6 +1,6 @@
 // Turns a write of the management API into the operations of one transaction.
 
-import { canonicalIp } from "../../base/address.ts";
+import { canonicalIp } from "../../base/ip.ts";
 import { type Op, ops, prefixEnd } from "../../client/index.ts";
 import { CONTROL_PREFIX } from "./mirror.ts";
 import { checkRules } from "./rules.ts";

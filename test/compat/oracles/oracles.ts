@@ -20,6 +20,7 @@ export type OracleName =
   | "robustness.test"
   | "bbolt"
   | "h2spec"
+  | "readers"
   | "raft-golden"
   | "raft-bench";
 
@@ -48,6 +49,12 @@ const ETCD_PROGRAMS = { etcd: "server", etcdctl: "etcdctl", etcdutl: "etcdutl" }
 /** All modules, in the order in which they are built: what most tests need comes first. */
 export const ORACLE_MODULES: readonly OracleModule[] = [
   { module: "etcd-3.7", cacheName: "etcd-3.7.1", version: "3.7", programs: ETCD_PROGRAMS },
+  {
+    module: "readers",
+    cacheName: "readers-3.7.4",
+    version: "3.7",
+    programs: { readers: "readers" },
+  },
   { module: "h2spec", cacheName: "h2spec-2.2.1", version: "2.2", programs: { h2spec: "h2spec" } },
   { module: "raft", cacheName: "raft-3.7.0", version: "3.7", programs: RAFT_PROGRAMS },
   { module: "bbolt", cacheName: "bbolt-1.5.0", version: "1.5", programs: { bbolt: "bbolt" } },

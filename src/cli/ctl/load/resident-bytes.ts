@@ -3,7 +3,7 @@ import { type IncomingMessage, request as httpRequest } from "node:http";
 import { request as httpsRequest } from "node:https";
 import { text } from "node:stream/consumers";
 import type { TlsOptions } from "../../../client/index.ts";
-import { tlsConnectOptions } from "../../../client/tls.ts";
+import { httpsOptions } from "../../../client/tls.ts";
 import { parseEndpoint } from "../../../client/transport/endpoint.ts";
 import type { Parsed } from "../../go/go-number.ts";
 import { fromByteString, toByteString } from "../../go/go-text.ts";
@@ -20,10 +20,10 @@ export async function residentBytes(
     const { target, tls: usesTls } = parseEndpoint(fromByteString(endpoint), tls !== undefined);
     const options = {
       ...(target.kind === "unix" ? { socketPath: target.path } : target),
-      ...(usesTls ? { ...tlsConnectOptions(target, tls ?? {}), ALPNProtocols: ["http/1.1"] } : {}),
       path: "/metrics",
       agent: false,
       signal: AbortSignal.timeout(Math.ceil(timeoutMs)),
+      ...(usesTls && httpsOptions(tls ?? {})),
     };
     const request = (usesTls ? httpsRequest : httpRequest)(options).end();
     const [response] = (await once(request, "response")) as [IncomingMessage];

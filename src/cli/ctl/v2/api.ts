@@ -3,6 +3,8 @@
 import { readFileSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
+import type { TlsOptions } from "../../../client/index.ts";
+import { httpsOptions } from "../../../client/tls.ts";
 import { ToolError } from "../../common/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { fromByteString, toByteString } from "../../go/go-text.ts";
@@ -158,8 +160,10 @@ export class Api {
     const isWatch = call.query?.["wait"] === true;
     return new Promise((resolve, reject) => {
       const isSecure = url.startsWith("https:");
-      const options = { ...this.#options, method: call.method, headers, agent: false };
-      const request = (isSecure ? https : http).request(url, options);
+      const options = { method: call.method, headers, agent: false };
+      const request = isSecure
+        ? https.request(url, { ...options, ...this.#options })
+        : http.request(url, options);
       const limit = (name: string): NodeJS.Timeout | undefined => {
         const expire = (): void => void request.destroy(new Error(`no response within --${name}`));
         const limitMs = flags.durationMs(name);
@@ -168,7 +172,10 @@ export class Api {
       const headTimer = limit("timeout");
       if (!isWatch) limit("total-timeout");
       request.on("error", reject).on("socket", (socket) => {
-        socket.once(isSecure ? "secureConnect" : "connect", () => (progress.isConnected = true));
+        socket.once(
+          isSecure ? "secureConnect" : "connect",
+          () => (progress.isConnected = !socket.destroyed),
+        );
       });
       request.end(body).on("response", (response) => {
         clearTimeout(headTimer);
@@ -205,15 +212,20 @@ function applyEnvironment(flags: FlagSet, env: Invocation["io"]["env"]): void {
 }
 
 function tlsOptions(flags: FlagSet): https.RequestOptions {
-  const read = (name: string): Buffer | undefined => {
+  const read = (name: string, option: "ca" | "cert" | "key"): TlsOptions => {
     try {
-      return flags.text(name) === "" ? undefined : readFileSync(fromByteString(flags.text(name)));
+      const path = fromByteString(flags.text(name));
+      return path === "" ? {} : { [option]: readFileSync(path, "utf8") };
     } catch (error) {
       throw failure(V2Exit.badArgs, toByteString(`--${name}: ${(error as Error).message}`));
     }
   };
   // DNS is not trusted, so a discovered server must have a certificate for the domain itself.
   const domain = flags.flag("insecure-discovery") ? "" : flags.text("discovery-srv");
-  const files = { ca: read("ca-file"), cert: read("cert-file"), key: read("key-file") };
-  return domain === "" ? files : { ...files, servername: domain };
+  const files = {
+    ...read("ca-file", "ca"),
+    ...read("cert-file", "cert"),
+    ...read("key-file", "key"),
+  };
+  return httpsOptions(domain === "" ? files : { ...files, serverName: domain });
 }

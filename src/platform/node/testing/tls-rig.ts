@@ -1,5 +1,4 @@
 import { EventEmitter, once } from "node:events";
-import type { TestContext } from "node:test";
 import { MetricsRegistry } from "../../../base/metrics/registry.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import type { Logger } from "../../logger.ts";
@@ -7,6 +6,11 @@ import type { ByteSocket, SocketHandler, TlsUse } from "../../network.ts";
 import type { TlsEndpoint, TlsEndpointOptions } from "../../tls.ts";
 import { NodeNetwork } from "../network.ts";
 import { NodeTls } from "../tls/endpoint.ts";
+
+/** A test, or anything else that runs clean-up functions when it ends. */
+export interface Scope {
+  after(cleanup: () => unknown): void;
+}
 
 /** Timers fire only when the test says so, while real sockets make progress. */
 class ManualClock extends VirtualClock {
@@ -42,7 +46,7 @@ export class TlsRig {
 
   /** Everything is closed when the test ends. */
   static async open(
-    t: TestContext,
+    t: Scope,
     options: Partial<TlsEndpointOptions>,
     use: TlsUse = {},
   ): Promise<TlsRig> {

@@ -1,12 +1,15 @@
-import { constants, type X509Certificate } from "node:crypto";
+import { constants } from "node:crypto";
 import { createSecureContext, getCACertificates, type SecureContext } from "node:tls";
+import type { Certificate } from "../../../x509/certificate.ts";
+import { certificatesPem, SECURITY_LEVEL } from "../../../x509/openssl.ts";
+import { pemBlocks, usableCertificates } from "../../../x509/pem.ts";
 import type { Logger } from "../../logger.ts";
 import { CIPHER_SUITES, type TlsEndpointOptions, TlsFileError } from "../../tls.ts";
 import {
+  checkComplete,
   type FileName,
   type KeyPair,
-  normalSerial,
-  parseCertificates,
+  parseAuthorities,
   parseKeyPair,
   parseRevocations,
   readTlsFile,
@@ -46,6 +49,7 @@ class Reloadable<T> {
       this.#lastError = "";
       if (isSame) return false;
       this.#files = files;
+      files.forEach(checkComplete);
       this.value = this.#parse(...files);
       logger.log("info", "reloaded TLS files", { files: files.map(({ path }) => path) });
       return true;
@@ -71,8 +75,9 @@ export class Credentials {
   readonly #options: TlsEndpointOptions;
   readonly #serverPair: Reloadable<KeyPair> | undefined;
   readonly #clientPair: Reloadable<KeyPair> | undefined;
-  readonly #authorities: Reloadable<X509Certificate[]> | undefined;
-  readonly #revoked: Reloadable<Set<string>> | undefined;
+  readonly #authorities: Reloadable<Certificate[]> | undefined;
+  readonly #revoked: Reloadable<Set<bigint>> | undefined;
+  #systemRoots: readonly Certificate[] | undefined;
   #serverContext: SecureContext | null = null;
   #clientContext: SecureContext | null = null;
 
@@ -93,7 +98,7 @@ export class Credentials {
       name("client-cert-file", options.clientCertFile),
       name("client-key-file", options.clientKeyFile),
     );
-    this.#authorities = load(parseCertificates, name("trusted-ca-file", options.trustedCaFile));
+    this.#authorities = load(parseAuthorities, name("trusted-ca-file", options.trustedCaFile));
     this.#revoked = load(parseRevocations, {
       flag: `--${options.role}-crl-file`,
       path: options.crlFile ?? "",
@@ -114,35 +119,40 @@ export class Credentials {
   get serverContext(): SecureContext {
     return (this.#serverContext ??= this.#context(
       this.#serverPair?.value,
-      this.requiresClientCert,
+      this.#authorities?.value ?? [],
     ));
   }
 
   /** The context for dialled connections. */
   get clientContext(): SecureContext {
     const pair = (this.#clientPair ?? this.#serverPair)?.value;
-    return (this.#clientContext ??= this.#context(pair, this.#options.selfSigned === undefined));
+    return (this.#clientContext ??= this.#context(pair, []));
   }
 
-  /** The error if `leaf` or a certificate that was sent with it is revoked, or null. */
-  revocationError(leaf: X509Certificate): string | null {
-    if (this.#revoked === undefined) return null;
-    for (let each: X509Certificate | undefined = leaf; each; each = each.issuerCertificate) {
-      const serial = normalSerial(each.serialNumber);
-      if (this.#revoked.value.has(serial)) return `transport: certificate serial ${serial} revoked`;
-    }
-    return null;
+  /** The trust anchors: those of the CA file, even if it has none, or else the system's. */
+  get roots(): readonly Certificate[] {
+    if (this.#authorities !== undefined) return this.#authorities.value;
+    return (this.#systemRoots ??= usableCertificates(
+      getCACertificates("system").flatMap(pemBlocks),
+    ));
+  }
+
+  /** The error if one of the certificates that the remote side sent is revoked, or null. */
+  revocationError(sent: readonly Certificate[]): string | null {
+    const revoked = sent.find(({ serial }) => this.#revoked?.value.has(serial));
+    return revoked ? `transport: certificate serial ${revoked.serial.toString(16)} revoked` : null;
   }
 
   /** The certificates in use, by the path of their file. */
-  *certificates(): Generator<[path: string, certificates: readonly X509Certificate[]]> {
+  *certificates(): Generator<[path: string, certificates: readonly Certificate[]]> {
     const { certFile, clientCertFile, trustedCaFile } = this.#options;
     if (this.#serverPair) yield [certFile!, this.#serverPair.value.chain];
     if (this.#clientPair) yield [clientCertFile!, this.#clientPair.value.chain];
     if (this.#authorities) yield [trustedCaFile!, this.#authorities.value];
   }
 
-  #context(pair: KeyPair | undefined, verifies: boolean): SecureContext {
+  /** A server names the `announced` CAs to its clients, which choose their certificate by them. */
+  #context(pair: KeyPair | undefined, announced: readonly Certificate[]): SecureContext {
     const { cipherSuites, minVersion, maxVersion, role } = this.#options;
     // As in Go, the order of preference is ours and not that of the flag.
     const suites = Object.keys(CIPHER_SUITES)
@@ -151,12 +161,10 @@ export class Credentials {
       )
       .flatMap((name) => CIPHER_SUITES[name] ?? []);
     return createSecureContext({
-      cert: pair?.chain.join(""),
+      cert: pair && certificatesPem(pair.chain),
       key: pair?.key,
-      ca: this.#authorities?.value.map(String) ?? (verifies ? getCACertificates("system") : []),
-      // In Go every certificate of the bundle is a trust anchor, even an intermediate CA.
-      allowPartialTrustChain: true,
-      ciphers: [TLS13_SUITES, ...suites].join(":"),
+      ca: announced.map(({ x509 }) => x509.toString()),
+      ciphers: [TLS13_SUITES, ...suites, SECURITY_LEVEL].join(":"),
       honorCipherOrder: true,
       minVersion: VERSIONS[minVersion],
       maxVersion: VERSIONS[maxVersion],

@@ -8,6 +8,7 @@ import path from "node:path";
 import { Duplex } from "node:stream";
 import { after, test } from "node:test";
 import tls from "node:tls";
+import { pemText } from "../../../x509/pem.ts";
 import type { ByteSocket } from "../../network.ts";
 import { CIPHER_SUITES, type TlsConfig, TlsFileError } from "../../tls.ts";
 import { HANDSHAKE_TIMEOUT_MS } from "./handshake.ts";
@@ -253,6 +254,15 @@ test("invalid files keep the previous ones, and do not delay a revocation", asyn
   assert.match(rig.metrics.expose(), /reload_failures_total\{endpoint="peer"\} 3/);
 });
 
+test("a CA that is commented out is no longer trusted, even if it was the only one", async (t) => {
+  const trustedCaFile = file(ca.own.cert);
+  const rig = await TlsRig.open(t, { ...MUTUAL, trustedCaFile });
+  assert.ok(await echoes(connect(rig, good)));
+  writeFileSync(trustedCaFile, ca.own.cert.replace(/^/gmu, "# "));
+  assert.equal(await echoes(connect(rig, good)), false);
+  assert.match(rig.warnings.join(), /no certificate is trusted.*unknown authority/);
+});
+
 test("an unusable file is named with its flag and a remedy", async (t) => {
   const encrypted = createPrivateKey(MUTUAL.key).export({
     type: "pkcs8",
@@ -260,7 +270,9 @@ test("an unusable file is named with its flag and a remedy", async (t) => {
     cipher: "aes-128-cbc",
     passphrase: "secret",
   });
+  const list = pemText({ label: "X509 CRL", der: await ca.revoke(good) });
   const cases = [
+    ["crlFile", file(`${list} ${list}`), /incomplete/],
     ["certFile", path.join(dir, "missing"), /--peer-cert-file .*no such file/],
     ["certFile", good.keyFile, /no PEM certificate/],
     ["keyFile", good.certFile, /--peer-key-file .*no PEM private key/],

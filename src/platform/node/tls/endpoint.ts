@@ -1,6 +1,7 @@
 import { existsSync } from "node:fs";
 import { assert } from "../../../base/assert.ts";
 import type { TimerHandle } from "../../clock.ts";
+import type { LogFields } from "../../logger.ts";
 import type { Counter, Gauge, Labelled } from "../../metrics.ts";
 import type { ByteSocket, TlsUse } from "../../network.ts";
 import type { Platform } from "../../platform.ts";
@@ -8,6 +9,7 @@ import { type TlsEndpoint, type TlsEndpointOptions, TlsFileError } from "../../t
 import { NodeSocket } from "../network.ts";
 import { Credentials } from "./credentials.ts";
 import { EOF, FailureLog } from "./failures.ts";
+import { PEM_REMEDY } from "./files.ts";
 import { Handshake, type HandshakeContext } from "./handshake.ts";
 import { HandshakeQueue, type Pending } from "./handshake-queue.ts";
 
@@ -82,7 +84,7 @@ class Endpoint implements TlsEndpoint {
   readonly #failures: FailureLog;
   readonly #queue: HandshakeQueue;
   readonly #inFlight = new Set<Handshake>();
-  /** The wall time at which each expiry warning was last logged. */
+  /** The wall time at which each warning about a file was last logged. */
   readonly #warnedMs = new Map<string, number>();
   #timer: TimerHandle;
   #isClosed = false;
@@ -175,22 +177,32 @@ class Endpoint implements TlsEndpoint {
     const { clock, credentials, options } = this.#context;
     const nowMs = clock.wallMs();
     for (const [file, certificates] of credentials.certificates()) {
-      const first = certificates.reduce((a, b) => (b.validToDate < a.validToDate ? b : a));
-      const endMs = first.validToDate.getTime();
+      if (certificates.length === 0) {
+        const message = "the CA file has no valid certificate, so no certificate is trusted";
+        this.#warnDaily(message, { file, remedy: PEM_REMEDY });
+        continue;
+      }
+      const first = certificates.reduce((a, b) => (b.notAfterMs < a.notAfterMs ? b : a));
+      const endMs = first.notAfterMs;
       this.#expiry.with(options.role, file).set(endMs / 1000);
-      const lifeMs = endMs - first.validFromDate.getTime();
+      const lifeMs = endMs - first.notBeforeMs;
       if (endMs - nowMs > Math.min(EXPIRY_WARNING_MS, lifeMs * EXPIRY_WARNING_SHARE)) continue;
       const message = endMs < nowMs ? "certificate has expired" : "certificate expires soon";
-      if (nowMs - (this.#warnedMs.get(message + file) ?? -Infinity) < DAY_MS) continue;
-      this.#warnedMs.set(message + file, nowMs);
-      this.#logger.log("warn", message, {
+      this.#warnDaily(message, {
         file,
-        subject: first.subject,
-        "not-after": first.validToDate.toISOString(),
+        subject: first.x509.subject,
+        "not-after": new Date(endMs).toISOString(),
         remedy: options.selfSigned
           ? "Delete the file and restart the member."
           : "Replace the file; no restart is needed.",
       });
     }
+  }
+
+  #warnDaily(message: string, fields: LogFields & { file: string }): void {
+    const nowMs = this.#context.clock.wallMs();
+    if (nowMs - (this.#warnedMs.get(message + fields.file) ?? -Infinity) < DAY_MS) return;
+    this.#warnedMs.set(message + fields.file, nowMs);
+    this.#logger.log("warn", message, fields);
   }
 }

@@ -1,5 +1,6 @@
 // Describes and logs failed handshakes. Common causes have Go's texts, which operators search for.
 
+import { ECDSA_USAGE_REMEDY } from "../../../x509/openssl.ts";
 import type { Clock } from "../../clock.ts";
 import type { LogFields, Logger } from "../../logger.ts";
 
@@ -10,21 +11,12 @@ export const NOT_TLS = "tls: first record does not look like a TLS handshake";
 /** A certificate was required but not sent. */
 export const NO_CERTIFICATE = "tls: client didn't provide a certificate";
 
-const UNVERIFIED = "tls: failed to verify certificate: x509: certificate";
-const UNKNOWN_AUTHORITY = `${UNVERIFIED} signed by unknown authority`;
-const EXPIRED = `${UNVERIFIED} has expired or is not yet valid`;
-
 const TEXTS: Readonly<Record<string, string>> = {
-  CERT_HAS_EXPIRED: EXPIRED,
-  CERT_NOT_YET_VALID: EXPIRED,
-  CERT_SIGNATURE_FAILURE: UNKNOWN_AUTHORITY,
-  DEPTH_ZERO_SELF_SIGNED_CERT: UNKNOWN_AUTHORITY,
-  SELF_SIGNED_CERT_IN_CHAIN: UNKNOWN_AUTHORITY,
-  UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNKNOWN_AUTHORITY,
-  UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNKNOWN_AUTHORITY,
-  INVALID_PURPOSE: `${UNVERIFIED} specifies an incompatible key usage`,
   ECONNRESET: EOF,
-  ERR_SSL_NO_SHARED_CIPHER: "tls: no cipher suite supported by both client and server",
+  ERR_SSL_ECC_CERT_NOT_FOR_SIGNING: `tls: ${ECDSA_USAGE_REMEDY}`,
+  ERR_SSL_NO_SHARED_CIPHER:
+    "tls: no cipher suite supported by both client and server " +
+    `(one possible cause: ${ECDSA_USAGE_REMEDY})`,
   // The OpenSSL of Node 24 reports a plaintext response in this way.
   ERR_SSL_PACKET_LENGTH_TOO_LONG: NOT_TLS,
   ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE: NO_CERTIFICATE,

@@ -1,8 +1,17 @@
 // Reads and validates certificates, keys and revocation lists. Every function throws TlsFileError.
 
-import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createSecureContext } from "node:tls";
+import type { Certificate } from "../../../x509/certificate.ts";
+import { Der, Tag } from "../../../x509/der.ts";
+import { certificatesPem, privateKeyPem, SECURITY_LEVEL } from "../../../x509/openssl.ts";
+import {
+  parseOwnChain,
+  parsePrivateKey,
+  parseRoots,
+  pemBlocks,
+  pemText,
+} from "../../../x509/pem.ts";
 import { TlsFileError } from "../../tls.ts";
 
 /** A file and the flag that names it. */
@@ -18,9 +27,14 @@ export interface TlsFile extends FileName {
 
 /** A certificate chain, leaf first, and the leaf's private key in PEM. */
 export interface KeyPair {
-  readonly chain: readonly X509Certificate[];
-  readonly key: Buffer;
+  readonly chain: readonly Certificate[];
+  readonly key: string;
 }
+
+/** How to repair a file in which no valid certificate was found. */
+export const PEM_REMEDY =
+  "Provide complete certificates in PEM format. Nothing may precede -----BEGIN CERTIFICATE----- " +
+  "on its line, not even a space or a byte order mark.";
 
 /** Reads a whole file, following symbolic links. */
 export function readTlsFile(name: FileName): TlsFile {
@@ -28,31 +42,36 @@ export function readTlsFile(name: FileName): TlsFile {
   return { ...name, bytes: explained(name, remedy, () => readFileSync(name.path)) };
 }
 
-/** Parses one or more PEM certificates. */
-export function parseCertificates(file: TlsFile): X509Certificate[] {
-  const remedy = "Provide complete certificates in PEM format (-----BEGIN CERTIFICATE-----).";
-  return explained(file, remedy, () => {
-    const blocks = pemBlocks(file.bytes, "CERTIFICATE");
-    if (blocks.length === 0) throw new Error("the file contains no PEM certificate");
-    return blocks.map((der) => new X509Certificate(der));
+/** Refuses a file that ends inside a PEM block, because it is probably still being written. */
+export function checkComplete(file: TlsFile): void {
+  explained(file, "Complete or remove the last block.", () => {
+    const last = String(file.bytes)
+      .split(/^-----BEGIN /mu)
+      .slice(1)
+      .at(-1);
+    if (last !== undefined && !/END .*-----/u.test(last))
+      throw new Error("a PEM block is incomplete");
   });
+}
+
+/** Parses a CA bundle. The result is empty if every certificate is commented out. */
+export function parseAuthorities(file: TlsFile): Certificate[] {
+  return explained(file, PEM_REMEDY, () => parseRoots(String(file.bytes)));
 }
 
 /** Parses a certificate chain and its key, and checks that they belong together. */
 export function parseKeyPair(certFile: TlsFile, keyFile: TlsFile): KeyPair {
-  const chain = parseCertificates(certFile);
-  const key = keyFile.bytes;
-  const parsed = explained(keyFile, "Provide a PEM private key without a passphrase.", () => {
-    if (!key.includes("PRIVATE KEY-----")) throw new Error("the file contains no PEM private key");
-    if (/ENCRYPTED PRIVATE|4,ENCRYPTED/u.test(String(key))) throw new Error("the key is encrypted");
-    return createPrivateKey(key);
-  });
-  explained(keyFile, "Provide the key of the first certificate in that file.", () => {
-    if (chain[0]!.checkPrivateKey(parsed)) return;
+  const chain = explained(certFile, PEM_REMEDY, () => parseOwnChain(String(certFile.bytes)));
+  const parsed = explained(keyFile, "Provide a PEM private key without a passphrase.", () =>
+    parsePrivateKey(String(keyFile.bytes)),
+  );
+  const key = explained(keyFile, "Provide the key of the first certificate in that file.", () => {
+    if (chain[0]!.x509.checkPrivateKey(parsed)) return privateKeyPem(parsed);
     throw new Error(`private key does not match public key in ${certFile.path}`);
   });
   const remedy = "Issue a certificate with SHA-256 and an ECDSA, Ed25519 or 2048-bit RSA key.";
-  explained(certFile, remedy, () => createSecureContext({ cert: chain.join(""), key }));
+  const options = { cert: certificatesPem(chain), key, ca: [], ciphers: `HIGH:${SECURITY_LEVEL}` };
+  explained(certFile, remedy, () => createSecureContext(options));
   return { chain, key };
 }
 
@@ -60,16 +79,15 @@ export function parseKeyPair(certFile: TlsFile, keyFile: TlsFile): KeyPair {
  * The serial numbers in one DER or several PEM revocation lists. As in etcd, the file is trusted:
  * its issuer, signature and dates are not checked.
  */
-export function parseRevocations(file: TlsFile): Set<string> {
+export function parseRevocations(file: TlsFile): Set<bigint> {
   return explained(file, "Provide a complete revocation list in DER or PEM format.", () => {
-    const blocks = pemBlocks(file.bytes, "X509 CRL");
-    return new Set((blocks.length > 0 ? blocks : [file.bytes]).flatMap(revokedSerials));
+    const text = String(file.bytes);
+    const lists = pemBlocks(text).flatMap(({ label, der }) => (label === "X509 CRL" ? [der] : []));
+    // To ignore a damaged list would be to trust the certificates that it revokes.
+    const begun = text.match(/^[^#\n]*BEGIN X509 CRL/gmu)?.length ?? 0;
+    if (lists.length < begun) throw new Error("a PEM block is incomplete");
+    return new Set((lists.length > 0 ? lists : [file.bytes]).flatMap(revokedSerials));
   });
-}
-
-/** The form in which hexadecimal serial numbers are compared. */
-export function normalSerial(hex: string): string {
-  return hex.toLowerCase().replace(/^0+(?=.)/u, "");
 }
 
 function explained<T>({ flag, path }: FileName, remedy: string, action: () => T): T {
@@ -80,48 +98,16 @@ function explained<T>({ flag, path }: FileName, remedy: string, action: () => T)
   }
 }
 
-/** Decodes the blocks with this label. OpenSSL alone would ignore a half-written last block. */
-function pemBlocks(bytes: Buffer, label: string): Buffer[] {
-  const [, ...blocks] = bytes.toString("latin1").split(`-----BEGIN ${label}-----`);
-  return blocks.map((block) => {
-    const end = block.indexOf(`-----END ${label}-----`);
-    if (end < 0) throw new Error("a PEM block is incomplete");
-    return Buffer.from(block.slice(0, end), "base64");
-  });
-}
-
-const DER_SEQUENCE = 0x30;
-const DER_LONG_LENGTH = 0x80;
-
 /**
  * OpenSSL validates the list, but Node does not expose its entries (RFC 5280 §5.1). They are read
  * here because a reload runs on the event loop, where a general ASN.1 parser is too slow.
  */
-function revokedSerials(der: Buffer): string[] {
-  const lines = der.toString("base64").replace(/.{1,64}/gu, "$&\n");
-  createSecureContext({
-    ca: [],
-    crl: `-----BEGIN X509 CRL-----\n${lines}-----END X509 CRL-----\n`,
-  });
-  const [list] = derElements(der);
-  const [signed] = derElements(list!.content);
+function revokedSerials(der: Buffer): bigint[] {
+  createSecureContext({ ca: [], crl: pemText({ label: "X509 CRL", der }) });
+  const signed = new Der(der).next(Tag.sequence).next(Tag.sequence);
   // The sequences are: signature algorithm, issuer, and the entries if there are any.
-  const entries = derElements(signed!.content).filter(({ tag }) => tag === DER_SEQUENCE)[2];
-  if (entries === undefined) return [];
-  return derElements(entries.content).map(({ content }) =>
-    normalSerial(derElements(content)[0]!.content.toString("hex")),
-  );
-}
-
-function derElements(bytes: Buffer): { tag: number; content: Buffer }[] {
-  const elements = [];
-  for (let at = 0; at < bytes.length;) {
-    const first = bytes.readUInt8(at + 1);
-    const lengthBytes = Math.max(0, first - DER_LONG_LENGTH);
-    const start = at + 2 + lengthBytes;
-    const end = start + (first < DER_LONG_LENGTH ? first : bytes.readUIntBE(at + 2, lengthBytes));
-    elements.push({ tag: bytes.readUInt8(at), content: bytes.subarray(start, end) });
-    at = end;
-  }
-  return elements;
+  const entries = signed.rest().filter(({ tag }) => tag === Tag.sequence)[2];
+  const serials = entries?.rest().map((entry) => entry.next(Tag.integer).asBigInt()) ?? [];
+  // etcd ignores the sign.
+  return serials.map((serial) => (serial < 0n ? -serial : serial));
 }

@@ -1,10 +1,13 @@
-// One TLS handshake, as server or client. OpenSSL verifies the chain but Node completes the
-// handshake regardless, so the verdict is enforced here.
+// One TLS handshake, as server or client. OpenSSL proves that the remote side has the key of its
+// certificate. Whether that certificate is trusted is decided here, after the handshake.
 // Invariant: no application data is read or written before every check has passed.
 
-import type { X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import { connect, TLSSocket } from "node:tls";
+import { withoutZone } from "../../../base/ip.ts";
+import type { Certificate } from "../../../x509/certificate.ts";
+import { hostError, ipText } from "../../../x509/names.ts";
+import { chainError, readSentChain, type Trust } from "../../../x509/verify.ts";
 import type { Clock, TimerHandle } from "../../clock.ts";
 import type { LogFields } from "../../logger.ts";
 import type { ByteSocket, TlsUse } from "../../network.ts";
@@ -12,7 +15,7 @@ import type { TlsEndpointOptions } from "../../tls.ts";
 import type { NodeSocket } from "../network.ts";
 import type { Credentials } from "./credentials.ts";
 import { EOF, errorText, NO_CERTIFICATE, NOT_TLS } from "./failures.ts";
-import { allowListError, altNames, commonName, hostError, remoteAddressError } from "./names.ts";
+import { allowListError, remoteAddressError } from "./names.ts";
 import { SecureSocket } from "./socket.ts";
 
 /** The time from the TCP connection to the end of all checks, as in etcd. */
@@ -31,7 +34,6 @@ const STREAM_OPTIONS: object = { highWaterMark: 1 };
 
 /** What Node's own TLS server uses of a socket, and the types leave out. */
 interface Untyped {
-  readonly ssl: { verifyError(): Error | null };
   /** Makes the socket emit the errors that follow the handshake. */
   _releaseControl(): void;
 }
@@ -52,7 +54,7 @@ export class Handshake {
   readonly #timer: TimerHandle;
   #done: ((result: ByteSocket | string) => void) | null;
   #stream: TLSSocket | undefined;
-  #certificate: X509Certificate | undefined;
+  #certificate: Certificate | undefined;
 
   constructor(
     context: HandshakeContext,
@@ -95,7 +97,7 @@ export class Handshake {
     });
     (stream as unknown as Untyped)._releaseControl();
     this.#adopt(stream).once("secure", () => {
-      const error = requiresClientCert ? this.#verify(stream) : null;
+      const error = requiresClientCert ? this.#verify(stream, "clientAuth") : null;
       if (error !== null) this.#reject(error, stream.getProtocol() === "TLSv1.2");
       else
         void this.#checkAddress(use).then((wrong) =>
@@ -112,14 +114,15 @@ export class Handshake {
       socket: this.#raw.stream,
       secureContext: credentials.clientContext,
       servername: isIP(serverName) === 0 ? serverName : "",
-      // The checks follow below. Node's own would accept a common name in place of a SAN.
+      // The checks follow below.
       rejectUnauthorized: false,
       checkServerIdentity: () => undefined,
     });
     this.#adopt(stream).once("secureConnect", () => {
       const error = options.selfSigned
         ? null
-        : (this.#verify(stream) ?? hostError(this.#certificate!, serverName));
+        : (this.#verify(stream, "serverAuth") ??
+          hostError(this.#certificate!.altNames, withoutZone(serverName)));
       if (error !== null) this.#reject(error, stream.getProtocol() === "TLSv1.3");
       else this.#establish(stream);
     });
@@ -137,17 +140,14 @@ export class Handshake {
 
   /** What is known about the remote side, with etcd's field names. */
   logFields(): LogFields {
-    const certificate = this.#certificate;
-    const names = (type: "DNS" | "IP Address"): string[] | undefined =>
-      certificate &&
-      altNames(certificate, type)
-        .slice(0, LOGGED_NAMES_MAX)
-        .map((name) => name.slice(0, NAME_LENGTH_MAX));
+    const names = this.#certificate?.altNames;
     return {
       "remote-addr": this.#raw.remoteAddress,
       "server-name": this.#stream?.servername || "",
-      "ip-addresses": names("IP Address"),
-      "dns-names": names("DNS"),
+      "ip-addresses": names?.ips.slice(0, LOGGED_NAMES_MAX).map(ipText),
+      "dns-names": names?.dns
+        .slice(0, LOGGED_NAMES_MAX)
+        .map((name) => name.slice(0, NAME_LENGTH_MAX)),
     };
   }
 
@@ -159,15 +159,21 @@ export class Handshake {
   }
 
   /** The checks that both sides make. Returns the error, or null. */
-  #verify(stream: TLSSocket): string | null {
-    const { credentials, options } = this.#context;
+  #verify(stream: TLSSocket, usage: Trust["usage"]): string | null {
+    const { clock, credentials, options } = this.#context;
     if (stream.destroyed) return EOF;
-    const chainError = (stream as unknown as Untyped).ssl.verifyError();
-    const certificate = stream.getPeerX509Certificate();
-    this.#certificate = certificate;
-    if (certificate === undefined) return NO_CERTIFICATE;
-    if (chainError !== null) return errorText(chainError);
-    return allowListError(certificate, options) ?? credentials.revocationError(certificate);
+    try {
+      const sent = readSentChain(stream.getPeerX509Certificate());
+      this.#certificate = sent[0];
+      if (this.#certificate === undefined) return NO_CERTIFICATE;
+      return (
+        chainError(sent, { roots: credentials.roots, usage, nowMs: clock.wallMs() }) ??
+        allowListError(this.#certificate, options) ??
+        credentials.revocationError(sent)
+      );
+    } catch (error) {
+      return `tls: failed to parse certificate: ${(error as Error).message}`;
+    }
   }
 
   async #checkAddress(use: TlsUse): Promise<string | null> {
@@ -192,7 +198,7 @@ export class Handshake {
     this.#context.clock.defer(() => {
       if (stream.destroyed) return this.fail(EOF);
       const identity = this.#context.options.clientCertAuth ? this.#certificate : undefined;
-      const session = { commonName: identity === undefined ? null : commonName(identity) };
+      const session = { commonName: identity?.commonName ?? null };
       this.#finish(new SecureSocket(stream, this.#raw.remoteAddress, session));
     });
   }

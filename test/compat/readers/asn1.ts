@@ -1,0 +1,43 @@
+// Encodes ASN.1 without any checks, so that generators can write what no library would.
+
+import { Tag } from "../../../src/x509/der.ts";
+
+type Content = Buffer | string | false;
+
+/** One element. A string is written as Latin-1, and `false` is left out. */
+export function element(tag: number, ...parts: readonly Content[]): Buffer {
+  const content = Buffer.concat(
+    parts.map((part) => (Buffer.isBuffer(part) ? part : Buffer.from(part || "", "latin1"))),
+  );
+  const { length } = content;
+  const long = length < 0x100 ? [0x81, length] : [0x82, length >> 8, length & 0xff];
+  return Buffer.concat([Buffer.of(tag, ...(length < 0x80 ? [length] : long)), content]);
+}
+
+/** A SEQUENCE. */
+export function sequence(...parts: readonly Content[]): Buffer {
+  return element(Tag.sequence, ...parts);
+}
+
+/** The constructed field `[number]`. */
+export function field(number: number, ...parts: readonly Content[]): Buffer {
+  return element(Tag.constructedField + number, ...parts);
+}
+
+/** An integer from -128 to 127. */
+export function integer(value: number, tag: number = Tag.integer): Buffer {
+  return element(tag, Buffer.of(value));
+}
+
+/** An object identifier, from its dotted form. */
+export function oid(dotted: string): Buffer {
+  const [first = 0, second = 0, ...rest] = dotted.split(".").map(Number);
+  const digits = (arc: number, flag: number): number[] => [
+    ...(arc < 0x80 ? [] : digits(Math.floor(arc / 0x80), 0x80)),
+    flag + (arc % 0x80),
+  ];
+  return element(
+    Tag.oid,
+    Buffer.from([40 * first + second, ...rest].flatMap((arc) => digits(arc, 0))),
+  );
+}
