@@ -127,8 +127,8 @@ const CASES: readonly (readonly [string, string | null, Files])[] = [
     null,
     { ...many(LIMITS.folderFiles, "src/base"), "src/base/a.test.ts": "" },
   ],
-  ["a member folder at its limit", null, many(3, "src/member", lines(500))],
-  ["a member folder too large", "size", many(4, "src/member", lines(376))],
+  ["a member folder at its limit", null, many(5, "src/member", lines(440))],
+  ["a member folder too large", "size", many(5, "src/member", lines(441))],
   ["an unused package", "dependencies", { "package.json": '{"devDependencies":{"a":"1"}}' }],
   [
     "a runtime package that only tests use",
