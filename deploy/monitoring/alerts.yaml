@@ -16,6 +16,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader, and refuses writes."
           description: Check that a majority of the members is running and can reach this one.
+      - alert: SkeinRefusingRequests
+        expr: skein_server_refusing{job=~".*skein.*"} == 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses requests: {{ $labels.reason }}."
+          description: The member's /health and its log give the cause and the remedy.
       - alert: SkeinMajorityDown
         expr: avg by (job) (up{job=~".*skein.*"}) <= 0.5
         for: 1m

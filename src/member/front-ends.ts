@@ -1,9 +1,8 @@
-import { alarmName, AlarmType } from "../state/membership/alarms.ts";
 import { ClientPort } from "../edge/client-port.ts";
 import type * as gatewayModule from "../edge/gateway/gateway.ts";
 import { GrpcServer } from "../edge/grpc/server.ts";
 import { grpcLimits } from "../edge/grpc/limits.ts";
-import type { HealthSource, ReadKind } from "../edge/http/health-source.ts";
+import type { HealthSource } from "../edge/http/health-source.ts";
 import { consoleMount } from "../edge/http/console.ts";
 import { Health } from "../edge/http/health.ts";
 import { Http1Server } from "../edge/http/http1-server.ts";
@@ -18,7 +17,8 @@ import type { HttpHandler } from "../platform/http.ts";
 import { NodeGzip } from "../platform/node/gzip.ts";
 import { loadModule, readAsset } from "../platform/node/assets.ts";
 import type * as webSocketModule from "../platform/node/websocket.ts";
-import { WIRE_ERRORS } from "../rpc/errors.ts";
+import { NO_REFUSALS, type Refusal } from "../rpc/refusal.ts";
+import { healthSource, registerRefusals } from "./health-source.ts";
 import type { MetricsRegistry } from "../base/metrics/registry.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { MemberConfig } from "../replica/config.ts";
@@ -26,6 +26,12 @@ import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type { ReplicaHost } from "./replica-host.ts";
 import { processVars } from "../platform/node/process-metrics.ts";
 import type { Profiler } from "../platform/node/diagnostics/profiler.ts";
+
+const REPAIRING: Refusal = {
+  name: "REPAIRING",
+  message: "this member is repairing its data; use another member, and see its log for progress",
+  refusesReads: true,
+};
 
 /** The value of --max-concurrent-streams that means "no limit". */
 const STREAMS_UNLIMITED = 4_294_967_295;
@@ -61,7 +67,7 @@ export class FrontEnds {
       handle: (path, request, response, cors) =>
         (this.#gateway ??= this.#openGateway()).handle(path, request, response, cors),
     };
-    const handlers = httpHandlers(config, platform, host, {
+    const handlers = httpHandlers(config, platform, host, healthSource(host, dispatcher), {
       gateway: config.enableGrpcGateway ? gateway : undefined,
       mounts: this.#mounts,
       debugVars: () => ({ ...processVars(), "raft.status": raftStatus(host) }),
@@ -69,6 +75,8 @@ export class FrontEnds {
     const isSplit = config.listenClientHttpUrls.length > 0;
     this.#grpc = openGrpc(config, platform, dispatcher, isSplit ? undefined : handlers.client);
     this.#grpc.counters.register(metrics);
+    dispatcher.addRefusals(() => (this.#refusesGrpc ? [REPAIRING] : NO_REFUSALS));
+    registerRefusals(metrics, dispatcher);
     if (config.hasExtensiveMetrics) this.#grpc.counters.timeCalls(metrics);
     this.#http = new Http1Server(platform);
     const http2: Takeover = (socket) => (this.#refusesGrpc ? null : this.#grpc.accept(socket));
@@ -183,10 +191,10 @@ function httpHandlers(
   config: MemberConfig,
   { metrics, scheduler }: ProcessPlatform,
   host: ReplicaHost,
+  source: HealthSource,
   clientRoutes: Pick<HttpRoutesOptions, "gateway" | "mounts" | "debugVars">,
 ): Record<"client" | "metrics", HttpHandler> {
   const gzip = new NodeGzip();
-  const source = healthSource(host);
   const options = {
     source,
     metrics,
@@ -222,31 +230,6 @@ function raftStatus(host: ReplicaHost): object {
     lead: group.leader.toString(16),
     raftState: group.isLeader ? "StateLeader" : "StateFollower",
     applied: group.appliedIndex,
-  };
-}
-
-function healthSource(host: ReplicaHost): HealthSource {
-  return {
-    isOpening: () => !host.isOpen,
-    alarms: () =>
-      host.isOpen
-        ? host.replica.alarms.list(AlarmType.none).map(({ type }) => alarmName(type))
-        : [],
-    hasLeader: () => host.isOpen && host.replica.group.leader !== 0n,
-    isLearner: () => host.isOpen && host.replica.service.cluster.isRestricted,
-    shardProblem: () =>
-      host.isOpen ? host.replica.service.extension?.monitor.problem() : undefined,
-    read: (kind: ReadKind, done) => {
-      if (!host.isOpen) return done("the member is opening its storage");
-      if (kind === "serializable") return done(null);
-      if (!host.isServing) return done("the member is waiting for its cluster");
-      const { group, service } = host.replica;
-      if (group.readNow()) return done(null);
-      service.reads.add(
-        () => done(null),
-        () => done(WIRE_ERRORS.timeout.message),
-      );
-    },
   };
 }
 

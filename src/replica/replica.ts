@@ -316,6 +316,7 @@ export class Replica {
         this.#peers.stop();
         this.storage.toBeReplaced();
         this.#events.onSnapshotInstalling();
+        this.service.context.data.reads.expire(Infinity);
       },
       onReplaced: () => this.#events.onSnapshotInstalled(),
       onFatal: this.#stopFor,

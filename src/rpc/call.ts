@@ -2,6 +2,7 @@
 import type { WatchCreateRequest } from "../proto/gen/etcdserverpb.ts";
 import type { WireError } from "./errors.ts";
 import type { RpcMethod } from "./methods.ts";
+import type { Refusal } from "./refusal.ts";
 import type { Caller, CallId, Code, FrontEnd } from "./rpc.ts";
 
 /**
@@ -93,6 +94,8 @@ export type Wait = (resume: () => void) => void;
 
 /** What the dispatcher needs from the service that is attached to it. */
 export interface RpcService {
+  /** The service's part of `Dispatcher.refusals`. */
+  refusals?(): readonly Refusal[];
   /** Indexed by method id. Null for a method that is not supported. */
   readonly handlers: readonly (Handler | null)[];
   /** Like `Interceptor.admit`, for rules that depend on the replica. It runs before those. */

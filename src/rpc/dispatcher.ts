@@ -10,7 +10,8 @@ import { UNREADABLE_MESSAGE, unreadableRequest, WIRE_ERRORS, type WireError } fr
 import { isClientStreaming, METHODS, type RpcMethod } from "./methods.ts";
 import { type Caller, type CallId, Code, type FrontEnd, type ReplySink } from "./rpc.ts";
 import type { SlowCall } from "./slow-calls.ts";
-import { WaitingCalls } from "./waiting-calls.ts";
+import { STARTING, WaitingCalls } from "./waiting-calls.ts";
+import type { Refusal } from "./refusal.ts";
 
 const NO_BYTES = new Uint8Array(0);
 
@@ -41,6 +42,7 @@ export class Dispatcher {
   readonly slowCalls: SlowCall[] = [];
   readonly #memory: MemoryAccount;
   readonly #waiting: WaitingCalls;
+  readonly #refusalSources: (() => readonly Refusal[])[] = [];
   #service: RpcService | null = null;
   #isClosed = false;
 
@@ -59,6 +61,20 @@ export class Dispatcher {
   /** The attached service, if any. */
   get service(): RpcService | null {
     return this.#service;
+  }
+
+  /**
+   * Why this member refuses reads or writes now, in the order in which a call meets the reasons.
+   * Every health signal reads this list. It allocates, so do not call it for each request.
+   */
+  refusals(): readonly Refusal[] {
+    const ofService = this.#service === null ? [STARTING] : (this.#service.refusals?.() ?? []);
+    return [...this.#refusalSources.flatMap((source) => source()), ...ofService];
+  }
+
+  /** Registers the reasons of a component that refuses calls before they reach the service. */
+  addRefusals(source: () => readonly Refusal[]): void {
+    this.#refusalSources.push(source);
   }
 
   /** Registers an interceptor. It outlives services. */

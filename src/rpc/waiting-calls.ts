@@ -4,6 +4,7 @@ import type { MemoryAccount } from "../platform/sched/memory-budget.ts";
 import type { CallTable } from "./call-table.ts";
 import type { Call, Handler } from "./call.ts";
 import type { WireError } from "./errors.ts";
+import type { Refusal } from "./refusal.ts";
 import { type CallId, Code } from "./rpc.ts";
 
 /** Long enough to open a large database. After that, the client should try another member. */
@@ -11,10 +12,13 @@ export const SERVICE_WAIT_MS = 30_000;
 /** Estimated memory of a waiting call or event, without its message. */
 const ENTRY_BYTES = 256;
 
-const NOT_READY: WireError = {
-  code: Code.unavailable,
-  message: "skein: this member is starting or installing a Raft snapshot; try another member",
+/** The reason why calls wait while no service is attached. */
+export const STARTING: Refusal = {
+  name: "STARTING",
+  message: "this member is starting or installing a Raft snapshot; try another member",
+  refusesReads: true,
 };
+const NOT_READY: WireError = { code: Code.unavailable, message: `skein: ${STARTING.message}` };
 
 /** Something that the client did while its call was waiting. Bytes are a stream message. */
 export type CallEvent = Uint8Array | "halfClose" | "writable";

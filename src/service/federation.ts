@@ -4,6 +4,7 @@ import * as pb from "../proto/gen/skeinpb.ts";
 import type { Call, Handler } from "../rpc/call.ts";
 import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
 import type { RpcMethod } from "../rpc/methods.ts";
+import type { Refusal } from "../rpc/refusal.ts";
 import { type CallId, Code, type ReplySink } from "../rpc/rpc.ts";
 import type { Consensus } from "./consensus.ts";
 import type { LeaseKeeper } from "./lease/lease-keeper.ts";
@@ -18,6 +19,8 @@ export interface FederationHooks {
   readonly keeper: LeaseKeeper;
   /** This cluster has confirmed a ReadIndex round. Reads of keys may have to wait for more. */
   confirm(round: number): void;
+  /** Why the federation makes this member refuse or hold back reads or writes now. */
+  refusals(): readonly Refusal[];
   admit(call: Call): WireError | null;
   /** Why a peer's federationpb.Control must not enter the log, or null. @throws ProtoError */
   problemOf(control: Uint8Array): string | null;

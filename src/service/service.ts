@@ -25,6 +25,7 @@ import { ClusterCalls } from "./cluster/cluster-calls.ts";
 import { isServedByLearner } from "./cluster/learner-calls.ts";
 import type { Consensus } from "./consensus.ts";
 import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
+import { NO_REFUSALS, type Refusal } from "../rpc/refusal.ts";
 import { InProcessFrontEnd } from "../rpc/in-process.ts";
 import {
   federatedConsensus,
@@ -142,7 +143,11 @@ export interface ServiceExtension extends ApplyExtension {
   /** The database with the member's keys, for the sizes in its status. */
   readonly backend: SizedBackend;
   /** `problem` tells why the health check of the shards fails, or is null. */
-  readonly monitor: { registerMetrics(metrics: Metrics): KeyFigures; problem(): string | null };
+  readonly monitor: {
+    registerMetrics(metrics: Metrics): KeyFigures;
+    problem(): string | null;
+    refusals(): readonly Refusal[];
+  };
   /** For the KV requests that the extension answers. */
   requestObserver: RequestObserver;
   /** Returns the handlers to use instead of `handlers`; both are indexed by method id. */
@@ -192,7 +197,14 @@ export class Service implements RpcService {
   /** For `scale/federation`, which is built later, and for the checks of what peers propose. */
   readonly context: Pick<
     Context,
-    "consensus" | "data" | "leaseKeeper" | "access" | "header" | "authorizer" | "federation"
+    | "consensus"
+    | "reads"
+    | "data"
+    | "leaseKeeper"
+    | "access"
+    | "header"
+    | "authorizer"
+    | "federation"
   >;
   readonly #context: Context;
   readonly #parts: HandlerParts;
@@ -265,7 +277,7 @@ export class Service implements RpcService {
       defragmentation: new DefragmentCalls(admin),
       snapshots: new SnapshotStreams({ ...admin, writes: () => consensus.status() }),
       auth: new AuthService(admin),
-      health: new HealthService(context.sink),
+      health: new HealthService(context),
     };
     const handlers = bindHandlers(this.#parts);
     this.handlers = this.extension?.bind(handlers, replies) ?? handlers;
@@ -286,6 +298,14 @@ export class Service implements RpcService {
     if (!data.consensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
     if (this.#isStopping && method.isLongLived) return WIRE_ERRORS.stopped;
     return access.admit(call, bytes, start, end);
+  }
+
+  refusals(): readonly Refusal[] {
+    return [
+      ...(this.#context.federation?.active?.refusals() ?? NO_REFUSALS),
+      ...(this.extension?.monitor.refusals() ?? NO_REFUSALS),
+      ...this.noSpace.refusals(),
+    ];
   }
 
   /** The applied state has everything that this cluster committed before a ReadIndex round. */
@@ -314,6 +334,7 @@ export class Service implements RpcService {
     store.expireViews(nowMs);
     this.#parts.snapshots.expire(nowMs);
     this.#parts.changes.tick(nowMs);
+    this.#parts.health.tick(nowMs);
     this.#unread.expire(nowMs);
     this.#parts.ranges.tick(nowMs);
     this.#parts.kv.tick();

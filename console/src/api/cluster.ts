@@ -85,3 +85,8 @@ export function alarmsOf({ errors = [] }: Status): { memberID: string; alarm: st
     return alarm === undefined ? [] : [{ memberID, alarm }];
   });
 }
+
+/** Skein's own reasons why a member refuses requests, each as "NAME: cause and remedy". */
+export function refusalsOf(member: Status | undefined): string[] {
+  return (member?.errors ?? []).filter((text) => /^[A-Z_]+: /u.test(text));
+}

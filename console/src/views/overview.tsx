@@ -1,7 +1,14 @@
 import { useMemo } from "preact/hooks";
 import type uPlot from "uplot";
 import { backupStatus } from "../api/backup.ts";
-import { alarmsOf, memberName, type MemberStatus, memberStatuses, status } from "../api/cluster.ts";
+import {
+  alarmsOf,
+  memberName,
+  type MemberStatus,
+  memberStatuses,
+  refusalsOf,
+  status,
+} from "../api/cluster.ts";
 import { type FederationStatus, federationStatus } from "../api/federation.ts";
 import { ApiError, call, Code } from "../api/gateway.ts";
 import { type ShardStatus, shardStatus } from "../api/shards.ts";
@@ -158,13 +165,28 @@ function Alarm({ memberID, alarm, member }: { memberID: string; alarm: string; m
   );
 }
 
+/** One notice for each reason, which names all the members that have it. */
+function Refusals({ members }: { members: readonly MemberStatus[] }) {
+  const texts = new Set(members.flatMap((each) => refusalsOf(each.status)));
+  return [...texts].map((text) => {
+    const refusing = members.filter((each) => refusalsOf(each.status).includes(text));
+    const names = refusing.map(({ member }) => memberName(member)).join(", ");
+    return (
+      <Notice tone="bad" title={t("Requests are refused by {names}", { names })}>
+        {text}
+      </Notice>
+    );
+  });
+}
+
 function Health(props: { members: readonly MemberStatus[]; shards: ShardStatus | null }) {
   const { members, shards } = props;
   const own = status.value!;
   const lacksLeader = own.leader === undefined || (shards && leaderless(shards).length > 0);
   if (lacksLeader) return <Badge tone="bad">{t("No leader")}</Badge>;
   if (alarmsOf(own).length > 0) return <Badge tone="bad">{t("Alarm")}</Badge>;
-  const isWhole = members.every(({ reachable }) => reachable);
+  if (refusalsOf(own).length > 0) return <Badge tone="bad">{t("Refusing requests")}</Badge>;
+  const isWhole = members.every((each) => each.reachable && refusalsOf(each.status).length === 0);
   return <Badge tone={isWhole ? "good" : "warn"}>{isWhole ? t("Healthy") : t("Degraded")}</Badge>;
 }
 
@@ -232,6 +254,7 @@ export function Overview() {
       {alarmsOf(own).map((alarm) => (
         <Alarm {...alarm} member={nameOf(alarm.memberID)} />
       ))}
+      <Refusals members={members} />
       {backup && Date.now() > backup.lateAfterMs && (
         <Notice tone="warn" title={t("The backup to {target} is late", { target: backup.target })}>
           {t("Check that skein backup runs, and read its log.")}

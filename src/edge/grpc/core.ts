@@ -8,6 +8,7 @@ import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import { slotOf } from "../../rpc/call-table.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import { type Lane, LANE_MEMORY_FACTORS } from "../../rpc/methods.ts";
+import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
 import type { Code, CallId } from "../../rpc/rpc.ts";
 import { StatusBlocks } from "../../wire/grpc/reply-blocks.ts";
 import { CODE_COUNT } from "../../wire/grpc/status.ts";
@@ -93,6 +94,7 @@ export class ServerCore {
     this.head = new RequestHead(this.methods, this.counters);
     this.headerBudget = options.memory.account("headers");
     this.scheduler = options.scheduler;
+    options.dispatcher.addRefusals(() => this.#refusals());
   }
 
   /**
@@ -100,7 +102,7 @@ export class ServerCore {
    * itself, or all connections together do. Connections that use little are refused last, so that
    * those that filled the memory cannot keep the others out.
    */
-  overMemory(connection: CallConnection, lane: Lane = "normal"): boolean {
+  overMemory(connection: Pick<CallConnection, "memoryUsedBytes">, lane: Lane = "normal"): boolean {
     const factor = lane === "normal" ? 1 : LANE_MEMORY_FACTORS[lane];
     // The fixed cap: when other accounts use up the total, clients are slowed and not refused.
     const capBytes = this.memory.capBytes * factor;
@@ -109,6 +111,16 @@ export class ServerCore {
     if (own > this.limits.connectionMemoryBytes * factor + this.#allowanceBytes) return true;
     if (usedBytes <= capBytes) return false;
     return own > MODEST_CONNECTION_BYTES || usedBytes > capBytes * RESERVE_FACTOR;
+  }
+
+  /** Reports the state in which even the first call of a new connection is refused. */
+  #refusals(): readonly Refusal[] {
+    const isFull = this.liveCalls >= this.limits.maxCalls;
+    if (!isFull && !this.overMemory({ memoryUsedBytes: 0 })) return NO_REFUSALS;
+    const message = isFull
+      ? "this member has too many open calls; close idle streams, or use another member"
+      : "open calls hold all of this member's memory; close idle streams, or raise --memory-limit";
+    return [{ name: "OVERLOADED", message, refusesReads: true, refusesSerializableReads: true }];
   }
 
   /** True if the connection or the whole account is above half its limit. */

@@ -1,5 +1,10 @@
-/** The read whose success proves that a member can serve. */
-export type ReadKind = "serializable" | "linearizable";
+import type { Refusal } from "../../rpc/refusal.ts";
+
+/**
+ * The read whose success proves that a member can serve. A `linearizable` read takes the path of a
+ * client's read. A `quorum` read asks only this cluster, and never the rest of its federation.
+ */
+export type ReadKind = "serializable" | "linearizable" | "quorum";
 
 /** What the health endpoints have to know about a member. */
 export interface HealthSource {
@@ -10,6 +15,8 @@ export interface HealthSource {
   alarms(): readonly string[];
   /** True while the member opens its storage or installs a Raft snapshot. Reads fail then. */
   isOpening(): boolean;
+  /** Skein's own reasons to refuse requests. */
+  refusals(): readonly Refusal[];
   hasLeader(): boolean;
   isLearner(): boolean;
   /** Why some shards accept no writes, or null. Undefined in a cluster without shards. */

@@ -1,5 +1,6 @@
 import type { HttpReply } from "../../platform/http.ts";
 import type { Counter, Gauge, Labelled, Metrics } from "../../platform/metrics.ts";
+import { type Refusal, refusalText } from "../../rpc/refusal.ts";
 import type { HealthSource } from "./health-source.ts";
 import { errorReply, notFound, textReply } from "./reply.ts";
 
@@ -9,13 +10,36 @@ const KNOWN_ALARMS: ReadonlySet<string> = new Set(["NOSPACE", "CORRUPT"]);
 type Respond = (reply: HttpReply) => void;
 
 /** Calls `done` with null when the check has passed, else with the reason. */
-type Check = (source: HealthSource, done: (error: string | null) => void) => void;
+type Check = (
+  source: HealthSource,
+  done: (error: string | null) => void,
+  excluded: readonly string[],
+) => void;
 
-const readSerializable: Check = (source, done) => source.read("serializable", done);
+/** The texts of the reasons that are not excluded, or null if there is none. */
+function describe(refusals: readonly Refusal[], excluded: readonly string[]): string | null {
+  const counted = refusals.filter(({ name }) => !excluded.includes(name));
+  return counted.length === 0 ? null : counted.map(refusalText).join(". ");
+}
 
-/** A member that is opening its storage is alive: a restart would only make it begin again. */
+const readSerializable: Check = (source, done, excluded) => {
+  const refusals = source.refusals().filter((each) => each.refusesSerializableReads);
+  const reason = describe(refusals, excluded);
+  if (reason !== null) return done(reason);
+  source.read("serializable", done);
+};
+
+const readLinearizable: Check = (source, done, excluded) => {
+  const refusals = source.refusals().filter((each) => each.refusesReads);
+  const reason = describe(refusals, excluded);
+  if (reason !== null) return done(reason);
+  // A client's read would fail for the reasons that the caller has excluded.
+  source.read(refusals.length > 0 ? "quorum" : "linearizable", done);
+};
+
+/** A member that opens its storage or refuses requests is alive: a restart would not help. */
 const liveness: Check = (source, done) =>
-  source.isOpening() ? done(null) : readSerializable(source, done);
+  source.isOpening() ? done(null) : source.read("serializable", done);
 
 const dataCorruption: Check = (source, done) =>
   done(source.alarms().includes("CORRUPT") ? "alarm activated: CORRUPT" : null);
@@ -35,7 +59,7 @@ const ENDPOINTS: Readonly<Record<string, ReadonlyMap<string, Check>>> = {
   readyz: new Map<string, Check>([
     ["data_corruption", dataCorruption],
     ["serializable_read", readSerializable],
-    ["linearizable_read", (source, done) => source.read("linearizable", done)],
+    ["linearizable_read", readLinearizable],
     ["non_learner", nonLearner],
   ]),
 };
@@ -70,7 +94,10 @@ export class Health {
     });
   }
 
-  /** Answers `/health`: checks alarms, then the leader, then a read. */
+  /**
+   * Answers `/health`: checks alarms, the leader, Skein's reasons to refuse requests, and a read.
+   * Liveness probes use `?serializable=true`, which counts only the reasons that refuse such reads.
+   */
   health(query: URLSearchParams, respond: Respond): void {
     const serializable = query.get("serializable") === "true";
     const excluded = query.getAll("exclude");
@@ -78,14 +105,20 @@ export class Health {
     if (alarm !== undefined) {
       return this.#unhealthy(`ALARM ${KNOWN_ALARMS.has(alarm) ? alarm : "UNKNOWN"}`, respond);
     }
-    if (!serializable && !this.#source.hasLeader()) {
-      return this.#unhealthy("RAFT NO LEADER", respond);
+    if (!serializable) {
+      const reason = describe(this.#source.refusals(), excluded);
+      // Without open storage there is never a leader, and the reason says more.
+      const isExplained = reason !== null && this.#source.isOpening();
+      if (!this.#source.hasLeader() && !isExplained)
+        return this.#unhealthy("RAFT NO LEADER", respond);
+      if (reason !== null) return this.#unhealthy(reason, respond);
     }
-    this.#source.read(serializable ? "serializable" : "linearizable", (error) => {
+    const done = (error: string | null): void => {
       if (error !== null) return this.#unhealthy(`RANGE ERROR:${error}`, respond);
       this.#success.add(1);
       respond(textReply('{"health":"true","reason":""}'));
-    });
+    };
+    (serializable ? readSerializable : readLinearizable)(this.#source, done, excluded);
   }
 
   /** Answers `/livez`, `/livez/CHECK`, `/readyz` and `/readyz/CHECK`; other paths get 404. */
@@ -96,12 +129,12 @@ export class Health {
     if (name === undefined) {
       const excluded = query.getAll("exclude");
       const chosen = [...checks].filter(([each]) => !excluded.includes(each));
-      return this.#run(type, chosen, query.has("verbose"), respond);
+      return this.#run(type, chosen, query, respond);
     }
     const isOfShards = path === "/readyz/shards" && this.#source.shardProblem?.() !== undefined;
     const check = isOfShards ? shards : checks.get(name);
     if (check === undefined) return respond(notFound());
-    this.#run(type, [[name, check]], query.has("verbose"), respond);
+    this.#run(type, [[name, check]], query, respond);
   }
 
   #unhealthy(reason: string, respond: Respond): void {
@@ -112,7 +145,7 @@ export class Health {
   #run(
     type: string,
     checks: readonly (readonly [string, Check])[],
-    verbose: boolean,
+    query: URLSearchParams,
     respond: Respond,
   ): void {
     const lines: string[] = [];
@@ -120,16 +153,17 @@ export class Health {
     let open = checks.length;
     const finish = (): void => {
       if (failed) return respond(errorReply(503, `${lines.join("")}`));
-      respond(okReply(verbose ? `${lines.join("")}ok` : "ok"));
+      respond(okReply(query.has("verbose") ? `${lines.join("")}ok` : "ok"));
     };
     if (open === 0) return finish();
     checks.forEach(([name, check], i) => {
-      check(this.#source, (error) => {
+      const done = (error: string | null): void => {
         this.#count(type, name, error === null);
         failed ||= error !== null;
         lines[i] = error === null ? `[+]${name} ok\n` : `[-]${name} failed: ${error}\n`;
         if (--open === 0) finish();
-      });
+      };
+      check(this.#source, done, query.getAll("exclude"));
     });
   }
 

@@ -46,6 +46,7 @@ export function serveWith(
     source: {
       isOpening: () => false,
       alarms: () => [],
+      refusals: () => [],
       hasLeader: () => true,
       isLearner: () => false,
       read: (_kind, done) => clock.defer(() => done(null)),

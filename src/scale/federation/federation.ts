@@ -10,6 +10,7 @@ import { StartError } from "../../replica/start-error.ts";
 import type { Call } from "../../rpc/call.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { RpcMethod } from "../../rpc/methods.ts";
+import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
 import type { Consensus } from "../../service/consensus.ts";
 import { proposalTimeoutMs, RequestField } from "../../service/propose/proposer.ts";
@@ -171,6 +172,10 @@ export class Federation implements ReplicaFederation {
   admit({ method }: Call): WireError | null {
     if (this.router.shared !== undefined || !this.isStandby) return null;
     return ALLOWED_UNSEEDED.test(method.path) ? null : UNSEEDED;
+  }
+
+  refusals(): readonly Refusal[] {
+    return NO_REFUSALS;
   }
 
   problemOf(control: Uint8Array): string | null {

@@ -21,6 +21,8 @@ import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
 import { revisionError } from "../range/range-messages.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
+import type { Dispatcher } from "../../rpc/dispatcher.ts";
+import { refusalText } from "../../rpc/refusal.ts";
 import { CallQueue, HASHES_MAX } from "./call-queue.ts";
 import { Downgrades, type DowngradesOptions } from "./downgrades.ts";
 import type { KvHash, KvHashes } from "./kv-hashes.ts";
@@ -31,6 +33,7 @@ export interface MaintenanceOptions extends Pick<DowngradesOptions, "membership"
   readonly consensus: Consensus;
   readonly proposer: Proposer;
   readonly alarms: Alarms;
+  readonly dispatcher: Pick<Dispatcher, "refusals">;
   readonly hashes: KvHashes;
   readonly sink: ReplySink;
   readonly header: (revision: number) => ResponseHeader;
@@ -125,7 +128,11 @@ export class MaintenanceService {
   }
 
   #problems(leader: bigint): string[] {
-    const raised = this.#options.alarms.list(AlarmType.none).map(alarmText);
+    const { alarms, dispatcher } = this.#options;
+    const raised = [
+      ...alarms.list(AlarmType.none).map(alarmText),
+      ...dispatcher.refusals().map(refusalText),
+    ];
     return leader === 0n ? [WIRE_ERRORS.noLeader.message, ...raised] : raised;
   }
 

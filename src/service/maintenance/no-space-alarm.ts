@@ -7,7 +7,14 @@ import {
   encodeAlarmRequestToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
+import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
 import { type Proposer, RequestField } from "../propose/proposer.ts";
+
+const DISK_FULL: Refusal = {
+  name: "DISK_FULL",
+  message: WIRE_ERRORS.diskFull.message.replace("skein: ", ""),
+  refusesReads: false,
+};
 
 export interface NoSpaceAlarmOptions {
   readonly alarms: Alarms;
@@ -36,6 +43,11 @@ export class NoSpaceAlarm {
     if (this.#options.quota.disk.isShort) return fail("diskFull");
     this.raise();
     this.afterRaise(() => fail("noSpace"));
+  }
+
+  /** Reports low disk space, for which there is no alarm. */
+  refusals(): readonly Refusal[] {
+    return this.#options.quota.disk.isShort ? [DISK_FULL] : NO_REFUSALS;
   }
 
   /** Proposes the alarm unless it is raised or on its way. */

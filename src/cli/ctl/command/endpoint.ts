@@ -1,4 +1,5 @@
 import { EtcdError } from "../../../client/index.ts";
+import { refusalsOf } from "../print/rows.ts";
 import type { Client } from "../../../client/index.ts";
 import { goDuration, toByteString } from "../../go/go-text.ts";
 import type { FlagSpec } from "../../common/flags.ts";
@@ -72,7 +73,14 @@ async function probe(endpoint: string, session: Session, io: Io): Promise<Endpoi
   if (error === "") {
     error = await alarmError(client, Math.max(1, session.timeoutMs - tookMs));
   }
+  if (error === "") error = await refusalError(client, session.timeoutMs);
   return { endpoint, health: error === "", took: goDuration(tookMs), error };
+}
+
+/** Skein's own reasons to refuse writes. Empty if there is none, or the user may not ask. */
+async function refusalError(client: Client, timeoutMs: number): Promise<string> {
+  const status = await client.maintenance.status({ timeoutMs }).catch(() => null);
+  return status === null ? "" : refusalsOf(status).join(". ");
 }
 
 function runHealth(invocation: Invocation): Promise<number> {

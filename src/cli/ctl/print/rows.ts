@@ -90,3 +90,8 @@ export function hashRows(list: readonly EndpointHash[]): Rows {
 function unsigned(quotaBytes: number): number {
   return quotaBytes < 0 ? quotaBytes + 2 ** 64 : quotaBytes;
 }
+
+/** Skein's own reasons why a member refuses requests, each as "NAME: cause and remedy". */
+export function refusalsOf({ errors }: { readonly errors: readonly string[] }): string[] {
+  return errors.filter((text) => /^[A-Z_]+: /u.test(text));
+}

@@ -1,5 +1,6 @@
 // What `skeinctl top` shows. A pure function of the cluster's state and the terminal's size.
 
+import { refusalsOf } from "../print/rows.ts";
 import { bytesToKeyText } from "../../../base/text.ts";
 import { humanBytes } from "../../../base/units.ts";
 import type { StatusResult } from "../../../client/index.ts";
@@ -33,6 +34,9 @@ export function screenLines(view: ClusterView, columns: number, rows: number): L
   const alerts = [
     ...(leader === undefined ? ["NO LEADER answers: writes need a majority of the members"] : []),
     ...new Set(statuses.flatMap(({ errors }) => errors.flatMap((each) => alarmText(each, view)))),
+    ...view.members.flatMap(({ name, status }) =>
+      typeof status === "string" ? [] : refusalsOf(status).map((text) => `${name}: ${text}`),
+    ),
   ];
   const lines: Line[] = [
     { text: fit(`cluster ${cluster}   revision ${revision}   ${up}`, columns) },

@@ -3,6 +3,7 @@
 import type { MultiRaft } from "../../../consensus/multi/multi-raft.ts";
 import type { Metrics } from "../../../platform/metrics.ts";
 import { quorumOf } from "../../../raft/quorum/vote-result.ts";
+import { NO_REFUSALS, type Refusal } from "../../../rpc/refusal.ts";
 import type { KeyFigures, ServiceContext } from "../../../service/service.ts";
 import type { KvStore, OperationCounts } from "../../../state/mvcc/store/store.ts";
 import type { ShardReplica } from "../node/shard-replica.ts";
@@ -32,6 +33,18 @@ export class ShardMonitor {
     const count = this.#count((shard) => this.#lacksLeader(shard));
     const total = this.#options.layout.all.length;
     return count === 0 ? null : `${count} of ${total} shards have no leader`;
+  }
+
+  /**
+   * Reads count as refused only when no shard has a leader. The reason appears on all members at
+   * once, so a load balancer would otherwise also stop the requests for healthy shards.
+   */
+  refusals(): readonly Refusal[] {
+    const problem = this.problem();
+    if (problem === null) return NO_REFUSALS;
+    const message = `${problem}; start the members that skeinctl shard status shows as down`;
+    const refusesReads = this.#options.layout.all.every((shard) => this.#lacksLeader(shard));
+    return [{ name: "SHARD_NO_LEADER", message, refusesReads }];
   }
 
   /** No metric has a series for each shard. Returns the sums for etcd's metrics. */
