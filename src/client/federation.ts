@@ -8,7 +8,7 @@ import type { ResponseHeader } from "./types.ts";
 
 /** By the numbers of skeinpb.FederationRole and skeinpb.SynchronousState. */
 const ROLES = ["none", "primary", "standby"] as const;
-const SYNCHRONOUS_STATES = ["off", "joining", "active", "leaving"] as const;
+const SYNCHRONOUS_STATES = ["off", "joining", "active", "leaving", "unconfirmed"] as const;
 
 /** `none`: the cluster is in no federation. A former primary is a standby. */
 export type FederationRole = (typeof ROLES)[number];
@@ -45,6 +45,10 @@ export interface FederationStatus {
   /** The member can serve writes and linearizable reads. */
   readonly serving: boolean;
   readonly seeding: boolean;
+  /** The random id of the federation whose data the cluster has; 0 if it has none. */
+  readonly lineage: number;
+  /** The cluster lacks a part of its federation's history, and waits for an operator. */
+  readonly fenced: boolean;
   /** Why the member does not follow or serve, or cannot reach the witness; else empty. */
   readonly problem: string;
   readonly clusters: readonly FederationCluster[];

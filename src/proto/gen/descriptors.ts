@@ -533,6 +533,8 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "drop_after_ms", jsonName: "dropAfterMs", number: 11, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "witness", jsonName: "witness", number: 12, kind: "message", repeated: false, oneof: undefined, message: "skeinpb.Witness", values: undefined },
     { name: "reports", jsonName: "reports", number: 13, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.DivergenceReport", values: undefined },
+    { name: "lineage", jsonName: "lineage", number: 14, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "fenced", jsonName: "fenced", number: 15, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
   "skeinpb.FederationCluster": [
     { name: "name", jsonName: "name", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },

@@ -64,6 +64,7 @@ export const SynchronousState = {
   JOINING: 1,
   ACTIVE: 2,
   LEAVING: 3,
+  UNCONFIRMED: 4,
 } as const;
 
 /** skeinpb.ShardDrainRequest.Action; unknown numbers may occur. */
@@ -2439,6 +2440,8 @@ export interface FederationStatus {
   dropAfterMs: number;
   witness: Witness | undefined;
   reports: DivergenceReport[];
+  lineage: number;
+  fenced: boolean;
 }
 
 export function createFederationStatus(): FederationStatus {
@@ -2456,6 +2459,8 @@ export function createFederationStatus(): FederationStatus {
     dropAfterMs: 0,
     witness: undefined,
     reports: [],
+    lineage: 0,
+    fenced: false,
   };
 }
 
@@ -2531,6 +2536,12 @@ export function mergeFederationStatus(m: FederationStatus, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 112:
+        m.lineage = readUint(c);
+        break;
+      case 120:
+        m.fenced = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -2577,6 +2588,12 @@ export function sizeFederationStatus(m: FederationStatus): number {
   }
   for (const v of m.reports) {
     n += 1 + delimitedSize(sizeDivergenceReport(v));
+  }
+  if (m.lineage !== 0) {
+    n += 1 + varintSize(m.lineage);
+  }
+  if (m.fenced) {
+    n += 1 + 1;
   }
   return n;
 }
@@ -2638,6 +2655,14 @@ export function encodeFederationStatus(m: FederationStatus, into: Uint8Array, st
     into[at++] = 106;
     at = writeVarint(sizeDivergenceReport(v), into, at);
     at = encodeDivergenceReport(v, into, at);
+  }
+  if (m.lineage !== 0) {
+    into[at++] = 112;
+    at = writeVarint(m.lineage, into, at);
+  }
+  if (m.fenced) {
+    into[at++] = 120;
+    into[at++] = m.fenced ? 1 : 0;
   }
   return finish(into, at);
 }

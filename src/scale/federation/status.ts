@@ -33,6 +33,7 @@ export function statusOf(context: Context, sources: StatusSources): pb.Federatio
     ...pb.createFederationStatus(),
     role: isPrimary ? Role.PRIMARY : Role.STANDBY,
     name: ownSite().name,
+    lineage: shared?.lineage ?? 0,
     epoch: epoch?.number ?? 0,
     serving: isReachable && replica.group.leader !== 0n,
     seeding: !isPrimary && (shared === undefined || stored?.seed !== undefined),

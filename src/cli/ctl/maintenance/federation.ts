@@ -16,6 +16,7 @@ const SYNCHRONOUS_STATES = {
   joining: "it is catching up, so a fail-over can still lose writes",
   active: "a fail-over to it loses nothing",
   leaving: "it is being dropped",
+  unconfirmed: "no serving primary confirms that it has every write",
 } as const;
 
 /** `limit` is the time limit of a call that changes something. */
@@ -62,7 +63,7 @@ function modeOf({ synchronous, synchronousState, dropAfterMs }: FederationStatus
 }
 
 function describe(status: FederationStatus): string {
-  const { name, role, epoch, serving, seeding, problem, witness } = status;
+  const { name, role, epoch, serving, seeding, fenced, problem, witness } = status;
   if (role === "none") return NOT_FEDERATED;
   const state = `${serving ? "serving" : "not serving"}${seeding ? ", seeding" : ""}`;
   const rows = status.clusters.map((each) => {
@@ -72,14 +73,16 @@ function describe(status: FederationStatus): string {
   });
   const header = ["NAME", "ROLE", "CONNECTED", "LAG (REVISIONS)", "LAG (TIME)", "CLIENT URLS"];
   return [
-    `Cluster: ${name} (${role}, ${state})`,
+    `Cluster: ${name} (${fenced ? "fenced" : role}, ${state})`,
     `Epoch:   ${epoch}`,
     `Mode:    ${modeOf(status)}`,
     `Witness: ${witness ? `${witness.endpoints.join(",")} (TTL ${witness.ttlSeconds}s)` : "none"}`,
     ...(problem === "" ? [] : [`Problem: ${problem}`]),
     ...status.reports.map(
       (report) =>
-        `Lost:    revisions ${report.afterRevision + 1} to ${report.lastRevision}; ` +
+        (report.lastRevision > report.afterRevision
+          ? `Lost:    revisions ${report.afterRevision + 1} to ${report.lastRevision}; `
+          : `Lost:    changes after revision ${report.afterRevision}; `) +
         `run skeinctl federation divergence ${report.epoch}`,
     ),
     ...(rows.length === 0 ? [] : [renderTable({ header, rows }).trimEnd()]),
@@ -273,7 +276,7 @@ export const FEDERATION: Command = {
       flags: [
         flag("yes", "bool", "false", "do not ask for confirmation"),
         flag("dry-run", "bool", "false", "only say what may be lost"),
-        flag("force", "bool", "false", "ignore the witness, and remove it"),
+        flag("force", "bool", "false", "ignore the witness, and remove it; override a fence"),
       ],
       run: runPromote,
     },
