@@ -7,7 +7,7 @@ import { nodeCrypto } from "../../src/platform/node/crypto.ts";
 import type { Clock, TimerHandle } from "../../src/platform/clock.ts";
 import type { Disk } from "../../src/platform/disk.ts";
 import type { Logger } from "../../src/platform/logger.ts";
-import type { Network } from "../../src/platform/network.ts";
+import type { Address, ByteSocket, Network } from "../../src/platform/network.ts";
 import type { Platform } from "../../src/platform/platform.ts";
 import {
   type ProcessPlatform,
@@ -30,6 +30,10 @@ import { ProcessClock } from "../../src/sim/world/process-clock.ts";
 import { SeededRandom } from "../../src/sim/world/random.ts";
 import { VirtualResolver } from "../../src/sim/world/resolver.ts";
 import { ReplicaHost } from "../../src/member/replica-host.ts";
+import { StartSequence } from "../../src/member/start-sequence.ts";
+import { publish } from "../../src/replica/bootstrap/publish.ts";
+import type { MemberRun } from "../../src/replica/repair/restarts.ts";
+import { Routine } from "../../src/replica/repair/routine.ts";
 import { PeerPort } from "../../src/edge/peer/peer-port.ts";
 import { Transport } from "../../src/consensus/transport/transport.ts";
 import { guardedPlatform } from "../../src/replica/guarded-platform.ts";
@@ -139,8 +143,6 @@ export interface SimMemberOptions {
   readonly disk: Disk;
   readonly seed: number;
   readonly onFatal?: (error: Error) => void;
-  /** As in a real member, a damaged page goes to `onFatal`. By default it fails the test. */
-  readonly isGuarded?: boolean;
   /** A scheduler and a budget shared with other replicas. Default: its own. */
   readonly resources?: Resources;
   /** Called when a Raft snapshot is durable, before the replica is reopened. */
@@ -153,6 +155,8 @@ export interface SimMemberOptions {
   readonly snapshotCount?: number;
   /** Default: none, which is enough for a single member. */
   readonly network?: Network;
+  /** Default: it knows no names. */
+  readonly resolver?: VirtualResolver;
   /** Default: nothing is logged. */
   readonly logger?: Logger;
   /** For a member of a sharded cluster. */
@@ -213,19 +217,46 @@ class BusyClock implements Clock {
   }
 }
 
-/** One process of a member in a simulated world, with methods to call its service. */
-export class SimMember {
+/** What `startProcess` gives to each run. */
+interface RunOptions {
+  readonly config: MemberConfig;
+  readonly metrics: MetricsRegistry;
+  readonly onRepair: () => void;
+}
+
+/** The configuration that the flags of a simulated member give. */
+export function givenConfig(options: SimMemberOptions): MemberConfig {
+  const { quotaBackendBytes, snapshotCount, autoCompaction } = options;
+  return memberConfig({
+    dataDir: "data",
+    ...options.config,
+    ...(quotaBackendBytes === undefined ? {} : { quotaBackendBytes }),
+    ...(snapshotCount === undefined ? {} : { snapshotCount }),
+    ...(autoCompaction === undefined ? {} : { autoCompaction }),
+  });
+}
+
+/** One run of a member in a simulated world, with methods to call its service. */
+export class SimMember implements MemberRun {
   readonly host: ReplicaHost;
   readonly dispatcher: Dispatcher;
   /** For a test that adds a front end. */
   readonly platform: ProcessPlatform;
   readonly #clock: ProcessClock;
   readonly #sink: SimSink;
-  readonly #onDamage: (error: Error) => void;
-  readonly #metrics = new MetricsRegistry();
+  readonly #config: MemberConfig;
+  readonly #onFatal: (error: Error) => void;
+  readonly #sequence: StartSequence | null = null;
+  /** Closes the listeners and their connections. */
+  readonly #closers: (() => void)[] = [];
+  #onFailed = (): void => {};
 
-  /** Opens and starts the member. @throws Error when its log cannot be opened. */
-  constructor(options: SimMemberOptions) {
+  /**
+   * Opens the replica at once, and serves without the start sequence, for tests of other things.
+   * `startProcess` passes `run` instead, and runs that sequence.
+   * @throws Error when the log cannot be opened.
+   */
+  constructor(options: SimMemberOptions, run?: RunOptions) {
     this.#clock = new ProcessClock(options.clock);
     this.#sink = new SimSink(this.#clock);
     const { msPerRead } = options;
@@ -233,25 +264,23 @@ export class SimMember {
       clock: msPerRead === undefined ? this.#clock : new BusyClock(this.#clock, msPerRead),
       disk: options.disk,
       network: options.network ?? NO_NETWORK,
-      resolver: new VirtualResolver(options.clock),
+      resolver: options.resolver ?? new VirtualResolver(options.clock),
       random: new SeededRandom(options.seed),
       crypto: { ...nodeCrypto, passwords: virtualPasswords(this.#clock) },
       logger: options.logger ?? SILENT,
-      metrics: this.#metrics,
+      metrics: run?.metrics ?? new MetricsRegistry(),
     };
-    const { quotaBackendBytes, snapshotCount, autoCompaction } = options;
-    const given = memberConfig({
-      dataDir: "data",
-      ...options.config,
-      ...(quotaBackendBytes === undefined ? {} : { quotaBackendBytes }),
-      ...(snapshotCount === undefined ? {} : { snapshotCount }),
-      ...(autoCompaction === undefined ? {} : { autoCompaction }),
-    });
-    const config = options.shards?.controlConfig(options.disk, given) ?? given;
-    prepareDirectories(options.disk, config);
-    const { onFatal = rethrow } = options;
-    this.#onDamage = options.isGuarded === true ? onFatal : rethrow;
-    const guarded = options.isGuarded === true ? guardedPlatform(platform, onFatal) : platform;
+    const given = givenConfig(options);
+    const config = run?.config ?? options.shards?.controlConfig(options.disk, given) ?? given;
+    const onFatal = (error: Error): void => {
+      if (this.#sequence === null) return (options.onFatal ?? rethrow)(error);
+      if (!this.#sequence.fail(error)) return;
+      options.onFatal?.(error);
+      this.#clock.defer(this.#onFailed);
+    };
+    this.#config = config;
+    this.#onFatal = onFatal;
+    const guarded = run === undefined ? platform : guardedPlatform(platform, onFatal);
     const shared = { ...withResources(guarded, config.memoryLimitBytes), ...options.resources };
     const dispatcher = new Dispatcher(shared);
     this.dispatcher = dispatcher;
@@ -266,23 +295,65 @@ export class SimMember {
       peerPort,
       onFatal,
       newSharding: options.shards?.newSharding,
-      beforeRun: (replica, run) => beforeRun(replica, { platform, config }, run),
+      beforeRun: (replica, go) => beforeRun(replica, { platform, config }, go),
     });
-    // Unlike a real member it opens at once and serves without publishing, so tests control both.
-    inOneGo(this.host.opening(config));
-    for (const { address } of config.listenPeerUrls) {
-      options.network?.listen(
-        address,
-        (socket) => peerPort.accept(socket),
-        (result) => {
-          if (result instanceof Error) onFatal(result);
-        },
-      );
+    if (run === undefined) {
+      prepareDirectories(options.disk, config);
+      inOneGo(this.host.opening(config));
+    } else {
+      this.#sequence = new StartSequence({ ...run, platform: shared, host: this.host, peerPort });
     }
+    const peerUrls = options.network === undefined ? [] : config.listenPeerUrls;
+    for (const { address } of peerUrls) this.listen(address, peerPort);
     this.#sink.writable = (callId) => dispatcher.writable(callId);
     this.#sink.ended = (callId, code) => dispatcher.cancel(callId, code);
+    if (run !== undefined) return;
     this.host.serve();
     this.host.run();
+  }
+
+  /** Passes the connections to `address` to `server`, until this run is closed. */
+  listen(address: Address, server: { accept(socket: ByteSocket): void }): void {
+    const accept = (socket: ByteSocket): void => {
+      if (this.#sequence !== null) this.#closers.push(() => socket.destroy());
+      server.accept(socket);
+    };
+    this.platform.network.listen(address, accept, (result) => {
+      if (result instanceof Error) this.#onFatal(result);
+      else this.#closers.push(() => result.close());
+    });
+  }
+
+  start(started: (error: Error | null) => void, failed: () => void): void {
+    this.#onFailed = failed;
+    // The listeners are bound first.
+    this.#clock.startTimer(0, () => this.#sequence!.start([], started));
+  }
+
+  abort(reason: Error): void {
+    this.#sequence!.abort(reason);
+  }
+
+  get wantsRestart(): boolean {
+    return this.#sequence!.wantsRestart;
+  }
+
+  close(done: (reason: Error | null) => void): void {
+    this.host.stopServing();
+    this.host.close((error) => {
+      for (const close of this.#closers) close();
+      this.#clock.defer(() => {
+        this.die();
+        done(this.#sequence!.fatal ?? error);
+      });
+    });
+  }
+
+  /** Runs only the last step of the start sequence, and then calls `done`. */
+  publish(done: () => void): void {
+    const routine = new Routine(this.platform);
+    const steps = publish(routine, this.host, this.#config, []);
+    this.#clock.defer(() => routine.run(steps, (error) => (error ? rethrow(error) : done())));
   }
 
   /** The current replica. Installing a Raft snapshot replaces it. */
@@ -292,7 +363,7 @@ export class SimMember {
 
   /** The member's metrics in the text format of Prometheus. */
   metricsText(): string {
-    return this.#metrics.expose();
+    return this.platform.metrics.expose();
   }
 
   /** Cancels a call, as if the client had gone. `callId` is that of `call` or `open`. */
@@ -323,8 +394,8 @@ export class SimMember {
     try {
       this.dispatcher.request(callId, buffer, 1, request.length + 1);
     } catch (error) {
-      if (!(error instanceof BoltError)) throw error;
-      this.#onDamage(error);
+      if (!(error instanceof BoltError) || this.#sequence === null) throw error;
+      this.#onFatal(error);
     }
     buffer.fill(0xdd);
     return callId;

@@ -1,5 +1,3 @@
-import type { Platform } from "../../platform/platform.ts";
-import { walExists } from "../../storage/wal/wal.ts";
 import type { MemberConfig } from "../config.ts";
 import { StartError } from "../start-error.ts";
 import { firstClusterError } from "./own-urls.ts";
@@ -12,23 +10,12 @@ import {
 } from "./resolved-urls.ts";
 import { srvCluster } from "./srv-cluster.ts";
 
-/**
- * Runs `fetchCluster` for a member without a WAL. A member with a WAL knows its cluster.
- * @throws StartError by rejection.
- */
-export function firstCluster(
-  platform: DnsPlatform & Pick<Platform, "disk">,
-  config: MemberConfig,
-): Promise<MemberConfig> {
-  const hasLog = walExists({ disk: platform.disk, dir: config.walDir });
-  if (hasLog && config.discoverCluster !== undefined) {
-    platform.logger.log(
-      "warn",
-      "discovery token is ignored since cluster already initialized; valid logs are found",
-      { "wal-dir": config.walDir },
-    );
-  }
-  return hasLog ? Promise.resolve(config) : fetchCluster(platform, config);
+/** Whether a member without a WAL needs `fetchCluster`. Otherwise its flags were checked already. */
+export function needsLookup(config: MemberConfig): boolean {
+  if (config.discoverySrv !== "" || config.discoverCluster !== undefined) return true;
+  const advertised = config.initialAdvertisePeerUrls.map(({ text }) => text);
+  const own = config.initialCluster.find(({ name }) => name === config.name)?.peerUrls ?? [];
+  return config.initialClusterState === "new" && needsResolving(advertised, own);
 }
 
 /**

@@ -8,7 +8,6 @@ import {
   parseVersion,
   type Version,
 } from "../../storage/schema/version.ts";
-import { walExists } from "../../storage/wal/wal.ts";
 import type { InitialMember, MemberConfig } from "../config.ts";
 import { learnersError, OtherLayoutError, StartError } from "../start-error.ts";
 import { tryUrls } from "./try-urls.ts";
@@ -30,7 +29,7 @@ const VERSION_MS = 3000;
 type JoinPlatform = DnsPlatform & Pick<Platform, "network" | "disk" | "crypto">;
 
 /**
- * Prepares the first start of a member. With `--initial-cluster-state existing` it fetches and
+ * Prepares a start without a WAL. With `--initial-cluster-state existing` it fetches and
  * saves the member's id; otherwise it checks that the member has not run before. `done` gets null
  * or the error, and may be called synchronously.
  */
@@ -40,10 +39,6 @@ export function joinCluster(
   done: (error: StartError | null) => void,
 ): void {
   const { disk } = platform;
-  if (walExists({ disk, dir: config.walDir })) {
-    done(null);
-    return;
-  }
   if (config.initialClusterState !== "existing") {
     checkFirstStart(platform, config, done);
     return;

@@ -1,68 +1,71 @@
-import type { Clock } from "../../platform/clock.ts";
 import {
   encodeClusterMemberAttrSetRequestToBytes,
   encodeClusterVersionSetRequestToBytes,
 } from "../../proto/gen/membershippb.ts";
-import { type Proposer, RequestField } from "../../service/propose/proposer.ts";
+import { RequestField } from "../../service/propose/proposer.ts";
 import { versionText } from "../../storage/schema/version.ts";
 import { versionCeiling } from "../peers/version-monitor.ts";
 import type { MemberConfig } from "../config.ts";
+import type { Routine, Steps } from "../repair/routine.ts";
 import type { Replica } from "../replica.ts";
 
 /** How long a proposal that was refused waits before it is repeated. */
 const PROPOSE_AGAIN_MS = 100;
 
-/** How the start of a member waits. */
-export interface Waiting {
-  readonly clock: Clock;
-  /** Resolves with true when the condition holds, or with false if the replica is replaced. */
-  readonly until: (condition: () => boolean) => Promise<boolean>;
-}
-
-/** Publishes the member's name and client URLs through the log, as etcd does at each start. */
-export async function publish(
-  { service, membership, start }: Replica,
+/**
+ * Publishes the member's name and client URLs through the log, as etcd does at each start. Starts
+ * over if a Raft snapshot replaces the replica of `host`. `boundUrls` are the client URLs as bound.
+ */
+export function* publish(
+  routine: Routine,
+  host: { readonly isOpen: boolean; readonly replica: Replica },
   config: MemberConfig,
-  clientUrls: readonly string[],
-  waiting: Waiting,
-): Promise<void> {
-  const attributes = encodeClusterMemberAttrSetRequestToBytes({
-    memberID: start.memberId,
-    memberAttributes: { name: config.name, clientUrls: [...clientUrls] },
-  });
-  const { proposer } = service;
-  const { clusterMemberAttrSet, clusterVersionSet } = RequestField;
-  if (!(await propose(proposer, clusterMemberAttrSet, attributes, waiting))) return;
-  // In a larger cluster the leader's `VersionMonitor` sets the version.
-  const isAlone = membership.list().length === 1;
-  if (!isAlone || membership.clusterVersion !== null) return;
-  const ver = versionText(versionCeiling(config, null));
-  const version = encodeClusterVersionSetRequestToBytes({ ver });
-  await propose(proposer, clusterVersionSet, version, waiting);
-  service.tick();
+  boundUrls: readonly string[],
+): Steps<void> {
+  const urls = config.advertiseClientUrls;
+  // No client can connect to port 0, so the ports that the system chose are advertised instead.
+  const isChosen = urls.some(({ address }) => address.kind === "tcp" && address.port === 0);
+  const clientUrls = isChosen ? [...boundUrls] : urls.map(({ text }) => text);
+  for (;;) {
+    yield* routine.until(() => host.isOpen && host.replica.isReady);
+    const { replica } = host;
+    const { service, membership, start } = replica;
+    const attributes = encodeClusterMemberAttrSetRequestToBytes({
+      memberID: start.memberId,
+      memberAttributes: { name: config.name, clientUrls },
+    });
+    yield* propose(routine, replica, RequestField.clusterMemberAttrSet, attributes);
+    if (replica.isInstallingSnapshot) continue;
+    // In a larger cluster the leader's `VersionMonitor` sets the version.
+    if (membership.list().length !== 1 || membership.clusterVersion !== null) return;
+    const ver = versionText(versionCeiling(config, null));
+    const version = encodeClusterVersionSetRequestToBytes({ ver });
+    yield* propose(routine, replica, RequestField.clusterVersionSet, version);
+    if (!replica.isInstallingSnapshot) return service.tick();
+  }
 }
 
-/** Retries a proposal until it is applied. Returns false if the replica is replaced first. */
-async function propose(
-  proposer: Proposer,
+/** Retries a proposal until it is applied, or until a Raft snapshot replaces the replica. */
+function* propose(
+  routine: Routine,
+  replica: Replica,
   field: RequestField,
   bytes: Uint8Array,
-  { clock, until }: Waiting,
-): Promise<boolean> {
+): Steps<void> {
   let isOver = false;
   const attempt = (): void => {
     if (isOver) return;
-    const refusal = proposer.proposeInternal(field, bytes, (error) => {
+    const refusal = replica.service.proposer.proposeInternal(field, bytes, (error) => {
       isOver ||= error === null;
       // A slow disk may take longer than the time limit for clients.
       if (error === "timeout") attempt();
     });
     // A member that is far behind refuses proposals for now.
-    if (refusal !== null) clock.startTimer(PROPOSE_AGAIN_MS, attempt);
+    if (refusal !== null) replica.clock.startTimer(PROPOSE_AGAIN_MS, attempt);
   };
   attempt();
   try {
-    return await until(() => isOver);
+    yield* routine.until(() => isOver || replica.isInstallingSnapshot);
   } finally {
     isOver = true;
   }

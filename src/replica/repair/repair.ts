@@ -7,25 +7,24 @@ import { damagedPart, JoinedBefore, reasonOf } from "./damage.ts";
 import { type RepairContext, RepairRefused, RepairUnsupported } from "./find-majority.ts";
 import { rejoin } from "./rejoin.ts";
 import { replaceDatabase } from "./replace-database.ts";
-import { Routine, type Steps } from "./routine.ts";
+import type { Steps } from "./routine.ts";
 
 /** A start may find the database damaged, and then the log. More repairs would only repeat. */
 const REPAIRS_MAX = 3;
 
 /** Runs the repairs of one start, one at a time. */
 export class Repairs {
-  readonly #platform: RepairContext["platform"];
-  readonly #peerPort: RepairContext["peerPort"];
-  readonly #routine: Routine;
+  readonly #parts: Omit<RepairContext, "config">;
+  readonly #onRepair: () => void;
   readonly #repaired: Labelled<Counter>;
   #count = 0;
   #isRunning = false;
-  #isStopped = false;
 
-  constructor(platform: RepairContext["platform"], peerPort: RepairContext["peerPort"]) {
-    this.#platform = platform;
-    this.#peerPort = peerPort;
-    this.#routine = new Routine(platform);
+  /** `onRepair` is called when a repair begins. */
+  constructor(parts: Omit<RepairContext, "config">, onRepair: () => void) {
+    const { platform } = parts;
+    this.#parts = parts;
+    this.#onRepair = onRepair;
     this.#repaired = platform.metrics.counters({
       name: "skein_self_repairs_total",
       help: "Repairs that this member has completed, by the damaged part: database or log.",
@@ -39,35 +38,35 @@ export class Repairs {
   }
 
   /**
-   * Repairs what made a start fail with `cause`. `done` gets null if the start can go on, and
-   * otherwise `cause` or a new error. It may be called synchronously.
+   * Repairs what made a start fail with `cause`, if there is a cause. If the routine is stopped,
+   * the next start continues the repair.
+   * @throws `cause` if no repair is allowed or possible; DiskError.
    */
-  repair(config: MemberConfig, cause: Error, done: (error: Error | null) => void): void {
+  *cure(config: MemberConfig, cause: Error | null): Steps<void> {
+    if (cause === null) return;
+    const { logger } = this.#parts.platform;
     const part = damagedPart(cause);
     const isAllowed = config.selfRepair !== "off" && !config.forceNewCluster;
     this.#count += 1;
-    if (part === null || !isAllowed || this.#count > REPAIRS_MAX) return done(cause);
-    const platform = this.#platform;
-    const context = { platform, config, routine: this.#routine, peerPort: this.#peerPort };
+    if (part === null || !isAllowed || this.#count > REPAIRS_MAX) throw cause;
     const fields = { part, error: reasonOf(cause) };
-    platform.logger.log("warn", "this member is damaged; trying to repair it", fields);
+    logger.log("warn", "this member is damaged; trying to repair it", fields);
     this.#isRunning = true;
-    this.#routine.run(this.#repair(context, part), (error) => {
+    this.#onRepair();
+    try {
+      yield* this.#repair({ ...this.#parts, config }, part);
+    } catch (error) {
+      if (!(error instanceof RepairRefused)) throw error;
+      logger.log("warn", "cannot repair this member", { reason: error.message });
+      if (!(cause instanceof JoinedBefore && error instanceof RepairUnsupported)) throw cause;
+    } finally {
       this.#isRunning = false;
-      if (!(error instanceof RepairRefused)) return done(this.#isStopped ? cause : error);
-      platform.logger.log("warn", "cannot repair this member", { reason: error.message });
-      done(cause instanceof JoinedBefore && error instanceof RepairUnsupported ? null : cause);
-    });
-  }
-
-  /** Ends the repair in flight at its next safe point. The next start continues it. */
-  stop(): void {
-    this.#isStopped = true;
-    this.#routine.stop();
+    }
+    this.#parts.routine.throwIfStopped();
   }
 
   *#repair(context: RepairContext, damaged: DamagedPart): Steps<void> {
-    const { clock, logger } = this.#platform;
+    const { clock, logger } = context.platform;
     const beganMs = clock.monotonicMs();
     let part = damaged;
     try {

@@ -5,20 +5,32 @@ import { httpUrl, type MemberConfig } from "../config.ts";
 const RESTARTS_MAX = 3;
 const RESTARTS_WINDOW_MS = 3_600_000;
 
+type Done = (error: Error | null) => void;
+
 /** One run of a member, from its start to its close. */
 export interface MemberRun {
-  /** Resolves when the member serves. After a rejection the caller must call `close`. */
-  start(): Promise<void>;
-  /** Makes a `start` that is waiting reject with `reason`. */
-  abort(reason: unknown): void;
-  close(): Promise<void>;
-  readonly closed: Promise<Error | null>;
+  /**
+   * Calls `started` later: with null when the member serves, or with the error. After that it calls
+   * `failed` if a fatal fault stops the member. In both cases the caller must `close` the run.
+   */
+  start(started: Done, failed: () => void): void;
+  /** Ends a start that is waiting, with `reason`. */
+  abort(reason: Error): void;
+  /** Called once, after the start has ended. `done` gets the fatal fault, if there was one. */
+  close(done: Done): void;
   /** True if the run has ended for damage that the next start can repair. */
   readonly wantsRestart: boolean;
 }
 
 /** Creates a run. During a restart, `Restarts.run` is still the closed one. */
-type NewRun<Run> = (platform: Platform, isRestart: boolean) => Run;
+type NewRun<Run> = (metrics: Platform["metrics"], isRestart: boolean) => Run;
+
+export interface RestartEvents {
+  /** A run has begun to serve. */
+  readonly onServing: () => void;
+  /** The last run has closed; with the reason if it failed. */
+  readonly onClosed: Done;
+}
 
 /**
  * Starts a member again in the same process after it has stopped for damage. The error may have
@@ -29,63 +41,61 @@ export class Restarts<Run extends MemberRun> {
   run: Run;
   /** False while `run` is starting. */
   hasServed = false;
-  /** Resolves when the last run has closed; with the reason if it failed. */
-  readonly closed: Promise<Error | null>;
-  readonly #platform: Platform;
+  readonly #platform: Pick<Platform, "clock" | "logger" | "metrics">;
   readonly #newRun: NewRun<Run>;
+  readonly #events: RestartEvents;
   #metrics: Platform["metrics"];
   #restartsMs: number[] = [];
-  #aborted: { readonly reason: unknown } | null = null;
-  #resolveClosed: (reason: Error | null) => void = () => {};
+  #isEnding = false;
+  #isRunClosing = false;
 
-  constructor(platform: Platform, newRun: NewRun<Run>) {
+  constructor(
+    platform: Pick<Platform, "clock" | "logger" | "metrics">,
+    newRun: NewRun<Run>,
+    events: RestartEvents,
+  ) {
     this.#platform = platform;
     this.#newRun = newRun;
+    this.#events = events;
     this.#metrics = platform.metrics.scope();
-    this.run = newRun({ ...platform, metrics: this.#metrics }, false);
-    this.closed = new Promise((resolve) => {
-      this.#resolveClosed = resolve;
+    this.run = newRun(this.#metrics, false);
+  }
+
+  /** Starts `run`. The events report what becomes of it and of its successors. */
+  start(): void {
+    const { run } = this;
+    const started = (error: Error | null): void => {
+      if (error !== null || this.#isEnding) return this.#closeRun(this.#isEnding ? null : error);
+      this.hasServed = true;
+      this.#events.onServing();
+    };
+    run.start(started, () => {
+      if (this.run === run && this.hasServed) this.#closeRun(null);
     });
   }
 
-  /** Resolves when a run serves. After a rejection everything is closed. */
-  async start(): Promise<void> {
-    try {
-      await this.run.start();
-      if (this.#aborted !== null) throw this.#aborted.reason;
-    } catch (error) {
-      await this.run.close();
+  /** Closes the member in any phase. No restart follows. Idempotent. */
+  close(): void {
+    this.#isEnding = true;
+    // A run that is starting is closed when its start has ended, and its files are in order.
+    if (this.hasServed) this.#closeRun(null);
+    else this.run.abort(new Error("the member was closed while it started"));
+  }
+
+  #closeRun(startError: Error | null): void {
+    if (this.#isRunClosing) return;
+    this.#isRunClosing = true;
+    this.run.close((reason) => {
       if (this.#renew()) return this.start();
-      this.#metrics.abandon();
-      this.#resolveClosed(this.#aborted === null ? (error as Error) : null);
-      throw error;
-    }
-    this.hasServed = true;
-    void this.run.closed.then((reason) => {
-      // A start that fails reports through `closed`.
-      if (this.#renew()) this.start().catch(() => {});
-      else this.#resolveClosed(reason);
+      if (!this.hasServed) this.#metrics.abandon();
+      this.#events.onClosed(this.hasServed ? reason : startError);
     });
-  }
-
-  /** Ends a start that is waiting, which rejects with `reason`. No restart follows. */
-  abort(reason: unknown): void {
-    this.#aborted ??= { reason };
-    this.run.abort(reason);
-  }
-
-  /** Idempotent. */
-  async close(): Promise<void> {
-    this.abort(new Error("the member was closed while it started"));
-    // A run that is starting is closed by `start`, once its files are in order.
-    if (this.hasServed) await this.run.close();
-    await this.closed;
   }
 
   /** Replaces a closed run. Returns false if the member stays down. */
   #renew(): boolean {
     const { clock, logger, metrics } = this.#platform;
-    if (this.#aborted !== null || !this.run.wantsRestart) return false;
+    if (this.#isEnding || !this.run.wantsRestart) return false;
     const nowMs = clock.monotonicMs();
     this.#restartsMs = this.#restartsMs.filter((ms) => nowMs - ms < RESTARTS_WINDOW_MS);
     if (this.#restartsMs.push(nowMs) > RESTARTS_MAX) {
@@ -95,8 +105,9 @@ export class Restarts<Run extends MemberRun> {
     }
     this.#metrics.abandon();
     this.#metrics = metrics.scope();
-    this.run = this.#newRun({ ...this.#platform, metrics: this.#metrics }, true);
+    this.run = this.#newRun(this.#metrics, true);
     this.hasServed = false;
+    this.#isRunClosing = false;
     return true;
   }
 }

@@ -8,6 +8,9 @@ import { RequestScope } from "../bootstrap/request-scope.ts";
 /** The steps of a routine. Each yields a function that starts an operation. */
 export type Steps<T> = Generator<(resume: (result: unknown) => void) => void, T, unknown>;
 
+/** How often `until` checks its condition. */
+const POLL_MS = 5;
+
 /** Thrown inside a routine that was stopped, so that its `finally` blocks run. */
 class Stopped extends Error {}
 
@@ -42,6 +45,11 @@ export class Routine {
     this.#interrupt?.();
   }
 
+  /** Ends the routine here if `stop` was called. */
+  throwIfStopped(): void {
+    if (this.#isStopped) throw new Stopped();
+  }
+
   /** Waits for an operation that cannot be interrupted. It must call `done` exactly once. */
   *wait<T>(begin: (done: (result: T) => void) => void): Steps<T> {
     return (yield begin) as T;
@@ -62,7 +70,7 @@ export class Routine {
    * `begin` has opened on the platform that it was given.
    */
   *request<T>(begin: (platform: Platform, done: (result: T) => void) => void): Steps<T> {
-    if (this.#isStopped) throw new Stopped();
+    this.throwIfStopped();
     const scope = new RequestScope(this.#platform);
     const result = yield* this.wait<T | undefined>((resume) => {
       let isOver = false;
@@ -76,8 +84,16 @@ export class Routine {
       this.#interrupt = done;
       begin(scope.platform, done);
     });
-    if (this.#isStopped) throw new Stopped();
+    this.throwIfStopped();
     return result as T;
+  }
+
+  /** Polls until `condition` holds. */
+  *until(condition: () => boolean): Steps<void> {
+    yield* this.request<void>(({ clock }, done) => {
+      const poll = (): void => (condition() ? done() : void clock.startTimer(POLL_MS, poll));
+      poll();
+    });
   }
 
   *sleep(delayMs: number): Steps<void> {

@@ -144,10 +144,7 @@ function joinAt(versions: readonly string[]): string | null | undefined {
     world.network.host(host).listen({ kind: "tcp", host, port: 2380 }, accept, () => {});
   }
   const newcomer = world.machines[2]!;
-  newcomer.state = "existing";
-  let outcome: string | null | undefined;
-  world.identify(newcomer, (error) => void (outcome = error?.message ?? null));
-  world.clock.runFor(30_000);
+  const outcome = world.join(newcomer) ?? null;
   assert.equal(newcomer.disk.existsSync("data/member/joining"), outcome === null);
   return outcome;
 }

@@ -1,8 +1,5 @@
 import assert from "node:assert/strict";
-import { prepareDirectories } from "../../../src/replica/storage/directories.ts";
-import { type MemberConfig, memberConfig } from "../../../src/replica/config.ts";
-import { joinCluster } from "../../../src/replica/bootstrap/join.ts";
-import { OtherLayoutError } from "../../../src/replica/start-error.ts";
+import { httpUrl, type MemberConfig } from "../../../src/replica/config.ts";
 import type { Disk } from "../../../src/platform/disk.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
 import {
@@ -12,17 +9,16 @@ import {
   encodePutRequestToBytes,
   encodeRangeRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
-import { encodeClusterMemberAttrSetRequestToBytes } from "../../../src/proto/gen/membershippb.ts";
-import { RequestField } from "../../../src/service/propose/proposer.ts";
-import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { VirtualSwitch } from "../../../src/sim/world/network.ts";
 import { VirtualResolver } from "../../../src/sim/world/resolver.ts";
 import { memberDisk } from "../encryption.ts";
-import { type Outcome, SILENT, SimMember, type SimMemberOptions } from "../sim-member.ts";
+import { type Outcome, SimMember, type SimMemberOptions } from "../sim-member.ts";
+import { type ProcessEvents, startProcess } from "../sim-process.ts";
 
 const CALL_LIMIT_MS = 30_000;
+const CLIENT_PORT = 2379;
 const PEER_PORT = 2380;
 
 /** A machine of the world. Its disk outlives the processes of its member. */
@@ -31,7 +27,10 @@ export interface Machine {
   /** Names of the members in its flag `--initial-cluster`. */
   cluster: readonly string[];
   disk: VirtualDisk;
+  /** Null while the machine has no process, or its process has not opened a replica yet. */
   member: SimMember | null;
+  /** The newest run of a process from `boot`, in any phase. */
+  run: SimMember | null;
   isStalled: boolean;
   /** Duration of a disk operation in ms; may be changed at any time. */
   readonly diskMs: { min: number; max: number };
@@ -99,6 +98,7 @@ export class ClusterWorld {
       name: `m${at}`,
       cluster: cluster ?? [...running, `m${at}`],
       member: null,
+      run: null,
       isStalled: false,
       diskMs: { ...this.#diskMs },
       rate: 1,
@@ -111,10 +111,11 @@ export class ClusterWorld {
     return machine;
   }
 
-  #newDisk(machine: Pick<Machine, "member" | "diskMs">, seed: number): VirtualDisk {
+  #newDisk(machine: Pick<Machine, "member" | "run" | "diskMs">, seed: number): VirtualDisk {
     const complete = (callback: () => void): void => {
-      if (machine.member === null) callback();
-      else machine.member.process.complete(callback);
+      const member = machine.member ?? machine.run;
+      if (member === null) callback();
+      else member.process.complete(callback);
     };
     const options = { seed, latencyMs: machine.diskMs, capacityBytes: this.#diskBytes, complete };
     return new VirtualDisk({ clock: this.clock, ...options });
@@ -134,41 +135,48 @@ export class ClusterWorld {
    */
   join(machine: Machine, state: "new" | "existing" = "existing"): string | undefined {
     machine.state = state;
-    let outcome: Error | null | undefined;
-    this.identify(machine, (error) => {
-      outcome = error;
-    });
-    assert.ok(
-      this.clock.runUntil(() => outcome !== undefined, CALL_LIMIT_MS),
-      "nobody decided",
-    );
-    if (outcome instanceof Error) return outcome.message;
-    this.start([machine]);
-    return undefined;
+    let refusal: string | undefined;
+    this.boot(machine, { onExit: ({ message }) => void (refusal = message) });
+    const isDecided = (): boolean => machine.member !== null || refusal !== undefined;
+    assert.ok(this.clock.runUntil(isDecided, CALL_LIMIT_MS), "nobody decided");
+    return refusal;
   }
 
-  /** Lets a member ask the others about the cluster, as it does before its first start. */
-  identify(machine: Machine, done: (error: Error | null) => void): void {
-    const { clock } = this;
-    const resolver = new VirtualResolver(clock);
-    for (let at = 0; at < 10; at += 1) resolver.hosts.set(`m${at}`, `10.0.0.${at}`);
-    const platform = {
-      clock,
-      disk: this.diskOf(machine),
-      network: this.network.host(machine.name),
-      resolver,
-      crypto: nodeCrypto,
-      logger: this.logger ?? SILENT,
+  /** Like `join`, in steps. It starts the process again until the cluster lets the member in. */
+  *joining(machine: Machine): Generator<void, void> {
+    machine.state = "existing";
+    while (machine.member === null) {
+      if (machine.run === null) this.boot(machine);
+      yield;
+    }
+  }
+
+  /** Starts a process with the real start sequence. `flags` apply to this process only. */
+  boot(
+    machine: Machine,
+    events: Partial<ProcessEvents> & { readonly onOpen?: () => void } = {},
+    flags: Partial<MemberConfig> = {},
+  ): void {
+    const options = this.#optionsOf(machine);
+    const beforeRun: SimMemberOptions["beforeRun"] = (replica, surroundings, run) => {
+      if (machine.member === null) {
+        machine.member = machine.run;
+        events.onOpen?.();
+      }
+      if (options.beforeRun === undefined) run();
+      else options.beforeRun(replica, surroundings, run);
     };
-    const given = memberConfig({ dataDir: "data", ...this.configOf(machine) });
-    const { shards } = this.tuning;
-    const config = shards?.controlConfig(platform.disk, given) ?? given;
-    prepareDirectories(platform.disk, config);
-    joinCluster(platform, config, (error) => {
-      if (!(error instanceof OtherLayoutError)) return done(error);
-      shards!.adoptLayout(platform.disk, given, error);
-      this.identify(machine, done);
-    });
+    const onRun = (member: SimMember): void => {
+      machine.member = null;
+      machine.run = member;
+      member.process.setRate(machine.rate);
+    };
+    const onExit = (error: Error): void => {
+      this.kill(machine, "kill");
+      events.onExit?.(error);
+    };
+    const config = { ...options.config, ...flags };
+    startProcess({ ...options, config, beforeRun }, { ...events, onRun, onExit });
   }
 
   /** Waits until `machine` has caught up and published its name in the cluster. */
@@ -180,46 +188,40 @@ export class ClusterWorld {
 
   /** The same in steps, so that a caller can do other things between them. */
   *publishing(machine: Machine): Generator<void, void> {
-    let asked: SimMember["replica"] | null = null;
+    let asked = machine.run;
     let isDone = false;
-    while (!isDone) {
-      const { member } = machine;
-      // A member whose state was replaced has started anew and must publish its name again.
-      if (member?.host.isOpen === true && member.replica !== asked && member.replica.isReady) {
-        const { replica } = member;
-        asked = replica;
-        const { service, start } = replica;
-        const attributes = encodeClusterMemberAttrSetRequestToBytes({
-          memberID: start.memberId,
-          memberAttributes: { name: machine.name, clientUrls: [`http://${machine.name}:2379`] },
-        });
-        service.proposer.proposeInternal(RequestField.clusterMemberAttrSet, attributes, (error) => {
-          if (error === null) isDone = true;
-          else if (asked === replica) asked = null;
-        });
-      }
+    while (!isDone && machine.run?.host.isServing !== true) {
+      if (machine.member !== asked) machine.member?.publish(() => void (isDone = true));
+      asked = machine.member;
       yield;
     }
   }
 
-  /** Starts the processes of `machines`; by default, of all. */
+  /** Opens the replicas of `machines` at once, without the start sequence; by default, of all. */
   start(machines: readonly Machine[] = this.machines, state?: "new" | "existing"): void {
     for (const machine of machines) {
-      this.#lives += 1;
       machine.state = state ?? machine.state;
-      machine.member = new SimMember({
-        clock: this.clock,
-        disk: this.diskOf(machine),
-        network: this.network.host(machine.name),
-        seed: this.#seed * 1000 + this.#lives,
-        onFatal: (error) => this.onFatal(machine, error),
-        onSnapshotInstalled: () => this.#snapshotInstalled(machine),
-        ...(this.logger === undefined ? {} : { logger: this.logger.with({ m: machine.name }) }),
-        ...this.tuning,
-        config: this.configOf(machine),
-      });
+      machine.member = new SimMember(this.#optionsOf(machine));
       machine.member.process.setRate(machine.rate);
     }
+  }
+
+  #optionsOf(machine: Machine): SimMemberOptions {
+    this.#lives += 1;
+    const resolver = new VirtualResolver(this.clock);
+    for (let at = 0; at < 10; at += 1) resolver.hosts.set(`m${at}`, `10.0.0.${at}`);
+    return {
+      resolver,
+      clock: this.clock,
+      disk: this.diskOf(machine),
+      network: this.network.host(machine.name),
+      seed: this.#seed * 1000 + this.#lives,
+      onFatal: (error) => this.onFatal(machine, error),
+      onSnapshotInstalled: () => this.#snapshotInstalled(machine),
+      ...(this.logger === undefined ? {} : { logger: this.logger.with({ m: machine.name }) }),
+      ...this.tuning,
+      config: this.configOf(machine),
+    };
   }
 
   /** The settings with which the member of a machine starts. */
@@ -236,6 +238,7 @@ export class ClusterWorld {
       initialCluster: cluster.map((each) => ({ name: each, peerUrls: [peerUrl(each)] })),
       initialAdvertisePeerUrls: [url],
       listenPeerUrls: [url],
+      advertiseClientUrls: [httpUrl(name, CLIENT_PORT)],
     };
   }
 
@@ -273,7 +276,9 @@ export class ClusterWorld {
   /** Ends the process, or lets the machine lose power. */
   kill(machine: Machine, mode: "kill" | "power"): void {
     machine.member?.die();
+    machine.run?.die();
     machine.member = null;
+    machine.run = null;
     machine.isStalled = false;
     this.network.crash(machine.name);
     machine.disk = machine.disk.crash(mode);

@@ -18,13 +18,10 @@ export class RepairCluster implements NemesisTarget<object> {
   /** The revision at which the canary was written. */
   canaryRevision = 0;
 
-  constructor(world: ClusterWorld, seed: number) {
+  constructor(world: ClusterWorld) {
     const { tally, problems } = this;
     this.world = world;
-    this.machines = world.machines.map((machine, at) => {
-      return new RepairHost({ world, tally, problems, seed: seed * 7919 + at * 1000 }, machine);
-    });
-    world.tuning = { ...world.tuning, isGuarded: true };
+    this.machines = world.machines.map((each) => new RepairHost({ world, tally, problems }, each));
     world.onFatal = (machine, error) =>
       this.machines[world.machines.indexOf(machine)]!.failed(error);
   }

@@ -58,6 +58,8 @@ export function deleteDatabase({ machine: { disk } }: RepairHost): void {
 export function deleteLog(host: RepairHost, isAll: boolean): void {
   const { disk } = host.machine;
   host.lostIds.add(host.id);
+  // With `new`, a member whose peers are all away would bootstrap again.
+  host.machine.state = "existing";
   disk.removeTreeSync(isAll ? "data/member" : WAL);
   disk.syncDirSync(isAll ? "data" : "data/member");
 }

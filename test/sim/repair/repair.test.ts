@@ -22,7 +22,7 @@ const SAMPLE_SEEDS = 4;
 function started(config: Partial<MemberConfig> = {}, size = 3) {
   const small = { snapshotCount: 5, snapshotCatchupEntries: 1, selfRepairIntervalMs: 2000 };
   const world = new ClusterWorld(7, size, { config: { ...small, ...config } });
-  const cluster = new RepairCluster(world, 7);
+  const cluster = new RepairCluster(world);
   for (const host of cluster.machines) host.start();
   assert.ok(world.put(world.newLeader(), CANARY.key, CANARY.value).ok);
   cluster.canaryRevision = 2;
@@ -58,6 +58,7 @@ for (const [name, config, isRepaired] of [
     const { cluster, wait, count, hosts } = started(config);
     const [leader, wrong] = hosts;
     restart(wrong, diverge);
+    assert.ok(wait(() => replicaOf(wrong) !== null));
     assert.equal(cluster.canaryOf(wrong), "wrong");
     assert.ok(wait(() => count("database replaced") > 0 || alarmsOf(leader).length > 0));
     assert.deepEqual(alarmsOf(leader), isRepaired ? [] : [wrong.id]);
@@ -139,6 +140,7 @@ for (const part of ["database", "log"]) {
     world.config = { ...world.config, forceNewCluster: true };
     restart(forced, () => {});
     world.config = { ...world.config, forceNewCluster: false };
+    assert.ok(wait(() => replicaOf(forced) !== null));
     assert.ok(world.put(forced.machine, "newer", "write").ok);
     world.clock.runFor(500);
     restart(forced, () => forced.marks.set("needs-repair", `${part}\nfor the test\n`));

@@ -66,7 +66,7 @@ class RepairSimulation {
         run();
       },
     };
-    this.#cluster = new RepairCluster(world, plan.seed);
+    this.#cluster = new RepairCluster(world);
     this.#calls = new Calls(world, prng.fork());
     const { clock, tally } = this.#cluster;
     const shared = { clock, calls: this.#calls, chronicle: this.#chronicle, tally };

@@ -87,12 +87,7 @@ export class ShardOperator {
       );
     }
     machine.cluster = [...this.#field.machines.map(({ name }) => name), machine.name];
-    machine.state = "existing";
-    for (let outcome: Error | null | undefined; outcome !== null;) {
-      outcome = undefined;
-      world.identify(machine, (error) => void (outcome = error));
-      while (outcome === undefined) yield;
-    }
+    yield* world.joining(machine);
     this.#field.join(machine);
     this.#tally.count("member added");
     yield* world.publishing(machine);

@@ -12,7 +12,7 @@ import {
 import { encodeFeatureRequestToBytes } from "../../../../src/proto/gen/skeinpb.ts";
 import type { Tally } from "../../seeds/tally.ts";
 import type { Outcome } from "../../sim-member.ts";
-import { type Machine, peerUrl } from "../world.ts";
+import { peerUrl } from "../world.ts";
 import type { Calls } from "./calls.ts";
 import type { Surroundings } from "./clients.ts";
 import type { Field, Host } from "./field.ts";
@@ -140,8 +140,7 @@ export class Operator {
     }
     this.#tally.count("member added");
     machine.cluster = members.map(({ peerURLs }) => new URL(peerURLs[0]!).hostname);
-    machine.state = "existing";
-    yield* this.#identify(machine);
+    yield* world.joining(machine);
     this.#field.join(machine);
     yield* world.publishing(machine);
     const { id } = find()!;
@@ -153,17 +152,6 @@ export class Operator {
       yield* this.#ask("Cluster/MemberPromote", encodeMemberPromoteRequestToBytes({ id }));
     }
     if (isLearner) this.#tally.count(isAutomatic ? "promoted by itself" : "learner promoted");
-  }
-
-  *#identify(machine: Machine): Task {
-    for (let isKnown = false; !isKnown;) {
-      let outcome: Error | null | undefined;
-      this.#field.world.identify(machine, (error) => {
-        outcome = error;
-      });
-      while (outcome === undefined) yield;
-      isKnown = outcome === null;
-    }
   }
 
   *#handOver(): Task {

@@ -1,0 +1,161 @@
+// What a member does between binding its listeners and serving clients, and after a fatal fault.
+// It runs on callbacks, so the simulator runs this same code in virtual time.
+
+import type { PeerPort } from "../edge/peer/peer-port.ts";
+import type { ProcessPlatform } from "../platform/sched/resources.ts";
+import { fetchCluster, needsLookup } from "../replica/bootstrap/first-cluster.ts";
+import { joinCluster } from "../replica/bootstrap/join.ts";
+import { publish } from "../replica/bootstrap/publish.ts";
+import type { MemberConfig } from "../replica/config.ts";
+import { checkBeforeServing } from "../replica/corruption/initial-check.ts";
+import { faultFields } from "../replica/disk-fault.ts";
+import { joinedBefore, pendingDamage, reasonOf } from "../replica/repair/damage.ts";
+import { Repairs } from "../replica/repair/repair.ts";
+import { Routine, type Steps } from "../replica/repair/routine.ts";
+import {
+  learnersError,
+  RemovedError,
+  type StartError,
+  UnknownClusterError,
+} from "../replica/start-error.ts";
+import { prepareDirectories } from "../replica/storage/directories.ts";
+import { walExists } from "../storage/wal/wal.ts";
+import type { ReplicaHost } from "./replica-host.ts";
+
+export interface StartSequenceOptions {
+  readonly platform: ProcessPlatform;
+  readonly config: MemberConfig;
+  readonly host: ReplicaHost;
+  readonly peerPort: PeerPort;
+  /** A repair begins, so the start may take long. */
+  readonly onRepair: () => void;
+}
+
+/** Takes one run of a member from its data directory to serving clients. */
+export class StartSequence {
+  /** The first fatal fault, or null. */
+  fatal: Error | null = null;
+  /** True if this run has ended for damage that the next run can repair. */
+  wantsRestart = false;
+  readonly #options: StartSequenceOptions;
+  readonly #routine: Routine;
+  readonly #repairs: Repairs;
+  #abortReason: Error | null = null;
+
+  constructor(options: StartSequenceOptions) {
+    this.#options = options;
+    this.#routine = new Routine(options.platform);
+    this.#repairs = new Repairs({ ...options, routine: this.#routine }, options.onRepair);
+  }
+
+  /**
+   * Runs the sequence. `boundUrls` are the client URLs as bound. `done` is called later: with null
+   * when the member serves, and otherwise with the error, after which the caller closes the host.
+   */
+  start(boundUrls: readonly string[], done: (error: Error | null) => void): void {
+    this.#routine.run(this.#steps(boundUrls), (error) => {
+      this.#options.platform.clock.defer(() => done(this.#abortReason ?? error));
+    });
+  }
+
+  /** Ends the start at its next safe point, with `reason`. Only the first call counts. */
+  abort(reason: Error): void {
+    this.#abortReason ??= reason;
+    this.#routine.stop();
+  }
+
+  /** Stops the replica for a fatal fault. Returns false if an earlier fault has done that. */
+  fail(error: Error): boolean {
+    if (this.fatal !== null) return false;
+    const { platform, config, host } = this.#options;
+    const { logger } = platform;
+    this.fatal = error;
+    this.abort(error);
+    this.wantsRestart = host.fail(config, error);
+    if (error instanceof RemovedError) {
+      logger.log("warn", "data-dir used by this member must be removed", { error: error.message });
+    } else if (this.wantsRestart) {
+      logger.log("error", "member stops serving to repair itself", { error: reasonOf(error) });
+    } else {
+      const fields = { error: error.message, ...faultFields(error) };
+      logger.log("error", "member stops after a fatal fault", fields);
+    }
+    return true;
+  }
+
+  *#steps(boundUrls: readonly string[]): Steps<void> {
+    const { platform, config, host } = this.#options;
+    this.#routine.throwIfStopped();
+    prepareDirectories(platform.disk, config);
+    yield* this.#repairs.cure(config, pendingDamage(platform.disk, config));
+    // A new WAL begins with the member id and the cluster id, so these must be known before it.
+    yield* this.#openReplica(yield* this.#findCluster());
+    // A member with bad data must not vote. A forced start has no peers to compare with.
+    if (!config.forceNewCluster) yield* this.#checkReplica();
+    host.run();
+    // Calls wait until the member has applied an entry of its own, and so has caught up.
+    yield* publish(this.#routine, host, config, boundUrls);
+    host.serve();
+  }
+
+  /**
+   * For a member without a WAL: discovers the initial cluster if so configured, and fetches the
+   * member's id from an existing cluster. Returns the completed configuration.
+   */
+  *#findCluster(): Steps<MemberConfig> {
+    const { platform, config: given } = this.#options;
+    if (walExists({ disk: platform.disk, dir: given.walDir })) {
+      if (given.discoverCluster === undefined) return given;
+      const text =
+        "discovery token is ignored since cluster already initialized; valid logs are found";
+      platform.logger.log("warn", text, { "wal-dir": given.walDir });
+      return given;
+    }
+    const config = needsLookup(given) ? yield* this.#lookUp(given) : given;
+    const refusal = yield* this.#routine.request<StartError | null>((scoped, done) => {
+      joinCluster(scoped, config, done);
+    });
+    yield* this.#repairs.cure(config, refusal ?? joinedBefore(platform.disk, config));
+    return config;
+  }
+
+  /** Asks DNS or the discovery service. This is the only step that waits for a promise. */
+  *#lookUp(config: MemberConfig): Steps<MemberConfig> {
+    const found = yield* this.#routine.request<MemberConfig | Error>((scoped, done) => {
+      fetchCluster(scoped, config).then(done, done);
+    });
+    if (found instanceof Error) throw found;
+    return found;
+  }
+
+  *#openReplica(config: MemberConfig): Steps<void> {
+    const { host } = this.#options;
+    const error = yield* this.#routine.wait<Error | null>((done) => host.open(config, done));
+    // Opening cannot be interrupted, so an abort takes effect only now.
+    this.#routine.throwIfStopped();
+    if (error instanceof UnknownClusterError) {
+      // An interrupted first start left an empty WAL, so discovery was skipped but is needed.
+      yield* this.#openReplica(yield* this.#lookUp(config));
+    } else if (error !== null) {
+      yield* this.#repairs.cure(config, error);
+      yield* this.#openReplica(config);
+    }
+  }
+
+  /**
+   * Checks the number of learners, and compares this member's keys with the others' before it
+   * serves (etcd's gate InitialCorruptCheck).
+   */
+  *#checkReplica(): Steps<void> {
+    const { config, host } = this.#options;
+    const refusal = learnersError(host.replica.membership.list(), config.maxLearners);
+    if (refusal !== null) throw refusal;
+    if (!config.featureGates.InitialCorruptCheck) return;
+    const error = yield* this.#routine.request<StartError | null>((scoped, done) => {
+      checkBeforeServing(scoped, config, host.replica, done);
+    });
+    if (error === null) return;
+    this.wantsRestart = host.fail(config, error);
+    throw error;
+  }
+}
