@@ -1,4 +1,4 @@
-/** The request and response types of client listeners, the same over HTTP/1.1 and HTTP/2. */
+/** The request and response types of all listeners, the same over HTTP/1.1 and HTTP/2. */
 
 /** The head of a request. The body goes to the `HttpListener` that the handler returns. */
 export interface HttpRequest {

@@ -1,7 +1,7 @@
 // `--enable-v2`. Loaded only with that flag.
 
 import type { HttpMount } from "../../edge/http/routes.ts";
-import { errorReply } from "../../edge/http/reply.ts";
+import { errorReply } from "../../wire/http1/reply.ts";
 import { localClient } from "../../member/local-client.ts";
 import { type Member, startMember } from "../../member/member.ts";
 import type { Platform } from "../../platform/platform.ts";

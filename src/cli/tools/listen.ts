@@ -3,7 +3,7 @@
 import { joinHostPort, type MemberUrl, parseUrl } from "../../base/address.ts";
 import { ClientPort } from "../../edge/client-port.ts";
 import { Http1Server } from "../../edge/http/http1-server.ts";
-import { errorReply, methodNotAllowed, notFound, textReply } from "../../edge/http/reply.ts";
+import { errorReply, methodNotAllowed, notFound, textReply } from "../../wire/http1/reply.ts";
 import { METRICS_CONTENT_TYPE } from "../../edge/http/routes.ts";
 import type { HttpHandler, HttpReply } from "../../platform/http.ts";
 import type { ByteSocket, Listener } from "../../platform/network.ts";

@@ -1,7 +1,7 @@
 // `skein metad`: metadata by the caller's address.
 
 import { isLoopback } from "../../base/address.ts";
-import { jsonReply } from "../../edge/http/reply.ts";
+import { jsonReply } from "../../wire/http1/reply.ts";
 import type { HttpHandler } from "../../platform/http.ts";
 import { Metad } from "../../tools/metad/metad.ts";
 import { CONTROL_PREFIX } from "../../tools/metad/mirror.ts";

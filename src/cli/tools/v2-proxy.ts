@@ -2,7 +2,7 @@
 
 import { type Client, EtcdError } from "../../client/index.ts";
 import { judgeOrigin, originRefused } from "../../edge/http/origin.ts";
-import { errorReply, jsonReply } from "../../edge/http/reply.ts";
+import { errorReply, jsonReply } from "../../wire/http1/reply.ts";
 import type { HttpHandler, HttpReply } from "../../platform/http.ts";
 import { V2Api } from "../../tools/v2/v2-api.ts";
 import { flag, type ToolCommand } from "./command.ts";

@@ -29,9 +29,9 @@ function post(caller: bigint, from: bigint): readonly [number, boolean] {
   const fields = new Map(headers.map(([name, value]) => [name.toLowerCase(), value]));
   let status = 0;
   const exchange = {
-    head: { line: ["POST", "/raft", "HTTP/1.1"], fields },
-    reply: (given: number) => {
-      status = given;
+    request: { method: "POST", target: "/raft", headers: fields },
+    reply: (given: { status: number }) => {
+      status = given.status;
     },
   } as unknown as Exchange;
   const handler = new RaftRoutes(options).serve(exchange, {} as PeerConnection);

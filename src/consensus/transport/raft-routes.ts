@@ -9,7 +9,7 @@ import type { Logger } from "../../platform/logger.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import type { Message } from "../../raft/message.ts";
 import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
-import type { Head, HeadField } from "../../wire/http1/head.ts";
+import type { HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import { wholeBody } from "../../wire/http1/whole-body.ts";
 import {
@@ -18,6 +18,8 @@ import {
   type ReceivedSnapshot,
   SnapshotReceiver,
 } from "./snapshot-receiver.ts";
+import type { HttpRequest } from "../../platform/http.ts";
+import { errorReply, methodNotAllowed } from "../../wire/http1/reply.ts";
 
 /** The limit for a posted message: several times the largest client request. */
 const POST_BYTES_MAX = 64 * 1024 * 1024;
@@ -45,21 +47,6 @@ export interface RaftRoutesOptions {
 type BodyHandler = ReturnType<Serve>;
 const IGNORE_BODY: BodyHandler = { onBody: () => {}, onEnd: () => {} };
 
-/** An error response in the format of Go's `http.Error`. */
-export function plainError(status: number, text: string): [number, HeadField[], string] {
-  const fields: HeadField[] = [
-    ["Content-Type", "text/plain; charset=utf-8"],
-    ["X-Content-Type-Options", "nosniff"],
-  ];
-  return [status, fields, `${text}\n`];
-}
-
-/** The 405 response of a path that supports only the `allowed` method. */
-export function wrongMethod(allowed: string): [number, HeadField[], string] {
-  const [status, fields, text] = plainError(405, "Method Not Allowed");
-  return [status, [["Allow", allowed], ...fields], text];
-}
-
 /** The receiving half of the transport: `/raft`, `/raft/stream/…` and `/raft/snapshot`. */
 export class RaftRoutes {
   readonly #transport: Transport;
@@ -80,13 +67,13 @@ export class RaftRoutes {
 
   /** Serves a request whose path begins with `/raft`. */
   serve(exchange: Exchange, connection: PeerConnection): BodyHandler {
-    const [method, path] = exchange.head.line;
+    const { method, target: path } = exchange.request;
     const isStream = path.startsWith(STREAM_PATH);
     const allowed = isStream ? "GET" : "POST";
     if (!isStream && path !== "/raft" && path !== SNAPSHOT_PATH) {
-      exchange.reply(...plainError(404, "404 page not found"));
+      exchange.reply(errorReply(404, "404 page not found"));
     } else if (method !== allowed) {
-      exchange.reply(...wrongMethod(allowed));
+      exchange.reply(methodNotAllowed(allowed));
     } else if (this.#checkCaller(exchange)) {
       if (path === SNAPSHOT_PATH) return this.#snapshot(exchange, connection);
       if (!isStream) return this.#post(exchange);
@@ -96,19 +83,19 @@ export class RaftRoutes {
   }
 
   /** Refuses callers of another cluster or an incompatible version. */
-  #checkCaller({ head, reply }: Exchange): boolean {
-    const { fields } = head;
+  #checkCaller({ request, reply }: Exchange): boolean {
+    const { headers } = request;
     const { serverVersion, clusterId } = this.#identity;
-    const server = fields.get("x-server-version");
+    const server = headers.get("x-server-version");
     const refuse = (text: string): boolean => {
-      const [status, answer, body] = plainError(412, text);
-      reply(status, [this.#clusterField(), ...answer], body);
+      const refusal = errorReply(412, text);
+      reply({ ...refusal, headers: [this.#clusterField(), ...refusal.headers] });
       return false;
     };
-    if (!isCompatible(serverVersion, server, fields.get("x-min-cluster-version"))) {
+    if (!isCompatible(serverVersion, server, headers.get("x-min-cluster-version"))) {
       return refuse("incompatible version");
     }
-    const isOurs = fields.get("x-etcd-cluster-id") === clusterId.toString(16);
+    const isOurs = headers.get("x-etcd-cluster-id") === clusterId.toString(16);
     return isOurs || refuse("cluster ID mismatch");
   }
 
@@ -117,21 +104,21 @@ export class RaftRoutes {
   }
 
   /** Accepts callers that this member does not know yet: the others may already have added them. */
-  #learnRemote(head: Head, from: bigint | null): void {
-    const urls = head.fields.get("x-peerurls") ?? "";
+  #learnRemote(request: HttpRequest, from: bigint | null): void {
+    const urls = request.headers.get("x-peerurls") ?? "";
     if (from === null || urls === "" || this.#isRemoved(from)) return;
     this.#transport.addRemote(from, urls.split(","));
   }
 
   /** Registers the sender of a POST. Returns its metrics if it is a member. */
-  #beginPost(head: Head): Traffic | undefined {
-    const from = callerOf(head);
-    this.#learnRemote(head, from);
+  #beginPost(request: HttpRequest): Traffic | undefined {
+    const from = callerOf(request);
+    this.#learnRemote(request, from);
     return from === null ? undefined : this.#transport.trafficFrom(from);
   }
 
   #post(exchange: Exchange): BodyHandler {
-    const traffic = this.#beginPost(exchange.head);
+    const traffic = this.#beginPost(exchange.request);
     return wholeBody(POST_BYTES_MAX, (body) => {
       const message = body === null ? null : messageOf(body);
       traffic?.bytes.add(body?.length ?? 0);
@@ -142,7 +129,7 @@ export class RaftRoutes {
   }
 
   #snapshot(exchange: Exchange, connection: PeerConnection): BodyHandler {
-    const traffic = this.#beginPost(exchange.head);
+    const traffic = this.#beginPost(exchange.request);
     const { clock, disk, snapDir: dir, onSnapshot } = this.#options;
     const beganMs = clock.monotonicMs();
     let writtenMs = beganMs;
@@ -156,7 +143,7 @@ export class RaftRoutes {
       if (typeof result === "string") {
         this.#refuse(exchange, 400, `failed to decode raft message (${result})`);
       } else if (isAccepted) {
-        exchange.reply(204, [this.#clusterField()], "");
+        exchange.reply({ status: 204, headers: [this.#clusterField()], body: "" });
         onSnapshot(result);
       } else {
         // If that fails, the next start removes it.
@@ -175,8 +162,8 @@ export class RaftRoutes {
     };
     this.#snapshots += 1;
     const serial = this.#snapshots;
-    const { fields } = exchange.head;
-    const bodyBytes = Number(fields.get("content-length") ?? fields.get(BODY_BYTES_FIELD) ?? 0);
+    const { headers } = exchange.request;
+    const bodyBytes = Number(headers.get("content-length") ?? headers.get(BODY_BYTES_FIELD) ?? 0);
     const flow = { connection, bodyBytes, onWritten, onDone };
     const receiver = new SnapshotReceiver({ disk, dir, serial, ...flow });
     connection.onClose = () => receiver.abort();
@@ -208,16 +195,20 @@ export class RaftRoutes {
     } else if (this.#accepts(exchange, message)) {
       // A member may forward a proposal from a member that has since been removed.
       if (!this.#isRemoved(message.from)) this.#transport.receive(message);
-      exchange.reply(204, [this.#clusterField()], "");
+      exchange.reply({ status: 204, headers: [this.#clusterField()], body: "" });
     }
   }
 
   /** Refuses messages for another member, and requests of removed members, which then stop. */
   #accepts(exchange: Exchange, message: Message): boolean {
-    const caller = callerOf(exchange.head);
+    const caller = callerOf(exchange.request);
     if (this.#isRemoved(caller ?? message.from)) {
       const json = '{"message":"cannot process message from removed member"}';
-      exchange.reply(403, [this.#clusterField(), ["Content-Type", "application/json"]], json);
+      exchange.reply({
+        status: 403,
+        headers: [this.#clusterField(), ["Content-Type", "application/json"]],
+        body: json,
+      });
       return false;
     }
     // etcd answers 403 here, but an etcd sender would take that as its own removal.
@@ -236,10 +227,10 @@ export class RaftRoutes {
       this.#refuse(exchange, 404, isKnown ? "invalid from" : "invalid path");
     } else if (this.#isRemoved(from)) {
       this.#refuse(exchange, 410, "removed member");
-    } else if (exchange.head.fields.get("x-raft-to") !== this.#identity.memberId.toString(16)) {
+    } else if (exchange.request.headers.get("x-raft-to") !== this.#identity.memberId.toString(16)) {
       this.#refuse(exchange, 412, "to field mismatch");
     } else if (!this.#transport.attach(from, kind, () => this.#open(exchange, from, connection))) {
-      this.#learnRemote(exchange.head, callerOf(exchange.head));
+      this.#learnRemote(exchange.request, callerOf(exchange.request));
       this.#refuse(exchange, 404, "error sender not found");
     }
   }
@@ -256,9 +247,9 @@ export class RaftRoutes {
   }
 
   #refuse(exchange: Exchange, status: number, text: string): void {
-    const [code, fields, body] = plainError(status, text);
+    const { headers, body } = errorReply(status, text);
     const version: HeadField = ["X-Server-Version", this.#identity.serverVersion];
-    exchange.reply(code, [version, this.#clusterField(), ...fields], body);
+    exchange.reply({ status, headers: [version, this.#clusterField(), ...headers], body });
   }
 }
 
@@ -271,8 +262,8 @@ function messageOf(body: Uint8Array): ReturnType<typeof decodeMessage> {
   }
 }
 
-function callerOf({ fields }: Head): bigint | null {
-  return hexId(fields.get("x-server-from") ?? "");
+function callerOf({ headers }: HttpRequest): bigint | null {
+  return hexId(headers.get("x-server-from") ?? "");
 }
 
 function hexId(text: string): bigint | null {

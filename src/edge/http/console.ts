@@ -2,7 +2,13 @@
 import type { Gzip } from "../../platform/gzip.ts";
 import type { HttpHeaders, HttpReply, HttpRequest } from "../../platform/http.ts";
 import { isLocalClient } from "./origin.ts";
-import { acceptsGzip, errorReply, methodNotAllowed, notFound, redirect } from "./reply.ts";
+import {
+  acceptsGzip,
+  errorReply,
+  methodNotAllowed,
+  notFound,
+  redirect,
+} from "../../wire/http1/reply.ts";
 import type { HttpMount } from "./routes.ts";
 
 /** The path of the page. */

@@ -1,7 +1,7 @@
 import type { HttpReply } from "../../platform/http.ts";
 import type { Counter, Gauge, Labelled, Metrics } from "../../platform/metrics.ts";
 import type { HealthSource } from "./health-source.ts";
-import { errorReply, notFound, textReply } from "./reply.ts";
+import { errorReply, notFound, textReply } from "../../wire/http1/reply.ts";
 
 /** Alarms that etcd reports by name; others are `UNKNOWN`. */
 const KNOWN_ALARMS: ReadonlySet<string> = new Set(["NOSPACE", "CORRUPT"]);

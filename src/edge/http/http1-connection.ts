@@ -6,13 +6,18 @@ import type {
   HttpHeaders,
   HttpListener,
   HttpReply,
-  HttpRequest,
   HttpResponse,
 } from "../../platform/http.ts";
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
-import { type Head, headersBytes, type HttpDate, statusLine } from "../../wire/http1/head.ts";
+import {
+  type Head,
+  headersBytes,
+  type HttpDate,
+  requestOf,
+  statusLine,
+} from "../../wire/http1/head.ts";
 import { HEAD_TOO_LONG, MessageReader } from "../../wire/http1/message-reader.ts";
 
 /** Reading stops above this much unparsed input. Below it, a disconnect is still noticed. */
@@ -361,18 +366,4 @@ function faultOf({ line: [method, target, version], fields }: Head): string | nu
   // Several Host headers were joined; it would be unclear which one counts (RFC 9112 §3.2).
   if (host.includes(", ")) return "";
   return /[^!$%&'()*+,\-.0-9:;=@A-Z[\]_a-z~]/.test(host) ? ": malformed Host header" : null;
-}
-
-function requestOf({ line: [method, url], fields }: Head, socket: ByteSocket): HttpRequest {
-  // A target may be a complete URL; then its host counts instead of `Host` (RFC 9112 §3.2.2).
-  const absolute = /^https?:\/\/([^/?]*)\/?(.*)$/i.exec(url);
-  return {
-    method,
-    target: absolute === null ? url : `/${absolute[2]}`,
-    host: absolute?.[1] ?? fields.get("host") ?? "",
-    headers: fields,
-    remoteAddress: socket.remoteAddress,
-    secure: socket.tls !== undefined,
-    tlsIdentity: socket.tls?.commonName ?? null,
-  };
 }

@@ -1,12 +1,65 @@
 // Decides what a web page may do with the API. CORS headers alone only hide responses: a browser
 // sends a POST without asking first, and applies no CORS to a WebSocket.
 
-import { addressOf, isLoopback } from "../../base/address.ts";
+import { addressOf, hostName, isHostName, isLoopback } from "../../base/address.ts";
 import type { HttpReply, HttpRequest } from "../../platform/http.ts";
-import { errorReply } from "./reply.ts";
+import { errorReply } from "../../wire/http1/reply.ts";
 
 /** "anonymous": the request passes without its cookies, which the page did not choose to send. */
 export type OriginVerdict = "trusted" | "anonymous" | "refused";
+
+/** What the operator has allowed to web pages. */
+export interface PagePolicy {
+  /** `--cors`; empty if it is not set. */
+  readonly origins: readonly string[];
+  /** `--host-whitelist`: the names by which a browser on this machine may reach the listener. */
+  readonly hosts: readonly string[];
+}
+
+/** Health, version and metrics. They hold no data, so every page may request them. */
+const EXEMPT_TARGET = /^(\/proxy)?\/(health|version|metrics|(livez|readyz)(\/\w+)?)(\?|$)/;
+
+/** The check against web pages, for every path of every HTTP listener for clients. */
+export function judgePage(
+  request: HttpRequest,
+  policy: PagePolicy,
+  isAuthEnabled: () => boolean,
+): OriginVerdict {
+  if (EXEMPT_TARGET.test(request.target)) return "trusted";
+  if (mayBeRebound(request, policy)) return "refused";
+  return judgeOrigin(request, policy.origins, isAuthEnabled);
+}
+
+/**
+ * True if a browser on this machine uses a host name that the operator has not listed. After DNS
+ * rebinding, a page has the same origin as the listener, and its GET requests have no `Origin`.
+ */
+export function mayBeRebound(request: HttpRequest, { origins, hosts }: PagePolicy): boolean {
+  if (request.secure || request.headers.has("sec-fetch-site") || !isBrowser(request)) return false;
+  const name = hostName(request.host).toLowerCase();
+  if (!isLocalClient(request) || !isHostName(name) || name === "localhost") return false;
+  // The page came through a proxy that ends TLS, and a certificate cannot be rebound.
+  if (request.headers.get("origin") === `https://${request.host}`) return false;
+  const origin = request.headers.get("origin") ?? `http://${request.host}`;
+  if (origins.includes("*") || origins.includes(origin)) return false;
+  return !hosts.some((each) => each.toLowerCase() === name);
+}
+
+/** True for a request of a browser, whatever headers its page has set. */
+export function isBrowser({ headers }: HttpRequest): boolean {
+  const agent = headers.get("user-agent") ?? "";
+  if (agent.startsWith("Mozilla/") && !agent.includes("PowerShell/")) return true;
+  if (headers.has("upgrade")) return false;
+  if (headers.has("origin") || headers.has("sec-fetch-site")) return true;
+  // A page may replace the user agent. It can neither remove these headers, nor add the
+  // `Sec-Fetch-Mode` that Node's `fetch` sends with them.
+  return (
+    headers.has("accept-language") &&
+    headers.has("accept-encoding") &&
+    headers.has("connection") &&
+    !headers.has("sec-fetch-mode")
+  );
+}
 
 /** Judges a request by its `Origin`. `allowed` is `--cors`, and empty if that is not set. */
 export function judgeOrigin(
@@ -36,8 +89,8 @@ export function judgeOrigin(
 }
 
 /** The response to the verdict "refused". */
-export function originRefused({ headers }: HttpRequest, server: "member" | "proxy"): HttpReply {
-  const origin = JSON.stringify(headers.get("origin"));
+export function originRefused({ headers, host }: HttpRequest, server: string): HttpReply {
+  const origin = JSON.stringify(headers.get("origin") ?? `http://${host}`);
   return errorReply(
     403,
     `Pages from ${origin} may not use this ${server}. Add the origin to --cors.`,

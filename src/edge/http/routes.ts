@@ -10,7 +10,7 @@ import type { Metrics } from "../../platform/metrics.ts";
 import { Health } from "./health.ts";
 import type { HealthSource, Versions } from "./health-source.ts";
 import { hostName } from "../../base/address.ts";
-import { judgeOrigin, originRefused } from "./origin.ts";
+import { judgePage, originRefused, type PagePolicy } from "./origin.ts";
 import {
   acceptsGzip,
   errorReply,
@@ -18,7 +18,7 @@ import {
   methodNotAllowed,
   notFound,
   redirect,
-} from "./reply.ts";
+} from "../../wire/http1/reply.ts";
 
 /** The content type of Prometheus' text format, as its Go client writes it. */
 export const METRICS_CONTENT_TYPE =
@@ -27,8 +27,8 @@ export const METRICS_CONTENT_TYPE =
 const COMMON_NAME_IGNORED =
   "CommonName of client sending a request against gateway will be ignored and not used as expected";
 
-/** The paths that read or change data. */
-const API_PATH = /^\/v[23]\//;
+/** The start of `/package.Service/Method`. */
+const GRPC_PATH = /^\/\w+\./;
 
 /** What the routes use of the JSON gateway. */
 export interface GatewayRoute {
@@ -63,7 +63,7 @@ export interface HttpRoutesOptions {
   readonly exposeMetrics: () => string;
   /** Compresses a reply with gzip. */
   readonly gzip: (text: string) => Uint8Array;
-  /** `--cors`: allowed origins, or `*`; empty if it is not set. See `judgeOrigin`. */
+  /** `--cors`: allowed origins, or `*`; empty if it is not set. See `judgePage`. */
   readonly corsOrigins?: readonly string[];
   /** `--host-whitelist`: allowed host names on connections without TLS; empty, or with `*`: all. */
   readonly hostWhitelist?: readonly string[];
@@ -83,14 +83,12 @@ export interface HttpRoutesOptions {
 export class HttpRoutes {
   readonly #options: HttpRoutesOptions;
   readonly #health: Health;
-  readonly #origins: readonly string[];
-  readonly #hosts: readonly string[];
+  readonly #pages: PagePolicy;
 
   constructor(options: HttpRoutesOptions) {
     this.#options = options;
     this.#health = options.health ?? new Health(options.source, options.metrics);
-    this.#origins = options.corsOrigins ?? [];
-    this.#hosts = options.hostWhitelist ?? [];
+    this.#pages = { origins: options.corsOrigins ?? [], hosts: options.hostWhitelist ?? [] };
   }
 
   /** Answers a request, now or later. */
@@ -99,11 +97,15 @@ export class HttpRoutes {
     const path = request.target.split("?", 1)[0]!.replace(/^\/v3beta\//, "/v3/");
     const cors = metricsOnly ? [] : this.#corsHeaders(request.headers.get("origin") ?? "");
     const filtered = metricsOnly ? null : this.#filter(request, path, cors);
-    const verdict = API_PATH.test(path)
-      ? judgeOrigin(request, this.#origins, this.#isAuthEnabled)
-      : "trusted";
-    if (filtered !== null || verdict === "refused") {
-      response.send(filtered ?? originRefused(request, "member"));
+    const verdict = judgePage(request, this.#pages, this.#isAuthEnabled);
+    // gRPC calls do not pass here, so a page that is refused must fail at their preflight.
+    const isGrpcPreflight = request.method === "OPTIONS" && GRPC_PATH.test(path);
+    if (verdict === "refused" && (filtered === null || isGrpcPreflight)) {
+      response.send(originRefused(request, "member"));
+      return null;
+    }
+    if (filtered !== null) {
+      response.send(filtered);
       return null;
     }
     if (gateway !== undefined && path.startsWith("/v3/") && cleanPath(path) === path) {
@@ -124,7 +126,7 @@ export class HttpRoutes {
   /** etcd's checks before routing, in its order. Null if the request passes. */
   #filter(request: HttpRequest, path: string, cors: HttpHeaders): HttpReply | null {
     const host = hostName(request.host);
-    if (!request.secure && !allows(this.#hosts, host)) return misdirected(host);
+    if (!request.secure && !allows(this.#pages.hosts, host)) return misdirected(host);
     const hasCommonName = (request.tlsIdentity ?? "") !== "";
     if (hasCommonName && path.startsWith("/v3/") && this.#options.gateway?.isAuthEnabled()) {
       return errorReply(400, COMMON_NAME_IGNORED);
@@ -133,8 +135,9 @@ export class HttpRoutes {
   }
 
   #corsHeaders(origin: string): [string, string][] {
-    const all = this.#origins.length === 0 || this.#origins.includes("*");
-    if (!all && !this.#origins.includes(origin)) return [];
+    const { origins } = this.#pages;
+    const all = origins.length === 0 || origins.includes("*");
+    if (!all && !origins.includes(origin)) return [];
     return [
       ["Access-Control-Allow-Headers", "accept, content-type, authorization"],
       ["Access-Control-Allow-Methods", "POST, GET, OPTIONS, PUT, DELETE"],

@@ -3,7 +3,6 @@ import type { KvHashes } from "../../service/maintenance/kv-hashes.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import { wholeBody } from "../../wire/http1/whole-body.ts";
-import { plainError, wrongMethod } from "../../consensus/transport/raft-routes.ts";
 import {
   COMPARE_FIELD,
   compareText,
@@ -14,6 +13,7 @@ import {
   witnessText,
 } from "../../service/maintenance/hash-messages.ts";
 import type { PendingReads } from "../../service/reads.ts";
+import { errorReply, methodNotAllowed } from "../../wire/http1/reply.ts";
 
 /** A request holds one number. */
 const REQUEST_BYTES_MAX = 4096;
@@ -42,24 +42,29 @@ export function serveHash(
   hashes: KvHashes,
   comparing: Comparing | null = null,
 ): ReturnType<Serve> {
-  const { line, fields } = exchange.head;
+  const { method, headers } = exchange.request;
   const cluster = clusterId.toString(16);
   return wholeBody(REQUEST_BYTES_MAX, (body) => {
     const revision = body === null ? null : readPeerHashRequest(body);
-    if (line[0] !== "GET") {
-      exchange.reply(...wrongMethod("GET"));
-    } else if ((fields.get("x-etcd-cluster-id") || cluster) !== cluster) {
-      exchange.reply(...plainError(412, "cluster ID mismatch"));
+    if (method !== "GET") {
+      exchange.reply(methodNotAllowed("GET"));
+    } else if ((headers.get("x-etcd-cluster-id") || cluster) !== cluster) {
+      exchange.reply(errorReply(412, "cluster ID mismatch"));
     } else if (revision === null) {
-      exchange.reply(...plainError(400, "error unmarshalling request"));
+      exchange.reply(errorReply(400, "error unmarshalling request"));
     } else if (hashes.inFlight >= IN_FLIGHT_MAX) {
-      exchange.reply(...plainError(503, BUSY));
-    } else if (comparing !== null && fields.has(COMPARE_FIELD)) {
+      exchange.reply(errorReply(503, BUSY));
+    } else if (comparing !== null && headers.has(COMPARE_FIELD)) {
       serveComparison(exchange, revision, hashes, comparing);
     } else {
       hashes.at(revision, (result) => {
-        if (typeof result === "string") exchange.reply(...plainError(400, REFUSALS[result]));
-        else exchange.reply(200, answerFields(cluster), encodeHashAnswer(hashes.revision, result));
+        if (typeof result === "string") exchange.reply(errorReply(400, REFUSALS[result]));
+        else
+          exchange.reply({
+            status: 200,
+            headers: answerFields(cluster),
+            body: encodeHashAnswer(hashes.revision, result),
+          });
       });
     }
   });
@@ -67,28 +72,28 @@ export function serveHash(
 
 /** Answers after a read index, so that only a member that is in touch with a leader counts. */
 function serveComparison(
-  { head, reply }: Exchange,
+  { request, reply }: Exchange,
   revision: number,
   hashes: KvHashes,
   { helper, reads }: Comparing,
 ): void {
-  const theirs = head.fields.get(COMPARE_FIELD)!;
+  const theirs = request.headers.get(COMPARE_FIELD)!;
   const answer: Parameters<KvHashes["fresh"]>[1] = (own) => {
-    if (typeof own === "string") return reply(...plainError(400, REFUSALS[own]));
+    if (typeof own === "string") return reply(errorReply(400, REFUSALS[own]));
     const witness = helper.witness();
     const fields = answerFields(witness.clusterId.toString(16));
     const body = encodeHashAnswer(hashes.revision, own);
-    reply(200, [...fields, [WITNESS_FIELD, witnessText(witness)]], body);
+    reply({ status: 200, headers: [...fields, [WITNESS_FIELD, witnessText(witness)]], body });
     if (revision <= 0 || !theirs.startsWith(`${own.compactRevision}/`)) return;
     if (theirs === compareText(own)) helper.agreed(revision);
     else helper.differed();
   };
   reads.add(
     () => {
-      if (hashes.inFlight >= IN_FLIGHT_MAX) reply(...plainError(503, BUSY));
+      if (hashes.inFlight >= IN_FLIGHT_MAX) reply(errorReply(503, BUSY));
       else hashes.fresh(revision, answer);
     },
-    () => reply(...plainError(503, "this member has no leader")),
+    () => reply(errorReply(503, "this member has no leader")),
   );
 }
 

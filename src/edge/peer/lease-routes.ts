@@ -9,7 +9,7 @@ import type { NoLease, PeerLeases } from "../../service/lease/peer-leases.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import { wholeBody } from "../../wire/http1/whole-body.ts";
-import { plainError, wrongMethod } from "../../consensus/transport/raft-routes.ts";
+import { errorReply, methodNotAllowed } from "../../wire/http1/reply.ts";
 
 /** etcd's limit for a request. */
 const REQUEST_BYTES_MAX = 64 * 1024;
@@ -20,20 +20,20 @@ const PROTOBUF: readonly HeadField[] = [["Content-Type", "application/protobuf"]
  */
 export function serveLeases(exchange: Exchange, leases: PeerLeases): ReturnType<Serve> {
   return wholeBody(REQUEST_BYTES_MAX, (body) => {
-    if (exchange.head.line[0] !== "POST") {
-      exchange.reply(...wrongMethod("POST"));
+    if (exchange.request.method !== "POST") {
+      exchange.reply(methodNotAllowed("POST"));
       return;
     }
     if (body === null) {
-      exchange.reply(...plainError(413, "request body too large"));
+      exchange.reply(errorReply(413, "request body too large"));
       return;
     }
     try {
-      if (exchange.head.line[1] === "/leases") renew(exchange, leases, body);
+      if (exchange.request.target === "/leases") renew(exchange, leases, body);
       else timeToLive(exchange, leases, body);
     } catch (error) {
       if (!(error instanceof ProtoError)) throw error;
-      exchange.reply(...plainError(400, "error unmarshalling request"));
+      exchange.reply(errorReply(400, "error unmarshalling request"));
     }
   });
 }
@@ -44,7 +44,7 @@ function renew(exchange: Exchange, leases: PeerLeases, body: Uint8Array): void {
     if (typeof ttl === "string") refuse(exchange, ttl, 400);
     else {
       const answer = encodeLeaseKeepAliveResponseToBytes({ header: undefined, id, ttl });
-      exchange.reply(200, PROTOBUF, answer);
+      exchange.reply({ status: 200, headers: PROTOBUF, body: answer });
     }
   });
 }
@@ -61,11 +61,11 @@ function timeToLive(exchange: Exchange, leases: PeerLeases, body: Uint8Array): v
     out.byte(0x0a);
     out.varint(answer.length);
     out.raw(answer, 0, answer.length);
-    exchange.reply(200, PROTOBUF, out.bytes.slice(0, out.length));
+    exchange.reply({ status: 200, headers: PROTOBUF, body: out.bytes.slice(0, out.length) });
   });
 }
 
 function refuse(exchange: Exchange, why: NoLease, status: number): void {
-  if (why === "not found") exchange.reply(...plainError(404, "lease not found"));
-  else exchange.reply(...plainError(status, "not a primary lessor"));
+  if (why === "not found") exchange.reply(errorReply(404, "lease not found"));
+  else exchange.reply(errorReply(status, "not a primary lessor"));
 }

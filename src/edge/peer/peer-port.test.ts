@@ -15,10 +15,10 @@ function newPort() {
   const hub = new VirtualSwitch({ clock, seed: 1 });
   const seen = { requests: 0, accepted: 0, closed: [] as number[] };
   const port = new PeerPort({ clock, peerConnectionsMax: 3 });
-  port.attach(({ head, reply, stream }, connection) => {
-    const path = head.line[1];
+  port.attach(({ request, reply, stream }, connection) => {
+    const path = request.target;
     seen.requests += 1;
-    if (path === "/answer") reply(200, [], "x".repeat(10_000));
+    if (path === "/answer") reply({ status: 200, headers: [], body: "x".repeat(10_000) });
     if (path === "/stream") stream([]);
     if (path === "/pause") connection.pause();
     return { onBody: () => {}, onEnd: () => {} };

@@ -2,8 +2,9 @@ import type { Clock } from "../../platform/clock.ts";
 import type { ByteSocket } from "../../platform/network.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { type Exchange, type Serve, ServerConnection } from "../../wire/http1/server.ts";
-import { plainError } from "../../consensus/transport/raft-routes.ts";
 import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
+import { errorReply } from "../../wire/http1/reply.ts";
+import { isBrowser } from "../http/origin.ts";
 
 /**
  * A connection is closed after a full interval in which we waited for the peer to send. etcd allows
@@ -19,7 +20,13 @@ export type PeerHandler = (exchange: Exchange, connection: PeerConnection) => Re
  * before any of them runs.
  */
 const UNAVAILABLE: PeerHandler = (exchange) => {
-  exchange.reply(...plainError(503, "this member does not serve peers at the moment"));
+  exchange.reply(errorReply(503, "this member does not serve peers at the moment"));
+  return { onBody: () => {}, onEnd: () => {} };
+};
+
+/** Every other caller is trusted as a member, and a browser is never one. */
+const NO_PAGES: PeerHandler = (exchange) => {
+  exchange.reply(errorReply(403, "Web pages may not use the peer port."));
   return { onBody: () => {}, onEnd: () => {} };
 };
 
@@ -63,7 +70,10 @@ export class PeerPort {
       },
       onClose: () => {},
     };
-    const http = new ServerConnection(socket, (exchange) => this.#handler(exchange, connection));
+    const http = new ServerConnection(socket, (exchange) => {
+      const isRefused = isBrowser(exchange.request) && exchange.request.target !== "/version";
+      return (isRefused ? NO_PAGES : this.#handler)(exchange, connection);
+    });
     const awaitsUs = (): boolean => isPaused || http.isAnswering;
     const poll = (): void => {
       if (wasActive || awaitsUs()) timer = this.#clock.startTimer(IDLE_CHECK_MS, poll);

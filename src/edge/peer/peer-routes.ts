@@ -16,12 +16,7 @@ import { serveHash } from "./hash-route.ts";
 import { serveLeases } from "./lease-routes.ts";
 import { PROMOTE_PATH, servePromote } from "./promote-route.ts";
 import { serveSnapshotRequest } from "./snapshot-route.ts";
-import {
-  plainError,
-  RaftRoutes,
-  type RaftRoutesOptions,
-  wrongMethod,
-} from "../../consensus/transport/raft-routes.ts";
+import { RaftRoutes, type RaftRoutesOptions } from "../../consensus/transport/raft-routes.ts";
 import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
 import type { Versions } from "../http/health-source.ts";
 import { capabilityRefusal, LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
@@ -29,6 +24,7 @@ import { encodeMemberReportToBytes } from "../../proto/gen/skeinpb.ts";
 import { encodeStatusResponseToBytes } from "../../proto/gen/etcdserverpb.ts";
 import { type MemberStatuses, STATUS_PATH } from "../../service/cluster/member-statuses.ts";
 import { FEATURES_PATH, ownReport } from "../../service/settings/member-reports.ts";
+import { errorReply, methodNotAllowed } from "../../wire/http1/reply.ts";
 
 export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly clusterId: bigint;
@@ -67,11 +63,11 @@ export class PeerRoutes {
 
   /** Handles one request. */
   serve(exchange: Exchange, connection: PeerConnection): ReturnType<Serve> {
-    const path = exchange.head.line[1].replace(/\?.*$/u, "");
-    const refusal = capabilityRefusal(this.#options.membership.features, exchange.head.fields);
+    const path = exchange.request.target.replace(/\?.*$/u, "");
+    const refusal = capabilityRefusal(this.#options.membership.features, exchange.request.headers);
     // Monitoring may read the version. All other routes are for members.
     if (refusal !== null && path !== "/version") {
-      return { onBody: () => {}, onEnd: () => exchange.reply(...plainError(412, refusal)) };
+      return { onBody: () => {}, onEnd: () => exchange.reply(errorReply(412, refusal)) };
     }
     const route = this.#routes.get(path);
     if (path === "/leases" || path === "/leases/internal") {
@@ -93,7 +89,11 @@ export class PeerRoutes {
 
   #probing({ reply }: Exchange): void {
     const now = utcText(this.#options.clock.wallMs());
-    reply(200, [["Content-Type", "application/json"]], `{"OK":true,"Now":"${now}"}\n`);
+    reply({
+      status: 200,
+      headers: [["Content-Type", "application/json"]],
+      body: `{"OK":true,"Now":"${now}"}\n`,
+    });
   }
 
   #members(exchange: Exchange): void {
@@ -101,9 +101,9 @@ export class PeerRoutes {
     const body = `[${membership.list().map(encodeMember).join(",")}]\n`;
     const layout = membership.shards?.layout;
     if (layout === undefined) this.#answerGet(exchange, "application/json", body);
-    else if (exchange.head.fields.has("x-skein-capabilities")) {
+    else if (exchange.request.headers.has("x-skein-capabilities")) {
       this.#answerGet(exchange, "application/json", body, [[LAYOUT_FIELD, layout]]);
-    } else exchange.reply(...plainError(412, "etcd cannot join a sharded cluster"));
+    } else exchange.reply(errorReply(412, "etcd cannot join a sharded cluster"));
   }
 
   #features(exchange: Exchange): void {
@@ -120,37 +120,37 @@ export class PeerRoutes {
   /** A joining etcd trusts the first answer that it gets, so the read is linearizable. */
   #downgrade(exchange: Exchange): void {
     const { reads, membership } = this.#options;
-    if (exchange.head.line[0] !== "GET") {
-      exchange.reply(...wrongMethod("GET"));
+    if (exchange.request.method !== "GET") {
+      exchange.reply(methodNotAllowed("GET"));
       return;
     }
     reads.add(
       () => this.#answerGet(exchange, "text/plain", String(membership.downgradeTarget !== null)),
-      () => exchange.reply(...plainError(500, "failed linearized read: context deadline exceeded")),
+      () => exchange.reply(errorReply(500, "failed linearized read: context deadline exceeded")),
     );
   }
 
   #answerGet(
-    { head, reply }: Exchange,
+    { request, reply }: Exchange,
     type: string,
     body: string | Uint8Array,
     fields: readonly HeadField[] = [],
   ): void {
-    if (head.line[0] !== "GET") {
-      reply(...wrongMethod("GET"));
+    if (request.method !== "GET") {
+      reply(methodNotAllowed("GET"));
       return;
     }
     const cluster: HeadField = ["X-Etcd-Cluster-ID", this.#options.clusterId.toString(16)];
-    reply(200, [cluster, ["Content-Type", type], ...fields], body);
+    reply({ status: 200, headers: [cluster, ["Content-Type", type], ...fields], body });
   }
 
-  #version({ head, reply }: Exchange): void {
-    if (head.line[0] !== "GET") {
-      reply(...wrongMethod("GET"));
+  #version({ request, reply }: Exchange): void {
+    if (request.method !== "GET") {
+      reply(methodNotAllowed("GET"));
       return;
     }
     const { server, cluster, storage } = this.#options.versions();
     const text = `{"etcdserver":"${server}","etcdcluster":"${cluster}","storage":"${storage}"}`;
-    reply(200, [["Content-Type", "application/json"]], text);
+    reply({ status: 200, headers: [["Content-Type", "application/json"]], body: text });
   }
 }

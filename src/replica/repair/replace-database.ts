@@ -1,7 +1,6 @@
 // Repairs a member whose log is intact. It keeps its id, log, term and vote.
 
 import { sendRequest } from "../../consensus/transport/http-client.ts";
-import { plainError } from "../../consensus/transport/raft-routes.ts";
 import {
   BODY_BYTES_FIELD,
   type ReceivedSnapshot,
@@ -32,6 +31,7 @@ import { reasonOf, setDatabaseAside } from "./damage.ts";
 import { type Contacts, findMajority, type RepairContext, RepairRefused } from "./find-majority.ts";
 import { Marks } from "./marks.ts";
 import type { Steps } from "./routine.ts";
+import { errorReply } from "../../wire/http1/reply.ts";
 
 /** Transfers that may fail before the member gives up. Each has a new comparison and donor. */
 const TRANSFERS_MAX = 5;
@@ -173,20 +173,21 @@ function receive(
     const fail = (result: string): void => {
       if (!hasBegun) done({ result, reply: () => {} });
     };
-    peerPort.attach(({ head: { line, fields }, reply }, connection) => {
+    peerPort.attach(({ request: { target, headers }, reply }, connection) => {
       const isExpected =
-        line[1] === "/raft/snapshot" &&
-        fields.get("x-server-from") === donor.id.toString(16) &&
-        fields.get("x-etcd-cluster-id") === clusterId.toString(16);
+        target === "/raft/snapshot" &&
+        headers.get("x-server-from") === donor.id.toString(16) &&
+        headers.get("x-etcd-cluster-id") === clusterId.toString(16);
       if (hasBegun || !isExpected) {
-        reply(...plainError(503, "this member is being repaired"));
+        reply(errorReply(503, "this member is being repaired"));
         return { onBody: () => {}, onEnd: () => {} };
       }
       hasBegun = true;
       const receiver = new SnapshotReceiver({
         ...{ disk, dir: `${config.dataDir}/member/snap`, serial: random.uint32(), connection },
-        bodyBytes: Number(fields.get(BODY_BYTES_FIELD) ?? 0),
-        onDone: (result) => done({ result, reply: (status) => reply(status, [], "") }),
+        bodyBytes: Number(headers.get(BODY_BYTES_FIELD) ?? 0),
+        onDone: (result) =>
+          done({ result, reply: (status) => reply({ status, headers: [], body: "" }) }),
       });
       connection.onClose = () => receiver.abort();
       return receiver;

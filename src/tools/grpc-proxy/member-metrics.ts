@@ -5,7 +5,7 @@ import { buffer } from "node:stream/consumers";
 import type { TlsOptions } from "../../client/platform.ts";
 import { tlsConnectOptions } from "../../client/tls.ts";
 import type { Endpoint } from "../../client/transport/endpoint.ts";
-import { errorReply } from "../../edge/http/reply.ts";
+import { errorReply } from "../../wire/http1/reply.ts";
 import type { HttpReply } from "../../platform/http.ts";
 
 /** Prometheus' default scrape timeout. */

@@ -1,7 +1,7 @@
 // `/v2/members`, `/v2/machines`, `/v2/stats/self` and `/v2/stats/leader`, from the Cluster API.
 
 import type { Member } from "../../client/index.ts";
-import { errorReply, jsonReply, textReply } from "../../edge/http/reply.ts";
+import { errorReply, jsonReply, textReply } from "../../wire/http1/reply.ts";
 import type { HttpReply, HttpRequest } from "../../platform/http.ts";
 import { HttpError } from "./errors.ts";
 import { jsonLine } from "./json.ts";

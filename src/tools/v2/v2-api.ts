@@ -2,7 +2,7 @@
 
 import { posix } from "node:path";
 import { type Client, EtcdError, type ResponseHeader } from "../../client/index.ts";
-import { errorReply, jsonReply, notFound, redirect } from "../../edge/http/reply.ts";
+import { errorReply, jsonReply, notFound, redirect } from "../../wire/http1/reply.ts";
 import type { HttpMount } from "../../edge/http/routes.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { HttpHeaders, HttpReply } from "../../platform/http.ts";

@@ -1,4 +1,6 @@
 import { utcText } from "../../base/text.ts";
+import type { HttpRequest } from "../../platform/http.ts";
+import type { ByteSocket } from "../../platform/network.ts";
 
 const REASONS: Readonly<Record<number, string>> = {
   100: "Continue",
@@ -110,4 +112,22 @@ export class HttpDate {
     this.#text = `${weekday}, ${day} ${MONTHS[Number(month) - 1]} ${year} ${time} GMT`;
     return this.#text;
   }
+}
+
+/** The request that has this head and came over `socket`. */
+export function requestOf(
+  { line: [method, url], fields }: Head,
+  socket: Pick<ByteSocket, "remoteAddress" | "tls">,
+): HttpRequest {
+  // A target may be a complete URL; then its host counts instead of `Host` (RFC 9112 §3.2.2).
+  const absolute = /^https?:\/\/([^/?]*)\/?(.*)$/i.exec(url);
+  return {
+    method,
+    target: absolute === null ? url : `/${absolute[2]}`,
+    host: absolute?.[1] ?? fields.get("host") ?? "",
+    headers: fields,
+    remoteAddress: socket.remoteAddress,
+    secure: socket.tls !== undefined,
+    tlsIdentity: socket.tls?.commonName ?? null,
+  };
 }

@@ -40,7 +40,7 @@ function read(stream: Uint8Array, cuts: readonly number[], isClient = false): re
 function streamed(chunks: readonly Uint8Array[]): Uint8Array {
   const sent: Uint8Array[] = [];
   const write = (bytes: Uint8Array): void => void sent.push(bytes);
-  const wire = { write, end: () => {}, queuedBytes: () => 0 };
+  const wire = { write, end: () => {}, queuedBytes: () => 0, remoteAddress: "" };
   const connection = new ServerConnection(wire, ({ stream }) => {
     const body = stream([]);
     for (const chunk of chunks) {

@@ -1,12 +1,14 @@
 import { ChunkedBody, type Wire } from "./chunked-body.ts";
-import { encodeHead, type Head, type HeadField, statusLine } from "./head.ts";
+import { encodeHead, type Head, type HeadField, requestOf, statusLine } from "./head.ts";
 import { MessageReader } from "./message-reader.ts";
+import type { HttpReply, HttpRequest } from "../../platform/http.ts";
+import type { ByteSocket } from "../../platform/network.ts";
 
 /** A request that is being handled. */
 export interface Exchange {
-  readonly head: Head;
+  readonly request: HttpRequest;
   /** Answers with a complete body. To be called once, and not after `stream`. */
-  reply(status: number, fields: readonly HeadField[], body: Uint8Array | string): void;
+  reply(reply: HttpReply): void;
   /** Answers 200 with a body whose length is not known. */
   stream(fields: readonly HeadField[]): ChunkedBody;
 }
@@ -26,18 +28,20 @@ export type Serve = (exchange: Exchange) => {
 /** A new request is refused above this much unread output, so that responses cannot pile up. */
 const UNREAD_BYTES_MAX = 256 * 1024;
 
+type ServerWire = Wire & Pick<ByteSocket, "remoteAddress" | "tls">;
+
 const DISCARD_BODY = { onBody: () => {}, onEnd: () => {} };
 
 /** The server's side of one HTTP/1.1 connection: one request after the other (RFC 9112). */
 export class ServerConnection {
-  readonly #wire: Wire;
+  readonly #wire: ServerWire;
   readonly #serve: Serve;
   readonly #reader: MessageReader;
   #bodyHandler: ReturnType<Serve> = DISCARD_BODY;
   #isAnswered = true;
   #isRequestComplete = false;
 
-  constructor(wire: Wire, serve: Serve) {
+  constructor(wire: ServerWire, serve: Serve) {
     this.#wire = wire;
     this.#serve = serve;
     this.#reader = new MessageReader(
@@ -75,23 +79,18 @@ export class ServerConnection {
     this.#isAnswered = false;
     const keepsAlive = head.fields.get("connection")?.toLowerCase() !== "close";
     this.#bodyHandler = this.#serve({
-      head,
-      reply: (status, fields, body) => this.#reply(status, fields, body, keepsAlive),
+      request: requestOf(head, this.#wire),
+      reply: (reply) => this.#reply(reply, keepsAlive),
       stream: (fields) => this.#stream(fields),
     });
   }
 
-  #reply(
-    status: number,
-    fields: readonly HeadField[],
-    body: Uint8Array | string,
-    keepsAlive: boolean,
-  ): void {
+  #reply({ status, headers, body }: HttpReply, keepsAlive: boolean): void {
     const bytes = typeof body === "string" ? new TextEncoder().encode(body) : body;
     const own: HeadField[] = status === 204 ? [] : [["Content-Length", String(bytes.length)]];
     if (!keepsAlive) own.push(["Connection", "close"]);
     this.#isAnswered = true;
-    this.#wire.write(encodeHead(statusLine(status), [...fields, ...own]));
+    this.#wire.write(encodeHead(statusLine(status), [...headers, ...own]));
     if (bytes.length > 0) this.#wire.write(bytes);
     if (!keepsAlive) this.#wire.end();
   }

@@ -187,8 +187,11 @@ test("members that ask for hashes faster than they are computed are refused", ()
   const { hashes } = world.leader!.member!.replica.service;
   const statuses: number[] = [];
   const ask = (): void => {
-    const head = { line: ["GET"], fields: new Map() };
-    const exchange = { head, reply: (status: number) => statuses.push(status) };
+    const head = { method: "GET", headers: new Map() };
+    const exchange = {
+      request: head,
+      reply: ({ status }: { status: number }) => statuses.push(status),
+    };
     const request = serveHash(exchange as unknown as Exchange, 1n, hashes);
     request.onBody(Buffer.from("{}"), 0, 2);
     request.onEnd();

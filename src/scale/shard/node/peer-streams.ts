@@ -2,12 +2,12 @@
 
 import { SocketTransport } from "../../../consensus/multi/socket-transport.ts";
 import { dialPeer, hostField } from "../../../consensus/transport/peer-address.ts";
-import { plainError } from "../../../consensus/transport/raft-routes.ts";
 import type { PeerConnection } from "../../../consensus/transport/snapshot-receiver.ts";
 import type { Clock } from "../../../platform/clock.ts";
 import type { ByteSocket, Network, SocketHandler } from "../../../platform/network.ts";
 import { encodeHead } from "../../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../../wire/http1/server.ts";
+import { errorReply } from "../../../wire/http1/reply.ts";
 
 const PATH = "/skein/shards";
 /** The declared length of the body: a petabyte. At its end the sender connects again. */
@@ -37,17 +37,17 @@ export class PeerStreams {
 
   /** Takes a request of the peer port. Returns null if it is for another route. */
   serve(exchange: Exchange, connection: PeerConnection): ReturnType<Serve> | null {
-    const { line, fields } = exchange.head;
-    if (line[1] !== PATH) return null;
+    const { target, headers } = exchange.request;
+    if (target !== PATH) return null;
     let handler: SocketHandler | null = null;
     let isOver = false;
     // Any response makes the sender close the connection.
     const refuse = (status: number, reason: string): void => {
-      if (!isOver) exchange.reply(...plainError(status, reason));
+      if (!isOver) exchange.reply(errorReply(status, reason));
       isOver = true;
       handler?.onClose(null);
     };
-    if (fields.get("x-etcd-cluster-id") !== this.#options.clusterId.toString(16)) {
+    if (headers.get("x-etcd-cluster-id") !== this.#options.clusterId.toString(16)) {
       refuse(412, "cluster ID mismatch");
     } else {
       const attach = (own: SocketHandler): void => void (handler = own);

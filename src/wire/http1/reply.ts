@@ -27,10 +27,10 @@ export function jsonReply(status: number, body: string): HttpReply {
   return { status, headers: [["Content-Type", "application/json"]], body };
 }
 
-/** The answer of a GET-only path to other methods, HEAD included. */
-export function methodNotAllowed(): HttpReply {
+/** The answer of a path that supports only the `allowed` methods. GET does not include HEAD. */
+export function methodNotAllowed(allowed = "GET"): HttpReply {
   const reply = errorReply(405, "Method Not Allowed");
-  return { ...reply, headers: [["Allow", "GET"], ...reply.headers] };
+  return { ...reply, headers: [["Allow", allowed], ...reply.headers] };
 }
 
 /** The reply of Go's router to an unknown path. */
